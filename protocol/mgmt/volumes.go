@@ -96,6 +96,13 @@ type Volume struct {
 	Transport string   `json:"transport"` // tcp
 	Bricks    []Brick  `json:"bricks"`
 	Options   []Option `json:"options"` // newest first, then the cluster-wide ones
+
+	// Only provisioned volumes have the rest.
+	Size    uint64 `json:"size,omitempty"`    // the limit in bytes
+	Created string `json:"created,omitempty"` // RFC 3339
+	Source  string `json:"source,omitempty"`  // the name of the volume that it is a clone of
+	// Pending: its bricks are still being made. It disappears if that fails.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // Brick describes one brick of a volume.
