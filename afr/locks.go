@@ -41,8 +41,9 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 		return nil, replicas.ErrDown
 	}
 	granted := func(answers []xlator.Result[*fop.LockReply]) (s set, errs []error) {
+		errs = make([]error, len(answers))
 		for i, a := range answers {
-			if errs = append(errs, a.Err); a.Reply != nil && a.Err == nil {
+			if errs[i] = a.Err; a.Reply != nil && a.Err == nil {
 				s |= changelog.Of(i)
 			}
 		}

@@ -68,11 +68,11 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 // find is Lookup on behalf of an operation. Its reply has dht's own xattrs, too.
 func (d *distribute) find(ctx context.Context, q *fop.LookupReq, op operation) (*fop.LookupReply, error) {
 	qq := *q
-	qq.Want = append(slices.Clone(q.Want), lookupWant...)
 	if q.Name == "" {
+		qq.Want = slices.Concat(q.Want, lookupWant)
 		return d.lookupGFID(ctx, &qq)
 	}
-	qq.Want = append(qq.Want, layout.Moving(q.Parent, q.Name))
+	qq.Want = slices.Concat(q.Want, lookupWant, []string{layout.Moving(q.Parent, q.Name)})
 	return untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(try int) (*fop.LookupReply, error) {
 		return d.findByName(ctx, qq, op, try > 1)
 	})

@@ -140,13 +140,18 @@ func (s Set) String() string { return fmt.Sprintf("%b", uint16(s)) }
 // A Matrix holds what each child of a replica set says about one inode.
 type Matrix struct {
 	N       int
-	Quorum  Quorum                             // by which changes are acknowledged; its zero value: by any child
-	Stores  Set                                // children that hold a file's data, so not the arbiter; none given: all
-	Replied Set                                // children whose row is known
-	Pending [MaxReplicas][MaxReplicas]Counters // Pending[i][j]: i says that j missed changes
+	Quorum  Quorum                  // by which changes are acknowledged; its zero value: by any child
+	Stores  Set                     // children that hold a file's data, so not the arbiter; none given: all
+	Replied Set                     // children whose row is known
+	Pending [][MaxReplicas]Counters // Pending[i][j]: i says that j missed changes
 	Dirty   [MaxReplicas]Counters
 	// Unread are the children of Replied whose marks cannot be read. They count as blaming themselves.
 	Unread Set
+}
+
+// NewMatrix returns the matrix of n children, of which none has replied yet. Copies of it share Pending.
+func NewMatrix(n int, q Quorum) Matrix {
+	return Matrix{N: n, Quorum: q, Pending: make([][MaxReplicas]Counters, n)}
 }
 
 // Enter enters what child i says; value returns an xattr of its copy, if there is one,

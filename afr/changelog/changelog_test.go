@@ -26,7 +26,7 @@ func TestTranscript(t *testing.T) {
 		switch {
 		case text == "" || strings.HasPrefix(text, "#"):
 		case strings.HasPrefix(text, "case "):
-			name, m = text[5:], Matrix{}
+			name, m = text[5:], Matrix{Pending: make([][MaxReplicas]Counters, MaxReplicas)}
 			set := strings.Fields(name[strings.Index(name, "n=")+2:])
 			fmt.Sscan(set[0], &m.N)
 			if slices.Contains(set, "auto") {

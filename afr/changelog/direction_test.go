@@ -25,7 +25,7 @@ func TestDirection(t *testing.T) {
 		switch {
 		case text == "" || strings.HasPrefix(text, "#"):
 		case strings.HasPrefix(text, "case "):
-			name, m = text[5:], Matrix{}
+			name, m = text[5:], Matrix{Pending: make([][MaxReplicas]Counters, MaxReplicas)}
 			var kind string
 			fmt.Sscanf(name[strings.LastIndex(name, "n=")+2:], "%d %s", &m.N, &kind)
 			if q = (Quorum{N: m.N}); kind == "auto" {
@@ -69,7 +69,8 @@ func TestDirectionKeepsWhatWasAcknowledged(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		n := 2 + rng.IntN(3)
 		q := Quorum{N: n, Type: QuorumAuto}
-		m := Matrix{N: n, Quorum: q, Replied: All(n)}
+		m := NewMatrix(n, q)
+		m.Replied = All(n)
 		var missed Set // who missed an acknowledged change
 		for range 1 + rng.IntN(6) {
 			missed |= change(rng, &m, q)

@@ -11,14 +11,14 @@ import (
 // copies is what the children have of an inode.
 type copies struct {
 	m       changelog.Matrix
-	iatt    [changelog.MaxReplicas]fop.Iatt
-	missing set    // these say that there is no such inode
-	broken  string // which marks cannot be read (those of m.Unread), and why
+	iatt    []fop.Iatt // by child
+	missing set        // these say that there is no such inode
+	broken  string     // which marks cannot be read (those of m.Unread), and why
 }
 
 // newCopies returns copies of which nothing is known yet.
 func (h *Healer) newCopies() *copies {
-	return &copies{m: changelog.Matrix{N: len(h.children), Quorum: h.Quorum}}
+	return &copies{m: changelog.NewMatrix(len(h.children), h.Quorum), iatt: make([]fop.Iatt, len(h.children))}
 }
 
 // look reads attributes and marks from the children that the lock is held on.

@@ -68,7 +68,7 @@ func (n *nameHealing) chooseType(ctx context.Context) {
 func (n *nameHealing) chooseConflict() bool {
 	pick := n.dir.job.source
 	if pick < 0 && n.h.Policy != PolicyNone {
-		c := &copies{iatt: n.iatt}
+		c := &copies{iatt: n.iatt[:]}
 		among := n.dir.voters
 		for i := range n.dir.voters.Each {
 			if n.seen[i].GFID.IsZero() || n.seen[i].Type == fop.TypeDir {

@@ -340,7 +340,7 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) {
 	done := d.h.marksAfter(d.first, equal, d.direction.Sources, changelog.Entry, changelog.Data)
 	done.changed = d.changed | to
 	// A list of names must be whole or empty: if blame stays, so do they.
-	if !d.first.blamesAny(d.h.all()&^equal) && now.m.Pending == d.first.m.Pending {
+	if !d.first.blamesAny(d.h.all()&^equal) && slices.Equal(now.m.Pending, d.first.m.Pending) {
 		done.names = slices.Concat(recorded, d.recorded)
 	}
 	d.job.recordAndUnlock(ctx, d.held, done)

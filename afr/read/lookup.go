@@ -214,6 +214,9 @@ func (s *Survey) nameless() bool {
 // with the GFID of a FIFO that migrated away. A brick that has missed that has the FIFO still. Until it is blamed,
 // programs would be told of that one (rebalanced replica 3, seed 61242).
 func (s *Survey) outvoteTypes(n int) {
+	if !s.differ() {
+		return
+	}
 	of := map[fop.FileType]set{}
 	for i := range s.Present.Each {
 		of[s.Replies[i].Iatt.Type] |= changelog.Of(i)

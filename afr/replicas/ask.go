@@ -15,7 +15,7 @@ type Answers[R any] struct {
 
 // Members lists the children in s, lowest first.
 func Members(s Set) []int {
-	out := make([]int, 0, changelog.MaxReplicas)
+	out := make([]int, 0, s.Len())
 	for i := range s.Each {
 		out = append(out, i)
 	}
@@ -24,9 +24,8 @@ func Members(s Set) []int {
 
 // Ask has each child in to do something, all at once, and waits for all of them.
 func Ask[R any](to Set, do func(i int) (R, error)) Answers[R] {
-	a := Answers[R]{Children: Members(to)}
-	a.Results = xlator.Each(len(a.Children), func(k int) (R, error) { return do(a.Children[k]) })
-	return a
+	children := Members(to)
+	return Answers[R]{children, xlator.Each(len(children), func(k int) (R, error) { return do(children[k]) })}
 }
 
 // AskFop is Ask for fop f, a method expression such as xlator.Xlator.Mkdir; request makes each child's request. It

@@ -215,7 +215,9 @@ func (g *Group) Close() error {
 
 // Matrix is an empty matrix of marks for this set.
 func (g *Group) Matrix() changelog.Matrix {
-	return changelog.Matrix{N: len(g.Children), Quorum: g.Quorum, Stores: g.Storing()}
+	m := changelog.NewMatrix(len(g.Children), g.Quorum)
+	m.Stores = g.Storing()
+	return m
 }
 
 // EnterMarks enters into m the marks that child i's copy has among xattrs.

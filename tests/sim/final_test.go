@@ -180,7 +180,7 @@ func isDir(copies []*copied) bool {
 
 // checkInode checks all copies of an inode, and returns what a directory leads to.
 func (s *sim) checkInode(g fop.GFID, anywhere map[fop.GFID]bool) []fop.GFID {
-	m := changelog.Matrix{N: len(s.bricks), Quorum: changelog.Quorum{N: len(s.bricks)}}
+	m := changelog.NewMatrix(len(s.bricks), changelog.Quorum{N: len(s.bricks)})
 	if s.quorum() {
 		m.Quorum.Type = changelog.QuorumAuto
 	}

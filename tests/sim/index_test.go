@@ -20,12 +20,12 @@ type index struct {
 	disk *journal
 
 	mu  sync.Mutex
-	has map[fop.GFID]map[string]bool // guarded by mu: marks that may not be zero
+	has map[string]map[fop.GFID]bool // guarded by mu: by the name of a mark, the inodes where it may not be zero
 }
 
 // newIndex makes the index of a disk, over child.
 func newIndex(disk *journal, child xlator.Xlator) *index {
-	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[fop.GFID]map[string]bool{}}
+	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{}}
 	for _, g := range disk.all() {
 		if r, err := disk.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true}); err == nil {
 			x.mark(g, r.Xattrs, false)
@@ -43,10 +43,14 @@ func (x *index) mark(g fop.GFID, xs []fop.Xattr, add bool) {
 		if !strings.HasPrefix(v.Name, changelog.KeyPrefix) || add && c.IsZero() {
 			continue
 		}
-		if x.has[g] == nil {
-			x.has[g] = map[string]bool{}
+		switch with := x.has[v.Name]; {
+		case c.IsZero():
+			delete(with, g)
+		case with == nil:
+			x.has[v.Name] = map[fop.GFID]bool{g: true}
+		default:
+			with[g] = true
 		}
-		x.has[g][v.Name] = !c.IsZero()
 	}
 }
 
@@ -80,7 +84,9 @@ func (x *index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		x.disk.miss(q.GFID, q.EntryDelete, false)
 	case fop.IsGone(err):
 		x.mu.Lock()
-		delete(x.has, q.GFID)
+		for _, with := range x.has {
+			delete(with, q.GFID)
+		}
 		x.mu.Unlock()
 		x.disk.forget(q.GFID)
 	}
@@ -109,34 +115,33 @@ func (x *index) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 // listed returns the inodes with (pending) blame of others, or that are dirty.
 func (x *index) listed(pending bool) (gs []fop.GFID) {
 	x.mu.Lock()
-	for g, keys := range x.has {
-		for k, some := range keys {
-			if some && pending == (k != changelog.DirtyKey) {
-				gs = append(gs, g)
+	for key, with := range x.has {
+		if pending == (key != changelog.DirtyKey) {
+			gs = slices.AppendSeq(gs, maps.Keys(with))
+		}
+	}
+	x.mu.Unlock()
+	slices.SortFunc(gs, func(a, b fop.GFID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.DeleteFunc(slices.Compact(gs), func(g fop.GFID) bool { return !x.isThere(g) })
+}
+
+// blamed returns the names of the marks that are set on any inode that is there.
+func (x *index) blamed() (keys []string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for key, with := range x.has {
+		if key == changelog.DirtyKey {
+			continue
+		}
+		for g := range with {
+			if x.isThere(g) {
+				keys = append(keys, key)
 				break
 			}
 		}
 	}
-	x.mu.Unlock()
-	gs = slices.DeleteFunc(gs, func(g fop.GFID) bool { return !x.isThere(g) })
-	slices.SortFunc(gs, func(a, b fop.GFID) int { return bytes.Compare(a[:], b[:]) })
-	return gs
-}
-
-// blamed returns the names of the marks that are set on any inode that is there.
-func (x *index) blamed() []string {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	set := map[string]bool{}
-	for g, keys := range x.has {
-		for k, some := range keys {
-			if some && k != changelog.DirtyKey && !set[k] {
-				set[k] = x.isThere(g)
-			}
-		}
-	}
-	maps.DeleteFunc(set, func(_ string, there bool) bool { return !there })
-	return slices.Sorted(maps.Keys(set))
+	slices.Sort(keys)
+	return keys
 }
 
 func (x *index) isThere(g fop.GFID) bool {

@@ -26,6 +26,11 @@ type journal struct {
 
 	mu  sync.Mutex // held for the whole of each change: what is noted first happened first
 	log []noted    // guarded by mu
+	// Before log[synced] all is durable, but for the writes in unsynced: their places in log, by file. Guarded by mu.
+	synced   int
+	unsynced map[fop.GFID][]int
+	// steady: the disk never loses power, and its brick never ends. Nothing is noted.
+	steady bool
 }
 
 // stored is what is on a disk: inodes, and the names in the index of missed changes.
@@ -61,6 +66,7 @@ type noted struct {
 // newJournal makes an empty disk; opts are those of package mem.
 func newJournal(opts xlator.Options) (*journal, error) {
 	j := &journal{stored: stored{missed: map[fop.GFID]map[string]bool{}, open: map[fop.GFID]xlator.File{}}}
+	j.unsynced = map[fop.GFID][]int{}
 	var err error
 	if j.inodes, err = mem.New(xlator.Env{}, opts, nil); err != nil {
 		return nil, err
@@ -98,7 +104,7 @@ func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
 		if keepAll || c.durable || !c.data && i < kept || c.data && rng.IntN(2) < odds {
 			c.again(n.stored)
 			c.durable = c.durable || !keepAll // what was there after the failure is on the disk
-			n.log = append(n.log, c)
+			n.note(c)
 		}
 	}
 	for g := range n.open {
@@ -114,8 +120,11 @@ func (j *journal) all() (gs []fop.GFID) {
 	seen := map[fop.GFID]bool{}
 	for _, c := range j.log {
 		for _, g := range c.inodes {
-			if _, err := j.inodes.Stat(ctx, &fop.StatReq{GFID: g}); err == nil && !seen[g] {
-				seen[g] = true
+			if seen[g] {
+				continue
+			}
+			seen[g] = true
+			if _, err := j.inodes.Stat(ctx, &fop.StatReq{GFID: g}); err == nil {
 				gs = append(gs, g)
 			}
 		}
@@ -128,12 +137,22 @@ func (j *journal) sync(g fop.GFID, everything bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	last := len(j.log) - 1
-	for ; last >= 0 && !everything && !slices.Contains(j.log[last].inodes, g); last-- {
+	for ; last >= j.synced && !everything && !slices.Contains(j.log[last].inodes, g); last-- {
 	}
-	for i := range j.log[:last+1] {
-		if c := &j.log[i]; !c.data || everything || slices.Contains(c.inodes, g) {
+	for ; j.synced <= last; j.synced++ {
+		if c := &j.log[j.synced]; !c.data {
 			c.durable = true
 		}
+	}
+	files := []fop.GFID{g}
+	if everything {
+		files = slices.Collect(maps.Keys(j.unsynced))
+	}
+	for _, g := range files {
+		for _, i := range j.unsynced[g] {
+			j.log[i].durable = true
+		}
+		delete(j.unsynced, g)
 	}
 }
 
@@ -144,13 +163,21 @@ func again[Q, R any](j *journal, do func(xlator.Xlator, context.Context, Q) (R, 
 	defer j.mu.Unlock()
 	dated(h)
 	r, err := do(j.inodes, ctx, q)
-	if err == nil {
-		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: about})
+	if err == nil && !j.steady {
+		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: slices.Clone(about)})
 	}
 	return r, err
 }
 
-func (j *journal) note(c noted) { j.log = append(j.log, c) }
+func (j *journal) note(c noted) {
+	if j.steady {
+		return
+	}
+	if c.data && !c.durable {
+		j.unsynced[c.inodes[0]] = append(j.unsynced[c.inodes[0]], len(j.log))
+	}
+	j.log = append(j.log, c)
+}
 
 // dated gives a request the time at which it is made, if it has none.
 func dated(h *fop.Req) {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -59,6 +60,7 @@ func TestReplication(t *testing.T) {
 // work runs the seeds that come on the standard input, and says "ok" to each that is.
 func work(t *testing.T, c config) {
 	debug.SetGCPercent(-1) // or it would change the order of goroutines
+	useHugePages()
 	holdDeepStacks()
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
@@ -130,7 +132,7 @@ func (n *campaign) run() {
 }
 
 // batch is how many seeds a process runs, one after the other.
-const batch = 100
+const batch = 250
 
 // process runs seeds in a process of its own until one fails. false: there are no more.
 func (n *campaign) process() bool {
@@ -251,4 +253,11 @@ func deepen(calls int, ready *sync.WaitGroup) byte {
 		select {}
 	}
 	return frame[calls] + deepen(calls-1, ready)
+}
+
+// useHugePages asks for huge pages for the heap. A run writes to up to 300 MB, once, and would wait for page tables
+// much of its time. The advice stays with the addresses when the slice is collected.
+func useHugePages() {
+	syscall.Madvise(make([]byte, 512<<20), syscall.MADV_HUGEPAGE) // a kernel without them refuses: it is slower then
+	runtime.GC()
 }

@@ -248,6 +248,7 @@ func (s *sim) run() {
 			opts = xlator.Options{"size": "12KB"}
 		}
 		s.bricks = append(s.bricks, newBrick(s.t, s.conf.arbiter && i == s.conf.bricks-1, opts))
+		s.bricks[i].journal.steady = s.conf.distributed()
 	}
 	// Hardly two things happen at one instant then, so that the seed decides their order.
 	l := rand.New(rand.NewPCG(uint64(s.seed), 4))

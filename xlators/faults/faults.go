@@ -24,6 +24,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -51,7 +52,8 @@ type Rule func(op fop.Fop, q any) Action
 // Faults is the translator.
 type Faults struct {
 	xlator.Pass
-	w xlator.Watchers
+	w     xlator.Watchers
+	timer atomic.Pointer[time.Timer] // one that has expired, or nil
 
 	linkMu sync.Mutex // serialises SetDown
 
@@ -69,13 +71,23 @@ type Faults struct {
 type conn struct {
 	ctx  context.Context // ends when the connection is lost
 	lose context.CancelFunc
-	fops sync.WaitGroup // in flight; added to only while it is Faults.conn
+	// users counts the fops in flight, and one more until it is lost. It grows only while this is Faults.conn. A
+	// WaitGroup would cost the simulation more: package synctest keeps track of each.
+	users  atomic.Int64
+	unused chan struct{} // closed when users is 0
 }
 
 func newConn() *conn {
-	c := &conn{}
+	c := &conn{unused: make(chan struct{})}
+	c.users.Store(1)
 	c.ctx, c.lose = context.WithCancel(context.Background())
 	return c
+}
+
+func (c *conn) leave() {
+	if c.users.Add(-1) == 0 {
+		close(c.unused)
+	}
 }
 
 // A handle is an open file or directory of a client.
@@ -142,7 +154,8 @@ func (x *Faults) SetDown(down bool) {
 		return
 	}
 	c.lose()
-	c.fops.Wait()
+	c.leave()
+	<-c.unused
 	x.mu.Lock()
 	open := x.open()
 	x.mu.Unlock()
@@ -199,7 +212,7 @@ func inject[Q, R any](x *Faults, op fop.Fop, do func(context.Context, *Q) (R, er
 		return zero, err
 	}
 	if c != nil {
-		defer c.fops.Done()
+		defer c.leave()
 		if ctx.Done() == nil {
 			ctx = c.ctx
 		} else {
@@ -209,7 +222,7 @@ func inject[Q, R any](x *Faults, op fop.Fop, do func(context.Context, *Q) (R, er
 			ctx = bound
 		}
 	}
-	r, err := perform(ctx, a, do, q)
+	r, err := perform(ctx, x, a, do, q)
 	if c != nil && c.ctx.Err() != nil {
 		discard(r, err)
 		return zero, syscall.ENOTCONN
@@ -218,9 +231,10 @@ func inject[Q, R any](x *Faults, op fop.Fop, do func(context.Context, *Q) (R, er
 	return r, err
 }
 
-func perform[Q, R any](ctx context.Context, a Action, do func(context.Context, *Q) (R, error), q *Q) (R, error) {
+func perform[Q, R any](ctx context.Context, x *Faults, a Action, do func(context.Context, *Q) (R, error),
+	q *Q) (R, error) {
 	var zero R
-	if !pause(ctx, a.Delay) || !await(ctx, a.Wait) {
+	if !x.pause(ctx, a.Delay) || !await(ctx, a.Wait) {
 		return zero, syscall.EINTR
 	}
 	if a.Err != 0 && !a.After {
@@ -235,16 +249,23 @@ func perform[Q, R any](ctx context.Context, a Action, do func(context.Context, *
 	return r, err
 }
 
-func pause(ctx context.Context, d time.Duration) bool {
+// pause waits for d, and reports whether ctx has lasted. The simulation delays each fop: so timers are used again.
+func (x *Faults) pause(ctx context.Context, d time.Duration) (lasted bool) {
 	if d <= 0 {
 		return true
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
+	t := x.timer.Swap(nil)
+	if t == nil {
+		t = time.NewTimer(d)
+	} else {
+		t.Reset(d)
+	}
 	select {
 	case <-t.C:
+		x.timer.Store(t)
 		return true
 	case <-ctx.Done():
+		t.Stop()
 		return false
 	}
 }
@@ -281,7 +302,7 @@ func enterSession[Q any](x *Faults, q *Q) (*Q, uint64, *conn, error) {
 	x.mu.Lock()
 	client, session, c := x.client, x.session, x.conn
 	if c != nil {
-		c.fops.Add(1)
+		c.users.Add(1)
 	}
 	x.mu.Unlock()
 	if client == 0 {
@@ -290,20 +311,21 @@ func enterSession[Q any](x *Faults, q *Q) (*Q, uint64, *conn, error) {
 	if c == nil {
 		return q, 0, nil, syscall.ENOTCONN
 	}
-	copied := new(Q)
-	*copied = *q
-	req := any(copied).(interface{ Header() *fop.Req }).Header()
+	copied := &struct {
+		q      Q
+		caller fop.Caller
+	}{q: *q}
+	req := any(&copied.q).(interface{ Header() *fop.Req }).Header()
 	if req.Session != 0 && req.Session != session {
-		c.fops.Done()
+		c.leave()
 		return q, 0, nil, syscall.ENOTCONN
 	}
-	caller := fop.Caller{}
 	if req.Caller != nil {
-		caller = *req.Caller
+		copied.caller = *req.Caller
 	}
-	caller.Client = client
-	req.Caller = &caller
-	return copied, session, c, nil
+	copied.caller.Client = client
+	req.Caller = &copied.caller
+	return &copied.q, session, c, nil
 }
 
 // stamp tells in a reply which session holds the lock.

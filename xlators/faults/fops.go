@@ -139,7 +139,7 @@ func (x *Faults) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, e
 		return nil, err
 	}
 	if c != nil {
-		defer c.fops.Done()
+		defer c.leave()
 	}
 	return x.Child.State(ctx, q)
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
-	"sort"
 	"strings"
 	"syscall"
 
@@ -142,15 +141,14 @@ func (b *brick) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 		r.Xattrs = []fop.Xattr{{Name: q.Name, Value: []byte(q.GFID.String())}}
 		return r, nil
 	}
-	for n, v := range in.xattrs {
-		if (q.Name == "" || q.Name == n) && (q.Internal || !internalXattr(n)) {
-			r.Xattrs = append(r.Xattrs, fop.Xattr{Name: n, Value: slices.Clone(v)})
+	for _, x := range in.xattrs.list {
+		if (q.Name == "" || q.Name == x.Name) && (q.Internal || !internalXattr(x.Name)) {
+			r.Xattrs = append(r.Xattrs, fop.Xattr{Name: x.Name, Value: slices.Clone(x.Value)})
 		}
 	}
 	if q.Name != "" && len(r.Xattrs) == 0 {
 		return nil, syscall.ENODATA
 	}
-	sort.Slice(r.Xattrs, func(i, j int) bool { return r.Xattrs[i].Name < r.Xattrs[j].Name })
 	return r, nil
 }
 
@@ -165,22 +163,11 @@ func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, erro
 	if err != nil {
 		return nil, err
 	}
-	return &fop.StateReply{Links: b.links(in)}, nil
-}
-
-// links finds all names of in.
-func (b *brick) links(in *inode) (ls []fop.Link) {
-	for g, d := range b.inodes {
-		for n, e := range d.names {
-			if e.in == in {
-				ls = append(ls, fop.Link{Parent: g, Name: n})
-			}
-		}
-	}
+	ls := slices.Clone(in.links)
 	slices.SortFunc(ls, func(a, b fop.Link) int {
 		return strings.Compare(a.Name+string(a.Parent[:]), b.Name+string(b.Parent[:]))
 	})
-	return ls
+	return &fop.StateReply{Links: ls}, nil
 }
 
 // refusal is the error for a program that sets an internal xattr.
@@ -194,7 +181,7 @@ func refusal(name string) error {
 func (b *brick) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
 	return b.change(q.GFID, func(in *inode) error {
 		for _, x := range q.Xattrs {
-			_, there := in.xattrs[x.Name]
+			_, there := in.xattrs.get(x.Name)
 			switch {
 			case internalXattr(x.Name) && !q.Internal:
 				return refusal(x.Name)
@@ -205,7 +192,7 @@ func (b *brick) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRep
 			}
 		}
 		for _, x := range q.Xattrs {
-			in.xattrs[x.Name] = slices.Clone(x.Value)
+			in.xattrs.set(x.Name, x.Value)
 		}
 		in.touch(&q.Req, false)
 		return nil
@@ -218,12 +205,12 @@ func (b *brick) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 			if internalXattr(n) && !q.Internal {
 				return refusal(n)
 			}
-			if _, ok := in.xattrs[n]; !ok && !q.Internal {
+			if _, ok := in.xattrs.get(n); !ok && !q.Internal {
 				return syscall.ENODATA
 			}
 		}
 		for _, n := range q.Names {
-			delete(in.xattrs, n)
+			in.xattrs.remove(n)
 		}
 		in.touch(&q.Req, false)
 		return nil
@@ -261,7 +248,7 @@ func (b *brick) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 }
 
 func (in *inode) xattrop(op fop.XattropOp, d fop.Xattr) ([]byte, error) {
-	old, there := in.xattrs[d.Name]
+	old, there := in.xattrs.get(d.Name)
 	var v []byte
 	var err error
 	switch op {
@@ -281,7 +268,7 @@ func (in *inode) xattrop(op fop.XattropOp, d fop.Xattr) ([]byte, error) {
 	}
 	zero := !slices.ContainsFunc(d.Value, func(c byte) bool { return c != 0 })
 	if there || !zero || op == fop.XattropSet {
-		in.xattrs[d.Name] = slices.Clone(v)
+		in.xattrs.set(d.Name, v)
 	}
 	return v, nil
 }
@@ -335,11 +322,7 @@ func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	}
 	r := &xlator.OpenReply{File: b.openFile(in, q.Flags)}
 	r.Iatt = in.stat()
-	for _, w := range q.Want {
-		if v, ok := in.xattrs[w]; ok {
-			r.Xattrs = append(r.Xattrs, fop.Xattr{Name: w, Value: slices.Clone(v)})
-		}
-	}
+	r.Xattrs = in.xattrs.wanted(q.Want)
 	if q.Content > 0 {
 		r.Content = make([]byte, min(in.data.size, int64(q.Content)))
 		in.data.readAt(r.Content, 0)

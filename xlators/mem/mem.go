@@ -8,10 +8,10 @@
 package mem
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 	"sync"
 	"syscall"
@@ -36,8 +36,9 @@ type inode struct {
 	names  map[string]*dirent // directories
 	nextID uint64             // directories: dirent offsets
 	parent *inode             // directories
-	xattrs map[string][]byte
+	xattrs xattrs
 	opens  int
+	links  []fop.Link // its names
 }
 
 type dirent struct {
@@ -60,7 +61,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	b.inodes[fop.RootGFID] = &inode{
 		iatt: fop.Iatt{GFID: fop.RootGFID, Type: fop.TypeDir, Mode: 0o755, Nlink: 2, Blksize: 4096, Size: 4096,
 			Blocks: 8, Atime: now, Mtime: now, Ctime: now},
-		names: map[string]*dirent{}, xattrs: map[string][]byte{},
+		names: map[string]*dirent{},
 	}
 	return b, nil
 }
@@ -87,11 +88,8 @@ func (in *inode) touch(q *fop.Req, m bool) {
 // stat returns the attributes as a reply holds them.
 func (in *inode) stat() fop.Iatt {
 	a := in.iatt
-	a.Flags |= fop.IattNoXattrs
-	for n := range in.xattrs {
-		if !internalXattr(n) {
-			a.Flags &^= fop.IattNoXattrs
-		}
+	if in.xattrs.visible == 0 {
+		a.Flags |= fop.IattNoXattrs
 	}
 	if a.Type == fop.TypeReg {
 		a.Size = uint64(in.data.size)
@@ -153,11 +151,7 @@ func (b *brick) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply,
 		in, r.Parent = e.in, dir.stat()
 	}
 	r.Iatt = in.stat()
-	for _, w := range q.Want {
-		if v, ok := in.xattrs[w]; ok {
-			r.Xattrs = append(r.Xattrs, fop.Xattr{Name: w, Value: slices.Clone(v)})
-		}
-	}
+	r.Xattrs = in.xattrs.wanted(q.Want)
 	if q.Content > 0 && r.Iatt.Type == fop.TypeReg && r.Iatt.Size <= uint64(q.Content) {
 		r.HasContent, r.Content = true, make([]byte, r.Iatt.Size)
 		in.data.readAt(r.Content, 0)
@@ -200,10 +194,10 @@ func (b *brick) make(q *fop.Req, parent fop.GFID, name string, a fop.Iatt, umask
 	} else {
 		in = b.newInode(q, dir, a, umask)
 		for _, x := range xattrs {
-			in.xattrs[x.Name] = slices.Clone(x.Value)
+			in.xattrs.set(x.Name, x.Value)
 		}
 		for _, x := range mark {
-			in.xattrs[x.Name] = fop.Sum32(nil, x.Value)
+			in.xattrs.set(x.Name, fop.Sum32(nil, x.Value))
 		}
 	}
 	dir.add(name, in)
@@ -234,7 +228,7 @@ func (b *brick) newInode(q *fop.Req, dir *inode, a fop.Iatt, umask uint32) *inod
 			a.Mode |= syscall.S_ISGID
 		}
 	}
-	in := &inode{iatt: a, xattrs: map[string][]byte{}}
+	in := &inode{iatt: a}
 	if a.Type == fop.TypeDir {
 		in.iatt.Nlink, in.names, in.parent = 2, map[string]*dirent{}, dir
 		in.iatt.Size, in.iatt.Blocks = 4096, 8
@@ -245,6 +239,7 @@ func (b *brick) newInode(q *fop.Req, dir *inode, a fop.Iatt, umask uint32) *inod
 
 func (in *inode) add(name string, child *inode) {
 	in.nextID++
+	child.links = append(child.links, fop.Link{Parent: in.iatt.GFID, Name: name})
 	in.names[name] = &dirent{name: name, id: in.nextID, in: child}
 	if child.iatt.Type == fop.TypeDir {
 		in.iatt.Nlink++
@@ -254,9 +249,8 @@ func (in *inode) add(name string, child *inode) {
 
 // remove takes a name away; the inode goes with its last name and last open file.
 func (b *brick) remove(dir *inode, e *dirent) {
-	delete(dir.names, e.name)
+	dir.drop(e)
 	if e.in.iatt.Type == fop.TypeDir {
-		dir.iatt.Nlink--
 		e.in.iatt.Nlink = 0
 		delete(b.inodes, e.in.iatt.GFID)
 		return
@@ -369,7 +363,7 @@ func (b *brick) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 	case q.NotLast && e.in.iatt.Nlink < 2:
 		return nil, syscall.EBUSY
 	}
-	if _, linkto := e.in.xattrs["trusted.glusterfs.dht.linkto"]; q.OnlyLinkto &&
+	if _, linkto := e.in.xattrs.get("trusted.glusterfs.dht.linkto"); q.OnlyLinkto &&
 		(!linkto || e.in.iatt.Mode != syscall.S_ISVTX) {
 		return nil, syscall.EBUSY
 	}
@@ -447,6 +441,8 @@ func (b *brick) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 // drop takes a name away without touching the inode's own link count.
 func (in *inode) drop(e *dirent) {
 	delete(in.names, e.name)
+	gone := fop.Link{Parent: in.iatt.GFID, Name: e.name}
+	e.in.links = slices.DeleteFunc(e.in.links, func(l fop.Link) bool { return l == gone })
 	if e.in.iatt.Type == fop.TypeDir {
 		in.iatt.Nlink--
 	}
@@ -507,8 +503,8 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 			es = append(es, e)
 		}
 	}
-	sort.Slice(es, func(i, j int) bool { return es[i].id < es[j].id })
-	r := &fop.ReaddirpReply{EOF: true}
+	slices.SortFunc(es, func(a, b *dirent) int { return cmp.Compare(a.id, b.id) })
+	r := &fop.ReaddirpReply{EOF: true, Entries: slices.Grow([]fop.Dirent(nil), min(len(es), q.Size/24+1))}
 	size := 0
 	for _, e := range es {
 		if size += len(e.name) + 24; q.Plus {
@@ -521,11 +517,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		de := fop.Dirent{Name: e.name, Off: e.id, Iatt: fop.Iatt{GFID: e.in.iatt.GFID, Type: e.in.iatt.Type}}
 		if q.Plus {
 			de.Iatt = e.in.stat()
-			for _, w := range q.Want {
-				if v, ok := e.in.xattrs[w]; ok {
-					de.Xattrs = append(de.Xattrs, fop.Xattr{Name: w, Value: slices.Clone(v)})
-				}
-			}
+			de.Xattrs = e.in.xattrs.wanted(q.Want)
 		}
 		r.Entries = append(r.Entries, de)
 	}

@@ -77,26 +77,42 @@ func WindEach[T, Q, R any](ctx context.Context, to []T, f func(T, context.Contex
 // Each calls f(0) … f(n-1) at once and waits for all; the last on the calling goroutine.
 func Each[R any](n int, f func(i int) (R, error)) []Result[R] {
 	out := make([]Result[R], n)
-	if n == 0 {
-		return out
-	}
-	var wg sync.WaitGroup
-	for i := range n - 1 {
-		wg.Go(func() { out[i].Reply, out[i].Err = f(i) })
-	}
-	out[n-1].Reply, out[n-1].Err = f(n - 1)
-	wg.Wait()
+	fill(out, nil, n, f)
 	return out
 }
 
 // EachOf is Each for some of n children. The results are by child; that of a child that was not asked is zero.
 func EachOf[R any](n int, children iter.Seq[int], f func(i int) (R, error)) []Result[R] {
-	asked := slices.Collect(children)
+	asked := slices.AppendSeq(make([]int, 0, n), children)
 	out := make([]Result[R], n)
-	for k, r := range Each(len(asked), func(k int) (R, error) { return f(asked[k]) }) {
-		out[asked[k]] = r
-	}
+	fill(out, asked, len(asked), f)
 	return out
+}
+
+// fill sets n results at once, each to what f returns for its index. The indices are in at; nil: the first n.
+func fill[R any](out []Result[R], at []int, n int, f func(i int) (R, error)) {
+	var wg *sync.WaitGroup
+	if n > 1 {
+		wg = new(sync.WaitGroup)
+		wg.Add(n - 1)
+		defer wg.Wait()
+	}
+	for k := range n {
+		i := k
+		if at != nil {
+			i = at[k]
+		}
+		if k < n-1 {
+			go out[i].set(f, i, wg)
+		} else {
+			out[i].Reply, out[i].Err = f(i)
+		}
+	}
+}
+
+func (r *Result[R]) set(f func(i int) (R, error), i int, wg *sync.WaitGroup) {
+	defer wg.Done()
+	r.Reply, r.Err = f(i)
 }
 
 // LockOn takes one lock on some of n children, and returns their answers by child. How many of them have to grant it is
