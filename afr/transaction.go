@@ -106,7 +106,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 
 	// Judge: did a quorum of good copies do it?
 	if err := t.judge(errs); err != nil {
-		if t.appends && fop.Errno(err) == syscall.ENOSPC {
+		if t.appends && fop.IsFull(err) {
 			err = takeBack(ctx, t, answers, header, err)
 		}
 		return none, t.forAnotherTry(ctx, err, errs)
@@ -114,7 +114,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 
 	// Record: blame those that failed, before the program hears of success.
 	if err := t.record(ctx); err != nil {
-		if t.appends && fop.Errno(err) == syscall.ENOSPC { // the layer above would make room, and append it again
+		if t.appends && fop.IsFull(err) { // the layer above would make room, and append it again
 			err = &fop.HalfDone{Why: err}
 		}
 		return none, err
@@ -171,7 +171,7 @@ func takeBack[R any](ctx context.Context, t *transaction, answers replicas.Answe
 			_, e := t.r.group.Children[i].Truncate(ctx, &fop.TruncateReq{Req: header(i), GFID: t.leases[0].GFID(),
 				Size: w.Pre.Size})
 			left = left || e != nil
-		case a.Err == nil || replicas.MayHaveChanged(a.Err) && fop.Errno(a.Err) != syscall.ENOSPC:
+		case a.Err == nil || replicas.MayHaveChanged(a.Err) && !fop.IsFull(a.Err):
 			left = true
 		}
 	}

@@ -51,7 +51,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 			d.showParent(&r.PreDir, &r.PostDir)
 			return r, nil
 		}
-		if fop.Errno(err) == syscall.ENOSPC && !n.full {
+		if fop.IsFull(err) && !n.full {
 			n.full = true
 			if _, found := n.lookup(ctx); fop.Errno(found) == syscall.ENOENT { // else it came after the deed
 				continue

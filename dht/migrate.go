@@ -95,7 +95,7 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) 
 			return true, 0, nil
 		}
 		return true, m.file.Size, nil
-	case syscall.ENOSPC:
+	case syscall.ENOSPC, syscall.EDQUOT:
 		return false, 0, ErrFull
 	case syscall.EAGAIN:
 		return false, 0, ErrInUse

@@ -175,7 +175,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		r, err := do(at.File, ctx, q)
 		f.release(at)
 		switch {
-		case fop.IsHalfDone(err) && fop.Errno(err) != syscall.ENOSPC && f.appends(q):
+		case fop.IsHalfDone(err) && !fop.IsFull(err) && f.appends(q):
 			return r, syscall.ENOTCONN // as if the connection had been lost: it may be there, or not
 		case isLost(err) && !f.wasLocked() && try < copyTries:
 			// The connection was lost, and the file could not be opened again, since it was migrating. Or some replicas
@@ -277,7 +277,7 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 		return nil, syscall.EXDEV
 	}
 	r, err := from.CopyFileRange(ctx, q, to.File)
-	if fop.IsMoved(err) || fop.Errno(err) == syscall.ENOSPC {
+	if fop.IsMoved(err) || fop.IsFull(err) {
 		err = syscall.EXDEV // the caller reads and writes, and so finds out where they are, or has the file moved
 	}
 	return r, err

@@ -32,7 +32,7 @@ var errLocked = errors.New("a program has locked the file, and its machine does 
 func growing[R any](ctx context.Context, d *distribute, g fop.GFID, need int64, do func() (R, error)) (R, error) {
 	for try := 0; ; try++ {
 		r, err := do()
-		if fop.IsHalfDone(err) || fop.Errno(err) != syscall.ENOSPC || d.single() || try == growTries ||
+		if fop.IsHalfDone(err) || !fop.IsFull(err) || d.single() || try == growTries ||
 			!d.makeRoom(ctx, g, uint64(max(need, 0))) {
 			return r, err
 		}
@@ -76,7 +76,7 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 		return true
 	case errors.Is(err, errLocked), errors.Is(err, errStays):
 		return false
-	case fop.Errno(err) == syscall.ENOSPC || fop.IsDown(err): // others have taken the room, or a subvolume was lost
+	case fop.IsFull(err) || fop.IsDown(err): // others have taken the room, or a subvolume was lost
 		return true
 	case fop.Errno(err) == syscall.EAGAIN: // another client has moved it, or changes its names
 		return sleep(ctx, growPause)

@@ -57,7 +57,7 @@ func Worst(errs []error) error {
 		switch fop.Errno(e) {
 		case syscall.ENOTCONN:
 			return 0
-		case syscall.ENOSPC:
+		case syscall.ENOSPC, syscall.EDQUOT:
 			return 2
 		case syscall.ESTALE:
 			return 3

@@ -48,6 +48,7 @@ type command struct {
 	help    string   // what it does, for the help listings
 	more    []form   // other forms of it, which only the help listings show
 	local   bool     // needs no daemon
+	long    bool     // goes on until its work ends
 	run     func(c *cli, ctx context.Context, args []string) error
 }
 
@@ -71,6 +72,7 @@ func commands() []command {
 		globalCommands(),
 		peerCommands(),
 		clientCommands(),
+		deviceCommands(),
 		volumeCommands(),
 		brickCommands(),
 	)
@@ -196,7 +198,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 	if slices.Contains(words, dryRun) && cmd.pattern != rebalancePattern {
 		return c.badOption(dryRun)
 	}
-	if !slices.Contains(words, "watch") && !slices.Contains(words, dryRun) { // these go on until the work ends
+	if !cmd.long && !slices.Contains(words, "watch") && !slices.Contains(words, dryRun) { // these have no time limit
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()

@@ -24,6 +24,8 @@ func peerCommands() []command {
 			help: "join the pool of the node that has made the token with 'peer invite'", run: (*cli).peerJoin},
 		{pattern: "peer probe { <HOSTNAME> | <IP-address> }",
 			help: "probe peer specified by <HOSTNAME>", run: (*cli).peerProbe},
+		{pattern: "peer label <HOSTNAME> [zone <ZONE>] [tag <TAG>]... [untag <TAG>]... [enabled|disabled]",
+			help: "say where a node is, and whether its devices get new bricks", run: (*cli).peerSet},
 		{pattern: "peer status",
 			help: "list status of peers", run: (*cli).peerStatus},
 		{pattern: "pool list",

@@ -13,7 +13,12 @@ func volumeCommands() []command {
 			help: "add brick to volume <VOLNAME>", run: (*cli).volumeAddBrick},
 		{pattern: "volume create <NEW-VOLNAME> [replica <COUNT> [arbiter <COUNT>]] [transport <tcp>] <NEW-BRICK>... " +
 			"[force]",
-			help: "create a new volume of specified type with mentioned bricks", run: (*cli).volumeCreate},
+			help: "create a new volume of specified type with mentioned bricks", run: (*cli).volumeCreate,
+			more: []form{{sizedPattern, "create and start a volume whose bricks the pool makes on its devices"}}},
+		{pattern: "volume clone <VOLNAME> <NEW-VOLNAME> [size <SIZE>] [unstarted]",
+			help: "copy a volume that has a size, as it is at one moment", long: true, run: (*cli).volumeClone},
+		{pattern: "volume expand <VOLNAME> {size <SIZE> | by <SIZE>}",
+			help: "raise the size of a volume", run: (*cli).volumeExpand},
 		{pattern: "volume delete <VOLNAME>",
 			help: "delete volume specified by <VOLNAME>", run: (*cli).volumeDelete},
 		{pattern: "volume get <VOLNAME|all> <key|all>",
@@ -110,7 +115,11 @@ func (c *cli) volumeDelete(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return usage{}
 	}
-	if !c.ask("Deleting volume will erase all information about the volume. Do you want to continue?") {
+	what := "all information about the volume"
+	if vols, _ := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: args[0]}); len(vols) == 1 && vols[0].Size > 0 {
+		what = "ALL ITS FILES, and give its room back"
+	}
+	if !c.ask("Deleting volume will erase " + what + ". Do you want to continue?") {
 		return nil
 	}
 	r, err := mgmt.VolumeDelete.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0]})

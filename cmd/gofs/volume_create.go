@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,6 +17,9 @@ const replica2Warning = "Replica 2 volumes are prone to split-brain. Use Arbiter
 	"Do you still want to continue?\n"
 
 func (c *cli) volumeCreate(ctx context.Context, args []string) error {
+	if len(args) > 1 && slices.Contains(args[1:], "size") {
+		return c.volumeProvision(ctx, args)
+	}
 	q, err := parseCreate(args)
 	if err != nil {
 		return err

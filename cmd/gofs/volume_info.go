@@ -99,8 +99,12 @@ func (c *cli) printInfo(v *mgmt.Volume) {
 	var b strings.Builder
 	typ, _ := kind(v)
 	fmt.Fprintf(&b, " \nVolume Name: %s\nType: %s\nVolume ID: %s\nStatus: %s\nSnapshot Count: 0\nNumber of Bricks: "+
-		"%s\nTransport-type: %s\nBricks:\n",
+		"%s\nTransport-type: %s\n",
 		v.Name, typ, v.ID, v.Status, brickCount(v), v.Transport)
+	if v.Size > 0 {
+		fmt.Fprintf(&b, "Size: %s\n", mgmt.FormatSize(v.Size))
+	}
+	b.WriteString("Bricks:\n")
 	for i, brick := range v.Bricks {
 		arbiter := ""
 		if brick.Arbiter {
@@ -141,6 +145,9 @@ func volumeXML(x *xmlText, v *mgmt.Volume) {
 		{"replicaCount", replica}, {"arbiterCount", v.Arbiter},
 		{"disperseCount", 0}, {"redundancyCount", 0}, {"type", number}, {"typeStr", typ}, {"transport", 0}} {
 		x.leaf(l.name, l.value)
+	}
+	if v.Size > 0 {
+		x.leaf("size", v.Size)
 	}
 	x.open("bricks")
 	for _, b := range v.Bricks {

@@ -32,6 +32,11 @@ func Errorf(format string, a ...any) *Error {
 	return &Error{Code: CodeInternal, Message: fmt.Sprintf(format, a...)}
 }
 
+// BadRequest makes an Error of code CodeBadRequest.
+func BadRequest(format string, a ...any) *Error {
+	return &Error{Code: CodeBadRequest, Message: fmt.Sprintf(format, a...)}
+}
+
 // ErrorCode returns the code of the Error in err's chain. It is 0 if there is none: err then comes from the connection
 // and not from the other side.
 func ErrorCode(err error) int {

@@ -32,7 +32,9 @@ type BrickStatus struct {
 	VolumeID string       `json:"volumeID"`
 	Path     string       `json:"path"`
 	Port     int          `json:"port"`
-	Data     string       `json:"data,omitempty"` // Place.Socket
+	Data     string       `json:"data,omitempty"`  // Place.Socket
+	Limit    uint64       `json:"limit,omitempty"` // bytes that it may store; 0: what its disk takes
+	Used     uint64       `json:"used,omitempty"`  // of Limit
 	Serving  bool         `json:"serving"`
 	Reason   string       `json:"reason,omitempty"`   // why it does not serve, or lets no clients in
 	Encrypts bool         `json:"encrypts,omitempty"` // it can close a volume; earlier versions cannot
@@ -41,10 +43,11 @@ type BrickStatus struct {
 
 // ClientInfo is one client connected to a brick.
 type ClientInfo struct {
-	Addr  string `json:"addr"`  // host:port
-	Name  string `json:"name"`  // what it calls itself: fuse, ...
-	Read  uint64 `json:"read"`  // bytes received from it
-	Wrote uint64 `json:"wrote"` // bytes sent to it
+	Addr  string `json:"addr"`            // host:port
+	Name  string `json:"name"`            // what it calls itself: fuse, ...
+	Read  uint64 `json:"read"`            // bytes received from it
+	Wrote uint64 `json:"wrote"`           // bytes sent to it
+	Mount bool   `json:"mount,omitempty"` // it is a mount, and no healer or rebalance
 }
 
 // SocketName is the name, in the run directory, of the daemon's socket.

@@ -8,10 +8,12 @@ var (
 	DeviceList = Method[None, []Device]{"device list", Root}
 	// DeviceSet enables, disables or tags a device. Code CodeNoDevice: there is none.
 	DeviceSet = Method[DeviceSetReq, None]{"device set", Root}
+	// DeviceDrain disables a device, and replaces each of its bricks by one on another device that healing fills.
+	DeviceDrain = Method[NameReq, None]{"device drain", Root}
 	// DeviceRemove forgets a device. Code CodeHasBricks: volumes still use it.
 	DeviceRemove = Method[DeviceRemoveReq, None]{"device remove", Root}
 	// PeerSet changes a node's zone and tags, and whether it gets new bricks.
-	PeerSet = Method[PeerSetReq, None]{"peer set", Root}
+	PeerSet = Method[PeerSetReq, None]{"peer label", Root}
 )
 
 // Commands about provisioned volumes: those that have a size, and whose bricks the pool has chosen. Each may be given
@@ -58,6 +60,7 @@ type DeviceAddReq struct {
 const (
 	Enabled  = "enabled"
 	Disabled = "disabled" // gets no new bricks
+	Drained  = "drained"  // nor has it any, after DeviceDrain
 )
 
 // Device describes a device. Sizes are bytes.

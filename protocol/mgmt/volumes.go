@@ -9,7 +9,7 @@ var (
 	VolumeStart = Method[VolumeReq, *VolumeReply]{"volume start", Root}
 	// VolumeStop returns when the volume's bricks have ended.
 	VolumeStop = Method[VolumeReq, *VolumeReply]{"volume stop", Root}
-	// VolumeDelete forgets a stopped volume. Its bricks keep what they hold.
+	// VolumeDelete forgets a stopped volume. Its bricks keep what they hold, but for those on devices.
 	VolumeDelete = Method[VolumeReq, *VolumeReply]{"volume delete", Root}
 	// VolumeInfo describes one volume, or all sorted by name if the name is "" or "all".
 	VolumeInfo   = Method[NameReq, []Volume]{"volume info", Anyone}
@@ -101,8 +101,6 @@ type Volume struct {
 	Size    uint64 `json:"size,omitempty"`    // the limit in bytes
 	Created string `json:"created,omitempty"` // RFC 3339
 	Source  string `json:"source,omitempty"`  // the name of the volume that it is a clone of
-	// Pending: its bricks are still being made. It disappears if that fails.
-	Pending bool `json:"pending,omitempty"`
 }
 
 // Brick describes one brick of a volume.

@@ -406,6 +406,7 @@ func (c *conn) info() ClientInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return ClientInfo{Client: c.id, Name: c.hello.ClientName, Addr: c.from.Addr.String(), Since: c.since,
-		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), OpVersion: c.hello.OpVersion, Graph: c.hello.Graph,
+		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), OpVersion: c.hello.OpVersion, Mount: c.hello.Mount != 0,
+		Graph:   c.hello.Graph,
 		Handles: len(c.handles), InFlight: c.inFlight + c.waiting}
 }

@@ -195,6 +195,7 @@ type ClientInfo struct {
 	BytesOut  uint64
 	OpVersion uint32
 	Graph     uint64 // wire.Hello's
+	Mount     bool   // the client is a mount
 	Handles   int    // open files and directories
 	InFlight  int    // calls being done
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/posix"
 )
 
 // listenAdmin listens on the admin socket; nil if there is to be none. The pid file is locked, so no earlier process
@@ -35,6 +36,7 @@ func (b *process) status() *mgmt.BrickStatus {
 	r := &mgmt.BrickStatus{PID: os.Getpid(), Encrypts: true, Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
+	r.Used, r.Limit = posix.Usage(b.xlators.posix)
 	if r.Serving {
 		r.Reason = b.whyQuarantined()
 	}

@@ -170,6 +170,11 @@ func split(text string) (inner string, opts options, err error) {
 	if g.Top().Name != top.Subvolumes[0] {
 		return "", options{}, fmt.Errorf("the volfile's protocol/server is not above %s", g.Top().Name)
 	}
+	if text, ok := g.Nodes[0].Get("size-limit"); ok {
+		if opts.limit, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return "", options{}, fmt.Errorf("option size-limit %q of the volfile is not a number", text)
+		}
+	}
 	_, opts.copies = top.Get("replica")
 	opts.level, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil

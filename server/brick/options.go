@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/posix"
 )
 
 // options are the part of the volfile that a running brick takes over when it changes. The options of the translators
@@ -19,11 +20,13 @@ import (
 type options struct {
 	access access // a connected client that it shuts out is disconnected
 	level  string
+	limit  int64  // bytes that the brick may store; 0: no limit
 	graph  uint64 // a client with an older graph lacks bricks, and is refused
 	copies bool   // the volume is replicated; read at the start only
 }
 
 func (b *process) setOptions(opts options) {
+	posix.SetLimit(b.xlators.posix, opts.limit)
 	b.mu.Lock()
 	changed := b.opts.access != opts.access
 	b.opts = opts

@@ -32,6 +32,7 @@ func (b *process) routes() mgmt.Routes {
 	})
 	mgmt.AskClear.Handle(r, b.clear)
 	mgmt.AskBarrier.Handle(r, mgmt.Done(b.setBarrier))
+	mgmt.AskFreeze.Handle(r, mgmt.Done(b.freeze))
 	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.rotate(true) }))
 	mgmt.AskBlame.Handle(r, b.blame)
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {

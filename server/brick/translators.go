@@ -3,6 +3,7 @@ package brick
 import (
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/barrier"
+	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/locks"
@@ -16,6 +17,7 @@ import (
 type translators struct {
 	stats     *iostats.Stats
 	barrier   *barrier.Barrier
+	freeze    *freeze.Freeze
 	locks     locks.Table
 	locksName string // its name in the volfile
 	posix     xlator.Xlator
@@ -35,6 +37,11 @@ func (t *translators) types() map[string]xlator.New {
 		"features/arbiter": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 			t.arbiter = true
 			return arbiter.New(env, opts, subvols)
+		},
+		"features/freeze": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+			x, err := freeze.New(env, opts, subvols)
+			t.freeze, _ = x.(*freeze.Freeze)
+			return x, err
 		},
 		"features/index": index.New,
 		"features/upcall": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {

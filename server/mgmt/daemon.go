@@ -4,6 +4,8 @@
 //   - pool: the nodes of the pool, and the log of its configuration (packages store and members).
 //   - volumes: the commands about volumes.
 //   - bricks: the bricks of this node (packages brickproc and portmap).
+//   - provision: the commands about devices, and volumes by size (package placement).
+//   - devices: the devices of this node.
 //   - volfiles: the configuration as volfiles.
 //
 // Each of them adds what it answers to the daemon's routes, in its New or Open. To find the work of a command, search
@@ -32,8 +34,10 @@ import (
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/devices"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
+	"github.com/gofs/gofs/server/mgmt/provision"
 	"github.com/gofs/gofs/server/mgmt/volumes"
 )
 
@@ -66,12 +70,14 @@ type Config struct {
 
 // daemon is a running daemon.
 type daemon struct {
-	cfg     Config
-	routes  mgmt.Routes // what it answers
-	pool    *pool.Pool
-	bricks  *bricks.Bricks
-	volumes *volumes.Volumes
-	trail   *audit.Trail
+	cfg         Config
+	routes      mgmt.Routes // what it answers
+	pool        *pool.Pool
+	bricks      *bricks.Bricks
+	volumes     *volumes.Volumes
+	devices     *devices.Devices
+	provisioner *provision.Provisioner
+	trail       *audit.Trail
 
 	mu    sync.Mutex
 	conns map[*mgmt.Conn]bool // guarded by mu; those to tell of changed volfiles
@@ -155,6 +161,10 @@ func Run(ctx context.Context, cfg Config) error {
 	defer processes.Close()
 	d.bricks = bricks.New(d.pool, processes, ports, d.routes, cfg.Log)
 	d.volumes = volumes.New(d.pool, d.bricks, cfg.RunDir, d.routes, cfg.Log)
+	// Not inside WorkDir: an administrator who removes that, to reset a node, would empty the disks.
+	mounts := filepath.Clean(cfg.WorkDir) + "-devices"
+	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
+	d.provisioner = provision.New(d.pool, d.volumes, d.routes, cfg.Log)
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
 	return d.run(ctx, tcp, local)
@@ -184,6 +194,8 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.bricks.Run(ctx, d.notify) })
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })
+	wg.Go(func() { d.devices.Run(ctx) })
+	wg.Go(func() { d.provisioner.Run(ctx) })
 	wg.Go(func() { d.followLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })
 	wg.Go(func() { d.serveMetrics(ctx) })

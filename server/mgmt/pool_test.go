@@ -64,6 +64,7 @@ func (b *memBricks) Want(specs []brickproc.Spec) {
 
 func (b *memBricks) StopStray(brickproc.Spec)             {}
 func (b *memBricks) StopUnknown(string, []brickproc.Spec) {}
+func (b *memBricks) RemoveFiles(brickproc.Spec)           {}
 func (b *memBricks) KeepJobs([]string)                    {}
 func (b *memBricks) Retry(string)                         {}
 func (b *memBricks) Close()                               {}

@@ -41,7 +41,7 @@ var laws = []law{
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall " +
-		"xlators/mdcache xlators/writebehind",
+		"xlators/freeze xlators/mdcache xlators/writebehind",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},
 
@@ -66,6 +66,9 @@ var laws = []law{
 		why:    "a pool is nodes and their log; it knows no bricks"},
 	{of: "server/mgmt/volfiles", not: "server/...", unless: "server/mgmt/store",
 		why: "volfiles are made from the configuration alone"},
+	{of: "server/mgmt/placement", not: "...", unless: "protocol/mgmt", why: "where a brick belongs is pure"},
+	{of: "server/mgmt/devices", not: "server/mgmt/volumes server/mgmt/provision",
+		why: "a node's disks follow the configuration, not commands"},
 	{of: "server/mgmt/bricks", not: "server/mgmt/volumes",
 		why: "a node's bricks follow the configuration, not commands"},
 	{of: "server/mgmt/...",

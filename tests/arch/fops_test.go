@@ -39,6 +39,9 @@ var (
 			"Inodelk Entrylk Release State Forget Disconnect " + // nor do these
 			"Readv Writev Fsync Flush Fallocate Seek Lk CopyFileRange Rchecksum Readdirp Close", // Open refuses
 			"a read-only volume is changed"},
+		{"xlators/freeze/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
+			"Inodelk Entrylk State Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
+			"a brick changes while it is cloned"},
 		{"xlators/upcall/", `\) FOP\(`, "Readlink Statfs Find Inodelk Entrylk Forget Close " + // they change nothing
 			"Fsync Flush Lk", // nor do these
 			"other clients go on with what they keep of what it changes"},

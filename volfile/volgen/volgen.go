@@ -45,6 +45,7 @@ type Brick struct {
 	Hidden bool
 	// Shunned: clients put nothing new on the brick's subvolume.
 	Shunned bool
+	Size    uint64 // bytes that it may store, unless it is an arbiter; 0: the volume is not provisioned
 }
 
 // Identity is what the brick's directory is told apart by from those of the volume's other
@@ -113,6 +114,12 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		posix.Set("glusterd-uuid", b.Node)
 	}
 	apply(v, posix, side{brick: true})
+	if b.Size > 0 && !v.IsArbiter(i) {
+		posix.Set("size-limit", strconv.FormatUint(b.Size, 10))
+	}
+	if b.Size > 0 {
+		add(v.Name+"-freeze", "features/freeze")
+	}
 	if v.IsArbiter(i) {
 		add(v.Name+"-arbiter", "features/arbiter")
 	}

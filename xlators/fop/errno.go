@@ -29,6 +29,9 @@ func Errno(err error) syscall.Errno {
 // as opposed to an answer from it.
 func IsDown(err error) bool { return Errno(err) == syscall.ENOTCONN }
 
+// IsFull reports whether err says that a brick has no room: on its disk (ENOSPC), or within its limit (EDQUOT).
+func IsFull(err error) bool { return Errno(err) == syscall.ENOSPC || Errno(err) == syscall.EDQUOT }
+
 // IsMoved reports whether err says that what was asked for may be on another subvolume now (EREMCHG): the file
 // migrates, or the name does not belong there any more.
 func IsMoved(err error) bool { return Errno(err) == syscall.EREMCHG }

@@ -418,7 +418,7 @@ func (m *memory) madeDir(g fop.GFID) {
 // lost a name.
 func (m *memory) failed(err error) {
 	switch fop.Errno(err) {
-	case syscall.ENOTCONN, syscall.EIO, syscall.ENOSPC, syscall.EINTR:
+	case syscall.ENOTCONN, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, syscall.EINTR:
 	default:
 		return
 	}

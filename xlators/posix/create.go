@@ -104,6 +104,14 @@ func (b *brick) makeNode(parent fop.GFID, n *newNode) (*inode, *fop.EntryReply, 
 		if err := b.room(n.caller, newInode); err != nil {
 			return nil, nil, err
 		}
+		cost := int64(block)
+		if n.copy != nil {
+			cost += wholeBlocks(uint64(len(n.copy.Content)))
+		}
+		if err := b.claim(n.caller, cost); err != nil {
+			return nil, nil, err
+		}
+		defer b.unclaim(cost)
 	}
 	p, err := b.getDir(parent)
 	if err != nil {
@@ -190,6 +198,7 @@ func (b *brick) makeAtHandle(n *newNode) (in *inode, err error) {
 		}
 		if in != nil {
 			in.gone.Store(true)
+			b.charge(in, 0)
 			b.table.drop(in)
 			b.put(in)
 		}
@@ -208,6 +217,7 @@ func (b *brick) makeAtHandle(n *newNode) (in *inode, err error) {
 		in.opens.Store(1)
 	}
 	b.table.add(in)
+	b.charge(in, costOf(&st))
 	st.Nlink = 2
 	n.made = b.iatt(in, &st)
 	in.setLast(n.made, 0)

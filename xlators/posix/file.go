@@ -92,6 +92,7 @@ func (f *file) opened(q *fop.OpenReq) (*xlator.OpenReply, error) {
 	var a fop.Iatt
 	var err error
 	if q.Flags&unix.O_TRUNC != 0 {
+		f.written(0)
 		a, err = f.after(timeC|timeM, now(q.Caller))
 	} else {
 		a, err = f.attrs()
@@ -192,11 +193,20 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	if err != nil {
 		return nil, err
 	}
-	if q.Off+int64(len(q.Data)) > int64(pre.Size) || f.append || q.Flags&syscall.O_APPEND != 0 {
+	at := q.Off
+	if f.append || q.Flags&syscall.O_APPEND != 0 {
+		at = int64(pre.Size)
+	}
+	if at+int64(len(q.Data)) > int64(pre.Size) {
 		if err := f.b.room(q.Caller, len(q.Data)); err != nil {
 			return nil, err
 		}
 	}
+	claimed, err := f.claimRange(q.Caller, &pre, at, int64(len(q.Data)))
+	if err != nil {
+		return nil, err
+	}
+	defer f.written(claimed)
 	n, err := f.pwrite(q.Data, q.Off, q.Flags)
 	if err != nil && n == 0 {
 		f.in.changed()
@@ -278,6 +288,11 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 	if err != nil {
 		return nil, err
 	}
+	claimed, err := f.claimAllocation(q, &pre)
+	if err != nil {
+		return nil, err
+	}
+	defer f.written(claimed)
 	for err = syscall.EINTR; err == syscall.EINTR; {
 		err = unix.Fallocate(f.fd, q.Mode, q.Off, q.Len)
 	}
@@ -326,6 +341,15 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 	if err != nil {
 		return nil, err
 	}
+	from, err := f.before()
+	if err != nil {
+		return nil, err
+	}
+	claimed, err := to.claimRange(q.Caller, &pre, q.DstOff, min(q.Len, int64(from.Size)-q.Off))
+	if err != nil {
+		return nil, err
+	}
+	defer to.written(claimed)
 	src, dstOff, done := q.Off, q.DstOff, int64(0)
 	for done < q.Len {
 		n, err := unix.CopyFileRange(f.fd, &src, to.fd, &dstOff, int(min(q.Len-done, 1<<30)), 0)

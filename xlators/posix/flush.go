@@ -63,14 +63,20 @@ func (b *brick) writeMdata(in *inode) {
 	}
 }
 
-// flusher writes times once in a while until done is closed.
+// flush writes what is only in memory.
+func (b *brick) flush() {
+	b.dirty.all()
+	b.saveUsage()
+}
+
+// flusher flushes once in a while until done is closed.
 func (b *brick) flusher(done <-chan struct{}) {
 	t := time.NewTicker(flushInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			b.dirty.all()
+			b.flush()
 		case <-done:
 			return
 		}

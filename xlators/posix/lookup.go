@@ -198,7 +198,7 @@ func (b *brick) Statfs(_ context.Context, q *fop.StatfsReq) (*fop.StatfsReply, e
 		return nil, err
 	}
 	kept := b.reserve.blocks(&s)
-	return &fop.StatfsReply{Bsize: uint64(s.Bsize), Frsize: uint64(s.Frsize), Blocks: s.Blocks, Bfree: s.Bfree,
-		Bavail: s.Bavail - min(s.Bavail, kept), Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
-		Namemax: uint64(s.Namelen)}, nil
+	return b.usage.limited(&fop.StatfsReply{Bsize: uint64(s.Bsize), Frsize: uint64(s.Frsize), Blocks: s.Blocks,
+		Bfree: s.Bfree, Bavail: s.Bavail - min(s.Bavail, kept), Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
+		Namemax: uint64(s.Namelen)}), nil
 }

@@ -17,6 +17,10 @@ func (b *brick) Mkdir(_ context.Context, q *fop.MkdirReq) (*fop.EntryReply, erro
 	if err := b.room(q.Caller, newInode); err != nil {
 		return nil, err
 	}
+	if err := b.claim(q.Caller, block); err != nil {
+		return nil, err
+	}
+	defer b.unclaim(block)
 	p, err := b.getDir(q.Parent)
 	if err != nil {
 		return nil, err
@@ -73,6 +77,7 @@ func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.T
 		_ = unix.Unlinkat(b.staging, tmp, unix.AT_REMOVEDIR)
 		if in != nil {
 			in.gone.Store(true)
+			b.charge(in, 0)
 			b.table.drop(in)
 			b.put(in)
 		}
@@ -129,6 +134,7 @@ func (b *brick) dressDir(q *fop.MkdirReq, tmp string, o *owner, acl []byte, t fo
 		return nil, err
 	}
 	b.table.add(in)
+	b.charge(in, block)
 	return in, nil
 }
 

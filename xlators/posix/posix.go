@@ -31,6 +31,7 @@ type brick struct {
 	left      atomic.Int64 // bytes that clients may add before the disk is asked for its room again
 	full      atomic.Int64 // when it had none for clients, in Unix seconds
 	removed   atomic.Int64 // when a file went with its data, in Unix nanoseconds
+	usage     *usage       // nil: the brick has no limit
 	fileModes modes
 	dirModes  modes
 	root      *inode     // pinned until Close
@@ -80,6 +81,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if unused <= 0 {
 		unused = math.MaxInt32 // no limit
 	}
+	limit, err := opts.Int("size-limit", 0)
+	if err != nil {
+		return nil, err
+	}
 	log := env.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -105,6 +110,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err := b.chownRoot(opts); err != nil {
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
+	}
+	if limit > 0 {
+		b.beginCounting(limit)
 	}
 	b.health = b.checkHealth
 	b.wg.Go(func() { b.flusher(b.done) })
@@ -143,7 +151,7 @@ func (b *brick) Close() error {
 		close(b.done)
 		b.wg.Wait()
 		b.ended.Store(true)
-		b.dirty.all()
+		b.flush()
 		b.down.Store(true)
 		b.closeFds()
 	})

@@ -98,6 +98,7 @@ func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) 
 		return b.after(in, timeC, t), nil
 	}
 	in.gone.Store(true)
+	b.charge(in, 0)
 	b.table.drop(in)
 	b.removed.Store(time.Now().UnixNano())
 	st.Nlink = 1 // as if the handle were left
@@ -171,6 +172,7 @@ func (b *brick) closed(in *inode) {
 // discardParked removes a parked inode for good. in's stripe is held.
 func (b *brick) discardParked(in *inode) {
 	in.gone.Store(true)
+	b.charge(in, 0)
 	b.table.drop(in)
 	if b.ended.Load() {
 		return // the next start empties unlink
@@ -230,6 +232,7 @@ func (b *brick) rmdirName(in, p *inode, name string) error {
 // dirGone forgets a directory that was removed, and its handle. in's stripe is held.
 func (b *brick) dirGone(in *inode) {
 	in.gone.Store(true)
+	b.charge(in, 0)
 	b.table.drop(in)
 	in.changed()
 	if err := unix.Unlinkat(b.dot, string(appendRel(nil, in.gfid)), 0); err != nil && err != syscall.ENOENT {

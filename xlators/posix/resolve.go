@@ -245,7 +245,7 @@ func readGFID(get func([]byte) (int, error)) (fop.GFID, error) {
 }
 
 func (b *brick) newInode(g fop.GFID, st *unix.Statx_t, fd int) *inode {
-	in := &inode{gfid: g, typ: typeOf(st), id: identOf(st), fd: fd}
+	in := &inode{gfid: g, typ: typeOf(st), id: identOf(st), fd: fd, cost: costOf(st)}
 	if fd < 0 {
 		buf := make([]byte, 0, len(b.dotPath)+1+relLen)
 		buf = append(append(buf, b.dotPath...), '/')

@@ -148,5 +148,6 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 	if err := b.atPath(in, func(path string) error { return unix.Truncate(path, int64(q.Size)) }); err != nil {
 		return nil, err
 	}
+	b.recount(in, -1)
 	return &fop.InodeReply{Pre: pre, Post: b.after(in, timeC|timeM, now(q.Caller))}, nil
 }

@@ -38,6 +38,8 @@ type inode struct {
 	gone atomic.Bool
 	gen  atomic.Uint32 // counts changes; see setLast
 
+	cost int64 // guarded by the GFID's stripe; what it counts for in brick.usage
+
 	refs       int    // guarded by table.mu
 	prev, next *inode // guarded by table.mu; in an idle list while refs is 0
 
@@ -251,7 +253,15 @@ func (l *idle) surplus() *inode {
 // stripes are locks by hash.
 type stripes [512]sync.Mutex
 
-func (s *stripes) of(g fop.GFID) int { return (int(g[14])<<8 | int(g[15])) % len(s) }
+func (s *stripes) of(g fop.GFID) int { return int(g[0]%16)<<5 | int(g[15]%32) }
+
+// ofPart lists the stripes of all GFIDs that begin with this byte.
+func (s *stripes) ofPart(first byte) (out []int) {
+	for last := range byte(32) {
+		out = append(out, s.of(fop.GFID{0: first, 15: last}))
+	}
+	return out
+}
 
 func (s *stripes) ofName(g fop.GFID, name string) int {
 	h := uint32(2166136261)
@@ -266,7 +276,7 @@ func (s *stripes) ofName(g fop.GFID, name string) int {
 
 // lock locks the stripes is, in ascending order, each once.
 func (s *stripes) lock(is ...int) (unlock func()) {
-	for i := range is { // insertion sort; there are four at most
+	for i := range is { // insertion sort; there are few, or they are sorted
 		for j := i; j > 0 && is[j] < is[j-1]; j-- {
 			is[j], is[j-1] = is[j-1], is[j]
 		}

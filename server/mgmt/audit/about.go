@@ -13,6 +13,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	var q struct {
 		Name    string        `json:"name"`
 		Host    string        `json:"hostname"`
+		Device  string        `json:"device"`
+		Source  string        `json:"source"`
 		Pool    string        `json:"pool"`
 		What    string        `json:"what"`
 		Brick   string        `json:"brick"`
@@ -25,6 +27,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.PeerAdmit.Name, mgmt.PeerJoin.Name, mgmt.ClusterRecover.Name,
 		mgmt.ClientInvite.Name, mgmt.ClientAdmit.Name, mgmt.ClientRevoke.Name,
 		mgmt.VolumeCreate.Name, mgmt.VolumeStart.Name, mgmt.VolumeStop.Name, mgmt.VolumeDelete.Name,
+		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
+		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
@@ -36,7 +40,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if method == mgmt.VolumeRemoveBrick.Name && q.What == "status" {
 		return "", false // a question
 	}
-	words := append([]string{q.Name, q.Host, q.Pool, q.What, q.Brick, q.New}, q.Bricks...)
+	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
 	}

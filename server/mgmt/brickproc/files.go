@@ -99,6 +99,22 @@ func lastWords(runDir string, s *Spec) string {
 	return strings.TrimSuffix(PidFile(runDir, s), ".pid") + ".err"
 }
 
+// ageFile keeps until when a brick served.
+func (s *Supervisor) ageFile(spec *Spec) string {
+	return filepath.Join(s.cfg.StateDir, dashed(spec.Path)+".age")
+}
+
+// RemoveFiles removes what a brick that has ended for good leaves on the node's own disk.
+func (s *Supervisor) RemoveFiles(spec Spec) {
+	pidFile := PidFile(s.cfg.RunDir, &spec)
+	for _, file := range []string{pidFile, lastWords(s.cfg.RunDir, &spec), filepath.Dir(pidFile),
+		Socket(s.cfg.RunDir, &spec), LogFile(s.cfg.LogDir, &spec), s.ageFile(&spec)} {
+		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
+			s.cfg.Log.Warn("cannot remove what an old brick left", "error", err)
+		}
+	}
+}
+
 // locking is how long Lock tries. A daemon that only looks which process has the lock has it for less.
 const locking = 500 * time.Millisecond
 

@@ -108,7 +108,7 @@ func (s *Supervisor) arguments(spec *Spec) (args []string, port int, err error) 
 		return nil, 0, err
 	}
 	if s.cfg.StateDir != "" {
-		files = append(files, "--age-file", filepath.Join(s.cfg.StateDir, dashed(spec.Path)+".age"))
+		files = append(files, "--age-file", s.ageFile(spec))
 	}
 	return append([]string{"brick", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID,
 		"--volume", spec.Volume, "--volume-id", spec.VolumeID, "--brick-path", spec.Path,

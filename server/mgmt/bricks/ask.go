@@ -22,6 +22,8 @@ func Limit(q *mgmt.BrickAsk) time.Duration {
 	case mgmt.AskDump.Name, mgmt.AskTop.Name, mgmt.AskBlame.Name, mgmt.AskHealInfo.Name,
 		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name:
 		return 10 * time.Minute // they read or write files
+	case mgmt.AskFreeze.Name:
+		return mgmt.FreezeTime // clients send what they have first
 	case mgmt.AskClear.Name:
 		return 5 * time.Second // clients are asked first to give their locks up
 	}

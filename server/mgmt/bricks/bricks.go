@@ -32,6 +32,7 @@ type Processes interface {
 	Want([]brickproc.Spec)
 	StopStray(brickproc.Spec)
 	StopUnknown(volume string, known []brickproc.Spec)
+	RemoveFiles(brickproc.Spec)
 	KeepJobs(ids []string)
 	Retry(path string)
 	Started(ctx context.Context, path string) error
@@ -211,6 +212,21 @@ func (b *Bricks) AwaitEnded(ctx context.Context, v *store.Volume, paths []string
 		}
 	}
 	return nil
+}
+
+// Forget waits until a discarded brick has ended, also one that an earlier daemon started, and removes its files
+// outside its directory.
+func (b *Bricks) Forget(ctx context.Context, x *store.Discard) error {
+	ctx, cancel := context.WithTimeout(ctx, StartTime)
+	defer cancel()
+	spec := brickproc.Spec{Volume: x.Volume, VolumeID: x.VolumeID, Host: x.Host, Path: x.Path}
+	b.Drive()
+	b.procs.StopStray(spec)
+	if err := b.procs.Gone(ctx, x.Path); err != nil {
+		return fmt.Errorf("brick %s has not stopped yet: %w", x.Name(), err)
+	}
+	b.procs.RemoveFiles(spec)
+	return b.ports.Forget(x.Path)
 }
 
 // volfile answers mgmt.Volfile.

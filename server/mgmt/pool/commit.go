@@ -33,7 +33,7 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 		r := p.commitOnce(trying, c)
 		switch {
 		case r.Refusal != "":
-			return 0, mgmt.Errorf("%s", r.Refusal)
+			return 0, refusal{mgmt.Errorf("%s", r.Refusal)}
 		case !r.NotLeader && r.Unknown == "":
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
@@ -52,6 +52,14 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 		}
 	}
 }
+
+// refusal is the error of a command that does not fit the state.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
+
+// Refused tells whether an error of Commit says that the command did not fit the state. Then nothing was changed.
+func Refused(err error) bool { return errors.As(err, new(refusal)) }
 
 // CatchUp waits until this node's state has everything that the leader's has. Otherwise a command that is given here
 // would be checked against a state that lacks what was done on another node just before.

@@ -53,9 +53,13 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 			return nil, err
 		}
 	}
+	next, after, err := s.withRoom(v, c)
+	if err != nil {
+		return nil, err
+	}
 	numbers := v.SetNumbers()
-	return s.with(v, func(v *Volume) {
-		v.Bricks, v.Replica, v.Arbiter, v.Graph = c.After, c.Replica, c.Arbiter, c.Graph
+	return next.with(v, func(v *Volume) {
+		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
 		v.Options = setOptions(v.Options, c.Options)
 		if len(c.Sets) > 0 {
 			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))

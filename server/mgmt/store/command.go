@@ -27,6 +27,17 @@ type Command struct {
 	ChangeJob    *ChangeJob    `json:"changeJob,omitempty"`
 	SetClient    *Client       `json:"setClient,omitempty"`
 	RemoveClient string        `json:"removeClient,omitempty"` // its name
+
+	AddDevice        *Device        `json:"addDevice,omitempty"`
+	ResizeDevice     *ResizeDevice  `json:"resizeDevice,omitempty"`
+	RemoveDevice     string         `json:"removeDevice,omitempty"` // its ID
+	SetLabels        *SetLabels     `json:"setLabels,omitempty"`
+	Reserve          *Reservation   `json:"reserve,omitempty"`
+	Cancel           string         `json:"cancel,omitempty"`        // a Reservation's Order
+	DestroyVolume    string         `json:"destroyVolume,omitempty"` // its ID; it may be started
+	Cleared          *Discard       `json:"cleared,omitempty"`
+	SetHeketiCluster *HeketiCluster `json:"setHeketiCluster,omitempty"`
+	SetHeketiNode    *HeketiNode    `json:"setHeketiNode,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.
@@ -103,6 +114,33 @@ func (s *State) apply(c *Command) (*State, error) {
 		next.Clients = withoutClient(s.Clients, c.RemoveClient)
 		return next, nil
 	}
+	return s.applyToDevices(c)
+}
+
+// applyToDevices is apply for the commands of provisioning.
+func (s *State) applyToDevices(c *Command) (*State, error) {
+	switch {
+	case c.AddDevice != nil:
+		return s.addDevice(c.AddDevice)
+	case c.ResizeDevice != nil:
+		return s.resizeDevice(c.ResizeDevice)
+	case c.RemoveDevice != "":
+		return s.removeDevice(c.RemoveDevice)
+	case c.SetLabels != nil:
+		return s.setLabels(c.SetLabels)
+	case c.Reserve != nil:
+		return s.reserve(c.Reserve)
+	case c.Cancel != "":
+		return s.cancel(c.Cancel), nil
+	case c.DestroyVolume != "":
+		return s.without(s.VolumeWithID(c.DestroyVolume)), nil
+	case c.Cleared != nil:
+		return s.cleared(c.Cleared), nil
+	case c.SetHeketiCluster != nil:
+		return s.setHeketiCluster(*c.SetHeketiCluster), nil
+	case c.SetHeketiNode != nil:
+		return s.setHeketiNode(c.SetHeketiNode)
+	}
 	return nil, errors.New("the log entry is of a newer version of gofs")
 }
 
@@ -126,8 +164,11 @@ func (s *State) create(v *Volume) (*State, error) {
 			return nil, err
 		}
 	}
+	if err := s.checkReserved(v); err != nil {
+		return nil, err
+	}
 	next := s.clone()
-	next.Volumes[v.Name] = v
+	next.Volumes[v.Name], next.Reservations = v, drop(s.Reservations, v.Name)
 	return next, nil
 }
 
@@ -167,9 +208,7 @@ func (s *State) remove(c *VolumeChange) (*State, error) {
 	if v.Status == Started {
 		return nil, refuse("Volume %s has been started.Volume needs to be stopped before deletion.", v.Name)
 	}
-	next := s.withJob(v, nil)
-	delete(next.Volumes, v.Name)
-	return next, nil
+	return s.without(v), nil
 }
 
 func (s *State) setOptions(c *SetOptions) (*State, error) {

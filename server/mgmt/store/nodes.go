@@ -47,7 +47,10 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	if len(s.BricksOn(c.UUID)) > 0 {
 		return nil, HostsBricks(c.Name)
 	}
-	next := s.clone()
+	next, err := s.withoutDevicesOf(c.UUID)
+	if err != nil {
+		return nil, err
+	}
 	delete(next.Nodes, c.UUID)
 	next.Removed = maps.Clone(s.Removed)
 	if next.Removed == nil {

@@ -22,6 +22,13 @@ type State struct {
 	Clients []Client           `json:"clients,omitempty"` // machines outside the pool that were invited, by name
 	Removed map[string]int     `json:"removed"`           // nodes that were taken out of the pool, by UUID, and their Life
 	Recent  []string           `json:"recent"`            // IDs of the newest commands, to know one that comes again
+
+	Devices       map[string]*Device      `json:"devices,omitempty"`      // by ID; each immutable too
+	NodeLabels    map[string]Labels       `json:"nodeLabels,omitempty"`   // by the nodes' UUIDs
+	Reservations  map[string]*Reservation `json:"reservations,omitempty"` // by the name of their volume
+	Discards      []Discard               `json:"discards,omitempty"`
+	HeketiCluster HeketiCluster           `json:"heketiCluster,omitzero"`
+	HeketiNodes   map[string]HeketiNode   `json:"heketiNodes,omitempty"` // by UUID
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.
@@ -115,6 +122,8 @@ type Volume struct {
 	Sets []int `json:"sets,omitempty"`
 	// LastSet is the highest number that a replica set ever had, if Sets is set. None is given twice.
 	LastSet int `json:"lastSet,omitempty"`
+	// Provision is nil if the bricks were named by hand.
+	Provision *Provision `json:"provision,omitempty"`
 }
 
 // SetNumbers are the numbers of the replica sets.
@@ -177,6 +186,10 @@ type Brick struct {
 	// Waits: clients do not know the brick yet. The copies that are complete would be no quorum with it. Joins is set,
 	// too.
 	Waits bool `json:"waits,omitempty"`
+	// Device is the ID of the device on which the pool has made the brick; "": it was named by hand.
+	Device string `json:"device,omitempty"`
+	// Size is its part of a provisioned volume in bytes: promised on the device, and the limit of all but arbiters.
+	Size uint64 `json:"size,omitempty"`
 }
 
 // Name is the brick as users write it.
@@ -212,10 +225,11 @@ const (
 // Names returns the volumes' names, sorted.
 func (s *State) Names() []string { return slices.Sorted(maps.Keys(s.Volumes)) }
 
-// clone returns a copy whose maps may be changed.
+// clone returns a copy whose Nodes and Volumes may be changed.
 func (s *State) clone() *State {
-	return &State{Nodes: maps.Clone(s.Nodes), Volumes: maps.Clone(s.Volumes), Jobs: s.Jobs, Options: s.Options,
-		Clients: s.Clients, Removed: s.Removed, Recent: s.Recent}
+	c := *s
+	c.Nodes, c.Volumes = maps.Clone(s.Nodes), maps.Clone(s.Volumes)
+	return &c
 }
 
 // with returns a copy of s in which change has been made to a copy of volume v.
@@ -247,6 +261,9 @@ func (v *Volume) Option(key string) (string, bool) {
 	}
 	return "", false
 }
+
+// SetOptions sets options of a volume that is not in a State yet.
+func (v *Volume) SetOptions(set []Option) { v.Options = setOptions(v.Options, set) }
 
 // IsArbiter tells whether brick i is an arbiter.
 func (v *Volume) IsArbiter(i int) bool {

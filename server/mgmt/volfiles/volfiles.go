@@ -32,7 +32,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 // Brick is a brick as volgen wants it.
 func Brick(b *store.Brick) volgen.Brick {
 	return volgen.Brick{ID: b.ID, Host: b.Host, Path: b.Path, Node: b.Node, Disk: b.Disk, Hidden: b.Hidden(),
-		Shunned: b.Shunned()}
+		Shunned: b.Shunned(), Size: b.Size}
 }
 
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by

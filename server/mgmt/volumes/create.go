@@ -16,7 +16,7 @@ import (
 // create makes a volume. The bricks' directories are marked as the volume's before it is in the configuration. Whatever
 // fails, they are left as they were.
 func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeReply, error) {
-	if err := checkName(q.Name); err != nil {
+	if err := CheckName(q.Name); err != nil {
 		return nil, err
 	}
 	if err := vs.pool.CatchUp(ctx); err != nil {
@@ -49,8 +49,8 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil
 }
 
-// checkName repeats what the command line checks, for other clients.
-func checkName(name string) error {
+// CheckName repeats what the command line checks, for other clients.
+func CheckName(name string) error {
 	bad := func(r rune) bool {
 		return r != '-' && r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 	}
@@ -87,10 +87,16 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 		v.Bricks = append(v.Bricks, store.Brick{Node: node, Host: host, Path: dir,
 			ID: fmt.Sprintf("%s-client-%d", v.Name, i)})
 	}
-	for _, o := range volgen.Created(v.Replica) {
-		v.Options = append(v.Options, store.Option{Key: o[0], Value: o[1]})
-	}
+	v.Options = FirstOptions(v.Replica)
 	return v, nil
+}
+
+// FirstOptions are those that a new volume with this replica count has.
+func FirstOptions(replica int) (out []store.Option) {
+	for _, o := range volgen.Created(replica) {
+		out = append(out, store.Option{Key: o[0], Value: o[1]})
+	}
+	return out
 }
 
 // splitBrick reads host:/path.

@@ -24,21 +24,9 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if err != nil {
 		return nil, err
 	}
-	g := volfiles.Definition(v)
 	c := &store.SetOptions{Name: q.Name}
-	for _, o := range q.Options {
-		key, value, err := volgen.Check(g, o.Key, o.Value)
-		if err == nil && key == "auth.reject" {
-			err = knownHosts(ctx, value)
-		}
-		if err != nil {
-			return nil, mgmt.Errorf("%v", err)
-		}
-		c.Options = append(c.Options, store.Option{Key: key, Value: value})
-		g.Options[key] = value
-	}
-	if err := volgen.CheckTogether(g); err != nil {
-		return nil, mgmt.Errorf("%v", err)
+	if c.Options, err = CheckSet(ctx, v, q.Options); err != nil {
+		return nil, err
 	}
 	if err := vs.checkEncrypts(ctx, v, c.Options); err != nil {
 		return nil, err
@@ -47,7 +35,9 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 		return nil, err
 	}
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
-	if volgen.CountMissing(g) {
+	after := *v
+	after.SetOptions(c.Options)
+	if volgen.CountMissing(volfiles.Definition(&after)) {
 		r.Notes = append(r.Notes, "cluster.quorum-type fixed means auto until cluster.quorum-count is set")
 	}
 	return r, nil
@@ -69,6 +59,26 @@ func (vs *Volumes) checkEncrypts(ctx context.Context, v *store.Volume, set []sto
 		}
 	}
 	return nil
+}
+
+// CheckSet returns options as they are stored, or why v cannot have them.
+func CheckSet(ctx context.Context, v *store.Volume, options []mgmt.Option) (out []store.Option, _ error) {
+	g := volfiles.Definition(v)
+	for _, o := range options {
+		key, value, err := volgen.Check(g, o.Key, o.Value)
+		if err == nil && key == "auth.reject" {
+			err = knownHosts(ctx, value)
+		}
+		if err != nil {
+			return nil, mgmt.Errorf("%v", err)
+		}
+		out = append(out, store.Option{Key: key, Value: value})
+		g.Options[key] = value
+	}
+	if err := volgen.CheckTogether(g); err != nil {
+		return nil, mgmt.Errorf("%v", err)
+	}
+	return out, nil
 }
 
 // notesOfIdle tells in one line which options change nothing. It also tells why, if the reason is the same for all.

@@ -121,7 +121,7 @@ func (vs *Volumes) stop(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRep
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, err
 }
 
-// delete forgets a stopped volume. The bricks keep their content and the volume's mark.
+// delete forgets a stopped volume. Bricks named by hand keep their content and the volume's mark.
 func (vs *Volumes) delete(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeReply, error) {
 	v, err := vs.current(ctx, q.Name)
 	if err != nil {
@@ -155,6 +155,9 @@ func (vs *Volumes) info(_ context.Context, q *mgmt.NameReq) ([]mgmt.Volume, erro
 func describe(s *store.State, v *store.Volume) mgmt.Volume {
 	r := mgmt.Volume{Name: v.Name, ID: v.ID, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
 		Transport: v.Transport}
+	if p := v.Provision; p != nil {
+		r.Size, r.Created, r.Source = v.Size(), p.Created, p.Source
+	}
 	for i := range v.Bricks {
 		r.Bricks = append(r.Bricks, bricks.Describe(v, i))
 	}

@@ -1,0 +1,218 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+func deviceCommands() []command {
+	return []command{
+		{pattern: "device add <DEVICE> [zone <ZONE>] [tag <TAG>]... [size <SIZE>] [wipe] [force]",
+			help: "let the pool make bricks in the directory, or on the raw disk, HOST:/PATH", run: (*cli).deviceAdd},
+		{pattern: "device disable <DEVICE>",
+			help: "make no new bricks on a device", run: deviceState("disable", mgmt.Disabled)},
+		{pattern: "device drain <DEVICE>",
+			help: "disable a device and replace its bricks by new ones on others", long: true, run: (*cli).deviceDrain},
+		{pattern: "device enable <DEVICE>",
+			help: "make new bricks on a device again", run: deviceState("enable", mgmt.Enabled)},
+		{pattern: "device list",
+			help: "list the devices with their room", run: (*cli).deviceList},
+		{pattern: "device remove <DEVICE> [force]",
+			help: "forget a device that has no bricks", run: (*cli).deviceRemove},
+		{pattern: "device set <DEVICE> [tag <TAG>]... [untag <TAG>]...",
+			help: "give a device tags, KEY=VALUE, or take them away", run: (*cli).deviceSet},
+	}
+}
+
+// clauses are the words behind a command's name, with their values.
+type clauses map[string][]string
+
+// parseClauses reads a name, and then words in any order. Each of valued is followed by its value, switches are not.
+func parseClauses(args []string, valued, switches string) (name string, _ clauses, _ error) {
+	if len(args) == 0 {
+		return "", nil, usage{}
+	}
+	out := clauses{}
+	for name, args = args[0], args[1:]; len(args) > 0; args = args[1:] {
+		switch word := args[0]; {
+		case slices.Contains(strings.Fields(switches), word):
+			out[word] = append(out[word], word)
+		case !slices.Contains(strings.Fields(valued), word):
+			return "", nil, usage{"unrecognized word: " + word}
+		case len(args) < 2:
+			return "", nil, usage{word + " needs a value"}
+		default:
+			out[word], args = append(out[word], args[1]), args[1:]
+		}
+	}
+	return name, out, nil
+}
+
+func (c clauses) has(word string) bool { return c[word] != nil }
+
+// value is the last value of a word, "" if it has none.
+func (c clauses) value(word string) string {
+	if !c.has(word) {
+		return ""
+	}
+	return c[word][len(c[word])-1]
+}
+
+func (c clauses) tags() mgmt.TagChange {
+	change := mgmt.TagChange{Delete: c["untag"], Set: map[string]string{}}
+	for _, tag := range c["tag"] {
+		key, value, _ := strings.Cut(tag, "=")
+		change.Set[key] = value
+	}
+	return change
+}
+
+// size reads a word's value as bytes, 0 if it has none. 10G, 10GB, 10Gi and 10GiB are the same.
+func (c clauses) size(word string) (uint64, error) {
+	n, ok := xlator.ParseSize(strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(c.value(word)), "B"), "I"))
+	if c.has(word) && (!ok || n == 0) {
+		return 0, usage{fmt.Sprintf("%q is no size: write 500M, 10G or 1.5T", c.value(word))}
+	}
+	return n, nil
+}
+
+// outcome prints how a command without a result ended.
+func (c *cli) outcome(command string, result any, err error) error {
+	return c.plainly(result, command+": success", command+": failed: ", err)
+}
+
+func (c *cli) deviceAdd(ctx context.Context, args []string) error {
+	name, with, err := parseClauses(args, "zone tag size", "wipe force")
+	size, bad := with.size("size")
+	if err := cmp.Or(err, bad); err != nil {
+		return err
+	}
+	node, err := mgmt.NodeInfo.Call(ctx, c.conn, nil)
+	if err != nil {
+		return err
+	}
+	if err := checkBricks([]string{name}, node.Host); err != nil && strings.Contains(name, ":/") {
+		return err
+	}
+	if with.has("wipe") && !c.ask("All data on "+name+" will be destroyed. Do you want to continue?") {
+		return nil
+	}
+	r, err := mgmt.DeviceAdd.Call(ctx, c.conn, &mgmt.DeviceAddReq{Device: name, Zone: with.value("zone"),
+		Tags: with.tags().Set, Size: size, Force: with.has("force"), Wipe: with.has("wipe")})
+	return c.outcome("device add", r, err)
+}
+
+// deviceState makes the command that gives a device a state.
+func deviceState(verb, state string) func(*cli, context.Context, []string) error {
+	return func(c *cli, ctx context.Context, args []string) error {
+		if len(args) != 1 {
+			return usage{}
+		}
+		q := &mgmt.DeviceSetReq{Device: args[0], State: state}
+		return c.outcome("device "+verb, nil, mgmt.DeviceSet.Do(ctx, c.conn, q))
+	}
+}
+
+func (c *cli) deviceSet(ctx context.Context, args []string) error {
+	name, with, err := parseClauses(args, "tag untag", "")
+	if len(with) == 0 {
+		return cmp.Or(err, error(usage{}))
+	}
+	q := &mgmt.DeviceSetReq{Device: name, Tags: with.tags()}
+	return c.outcome("device set", nil, mgmt.DeviceSet.Do(ctx, c.conn, q))
+}
+
+func (c *cli) peerSet(ctx context.Context, args []string) error {
+	host, with, err := parseClauses(args, "zone tag untag", "enabled disabled")
+	if len(with) == 0 {
+		return cmp.Or(err, error(usage{}))
+	}
+	q := &mgmt.PeerSetReq{Host: host, Zone: with.value("zone"), Tags: with.tags(),
+		State: cmp.Or(with.value(mgmt.Disabled), with.value(mgmt.Enabled))}
+	return c.outcome("peer label", nil, mgmt.PeerSet.Do(ctx, c.conn, q))
+}
+
+func (c *cli) deviceDrain(ctx context.Context, args []string) error {
+	if len(args) != 1 {
+		return usage{}
+	}
+	err := mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+	return c.plainly(nil, "device drain: success: the new bricks are being filled; see 'gofs job list'",
+		"device drain: failed: ", err)
+}
+
+func (c *cli) deviceRemove(ctx context.Context, args []string) error {
+	name, with, err := parseClauses(args, "", "force")
+	if err != nil {
+		return err
+	}
+	q := &mgmt.DeviceRemoveReq{Device: name, Force: with.has("force")}
+	return c.outcome("device remove", nil, mgmt.DeviceRemove.Do(ctx, c.conn, q))
+}
+
+func (c *cli) deviceList(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	list, err := mgmt.DeviceList.Call(ctx, c.conn, nil)
+	if done, ended := c.report(list, err, func() error { return devicesXML(list).print(c.stdout) }); done {
+		return ended
+	} else if err != nil {
+		return err
+	}
+	table, notes := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0), ""
+	fmt.Fprintln(table, "Device\tZone\tState\tSize\tPromised\tFree\tBricks\tTags")
+	for _, d := range list {
+		name := d.Host + ":" + d.Path
+		if d.Problem != "" {
+			d.State, notes = "offline", notes+name+": "+d.Problem+"\n"
+		}
+		for _, stray := range d.Strays {
+			notes += d.Host + ":" + stray + " is a brick of no volume; remove it if its files are not needed\n"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", name, cmp.Or(d.Zone, "-"), d.State,
+			mgmt.FormatSize(d.Size), mgmt.FormatSize(d.Promised), mgmt.FormatSize(d.Free), d.Bricks,
+			cmp.Or(tagText(d.Tags), "-"))
+	}
+	err = table.Flush()
+	fmt.Fprint(c.stderr, notes)
+	return err
+}
+
+func tagText(tags map[string]string) string {
+	var out []string
+	for _, key := range slices.Sorted(maps.Keys(tags)) {
+		out = append(out, strings.TrimSuffix(key+"="+tags[key], "="))
+	}
+	return strings.Join(out, ",")
+}
+
+func devicesXML(list []mgmt.Device) *xmlText {
+	x := newXML(nil)
+	x.open("devices")
+	for _, d := range list {
+		x.open("device")
+		for _, l := range []struct {
+			name  string
+			value any
+		}{{"id", d.ID}, {"hostname", d.Host}, {"path", d.Path}, {"zone", d.Zone}, {"state", d.State},
+			{"problem", d.Problem}, {"size", d.Size}, {"promised", d.Promised}, {"free", d.Free},
+			{"brickCount", d.Bricks}, {"tags", tagText(d.Tags)}} {
+			x.leaf(l.name, l.value)
+		}
+		for _, stray := range d.Strays {
+			x.leaf("stray", stray)
+		}
+		x.close("device")
+	}
+	x.close("devices")
+	return x
+}

@@ -1,0 +1,102 @@
+package mgmt
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Calls between daemons about devices. Index in a request is the entry of the log that the node must have first.
+var (
+	// MemberClaimDevice checks and marks a directory, or formats and mounts a raw disk.
+	MemberClaimDevice = Method[ClaimReq, *Claim]{"peer claim device", Members}
+	// MemberReleaseDevice takes the mark from a device that the pool has forgotten.
+	MemberReleaseDevice = Method[ReleaseReq, None]{"peer release device", Members}
+	// MemberDevices tells what the disks of a node's devices say, by the devices' IDs.
+	MemberDevices = Method[SurveyReq, map[string]Survey]{"peer devices", Members}
+	// MemberMakeBricks does one step for a node's reserved bricks.
+	MemberMakeBricks = Method[MakeReq, None]{"peer make bricks", Members}
+)
+
+// AskFreeze keeps the directory of a provisioned brick from changing, while it is cloned.
+var AskFreeze = Method[FreezeAsk, None]{"freeze", Root}
+
+// ClaimReq is DeviceAddReq for the device's node.
+type ClaimReq struct {
+	Index uint64 `json:"index"`
+	Path  string `json:"path"`
+	Force bool   `json:"force,omitempty"`
+	Wipe  bool   `json:"wipe,omitempty"`
+}
+
+// A Claim is a directory that is ready to be a device.
+type Claim struct {
+	ID        string `json:"id"`
+	Dir       string `json:"dir"`
+	Raw       bool   `json:"raw,omitempty"`
+	Total     uint64 `json:"total"`     // bytes of its filesystem
+	Available uint64 `json:"available"` // bytes that volumes could store there
+}
+
+// ReleaseReq ends a Claim.
+type ReleaseReq struct {
+	Index uint64 `json:"index"`
+	Claim
+}
+
+// SurveyReq asks a node to look at its disks.
+type SurveyReq struct {
+	Index  uint64 `json:"index"`
+	Strays bool   `json:"strays,omitempty"` // also for Survey.Strays
+}
+
+// A Survey is what the disk of a device says; see Device and Claim.
+type Survey struct {
+	Problem   string   `json:"problem,omitempty"`
+	Available uint64   `json:"available"`
+	Strays    []string `json:"strays,omitempty"`
+}
+
+// Steps of MakeReq, in their order. Only clones need more than the first.
+const (
+	MakeRoot    = "root"    // the empty directory
+	MakeDraft   = "draft"   // copy what rests, while the source is in use
+	MakeCopy    = "copy"    // copy the remainder, while the source is frozen
+	MakeDurable = "durable" // put the copy on the disk
+)
+
+// MakeReq names a reservation, and a step for its bricks.
+type MakeReq struct {
+	Index  uint64 `json:"index"`
+	Volume string `json:"volume"`
+	Order  string `json:"order"`
+	Step   string `json:"step"`
+	GID    uint32 `json:"gid,omitempty"`
+	Source string `json:"source,omitempty"` // the volume that is cloned
+}
+
+// Steps of FreezeAsk, in their order. The last two fail if the brick has thawed in between.
+const (
+	FreezeGather = "gather" // clients send what they have answered early
+	FreezeBegin  = "begin"
+	FreezeRenew  = "renew"
+	FreezeEnd    = "end"
+)
+
+// FreezeTime is how long a brick stays frozen without news.
+const FreezeTime = 10 * time.Second
+
+// FreezeAsk is one step of a freeze. Several may overlap.
+type FreezeAsk struct {
+	Order string `json:"order"` // names the freeze
+	Step  string `json:"step"`
+}
+
+// FormatSize writes bytes for a person: 512B, 10GiB, 1.5TiB.
+func FormatSize(bytes uint64) string {
+	n, units := float64(bytes), []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
+	for ; n >= 1024; units = units[1:] {
+		n /= 1024
+	}
+	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + units[0]
+}

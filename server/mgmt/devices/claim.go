@@ -1,0 +1,149 @@
+package devices
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/pkg/xattr"
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// keptShare is the part of a filesystem that is not promised. Bricks keep 1 % free, and have files of their own.
+const keptShare = 50
+
+// measure returns the size of the filesystem of dir, and how much more volumes could store there, in bytes.
+func measure(dir string) (total, available uint64, err error) {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return 0, 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	total, available = st.Blocks*uint64(st.Frsize), st.Bavail*uint64(st.Frsize)
+	return total, available - min(available, total/keptShare), nil
+}
+
+// claim answers mgmt.MemberClaimDevice. What has a device's mark keeps its ID, so a claim can be repeated.
+func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, err error) {
+	if err := ds.pool.Await(ctx, q.Index); err != nil {
+		return nil, err
+	}
+	ds.claiming.Lock()
+	defer ds.claiming.Unlock()
+	path, err := filepath.EvalSymlinks(q.Path)
+	var st unix.Stat_t
+	if err == nil {
+		err = unix.Stat(path, &st)
+	}
+	switch {
+	case err != nil:
+		return nil, mgmt.BadRequest("%s cannot be used (%v); name a directory or a disk that exists", q.Path, err)
+	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
+		r, err = ds.claimDisk(ctx, path, q.Wipe)
+	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
+		r, err = ds.claimDirectory(path, q.Force)
+	default:
+		return nil, mgmt.BadRequest("%s is neither a directory nor a disk", q.Path)
+	}
+	if err == nil && markOf(r.Dir) != r.ID {
+		err = durable.WriteFile(filepath.Join(r.Dir, markFile), []byte(r.ID+"\n"), 0o600)
+	}
+	if err == nil {
+		r.Total, r.Available, err = measure(r.Dir)
+	}
+	return r, err
+}
+
+func (ds *Devices) claimDirectory(dir string, force bool) (*mgmt.Claim, error) {
+	id, err := fop.ParseGFID(markOf(dir))
+	if err != nil {
+		id = fop.NewGFID()
+	}
+	r := &mgmt.Claim{ID: id.String(), Dir: dir}
+	if ds.pool.State().Devices[r.ID] != nil {
+		return r, nil // the node that asks says so
+	}
+	if err := ds.checkFit(dir); err != nil || force {
+		return r, err
+	}
+	return r, ds.checkAlone(dir)
+}
+
+// longestDir leaves room in the names of pid files and logs, which hold the path of a brick.
+const longestDir = 140
+
+// checkFit refuses a directory that cannot hold bricks.
+func (ds *Devices) checkFit(dir string) error {
+	if dir == "/" || len(dir) > longestDir || strings.ContainsAny(dir, " \t\n\"`") {
+		return mgmt.BadRequest("%q cannot be a device: its path is not /, has no blanks or quotes, and %d bytes at "+
+			"most", dir, longestDir)
+	}
+	for d := dir; d != "/"; d = filepath.Dir(d) {
+		if isBrick(d) {
+			return mgmt.BadRequest("%s is already part of a volume; name another directory", d)
+		}
+	}
+	for _, d := range ds.own(ds.pool.State()) {
+		if strings.HasPrefix(dir+"/", d.Dir+"/") || strings.HasPrefix(d.Dir, dir+"/") {
+			return mgmt.BadRequest("%s is, holds or is inside of device %s; name another directory", dir, d.Name())
+		}
+	}
+	const probe = "trusted.glusterfs.test"
+	if err := xattr.LSet(dir, probe, []byte("working")); err != nil {
+		return mgmt.BadRequest("%s takes no extended attributes (%v); use XFS or ext4", dir, errors.Unwrap(err))
+	}
+	return xattr.LRemove(dir, probe)
+}
+
+// checkAlone refuses a directory whose room others use too: what is promised there might not be there.
+func (ds *Devices) checkAlone(dir string) error {
+	const override = "; name an empty directory on a disk of its own, or add 'force'"
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), markFile) {
+			return mgmt.BadRequest("%s has data (%s)"+override, dir, e.Name())
+		}
+	}
+	if sameFilesystem(dir, "/") {
+		return mgmt.BadRequest("%s is on the root filesystem"+override, dir)
+	}
+	for _, d := range ds.own(ds.pool.State()) {
+		if sameFilesystem(dir, d.Dir) {
+			return mgmt.BadRequest("%s is on the filesystem of device %s"+override, dir, d.Name())
+		}
+	}
+	return nil
+}
+
+func sameFilesystem(a, b string) bool {
+	var sa, sb unix.Stat_t
+	return unix.Stat(a, &sa) == nil && unix.Stat(b, &sb) == nil && sa.Dev == sb.Dev
+}
+
+// release answers mgmt.MemberReleaseDevice. A raw disk keeps its filesystem.
+func (ds *Devices) release(ctx context.Context, q *mgmt.ReleaseReq) error {
+	if err := ds.pool.Await(ctx, q.Index); err != nil {
+		return err
+	}
+	ds.claiming.Lock()
+	defer ds.claiming.Unlock()
+	if ds.pool.State().Devices[q.ID] != nil || markOf(q.Dir) != q.ID {
+		return nil
+	}
+	if err := os.Remove(filepath.Join(q.Dir, markFile)); err != nil || !q.Raw {
+		return err
+	}
+	if err := unix.Unmount(q.Dir, 0); err != nil {
+		return &fs.PathError{Op: "umount", Path: q.Dir, Err: err}
+	}
+	return os.Remove(q.Dir)
+}

@@ -1,0 +1,81 @@
+package devices
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pkg/xattr"
+
+	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// servedDir is in the .glusterfs of a brick from its first start on.
+const servedDir = "staging"
+
+// errForeign: the directory at a discard's path is not what the state means.
+var errForeign = errors.New("it cannot be proven to be the discarded brick")
+
+// clear removes a discarded brick, and gives its room back. A directory that is something else stays, as a stray.
+func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard) error {
+	done, ok := ds.take(x.Path)
+	if !ok {
+		return nil // it is still being made
+	}
+	defer done()
+	if err := checkPresent(d); err != nil {
+		return err
+	}
+	if err := ds.bricks.Forget(ctx, x); err != nil {
+		return err
+	}
+	switch err := remove(x); {
+	case errors.Is(err, errForeign):
+		ds.log.Warn("a directory is kept", "brick", x.Path, "volume", x.Volume, "reason", err)
+	case err != nil:
+		return fmt.Errorf("removing brick %s: %w", x.Path, err)
+	default:
+		ds.log.Info("removed a discarded brick", "brick", x.Path, "volume", x.Volume)
+	}
+	_, err := ds.pool.Commit(ctx, &store.Command{Cleared: x})
+	return err
+}
+
+// remove removes the directory of x if it has the volume's mark, which goes last.
+//
+// After cluster recover the state may be so old that it has a volume in use as a mere reservation. So an Unused brick
+// that has ever served is kept.
+func remove(x *store.Discard) error {
+	want, err := fop.ParseGFID(x.VolumeID)
+	if err != nil {
+		return errForeign
+	}
+	id, err := xattr.LGet(x.Path, volumeIDAttr)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case errors.Is(err, xattr.ENOATTR):
+		if entries, err := os.ReadDir(x.Path); err != nil || len(entries) > 1 ||
+			len(entries) == 1 && entries[0].Name() != dotName {
+			return errForeign
+		}
+	case err != nil:
+		return err
+	case !bytes.Equal(id, want[:]):
+		return errForeign
+	}
+	_, err = os.Lstat(filepath.Join(x.Path, dotName, servedDir))
+	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) {
+		return errForeign
+	}
+	if err := os.RemoveAll(x.Path); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(x.Path))
+}

@@ -1,0 +1,199 @@
+// Package devices is what a daemon does for the devices of its own node. It claims disks, makes and copies the
+// directories of reserved bricks, and removes those of discarded ones.
+//
+// A node's state may be old or lost. So a directory is never removed because the state lacks it, but only if the state
+// names it as a store.Discard and the disk agrees (clear.go). No path is given to two bricks, ever.
+package devices
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pkg/xattr"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+const (
+	// markFile is in a device's directory and holds its ID. Without it the disk is not mounted, or is another one.
+	markFile     = ".gofs-device"
+	volumeIDAttr = "trusted.glusterfs.volume-id"
+	// looking is the pause between two comparisons of the disks with a state that does not change.
+	looking = 2 * time.Second
+)
+
+// Devices are the devices of this node. All methods may be called concurrently.
+type Devices struct {
+	pool   *pool.Pool
+	bricks *bricks.Bricks
+	mounts string // the directory below which raw disks are mounted
+	log    *slog.Logger
+
+	claiming sync.Mutex // held while a disk is claimed, mounted or released
+
+	mu   sync.Mutex
+	busy map[string]bool // guarded by mu; the paths of bricks that are being made or removed
+}
+
+// New makes the Devices of a daemon, and adds to routes what it answers.
+func New(p *pool.Pool, b *bricks.Bricks, mounts string, routes mgmt.Routes, log *slog.Logger) *Devices {
+	ds := &Devices{pool: p, bricks: b, mounts: mounts, log: log, busy: map[string]bool{}}
+	mgmt.MemberClaimDevice.Handle(routes, ds.claim)
+	mgmt.MemberReleaseDevice.Handle(routes, mgmt.Done(ds.release))
+	mgmt.MemberDevices.Handle(routes, ds.survey)
+	mgmt.MemberMakeBricks.Handle(routes, mgmt.Done(ds.makeBricks))
+	return ds
+}
+
+// Run makes the disks follow the state until ctx ends.
+func (ds *Devices) Run(ctx context.Context) {
+	said := ""
+	for {
+		changed := ds.pool.Changed()
+		err := ds.reconcile(ctx)
+		if err != nil && err.Error() != said && ctx.Err() == nil {
+			ds.log.Warn("the devices are not as the pool wants them yet", "error", err)
+		}
+		said = fmt.Sprint(err)
+		select {
+		case <-changed:
+		case <-time.After(looking):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// reconcile mounts raw disks, tells the pool of filesystems that have grown, and removes discarded bricks.
+func (ds *Devices) reconcile(ctx context.Context) error {
+	var errs []error
+	s := ds.pool.State()
+	for _, d := range ds.own(s) {
+		errs = append(errs, ds.keepMounted(ctx, d), ds.followSize(ctx, d))
+	}
+	for _, x := range s.Discards {
+		if x.Node == ds.pool.Self() && ds.pool.Led() && ctx.Err() == nil {
+			errs = append(errs, ds.clear(ctx, s.Devices[x.Device], &x))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// own lists the devices of this node.
+func (ds *Devices) own(s *store.State) (out []*store.Device) {
+	for _, d := range s.DeviceList() {
+		if d.Node == ds.pool.Self() {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// totalSlack is by how many bytes a filesystem's size may vary without news: that of ZFS does so all the time.
+const totalSlack = 64 << 20
+
+func (ds *Devices) followSize(ctx context.Context, d *store.Device) error {
+	if err := checkPresent(d); err != nil || d.Total == 0 || !ds.pool.Led() {
+		return err
+	}
+	total, _, err := measure(d.Dir)
+	if err == nil && max(total, d.Total)-min(total, d.Total) > totalSlack {
+		_, err = ds.pool.Commit(ctx, &store.Command{ResizeDevice: &store.ResizeDevice{ID: d.ID, Total: total}})
+	}
+	return err
+}
+
+// markOf returns the ID of the device in dir; "": it is none.
+func markOf(dir string) string {
+	text, _ := os.ReadFile(filepath.Join(dir, markFile))
+	return strings.TrimSpace(string(text))
+}
+
+// checkPresent refuses a device whose directory does not show its disk.
+func checkPresent(d *store.Device) error {
+	if markOf(d.Dir) != d.ID {
+		return fmt.Errorf("the disk of device %s is not mounted at %s, or cannot be read", d.Name(), d.Dir)
+	}
+	return nil
+}
+
+// take marks a brick's directory as being worked on, unless it is already. Then done must be called.
+func (ds *Devices) take(path string) (done func(), ok bool) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	if ds.busy[path] {
+		return nil, false
+	}
+	ds.busy[path] = true
+	return func() {
+		ds.mu.Lock()
+		defer ds.mu.Unlock()
+		delete(ds.busy, path)
+	}, true
+}
+
+// survey answers mgmt.MemberDevices.
+func (ds *Devices) survey(ctx context.Context, q *mgmt.SurveyReq) (map[string]mgmt.Survey, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*pool.Attempt) // a node that stays behind must not delay each command
+	defer cancel()
+	if err := ds.pool.Await(ctx, q.Index); err != nil {
+		return nil, err
+	}
+	out := map[string]mgmt.Survey{}
+	for _, d := range ds.own(ds.pool.State()) {
+		var r mgmt.Survey
+		err := checkPresent(d)
+		if err == nil {
+			_, r.Available, err = measure(d.Dir)
+		}
+		if err == nil && q.Strays {
+			r.Strays, err = ds.strays(d)
+		}
+		if err != nil {
+			r.Problem = err.Error()
+		}
+		out[d.ID] = r
+	}
+	return out, nil
+}
+
+// strays lists the bricks on a device that the state does not know.
+func (ds *Devices) strays(d *store.Device) (out []string, err error) {
+	entries, err := os.ReadDir(d.Dir)
+	s, known := ds.pool.State(), map[string]bool{}
+	know := func(bricks ...store.Brick) {
+		for _, b := range bricks {
+			known[b.Path] = known[b.Path] || b.Node == d.Node
+		}
+	}
+	for _, v := range s.Volumes {
+		know(v.Bricks...)
+	}
+	for _, r := range s.Reservations {
+		know(r.Bricks...)
+	}
+	for _, x := range s.Discards {
+		know(x.Brick)
+	}
+	for _, e := range entries {
+		if path := filepath.Join(d.Dir, e.Name()); !known[path] && isBrick(path) {
+			out = append(out, path)
+		}
+	}
+	return out, err
+}
+
+func isBrick(dir string) bool {
+	_, err := xattr.LGet(dir, volumeIDAttr)
+	return err == nil
+}

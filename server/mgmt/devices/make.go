@@ -1,0 +1,95 @@
+package devices
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pkg/xattr"
+
+	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// makeBricks answers mgmt.MemberMakeBricks.
+func (ds *Devices) makeBricks(ctx context.Context, q *mgmt.MakeReq) error {
+	if err := ds.pool.Await(ctx, q.Index); err != nil {
+		return err
+	}
+	r, err := ds.reservation(q)
+	if err != nil {
+		return err
+	}
+	for i, b := range r.Bricks {
+		if b.Node != ds.pool.Self() {
+			continue
+		}
+		if err := ds.makeBrick(ctx, q, r, i); err != nil {
+			return fmt.Errorf("brick %s cannot be made: %w", b.Name(), err)
+		}
+	}
+	return nil
+}
+
+func (ds *Devices) reservation(q *mgmt.MakeReq) (*store.Reservation, error) {
+	if r := ds.pool.State().Reservations[q.Volume]; r != nil && r.Order == q.Order {
+		return r, nil
+	}
+	return nil, mgmt.Errorf("the room for volume %s was given back meanwhile; try again", q.Volume)
+}
+
+// makeBrick does one step for brick i of r.
+func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Reservation, i int) error {
+	b, s := r.Bricks[i], ds.pool.State()
+	done, ok := ds.take(b.Path)
+	if !ok {
+		return errors.New("its directory is being worked on")
+	}
+	defer done()
+	// A directory made after its discard was cleared would stay for ever. So the reservation is looked at again here.
+	if _, err := ds.reservation(q); err != nil {
+		return err
+	}
+	if err := checkPresent(s.Devices[b.Device]); err != nil {
+		return err
+	}
+	if q.Step == mgmt.MakeRoot {
+		return makeRoot(b.Path, r.VolumeID, q.GID)
+	}
+	source := s.Volumes[q.Source]
+	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != b.Node {
+		return fmt.Errorf("volume %s was changed meanwhile", q.Source)
+	}
+	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume}
+	switch q.Step {
+	case mgmt.MakeDraft:
+		return c.draft(ctx)
+	case mgmt.MakeCopy:
+		return c.copy(ctx)
+	case mgmt.MakeDurable:
+		return c.finish()
+	}
+	return fmt.Errorf("%q is no step", q.Step)
+}
+
+// makeRoot makes the empty directory of a brick, durably.
+func makeRoot(dir, volumeID string, gid uint32) error {
+	id, err := fop.ParseGFID(volumeID)
+	if err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	mode := fs.FileMode(0o755)
+	if gid != 0 {
+		mode = 0o775 | fs.ModeSetgid
+	}
+	return errors.Join(xattr.LSet(dir, volumeIDAttr, id[:]), os.Lchown(dir, 0, int(gid)), os.Chmod(dir, mode),
+		durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
+}

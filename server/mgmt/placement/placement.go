@@ -1,0 +1,273 @@
+// Package placement chooses the devices for the bricks of a volume. Everything here is a pure function.
+//
+// No two bricks of a replica set are on one node. They are in different zones where that is possible, and there on the
+// devices with the most room. A volume is one set if one is large enough. Else each set is as large as it can be.
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+const (
+	// LeastSize is the size of the smallest volume, and of the smallest replica set, in bytes.
+	LeastSize = 1 << 20
+	// MostSize keeps sums of sizes from overflowing.
+	MostSize = 1 << 56
+	// mostSets is how many replica sets one command makes at most.
+	mostSets = 32
+	// arbiterShare is how much smaller an arbiter is than a copy: it needs 1 KiB for a file of 64 KiB.
+	arbiterShare = 64
+	// arbiterTag says which bricks a device takes: "required" only arbiters, "disabled" only copies.
+	arbiterTag = "arbiter"
+)
+
+// A Brick is room on a device.
+type Brick struct {
+	Device string // its ID; "": the brick was named by hand
+	Size   uint64 // bytes
+}
+
+// A plan hands out the room of devices.
+type plan struct {
+	mgmt.Placement
+	all    map[string]*mgmt.Device // by ID; copies, whose Free shrinks
+	usable []*mgmt.Device          // those that may get new bricks
+}
+
+func newPlan(devices []mgmt.Device, rule mgmt.Placement) *plan {
+	p := &plan{Placement: rule, all: map[string]*mgmt.Device{}}
+	for _, d := range devices {
+		if p.all[d.ID] = &d; online(&d) && p.matches(&d) {
+			p.usable = append(p.usable, &d)
+		}
+	}
+	return p
+}
+
+func online(d *mgmt.Device) bool { return d.State == mgmt.Enabled && d.Problem == "" }
+
+// matches tells whether a device has the tags and the zone that are asked for.
+func (p *plan) matches(d *mgmt.Device) bool {
+	for _, condition := range p.Tags {
+		key, want, valued := strings.Cut(condition, "=")
+		key, not := strings.CutSuffix(key, "!")
+		if value, has := d.Tags[key]; (has && (!valued || value == want)) == not {
+			return false
+		}
+	}
+	return len(p.Zones) == 0 || slices.Contains(p.Zones, d.Zone)
+}
+
+// Place returns bricks for size bytes, set by set. rule.Replica is 1 or more. The error has code mgmt.CodeNoSpace.
+func Place(devices []mgmt.Device, rule mgmt.Placement, size uint64) ([]Brick, error) {
+	_, added, err := Grow(devices, rule, nil, size)
+	return added, err
+}
+
+// Capacity is the largest size that Place finds room for.
+func Capacity(devices []mgmt.Device, rule mgmt.Placement) uint64 {
+	_, placed := newPlan(devices, rule).addSets(MostSize)
+	return placed
+}
+
+// Grow finds room for more bytes: gains are what each of bricks gets on its device, added are new sets for the rest.
+// A rest under LeastSize is rounded up. The error has code mgmt.CodeNoSpace.
+func Grow(
+	devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, more uint64) (gains []uint64, added []Brick, _ error) {
+
+	p, left := newPlan(devices, rule), more
+	for set := range slices.Chunk(bricks, p.Replica) {
+		gain := largest(left, func(n uint64) bool { return p.canGain(set, n) })
+		for i, b := range set {
+			gains = append(gains, p.share(i, gain))
+			if d := p.all[b.Device]; d != nil {
+				d.Free -= p.share(i, gain)
+			}
+		}
+		left -= gain
+	}
+	added, placed := p.addSets(left)
+	if placed < left {
+		return nil, nil, p.noSpace(more, more-left+placed)
+	}
+	return gains, added, nil
+}
+
+// Replace returns the device for a brick in place of brick i of a set. others has the node and zone of the set's other
+// bricks. The error has code mgmt.CodeNoSpace.
+func Replace(devices []mgmt.Device, rule mgmt.Placement, others []*mgmt.Device, i int, size uint64) (string, error) {
+	p := newPlan(devices, rule)
+	if d := p.next(others, i, size); d != nil {
+		return d.ID, nil
+	}
+	return "", noSpace("no enabled device apart from the other copies has %s free; add one", mgmt.FormatSize(size))
+}
+
+// largest returns the largest n up to most that fits, or 0. What is smaller than a number that fits must fit too.
+func largest(most uint64, fits func(n uint64) bool) uint64 {
+	if fits(most) {
+		return most
+	}
+	low := uint64(0)
+	for high := most; high-low > 1; {
+		if middle := low + (high-low)/2; fits(middle) {
+			low = middle
+		} else {
+			high = middle
+		}
+	}
+	return low
+}
+
+func (p *plan) isArbiter(i int) bool { return i >= p.Replica-p.Arbiter }
+
+// share is the size of brick i of a set that holds size bytes.
+func (p *plan) share(i int, size uint64) uint64 {
+	if p.isArbiter(i) {
+		return (size + arbiterShare - 1) / arbiterShare
+	}
+	return size
+}
+
+// canGain tells whether the devices of a set have room for n bytes more.
+func (p *plan) canGain(set []Brick, n uint64) bool {
+	for i, b := range set {
+		if d := p.all[b.Device]; d != nil && d.Free < p.share(i, n) {
+			return false
+		}
+	}
+	return true
+}
+
+// addSets takes room for new sets until they hold size bytes, or there is no more.
+func (p *plan) addSets(size uint64) (bricks []Brick, placed uint64) {
+	for sets := 0; sets < mostSets && placed < size; sets++ {
+		n := largest(max(size-placed, LeastSize), func(n uint64) bool { return p.set(n) != nil })
+		if n < LeastSize {
+			break
+		}
+		for i, d := range p.set(n) {
+			d.Free -= p.share(i, n)
+			bricks = append(bricks, Brick{d.ID, p.share(i, n)})
+		}
+		placed += n
+	}
+	return bricks, placed
+}
+
+// set chooses the devices of a set that holds size bytes; nil: there are none.
+func (p *plan) set(size uint64) (best []*mgmt.Device) {
+	if p.Arbiter == 0 {
+		return p.withCopies(nil, size)
+	}
+	// Copies that chose first could take the only node that is fit for the arbiter. So each such device is tried.
+	last := p.Replica - 1
+	for _, d := range p.usable {
+		if !p.takes(d, last, p.share(last, size)) {
+			continue
+		}
+		if set := p.withCopies([]*mgmt.Device{d}, size); set != nil && (best == nil || better(set, best)) {
+			best = set
+		}
+	}
+	return best
+}
+
+// better compares two sets with an arbiter: more zones, a device meant for arbiters, more room for the copies.
+func better(a, b []*mgmt.Device) bool {
+	rank := func(set []*mgmt.Device) []uint64 {
+		arbiter, meant := set[len(set)-1], uint64(0)
+		if arbiter.Tags[arbiterTag] == "required" {
+			meant = 1
+		}
+		return []uint64{uint64(distinct(set, zoneOf)), meant, set[0].Free + set[1].Free, arbiter.Free}
+	}
+	return slices.Compare(rank(a), rank(b)) > 0
+}
+
+// withCopies puts the devices for the copies in front of set; nil: there are too few.
+func (p *plan) withCopies(set []*mgmt.Device, size uint64) []*mgmt.Device {
+	for i := range p.Replica - p.Arbiter {
+		d := p.next(set, i, size)
+		if d == nil {
+			return nil
+		}
+		set = slices.Insert(set, i, d)
+	}
+	return set
+}
+
+// takes tells whether a device can hold brick i of a set.
+func (p *plan) takes(d *mgmt.Device, i int, size uint64) bool {
+	if p.isArbiter(i) {
+		return d.Free >= size && d.Tags[arbiterTag] != "disabled"
+	}
+	return d.Free >= size && d.Tags[arbiterTag] != "required"
+}
+
+// next returns the best device for brick i beside the others of its set, or nil.
+func (p *plan) next(others []*mgmt.Device, i int, size uint64) (best *mgmt.Device) {
+	fewest := 0
+	for _, d := range p.usable {
+		inZone, onNode := 0, false
+		for _, o := range others {
+			if onNode = onNode || o.NodeID == d.NodeID; o.Zone == d.Zone {
+				inZone++
+			}
+		}
+		if onNode || p.StrictZones && inZone > 0 || !p.takes(d, i, size) {
+			continue
+		}
+		if best == nil || cmp.Or(cmp.Compare(inZone, fewest), cmp.Compare(best.Free, d.Free)) < 0 {
+			best, fewest = d, inZone
+		}
+	}
+	return best
+}
+
+func zoneOf(d *mgmt.Device) string { return d.Zone }
+func nodeOf(d *mgmt.Device) string { return d.NodeID }
+
+func distinct(devices []*mgmt.Device, key func(*mgmt.Device) string) int {
+	seen := map[string]bool{}
+	for _, d := range devices {
+		seen[key(d)] = true
+	}
+	return len(seen)
+}
+
+// noSpace says why only found bytes of wanted have room.
+func (p *plan) noSpace(wanted, found uint64) error {
+	var up []*mgmt.Device
+	for _, d := range p.all {
+		if online(d) {
+			up = append(up, d)
+		}
+	}
+	switch {
+	case len(p.all) == 0:
+		return noSpace("the pool has no devices; add some with 'gofs device add'")
+	case distinct(up, nodeOf) < p.Replica:
+		return noSpace("the volume needs %d node(s) with a device that is enabled and online, the pool has %d; see "+
+			"'gofs device list'", p.Replica, distinct(up, nodeOf))
+	case distinct(p.usable, nodeOf) < p.Replica:
+		return noSpace("the volume needs %d node(s) with a device that matches %s, the pool has %d; see 'gofs device "+
+			"list'", p.Replica, strings.Join(slices.Concat(p.Tags, p.Zones), ", "), distinct(p.usable, nodeOf))
+	case p.StrictZones && distinct(p.usable, zoneOf) < p.Replica:
+		return noSpace("the volume needs %d zones, the pool has %d; give nodes their zones with 'gofs peer label'",
+			p.Replica, distinct(p.usable, zoneOf))
+	case p.set(0) == nil:
+		return noSpace("the tags 'arbiter' leave too few nodes for the copies or the arbiter; see 'gofs device list'")
+	}
+	return noSpace("%s are asked for, and the devices have room for %s; add devices or delete volumes",
+		mgmt.FormatSize(wanted), mgmt.FormatSize(found))
+}
+
+func noSpace(format string, a ...any) error {
+	return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: "No space: " + fmt.Sprintf(format, a...)}
+}

@@ -1,0 +1,180 @@
+// Package provision carries out the commands about devices, and about volumes that are asked for by their size.
+//
+// A command that needs room takes three steps. It reserves bricks in the pool's state, where package placement has
+// found room. Their nodes make the directories (package devices). Then one entry of the log gives them to the volume.
+// A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have made.
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volumes"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+const (
+	// diskTime is how long a node may take for work on a few files.
+	diskTime = 10 * time.Second
+	// longWork is how long a node that still answers may take to format a disk or to copy a brick.
+	longWork = 24 * time.Hour
+	// sweeping is the pause between two looks for reservations without a command.
+	sweeping = time.Second
+)
+
+// Provisioner carries out the commands. All methods may be called concurrently.
+type Provisioner struct {
+	pool    *pool.Pool
+	volumes *volumes.Volumes
+	routes  mgmt.Routes
+	log     *slog.Logger
+	orders  sync.Map // the Order of each reservation whose command is under way here
+}
+
+// New makes the Provisioner of a daemon, and adds to routes what it answers.
+func New(nodes *pool.Pool, vs *volumes.Volumes, routes mgmt.Routes, log *slog.Logger) *Provisioner {
+	p := &Provisioner{pool: nodes, volumes: vs, routes: routes, log: log}
+	mgmt.DeviceAdd.Handle(routes, p.addDevice)
+	mgmt.DeviceList.Handle(routes, p.listDevices)
+	mgmt.DeviceSet.Handle(routes, mgmt.Done(p.setDevice))
+	mgmt.DeviceDrain.Handle(routes, mgmt.Done(p.drainDevice))
+	mgmt.DeviceRemove.Handle(routes, mgmt.Done(p.removeDevice))
+	mgmt.PeerSet.Handle(routes, mgmt.Done(p.setPeer))
+	mgmt.VolumeProvision.Handle(routes, p.create)
+	mgmt.VolumeExpand.Handle(routes, p.expand)
+	mgmt.VolumeDestroy.Handle(routes, mgmt.Done(p.destroy))
+	mgmt.VolumeClone.Handle(routes, p.clone)
+	mgmt.VolumeCapacity.Handle(routes, p.capacity)
+	return p
+}
+
+// Run cancels the reservations that no command works on, until ctx ends. The leader does so for nodes that are away.
+// If such a node still works on one, its command is refused at the last step.
+func (p *Provisioner) Run(ctx context.Context) {
+	for {
+		for _, r := range p.pool.State().Reservations {
+			_, working := p.orders.Load(r.Order)
+			alive, _ := p.pool.Alive(r.Node)
+			if r.Node == p.pool.Self() && !working && p.pool.Led() || !alive && p.pool.Leads() {
+				p.cancel(ctx, r)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(sweeping):
+		}
+	}
+}
+
+func (p *Provisioner) cancel(ctx context.Context, r *store.Reservation) {
+	if _, err := p.pool.Commit(ctx, &store.Command{Cancel: r.Order}); err != nil {
+		p.log.Warn("reserved room is not given back yet", "volume", r.Volume, "error", err)
+	}
+}
+
+// A planner says what a command has to reserve in state s; nil: nothing, the command has been carried out already.
+type planner func(s *store.State, devices []mgmt.Device) (*store.Reservation, error)
+
+// withRoom reserves what plan asks for the volume with this name, and calls use if there are new bricks. What use does
+// not give to the volume is discarded.
+func (p *Provisioner) withRoom(
+	ctx context.Context, name string, plan planner, use func(*store.Reservation) error) error {
+
+	order := fop.NewGFID().String()
+	p.orders.Store(order, true)
+	defer p.orders.Delete(order)
+	r, err := p.reserve(ctx, name, order, plan)
+	if mgmt.ErrorCode(err) == mgmt.CodeNoSpace { // the room of a volume that was just deleted may be on its way
+		p.awaitCleared(ctx, func(store.Discard) bool { return true })
+		r, err = p.reserve(ctx, name, order, plan)
+	}
+	if err != nil || r == nil || len(r.Bricks) == 0 {
+		return err
+	}
+	if err = use(r); err != nil {
+		p.cancel(context.WithoutCancel(ctx), r)
+	}
+	return err
+}
+
+// reserve waits for other commands about the volume. It plans again if another command was faster to take the room.
+func (p *Provisioner) reserve(ctx context.Context, name, order string, plan planner) (*store.Reservation, error) {
+	for {
+		if err := p.pool.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+		surveys := p.survey(ctx, false)
+		s, err := p.await(ctx, func(s *store.State) bool { return s.Reservations[name] == nil })
+		if err != nil {
+			return nil, err
+		}
+		r, err := plan(s, describeDevices(s, surveys))
+		if r == nil || err != nil {
+			return nil, err
+		}
+		r.Volume, r.Order, r.Node = name, order, p.pool.Self()
+		c := &store.Command{Reserve: r}
+		if err := s.Fits(c); err != nil {
+			return nil, err
+		}
+		if _, err = p.pool.Commit(ctx, c); !pool.Refused(err) {
+			return r, err
+		}
+	}
+}
+
+// await returns the first state that is as wanted.
+func (p *Provisioner) await(ctx context.Context, wanted func(*store.State) bool) (*store.State, error) {
+	for {
+		changed := p.pool.Changed()
+		if s := p.pool.State(); wanted(s) {
+			return s, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// newBricks gives placed bricks their directories. The random part of a path keeps it from ever being used again.
+func newBricks(s *store.State, volume string, placed ...placement.Brick) (out []store.Brick) {
+	for i, b := range placed {
+		d, random := s.Devices[b.Device], fop.NewGFID()
+		out = append(out, store.Brick{Node: d.Node, Host: d.Host, Device: d.ID, Size: b.Size,
+			ID:   fmt.Sprintf("%s-client-%d", volume, i),
+			Path: path.Join(d.Dir, fmt.Sprintf("%.24s-%x", volume, random[10:]))})
+	}
+	return out
+}
+
+// makeBricks has the nodes of the reserved bricks do a step.
+func (p *Provisioner) makeBricks(ctx context.Context, r *store.Reservation, q mgmt.MakeReq) error {
+	q.Volume, q.Order, q.Index = r.Volume, r.Order, p.pool.Index()
+	limit, nodes := longWork, nodesOf(r.Bricks)
+	if q.Step == mgmt.MakeRoot {
+		limit = diskTime
+	}
+	_, errs := pool.Each(ctx, p.pool, nodes, limit, mgmt.MemberMakeBricks, &q)
+	return cmp.Or(ctx.Err(), p.pool.FirstRefusal(nodes, errs, pool.Staging))
+}
+
+func nodesOf(bricks []store.Brick) (out []string) {
+	for _, b := range bricks {
+		out = append(out, b.Node)
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}

@@ -1,0 +1,254 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volumes"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// mostCopies is the highest replica count.
+const mostCopies = 8
+
+// checkRule returns the rule with its defaults.
+func checkRule(rule mgmt.Placement) (mgmt.Placement, error) {
+	if rule.Replica = cmp.Or(rule.Replica, 3); rule.Replica < 1 || rule.Replica > mostCopies {
+		return rule, mgmt.BadRequest("a volume has 1 to %d copies, not %d", mostCopies, rule.Replica)
+	}
+	if rule.Arbiter != 0 && (rule.Arbiter != 1 || rule.Replica != 3) {
+		return rule, mgmt.BadRequest("an arbiter is the third brick of a set: ask for replica 3 and arbiter 1")
+	}
+	return rule, nil
+}
+
+func checkSize(size uint64) error {
+	if size < placement.LeastSize || size > placement.MostSize {
+		return mgmt.BadRequest("a size is between %s and %s, not %s", mgmt.FormatSize(placement.LeastSize),
+			mgmt.FormatSize(placement.MostSize), mgmt.FormatSize(size))
+	}
+	return nil
+}
+
+// ruleOf is where the bricks of a provisioned volume may be.
+func ruleOf(v *store.Volume) mgmt.Placement {
+	return mgmt.Placement{Replica: v.Replica, Arbiter: v.Arbiter, Tags: v.Provision.Tags, Zones: v.Provision.Zones,
+		StrictZones: v.Provision.StrictZones}
+}
+
+// provisioned returns the volume with this name, if it has a size.
+func provisioned(s *store.State, name string) (*store.Volume, error) {
+	v := s.Volumes[name]
+	if v == nil {
+		return nil, noVolume(name)
+	}
+	if v.Provision == nil {
+		return nil, mgmt.BadRequest("Volume %s has no size: its bricks were named by hand, and are added, copied and "+
+			"deleted by hand", name)
+	}
+	return v, nil
+}
+
+func noVolume(name string) error {
+	return &mgmt.Error{Code: mgmt.CodeNoVolume, Message: store.NoVolume(name).Error()}
+}
+
+func exists(name string) error {
+	return &mgmt.Error{Code: mgmt.CodeExists,
+		Message: fmt.Sprintf("Volume %s already exists, and is not the one asked for; choose another name", name)}
+}
+
+// newVolume is a started volume without bricks. id is "" for a new one.
+func newVolume(name, id string, rule mgmt.Placement) (*store.Volume, error) {
+	if err := volumes.CheckName(name); err != nil {
+		return nil, mgmt.BadRequest("%v", err)
+	}
+	if g, err := fop.ParseGFID(id); id != "" && (err != nil || g.String() != id) {
+		return nil, mgmt.BadRequest("%q is no UUID in lower case", id)
+	}
+	return &store.Volume{Name: name, ID: cmp.Or(id, fop.NewGFID().String()), Status: store.Started, Transport: "tcp",
+		Replica: rule.Replica, Arbiter: rule.Arbiter,
+		Provision: &store.Provision{Tags: rule.Tags, Zones: rule.Zones, StrictZones: rule.StrictZones,
+			Created: time.Now().UTC().Format(time.RFC3339)}}, nil
+}
+
+// define makes the volume that q asks for, without bricks.
+func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
+	rule, err := checkRule(q.Placement)
+	if err := cmp.Or(err, checkSize(q.Size)); err != nil {
+		return nil, err
+	}
+	if q.GID > math.MaxInt32 {
+		return nil, mgmt.BadRequest("a gid is %d at most", math.MaxInt32)
+	}
+	v, err := newVolume(q.Name, q.ID, rule)
+	if err != nil {
+		return nil, err
+	}
+	v.Provision.GID, v.Options = q.GID, volumes.FirstOptions(v.Replica)
+	return v, setOptions(ctx, v, q.Options)
+}
+
+// setOptions sets options of a volume that is not in the state yet.
+func setOptions(ctx context.Context, v *store.Volume, options []mgmt.Option) error {
+	checked, err := volumes.CheckSet(ctx, v, options)
+	if err != nil {
+		return mgmt.BadRequest("%v", err)
+	}
+	v.SetOptions(checked)
+	return nil
+}
+
+// create answers mgmt.VolumeProvision.
+func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.Volume, error) {
+	v, err := define(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	plan := func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
+		if old := s.Volumes[v.Name]; old != nil {
+			if !hasSize(old, q.Size) || old.Replica != v.Replica || old.Arbiter != v.Arbiter ||
+				old.Provision.Source != "" || old.Status != store.Started || q.ID != "" && q.ID != old.ID {
+				return nil, exists(v.Name)
+			}
+			return nil, nil
+		}
+		placed, err := placement.Place(devices, ruleOf(v), q.Size)
+		v.Bricks = newBricks(s, v.Name, placed...)
+		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
+	}
+	err = p.withRoom(ctx, v.Name, plan, func(r *store.Reservation) error {
+		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
+			return err
+		}
+		_, err := p.pool.Commit(ctx, &store.Command{CreateVolume: v})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.serving(ctx, v.Name)
+}
+
+// hasSize tells whether v is what a request for size makes. The last of several sets may have been rounded up.
+func hasSize(v *store.Volume, size uint64) bool {
+	return v.Size() == size || len(v.Bricks) > v.Replica && v.Size() > size && v.Size()-size < placement.LeastSize
+}
+
+// serving describes a new volume. If it is started, it first waits for its bricks.
+func (p *Provisioner) serving(ctx context.Context, name string) (*mgmt.Volume, error) {
+	if v := p.pool.State().Volumes[name]; v != nil && v.Status == store.Started {
+		if err := p.volumes.AwaitServing(ctx, v); err != nil {
+			return nil, mgmt.Errorf("Volume %s was made, but does not serve yet: %v", name, err)
+		}
+	}
+	return p.describe(ctx, name)
+}
+
+func (p *Provisioner) describe(ctx context.Context, name string) (*mgmt.Volume, error) {
+	list, err := mgmt.VolumeInfo.Here(ctx, p.routes, &mgmt.NameReq{Name: name})
+	if err != nil {
+		return nil, err
+	}
+	return &list[0], nil
+}
+
+// capacity answers mgmt.VolumeCapacity.
+func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.CapacityReply, error) {
+	rule, err := checkRule(*q)
+	if err != nil {
+		return nil, err
+	}
+	surveys := p.survey(ctx, false)
+	return &mgmt.CapacityReply{Size: placement.Capacity(describeDevices(p.pool.State(), surveys), rule)}, nil
+}
+
+// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no room on the old ones.
+func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
+	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
+		return nil, mgmt.BadRequest("give either the new size or what is to be added, %s at most",
+			mgmt.FormatSize(placement.MostSize))
+	}
+	var v *store.Volume
+	plan := func(s *store.State, devices []mgmt.Device) (_ *store.Reservation, err error) {
+		if v, err = provisioned(s, q.Name); err != nil || q.By == 0 && q.Size <= v.Size() {
+			return nil, err
+		}
+		gains, added, err := placement.Grow(devices, ruleOf(v), roomOf(v), cmp.Or(q.By, q.Size-v.Size()))
+		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
+		for i, gain := range gains {
+			if b := v.Bricks[i]; gain > 0 {
+				b.Size = gain
+				r.Growth = append(r.Growth, b)
+			}
+		}
+		return r, err
+	}
+	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) error {
+		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
+			return err
+		}
+		add := &mgmt.AddReq{Name: q.Name, Force: true}
+		for _, b := range r.Bricks {
+			add.Bricks = append(add.Bricks, b.Name())
+		}
+		_, err := mgmt.VolumeAddBrick.Here(ctx, p.routes, add)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	p.volumes.AwaitLimits(ctx, q.Name)
+	return p.describe(ctx, q.Name)
+}
+
+// roomOf is what the bricks of v take.
+func roomOf(v *store.Volume) (out []placement.Brick) {
+	for _, b := range v.Bricks {
+		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})
+	}
+	return out
+}
+
+// destroy answers mgmt.VolumeDestroy.
+func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
+	if err := p.pool.CatchUp(ctx); err != nil {
+		return err
+	}
+	v, err := provisioned(p.pool.State(), q.Name)
+	if err != nil {
+		return err
+	}
+	if q.ID != "" && q.ID != v.ID {
+		return noVolume(q.Name)
+	}
+	if !q.Force {
+		if err := p.volumes.CheckUnmounted(ctx, v); err != nil {
+			return err
+		}
+	}
+	if _, err := p.pool.Commit(ctx, &store.Command{DestroyVolume: v.ID}); err != nil {
+		return err
+	}
+	p.awaitCleared(ctx, func(x store.Discard) bool { return x.VolumeID == v.ID })
+	return nil
+}
+
+// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their room.
+func (p *Provisioner) awaitCleared(ctx context.Context, which func(store.Discard) bool) {
+	ctx, cancel := context.WithTimeout(ctx, diskTime)
+	defer cancel()
+	p.await(ctx, func(s *store.State) bool {
+		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool {
+			alive, _ := p.pool.Alive(x.Node)
+			return alive && which(x)
+		})
+	})
+}

@@ -1,0 +1,130 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// What package provision needs of the bricks of a volume.
+
+const (
+	// following is how long bricks may take to notice what has just happened: a new size, a mount that has ended.
+	following = 2 * time.Second
+	// frozenAtMost is how long programs may be kept waiting for a clone.
+	frozenAtMost = 2 * time.Minute
+)
+
+// AwaitServing waits until the bricks of a started volume serve, on the nodes that are connected.
+func (vs *Volumes) AwaitServing(ctx context.Context, v *store.Volume) error {
+	_, err := vs.await(ctx, vs.nodesOf(v), &mgmt.AwaitReq{Volume: v.Name, Index: vs.pool.Index()})
+	return err
+}
+
+// awaitBricks asks the bricks of v for their status until check accepts all that answer, or they have had their time.
+func (vs *Volumes) awaitBricks(ctx context.Context, v *store.Volume, check func(int, *mgmt.BrickStatus) error) error {
+	for end := time.Now().Add(following); ; time.Sleep(admitPause) {
+		err := ctx.Err()
+		for i, a := range ask(ctx, vs, v, "", mgmt.AskStatus, nil) {
+			if a.Err == nil {
+				err = cmp.Or(err, check(i, a.Reply))
+			}
+		}
+		if err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+// AwaitLimits gives the bricks of a volume the time to hear of their sizes.
+func (vs *Volumes) AwaitLimits(ctx context.Context, name string) {
+	v, err := vs.pool.Volume(name)
+	if err == nil {
+		err = vs.awaitBricks(ctx, v, func(i int, st *mgmt.BrickStatus) error {
+			if st.Limit < v.Bricks[i].Size && !v.IsArbiter(i) {
+				return fmt.Errorf("brick %s has its old limit", st.Path)
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		vs.log.Warn("a new size does not hold yet", "volume", name, "reason", err)
+	}
+}
+
+// CheckUnmounted returns an error with code mgmt.CodeInUse if a mount is connected to a brick of v.
+func (vs *Volumes) CheckUnmounted(ctx context.Context, v *store.Volume) error {
+	return vs.awaitBricks(ctx, v, func(_ int, st *mgmt.BrickStatus) error {
+		if i := slices.IndexFunc(st.Clients, func(c mgmt.ClientInfo) bool { return c.Mount }); i >= 0 {
+			return &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf("Volume %s is mounted by %s; unmount it, or "+
+				"stop the volume first", v.Name, st.Clients[i].Addr)}
+		}
+		return nil
+	})
+}
+
+// WhileFrozen calls do while nothing changes on the bricks of v. It fails if that did not hold to the end.
+//
+// All bricks are frozen before the first one thaws. So together they hold what a crash of all of them could leave.
+func (vs *Volumes) WhileFrozen(ctx context.Context, v *store.Volume, do func(context.Context) error) error {
+	var err error
+	if v.Status == store.Started {
+		err = vs.freezing(ctx, v, do)
+	} else if err = vs.awaitStopped(ctx, v); err == nil {
+		err = do(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	now, err := vs.current(ctx, v.Name)
+	if err == nil && (!slices.Equal(now.Bricks, v.Bricks) || v.Status != store.Started && now != v) {
+		err = mgmt.Errorf("Volume %s was changed while it was copied; try again", v.Name)
+	}
+	return err
+}
+
+func (vs *Volumes) awaitStopped(ctx context.Context, v *store.Volume) error {
+	_, err := vs.await(ctx, vs.nodesOf(v), &mgmt.AwaitReq{Volume: v.Name, Index: vs.pool.Index(), Gone: true})
+	return err
+}
+
+// freezing is WhileFrozen for bricks that run. They thaw by themselves if this daemon dies.
+func (vs *Volumes) freezing(ctx context.Context, v *store.Volume, do func(context.Context) error) error {
+	order := fop.NewGFID().String()
+	tell := func(step string) error {
+		q := &mgmt.FreezeAsk{Order: order, Step: step}
+		for _, a := range ask(context.WithoutCancel(ctx), vs, v, "", mgmt.AskFreeze, q) {
+			if a.Err != nil {
+				return mgmt.Errorf("A clone needs all bricks of volume %s frozen; %s: %v", v.Name, a.Name(), a.Err)
+			}
+		}
+		return nil
+	}
+	for _, step := range []string{mgmt.FreezeGather, mgmt.FreezeBegin} {
+		if err := tell(step); err != nil {
+			return cmp.Or(err, tell(mgmt.FreezeEnd))
+		}
+	}
+	frozen, cancel := context.WithTimeoutCause(ctx, frozenAtMost, mgmt.Errorf("Programs would wait for more than %v "+
+		"while volume %s is copied; stop it and try again", frozenAtMost, v.Name))
+	defer cancel()
+	done := make(chan error)
+	go func() { done <- do(frozen) }()
+	var lost error
+	for {
+		select {
+		case err := <-done:
+			return cmp.Or(lost, context.Cause(frozen), err, tell(mgmt.FreezeEnd))
+		case <-time.After(mgmt.FreezeTime / 5):
+			if lost = cmp.Or(lost, tell(mgmt.FreezeRenew)); lost != nil {
+				cancel()
+			}
+		}
+	}
+}
