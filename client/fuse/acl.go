@@ -1,26 +1,19 @@
 package fuse
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // On a mount without option acl the kernel checks mode bits only. It would let a user in whom an ACL shuts out, so the
 // bridge checks the few inodes that have one. It cannot help a user whom the mode bits shut out and the ACL lets in.
 // That takes option acl, with which the kernel asks for the ACL of each file that ls -l shows.
-
-// What a program wants to do, as in the permission bits.
-const (
-	toExecute = 1 // or to look a name up
-	toWrite   = 2
-	toRead    = 4
-)
 
 // aclAge is for how long an ACL is remembered.
 const aclAge = time.Second
@@ -57,56 +50,24 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 	if acl == nil {
 		return gofuse.OK
 	}
-	who, ok := identityOf(h.Pid)
-	if a := n.newest(); !ok || who.uid == 0 || a.Known() && who.uid == a.UID || permits(acl, who, a.GID, want) {
+	user, ok := userOf(h.Pid)
+	if a := n.newest(); !ok || user.UID == 0 || a.Known() && user.UID == a.UID || acl.Permits(user, a.GID, want) {
 		return gofuse.OK // the kernel has checked the owner's bits
 	}
 	return gofuse.Status(syscall.EACCES)
 }
 
-// permits is what acl(5) says of a process that does not own the file; group is the file's.
-func permits(acl fop.ACL, who identity, group uint32, want uint16) bool {
-	mask := uint16(7)
-	for _, e := range acl {
-		if e.Tag == fop.ACLMask {
-			mask = e.Perm
-		}
-	}
-	member, other := false, false
-	for _, e := range acl {
-		ofGroup := e.Tag == fop.ACLGroupObj && who.in(group) || e.Tag == fop.ACLGroup && who.in(e.ID)
-		switch {
-		case e.Tag == fop.ACLUser && e.ID == who.uid:
-			return e.Perm&mask&want == want
-		case ofGroup && e.Perm&mask&want == want:
-			return true
-		case ofGroup:
-			member = true
-		case e.Tag == fop.ACLOther:
-			other = e.Perm&want == want
-		}
-	}
-	return !member && other
-}
-
-// identity is the user and the groups that count when a process uses files.
-type identity struct {
-	uid, gid uint32
-	groups   []uint32
-}
-
-func (i *identity) in(group uint32) bool { return i.gid == group || slices.Contains(i.groups, group) }
-
-// identityOf reads /proc; false: the process is gone, or not of this machine's.
-func identityOf(pid uint32) (identity, bool) {
+// userOf reads in /proc the user and the groups that count when a process uses files; false: the process is gone, or
+// not of this machine's.
+func userOf(pid uint32) (*fop.Caller, bool) {
 	status, err := statusOf(pid)
 	uids, gids := strings.Fields(statusLine(status, "Uid")), strings.Fields(statusLine(status, "Gid"))
 	if err != nil || len(uids) != 4 || len(gids) != 4 { // real, effective, saved, filesystem
-		return identity{}, false
+		return nil, false
 	}
 	uid, uerr := strconv.ParseUint(uids[3], 10, 32)
 	gid, gerr := strconv.ParseUint(gids[3], 10, 32)
-	return identity{uint32(uid), uint32(gid), parseGroups(status)}, uerr == nil && gerr == nil
+	return &fop.Caller{UID: uint32(uid), GID: uint32(gid), Groups: parseGroups(status)}, uerr == nil && gerr == nil
 }
 
 // openWants is what open(2) with these flags wants.
@@ -114,17 +75,17 @@ func openWants(flags uint32) (want uint16) {
 	const forExec = 0x20 // the kernel's FMODE_EXEC
 	switch flags & syscall.O_ACCMODE {
 	case syscall.O_WRONLY:
-		want = toWrite
+		want = fop.ToWrite
 	case syscall.O_RDWR:
-		want = toRead | toWrite
+		want = fop.ToRead | fop.ToWrite
 	default:
-		want = toRead
+		want = fop.ToRead
 	}
 	if flags&forExec != 0 {
-		want = toExecute
+		want = fop.ToExecute
 	}
 	if flags&syscall.O_TRUNC != 0 {
-		want |= toWrite
+		want |= fop.ToWrite
 	}
 	return want
 }

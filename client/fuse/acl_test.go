@@ -15,16 +15,16 @@ func TestACLPermits(t *testing.T) {
 		want uint16
 		ok   bool
 	}{
-		{identity{uid: 10}, toRead, false}, // shut out by name
-		{identity{uid: 10, groups: []uint32{21}}, toRead, false},
-		{identity{uid: 11}, toRead | toWrite, true},
-		{identity{uid: 11}, toExecute, false}, // the mask
-		{identity{uid: 12, gid: 5}, toRead, true},
-		{identity{uid: 12, gid: 5}, toWrite, false},
-		{identity{uid: 12, gid: 20}, toExecute, false}, // a member of a group is not one of the others
-		{identity{uid: 12, gid: 20, groups: []uint32{21}}, toWrite, true},
-		{identity{uid: 12, gid: 30}, toExecute, true},
-		{identity{uid: 12, gid: 30}, toRead, false},
+		{identity{uid: 10}, fop.ToRead, false}, // shut out by name
+		{identity{uid: 10, groups: []uint32{21}}, fop.ToRead, false},
+		{identity{uid: 11}, fop.ToRead | fop.ToWrite, true},
+		{identity{uid: 11}, fop.ToExecute, false}, // the mask
+		{identity{uid: 12, gid: 5}, fop.ToRead, true},
+		{identity{uid: 12, gid: 5}, fop.ToWrite, false},
+		{identity{uid: 12, gid: 20}, fop.ToExecute, false}, // a member of a group is not one of the others
+		{identity{uid: 12, gid: 20, groups: []uint32{21}}, fop.ToWrite, true},
+		{identity{uid: 12, gid: 30}, fop.ToExecute, true},
+		{identity{uid: 12, gid: 30}, fop.ToRead, false},
 	} {
 		if got := permits(acl, c.who, 5, c.want); got != c.ok {
 			t.Errorf("%+v wants %d: %t", c.who, c.want, got)

@@ -4,9 +4,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // blksize is the preferred size of requests, as GlusterFS reports it.
@@ -124,7 +125,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if in.Valid&gofuse.FATTR_SIZE != 0 {
 		t := &fop.TruncateReq{Req: q.Req, GFID: n.gfid, Size: in.Size}
 		if in.Valid&gofuse.FATTR_FH == 0 {
-			if st := b.refused(&in.InHeader, n, toWrite); !st.Ok() {
+			if st := b.refused(&in.InHeader, n, fop.ToWrite); !st.Ok() {
 				return st
 			}
 		} else {

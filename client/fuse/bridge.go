@@ -28,9 +28,10 @@ import (
 	"syscall"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // Options of a Bridge. DefaultOptions has the defaults.
@@ -47,6 +48,9 @@ type Options struct {
 
 	// Memory lets another process take the mount up if this one dies; nil: the mount dies with it.
 	Memory *Memory
+
+	// Squashes, if not nil, says whether bricks take root, or all users, for another user. It may change at any time.
+	Squashes *atomic.Bool
 
 	Atime Atime // which accesses change access times
 
@@ -163,7 +167,19 @@ var background = context.Background()
 //
 // The kernel has checked all rights, and names a user only where something is made. In other requests the ids may be
 // those of an id-mapped mount, which mean nothing to the bricks.
+//
+// The kernel knows nothing of squashing, and would let root do everything. So bricks that squash are told the user of
+// each request, and decide.
 func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
+	if b.opts.Squashes != nil && b.opts.Squashes.Load() {
+		if user, ok := userOf(h.Pid); ok {
+			if h.Uid != noID {
+				user.UID, user.GID = h.Uid, h.Gid
+			}
+			user.PID, user.Time, user.Check = int32(h.Pid), fop.TimeOf(time.Now()), true
+			return fop.Req{Caller: user}
+		}
+	}
 	if h.Uid == noID {
 		return fop.Req{Caller: &fop.Caller{PID: int32(h.Pid), Time: fop.TimeOf(time.Now())}}
 	}

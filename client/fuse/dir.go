@@ -5,9 +5,10 @@ import (
 	"sync"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // readdirSize is how much of a directory is asked for at once, in bytes.
@@ -71,7 +72,7 @@ func (b *Bridge) OpenDir(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenO
 	if !st.Ok() {
 		return st
 	}
-	if st := b.refused(&in.InHeader, n, toRead); !st.Ok() {
+	if st := b.refused(&in.InHeader, n, fop.ToRead); !st.Ok() {
 		return st
 	}
 	out.Fh = handleOf(&in.InHeader)

@@ -4,10 +4,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Lookup resolves a name. "." and ".." are asked for by file handles.
@@ -20,7 +21,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 		return st
 	}
 	if b.aclOf(dir) != nil {
-		if st := b.refused(h, dir, toExecute); !st.Ok() {
+		if st := b.refused(h, dir, fop.ToExecute); !st.Ok() {
 			return st
 		}
 		defer func() { out.SetEntryTimeout(0) }() // the next walk may be another user's
@@ -80,7 +81,7 @@ func (b *Bridge) parent(h *gofuse.InHeader, g fop.GFID) (*fop.LookupReply, error
 func (b *Bridge) changing(h *gofuse.InHeader, id uint64) (*node, gofuse.Status) {
 	dir, st := b.nodeOf(h, id)
 	if st.Ok() {
-		st = b.refused(h, dir, toWrite|toExecute)
+		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
 	}
 	return dir, st
 }

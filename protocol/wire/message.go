@@ -6,8 +6,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/gofs/gofs/xlators/fop"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A message is in protobuf's encoding, and is being written or read. Each kind of message has one function, which names
@@ -399,6 +400,7 @@ func (m *message) req(q *fop.Req) {
 			q.Hash = fop.NameHash{Known: true, Sum: uint32(x), Commit: uint32(x >> 32)}
 		}
 		m.flag(7, &q.Keep)
+		m.flag(8, &c.Check)
 	})
 }
 

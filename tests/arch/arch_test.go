@@ -41,7 +41,7 @@ var laws = []law{
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall " +
-		"xlators/freeze xlators/mdcache xlators/writebehind",
+		"xlators/freeze xlators/permit xlators/mdcache xlators/writebehind",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},
 

@@ -1,6 +1,9 @@
 package fop
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // ACLAccess and ACLDefault are the xattrs that hold POSIX ACLs, acl(5).
 const (
@@ -72,4 +75,41 @@ func (a ACL) Extended() bool {
 		}
 	}
 	return false
+}
+
+// What a user wants to do with an inode, as in the permission bits.
+const (
+	ToExecute = 1 // or to look a name up
+	ToWrite   = 2
+	ToRead    = 4
+)
+
+// InGroup reports whether the caller is in a group.
+func (c *Caller) InGroup(group uint32) bool {
+	return c.GID == group || slices.Contains(c.Groups, group)
+}
+
+// Permits is what acl(5) says of a user that does not own the file; group is the file's.
+func (a ACL) Permits(user *Caller, group uint32, want uint16) bool {
+	mask := uint16(7)
+	for _, e := range a {
+		if e.Tag == ACLMask {
+			mask = e.Perm
+		}
+	}
+	member, other := false, false
+	for _, e := range a {
+		ofGroup := e.Tag == ACLGroupObj && user.InGroup(group) || e.Tag == ACLGroup && user.InGroup(e.ID)
+		switch {
+		case e.Tag == ACLUser && e.ID == user.UID:
+			return e.Perm&mask&want == want
+		case ofGroup && e.Perm&mask&want == want:
+			return true
+		case ofGroup:
+			member = true
+		case e.Tag == ACLOther:
+			other = e.Perm&want == want
+		}
+	}
+	return !member && other
 }

@@ -1,0 +1,86 @@
+package permit
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Xattrop implements xlator.Cluster.
+func (v *View) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
+	c := v.check(ctx, &q.Req)
+	c.counters(q.Deltas)
+	c.marks(q.GFID)
+	return then(&c, v.child.Xattrop, q)
+}
+
+// lock does a request for a lock of g. Readers need locks, too: to look at copies that differ while nothing changes.
+func lock[Q any](c *check, g fop.GFID, cmd fop.LockCmd, mark []fop.Xattr,
+	do func(context.Context, *Q) (*fop.LockReply, error), q *Q) (*fop.LockReply, error) {
+	if cmd == fop.LockUnlock {
+		c.err = nil // a client can give up its own locks only, and has to if its rights have changed
+	} else {
+		c.sees(g)
+	}
+	c.counts(g, mark)
+	r, err := then(c, do, q)
+	if err == nil {
+		r.Xattrs = c.readable(g, r.Xattrs)
+	}
+	return r, err
+}
+
+// Inodelk implements xlator.Cluster.
+func (v *View) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	c := v.check(ctx, &q.Req)
+	return lock(&c, q.GFID, q.Cmd, q.Mark, v.child.Inodelk, q)
+}
+
+// Entrylk implements xlator.Cluster.
+func (v *View) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
+	c := v.check(ctx, &q.Req)
+	return lock(&c, q.GFID, q.Cmd, q.Mark, v.child.Entrylk, q)
+}
+
+// Release implements xlator.Cluster. The locks go in any case. Marks that the client may not undo stay for the healer.
+func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	allowed := *q
+	allowed.Items = slices.Clone(q.Items)
+	for i := range allowed.Items {
+		item, c := &allowed.Items[i], v.check(ctx, &q.Req)
+		c.counters(item.Undo)
+		if c.marks(item.GFID); c.err != nil && !fop.IsGone(c.err) {
+			item.Undo, item.EntryDelete, item.Covers, item.Missed = nil, nil, nil, nil
+		}
+	}
+	return v.child.Release(ctx, &allowed)
+}
+
+// State implements xlator.Cluster. A question that is not named here is for servers only.
+func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	c := v.check(ctx, &q.Req)
+	switch q.Ask {
+	case fop.AskPending, fop.AskPendingPromised, fop.AskBlamed, fop.AskDisk, fop.AskAtWork, fop.AskQuarantined,
+		fop.TellAck:
+	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskListed, fop.AskProgramLocks, fop.AskHeld,
+		fop.TellDecideNames, fop.TellDecideAttributes:
+		c.sees(q.GFID)
+	case fop.TellFollow, fop.AskChanged, fop.TakeChanged, fop.TellLocksMigrate: // a file outgrows its brick
+		c.marks(q.GFID)
+	default:
+		c.require(c.terms.Server, syscall.EPERM)
+	}
+	return then(&c, v.child.State, q)
+}
+
+// Forget implements xlator.Cluster: it is about the client's own memory.
+func (v *View) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
+	return v.child.Forget(ctx, q)
+}
+
+// Disconnect implements xlator.Cluster: it never comes from the network.
+func (v *View) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	return v.child.Disconnect(ctx, q)
+}

@@ -1,0 +1,79 @@
+package permit
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Stat implements xlator.Inodes.
+func (v *View) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
+	c := v.check(ctx, &q.Req)
+	c.sees(q.GFID)
+	return then(&c, v.child.Stat, q)
+}
+
+// Setattr implements xlator.Inodes, by the rules of chown(2), chmod(2) and utimensat(2).
+func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	c := v.check(ctx, &q.Req)
+	c.changes(q.GFID)
+	in := c.inode(q.GFID)
+	if in == nil {
+		return then(&c, v.child.Setattr, q)
+	}
+	u, after := &c.user, in.Iatt
+	q.Apply(&after)
+	if !u.is(in.UID) {
+		c.require(isTouch(q), syscall.EPERM)
+		c.require(u.may(in, fop.ToWrite), syscall.EACCES)
+	}
+	c.require(after.UID != noID && after.GID != noID, syscall.EINVAL)
+	c.require(after.UID == in.UID || u.is(after.UID), syscall.EPERM)
+	c.require(after.GID == in.GID || u.in(after.GID), syscall.EPERM)
+	if q.Valid&fop.SetMode != 0 && !u.in(after.GID) {
+		q = fop.With(q, q.Req)
+		q.Mode &^= syscall.S_ISGID
+	}
+	return then(&c, v.child.Setattr, q)
+}
+
+// isTouch reports whether a request does no more than set times to now.
+func isTouch(q *fop.SetattrReq) bool {
+	return q.Valid&^(fop.SetAtime|fop.SetMtime|fop.Accessed) == 0 &&
+		(q.Valid&fop.SetAtime == 0 || q.Atime == q.Caller.Time) &&
+		(q.Valid&fop.SetMtime == 0 || q.Mtime == q.Caller.Time)
+}
+
+// Truncate implements xlator.Inodes.
+func (v *View) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	c := v.check(ctx, &q.Req)
+	c.writes(q.GFID)
+	return then(&c, v.child.Truncate, q)
+}
+
+// Readlink implements xlator.Inodes.
+func (v *View) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
+	c := v.check(ctx, &q.Req)
+	c.uses(q.GFID)
+	return then(&c, v.child.Readlink, q)
+}
+
+// Statfs implements xlator.Inodes: each client may know the room.
+func (v *View) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
+	return v.child.Statfs(ctx, q)
+}
+
+// Find implements xlator.Inodes. It finds nothing outside the client's directories.
+func (v *View) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
+	r, err := v.child.Find(ctx, q)
+	if err == nil {
+		r.GFIDs = slices.DeleteFunc(r.GFIDs, func(g fop.GFID) bool {
+			c := v.check(ctx, &q.Req)
+			c.sees(g)
+			return c.err != nil
+		})
+	}
+	return r, err
+}

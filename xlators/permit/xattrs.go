@@ -1,0 +1,136 @@
+package permit
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// isMark reports whether replication or distribution keep their state in an xattr. Clients do both, and so set them.
+func isMark(name string) bool {
+	return strings.HasPrefix(name, "trusted.afr.") || strings.HasPrefix(name, "trusted.glusterfs.dht") ||
+		name == fop.AdoptedXattr
+}
+
+// isBricksOwn reports whether an xattr says what an inode or a brick is. A wrong one would damage the brick.
+func isBricksOwn(name string) bool {
+	return strings.HasPrefix(name, "trusted.gfid") || strings.HasPrefix(name, "trusted.glusterfs.") && !isMark(name) &&
+		name != "trusted.glusterfs.mdata" && name != "trusted.glusterfs.selinux"
+}
+
+func isACL(name string) bool { return name == fop.ACLAccess || name == fop.ACLDefault }
+
+// marks: the request changes marks of g. False marks can bring old content back. So the client has to be able to change
+// g anyway, or to remove it.
+func (c *check) marks(g fop.GFID) {
+	c.changes(g)
+	wide := c.byReach()
+	if in := wide.inode(g); in != nil && in.Nlink > 0 && !wide.user.may(in, fop.ToWrite) {
+		wide.require(slices.ContainsFunc(c.names(g), func(l fop.Link) bool {
+			remove := wide
+			remove.removes(l.Parent, l.Name)
+			return remove.err == nil
+		}), syscall.EACCES)
+	}
+	c.err = wide.err
+}
+
+// counters: the request adds to these xattrs. With other names than those of marks it could set any xattr.
+func (c *check) counters(deltas []fop.Xattr) {
+	for _, x := range deltas {
+		c.require(c.terms.Server || isMark(x.Name), syscall.EPERM)
+	}
+}
+
+// counts: the request adds to marks of g, if there are any.
+func (c *check) counts(g fop.GFID, deltas []fop.Xattr) {
+	if c.counters(deltas); len(deltas) > 0 {
+		c.marks(g)
+	}
+}
+
+// gives: the request makes an inode with this xattr.
+func (c *check) gives(name string) {
+	c.require(c.terms.Server || !isBricksOwn(name), syscall.EPERM)
+	if !isMark(name) && !isACL(name) && !strings.HasPrefix(name, "user.") && name != "security.selinux" {
+		c.privileged()
+	}
+}
+
+// setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
+func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
+	if internal || !isBricksOwn(name) {
+		c.gives(name)
+	}
+	switch {
+	case isMark(name):
+		c.marks(g)
+	case strings.HasPrefix(name, "user."):
+		c.writes(g)
+	default:
+		c.owns(g)
+	}
+}
+
+// readable returns those xattrs of g that the user may read.
+func (c *check) readable(g fop.GFID, xs []fop.Xattr) []fop.Xattr {
+	if c.free {
+		return xs
+	}
+	return slices.DeleteFunc(xs, func(x fop.Xattr) bool {
+		one := *c
+		one.getsXattr(g, x.Name)
+		return one.err != nil
+	})
+}
+
+// getsXattr: the request reads an xattr of g.
+func (c *check) getsXattr(g fop.GFID, name string) {
+	switch {
+	case isMark(name), isACL(name), strings.HasPrefix(name, "security."):
+	case strings.HasPrefix(name, "trusted.") && !fop.IsVirtual(name):
+		c.uses(g)
+		c.require(c.free || c.user.root, syscall.ENODATA)
+	default:
+		c.reads(g)
+	}
+}
+
+// Getxattr implements xlator.Inodes. A list lacks what the user may not read, as it comes with the values.
+func (v *View) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	c := v.check(ctx, &q.Req)
+	if q.Name != "" {
+		c.sees(q.GFID)
+		c.getsXattr(q.GFID, q.Name)
+		return then(&c, v.child.Getxattr, q)
+	}
+	c.uses(q.GFID)
+	r, err := then(&c, v.child.Getxattr, q)
+	if err == nil {
+		r.Xattrs = c.readable(q.GFID, r.Xattrs)
+	}
+	return r, err
+}
+
+// Setxattr implements xlator.Inodes.
+func (v *View) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	c := v.check(ctx, &q.Req)
+	for _, x := range q.Xattrs {
+		c.setsXattr(q.GFID, x.Name, q.Internal)
+	}
+	c.marks(q.GFID) // also without an xattr its times change
+	return then(&c, v.child.Setxattr, q)
+}
+
+// Removexattr implements xlator.Inodes.
+func (v *View) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	c := v.check(ctx, &q.Req)
+	for _, name := range q.Names {
+		c.setsXattr(q.GFID, name, q.Internal)
+	}
+	c.marks(q.GFID) // as in Setxattr
+	return then(&c, v.child.Removexattr, q)
+}
