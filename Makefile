@@ -6,7 +6,7 @@ PREFIX  ?= /usr/local
 TIMEOUT ?= 25m
 export CGO_ENABLED ?= 0
 
-.PHONY: all build demo demo-stop unit test race bench sim lint man install uninstall package deps clean
+.PHONY: all build demo demo-stop unit test upgrade-test race bench sim lint man install uninstall package deps clean
 
 all: build
 
@@ -49,6 +49,13 @@ test: deps lint
 	nice -n 19 $(GO) test -count=1 -timeout 60m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
 	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \
 	wait $$sim; sim=$$?; cat bin/sim.log; exit $$((others + sim))
+
+# The upgrade of a running pool, from the last commit without encryption. It needs git's history.
+EARLIER ?= c132651^
+upgrade-test: deps
+	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
+	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier
+	$(TEST) -v ./tests/pool -run TestUpgrade -earlier $(abspath bin/gofs-earlier)
 
 race: deps
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...

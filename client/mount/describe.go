@@ -16,6 +16,7 @@ func Describe() []Described {
 		{"congestion-threshold=N", "From how many requests on the kernel takes the mount for congested."},
 		{"credential=FILE",
 			"Where the machine keeps what an invitation gave it; by default " + DefaultCredential + "."},
+		{"ssl-dir=DIRECTORY", "Where glusterfs.pem, .key and .ca of your own authority are; by default /etc/ssl."},
 		{"direct-io-mode=yes|no|auto", "Whether files bypass the kernel's page cache."},
 		{"enable-ino32[=yes|no]", "Show inode numbers of 32 bits, for old programs."},
 		{"entry-timeout=SECONDS", "How long the kernel may take names for true."},

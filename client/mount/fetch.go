@@ -1,13 +1,16 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
+	"path"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -54,6 +57,12 @@ func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
 func (o *Options) askEach(ctx context.Context) (string, error) {
 	return staggered(ctx, o.Servers, func(ctx context.Context, server string) (string, error) {
 		text, err := o.ask(ctx, server)
+		if mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
+			shown, why := o.showCertificate(ctx, server)
+			if err = cmp.Or(why, err); shown {
+				text, err = o.ask(ctx, server)
+			}
+		}
 		var said *mgmt.Error
 		if err != nil && !errors.As(err, &said) {
 			err = fmt.Errorf("%s does not answer: %w", server, err)
@@ -119,6 +128,11 @@ func (o *Options) ask(ctx context.Context, server string) (string, error) {
 				return "", err
 			}
 			defer c.Close()
-			return c.Volfile(ctx, o.Volume)
+			q := &mgmt.VolfileReq{Name: strings.TrimPrefix(o.Volume, "/"), Dir: path.Join("/", o.Subdir)}
+			r, err := mgmt.Volfile.Call(ctx, c, q)
+			if err != nil {
+				return "", err
+			}
+			return r.Text, nil
 		})
 }

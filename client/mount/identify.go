@@ -8,96 +8,180 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile"
 )
 
-// DefaultCredential is the file in which a machine outside the pool keeps what an invitation gave it.
-const DefaultCredential = "/var/lib/gofs/client.json"
+const (
+	// DefaultCredential is the file in which a machine outside the pool keeps its key, and what it knows of the pool.
+	DefaultCredential = "/var/lib/gofs/client.json"
+	// serverCredential is what a server shows while its daemon is away, as early in a boot.
+	serverCredential = "/var/lib/gofs/" + mgmt.ServerCredential
+)
 
-// identify is what this mount shows to bricks of closed volumes: what an invitation gave this machine, or else what the
-// daemon here says for it.
+// identify is what this mount shows to daemons and bricks. A server of one pool may be invited to another. So the first
+// credential counts that knows a server of this mount, else the invitation's, else the server's.
 func (o *Options) identify(ctx context.Context) (*identity.Self, error) {
-	c, err := identity.Load(o.credentialFile())
-	if err == nil {
-		return c.Self()
+	invited, err := loadSelf(o.credentialFile())
+	if o.Credential != "" && !errors.Is(err, fs.ErrNotExist) {
+		return invited, err
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	server := o.asServer(ctx)
+	if server != nil && (invited == nil || slices.ContainsFunc(o.Servers, server.Knows)) {
+		return server, nil
+	}
+	return invited, err
+}
+
+// asServer is what this machine shows as a server of a pool; nil: it is none.
+func (o *Options) asServer(ctx context.Context) *identity.Self {
+	socket := filepath.Join(cmp.Or(o.RunDir, DefaultRunDir), mgmt.SocketName)
+	for _, daemon := range []*string{o.pool.daemonHere.Load(), &socket} {
+		if daemon != nil {
+			if me, err := identity.FromDaemon(ctx, *daemon); err == nil {
+				return me
+			}
+		}
+	}
+	me, _ := loadSelf(serverCredential)
+	return me
+}
+
+func loadSelf(file string) (*identity.Self, error) {
+	c, err := identity.Load(file)
+	if err != nil {
 		return nil, err
 	}
-	socket := filepath.Join(cmp.Or(o.RunDir, DefaultRunDir), mgmt.SocketName)
-	if _, err := os.Stat(socket); errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.New("it is no server of the pool, and was not invited: run 'gofs client invite NAME' on a " +
-			"server, and mount with -o invite=TOKEN once")
-	}
-	return identity.FromDaemon(ctx, socket)
+	return c.Self()
 }
 
 func (o *Options) credentialFile() string { return cmp.Or(o.Credential, DefaultCredential) }
 
-// dial connects to the daemon at addr, an address of host. See identity.Self.Dial.
+// poolContact is what the mount has found out from daemons so far.
+type poolContact struct {
+	proven     atomic.Bool            // one was of the pool that this machine has a credential for
+	daemonHere atomic.Pointer[string] // the address of one on this machine; it may have any run directory
+	certified  atomic.Int64           // when this machine's certificate was last shown; Unix seconds
+}
+
+// toBricks is what this mount shows to bricks. A machine that is admitted by its address knows no pool that they could
+// prove to be of.
+func (o *Options) toBricks(ctx context.Context) (*identity.Self, error) {
+	if !o.pool.proven.Load() {
+		return new(identity.Self), nil
+	}
+	return o.self.Self(ctx)
+}
+
+// dial connects to the daemon at addr, an address of host. See identity.Source.Dial.
 func (o *Options) dial(ctx context.Context, host, addr string) (*mgmt.Client, error) {
-	me, err := o.self.Self(ctx)
-	if err != nil { // this machine knows no pool
-		return mgmt.Dial(ctx, addr)
+	c, is, err := o.self.Dial(ctx, host, addr)
+	switch is {
+	case identity.Here:
+		o.pool.proven.Store(true)
+		if o.pool.daemonHere.CompareAndSwap(nil, &addr) {
+			o.self.Self(ctx) // to have it when the daemon is away
+		}
+	case identity.OfThePool:
+		o.pool.proven.Store(true)
+		o.learnTrust(ctx, c, host)
 	}
-	return me.Dial(ctx, host, addr)
+	return c, err
 }
 
-// rememberServers notes for the next mount which servers a volume is on, so that these have to prove to be of the pool,
-// too. It is for a machine that was invited, and for a volfile from a server that has proven it.
-func (o *Options) rememberServers(volfileText string) error {
+// learnTrust notes the pool's present authority and servers, if this machine was invited. Else a detached server could
+// pass for one of the pool. What fails here is done with the next connection.
+func (o *Options) learnTrust(ctx context.Context, daemon *mgmt.Client, host string) {
 	c, err := identity.Load(o.credentialFile())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	if err != nil {
+		return
+	}
+	now, err := mgmt.ClientTrust.Call(ctx, daemon, nil)
+	if mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
+		o.showCertificate(ctx, host) // the one that it came with may have ended, and been renewed
 	}
 	if err != nil {
-		return err
+		return
 	}
-	me, err := c.Self()
-	if err != nil || slices.ContainsFunc(o.Servers, func(host string) bool { return !me.Knows(host) }) {
-		return err
+	now.Servers = slices.Compact(slices.Sorted(slices.Values(slices.Concat(now.Servers, c.Servers, []string{host}))))
+	if !reflect.DeepEqual(*now, c.Trust) {
+		o.changeCredential(func(c *identity.Credential) error {
+			c.Trust = *now
+			return nil
+		})
 	}
-	g, err := volfile.Parse(volfileText)
-	if err != nil {
-		return err
-	}
-	known := len(c.Servers)
-	for _, n := range g.Nodes {
-		if host, _ := n.Get("remote-host"); host != "" && !slices.Contains(c.Servers, host) {
-			c.Servers = append(c.Servers, host)
-		}
-	}
-	if len(c.Servers) == known {
-		return nil
-	}
-	return c.Save(o.credentialFile())
 }
 
-// acceptInvitation has the server that made the invitation give this machine its credential.
-func (o *Options) acceptInvitation(ctx context.Context) error {
+// changeCredential changes this machine's credential, which is made if it has none. Mounts take turns: two new keys at
+// once would leave one mount with a key that the pool does not know.
+func (o *Options) changeCredential(change func(*identity.Credential) error) error {
 	file := o.credentialFile()
-	var last error
-	for _, server := range o.Servers {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
-		c, err := identity.Accept(ctx, o.address(server), o.Invitation)
-		cancel()
-		if err == nil {
-			if !slices.Contains(c.Servers, server) {
-				c.Servers = append(c.Servers, server)
-			}
-			if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-				return err
-			}
-			return c.Save(file)
-		}
-		last = err
-		if _, refused := errors.AsType[*mgmt.Error](err); refused {
-			break // by the server that made it
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	turn, err := os.OpenFile(file+".lock", os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer turn.Close()
+	if err := syscall.Flock(int(turn.Fd()), syscall.LOCK_EX); err != nil {
+		return err
+	}
+	c, err := identity.Load(file)
+	if err != nil { // a damaged file has nothing to keep
+		if c, err = identity.NewGuest(); err != nil {
+			return err
 		}
 	}
-	return &Exit{ExitFailure, fmt.Sprintf("the invitation cannot be used: %v", last)}
+	if err := change(c); err != nil {
+		return err
+	}
+	return c.Save(file)
+}
+
+// certifyPause is how many seconds pass before a certificate is shown again. Each time the pool's log grows.
+const certifyPause = 10
+
+// showCertificate has a server note this machine's key for its certificate; see identity.OwnAuthority. It reports
+// whether it did: not if the machine has no certificate, or has just shown it.
+func (o *Options) showCertificate(ctx context.Context, server string) (shown bool, err error) {
+	own := identity.OwnAuthority(cmp.Or(o.SSLDir, identity.DefaultOwnAuthority))
+	last, now := o.pool.certified.Load(), time.Now().Unix()
+	if !own.Exists() || now < last+certifyPause || !o.pool.certified.CompareAndSwap(last, now) {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, bricksTimeout)
+	defer cancel()
+	err = o.changeCredential(func(c *identity.Credential) error { return own.Certify(ctx, o.address(server), c) })
+	if err != nil {
+		return false, mgmt.Errorf("the certificate in %s does not let this machine in (%v): the log of the daemon "+
+			"on %s says more, and 'gofs client invite' there needs none", own, err, server)
+	}
+	return true, nil
+}
+
+// acceptInvitation has the server that made the invitation note this machine's key.
+func (o *Options) acceptInvitation(ctx context.Context) (err error) {
+	for _, server := range o.Servers {
+		err = o.changeCredential(func(c *identity.Credential) error {
+			ctx, cancel := context.WithTimeout(ctx, bricksTimeout) // the pool has to agree
+			defer cancel()
+			err := c.Accept(ctx, o.address(server), o.Invitation)
+			c.Servers = append(c.Servers, server)
+			return err
+		})
+		if err == nil {
+			return nil
+		}
+		if mgmt.ErrorCode(err) != 0 {
+			break // refused by the server that made it
+		}
+	}
+	return &Exit{ExitFailure, fmt.Sprintf("the invitation cannot be used: %v", err)}
 }

@@ -10,6 +10,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -61,6 +62,7 @@ type Options struct {
 	RunDir          string // "": DefaultRunDir
 	Invitation      string // the token of an invitation to be used first
 	Credential      string // the file with what an invitation gave this machine; "": DefaultCredential
+	SSLDir          string // of an identity.OwnAuthority; "": the default one
 	VolumeName      string // the translator to mount, "": the top one
 	XlatorOptions   []XlatorOption
 	Foreground      bool
@@ -73,6 +75,8 @@ type Options struct {
 	supervised *supervised      // nil: the mount ends with this process
 	deadline   time.Time        // until when attempts that fail are made again
 	self       *identity.Source // what this mount shows to daemons and bricks
+	pool       poolContact
+	squashes   atomic.Bool // see fuse.Options.Squashes
 	bricks     brickReports
 	conns      *connections  // of the graph in use
 	name       string        // by which bricks know all connections of the mount
@@ -169,6 +173,7 @@ var valueOptions = map[string]func(*Options, string) bool{
 	},
 	"run-dir":                func(o *Options, v string) bool { o.RunDir = v; return path.IsAbs(v) },
 	"invite":                 func(o *Options, v string) bool { o.Invitation = v; return v != "" },
+	"ssl-dir":                func(o *Options, v string) bool { o.SSLDir = v; return path.IsAbs(v) },
 	"credential":             func(o *Options, v string) bool { o.Credential = v; return path.IsAbs(v) },
 	"volume-name":            func(o *Options, v string) bool { o.VolumeName = v; return true },
 	"subdir-mount":           func(o *Options, v string) bool { return o.setSubdir(v) },

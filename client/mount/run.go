@@ -109,16 +109,13 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 		log.Error("no volfile", "volume", o.Volume, "reason", err)
 		return o.failed(err)
 	}
-	if err := o.rememberServers(text); err != nil {
-		log.Warn("cannot note the volume's servers", "file", o.credentialFile(), "reason", err)
-	}
 	o.conns = newConnections()
 	first, err := graph.Build(text, o.types(o.conns), log)
 	if err != nil {
 		log.Error("the volfile cannot be used", "volume", o.Volume, "reason", err)
 		return o.failed(err)
 	}
-	o.setLevel(text)
+	o.takeOptions(text)
 	top := newGraphSwitch(first, log)
 	defer top.Close()
 	root, err := o.reach(wanted, top, o.conns, text)
@@ -142,7 +139,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 // attach mounts the graph and waits for the end of the mount.
 func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
 	opts, at := o.Fuse, o.Attach
-	opts.Root, opts.Log = root, log
+	opts.Root, opts.Log, opts.Squashes = root, log, &o.squashes
 	at.Source, at.Flags = o.Source, o.Flags
 	b := fuse.New(top, opts)
 	defer b.Close()
@@ -292,10 +289,16 @@ func (o *Options) openLog() (*slog.Logger, *logfile.File, error) {
 	return logfile.Logger(path, &o.level)
 }
 
-// setLevel makes the log what option diagnostics.client-log-level of the volume says,
-// unless the mount was given a level of its own.
-func (o *Options) setLevel(text string) {
-	if g, err := volfile.Parse(text); err == nil && o.LogLevel == "" {
+// takeOptions follows what a volfile says to the mount itself. The log gets the level of diagnostics.client-log-level,
+// unless the mount was given one of its own.
+func (o *Options) takeOptions(text string) {
+	g, err := volfile.Parse(text)
+	if err != nil {
+		return // no graph was built of it
+	}
+	_, squashes := g.Top().Get("squashes")
+	o.squashes.Store(squashes)
+	if o.LogLevel == "" {
 		name, _ := g.Top().Get("log-level")
 		level, _ := logfile.Level(name)
 		o.level.Set(level)

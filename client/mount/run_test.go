@@ -56,7 +56,7 @@ func (d *daemon) routes() mgmt.Routes {
 	return r
 }
 
-func (d *daemon) volfile(_ context.Context, q *mgmt.NameReq) (*mgmt.TextReply, error) {
+func (d *daemon) volfile(_ context.Context, q *mgmt.VolfileReq) (*mgmt.TextReply, error) {
 	if q.Name != "demo" {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Volume " + q.Name + " does not exist"}
 	}
@@ -217,7 +217,7 @@ func TestLogLevel(t *testing.T) {
 		if err != nil || file != nil {
 			t.Fatal(file, err)
 		}
-		o.setLevel(c.text)
+		o.takeOptions(c.text)
 		if !log.Enabled(t.Context(), c.want) || log.Enabled(t.Context(), c.want-1) {
 			t.Errorf("own %q, %s: the level is %v, want %v", c.own, c.text, o.level.Level(), c.want)
 		}

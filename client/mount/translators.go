@@ -43,7 +43,7 @@ func (o *Options) named(make xlator.New) xlator.New {
 // time count into its statistics; conns follows this one's connections.
 func (o *Options) types(conns *connections) map[string]xlator.New {
 	return map[string]xlator.New{
-		"protocol/client":          conns.watch(o.named(client.New(o.resolve, o.self.Self))),
+		"protocol/client":          conns.watch(o.named(client.New(o.resolve, o.toBricks))),
 		"cluster/replicate":        afr.New,
 		"performance/md-cache":     mdcache.New,
 		"performance/write-behind": writebehind.New,

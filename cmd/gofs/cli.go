@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
@@ -250,32 +250,12 @@ func (c *cli) connect(ctx context.Context) (err error) {
 		c.conn, err = mgmt.Dial(ctx, c.socket)
 		return err
 	}
-	addr := c.remote
-	if _, _, err := net.SplitHostPort(addr); err != nil {
-		addr = net.JoinHostPort(strings.Trim(addr, "[]"), strconv.Itoa(defaultPort))
-	}
-	nc, err := mgmt.DialWith(ctx, func() (net.Conn, error) { return dialPrivileged(ctx, addr) })
+	host, port, err := net.SplitHostPort(c.remote)
 	if err != nil {
-		return err
+		host, port = strings.Trim(c.remote, "[]"), strconv.Itoa(defaultPort)
 	}
-	c.conn, err = mgmt.NewClient(nc)
+	c.conn, _, err = identity.DaemonSource(c.socket).Dial(ctx, host, net.JoinHostPort(host, port))
 	return err
-}
-
-// dialPrivileged connects from a port that only root can have, if this is root: so the
-// daemon on this machine knows that it may obey.
-func dialPrivileged(ctx context.Context, addr string) (net.Conn, error) {
-	if os.Geteuid() == 0 {
-		for port := 1023; port > 600; port-- {
-			d := net.Dialer{LocalAddr: &net.TCPAddr{Port: port}}
-			nc, err := d.DialContext(ctx, "tcp", addr)
-			if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, syscall.EADDRNOTAVAIL) {
-				return nc, err
-			}
-		}
-	}
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
 }
 
 // finish turns a command's error into output and exit status.

@@ -1,16 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"path"
+	"strings"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 func clientCommands() []command {
 	return []command{
-		{pattern: "client invite <NAME>",
-			help: "invite a machine that is no server to mount encrypted volumes", run: (*cli).clientInvite},
+		{pattern: "client invite <NAME> [<VOLNAME> [ro]]",
+			help: "let a machine mount all volumes, one, or only VOLNAME:/DIR", run: (*cli).clientInvite},
 		{pattern: "client list",
 			help: "list the machines that were invited", run: (*cli).clientList},
 		{pattern: "client revoke <NAME>",
@@ -19,10 +23,16 @@ func clientCommands() []command {
 }
 
 func (c *cli) clientInvite(ctx context.Context, args []string) error {
-	if len(args) != 1 {
+	if len(args) < 1 || len(args) > 3 || len(args) == 3 && args[2] != "ro" {
 		return usage{}
 	}
-	r, err := mgmt.ClientInvite.Call(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+	q := &mgmt.InviteReq{Name: args[0], Grant: mgmt.Grant{ReadOnly: len(args) == 3}}
+	if len(args) > 1 && args[1] != "all" {
+		if q.Volume, q.Dir, _ = strings.Cut(args[1], ":"); q.Volume == "" {
+			return usage{}
+		}
+	}
+	r, err := mgmt.ClientInvite.Call(ctx, c.conn, q)
 	switch {
 	case err != nil && !refused(err):
 		return err
@@ -31,9 +41,13 @@ func (c *cli) clientInvite(ctx context.Context, args []string) error {
 	case err != nil:
 		return fmt.Errorf("client invite: failed: %w", err)
 	}
-	fmt.Fprintf(c.stdout, "mount -t gofs -o invite=%s SERVER:/VOLUME /MOUNT-POINT\n", r.Token)
-	fmt.Fprintln(c.stderr, "Run this there within an hour, with a name of this server. Later mounts need no "+
-		"invitation.")
+	host := cmp.Or(r.Host, "SERVER")
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	source := host + ":" + path.Join("/", cmp.Or(q.Volume, "VOLUME"), path.Clean("/"+q.Dir))
+	fmt.Fprintf(c.stdout, "mount -t gofs -o invite=%s %s /mnt\n", r.Token, source)
+	fmt.Fprintln(c.stderr, "Run this there within an hour. Later mounts need no invitation.")
 	return nil
 }
 
@@ -54,13 +68,14 @@ func (c *cli) clientList(ctx context.Context, args []string) error {
 			x.open("client")
 			x.leaf("name", m.Name)
 			x.leaf("key", m.Key)
+			x.leaf("mayUse", mayUse(&m))
 			x.close("client")
 		}
 		x.close("clients")
 		return x.print(c.stdout)
 	}
 	for _, m := range list {
-		fmt.Fprintf(c.stdout, "%-24s %s\n", m.Name, m.Key)
+		fmt.Fprintf(c.stdout, "%-24s %s  %s\n", m.Name, m.Key, mayUse(&m))
 	}
 	return nil
 }
@@ -71,4 +86,16 @@ func (c *cli) clientRevoke(ctx context.Context, args []string) error {
 	}
 	err := mgmt.ClientRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
 	return c.plainly(nil, "client revoke: success", "client revoke: failed: ", err)
+}
+
+// mayUse says what a machine may mount.
+func mayUse(m *mgmt.InvitedClient) string {
+	if !m.Until.IsZero() {
+		return "volumes with server.ssl, by its certificate until " + m.Until.Format(time.DateOnly)
+	}
+	var grants []string
+	for _, g := range m.Grants {
+		grants = append(grants, g.String())
+	}
+	return strings.Join(grants, ", ")
 }

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/protocol/identity"
 	daemon "github.com/gofs/gofs/server/mgmt"
 	"github.com/gofs/gofs/tuning"
 )
@@ -50,6 +51,11 @@ func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 	f.StringVar(&cfg.LogDir, "logdir", defaultLogDir, "`directory` of logs")
 	f.IntVar(&cfg.Port, "port", defaultPort, "management `port`; 0 for any free one")
 	f.IntVar(&cfg.BrickPorts, "brick-ports", 49152, "where the ports of bricks begin")
+	f.BoolVar(&cfg.InvitedOnly, "invited-only", false, "join a pool by 'gofs peer join' only, never by a probe")
+	f.StringVar(&cfg.SSLDir, "ssl-dir", identity.DefaultOwnAuthority,
+		"`directory` with glusterfs.pem, .key and .ca, for clients with certificates of your own authority")
+	f.StringVar(&cfg.MetricsAllow, "metrics-allow", "",
+		"`addresses` and networks, by commas, that may read the metrics; * for all (default: this machine only)")
 	f.StringVar(&cfg.Metrics, "metrics-address", "",
 		"`address:port` of http://.../metrics for Prometheus; none for no metrics (default: port 24009 of --address)")
 	level = f.String("log-level", "INFO", "`level` of the log: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")

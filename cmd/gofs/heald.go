@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/heald"
 	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // runHeald runs a node's heal daemon.
@@ -41,9 +42,7 @@ func runHeald(ctx context.Context, args []string) int {
 	}
 	defer file.Close()
 	cfg.Log = log
-	cfg.Client = client.New(func(ctx context.Context, host, brick string) (client.Place, error) {
-		return askPlace(ctx, net.JoinHostPort(host, strconv.Itoa(*port)), brick)
-	}, identity.DaemonSource(cfg.Daemon).Self)
+	cfg.Client = serverClient(cfg.Daemon, *port)
 	cfg.Engine = heald.NewEngine
 	tuning.Data()
 	if err := heald.Run(ctx, cfg); err != nil {
@@ -53,11 +52,19 @@ func runHeald(ctx context.Context, args []string) int {
 	return 0
 }
 
-// askPlace asks the daemon at addr where the brick beside it is.
-func askPlace(ctx context.Context, addr, brick string) (client.Place, error) {
+// serverClient is protocol/client for a process beside the daemon with this socket. port is that of all daemons.
+func serverClient(socket string, port int) xlator.New {
+	me := identity.DaemonSource(socket)
+	return client.New(func(ctx context.Context, host, brick string) (client.Place, error) {
+		return askPlace(ctx, me, host, port, brick)
+	}, me.Self)
+}
+
+// askPlace asks the daemon on host where the brick beside it is.
+func askPlace(ctx context.Context, me *identity.Source, host string, port int, brick string) (client.Place, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	c, err := mgmt.Dial(ctx, addr)
+	c, _, err := me.Dial(ctx, host, net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {
 		return client.Place{}, err
 	}

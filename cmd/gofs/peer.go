@@ -33,6 +33,8 @@ func peerCommands() []command {
 		{pattern: "cluster recover",
 			help: "let this node alone decide for a pool that has lost its majority for good",
 			run:  (*cli).clusterRecover},
+		{pattern: "cluster rekey",
+			help: "give the pool a new secret and authority; mounts go on", run: (*cli).clusterRekey},
 	}
 }
 
@@ -301,4 +303,11 @@ func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 	}
 	fmt.Fprintln(c.stdout, "cluster recover: success: detach the nodes that are gone with 'peer detach HOST force'")
 	return nil
+}
+
+func (c *cli) clusterRekey(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	return c.plainly(nil, "cluster rekey: success", "cluster rekey: failed: ", mgmt.ClusterRekey.Do(ctx, c.conn, nil))
 }

@@ -5,14 +5,10 @@ import (
 	"errors"
 	"flag"
 	"log/slog"
-	"net"
-	"strconv"
 	"strings"
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/logfile"
-	"github.com/gofs/gofs/protocol/client"
-	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
 	"github.com/gofs/gofs/tuning"
@@ -59,9 +55,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	defer file.Close()
 	cfg.Log = log
 	cfg.Types = map[string]xlator.New{
-		"protocol/client": client.New(func(ctx context.Context, host, brick string) (client.Place, error) {
-			return askPlace(ctx, net.JoinHostPort(host, strconv.Itoa(*port)), brick)
-		}, identity.DaemonSource(cfg.Daemon).Self),
+		"protocol/client":          serverClient(cfg.Daemon, *port),
 		"cluster/replicate":        afr.New,
 		"performance/md-cache":     mdcache.New,
 		"performance/write-behind": writebehind.New,

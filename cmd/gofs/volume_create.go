@@ -41,6 +41,9 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	if c.xml && refused(err) {
 		return newXMLCode(-1, 0, err.Error()).print(c.stdout) // no errno, unlike everywhere else
 	}
+	if err == nil && r.Note != "" {
+		fmt.Fprintf(c.stderr, "The volume keeps the auth.allow that it had in GlusterFS; %s\n", r.Note)
+	}
 	return c.acted("create", "volCreate", q.Name, ": please start the volume to access data", r, err)
 }
 

@@ -112,6 +112,9 @@ func (c *cli) printInfo(v *mgmt.Volume) {
 		}
 		fmt.Fprintf(&b, "Brick%d: %s:%s%s\n", i+1, brick.Host, brick.Path, arbiter)
 	}
+	if len(v.Invited) > 0 {
+		fmt.Fprintf(&b, "Invited: %s\n", strings.Join(v.Invited, ", "))
+	}
 	if len(v.Options) > 0 {
 		b.WriteString("Options Reconfigured:\n")
 	}

@@ -75,7 +75,7 @@ type Resolver func(ctx context.Context, host, brick string) (Place, error)
 // A Dialer connects to a brick.
 type Dialer func(ctx context.Context, host, brick string) (net.Conn, error)
 
-// An Identifier returns what this process shows to bricks of volumes that are encrypted.
+// An Identifier returns what this process shows to bricks. If that knows a pool, bricks have to prove to be of it.
 type Identifier func(ctx context.Context) (*identity.Self, error)
 
 // New makes the translator type protocol/client; resolve is asked before each connection, as a brick may come back on
@@ -90,6 +90,7 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		_, proves := opts["transport.socket.ssl-enabled"] // a volume without it may have bricks that know no TLS
 		return NewDialer(func(ctx context.Context, host, brick string) (net.Conn, error) {
 			at := Place{Port: int(fixed)}
 			if at.Port == 0 {
@@ -99,39 +100,44 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 				}
 			}
 			nc, err := dialPlace(ctx, env.Log, host, at)
-			if err != nil || !secure || local.IsSocket(nc) { // only root could listen there
+			if err != nil || !proves || local.IsSocket(nc) { // only root could listen there
 				return nc, err
 			}
-			return encrypt(ctx, nc, identify)
+			defer context.AfterFunc(ctx, func() { nc.Close() })()
+			stream, err := prove(ctx, nc, identify, secure)
+			if err != nil {
+				nc.Close()
+			}
+			return stream, err
 		})(env, opts, subvols)
 	}
 }
 
-// encrypt begins TLS with a brick, which has to prove that it is of the pool. It closes nc if there is an error.
-func encrypt(ctx context.Context, nc net.Conn, identify Identifier) (net.Conn, error) {
-	t, err := func() (net.Conn, error) {
-		me, err := identify(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("this machine cannot prove itself to the brick: %w: %w", err, syscall.EACCES)
-		}
-		fast, err := tuning.Conn(nc)
-		if err != nil {
-			return nil, err
-		}
-		if _, err = fast.Write([]byte(wire.SecurePreamble)); err != nil {
-			return nil, err
-		}
-		t, peer, err := me.Encrypt(ctx, fast)
-		if err == nil && !peer.Member {
-			err = errors.New("the brick is of another pool")
-		}
-		return &wire.Secure{Conn: t}, err
-	}()
+// prove begins TLS with a brick, and ends it after the handshake unless the volume is encrypted.
+func prove(ctx context.Context, nc net.Conn, identify Identifier, encrypted bool) (net.Conn, error) {
+	me, err := identify(ctx)
 	if err != nil {
-		nc.Close()
+		return nil, fmt.Errorf("this machine cannot prove itself to the brick: %w: %w", err, syscall.EACCES)
+	}
+	if nc, err = tuning.Conn(nc); err != nil {
 		return nil, err
 	}
-	return t, nil
+	if _, err = nc.Write([]byte(wire.SecurePreamble)); err != nil {
+		return nil, err
+	}
+	t, peer, err := me.Encrypt(ctx, &wire.Records{Conn: nc})
+	switch {
+	case err != nil:
+		return nil, err
+	case me.Authority() != nil && !peer.Member:
+		return nil, errors.New("the brick is of another pool, or its server has missed the pool's new secret")
+	case encrypted:
+		return &wire.Secure{Conn: t}, nil
+	}
+	if _, err = t.Write([]byte(wire.ClearPreamble)); err == nil {
+		_, err = wire.ReadPreamble(t, wire.ClearPreamble)
+	}
+	return nc, err
 }
 
 // dialPlace connects in the best way that there is.

@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -33,25 +35,88 @@ func DaemonSource(socket string) *Source {
 
 // Self returns what this process shows now.
 func (s *Source) Self(ctx context.Context) (*Self, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	s.mu.Lock()
+	last, limit := s.last, askTime
+	s.mu.Unlock()
+	if last != nil {
+		limit = askAgainTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	me, err := s.get(ctx)
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	if err != nil && last != nil {
+		return last, nil
+	}
 	if err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.last = me
-	} else if s.last != nil {
-		return s.last, nil
 	}
 	return me, err
 }
 
-// askTime is how long the daemon beside a process may take to vouch for it.
-const askTime = time.Second
+// askTime is how long the daemon beside a process may take to vouch for it, askAgainTime if it has done so before. A
+// frozen daemon would use up the time that a connection may take.
+const (
+	askTime      = time.Second
+	askAgainTime = 200 * time.Millisecond
+)
 
-// FromDaemon returns what a process of root's shows that runs beside a daemon of the pool. socket is the daemon's.
-func FromDaemon(ctx context.Context, socket string) (*Self, error) {
-	c, err := mgmt.Dial(ctx, socket)
+// A Standing is what a daemon has proven to be.
+type Standing uint8
+
+const (
+	Unproven  Standing = iota
+	OfThePool          // of this process's pool
+	Here               // root's, on this machine
+)
+
+// Dial connects to the daemon at addr, an address of host, and tells whether that is of this process's pool. Root's
+// processes on the daemon's machine need no credential. A process without one is a stranger to other daemons.
+//
+// Another machine could answer at addr, hand out a volume that is not encrypted, and get what programs write. So a
+// daemon on a known server of the pool has to prove that it is one. Other hosts may be of another pool.
+func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Standing, error) {
+	if nc, err := local.DialDaemon(ctx, addr); err == nil {
+		return clientOn(nc, Here)
+	}
+	me, err := s.Self(ctx)
+	if err != nil {
+		me = new(Self)
+	}
+	nc, peer, err := me.reach(ctx, addr)
+	switch {
+	case errors.Is(err, errNoTLS) && ctx.Err() == nil && !me.Knows(host): // perhaps of the last release
+		c, err := mgmt.Dial(ctx, addr)
+		return c, Unproven, err
+	case err != nil:
+		return nil, Unproven, fmt.Errorf("%w: %w", mgmt.ErrConnection, err)
+	case peer.Member:
+		return clientOn(nc, OfThePool)
+	case me.Knows(host):
+		nc.Close()
+		return nil, Unproven, fmt.Errorf("%w: what answers on %s cannot prove that it is of the pool that this "+
+			"machine knows there", mgmt.ErrConnection, host)
+	}
+	return clientOn(nc, Unproven)
+}
+
+func clientOn(nc net.Conn, is Standing) (*mgmt.Client, Standing, error) {
+	c, err := mgmt.NewClient(nc)
+	if err != nil {
+		return nil, Unproven, err
+	}
+	return c, is, nil
+}
+
+// FromDaemon returns what a process of root's shows that runs beside a daemon of the pool. at is the path of the
+// daemon's socket, or its host:port.
+func FromDaemon(ctx context.Context, at string) (*Self, error) {
+	nc, err := local.DialDaemon(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	c, err := mgmt.NewClient(nc)
 	if err != nil {
 		return nil, err
 	}
@@ -66,25 +131,6 @@ func FromDaemon(ctx context.Context, socket string) (*Self, error) {
 // Knows reports whether the pool has a server that is called host.
 func (s *Self) Knows(host string) bool {
 	return slices.ContainsFunc(s.servers, func(known string) bool { return strings.EqualFold(known, host) })
-}
-
-// Dial connects to the daemon at addr, an address of host. Another machine could answer there, hand out a volume that
-// is not encrypted, and get what programs write. So a daemon on a server of this pool has to prove that it is one.
-// Other hosts may be of another pool, and are asked without.
-func (s *Self) Dial(ctx context.Context, host, addr string) (*mgmt.Client, error) {
-	if !s.Knows(host) {
-		return mgmt.Dial(ctx, addr)
-	}
-	nc, peer, err := s.reach(ctx, addr)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", mgmt.ErrConnection, err)
-	}
-	if !peer.Member {
-		nc.Close()
-		return nil, fmt.Errorf("%w: what answers on %s cannot prove that it is of the pool that this machine knows "+
-			"there", mgmt.ErrConnection, host)
-	}
-	return mgmt.NewClient(nc)
 }
 
 // reach connects to the daemon at addr, and tells which one answers.
@@ -124,27 +170,40 @@ func (c *Credential) Save(file string) error {
 	return durable.WriteFile(file, text, 0o600)
 }
 
-// Accept uses the token of an invitation for a machine that mounts volumes. The daemon at addr must be the one that has
-// made it.
-func Accept(ctx context.Context, addr, token string) (*Credential, error) {
+// Accept uses the token of an invitation for a machine that mounts volumes: the pool notes c's key, and c the pool. The
+// daemon at addr must be the one that has made the token.
+func (c *Credential) Accept(ctx context.Context, addr, token string) error {
+	me, err := c.Self()
+	if err != nil {
+		return err
+	}
+	secure, peer, err := me.reach(ctx, addr)
+	if err != nil {
+		return err
+	}
+	r, err := UseToken(ctx, secure, peer, token, mgmt.ClientAdmit)
+	if err == nil {
+		c.Trust = r.Trust
+	}
+	return err
+}
+
+// UseToken sends the secret of an invitation with admit, if peer is the daemon that has made it. It closes nc.
+func UseToken[R any](ctx context.Context, nc net.Conn, peer *Peer, token string,
+	admit mgmt.Method[mgmt.AdmitReq, R]) (none R, err error) {
+	defer nc.Close()
 	key, secret, err := mgmt.SplitToken(token)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
-	secure, peer, err := new(Self).reach(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	defer secure.Close()
 	if peer.Key != key {
-		return nil, fmt.Errorf("the daemon at %s has key %s, and the invitation is from the server with key %s", addr,
-			peer.Key, key)
+		return none, fmt.Errorf("the daemon at %s has key %s, and the invitation is from the server with key %s",
+			nc.RemoteAddr(), peer.Key, key)
 	}
-	c, err := mgmt.NewClient(secure)
+	c, err := mgmt.NewClient(nc)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	defer c.Close()
-	credential, err := mgmt.ClientAdmit.Call(ctx, c, &mgmt.AdmitReq{Secret: secret})
-	return (*Credential)(credential), err
+	return admit.Call(ctx, c, &mgmt.AdmitReq{Secret: secret})
 }

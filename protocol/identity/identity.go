@@ -4,6 +4,12 @@
 // that all members of the pool know. So a member makes its certificate itself, whenever it needs one, and certificates
 // do not expire: clocks may differ. A certificate proves that a member has issued it, and which key its owner has.
 //
+// A server that was detached still knows the secret. So the pool makes a new one then. A process shows a certificate of
+// each recent authority, and believes only the newest one that it knows. So a machine that has missed a change still
+// recognizes the servers, and learns the new authority from them.
+//
+// Invited machines are known by their keys alone, which the pool's configuration lists.
+//
 // The pool's configuration notes the key of each node. So a member cannot pass for another one.
 //
 // Processes that do not know the secret get a Credential from the daemon on their machine: bricks, healers, mounts.
@@ -26,6 +32,7 @@ import (
 	"math/big"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -112,59 +119,76 @@ func certificate(name string, owner ed25519.PublicKey, signer ed25519.PrivateKey
 	return x509.CreateCertificate(rand.Reader, template, template, owner, signer)
 }
 
-// Self is what a process shows at its end of a stream; the zero value shows nothing.
+// Self is what a process shows at its end of a stream; the zero value shows nothing, and knows no pool.
 type Self struct {
 	certificate tls.Certificate
-	authority   ed25519.PublicKey // of its pool; nil: it is alone
-	servers     []string          // see Credential
+	authority   ed25519.PublicKey   // of its pool; nil: it knows none
+	former      []ed25519.PublicKey // the pool's earlier ones; daemons know them
+	servers     []string            // see mgmt.Trust
 }
 
-// Self is what the daemon with this key shows. name is its node's UUID, and secret that of its pool; none: it is alone.
-func (k *Key) Self(name string, secret []byte) (*Self, error) {
-	s, signer := &Self{}, k.private
-	if len(secret) > 0 {
-		var err error
-		if signer, err = authority(secret); err != nil {
+// recentSecrets is for how many of a pool's secrets certificates are made. A machine that has missed more changes has
+// to be invited again.
+const recentSecrets = 64
+
+// Self is what the daemon with this key shows. name is its node's UUID, and secrets are its pool's, oldest first.
+func (k *Key) Self(name string, secrets ...[]byte) (*Self, error) {
+	s := &Self{certificate: tls.Certificate{PrivateKey: k.private}}
+	for _, secret := range slices.Backward(secrets[max(0, len(secrets)-recentSecrets):]) {
+		signer, err := authority(secret)
+		if err != nil {
 			return nil, err
 		}
-		s.authority = signer.Public().(ed25519.PublicKey)
+		der, err := certificate(name, k.private.Public().(ed25519.PublicKey), signer)
+		if err != nil {
+			return nil, err
+		}
+		s.certificate.Certificate = append(s.certificate.Certificate, der)
+		if public := signer.Public().(ed25519.PublicKey); s.authority == nil {
+			s.authority = public
+		} else {
+			s.former = append(s.former, public)
+		}
 	}
-	der, err := certificate(name, k.private.Public().(ed25519.PublicKey), signer)
-	s.certificate = tls.Certificate{Certificate: [][]byte{der}, PrivateKey: k.private}
-	return s, err
+	return s, nil
 }
 
-// guest begins the names in the certificates of machines outside the pool.
+// Authority is the public key of the pool's authority; nil: the process knows no pool.
+func (s *Self) Authority() []byte { return s.authority }
+
+// guest begins the names in the certificates of machines outside the pool. In gofs 0.1 the authority signed these, too.
 const guest = "client/"
 
-// A Credential lets a process prove that a member of the pool trusts it.
-type Credential struct {
-	Key         []byte `json:"key"`         // private; PKCS #8
-	Certificate []byte `json:"certificate"` // by the pool's authority; X.509
-	Authority   []byte `json:"authority"`   // its public key
+// A Credential is the key of a process or an invited machine, and what it knows of its pool.
+type Credential mgmt.Credential
 
-	// Servers are names and addresses of the pool's servers. The daemons there can prove that they are of the pool.
-	Servers []string `json:"servers,omitempty"`
-}
-
-// IssueGuest makes a credential for a machine outside the pool, which was invited as name. secret is the pool's.
-func IssueGuest(name string, secret []byte) (*Credential, error) { return Issue(guest+name, secret) }
-
-// Issue makes a credential for a process of a server, whose UUID is name. secret is the pool's.
-func Issue(name string, secret []byte) (*Credential, error) {
-	signer, err := authority(secret)
-	if err != nil {
-		return nil, err
-	}
+// NewGuest makes the key of a machine that is going to be invited.
+func NewGuest() (*Credential, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	c := &Credential{Authority: signer.Public().(ed25519.PublicKey)}
+	c := &Credential{}
 	if c.Key, err = x509.MarshalPKCS8PrivateKey(private); err != nil {
 		return nil, err
 	}
-	c.Certificate, err = certificate(name, public, signer)
+	c.Certificate, err = certificate(guest, public, private)
+	return c, err
+}
+
+// Issue makes a credential for a process of a server, whose UUID is name. secrets as in Key.Self, at least one.
+func Issue(name string, secrets ...[]byte) (*Credential, error) {
+	_, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	s, err := (&Key{private}).Self(name, secrets...)
+	if err != nil {
+		return nil, err
+	}
+	all := s.certificate.Certificate
+	c := &Credential{Certificate: all[0], Former: all[1:], Trust: mgmt.Trust{Authority: s.authority}}
+	c.Key, err = x509.MarshalPKCS8PrivateKey(private)
 	return c, err
 }
 
@@ -183,20 +207,20 @@ func (c *Credential) Self() (*Self, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Authority) != ed25519.PublicKeySize {
-		return nil, errors.New("the credential names no authority")
+	if c.Authority != nil && len(c.Authority) != ed25519.PublicKeySize {
+		return nil, errors.New("the credential's authority is no key")
 	}
-	return &Self{tls.Certificate{Certificate: [][]byte{c.Certificate}, PrivateKey: private}, c.Authority,
-		c.Servers}, nil
+	shown := tls.Certificate{Certificate: append([][]byte{c.Certificate}, c.Former...), PrivateKey: private}
+	return &Self{certificate: shown, authority: c.Authority, servers: c.Servers}, nil
 }
 
 // A Peer is the process at the other end.
 type Peer struct {
-	Name   string // as it says; true if it is a Member
+	Name   string // as it says; the UUID of its node if it is a Member
 	Key    string // the fingerprint of its key; "": it has none
 	Member bool   // it is a server of this process's pool, or a process there
-	// Guest is as what a machine outside the pool was invited, perhaps long ago; "": it was not.
-	Guest string
+	// Former: it knows an earlier secret of the pool only. It was detached, or has missed the change.
+	Former bool
 }
 
 // Encrypt begins TLS on a stream that this process has opened. The caller closes nc if there is an error. What it
@@ -224,6 +248,8 @@ func (s *Self) config() *tls.Config {
 		ClientAuth:             tls.RequestClientCert,
 		InsecureSkipVerify:     true, // authorities of this machine have no say; see peer
 		SessionTicketsDisabled: true,
+
+		DynamicRecordSizingDisabled: true, // frames are of use only when they are whole
 	}
 	if s.certificate.PrivateKey != nil {
 		c.Certificates = []tls.Certificate{s.certificate}
@@ -231,9 +257,11 @@ func (s *Self) config() *tls.Config {
 	return c
 }
 
+var errNoTLS = errors.New("encryption could not begin")
+
 func (s *Self) shake(ctx context.Context, c *tls.Conn) (*tls.Conn, *Peer, error) {
 	if err := c.HandshakeContext(ctx); err != nil {
-		return nil, nil, fmt.Errorf("encryption could not begin: %w", err)
+		return nil, nil, fmt.Errorf("%w: %w", errNoTLS, err)
 	}
 	p, err := s.peer(c.ConnectionState().PeerCertificates)
 	return c, p, err
@@ -245,17 +273,23 @@ func (s *Self) peer(certificates []*x509.Certificate) (*Peer, error) {
 		return &Peer{}, nil
 	}
 	c := certificates[0]
+	if len(certificates) > recentSecrets {
+		return nil, errors.New("the other end has more certificates than gofs makes")
+	}
 	key, ok := c.PublicKey.(ed25519.PublicKey)
 	if !ok {
 		return nil, errors.New("the other end has a certificate that is not gofs's")
 	}
 	p := &Peer{Name: c.Subject.CommonName, Key: fingerprint(key)}
-	if s.authority != nil && ed25519.Verify(s.authority, c.RawTBSCertificate, c.Signature) {
-		invited := false
-		p.Guest, invited = strings.CutPrefix(p.Name, guest)
-		if !invited {
-			p.Guest, p.Member = "", true
-		}
+	if s.authority == nil || strings.HasPrefix(p.Name, guest) {
+		return p, nil
 	}
+	signed := func(c *x509.Certificate, by ed25519.PublicKey) bool {
+		// Each server shows its certificates to all. One of them, behind the stranger's own, must prove nothing.
+		return key.Equal(c.PublicKey) && c.Subject.CommonName == p.Name &&
+			ed25519.Verify(by, c.RawTBSCertificate, c.Signature)
+	}
+	p.Member = slices.ContainsFunc(certificates, func(c *x509.Certificate) bool { return signed(c, s.authority) })
+	p.Former = !p.Member && slices.ContainsFunc(s.former, func(by ed25519.PublicKey) bool { return signed(c, by) })
 	return p, nil
 }

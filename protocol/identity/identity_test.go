@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -16,13 +17,13 @@ type process struct {
 	key string
 }
 
-func newProcess(t *testing.T, name string, secret []byte) process {
+func newProcess(t *testing.T, name string, secrets ...[]byte) process {
 	t.Helper()
 	key, err := Open(filepath.Join(t.TempDir(), "key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := key.Self(name, secret)
+	s, err := key.Self(name, secrets...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,9 +31,9 @@ func newProcess(t *testing.T, name string, secret []byte) process {
 }
 
 // issued is a process that a member trusts.
-func issued(t *testing.T, name string, secret []byte) process {
+func issued(t *testing.T, name string, secrets ...[]byte) process {
 	t.Helper()
-	c, err := Issue(name, secret)
+	c, err := Issue(name, secrets...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,7 @@ func meet(t *testing.T, caller, answerer process) (seen, seenBack *Peer) {
 	return seen, seenBack
 }
 
-// A daemon that knows the pool's secret is a member. One of another pool is not, nor one that is alone.
+// A daemon that knows the pool's secret is a member. One of another pool is not; one that is alone has its own.
 func TestMembers(t *testing.T) {
 	secret, other := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
 	a := newProcess(t, "a", secret)
@@ -87,7 +88,6 @@ func TestMembers(t *testing.T) {
 	}{
 		"the same pool": {newProcess(t, "b", secret), true},
 		"another pool":  {newProcess(t, "b", other), false},
-		"no pool":       {newProcess(t, "b", nil), false},
 		"a mount":       {issued(t, "b", secret), true},
 		"a stranger's":  {issued(t, "b", other), false},
 	} {
@@ -121,4 +121,33 @@ func TestKeyFile(t *testing.T) {
 	if _, err := Open(file); err == nil {
 		t.Error("a damaged file was taken for a key")
 	}
+}
+
+// After a new secret the old one proves nothing. A process that has missed the change still recognizes the servers.
+func TestNewSecret(t *testing.T) {
+	old, next := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
+	behind, back := meet(t, newProcess(t, "a", old, next), issued(t, "b", old))
+	if behind.Member || !behind.Former || !back.Member {
+		t.Errorf("with the old secret: %+v; with both: %+v", behind, back)
+	}
+}
+
+// Each server shows its certificate to all. It is of no use behind another key's.
+func TestBorrowedCertificate(t *testing.T) {
+	a, thief := newProcess(t, "a", bytes.Repeat([]byte{1}, 32)), newProcess(t, "a", make([]byte, 32))
+	thief.certificate.Certificate = append(thief.certificate.Certificate, a.certificate.Certificate...)
+	if seen, _ := meet(t, a, thief); seen.Member || seen.Former {
+		t.Errorf("the thief is %+v", seen)
+	}
+}
+
+// A certificate that is made today holds on a machine whose clock says 2000, as synctest's does.
+func TestClocksApart(t *testing.T) {
+	secret := bytes.Repeat([]byte{1}, 32)
+	today := newProcess(t, "a", secret)
+	synctest.Test(t, func(t *testing.T) {
+		if seen, back := meet(t, today, newProcess(t, "b", secret)); !seen.Member || !back.Member {
+			t.Errorf("%+v, %+v", seen, back)
+		}
+	})
 }

@@ -44,23 +44,36 @@ func Listen() (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &listener{l}, nil
+	return &brickListener{rootListener{l}}, nil
 }
 
-type listener struct{ *net.UnixListener }
+type rootListener struct{ *net.UnixListener }
 
 // Accept waits for the next process of root's.
-func (l *listener) Accept() (net.Conn, error) {
+func (l *rootListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.AcceptUnix()
 		if err != nil {
 			return nil, err
 		}
-		if err = ofRoot(c); err == nil {
-			enlarge(c)
-			_, err = c.Write([]byte{admitted}) // does not block: nothing was written before
+		if ofRoot(c) == nil {
+			return c, nil
 		}
-		if err == nil {
+		c.Close()
+	}
+}
+
+type brickListener struct{ rootListener }
+
+// Accept also tells the process that it is let in.
+func (l *brickListener) Accept() (net.Conn, error) {
+	for {
+		c, err := l.rootListener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		enlarge(c.(*net.UnixConn))
+		if _, err = c.Write([]byte{admitted}); err == nil { // does not block: nothing was written before
 			return c, nil
 		}
 		c.Close()
@@ -74,7 +87,7 @@ func Dial(ctx context.Context, name, addr string) (net.Conn, error) {
 	if !strings.HasPrefix(name, brickPrefix) {
 		return nil, fmt.Errorf("%q is not the name of a brick's socket", name)
 	}
-	here, err := source(ctx, addr)
+	here, _, err := route(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -110,21 +123,20 @@ func greeted(ctx context.Context, c *net.UnixConn) error {
 	return nil
 }
 
-// source returns which address and port a connection to addr would come from, if it would
-// stay on this machine.
-func source(ctx context.Context, addr string) (netip.AddrPort, error) {
+// route returns the two ends that a connection to addr would have, if it would stay on this machine.
+func route(ctx context.Context, addr string) (here, there netip.AddrPort, err error) {
 	// Connecting a UDP socket sends nothing; it looks up the route.
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "udp", addr)
 	if err != nil {
-		return netip.AddrPort{}, err
+		return here, there, err
 	}
 	defer c.Close()
-	here, there := unmap(c.LocalAddr().(*net.UDPAddr).AddrPort()), unmap(c.RemoteAddr().(*net.UDPAddr).AddrPort())
+	here, there = unmap(c.LocalAddr().(*net.UDPAddr).AddrPort()), unmap(c.RemoteAddr().(*net.UDPAddr).AddrPort())
 	if here.Addr() != there.Addr() && !there.Addr().IsLoopback() {
-		return netip.AddrPort{}, fmt.Errorf("%s is another machine", addr)
+		return here, there, fmt.Errorf("%s is another machine", addr)
 	}
-	return here, nil
+	return here, there, nil
 }
 
 func unmap(a netip.AddrPort) netip.AddrPort {

@@ -3,7 +3,6 @@ package mgmt
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,47 +37,18 @@ type Client struct {
 type Dialer func(ctx context.Context, server, addr string) (*Client, error)
 
 // Dial connects to the daemon at addr: host:port, or the path of a unix socket.
-// Errors are in the chain of ErrConnection.
+// Errors are in the chain of ErrConnection. It does not encrypt: identity.Source.Dial is for other machines.
 func Dial(ctx context.Context, addr string) (*Client, error) {
 	network := "tcp"
 	if strings.HasPrefix(addr, "/") {
 		network = "unix"
 	}
 	var d net.Dialer
-	conn, err := DialWith(ctx, func() (net.Conn, error) { return d.DialContext(ctx, network, addr) })
+	conn, err := d.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConnection, err)
 	}
 	return NewClient(conn)
-}
-
-// secureTime is how long a daemon may take to begin encryption.
-const secureTime = 3 * time.Second
-
-// DialWith connects to a daemon, and encrypts what is said over TCP. Neither side proves that it has a key. A daemon of
-// the last release does not encrypt, and closes the connection when it is asked to: then it gets another one.
-func DialWith(ctx context.Context, dial func() (net.Conn, error)) (net.Conn, error) {
-	conn, err := dial()
-	if err != nil {
-		return nil, err
-	}
-	if _, tcp := conn.(*net.TCPConn); !tcp {
-		return conn, nil
-	}
-	secure := tls.Client(conn, &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true})
-	if _, err = conn.Write([]byte(Magic + string(KindSecure))); err == nil {
-		short, cancel := context.WithTimeout(ctx, secureTime)
-		err = secure.HandshakeContext(short)
-		cancel()
-	}
-	if err == nil {
-		return secure, nil
-	}
-	conn.Close()
-	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
-		return nil, err
-	}
-	return dial()
 }
 
 // Endpoints lists what host:port may mean: one address:port for each address of the host. If host is an address
@@ -295,7 +265,7 @@ func (c *Client) Ask(ctx context.Context, method string, args json.RawMessage) (
 
 // Volfile returns the client volfile of a volume (a leading slash is ignored), or a brick's by its volfile id.
 func (c *Client) Volfile(ctx context.Context, volume string) (string, error) {
-	r, err := Volfile.Call(ctx, c, &NameReq{strings.TrimPrefix(volume, "/")})
+	r, err := Volfile.Call(ctx, c, &VolfileReq{Name: strings.TrimPrefix(volume, "/")})
 	if err != nil {
 		return "", err
 	}

@@ -20,6 +20,7 @@ const (
 	CodeNoVolume      = 30806 // no such volume, from volume info
 	CodeBadRequest    = 22    // unknown method or parameters that cannot be read
 	CodeNotAllowed    = 1     // only root on the daemon's own machine may ask for this
+	CodeNotAdmitted   = 13    // the volume does not admit this machine, or does not exist
 	CodeNotStarted    = 251   // volume heal info of a volume that is not started
 	CodeNotReplicated = 234   // volume heal info of a volume without copies
 	CodeHasBricks     = 3     // the node to detach hosts bricks

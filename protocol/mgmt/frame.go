@@ -19,6 +19,8 @@ const (
 	KindData   byte = 'd' // protocol/wire, on brick ports
 	// KindSecure is TLS. In it comes another stream, from its first five bytes on.
 	KindSecure byte = 's'
+	// KindCertified is KindSecure with certificates of the administrator's own authority, for ClientCertify.
+	KindCertified byte = 'c'
 )
 
 // MaxFrame is the largest JSON text of one message, in bytes. It is checked before

@@ -23,17 +23,21 @@ type Access int
 
 const (
 	_         Access = iota
-	Anyone           // whatever reaches the port: mounts, daemons of other pools, the command line on any machine
+	Anyone           // whatever reaches the port: mounts, daemons of other pools
 	Root             // root on the machine of the process that is asked
 	Members          // a daemon of the same pool, which has proven that with Greet
 	Processes        // bricks of this machine too, which have given up most of root's rights
+	Servers          // root's processes on any server of the pool, proven by their credential
 )
 
 // refusal is why a connection of kind as may not use a method for a; nil: it may.
 func (a Access) refusal(as Access) error {
 	switch {
-	case a == Anyone, a == as && a != 0, a == Processes && as == Root:
+	case a == Anyone, a == as && a != 0, a == Processes && as == Root, a == Servers && as > Anyone:
 		return nil
+	case a == Servers:
+		return &Error{Code: CodeNotAllowed,
+			Message: "only root on a server of the pool may ask for this; run the command there"}
 	case a == Root, a == Processes:
 		return &Error{Code: CodeNotAllowed,
 			Message: "only root on the daemon's own machine may change something; run the command there"}

@@ -25,7 +25,7 @@ type fake struct {
 
 func (f *fake) routes() Routes {
 	r := Routes{}
-	Volfile.Handle(r, func(_ context.Context, q *NameReq) (*TextReply, error) {
+	Volfile.Handle(r, func(_ context.Context, q *VolfileReq) (*TextReply, error) {
 		if q.Name != "v" {
 			return nil, &Error{Code: CodeNoVolume, Message: "Volume " + q.Name + " does not exist"}
 		}
@@ -117,7 +117,7 @@ func TestAccess(t *testing.T) {
 		0:       {0, CodeNotAllowed, CodeNotAllowed},
 	} {
 		c, _ := start(t, &fake{volfile: "text"}, as)
-		_, err := Volfile.Call(t.Context(), c, &NameReq{"v"})
+		_, err := Volfile.Call(t.Context(), c, &VolfileReq{Name: "v"})
 		_, err2 := VolumeDelete.Call(t.Context(), c, &VolumeReq{Name: "v"})
 		_, err3 := MemberPing.Call(t.Context(), c, nil)
 		if got := [3]int{code(err), code(err2), code(err3)}; got != want {

@@ -10,7 +10,7 @@ var (
 	// NodeInfo asks a daemon which node it is.
 	NodeInfo = Method[None, *Node]{"node", Anyone}
 	// PoolList lists the nodes; the daemon's own is the last one.
-	PoolList = Method[None, []Peer]{"pool list", Anyone}
+	PoolList = Method[None, []Peer]{"pool list", Servers}
 	// PeerProbe takes the daemon at a host into the pool.
 	PeerProbe = Method[NameReq, *ProbeReply]{"peer probe", Root}
 	// PeerDetach takes a node out of the pool.
@@ -23,6 +23,8 @@ var (
 	PeerAdmit = Method[AdmitReq, None]{"admit", Anyone}
 	// ClusterRecover makes the daemon's node the only one that decides, after a majority was lost for good.
 	ClusterRecover = Method[None, None]{"cluster recover", Root}
+	// ClusterRekey gives the pool a new secret, and so a new authority.
+	ClusterRekey = Method[None, None]{"cluster rekey", Root}
 	// PeerGreeting asks a daemon, of any pool, whether it may be taken into another one.
 	PeerGreeting = Method[None, *Greeting]{"greeting", Anyone}
 	// PeerJoin makes a daemon that is alone and has no volumes a node of a pool. Anyone may ask it, as in GlusterFS:
@@ -93,11 +95,12 @@ type ProbeReply struct {
 
 // Invitation is for one machine, and holds for an hour.
 type Invitation struct {
-	Token string `json:"token"` // the fingerprint of the node's key, a dash, and a secret
+	Token string `json:"token"`          // the fingerprint of the node's key, a dash, and a secret
+	Host  string `json:"host,omitempty"` // a name of the node, for an invited machine to mount from
 }
 
 // NewInvitation is from the node whose key has that fingerprint.
-func NewInvitation(key, secret string) *Invitation { return &Invitation{key + "-" + secret} }
+func NewInvitation(key, secret string) *Invitation { return &Invitation{Token: key + "-" + secret} }
 
 // SplitToken returns what an invitation's token is made of.
 func SplitToken(token string) (key, secret string, err error) {
@@ -157,12 +160,13 @@ type AwaitReq struct {
 
 // JoinReq asks a daemon that is alone to become a node of a pool.
 type JoinReq struct {
-	Pool  string   `json:"pool"`  // UUID
-	Key   []byte   `json:"key"`   // the pool's secret
-	Life  int      `json:"life"`  // how often the daemon has been taken into the pool
-	Seeds []string `json:"seeds"` // where its daemons listen, IP:port
-	Hosts []string `json:"hosts"` // names of the daemon that is asked
-	Addr  string   `json:"addr"`  // where it listens, IP:port
+	Pool  string   `json:"pool"`            // UUID
+	Key   []byte   `json:"key"`             // the pool's first secret
+	Later [][]byte `json:"later,omitempty"` // those that followed it
+	Life  int      `json:"life"`            // how often the daemon has been taken into the pool
+	Seeds []string `json:"seeds"`           // where its daemons listen, IP:port
+	Hosts []string `json:"hosts"`           // names of the daemon that is asked
+	Addr  string   `json:"addr"`            // where it listens, IP:port
 }
 
 // Greeting is what a daemon says of itself to one that may want it in its pool.

@@ -37,6 +37,8 @@ type Conn struct {
 	// Tell, if not nil, is told of each request before it is answered, with the answer or the error. Only the opened of
 	// Serve may set it.
 	Tell func(method string, request json.RawMessage, answer any, err error)
+	// MayWatch, if not nil, may refuse a subscription. It is set as Tell is.
+	MayWatch func(ctx context.Context, volfile string) error
 
 	as    Access // what the client is
 	nc    net.Conn
@@ -48,7 +50,12 @@ type Conn struct {
 }
 
 // subscribe makes Notify of this volfile reach the client.
-func (c *Conn) subscribe(_ context.Context, volfile *NameReq) (None, error) {
+func (c *Conn) subscribe(ctx context.Context, volfile *NameReq) (None, error) {
+	if c.MayWatch != nil {
+		if err := c.MayWatch(ctx, volfile.Name); err != nil {
+			return None{}, err
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subs[volfile.Name] = true

@@ -12,11 +12,11 @@ var (
 	// VolumeDelete forgets a stopped volume. Its bricks keep what they hold, but for those on devices.
 	VolumeDelete = Method[VolumeReq, *VolumeReply]{"volume delete", Root}
 	// VolumeInfo describes one volume, or all sorted by name if the name is "" or "all".
-	VolumeInfo   = Method[NameReq, []Volume]{"volume info", Anyone}
-	VolumeStatus = Method[StatusReq, *StatusReply]{"volume status", Anyone}
+	VolumeInfo   = Method[NameReq, []Volume]{"volume info", Servers}
+	VolumeStatus = Method[StatusReq, *StatusReply]{"volume status", Servers}
 	// VolumeSet sets options: all of them or, if one is refused, none.
 	VolumeSet   = Method[SetReq, *SetReply]{"volume set", Root}
-	VolumeGet   = Method[GetReq, []OptionValue]{"volume get", Anyone}
+	VolumeGet   = Method[GetReq, []OptionValue]{"volume get", Servers}
 	VolumeReset = Method[ResetReq, None]{"volume reset", Root}
 
 	// VolumeReplaceBrick is replace-brick and reset-brick.
@@ -41,7 +41,7 @@ var (
 // What mounts, bricks and heal daemons ask the daemon.
 var (
 	// Volfile asks for a volume's client volfile, or by its volfile id for a brick's; see Client.Volfile.
-	Volfile = Method[NameReq, *TextReply]{"volfile", Anyone}
+	Volfile = Method[VolfileReq, *TextReply]{"volfile", Anyone}
 	// Subscribe asks to be told when a volfile changes; see Client.Subscribe.
 	Subscribe = Method[NameReq, None]{"subscribe", Anyone}
 	// Portmap asks where the brick with this path, on the daemon's node, serves. Code CodeOffline: it does not run now;
@@ -50,6 +50,14 @@ var (
 	// HostAddresses asks for the addresses of a host: bricks cannot ask DNS themselves.
 	HostAddresses = Method[NameReq, []netip.Addr]{"host addresses", Processes}
 )
+
+// VolfileReq names a volfile.
+type VolfileReq struct {
+	Name string `json:"name"`
+	// Dir is the directory of the volume that is to be mounted, if that is known. Bricks refuse one that the machine
+	// may not use with an errno; the daemon says why.
+	Dir string `json:"dir,omitempty"`
+}
 
 // TextReply is a volfile.
 type TextReply struct {
@@ -74,6 +82,7 @@ type VolumeReq struct {
 
 // VolumeReply names the volume that was acted on.
 type VolumeReply struct {
+	Note string `json:"note,omitempty"` // of a new volume that is open to addresses
 	Name string `json:"name"`
 	ID   string `json:"id"`
 	// Warning says what is not done yet, lines for a person.
@@ -96,6 +105,8 @@ type Volume struct {
 	Transport string   `json:"transport"` // tcp
 	Bricks    []Brick  `json:"bricks"`
 	Options   []Option `json:"options"` // newest first, then the cluster-wide ones
+	// Invited are the machines outside the pool that may mount it: NAME[:/DIR][ (ro)].
+	Invited []string `json:"invited,omitempty"`
 
 	// Only provisioned volumes have the rest.
 	Size    uint64 `json:"size,omitempty"`    // the limit in bytes

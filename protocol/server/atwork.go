@@ -53,6 +53,6 @@ func state(q *request) {
 		reply(q, f, &fop.StateReply{Yes: q.c.s.programs.atWork()}, nil, nil)
 		return
 	}
-	r, err := xlator.Xlator.State(q.c.s.top, q.ctx, m)
+	r, err := xlator.Xlator.State(q.c.top, q.ctx, m)
 	reply(q, f, r, err, nil)
 }

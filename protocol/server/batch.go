@@ -49,7 +49,7 @@ func batchable[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Conte
 			return nil, fmt.Errorf("op %d in a batch: %w", f.Op, err)
 		}
 		q.c.sign(f.Base(m).Caller)
-		r, err := do(q.c.s.top, q.ctx, m)
+		r, err := do(q.c.top, q.ctx, m)
 		if err != nil {
 			return nil, err
 		}

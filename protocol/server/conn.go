@@ -25,6 +25,7 @@ type conn struct {
 	id    uint64
 	nc    net.Conn
 	from  Origin
+	top   xlator.Xlator // the brick as this client may use it
 	r     *wire.Reader
 	w     *wire.Writer
 	hello *wire.Hello
@@ -71,7 +72,7 @@ type request struct {
 }
 
 func newConn(s *Server, nc net.Conn, from Origin) *conn {
-	c := &conn{s: s, id: s.lastConn.Add(1), nc: nc, from: from, r: wire.NewReader(nc, &s.pool),
+	c := &conn{s: s, id: s.lastConn.Add(1), nc: nc, from: from, top: s.top, r: wire.NewReader(nc, &s.pool),
 		w:     wire.NewWriter(nc),
 		hello: &wire.Hello{}, work: make(chan *request), since: time.Now(), gone: make(chan struct{}),
 		cancels: map[uint64]context.CancelFunc{}, handles: map[uint64]*handle{}}
@@ -82,7 +83,9 @@ func newConn(s *Server, nc net.Conn, from Origin) *conn {
 
 // handshake reads the Hello, and answers it.
 func (c *conn) handshake() error {
+	c.r.Most = wire.MaxHello
 	h, msg, err := c.r.Next()
+	c.r.Most = 0
 	if err != nil {
 		return err
 	}

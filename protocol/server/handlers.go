@@ -116,7 +116,7 @@ func (q *request) fail(err error) {
 func plain[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Context, *Q) (*R, error)) handler {
 	return func(q *request) {
 		if m := parse(q, f); m != nil {
-			r, err := do(q.c.s.top, q.ctx, m)
+			r, err := do(q.c.top, q.ctx, m)
 			reply(q, f, r, err, nil)
 		}
 	}
@@ -136,7 +136,7 @@ func locking[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Context
 				return
 			}
 		}
-		r, err := do(q.c.s.top, q.ctx, m)
+		r, err := do(q.c.top, q.ctx, m)
 		reply(q, f, r, err, nil)
 	}
 }
@@ -229,7 +229,7 @@ func create(q *request) {
 		return
 	}
 	q.opening(func(h *handle) error {
-		r, err := q.c.s.top.Create(q.ctx, m)
+		r, err := q.c.top.Create(q.ctx, m)
 		if err != nil {
 			return err
 		}
@@ -246,7 +246,7 @@ func open(q *request) {
 	}
 	m.Content = min(m.Content, wire.MaxPayload)
 	q.opening(func(h *handle) error {
-		r, err := q.c.s.top.Open(q.ctx, m)
+		r, err := q.c.top.Open(q.ctx, m)
 		if err != nil {
 			return err
 		}
@@ -262,7 +262,7 @@ func opendir(q *request) {
 		return
 	}
 	q.opening(func(h *handle) error {
-		r, err := q.c.s.top.Opendir(q.ctx, m)
+		r, err := q.c.top.Opendir(q.ctx, m)
 		if err != nil {
 			return err
 		}

@@ -28,11 +28,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -40,8 +37,10 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -54,9 +53,11 @@ type Config struct {
 	// Brick is the path that a client must give as remote-subvolume, or none.
 	Brick string
 	Log   *slog.Logger
-	// Auth, when not nil, may refuse a client: its error carries the errno, EACCES
-	// usually, and a sentence.
-	Auth func(from Origin, hello *wire.Hello) error
+	// Auth, when not nil, says what a client may do, or refuses it: its error carries the errno, EACCES usually, and a
+	// sentence. Without it all clients may do everything.
+	Auth func(from Origin, hello *wire.Hello) (permit.Rights, error)
+	// Disk is the lowest translator, for permit.Over; nil: the top one is asked.
+	Disk xlator.Xlator
 	// Identity is what the brick shows to clients that encrypt; nil: it refuses them.
 	Identity func(ctx context.Context) (*identity.Self, error)
 
@@ -91,8 +92,9 @@ type Server struct {
 	cfg  Config
 	pool wire.Pool
 
-	lastConn atomic.Uint64
-	programs programs
+	lastConn  atomic.Uint64
+	programs  programs
+	strangers strangers.Limit
 
 	ctx  context.Context // of all calls; ends with Close
 	stop context.CancelFunc
@@ -164,8 +166,13 @@ func (s *Server) start(c net.Conn) {
 		c.Close()
 		return
 	}
+	visit, ok := s.strangers.Enter(c.RemoteAddr())
+	if !ok {
+		c.Close()
+		return
+	}
 	s.raw[c] = struct{}{}
-	s.wg.Go(func() { s.run(c) })
+	s.wg.Go(func() { s.run(c, visit) })
 }
 
 // Close ends all connections, waits until each is cleaned up, and returns nil.
@@ -212,7 +219,8 @@ func (s *Server) Clients() []ClientInfo {
 }
 
 // run serves c from its preamble to its clean-up.
-func (s *Server) run(nc net.Conn) {
+func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
+	defer visit.Leave()
 	defer func() {
 		nc.Close()
 		s.mu.Lock()
@@ -220,7 +228,7 @@ func (s *Server) run(nc net.Conn) {
 		s.mu.Unlock()
 	}()
 	nc.SetDeadline(time.Now().Add(s.cfg.HandshakeTimeout))
-	stream, from, err := s.open(nc)
+	stream, from, err := s.open(nc, visit)
 	if err != nil {
 		s.cfg.Log.Info("connection refused", "brick", s.cfg.Brick, "addr", local.RemoteAddr(nc).String(), "reason",
 			err)
@@ -237,6 +245,7 @@ func (s *Server) run(nc net.Conn) {
 			"addr", c.from.Addr.String(), "reason", err)
 		return
 	}
+	visit.Proven()
 	defer s.remove(c)
 	s.cfg.Log.Info("client connected", "brick", s.cfg.Brick, "client", c.hello.ClientName, "addr", c.from.Addr.String())
 	err = c.read()
@@ -247,111 +256,6 @@ func (s *Server) run(nc net.Conn) {
 	c.cleanup()
 	s.cfg.Log.Info("client disconnected", "brick", s.cfg.Brick, "client", c.hello.ClientName, "addr",
 		c.from.Addr.String(), "reason", err)
-}
-
-// Origin is where a connection comes from.
-type Origin struct {
-	Addr  net.Addr       // the client's, also if it did not come over TCP
-	Local bool           // the client is a process of root's on this machine
-	Peer  *identity.Peer // nil: the connection is not encrypted
-}
-
-// open reads the preamble of a connection. It returns the stream in which the frames come.
-func (s *Server) open(nc net.Conn) (net.Conn, Origin, error) {
-	from := Origin{Addr: local.RemoteAddr(nc), Local: local.IsSocket(nc)}
-	secure, err := wire.ReadPreamble(nc)
-	if err != nil || !secure {
-		return nc, from, err
-	}
-	if s.cfg.Identity == nil {
-		return nil, from, errors.New("this brick does not encrypt")
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.HandshakeTimeout)
-	defer cancel()
-	me, err := s.cfg.Identity(ctx)
-	if err != nil {
-		return nil, from, fmt.Errorf("the brick cannot prove itself: %w", err)
-	}
-	t, peer, err := me.Answer(ctx, nc)
-	if err != nil {
-		return nil, from, err
-	}
-	from.Peer = peer
-	if secure, err = wire.ReadPreamble(t); err == nil && secure {
-		err = wire.ErrMalformed
-	}
-	return &wire.Secure{Conn: t}, from, err
-}
-
-// admit checks a Hello and registers its connection. It waits for the clean-up of an
-// earlier connection of the same client.
-func (s *Server) admit(c *conn) error {
-	h := c.hello
-	switch {
-	case h.Version != wire.Version:
-		return fmt.Errorf("this brick speaks version %d of the protocol, not %d: %w", wire.Version, h.Version,
-			syscall.EPROTONOSUPPORT)
-	case h.Brick != "" && h.Brick != s.cfg.Brick:
-		return fmt.Errorf("this is brick %s, not %s: %w", s.cfg.Brick, h.Brick, syscall.ENOENT)
-	case h.Volume != "" && h.Volume != s.cfg.Volume && h.Volume != s.cfg.VolumeID:
-		return fmt.Errorf("this brick belongs to volume %s, not %s: %w", s.cfg.Volume, h.Volume, syscall.EINVAL)
-	}
-	rules := -1
-	for {
-		s.mu.Lock()
-		if now := s.rules; now != rules && s.cfg.Auth != nil {
-			s.mu.Unlock()
-			if err := s.cfg.Auth(c.from, h); err != nil {
-				return err
-			}
-			rules = now
-			continue // they may have changed meanwhile
-		}
-		if s.closed {
-			s.mu.Unlock()
-			return fmt.Errorf("the brick is stopping: %w", syscall.EAGAIN)
-		}
-		if s.down != "" {
-			defer s.mu.Unlock()
-			return fmt.Errorf("%s: %w", s.down, syscall.EAGAIN)
-		}
-		old := s.clients[string(h.ClientID)]
-		if old == nil || len(h.ClientID) == 0 {
-			s.reclaim(c)
-			s.conns[c.id] = c
-			if len(h.ClientID) > 0 {
-				s.clients[string(h.ClientID)] = c
-			}
-			s.mu.Unlock()
-			return nil
-		}
-		s.mu.Unlock()
-		old.abort(errors.New("the client has connected anew"))
-		select {
-		case <-old.gone:
-		case <-time.After(s.cfg.HandshakeTimeout):
-			return fmt.Errorf("an earlier connection of this client is not cleaned up yet: %w", syscall.EAGAIN)
-		case <-s.ctx.Done():
-		}
-	}
-}
-
-// Recheck cuts off the clients that may no longer connect, after Config.Auth has changed its mind: mayConnect returns
-// why. It returns when they are told.
-func (s *Server) Recheck(mayConnect func(from Origin) error) {
-	s.mu.Lock()
-	s.rules++
-	conns := slices.Collect(maps.Values(s.conns))
-	s.mu.Unlock()
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for _, c := range conns {
-		wg.Go(func() {
-			if err := mayConnect(c.from); err != nil {
-				c.bye(err.Error())
-			}
-		})
-	}
 }
 
 func (s *Server) remove(c *conn) {

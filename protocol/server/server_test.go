@@ -12,11 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
-	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -346,11 +348,11 @@ func rawConn(t *testing.T, l *link) net.Conn {
 
 func TestRefusal(t *testing.T) {
 	l := serve(t, newStub(), server.Config{Volume: "demo", VolumeID: "0123", Brick: "/b",
-		Auth: func(_ server.Origin, h *wire.Hello) error {
+		Auth: func(_ server.Origin, h *wire.Hello) (permit.Rights, error) {
 			if h.ClientName == "eve" {
-				return errors.Join(errors.New("eve may not"), syscall.EACCES)
+				return permit.Rights{}, errors.Join(errors.New("eve may not"), syscall.EACCES)
 			}
-			return nil
+			return permit.Rights{}, nil
 		}})
 	for _, c := range []struct {
 		hello wire.Hello

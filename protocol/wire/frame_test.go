@@ -202,7 +202,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(s.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		src := bytes.NewReader(b)
-		if _, err := ReadPreamble(src); err != nil {
+		if _, err := ReadPreamble(src, Preamble, SecurePreamble); err != nil {
 			src.Reset(b)
 		}
 		r := NewReader(iotest.HalfReader(src), &pool)

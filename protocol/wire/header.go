@@ -27,6 +27,13 @@ const Preamble = "gofsd"
 // SecurePreamble is what it sends before TLS. The Preamble follows in the encrypted stream.
 const SecurePreamble = "gofss"
 
+// ClearPreamble in the encrypted stream ends it: both sides have proven themselves, and the network is trusted. The
+// brick answers with the same. Then the Preamble follows in clear.
+const ClearPreamble = "gofsp"
+
+// MaxHello bounds the first frame's message, which any stranger can send.
+const MaxHello = 16 << 10
+
 // Kind says what a frame is.
 type Kind uint8
 

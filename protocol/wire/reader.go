@@ -14,6 +14,8 @@ const readBuffer = 64 << 10
 // A Reader takes frames from a stream. Its methods are for one goroutine at a time,
 // except Idle and Stuck.
 type Reader struct {
+	Most uint32 // if not 0, a longer message is an error
+
 	src  io.Reader
 	pool *Pool
 	buf  []byte
@@ -80,6 +82,9 @@ func (r *Reader) Next() (Header, *Buf, error) {
 	r.payload = int(h.Payload)
 	if h.Message == 0 {
 		return h, nil, nil
+	}
+	if r.Most > 0 && h.Message > r.Most {
+		return Header{}, nil, fmt.Errorf("%w: %d bytes, where %d may come", ErrMalformed, h.Message, r.Most)
 	}
 	m := r.pool.Get(int(h.Message))
 	if err := r.full(m.B); err != nil {

@@ -80,7 +80,7 @@ func (d *daemon) routes() mgmt.Routes {
 	r := mgmt.Routes{}
 	// It is how a watcher asks whether the daemon is there.
 	mgmt.NodeInfo.Handle(r, func(context.Context, *mgmt.None) (*mgmt.Node, error) { return &mgmt.Node{}, nil })
-	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.NameReq) (*mgmt.TextReply, error) {
+	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.VolfileReq) (*mgmt.TextReply, error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return &mgmt.TextReply{Text: d.text}, nil
@@ -135,7 +135,10 @@ func (d *daemon) change(text, id string) {
 // come makes a client with options. The channel gets true when it connects and false when it is disconnected.
 func come(t *testing.T, port int, opts xlator.Options) (xlator.Xlator, chan bool) {
 	t.Helper()
+	watched := make(chan struct{}) // a refusal is told once
+	defer close(watched)
 	x, err := client.NewDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		<-watched
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	})(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)}, opts, nil)
 	if err != nil {

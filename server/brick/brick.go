@@ -27,6 +27,7 @@ import (
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/barrier"
@@ -94,6 +95,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer ln.Close()
 	b := &process{cfg: cfg, port: ln.Addr().(*net.TCPAddr).Port, started: time.Now(), hosts: hosts{daemon: cfg.Daemon},
+		identity: identity.DaemonSource(cfg.Daemon),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		xlators:  translators{stats: iostats.NewStats()},
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner)}}
@@ -151,16 +153,9 @@ func split(text string) (inner string, opts options, err error) {
 		return "", options{}, fmt.Errorf("the volfile's top is a %s and not a protocol/server above one volume",
 			top.Type)
 	}
-	opts.access.allow, _ = top.Get("auth.allow")
-	opts.access.reject, _ = top.Get("auth.reject")
-	opts.access.servers, _ = top.Get("servers")
-	if text, ok := top.Get("transport.socket.ssl-enabled"); ok {
-		set := xlator.Options{"ssl": text}
-		if opts.access.secure, err = set.Bool("ssl", false); err != nil {
-			return "", options{}, err
-		}
+	if opts.access, err = admission.Parse(top); err != nil {
+		return "", options{}, err
 	}
-	opts.access.invited, _ = top.Get("invited")
 	if text, ok := top.Get("graph"); ok {
 		if opts.graph, err = strconv.ParseUint(text, 10, 64); err != nil {
 			return "", options{}, fmt.Errorf("option graph %q of the volfile is not a number", text)
@@ -199,6 +194,7 @@ type process struct {
 	rollback   rollbackCheck
 	marker     *crashMarker
 	hosts      hosts
+	identity   *identity.Source
 	visits     *visits
 	quarantine *quarantine.Quarantine // the top of what is served
 	srv        *server.Server
@@ -214,7 +210,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	defer cancel()
 	b.down = "starting"
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
-		Log: b.cfg.Log, Auth: b.admit, Identity: identity.DaemonSource(b.cfg.Daemon).Self})
+		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self})
 	top.Watch(b.event)
 	var wg sync.WaitGroup
 	fail := make(chan error, 1)

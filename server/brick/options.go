@@ -11,6 +11,8 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/server/admission"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/posix"
 )
 
@@ -18,7 +20,7 @@ import (
 // hold from the brick's next start. To rebuild the graph would cut off all clients at once, on every brick of the
 // volume.
 type options struct {
-	access access // a connected client that it shuts out is disconnected
+	access admission.Rules // a connected client that it shuts out is disconnected
 	level  string
 	limit  int64  // bytes that the brick may store; 0: no limit
 	graph  uint64 // a client with an older graph lacks bricks, and is refused
@@ -32,7 +34,7 @@ func (b *process) setOptions(opts options) {
 	b.opts = opts
 	b.mu.Unlock()
 	if changed && b.srv != nil {
-		b.srv.Recheck(b.mayConnect)
+		b.srv.Recheck(b.judge)
 	}
 	if b.cfg.Level != nil {
 		level, _ := logfile.Level(strings.ToUpper(opts.level))
@@ -49,40 +51,37 @@ func (b *process) watch(ctx context.Context) {
 			return false
 		}
 		b.setOptions(opts)
+		b.identity.Self(ctx) // to have it when a client comes while the daemon is away
 		return false
 	}, nil)
 }
 
-// admit refuses clients by address, and those with an older graph: they lack a brick of the volume. A brick in
-// quarantine admits only healers that confirm it.
-func (b *process) admit(from server.Origin, hello *wire.Hello) error {
+// admit refuses clients that the volume does not admit, and those with an older graph: they lack a brick of the volume.
+// A brick in quarantine admits only healers that confirm it.
+func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, error) {
 	b.mu.Lock()
 	opts := b.opts
 	b.mu.Unlock()
-	if hello.Graph < opts.graph {
-		return fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
+	rights, err := b.judge(from)
+	if err == nil && hello.Graph < opts.graph {
+		return rights, fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
 	}
-	if err := b.mayConnect(from); err != nil {
-		b.visits.add(b.cfg.Volume, from, hello, err)
-		return err
+	if why := b.whyQuarantined(); err == nil && why != "" && !(hello.Confirms && rights.Server) {
+		return rights, fmt.Errorf("%s: %w", why, syscall.EAGAIN)
 	}
-	if why := b.whyQuarantined(); why != "" && !hello.Confirms {
-		return fmt.Errorf("%s: %w", why, syscall.EAGAIN)
+	if hello.Mount != 0 || !rights.Server { // healers and movers come all the time
+		b.visits.add(b.cfg.Volume, from.Addr, opts.access.Invitation(from.Peer.Key), err)
 	}
-	b.visits.add(b.cfg.Volume, from, hello, nil)
-	return nil
+	return rights, err
 }
 
-// mayConnect returns an error if access does not let the client in.
-func (b *process) mayConnect(from server.Origin) error {
+// judge returns what the volume lets a client do, or why it does not admit it.
+func (b *process) judge(from server.Origin) (permit.Rights, error) {
 	b.mu.Lock()
-	a := b.opts.access
+	rules := b.opts.access
 	b.mu.Unlock()
-	if err := a.checkProof(from); err != nil {
-		return err
-	}
 	if b.cfg.Daemon == "" {
-		return a.check(from.Addr, net.DefaultResolver.LookupNetIP)
+		return rules.Judge(admission.Client(from), net.DefaultResolver.LookupNetIP)
 	}
-	return a.check(from.Addr, b.hosts.lookup)
+	return rules.Judge(admission.Client(from), b.hosts.lookup)
 }

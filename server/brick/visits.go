@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/protocol/server"
-	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // visits tells the daemon, which keeps the audit trail, which mounts were let in or refused. Clients do not wait for
@@ -26,17 +25,17 @@ func newVisits(daemon string, log *slog.Logger) *visits {
 	return &visits{daemon: daemon, queue: make(chan *mgmt.Visit, mostVisits), log: log}
 }
 
-// add has the daemon told of a mount. Other clients are processes of servers.
-func (v *visits) add(volume string, from server.Origin, hello *wire.Hello, refused error) {
-	if v.daemon == "" || hello.Mount == 0 {
+// add has the daemon told of a client. invited may be nil.
+func (v *visits) add(volume string, from net.Addr, invited *volgen.Invited, refused error) {
+	if v.daemon == "" {
 		return
 	}
-	visit := &mgmt.Visit{Volume: volume, From: from.Addr.String()}
+	visit := &mgmt.Visit{Volume: volume, From: from.String()}
 	if host, _, err := net.SplitHostPort(visit.From); err == nil {
 		visit.From = host
 	}
-	if from.Peer != nil && from.Peer.Guest != "" {
-		visit.From += " (" + from.Peer.Guest + ")"
+	if invited != nil {
+		visit.From += " (" + invited.Name + ")"
 	}
 	if refused != nil {
 		visit.Refused = refused.Error()

@@ -11,11 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/pool"
-	"github.com/gofs/gofs/server/mgmt/store"
 )
 
 // auditTime is how long a node may take to answer with its trail.
@@ -36,6 +34,9 @@ func (d *daemon) handleAudit() {
 // note adds a request that came through nc to the audit trail, if it belongs there.
 func (d *daemon) note(nc net.Conn, method string, request json.RawMessage, answer any, err error) {
 	about, belongs := audit.About(method, request)
+	if method == mgmt.Volfile.Name && mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
+		method, belongs = mgmt.AuditMount, true
+	}
 	if !belongs {
 		return
 	}
@@ -45,21 +46,10 @@ func (d *daemon) note(nc net.Conn, method string, request json.RawMessage, answe
 		if _, tcp := nc.(*net.TCPConn); tcp {
 			e.About = "" // with words of his own a stranger could fill the disk; see Trail.Add
 		}
-	} else if c, ok := answer.(*mgmt.Credential); ok {
-		e.About = d.clientWith(c)
+	} else if c, ok := answer.(*mgmt.Admitted); ok {
+		e.About = c.Name
 	}
 	d.trail.Add(e)
-}
-
-// clientWith returns the name of the machine that has just got a credential.
-func (d *daemon) clientWith(c *mgmt.Credential) string {
-	key, err := (*identity.Credential)(c).Fingerprint()
-	clients := d.pool.State().Clients
-	i := slices.IndexFunc(clients, func(m store.Client) bool { return m.Key == key })
-	if err != nil || i < 0 {
-		return ""
-	}
-	return clients[i].Name
 }
 
 // callerName names the other end in the audit trail: its address, or root if it is the Unix socket, with the name under

@@ -43,14 +43,15 @@ func TestAudit(t *testing.T) {
 	}
 	var laptop *mgmt.Invitation
 	if err := b.do(func(ctx context.Context, c *mgmt.Client) (err error) {
-		laptop, err = mgmt.ClientInvite.Call(ctx, c, &mgmt.NameReq{Name: "laptop"})
+		laptop, err = mgmt.ClientInvite.Call(ctx, c, &mgmt.InviteReq{Name: "laptop"})
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	at := b.dial().RemoteAddr().String()
 	for range 2 { // it holds once
-		identity.Accept(t.Context(), at, laptop.Token)
+		guest, _ := identity.NewGuest()
+		guest.Accept(t.Context(), at, laptop.Token)
 	}
 	if c, err := mgmt.Dial(t.Context(), at); err != nil {
 		t.Error(err)

@@ -12,17 +12,9 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// fromLocalRoot tells whether a TCP connection comes from this machine and from a port
-// that only root can have.
-func fromLocalRoot(nc net.Conn) bool {
-	from, ok := nc.RemoteAddr().(*net.TCPAddr)
-	to, ok2 := nc.LocalAddr().(*net.TCPAddr)
-	return ok && ok2 && from.Port < 1024 && (from.IP.IsLoopback() || from.IP.Equal(to.IP))
-}
-
 // throughSocket says what the process at the other end of the Unix socket may use. Only root's processes can open the
 // socket. But bricks have given up most of root's rights, and an attacker in one must not get them back through the
-// daemon. So a process counts as root if it has the right that fromLocalRoot asks for.
+// daemon. So a process counts as root if it may listen on ports below 1024, which bricks may not.
 func throughSocket(nc net.Conn) mgmt.Access {
 	pid, err := processOf(nc)
 	if err == nil && pid == 0 {

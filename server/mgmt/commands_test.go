@@ -16,8 +16,7 @@ import (
 // Every command says who may use it, and only those listed here are open to all that reach the port: a new one is for
 // root, unless it is written down here on purpose.
 func TestAccess(t *testing.T) {
-	const open = "admit, client admit, greeting, join, node, pool list, portmap, volfile, volume get, volume info, " +
-		"volume status"
+	const open = "admit, client admit, client certify, client trust, greeting, join, node, portmap, volfile"
 	var anyone []string
 	log := slog.New(slog.DiscardHandler)
 	routes := mgmt.Routes{}
@@ -32,7 +31,7 @@ func TestAccess(t *testing.T) {
 		switch access := routes[name].For; {
 		case access == mgmt.Anyone:
 			anyone = append(anyone, name)
-		case access != mgmt.Root && access != mgmt.Members && access != mgmt.Processes:
+		case access != mgmt.Root && access != mgmt.Members && access != mgmt.Processes && access != mgmt.Servers:
 			t.Errorf("%q does not say who may use it", name)
 		}
 	}

@@ -12,12 +12,11 @@
 // for its mgmt.Method, such as mgmt.VolumeCreate.Handle.
 //
 // Reads are answered from this node's copy of the configuration and never wait for a change. Mgmt.Method says who may
-// use a command. Root on this machine comes through the unix socket, or from a privileged port (caller.go).
+// use a command. Root on this machine comes through a Unix socket (caller.go).
 package mgmt
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -29,8 +28,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -52,6 +51,12 @@ type Config struct {
 	LogDir  string
 	Exe     string // the binary that bricks are started from
 	Version string
+	// InvitedOnly: see pool.Config.
+	InvitedOnly bool
+	// SSLDir is the directory of an identity.OwnAuthority.
+	SSLDir string
+	// MetricsAllow are the other machines that may read the metrics, as in auth.reject.
+	MetricsAllow string
 	// BrickPorts is where the bricks' ports begin; 0 means portmap.Base.
 	BrickPorts int
 	Log        *slog.Logger
@@ -81,38 +86,8 @@ type daemon struct {
 
 	mu    sync.Mutex
 	conns map[*mgmt.Conn]bool // guarded by mu; those to tell of changed volfiles
-	from  map[string]int      // guarded by mu; how many connections there are, by address
-}
 
-// mostFrom is how many connections one address may have. So a flood from there leaves descriptors for the others.
-const mostFrom = 1024
-
-// enter counts a connection from an address, and reports whether it may stay. Then leave must follow.
-func (d *daemon) enter(nc net.Conn) (from string, ok bool) {
-	if from, _, _ = net.SplitHostPort(nc.RemoteAddr().String()); from == "" {
-		return "", true // a Unix socket
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.from[from] >= mostFrom {
-		return "", false
-	}
-	if d.from == nil {
-		d.from = map[string]int{}
-	}
-	d.from[from]++
-	return from, true
-}
-
-func (d *daemon) leave(from string) {
-	if from == "" {
-		return
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.from[from]--; d.from[from] <= 0 {
-		delete(d.from, from)
-	}
+	strangers strangers.Limit
 }
 
 // Run runs a daemon until ctx ends. Its bricks go on.
@@ -144,8 +119,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer d.trail.Close()
 	d.pool, err = pool.Open(ctx, pool.Config{Address: cfg.Address, Port: cfg.Port, Dir: cfg.WorkDir,
-		Version: cfg.Version,
-		Routes:  d.routes, Log: cfg.Log})
+		Version: cfg.Version, InvitedOnly: cfg.InvitedOnly,
+		Routes: d.routes, Log: cfg.Log})
 	if err != nil {
 		return err
 	}
@@ -181,16 +156,11 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	if err := d.pool.Begin(ctx); err != nil {
 		return err
 	}
-	lost := make(chan error, 2)
-	wg.Go(func() {
-		lost <- d.accept(ctx, tcp, func(nc net.Conn) mgmt.Access {
-			if fromLocalRoot(nc) {
-				return mgmt.Root
-			}
-			return mgmt.Anyone
-		})
-	})
-	wg.Go(func() { lost <- d.accept(ctx, local, throughSocket) })
+	listeners := d.withNamedSocket(tcp, local)
+	lost := make(chan error, len(listeners))
+	for _, l := range listeners {
+		wg.Go(func() { lost <- d.accept(ctx, l) })
+	}
 	wg.Go(func() { d.bricks.Run(ctx, d.notify) })
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })
@@ -210,100 +180,6 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 		return nil
 	case err := <-lost:
 		return err
-	}
-}
-
-// greeting is how long a connection may take to say what it is.
-const greeting = 10 * time.Second
-
-// accept serves the connections of l until ctx ends.
-func (d *daemon) accept(ctx context.Context, l net.Listener, as func(net.Conn) mgmt.Access) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	stop := context.AfterFunc(ctx, func() { l.Close() })
-	defer stop()
-	for {
-		nc, err := l.Accept()
-		switch {
-		case err == nil:
-			from, ok := d.enter(nc)
-			if !ok {
-				nc.Close()
-				continue
-			}
-			wg.Go(func() {
-				defer d.leave(from)
-				d.serve(ctx, nc, as(nc))
-			})
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, net.ErrClosed):
-			return fmt.Errorf("listening on %s: %w", l.Addr(), err)
-		default: // out of file descriptors, for one: that passes
-			d.cfg.Log.Warn("cannot accept a connection", "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
-		}
-	}
-}
-
-// serve answers one connection. What is not gofs is closed, with one line in the log.
-func (d *daemon) serve(ctx context.Context, nc net.Conn, as mgmt.Access) {
-	raw := nc
-	nc.SetReadDeadline(time.Now().Add(greeting))
-	kind, err := mgmt.ReadKind(nc)
-	var peer *identity.Peer
-	if err == nil && kind == mgmt.KindSecure {
-		if nc, peer, err = d.pool.Secure(ctx, raw); err == nil {
-			kind, err = mgmt.ReadKind(nc)
-			ctx = pool.CalledBy(ctx, peer, raw.RemoteAddr())
-		}
-	}
-	switch {
-	case err != nil:
-	case kind == mgmt.KindPeer || kind == mgmt.KindRaft || kind == mgmt.KindGossip:
-		if err := d.pool.Serve(ctx, nc, kind, peer); err != nil {
-			d.cfg.Log.Debug("a peer's connection ended", "from", nc.RemoteAddr().String(), "kind", string(kind),
-				"reason", err)
-		}
-		return
-	case kind != mgmt.KindMgmt:
-		err = fmt.Errorf("streams of kind %q are not served here", kind)
-	}
-	if err != nil {
-		raw.Close()
-		d.cfg.Log.Warn("closed a connection", "from", raw.RemoteAddr().String(), "reason", err)
-		return
-	}
-	nc.SetReadDeadline(time.Time{})
-	var conn *mgmt.Conn
-	err = mgmt.Serve(ctx, nc, d.routes, as, func(c *mgmt.Conn) {
-		conn = c
-		c.Tell = func(method string, request json.RawMessage, answer any, err error) {
-			d.note(raw, method, request, answer, err)
-		}
-		d.mu.Lock()
-		d.conns[c] = true
-		d.mu.Unlock()
-	})
-	d.mu.Lock()
-	delete(d.conns, conn)
-	d.mu.Unlock()
-	if err != nil {
-		d.cfg.Log.Warn("closed a connection", "from", nc.RemoteAddr().String(), "reason", err)
-	}
-}
-
-// notify tells the clients that asked for it that volfiles have changed.
-func (d *daemon) notify(names []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for c := range d.conns {
-		for _, n := range names {
-			c.Notify(n)
-		}
 	}
 }
 

@@ -3,6 +3,7 @@ package mgmt
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -11,7 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/metrics"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -32,8 +35,30 @@ func (d *daemon) serveMetrics(ctx context.Context) {
 		MaxHeaderBytes: 16 << 10}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	d.cfg.Log.Info("metrics are served", "url", "http://"+l.Addr().String()+"/metrics")
-	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	if err := s.Serve(&metricsListener{l, d.cfg.MetricsAllow}); !errors.Is(err, http.ErrServerClosed) {
 		d.cfg.Log.Warn("no metrics any more", "error", err)
+	}
+}
+
+// A metricsListener lets in this machine, and those in allow. The metrics name volumes, bricks and servers.
+type metricsListener struct {
+	net.Listener
+	allow string
+}
+
+// Accept refuses others before it reads anything, so that they hold no descriptor.
+func (l *metricsListener) Accept() (net.Conn, error) {
+	for {
+		nc, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		from := nc.RemoteAddr().(*net.TCPAddr).AddrPort().Addr()
+		if local.Is(nc) || admission.Listed(l.allow, from, net.DefaultResolver.LookupNetIP) {
+			return nc, nil
+		}
+		io.WriteString(nc, "HTTP/1.0 403 Forbidden\r\n\r\nStart the daemon with --metrics-allow and this address.\n")
+		nc.Close()
 	}
 }
 

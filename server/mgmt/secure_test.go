@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -176,7 +177,7 @@ func TestNodesProveThemselves(t *testing.T) {
 // One address that opens as many connections as it can does not keep others from the daemon.
 func TestFloodFromOneAddress(t *testing.T) {
 	a := testNodes(t, 64, 1)[0]
-	for i := range mostFrom + 50 {
+	for i := range strangers.Most + 50 {
 		nc, err := net.Dial("tcp", net.JoinHostPort(a.host, strconv.Itoa(testPort)))
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
@@ -198,4 +199,46 @@ func TestFloodFromOneAddress(t *testing.T) {
 	if _, err := mgmt.NodeInfo.Call(ctx, c, nil); err != nil {
 		t.Errorf("another address is not served: %v", err)
 	}
+}
+
+// A detached server that has kept its files passes for no node, old or new. A node that was away meanwhile comes back,
+// and so does the detached one if it is probed.
+func TestDetachedIsShutOut(t *testing.T) {
+	n := testNodes(t, 66, 5)
+	a, away, gone := n[0], n[3], n[4]
+	mustProbe(t, a, n[1:]...)
+	wantPool(t, a, "2 voter; 3 voter; 4 voter; 5 voter; 1 voter")
+	self, kept := gone.saved()
+	open, err := a.as(self, kept.Boot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	away.kill()
+	if err := a.do(func(ctx context.Context, c *mgmt.Client) error {
+		return mgmt.PeerDetach.Do(ctx, c, &mgmt.DetachReq{Host: gone.host, Force: true})
+	}); err != nil {
+		t.Fatal(err)
+	}
+	made, err := identity.Issue("a new name", kept.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	renamed, _ := made.Self()
+	away.start()
+	for _, at := range n[:4] {
+		eventually(t, func() string {
+			for _, as := range []*identity.Self{self, renamed} {
+				if _, err := at.as(as, 9<<32); err == nil {
+					return "with the old secret a daemon is let in at " + at.host
+				}
+			}
+			return ""
+		})
+	}
+	if mgmt.MemberPing.Do(t.Context(), open, nil) == nil {
+		t.Error("a stream of the detached node is still answered")
+	}
+	wantPool(t, gone, "5 voter")
+	mustProbe(t, away, gone)
+	wantPool(t, a, "2 voter; 3 voter; 4 voter; 5 voter; 1 voter")
 }

@@ -58,6 +58,7 @@ func newSite(t *testing.T) *site {
 	}
 	t.Cleanup(func() { s.try(in(s.lan) + "../../dist/demo.sh stop") })
 	s.sh(in(s.lan)+"../../dist/demo.sh start >%s/demo.out 2>&1 && mkdir %s/.gateways", dir, s.vol)
+	s.sh(in(s.lan)+"%s/gofs --remote-host=10.78.0.2 volume set demo auth.allow 10.78.0.0/24", dir)
 	return s
 }
 

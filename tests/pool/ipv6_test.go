@@ -28,6 +28,7 @@ func testIPv6(t *testing.T, net network) {
 		a[1].addr+":"+a[1].path("bricks/vol"), a[2].addr+":"+a[2].path("bricks/vol"), "force")
 	a[1].must("volume", "start", "vol")
 	a[2].must("volume", "set", "vol", "auth.allow", "10.*,fd00:99::1*")
+	p.open = true
 	for i, source := range []string{
 		"[" + a[0].addr + "]:/vol",
 		a[1].addr + ":/vol",

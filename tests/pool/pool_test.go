@@ -6,12 +6,14 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -34,19 +36,22 @@ type pool struct {
 	dir   string
 	nodes []*node
 	mnt   string // mount point of the client, once mounted
+	open  bool   // auth.allow lets the client in
 	// artifacts is a directory for what is left of a test that fails.
 	artifacts string
 }
 
 // A node is a machine: a namespace with an address, a daemon and its bricks.
 type node struct {
-	p      *pool
-	number int
-	addr   string
-	ns     string
-	daemon *exec.Cmd
-	env    []string // of the daemon, besides this process's
-	frozen bool
+	p       *pool
+	number  int
+	addr    string
+	ns      string
+	daemon  *exec.Cmd
+	env     []string // of the daemon, besides this process's
+	flags   []string // of the daemon
+	program string   // of the daemon; "": the one under test
+	frozen  bool
 }
 
 var pools atomic.Int32
@@ -191,7 +196,8 @@ func (n *node) begin() {
 	if n.p.net.all {
 		address = ""
 	}
-	n.daemon = in(context.Background(), n.ns, gofsd.Command(gofs, n.path(""), address).Args...)
+	command := gofsd.Command(cmp.Or(n.program, gofs), n.path(""), address, n.flags...)
+	n.daemon = in(context.Background(), n.ns, command.Args...)
 	n.daemon.Env = append(os.Environ(), n.env...)
 	n.daemon.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := gofsd.Start(n.daemon, n.path("out")); err != nil {
@@ -327,10 +333,26 @@ func (p *pool) mount(vol string) {
 	p.mountFrom(p.nodes[0].addr + "," + p.nodes[1].addr + "," + p.nodes[2].addr + ":/" + vol)
 }
 
-// mountFrom mounts what source says at the client.
+// invite invites the client at the first node, and returns the option to mount with. grant is what it may use.
+func (p *pool) invite(grant ...string) string {
+	p.t.Helper()
+	line := strings.Fields(p.nodes[0].must(append([]string{"client", "invite", "laptop"}, grant...)...))
+	return "," + line[slices.Index(line, "-o")+1]
+}
+
+// mountFrom mounts what source says at the client. That is invited first, unless it was, or comes in by its address.
 func (p *pool) mountFrom(source string) {
 	p.t.Helper()
-	if out, err := p.tryMount(source, ""); err != nil {
+	options := ""
+	if _, err := os.Stat(p.dir + "/credential"); err != nil && !p.open {
+		options = p.invite()
+	}
+	p.mountWith(source, options)
+}
+
+func (p *pool) mountWith(source, options string) {
+	p.t.Helper()
+	if out, err := p.tryMount(source, options); err != nil {
 		p.t.Fatalf("mount: %v\n%s", err, out)
 	}
 }
@@ -342,7 +364,7 @@ func (p *pool) tryMount(source, options string) (string, error) {
 	helper := filepath.Join(p.dir, "mount.gofs")
 	os.Symlink(gofs, helper)
 	out, err := in(p.t.Context(), p.name+"-100", helper, source, p.mnt, "-o",
-		"log-file="+p.dir+"/mnt.log"+options).CombinedOutput()
+		"log-file="+p.dir+"/mnt.log,credential="+p.dir+"/credential"+options).CombinedOutput()
 	return string(out), err
 }
 

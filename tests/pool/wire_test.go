@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,25 +27,33 @@ type tap struct {
 	flows map[string][]byte // guarded by mu; TCP payload by addresses and ports, in the order in which it was seen
 }
 
-// listen begins to read on the pool's bridge.
-func (p *pool) listen() *tap {
-	p.t.Helper()
-	w := &tap{flows: map[string][]byte{}}
-	opened := make(chan error)
+// inside calls f in a thread that is in a network namespace. Sockets that f makes stay there.
+func inside(namespace string, f func() error) error {
+	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine, as it is in another namespace
-		ns, err := os.Open("/run/netns/" + p.name + "-sw")
+		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
+		ns, err := os.Open("/run/netns/" + namespace)
 		if err == nil {
 			defer ns.Close()
 			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
 		}
 		if err == nil {
-			all := binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, unix.ETH_P_ALL))
-			w.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, int(all))
+			err = f()
 		}
-		opened <- err
+		done <- err
 	}()
-	if err := <-opened; err != nil {
+	return <-done
+}
+
+// listen begins to read on the pool's bridge.
+func (p *pool) listen() *tap {
+	p.t.Helper()
+	w := &tap{flows: map[string][]byte{}}
+	if err := inside(p.name+"-sw", func() (err error) {
+		all := binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, unix.ETH_P_ALL))
+		w.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, int(all))
+		return err
+	}); err != nil {
 		p.t.Fatal(err)
 	}
 	unix.SetsockoptTimeval(w.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 100_000})
@@ -141,23 +148,21 @@ func TestDaemonsAreNotOverheard(t *testing.T) {
 	}
 }
 
-// TestClosedVolume: bricks of an encrypted volume let only servers and invited machines in. What the client writes and
+// TestClosedVolume: bricks of a new volume let only servers and invited machines in. What the client writes and
 // reads is not heard on the network. When the invitation is taken back, the mount ends.
 func TestClosedVolume(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("closed")
 	first := p.nodes[0]
-	first.must("volume", "set", "closed", "client.ssl", "on", "server.ssl", "on")
 	w := p.listen()
-	source, credential := first.addr+":/closed", ",credential="+p.dir+"/credential"
-	if out, err := p.tryMount(source, credential); err == nil || !strings.Contains(out, "gofs client invite") {
+	source := first.addr + ":/closed"
+	if out, err := p.tryMount(source, ""); err == nil || !strings.Contains(out, "gofs client invite") {
 		t.Errorf("a machine that was not invited: %v, %q", err, out)
 	}
 
-	line := strings.Fields(first.must("client", "invite", "laptop"))
-	invite := line[slices.Index(line, "-o")+1]
-	if out, err := p.tryMount(source, credential+","+invite); err != nil {
+	invite := p.invite()
+	if out, err := p.tryMount(source, invite); err != nil {
 		t.Fatalf("mount -o %s: %v\n%s", invite, err, out)
 	}
 	text := bytes.Repeat([]byte("what nobody is to hear "), 50_000)
@@ -166,10 +171,10 @@ func TestClosedVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.sh("umount %s", p.mnt)
-	if out, err := p.tryMount(source, credential+","+invite); err == nil {
+	if out, err := p.tryMount(source, invite); err == nil {
 		t.Errorf("an invitation was used twice: %s", out)
 	}
-	if out, err := p.tryMount(source, credential); err != nil { // by what the invitation gave
+	if out, err := p.tryMount(source, ""); err != nil { // by what the invitation gave
 		t.Fatalf("the second mount: %v\n%s", err, out)
 	}
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, text) {
@@ -207,11 +212,8 @@ func TestImpostor(t *testing.T) {
 	p.probeAll()
 	p.create("v")
 	first := p.nodes[0]
-	source, credential := first.addr+":/v", ",credential="+p.dir+"/credential"
-	line := strings.Fields(first.must("client", "invite", "laptop"))
-	if out, err := p.tryMount(source, credential+","+line[slices.Index(line, "-o")+1]); err != nil {
-		t.Fatalf("mount: %v\n%s", err, out)
-	}
+	source := first.addr + ":/v"
+	p.mountFrom(source)
 	p.sh("umount %s", p.mnt)
 	first.kill()
 
@@ -219,12 +221,13 @@ func TestImpostor(t *testing.T) {
 	impostor.start()
 	t.Cleanup(impostor.end)
 	impostor.must("volume", "create", "v", first.addr+":"+impostor.path("bricks/v"), "force")
+	impostor.must("volume", "set", "v", "auth.allow", "*")
 	impostor.must("volume", "start", "v")
-	out, err := p.tryMount(source, credential+",retry=0")
+	out, err := p.tryMount(source, ",retry=0")
 	if err == nil || !strings.Contains(out, "cannot prove") {
 		t.Errorf("a mount from an impostor: %v, %q", err, out)
 	}
-	if out, err := p.tryMount(source, ""); err != nil {
+	if out, err := p.tryMount(source, ",credential="+p.dir+"/none"); err != nil {
 		t.Errorf("a machine that knows no pool: %v\n%s", err, out)
 	}
 }
@@ -235,12 +238,22 @@ func TestVolumeIsClosedAtWork(t *testing.T) {
 	p.probeAll()
 	p.create("v")
 	n := p.nodes[1]
+	n.must("volume", "set", "v", "client.ssl", "off", "auth.allow", "*")
 	p.mnt = n.path("mnt")
 	os.Mkdir(p.mnt, 0o755)
 	if out, err := in(t.Context(), n.ns, gofs, "mount", "-o", "log-file="+p.dir+"/mnt.log,run-dir="+n.path("run"),
 		p.nodes[0].addr+":/v", p.mnt).CombinedOutput(); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
 	}
+	defer p.work()()
+	for _, option := range []string{"client.ssl", "server.ssl"} {
+		p.nodes[0].must("volume", "set", "v", option, "on")
+		time.Sleep(3 * time.Second)
+	}
+}
+
+// work has a program write and read on the mount until end is called. It must not meet an error.
+func (p *pool) work() (end func()) {
 	stop, done := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for i := 0; ; i++ {
@@ -260,14 +273,13 @@ func TestVolumeIsClosedAtWork(t *testing.T) {
 				done <- err
 				return
 			}
+			time.Sleep(time.Millisecond)
 		}
 	}()
-	for _, option := range []string{"client.ssl", "server.ssl"} {
-		p.nodes[0].must("volume", "set", "v", option, "on")
-		time.Sleep(3 * time.Second)
-	}
-	close(stop)
-	if err := <-done; err != nil {
-		t.Errorf("a program at work: %v", err)
+	return func() {
+		close(stop)
+		if err := <-done; err != nil {
+			p.t.Errorf("a program at work: %v", err)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package volgen
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"net/netip"
@@ -105,8 +104,12 @@ func (a *spec) checkPercent(value string) (string, error) {
 // network, a pattern of digits and *, or a host name.
 func (a *spec) checkAddresses(value string) (string, error) {
 	value = strings.ReplaceAll(value, " ", "")
-	for part := range strings.SplitSeq(value, ",") {
-		if !validAddress(part) {
+	parts := []Allowance{{Addresses: strings.Split(value, ",")}}
+	if a.key == "auth.allow" {
+		parts = ParseAllow(value)
+	}
+	for _, p := range parts {
+		if len(p.Addresses) == 0 || slices.ContainsFunc(p.Addresses, func(s string) bool { return !validAddress(s) }) {
 			return "", fmt.Errorf("option %s %s: '%s' is not a valid internet-address-list", a.opt, value, value)
 		}
 	}
@@ -183,8 +186,8 @@ func Size(s string) (n uint64, ok bool) {
 
 // CheckTogether refuses options of a volume that are good one by one but not together.
 func CheckTogether(v *Volume) error {
-	if isOn(v.Options["server.ssl"]) && !isOn(v.Options["client.ssl"]) {
-		return errors.New("with server.ssl on, and client.ssl off, nobody could mount the volume; set client.ssl first")
+	if err := checkAccess(v); err != nil {
+		return err
 	}
 	text := v.Options["cluster.quorum-count"]
 	if v.Options["cluster.quorum-type"] != "fixed" || text == "" {

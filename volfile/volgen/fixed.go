@@ -38,8 +38,6 @@ var fixed = []struct {
 	{"performance.strict-o-direct", alwaysOn},
 	{"server.allow-insecure", alwaysOn},
 	{"server.manage-gids", alwaysOff},
-	{"server.root-squash", alwaysOff},
-	{"server.all-squash", alwaysOff},
 	{"storage.fips-mode-rchecksum", alwaysOn},
 	{"storage.gfid2path-separator", []string{":"}},
 	{"transport.address-family", []string{"inet", "inet6"}},

@@ -34,7 +34,7 @@ var moot = strings.Fields(`
 	network.remote-dio network.tcp-window-size network.compression.* transport.listen-backlog
 	server.outstanding-rpc-limit
 	client.keepalive-* client.tcp-user-timeout server.keepalive-* server.tcp-user-timeout transport.keepalive
-	client.strict-locks server.gid-timeout server.anonuid server.anongid
+	client.strict-locks server.gid-timeout
 
 	features.shard-* features.trash-* features.snapshot-directory features.show-snapshot-directory
 	features.worm-files-deletable features.default-retention-period features.retention-mode features.auto-commit-period

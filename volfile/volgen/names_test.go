@@ -90,7 +90,7 @@ func TestHabits(t *testing.T) {
 	}
 	// Who set these would rely on what is not there.
 	for o := range strings.FieldsSeq(`features.shard=on features.worm=on features.trash=on features.uss=on
-		auth.ssl-allow=host server.root-squash=on server.allow-insecure=off nfs.disable=off features.acl=off
+		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off nfs.disable=off features.acl=off
 		storage.max-hardlinks=5
 		features.leases=on features.read-only=maybe locks.mandatory-locking=forced diagnostics.brick-logger=syslog
 		network.compression=on changelog.changelog=on cluster.halo-enabled=on features.bitrot=on features.quota=on

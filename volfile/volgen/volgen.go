@@ -30,8 +30,12 @@ type Volume struct {
 	Graph uint64
 	Gone  []string // IDs of bricks that the volume has no more
 	Sets  []int    // the numbers of the replicate sets in their names; nil: 0, 1, 2 and so on
-	// Invited are the machines outside the pool that may connect to encrypted bricks: NAME=KEY.
-	Invited []string
+	// Invited are the machines outside the pool that may connect.
+	Invited []Invited
+	// Detached are the UUIDs of nodes that were taken out of the pool. Their processes are cut off.
+	Detached []string
+	// Rekeyed counts the pool's new secrets. It changes the volfiles of bricks, which then ask for a new credential.
+	Rekeyed int
 }
 
 // A Brick is one brick of a Volume.
@@ -142,13 +146,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		server.Set("replica", strconv.Itoa(v.Replica))
 	}
 	setGraph(v, server)
-	apply(v, server, side{brick: true})
-	if _, ok := v.Options["auth.allow"]; ok {
-		server.Set("servers", v.hosts()) // are let in all the same
-	}
-	if isOn(v.Options["server.ssl"]) && len(v.Invited) > 0 {
-		server.Set("invited", strings.Join(v.Invited, ","))
-	}
+	server.Options = append(server.Options, Access(v).Options...)
 	return g
 }
 
@@ -189,12 +187,15 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	if len(shunned) > 0 {
 		last.Set("decommissioned-bricks", strings.Join(shunned, " "))
 	}
-	last = g.Add(&volfile.Node{Name: v.Name + "-write-behind", Type: "performance/write-behind",
-		Subvolumes: []string{last.Name}})
-	apply(v, last, side{})
-	last = g.Add(&volfile.Node{Name: v.Name + "-md-cache", Type: "performance/md-cache",
-		Subvolumes: []string{last.Name}})
-	apply(v, last, side{})
+	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
+	if !v.squashes() {
+		last = g.Add(&volfile.Node{Name: v.Name + "-write-behind", Type: "performance/write-behind",
+			Subvolumes: []string{last.Name}})
+		apply(v, last, side{})
+		last = g.Add(&volfile.Node{Name: v.Name + "-md-cache", Type: "performance/md-cache",
+			Subvolumes: []string{last.Name}})
+		apply(v, last, side{})
+	}
 	if isOn(v.Options["features.read-only"]) {
 		last = g.Add(&volfile.Node{Name: v.Name + "-read-only", Type: "features/read-only",
 			Subvolumes: []string{last.Name}})
@@ -202,6 +203,9 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	}
 	top := g.Add(&volfile.Node{Name: v.Name, Type: "debug/io-stats", Subvolumes: []string{last.Name}})
 	apply(v, top, side{})
+	if v.squashes() {
+		top.Set("squashes", "on") // for the mount, which names the user of each request then
+	}
 	return g
 }
 

@@ -158,7 +158,8 @@ func TestActingOptionsAreRead(t *testing.T) {
 	homes := map[string]string{
 		"cluster/distribute": "dht", "cluster/replicate": "afr", "protocol/client": "protocol/client",
 		"storage/posix": "xlators/posix", "features/read-only": "xlators/readonly",
-		"debug/io-stats": "server/brick", "protocol/server": "server/brick", "performance/md-cache": "xlators/mdcache",
+		"debug/io-stats":  "server/brick",
+		"protocol/server": "server/admission", "performance/md-cache": "xlators/mdcache",
 		"performance/write-behind": "xlators/writebehind",
 	}
 	sources := map[string]string{}

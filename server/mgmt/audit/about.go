@@ -24,8 +24,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	}
 	switch method {
 	case mgmt.PeerProbe.Name, mgmt.PeerDetach.Name, mgmt.PeerInvite.Name, mgmt.PeerUseInvitation.Name,
-		mgmt.PeerAdmit.Name, mgmt.PeerJoin.Name, mgmt.ClusterRecover.Name,
-		mgmt.ClientInvite.Name, mgmt.ClientAdmit.Name, mgmt.ClientRevoke.Name,
+		mgmt.PeerAdmit.Name, mgmt.PeerJoin.Name, mgmt.ClusterRecover.Name, mgmt.ClusterRekey.Name,
+		mgmt.ClientInvite.Name, mgmt.ClientAdmit.Name, mgmt.ClientCertify.Name, mgmt.ClientRevoke.Name,
 		mgmt.VolumeCreate.Name, mgmt.VolumeStart.Name, mgmt.VolumeStop.Name, mgmt.VolumeDelete.Name,
 		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
@@ -43,6 +43,12 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
+	}
+	if method == mgmt.ClientInvite.Name {
+		var grant mgmt.Grant
+		if json.Unmarshal(request, &grant) == nil && grant != (mgmt.Grant{}) {
+			words = append(words, grant.String())
+		}
 	}
 	if method == mgmt.VolumeReset.Name {
 		var reset mgmt.ResetReq

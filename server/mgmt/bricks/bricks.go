@@ -229,24 +229,18 @@ func (b *Bricks) Forget(ctx context.Context, x *store.Discard) error {
 	return b.ports.Forget(x.Path)
 }
 
-// volfile answers mgmt.Volfile.
-func (b *Bricks) volfile(_ context.Context, q *mgmt.NameReq) (*mgmt.TextReply, error) {
-	text, err := volfiles.Find(b.pool.State(), b.pool.Self(), q.Name)
-	return &mgmt.TextReply{Text: text}, err
-}
-
 // portmap answers mgmt.Portmap.
 func (b *Bricks) portmap(ctx context.Context, path *mgmt.NameReq) (*mgmt.Place, error) {
+	if err := b.mayFind(ctx, path.Name); err != nil {
+		return nil, err
+	}
 	st := b.procs.State(ctx, path.Name)
 	if st.Online {
 		return &mgmt.Place{Port: st.Port, Socket: st.Socket}, nil
 	}
-	here := func(brick store.Brick) bool { return brick.Node == b.pool.Self() && brick.Path == path.Name }
-	for name, v := range b.pool.State().Volumes {
-		if v.Status != store.Started && slices.ContainsFunc(v.Bricks, here) {
-			return nil, &mgmt.Error{Code: mgmt.CodeStopped,
-				Message: "brick " + path.Name + " is not running: volume " + name + " is not started"}
-		}
+	if v := b.volumeAt(b.pool.State(), path.Name); v != nil && v.Status != store.Started {
+		return nil, &mgmt.Error{Code: mgmt.CodeStopped,
+			Message: "brick " + path.Name + " is not running: volume " + v.Name + " is not started"}
 	}
 	text := "brick " + path.Name + " is not running"
 	if st.Reason != "" {

@@ -5,6 +5,7 @@
 package members
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ type Config struct {
 // Members is what this node knows of which nodes are alive. All methods may be called concurrently.
 type Members struct {
 	list *memberlist.Memberlist
+	keys *memberlist.Keyring
 	wire *wire
 	cfg  Config
 	wg   sync.WaitGroup // Seek
@@ -68,13 +70,16 @@ func New(cfg Config) (*Members, error) {
 		return nil, err
 	}
 	m := &Members{cfg: cfg, nodes: map[string]seen{}}
+	if m.keys, err = memberlist.NewKeyring(nil, cfg.Key); err != nil {
+		return nil, err
+	}
 	m.wire = newWire(cfg, host, port)
 	c := memberlist.DefaultLANConfig()
 	c.Name = cfg.UUID
 	c.AdvertiseAddr, c.AdvertisePort = host.String(), port
 	c.BindPort = port
 	c.Transport = m.wire
-	c.SecretKey = cfg.Key
+	c.Keyring = m.keys
 	c.TCPTimeout = 2 * time.Second
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult, c.AwarenessMaxMultiplier = suspicion, 2, 2
@@ -98,6 +103,15 @@ func splitAddr(addr string) (net.IP, int, error) {
 		return nil, 0, fmt.Errorf("%s is not an IP address and a port", addr)
 	}
 	return ip, port, nil
+}
+
+// Rekey replaces the key. A node that has not done so yet seems away until it has. One goroutine at a time may call it.
+func (m *Members) Rekey(key []byte) error {
+	old := m.keys.GetPrimaryKey()
+	if bytes.Equal(old, key) {
+		return nil
+	}
+	return errors.Join(m.keys.AddKey(key), m.keys.UseKey(key), m.keys.RemoveKey(old))
 }
 
 // Stream takes a stream of kind 'g' that another node has opened.

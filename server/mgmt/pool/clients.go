@@ -1,7 +1,11 @@
 package pool
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"os"
+	"path"
 	"slices"
 
 	"github.com/gofs/gofs/protocol/identity"
@@ -11,11 +15,11 @@ import (
 
 // credential answers mgmt.ProcessCredential.
 func (p *Pool) credential(context.Context, *mgmt.None) (*mgmt.Credential, error) {
-	secret, err := p.saved.secret()
+	secrets, err := p.secrets()
 	if err != nil {
 		return nil, err
 	}
-	c, err := identity.Issue(p.uuid, secret)
+	c, err := identity.Issue(p.uuid, secrets...)
 	if err != nil {
 		return nil, err
 	}
@@ -35,58 +39,116 @@ func (p *Pool) provable() (hosts []string) {
 	return hosts
 }
 
+// trust says how this pool's servers are recognized.
+func (p *Pool) trust() (*mgmt.Trust, error) {
+	me, err := p.me()
+	if err != nil {
+		return nil, err
+	}
+	return &mgmt.Trust{Authority: me.Authority(), Servers: p.provable()}, nil
+}
+
+// trustFor answers mgmt.ClientTrust.
+func (p *Pool) trustFor(ctx context.Context, _ *mgmt.None) (*mgmt.Trust, error) {
+	if p.State().ClientWith(CallerOf(ctx).Peer.Key) == nil {
+		return nil, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "this machine has no invitation"}
+	}
+	return p.trust()
+}
+
 // inviteClient answers mgmt.ClientInvite.
-func (p *Pool) inviteClient(_ context.Context, q *mgmt.NameReq) (*mgmt.Invitation, error) {
+func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invitation, error) {
 	if !store.ValidClient(q.Name) {
-		return nil, mgmt.Errorf("%q cannot be the name of a machine", q.Name)
+		return nil, mgmt.Errorf("%q cannot be the name of a machine; use up to 64 letters, digits and -._", q.Name)
 	}
-	for _, n := range p.State().Nodes {
-		if n.Key == "" {
-			return nil, mgmt.Errorf("%s runs an older gofs; install the same version on all servers first", n.Name())
+	if err := cmp.Or(p.CatchUp(ctx), p.SameVersions()); err != nil {
+		return nil, err
+	}
+	grant := store.Grant{Volume: q.Volume, ReadOnly: q.ReadOnly}
+	if dir := path.Clean("/" + q.Dir); dir != "/" {
+		grant.Dir = dir
+	}
+	if q.Volume != "" {
+		v, err := p.Volume(q.Volume)
+		if err != nil {
+			return nil, err
 		}
+		grant.VolumeID = v.ID
 	}
-	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(q.Name)), nil
+	r := mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(q.Name, grant))
+	if hosts := p.self().Hosts; len(hosts) > 0 {
+		r.Host = hosts[0]
+	} else {
+		r.Host, _ = os.Hostname() // the line has a gap then
+	}
+	return r, nil
 }
 
 // admitClient answers mgmt.ClientAdmit.
-func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Credential, err error) {
-	name, holds := p.invited.take(q.Secret)
+func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admitted, err error) {
+	given, holds := p.invited.take(q.Secret)
 	if holds {
 		defer func() { p.invited.usedUp(q.Secret, err) }()
 	}
-	if name == "" {
+	if given.client == "" {
 		return nil, mgmt.Errorf("the invitation does not hold, or not any more; make a new one with 'gofs client " +
 			"invite'")
 	}
-	secret, err := p.saved.secret()
+	key := CallerOf(ctx).Peer.Key
+	if key == "" {
+		return nil, mgmt.Errorf("this machine shows no key, as it runs an older gofs; install %s here", p.cfg.Version)
+	}
+	return p.addClient(ctx, &store.Client{Name: given.client, Key: key, Grants: []store.Grant{given.grant}})
+}
+
+// certifyClient answers mgmt.ClientCertify. Machines may share a certificate, so the name has a part of the key.
+func (p *Pool) certifyClient(ctx context.Context, q *mgmt.CertifyReq) (*mgmt.Admitted, error) {
+	shown := CallerOf(ctx).Certificate
+	if shown == nil || shown.Subject.CommonName == "" || len(q.Key) != len(p.key.Fingerprint()) ||
+		!store.ValidClient(q.Key) {
+		return nil, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "this takes a certificate with a name, and a key"}
+	}
+	if err := p.SameVersions(); err != nil {
+		return nil, err
+	}
+	c := &store.Client{Key: q.Key, Certified: shown.Subject.CommonName, Until: shown.NotAfter}
+	if c.Name = c.Certified + "." + q.Key[:14]; !store.ValidClient(c.Name) {
+		c.Name = "certified." + q.Key[:14]
+	}
+	return p.addClient(ctx, c)
+}
+
+func (p *Pool) addClient(ctx context.Context, c *store.Client) (*mgmt.Admitted, error) {
+	index, err := p.Commit(ctx, &store.Command{SetClient: c})
 	if err != nil {
 		return nil, err
 	}
-	c, err := identity.IssueGuest(name, secret)
+	// The machine's next question may go to any server. One that does not answer here refuses it for a moment.
+	Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index})
+	trust, err := p.trust()
 	if err != nil {
 		return nil, err
 	}
-	key, err := c.Fingerprint()
-	if err != nil {
-		return nil, err
-	}
-	c.Servers = p.provable()
-	_, err = p.Commit(ctx, &store.Command{SetClient: &store.Client{Name: name, Key: key}})
-	return (*mgmt.Credential)(c), err
+	return &mgmt.Admitted{Name: c.Name, Trust: *trust}, nil
 }
 
 // clients answers mgmt.ClientList.
 func (p *Pool) clients(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error) {
 	out := []mgmt.InvitedClient{}
 	for _, c := range p.State().Clients {
-		out = append(out, mgmt.InvitedClient{Name: c.Name, Key: c.Key})
+		listed := mgmt.InvitedClient{Name: c.Name, Key: c.Key, Until: c.Until}
+		for _, g := range c.Granted() {
+			listed.Grants = append(listed.Grants, mgmt.Grant{Volume: g.Volume, Dir: g.Dir, ReadOnly: g.ReadOnly})
+		}
+		out = append(out, listed)
 	}
 	return out, nil
 }
 
 // revokeClient answers mgmt.ClientRevoke.
 func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
-	unused := p.invited.withdraw(q.Name)
+	withdrawn, _ := Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, q)
+	unused := slices.Contains(slices.Collect(maps.Values(withdrawn)), true)
 	if !slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == q.Name }) {
 		if unused {
 			return nil

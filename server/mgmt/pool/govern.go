@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -20,9 +21,15 @@ const lostAfter = time.Minute
 // at least once a second, and when a node comes or goes.
 func (p *Pool) Run(ctx context.Context, looked func()) {
 	lastSeen := map[string]time.Time{} // when each peer was last alive, or first missed
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { p.followSecrets(ctx) })
 	for {
 		if p.saved.joined() {
 			p.govern(ctx, lastSeen)
+		}
+		if p.Leads() {
+			p.withdraw(ctx)
 		}
 		looked()
 		select {

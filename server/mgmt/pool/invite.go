@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"maps"
 	"net"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
 )
 
 // On a network that is not trusted, a probe could reach a stranger's machine, which would then be of the pool. With an
@@ -33,32 +35,33 @@ type invitations struct {
 
 type invitation struct {
 	client string // the name of a machine that may mount; "": of one that may join the pool
+	grant  store.Grant
 	until  time.Time
 	inUse  bool
 }
 
-func (i *invitations) make(client string) (secret string) {
+func (i *invitations) make(client string, grant store.Grant) (secret string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.given == nil {
 		i.given = map[string]invitation{}
 	}
 	secret = strings.ToLower(rand.Text())
-	i.given[secret] = invitation{client: client, until: time.Now().Add(inviteTime)}
+	i.given[secret] = invitation{client: client, grant: grant, until: time.Now().Add(inviteTime)}
 	return secret
 }
 
-// take begins the use of a secret, and reports whether it holds, and for which client. If so, usedUp must follow.
-func (i *invitations) take(secret string) (client string, holds bool) {
+// take begins the use of a secret, and reports whether it holds, and for what. If so, usedUp must follow.
+func (i *invitations) take(secret string) (n invitation, holds bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	n, given := i.given[secret]
 	if !given || n.inUse || time.Now().After(n.until) {
-		return "", false
+		return invitation{}, false
 	}
 	n.inUse = true
 	i.given[secret] = n
-	return n.client, true
+	return n, true
 }
 
 // usedUp ends the use of a secret. If that failed, it holds on.
@@ -87,12 +90,12 @@ func (i *invitations) withdraw(client string) (some bool) {
 
 // invite answers mgmt.PeerInvite.
 func (p *Pool) invite(context.Context, *mgmt.None) (*mgmt.Invitation, error) {
-	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make("")), nil
+	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make("", store.Grant{})), nil
 }
 
 // useInvitation answers mgmt.PeerUseInvitation on the new machine.
 func (p *Pool) useInvitation(ctx context.Context, q *mgmt.UseInvitationReq) error {
-	key, secret, err := mgmt.SplitToken(q.Token)
+	key, _, err := mgmt.SplitToken(q.Token)
 	if err != nil {
 		return err
 	}
@@ -100,45 +103,45 @@ func (p *Pool) useInvitation(ctx context.Context, q *mgmt.UseInvitationReq) erro
 	if err != nil {
 		return mgmt.Errorf("the daemon at %s was not reached: %v", q.Host, err)
 	}
-	if peer.Key != key {
-		nc.Close()
-		return mgmt.Errorf("the daemon at %s has key %s, and the invitation is from the node with key %s", q.Host,
-			peer.Key, key)
-	}
-	c, err := mgmt.NewClient(nc)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return mgmt.PeerAdmit.Do(ctx, c, &mgmt.AdmitReq{Secret: secret})
+	p.inviter.Store(&key)
+	defer p.inviter.Store(nil)
+	_, err = identity.UseToken(ctx, nc, peer, q.Token, mgmt.PeerAdmit)
+	return err
 }
 
 // admitInvited answers mgmt.PeerAdmit.
 func (p *Pool) admitInvited(ctx context.Context, q *mgmt.AdmitReq) (err error) {
-	from, ok := ctx.Value(callerKey{}).(caller)
-	client, holds := p.invited.take(q.Secret)
+	from := CallerOf(ctx)
+	given, holds := p.invited.take(q.Secret)
 	if holds {
 		defer func() { p.invited.usedUp(q.Secret, err) }()
 	}
-	if !ok || from.peer.Key == "" || !holds || client != "" {
+	if from.Peer.Key == "" || !holds || given.client != "" {
 		return mgmt.Errorf("the invitation does not hold, or not any more; make a new one with 'gofs peer invite'")
 	}
-	r, err := p.probeBy(ctx, addrOf(from.addr), from.peer.Key)
+	r, err := p.probeBy(ctx, addrOf(from.Addr), from.Peer.Key)
 	if err == nil && r.Message != "" {
 		return mgmt.Errorf("%s", r.Message)
 	}
 	return err
 }
 
-// caller is the daemon that has sent a request over an encrypted connection.
-type caller struct {
-	peer *identity.Peer
-	addr net.Addr
+// A Caller is the process that has sent a request over TCP.
+type Caller struct {
+	Addr        net.Addr
+	Peer        identity.Peer     // what it has proven
+	Certificate *x509.Certificate // of the administrator's own authority, if it came with one
 }
 
 type callerKey struct{}
 
-// CalledBy returns the context for requests of a daemon.
-func CalledBy(ctx context.Context, peer *identity.Peer, addr net.Addr) context.Context {
-	return context.WithValue(ctx, callerKey{}, caller{peer, addr})
+// CalledBy returns the context for requests of a caller.
+func CalledBy(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
+// CallerOf returns what CalledBy was given. Without an Addr the request comes from this machine, through a Unix socket.
+func CallerOf(ctx context.Context) Caller {
+	c, _ := ctx.Value(callerKey{}).(Caller)
+	return c
 }

@@ -21,7 +21,11 @@ func (p *Pool) Begin(ctx context.Context) error {
 }
 
 // join answers mgmt.PeerJoin: this node, which is alone and has nothing, becomes one of the pool that asks.
-func (p *Pool) join(_ context.Context, q *mgmt.JoinReq) error {
+func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
+	inviter := p.inviter.Load()
+	if inviter == nil && p.cfg.InvitedOnly || inviter != nil && *inviter != CallerOf(ctx).Peer.Key {
+		return mgmt.Errorf("that node joins by invitation only: run 'gofs peer invite' here, 'gofs peer join' there")
+	}
 	if !p.probing.TryLock() {
 		return mgmt.Errorf("that node is probing another or being probed; try again")
 	}

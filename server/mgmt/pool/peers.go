@@ -317,6 +317,9 @@ func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, peer *identity
 		nc.Close()
 		return err
 	}
+	if peer != nil {
+		nc = &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later), node: peer.Name}
+	}
 	if kind == mgmt.KindRaft {
 		streams.take(nc)
 		return nil

@@ -5,7 +5,8 @@
 //
 //   - probe.go: gofs pool list, peer probe and peer detach, at the node that is asked.
 //   - invite.go: the same on a network that is not trusted.
-//   - clients.go: machines outside the pool that may mount encrypted volumes.
+//   - clients.go: machines outside the pool that may mount volumes.
+//   - secrets.go: a new secret for the pool, after a node was detached.
 //   - join.go: the same at the node that comes or goes; cluster recover.
 //   - govern.go: what a node does every second to keep the pool together.
 //   - commit.go: appending to the log, through the leader.
@@ -25,6 +26,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -37,6 +39,8 @@ type Config struct {
 	Port    int    // the daemon's, and that of all daemons of the pool
 	Dir     string // the configuration
 	Version string // of gofs
+	// InvitedOnly: the node joins a pool by gofs peer join only. Else the first pool that probes it gets it.
+	InvitedOnly bool
 	// Routes are what this daemon answers. The Pool adds its own methods, and Each calls them for this node.
 	Routes mgmt.Routes
 	Log    *slog.Logger
@@ -53,6 +57,8 @@ type Pool struct {
 	woken chan struct{} // has room for one token; see wake
 
 	invited invitations
+	inviter atomic.Pointer[string] // the key of the daemon whose invitation this node is using; nil: none
+	shown   atomic.Pointer[shown]
 
 	// probing is held while this node probes another or is probed. Two nodes that probe each other would otherwise each
 	// take the other into a pool of its own.
@@ -106,6 +112,9 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.ProcessCredential.Handle(r, p.credential)
 	mgmt.ClientInvite.Handle(r, p.inviteClient)
 	mgmt.ClientAdmit.Handle(r, p.admitClient)
+	mgmt.ClientCertify.Handle(r, p.certifyClient)
+	mgmt.ClientTrust.Handle(r, p.trustFor)
+	mgmt.ClusterRekey.Handle(r, mgmt.Done(p.rekey))
 	mgmt.ClientList.Handle(r, p.clients)
 	mgmt.ClientRevoke.Handle(r, mgmt.Done(p.revokeClient))
 	mgmt.PeerUseInvitation.Handle(r, mgmt.Done(p.useInvitation))
@@ -113,6 +122,9 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.ClusterRecover.Handle(r, mgmt.Done(p.recover))
 
 	mgmt.MemberPing.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
+	mgmt.MemberWithdraw.Handle(r, func(_ context.Context, q *mgmt.NameReq) (bool, error) {
+		return p.invited.withdraw(q.Name), nil
+	})
 	mgmt.MemberCommit.Handle(r, p.commitFor)
 	mgmt.MemberIndex.Handle(r, p.indexFor)
 	mgmt.MemberDetached.Handle(r, mgmt.Done(p.detached))

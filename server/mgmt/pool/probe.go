@@ -126,7 +126,7 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	// It may be a node of this pool already, or one that has lost its log.
 	n, known := p.State().Nodes[g.UUID]
 	if known && g.Pool == p.saved.now().Pool {
-		if peer.Member && peer.Name == g.UUID && n.Key != peer.Key {
+		if (peer.Member || peer.Former) && peer.Name == g.UUID && n.Key != peer.Key {
 			p.cfg.Log.Warn("a node has another key", "node", n.Name(), "was", n.Key, "is", peer.Key)
 			n.Key = peer.Key
 			if _, err := p.Commit(ctx, &store.Command{SetNode: &n}); err != nil {
@@ -224,7 +224,7 @@ func until(ctx context.Context, limit time.Duration, ok func() error) error {
 // joinReq is what node n is sent to join with.
 func (p *Pool) joinReq(n *store.Node) *mgmt.JoinReq {
 	f := p.saved.now()
-	q := &mgmt.JoinReq{Pool: f.Pool, Key: f.Key, Life: n.Life, Hosts: n.Hosts, Addr: n.Addr}
+	q := &mgmt.JoinReq{Pool: f.Pool, Key: f.Key, Later: f.Later, Life: n.Life, Hosts: n.Hosts, Addr: n.Addr}
 	for _, o := range p.State().Nodes {
 		if o.UUID != n.UUID && o.Addr != "" {
 			q.Seeds = append(q.Seeds, o.Addr)
@@ -304,27 +304,34 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 			}
 		}
 	}
+	// Once the node is removed, it is not recognized any more. If it is not reached now, it finds out from the first
+	// member of the pool that it meets.
+	leaving := p.reachLeaving(ctx, &n)
+	if leaving != nil {
+		defer leaving.Close()
+	}
 	if _, err := p.Commit(ctx, &store.Command{RemoveNode: &store.RemoveNode{UUID: n.UUID, Name: q.Host}}); err != nil {
 		return err
 	}
-	p.tellDetached(ctx, &n)
+	p.peers.conns.drop(n.UUID)
+	if leaving != nil {
+		ctx, cancel := context.WithTimeout(ctx, Attempt)
+		defer cancel()
+		if err := mgmt.MemberDetached.Do(ctx, leaving, nil); err != nil {
+			p.cfg.Log.Info("a detached node did not answer", "node", n.Name(), "error", err)
+		}
+	}
 	return nil
 }
 
-// tellDetached tells a node that it is alone now. A node that is not reached finds out from the first member of the
-// pool that it meets.
-func (p *Pool) tellDetached(ctx context.Context, n *store.Node) {
+// reachLeaving connects to a node that is about to be detached; nil: it does not answer.
+func (p *Pool) reachLeaving(ctx context.Context, n *store.Node) *mgmt.Client {
 	ctx, cancel := context.WithTimeout(ctx, Attempt)
 	defer cancel()
-	p.peers.conns.drop(n.UUID)
 	nc, err := p.peers.openAt(ctx, mgmt.KindPeer, n.UUID, n.Addr, admitAll)
 	if err != nil {
-		p.cfg.Log.Info("a detached node was not reached", "node", n.Name(), "error", err)
-		return
+		p.cfg.Log.Info("a node that is detached was not reached", "node", n.Name(), "error", err)
+		return nil
 	}
-	c := mgmt.NewMember(nc)
-	defer c.Close()
-	if err := mgmt.MemberDetached.Do(ctx, c, nil); err != nil {
-		p.cfg.Log.Info("a detached node did not answer", "node", n.Name(), "error", err)
-	}
+	return mgmt.NewMember(nc)
 }

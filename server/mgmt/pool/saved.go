@@ -32,9 +32,11 @@ type saved struct {
 type savedFile struct {
 	// Pool is the pool's UUID, "" if this node has always been alone.
 	Pool string `json:"pool"`
-	Key  []byte `json:"key"`  // the pool's secret
+	Key  []byte `json:"key"`  // the pool's first secret
 	Life int    `json:"life"` // see store.Node
 	Boot uint32 `json:"boot"` // starts of this daemon in this life
+	// Later is store.Secrets.Later. The state goes back to older ones while the log is read again; this does not.
+	Later [][]byte `json:"later,omitempty"`
 	// Seeds are where other daemons listened, IP:port.
 	Seeds []string `json:"seeds"`
 	// Seen is the highest boot number that each other node has shown. A node that shows a lower one runs on an old copy
@@ -43,6 +45,11 @@ type savedFile struct {
 }
 
 const keySize = 32
+
+// secrets are the pool's, oldest first.
+func (f *savedFile) secrets() [][]byte { return append([][]byte{f.Key}, f.Later...) }
+
+func (f *savedFile) newest() []byte { return f.secrets()[len(f.Later)] }
 
 // savedName is the name of the file.
 const savedName = "pool.json"
@@ -107,7 +114,7 @@ func (p *saved) now() savedFile {
 func (p *saved) me() mgmt.Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return mgmt.Member{UUID: p.uuid, Boot: bootNumber(p.f.Life, p.f.Boot), Key: p.f.Key}
+	return mgmt.Member{UUID: p.uuid, Boot: bootNumber(p.f.Life, p.f.Boot), Key: p.f.newest()}
 }
 
 // bootNumber is what mgmt.Member.Boot is made of.
@@ -133,15 +140,26 @@ func (p *saved) makeKey() {
 	}
 }
 
-// secret returns the pool's secret. A node that is alone makes one, which its pool has later.
-func (p *saved) secret() ([]byte, error) {
+// secrets returns the pool's secrets, oldest first. A node that is alone makes one, which its pool has later.
+func (p *saved) secrets() ([][]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.f.Key) > 0 {
-		return p.f.Key, nil
+		return p.f.secrets(), nil
 	}
 	p.makeKey()
-	return p.f.Key, p.write()
+	return p.f.secrets(), p.write()
+}
+
+// setLater notes the pool's later secrets, if there are more of them.
+func (p *saved) setLater(later [][]byte) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(later) <= len(p.f.Later) {
+		return nil
+	}
+	p.f.Later = later
+	return p.write()
 }
 
 // enter makes this node one of the pool of q.
@@ -151,7 +169,8 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.f = savedFile{Pool: q.Pool, Key: q.Key, Life: q.Life, Boot: 1, Seeds: q.Seeds, Seen: map[string]uint64{}}
+	p.f = savedFile{Pool: q.Pool, Key: q.Key, Later: q.Later, Life: q.Life, Boot: 1, Seeds: q.Seeds,
+		Seen: map[string]uint64{}}
 	return p.write()
 }
 

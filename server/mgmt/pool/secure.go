@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,27 @@ const keyName = "identity.pem"
 var errNotSecure = errors.New("the daemon there does not encrypt")
 
 // me is what this node shows at its end of an encrypted stream.
-func (p *Pool) me() (*identity.Self, error) { return p.key.Self(p.uuid, p.saved.now().Key) }
+func (p *Pool) me() (*identity.Self, error) {
+	secrets, err := p.secrets()
+	if err != nil {
+		return nil, err
+	}
+	newest := secrets[len(secrets)-1]
+	if s := p.shown.Load(); s != nil && bytes.Equal(s.secret, newest) {
+		return s.self, nil
+	}
+	self, err := p.key.Self(p.uuid, secrets...)
+	if err == nil {
+		p.shown.Store(&shown{newest, self})
+	}
+	return self, err
+}
+
+// shown is what me made for a secret. Each stranger's connection would cost signatures otherwise.
+type shown struct {
+	secret []byte
+	self   *identity.Self
+}
 
 // dialSecure connects to the daemon at addr. The caller has to judge which daemon it has reached.
 func (p *Pool) dialSecure(ctx context.Context, addr string) (net.Conn, *identity.Peer, error) {
@@ -51,10 +72,10 @@ func (p *Pool) Secure(ctx context.Context, nc net.Conn) (net.Conn, *identity.Pee
 
 // verify refuses a daemon that is no member of the pool, or is not the node whose name it has.
 func (p *Pool) verify(peer *identity.Peer) error {
-	if !peer.Member {
+	n, known := p.State().Nodes[peer.Name]
+	if !peer.Member && !(peer.Former && n.Key == peer.Key) {
 		return errors.New("the other daemon is of another pool, or of none")
 	}
-	n, known := p.State().Nodes[peer.Name]
 	if known && n.Key != "" && n.Key != peer.Key {
 		return fmt.Errorf("a daemon says that it is node %s, but has key %s. The pool knows that node by key %s. If "+
 			"it has lost its file %s, probe it again from another node", n.Name(), peer.Key, n.Key, keyName)
@@ -65,6 +86,9 @@ func (p *Pool) verify(peer *identity.Peer) error {
 // meet admits the member that has opened a stream.
 func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.Peer) error {
 	if peer != nil {
+		if _, removed := p.State().Removed[peer.Name]; removed && peer.Former { // it may not know yet
+			return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrStranger })
+		}
 		if err := p.verify(peer); err != nil {
 			p.cfg.Log.Info("refused a daemon", "from", nc.RemoteAddr().String(), "reason", err)
 			return err
@@ -78,4 +102,10 @@ func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.
 		return p.peers.admit(uuid, boot)
 	})
 	return err
+}
+
+// IsServer tells whether peer is a process on a server of the pool.
+func (p *Pool) IsServer(peer *identity.Peer) bool {
+	_, removed := p.State().Removed[peer.Name]
+	return peer.Member && !removed
 }

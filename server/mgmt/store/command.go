@@ -15,6 +15,7 @@ type Command struct {
 	SetNode      *Node         `json:"setNode,omitempty"`
 	AddNode      *Node         `json:"addNode,omitempty"`
 	RemoveNode   *RemoveNode   `json:"removeNode,omitempty"`
+	Rekey        *Rekey        `json:"rekey,omitempty"`
 	SetGlobals   []Option      `json:"setGlobals,omitempty"`
 	ResetGlobals []string      `json:"resetGlobals,omitempty"`
 	CreateVolume *Volume       `json:"createVolume,omitempty"`
@@ -83,6 +84,8 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.addNode(c.AddNode)
 	case c.RemoveNode != nil:
 		return s.removeNode(c.RemoveNode)
+	case c.Rekey != nil:
+		return s.rekey(c.Rekey)
 	case c.SetGlobals != nil:
 		next := s.clone()
 		next.Options = setOptions(s.Options, c.SetGlobals)

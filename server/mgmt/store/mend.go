@@ -57,7 +57,7 @@ func (s *Store) seed(path string, v *view) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(s.cfg.Dir, 2, s.hclog())
+	snapshots, err := s.openSnapshots()
 	if err != nil {
 		return err
 	}

@@ -52,6 +52,7 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 		return nil, err
 	}
 	delete(next.Nodes, c.UUID)
+	next.Secrets.Known = true
 	next.Removed = maps.Clone(s.Removed)
 	if next.Removed == nil {
 		next.Removed = map[string]int{}

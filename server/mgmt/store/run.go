@@ -57,7 +57,7 @@ func (s *Store) start() (err error) {
 			err = errors.Join(err, s.log.Close())
 		}
 	}()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(s.cfg.Dir, 2, s.hclog())
+	snapshots, err := s.openSnapshots()
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (s *Store) onlyVoter() error {
 		return err
 	}
 	defer log.Close()
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(s.cfg.Dir, 2, s.hclog())
+	snapshots, err := s.openSnapshots()
 	if err != nil {
 		return err
 	}
@@ -217,4 +217,13 @@ func (s *Store) onlyVoter() error {
 		return fmt.Errorf("making this node the only voter: %w", err)
 	}
 	return nil
+}
+
+// openSnapshots opens Raft's snapshots. They have secrets, and Raft would let all users read them.
+func (s *Store) openSnapshots() (*raft.FileSnapshotStore, error) {
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(s.cfg.Dir, 2, s.hclog())
+	if err != nil {
+		return nil, err
+	}
+	return snapshots, os.Chmod(filepath.Join(s.cfg.Dir, "snapshots"), 0o700)
 }

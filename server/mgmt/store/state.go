@@ -29,6 +29,7 @@ type State struct {
 	Discards      []Discard               `json:"discards,omitempty"`
 	HeketiCluster HeketiCluster           `json:"heketiCluster,omitzero"`
 	HeketiNodes   map[string]HeketiNode   `json:"heketiNodes,omitempty"` // by UUID
+	Secrets       Secrets                 `json:"secrets,omitzero"`
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.
@@ -55,12 +56,6 @@ func (n *Node) Name() string {
 		return "localhost"
 	}
 	return n.Hosts[0]
-}
-
-// A Client is a machine outside the pool that may mount encrypted volumes.
-type Client struct {
-	Name string `json:"name"`
-	Key  string `json:"key"` // the fingerprint of its key
 }
 
 // NodeCalled returns the node that has host among its names.

@@ -2,6 +2,8 @@
 package volfiles
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -29,15 +31,33 @@ func Definition(v *store.Volume) *volgen.Volume {
 	return g
 }
 
+// WithAccess is Definition, with what the pool knows of the machines that may use the volume.
+func WithAccess(s *store.State, v *store.Volume) *volgen.Volume {
+	d := Definition(v)
+	d.Detached, d.Rekeyed = slices.Sorted(maps.Keys(s.Removed)), len(s.Secrets.Later)
+	certificates, _ := volgen.Bool(d.Options["server.ssl"])
+	for _, c := range s.Clients {
+		g, granted := c.GrantFor(v)
+		if granted && (c.Certified == "" || certificates) && d.AllowsName(cmp.Or(c.Certified, c.Name)) {
+			d.Invited = append(d.Invited, volgen.Invited{Name: c.Name, Key: c.Key, Dir: g.Dir, ReadOnly: g.ReadOnly})
+		}
+	}
+	return d
+}
+
 // Brick is a brick as volgen wants it.
 func Brick(b *store.Brick) volgen.Brick {
 	return volgen.Brick{ID: b.ID, Host: b.Host, Path: b.Path, Node: b.Node, Disk: b.Disk, Hidden: b.Hidden(),
 		Shunned: b.Shunned(), Size: b.Size}
 }
 
+// Mounted returns the volume whose client volfile has this id; nil: none. Mounts with -o transport append that.
+func Mounted(s *store.State, id string) *store.Volume {
+	return s.Volumes[strings.TrimSuffix(id, ".tcp")]
+}
+
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by
-// its BrickID, or that of the node's heal daemon. A volume's name may have the transport appended: mounts with -o
-// transport do so.
+// its BrickID, or that of the node's heal daemon.
 func Find(s *store.State, node, id string) (string, error) {
 	if id == volgen.HealID {
 		if g := Heal(s, node); g != nil {
@@ -45,18 +65,14 @@ func Find(s *store.State, node, id string) (string, error) {
 		}
 		return "", nil
 	}
-	if v := s.Volumes[strings.TrimSuffix(id, ".tcp")]; v != nil {
+	if v := Mounted(s, id); v != nil {
 		return volgen.ClientGraph(Definition(v)).String(), nil
 	}
 	name, _, _ := strings.Cut(id, ".")
 	if v := s.Volumes[name]; v != nil {
 		for i := range v.Bricks {
 			if BrickID(v, &v.Bricks[i]) == id {
-				d := Definition(v)
-				for _, c := range s.Clients {
-					d.Invited = append(d.Invited, c.Name+"="+c.Key)
-				}
-				return volgen.BrickGraph(d, i).String(), nil
+				return volgen.BrickGraph(WithAccess(s, v), i).String(), nil
 			}
 		}
 	}
@@ -66,8 +82,9 @@ func Find(s *store.State, node, id string) (string, error) {
 // Changed lists the ids of the volfiles that may differ between two states.
 func Changed(before, after *store.State) []string {
 	var out []string
+	sameAdmission := before.SameAdmission(after)
 	for name, v := range after.Volumes {
-		if before.Volumes[name] == v && slices.Equal(before.Clients, after.Clients) {
+		if before.Volumes[name] == v && sameAdmission {
 			continue // volumes are immutable: the same one is unchanged
 		}
 		out = append(out, name, name+".tcp")

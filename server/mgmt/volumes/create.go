@@ -1,14 +1,17 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -46,7 +49,7 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 		vs.unprepare(v, order)
 		return nil, err
 	}
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil
+	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Note: volgen.OpenNote(volfiles.Definition(v))}, nil
 }
 
 // CheckName repeats what the command line checks, for other clients.
@@ -88,12 +91,12 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 			ID: fmt.Sprintf("%s-client-%d", v.Name, i)})
 	}
 	v.Options = FirstOptions(v.Replica)
-	return v, nil
+	return v, cmp.Or(vs.pool.SameVersions(), keepAccess(v))
 }
 
 // FirstOptions are those that a new volume with this replica count has.
 func FirstOptions(replica int) (out []store.Option) {
-	for _, o := range volgen.Created(replica) {
+	for _, o := range slices.Concat(volgen.Created(replica), volgen.Closed()) {
 		out = append(out, store.Option{Key: o[0], Value: o[1]})
 	}
 	return out

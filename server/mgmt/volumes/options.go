@@ -28,7 +28,7 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if c.Options, err = CheckSet(ctx, v, q.Options); err != nil {
 		return nil, err
 	}
-	if err := vs.checkEncrypts(ctx, v, c.Options); err != nil {
+	if err := vs.checkPermits(ctx, v, c.Options); err != nil {
 		return nil, err
 	}
 	if _, err = vs.pool.Commit(ctx, &store.Command{SetOptions: c}); err != nil {
@@ -37,28 +37,15 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
 	after := *v
 	after.SetOptions(c.Options)
-	if volgen.CountMissing(volfiles.Definition(&after)) {
+	g := volfiles.Definition(&after)
+	opens := slices.ContainsFunc(c.Options, func(o store.Option) bool { return o.Key == "auth.allow" })
+	if note := volgen.OpenNote(g); opens && note != "" {
+		r.Notes = append(r.Notes, note)
+	}
+	if volgen.CountMissing(g) {
 		r.Notes = append(r.Notes, "cluster.quorum-type fixed means auto until cluster.quorum-count is set")
 	}
 	return r, nil
-}
-
-// checkEncrypts refuses to close a volume if one of its bricks was started by an earlier version of gofs: that would go
-// on to admit everybody.
-func (vs *Volumes) checkEncrypts(ctx context.Context, v *store.Volume, set []store.Option) error {
-	if v.Status != store.Started || !slices.ContainsFunc(set, func(o store.Option) bool {
-		on, _ := volgen.Bool(o.Value)
-		return on && strings.HasSuffix(o.Key, ".ssl")
-	}) {
-		return nil
-	}
-	for _, a := range ask(ctx, vs, v, "", mgmt.AskStatus, nil) {
-		if a.Err != nil || !a.Reply.Encrypts {
-			return mgmt.Errorf("the brick %s is not there, or runs an earlier version of gofs, which does not "+
-				"encrypt. Stop and start the volume when all servers run the new one", a.Name())
-		}
-	}
-	return nil
 }
 
 // CheckSet returns options as they are stored, or why v cannot have them.
@@ -148,28 +135,45 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 	if err != nil {
 		return err
 	}
-	c := &store.ResetOptions{Name: q.Name}
 	if q.Key == "" || q.Key == all {
+		var keys []string
 		for _, o := range v.Options {
 			if !volgen.Lasting(o.Key) {
-				c.Keys = append(c.Keys, o.Key)
+				keys = append(keys, o.Key)
 			}
 		}
-		_, err := vs.pool.Commit(ctx, &store.Command{ResetOptions: c})
-		return err
+		return vs.resetKeys(ctx, v, append(keys, "auth.allow"))
 	}
 	_, set := v.Option(q.Key)
 	key, known := volgen.Resolve(q.Key)
 	if !known || key == q.Key && !set && strings.HasPrefix(key, "user.") {
 		return mgmt.Errorf("Option %s does not exist\n%s", q.Key, volgen.Hint(q.Key))
 	}
-	c.Keys = []string{key}
-	g := volfiles.Definition(v)
-	delete(g.Options, key)
+	return vs.resetKeys(ctx, v, []string{key})
+}
+
+// resetKeys removes options. Those of volgen.Closed get the value that a new volume has.
+func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string) error {
+	g, closing := volfiles.Definition(v), &store.SetOptions{Name: v.Name}
+	for _, o := range volgen.Closed() {
+		if g.Proves() && slices.Contains(keys, o[0]) {
+			keys = slices.DeleteFunc(keys, func(key string) bool { return key == o[0] })
+			closing.Options = append(closing.Options, store.Option{Key: o[0], Value: o[1]})
+			g.Options[o[0]] = o[1]
+		}
+	}
+	for _, key := range keys {
+		delete(g.Options, key)
+	}
 	if err := volgen.CheckTogether(g); err != nil {
 		return mgmt.Errorf("%v", err)
 	}
-	_, err = vs.pool.Commit(ctx, &store.Command{ResetOptions: c})
+	if closing.Options != nil {
+		if _, err := vs.pool.Commit(ctx, &store.Command{SetOptions: closing}); err != nil {
+			return err
+		}
+	}
+	_, err := vs.pool.Commit(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
 	return err
 }
 

@@ -1,0 +1,143 @@
+package pool
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"io"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// With the pool's secret a detached machine could go on making certificates. So the pool gets a new one:
+//
+//  1. The removal of the node notes that the secret is known outside (store.Secrets).
+//  2. The leader takes the node out of Raft, and then appends a new secret to the log.
+//  3. Each daemon believes only that one from then on, and so do its bricks. Connections that stand go on.
+//
+// A node that was away has the old secret only. The others know it by its key, and send it the log.
+
+// secrets returns the pool's secrets, oldest first, with all that the log has brought.
+func (p *Pool) secrets() ([][]byte, error) {
+	// While the node changes pools, the state may still be that of the other one.
+	if len(p.State().Secrets.Later) > len(p.saved.now().Later) && p.staying.TryRLock() {
+		defer p.staying.RUnlock()
+		if err := p.saved.setLater(p.State().Secrets.Later); err != nil {
+			return nil, err
+		}
+	}
+	return p.saved.secrets()
+}
+
+// rekey answers mgmt.ClusterRekey.
+func (p *Pool) rekey(ctx context.Context, _ *mgmt.None) error {
+	if err := p.SameVersions(); err != nil {
+		return err
+	}
+	secrets, err := p.secrets()
+	if err != nil {
+		return err
+	}
+	next := make([]byte, keySize)
+	rand.Read(next) // never fails
+	c := &store.Rekey{Later: append(secrets[1:], next), Readers: slices.Collect(maps.Keys(p.store.Members()))}
+	_, err = p.Commit(ctx, &store.Command{Rekey: c})
+	return err
+}
+
+// SameVersions refuses what a daemon of an earlier version would drop from the log, or not understand.
+func (p *Pool) SameVersions() error {
+	for _, n := range p.State().Nodes {
+		if n.Version != p.cfg.Version {
+			return mgmt.Errorf("%s runs gofs %s, and this server %s; install the same version on all servers first",
+				n.Name(), n.Version, p.cfg.Version)
+		}
+	}
+	return nil
+}
+
+// withdraw ends what no longer holds: a secret that a detached node knows, and certificates whose time is over. This
+// node leads.
+func (p *Pool) withdraw(ctx context.Context) {
+	s := p.State()
+	if s.Secrets.Known && p.SameVersions() == nil {
+		if err := p.rekey(ctx, nil); err != nil {
+			p.cfg.Log.Warn("a detached node still knows the pool's secret", "reason", err)
+		}
+	}
+	for _, c := range s.Clients {
+		if !c.Until.IsZero() && time.Now().After(c.Until) {
+			_, err := p.Commit(ctx, &store.Command{RemoveClient: c.Name})
+			p.cfg.Log.Warn("the certificate of a client has ended", "client", c.Name, "error", err)
+		}
+	}
+}
+
+// followSecrets gives each new secret to the gossip, and to mounts that begin while the daemon is away. It returns when
+// ctx ends.
+func (p *Pool) followSecrets(ctx context.Context) {
+	var given []byte
+	for {
+		changed := p.Changed()
+		secrets, err := p.secrets()
+		if err == nil && !bytes.Equal(given, secrets[len(secrets)-1]) {
+			given = secrets[len(secrets)-1]
+			err = p.giveSecret(ctx, given)
+		}
+		if err != nil {
+			p.cfg.Log.Error("cannot take the pool's secret into use", "error", err)
+		}
+		if p.State().Secrets.Known {
+			p.wake()
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		case <-time.After(round): // the node may have changed pools
+		}
+	}
+}
+
+func (p *Pool) giveSecret(ctx context.Context, secret []byte) error {
+	if m := p.peers.members(); m != nil {
+		if err := m.Rekey(secret); err != nil {
+			return err
+		}
+	}
+	c, err := p.credential(ctx, nil)
+	if err != nil {
+		return err
+	}
+	return (*identity.Credential)(c).Save(filepath.Join(p.cfg.Dir, mgmt.ServerCredential))
+}
+
+// UntilRekeyed returns a stream that ends when the pool gets a new secret. The other end then proves itself anew, and
+// an invited machine learns the new authority.
+func (p *Pool) UntilRekeyed(nc net.Conn) net.Conn {
+	return &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later)}
+}
+
+// A provenConn is a stream whose other end has proven itself. A detached machine could keep it open, and be obeyed.
+type provenConn struct {
+	net.Conn
+	pool  *Pool
+	later int    // how many later secrets there were at the proof
+	node  string // of a daemon, which is known by its key: its stream goes on while it is in the pool
+}
+
+func (c *provenConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	s := c.pool.State()
+	if _, member := s.Nodes[c.node]; !member && len(s.Secrets.Later) > c.later {
+		return 0, io.EOF
+	}
+	return n, err
+}

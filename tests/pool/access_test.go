@@ -1,0 +1,279 @@
+package pool
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/xlators/permit"
+)
+
+// These tests hold what docs/security.md says of ordinary mounts.
+
+// withVolume makes a pool with the volume v, of two replica sets, and has root on a server run a script in it.
+func withVolume(t *testing.T, script string) *pool {
+	t.Helper()
+	p := newPool(t, 3)
+	os.Chmod(p.dir, 0o755)
+	p.probeAll()
+	args := []string{"volume", "create", "v", "replica", "2", "arbiter", "1"}
+	for _, dir := range []string{"bricks/v", "bricks/v2"} {
+		for _, n := range p.nodes {
+			args = append(args, n.addr+":"+n.path(dir))
+		}
+	}
+	p.nodes[0].must(append(args, "force")...)
+	p.nodes[0].must("volume", "start", "v")
+	p.onServer(script)
+	return p
+}
+
+// onServer runs a script as root in a mount of v on the first node.
+func (p *pool) onServer(script string) {
+	p.t.Helper()
+	n := p.nodes[0]
+	p.sh("mkdir -p %[1]s && nsenter --net=/run/netns/%s %s mount -o acl,log-file=%[1]s.log %[4]s:/v %[1]s || exit; "+
+		"(set -e; cd %[1]s; %[5]s; sync -f .); status=$?; umount %[1]s; exit $status", n.path("mnt"), n.ns, gofs,
+		n.addr, script)
+}
+
+// says runs a script in the client's mount as a user, and returns what it prints.
+func (p *pool) says(user, script string) string {
+	cmd := exec.Command("setpriv", "--reuid", user, "--regid", user, "--groups", "50", "bash", "-ec", script)
+	cmd.Dir, cmd.Env = p.mnt, append(os.Environ(), "LC_ALL=C")
+	out, _ := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out))
+}
+
+// wantSays checks how what a script prints ends.
+func (p *pool) wantSays(user, script, want string) {
+	p.t.Helper()
+	if got := p.says(user, script); !strings.HasSuffix(got, want) {
+		p.t.Errorf("user %s: %s: %q, want %q", user, script, got, want)
+	}
+}
+
+func (p *pool) awaitSays(user, script, want string) {
+	p.t.Helper()
+	p.eventually(30*time.Second, func() string {
+		if got := p.says(user, script); !strings.HasSuffix(got, want) {
+			return script + ": " + got
+		}
+		return ""
+	})
+}
+
+func (p *pool) wantRefused(source, options, why string) {
+	p.t.Helper()
+	if out, err := p.tryMount(source, options); err == nil || !strings.Contains(out, why) {
+		p.t.Fatalf("mount %s -o %s: %v, %q, want %q", source, options, err, out, why)
+	}
+}
+
+// everyday is work that needs most kinds of requests, with names that belong on either replica set.
+const everyday = `mkdir -p w/a w/b; for i in 1 2 3 4 5 6; do echo $i >w/a/$i; mv w/a/$i w/b/n$i; ln w/b/n$i w/a/l$i
+ln -s l$i w/a/s$i; chmod 600 w/a/l$i; setfattr -n user.x -v y w/a/l$i; echo $i >>w/a/s$i; done
+mv w/a w/b/c; chmod 700 w/b; cp -a w w2; diff -r w w2; touch -d 2001-01-01 w/b/n1; mv w/b/n1 w/b/n2; flock w/b/n2 true
+(umask 777; echo x >w/none); exec 3<>w/open; rm w/open; echo x >&3; sync w/b/n2; rm -rf w w2; echo done`
+
+func TestInvitedToAPart(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "mkdir -p home/anna home/bert; echo b >home/bert/f")
+	first, v := p.nodes[0], p.nodes[0].addr+":/v"
+	p.create("other")
+	p.mountWith(v+"/home/anna", p.invite("v:/home/anna"))
+	p.wantSays("0", everyday, "done")
+	p.sh("umount %s", p.mnt)
+	p.wantRefused(v, "", "may use only /home/anna")
+	p.wantRefused(v+"/home/bert", "", "may use only /home/anna")
+	p.wantRefused(first.addr+":/other", "", "gofs client invite")
+
+	p.mountWith(first.addr+":/other", p.invite("other"))
+	p.sh("umount %s", p.mnt)
+	p.mountWith(v, p.invite("v", "ro"))
+	p.wantSays("0", "ls -lR >/dev/null; cat home/bert/f", "b")
+	p.wantSays("0", "touch new", "Read-only file system")
+	if out := first.must("client", "list"); !strings.HasSuffix(out, "v ro, other") {
+		t.Errorf("client list: %q", out)
+	}
+	if out := first.must("volume", "info", "v"); !strings.Contains(out, "\nInvited: laptop (ro)\n") {
+		t.Errorf("volume info: %s", out)
+	}
+	p.sh("umount %s", p.mnt)
+	first.must("volume", "set", "v", "auth.ssl-allow", "desk*")
+	p.wantRefused(v, "", "gofs client invite")
+
+	unused := p.invite()
+	p.nodes[1].must("client", "revoke", "laptop")
+	p.wantRefused(v, unused, "the invitation does not hold")
+}
+
+func TestOpenByAddress(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "mkdir pub")
+	first, v := p.nodes[0], p.nodes[0].addr+":/v"
+	out := first.must("volume", "set", "v", "auth.allow", "/pub(10.99.0.100|10.1.*),10.99.0.99")
+	if !strings.Contains(out, "warning: ") {
+		t.Errorf("volume set: %q", out)
+	}
+	p.wantRefused(v, "", "may use only /pub")
+	p.mountWith(v+"/pub", "")
+	p.wantSays("0", everyday, "done")
+	first.must("volume", "reset", "v") // GlusterFS's default would be *
+	p.wantRefusedLater()
+}
+
+// wantRefusedLater waits until the client's mount does not work any more.
+func (p *pool) wantRefusedLater() {
+	p.t.Helper()
+	p.eventually(30*time.Second, func() string {
+		if os.Mkdir(p.mnt+"/still", 0o755) == nil && os.Remove(p.mnt+"/still") == nil {
+			return "the mount goes on"
+		}
+		return ""
+	})
+}
+
+// With client.ssl off the network hears the data, and the volume stays closed.
+func TestTrustedNetwork(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "true")
+	p.nodes[0].must("volume", "set", "v", "client.ssl", "off")
+	p.wantRefused(p.nodes[0].addr+":/v", "", "gofs client invite")
+	w := p.listen()
+	p.mount("v")
+	p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
+	p.eventually(10*time.Second, func() string {
+		if !bytes.Contains(bytes.Join(append(w.between(49152), w.between(49153)...), nil), []byte("overheard")) {
+			return "the data is encrypted"
+		}
+		return ""
+	})
+}
+
+// Squashing is switched on under a mount.
+func TestSquash(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "mkdir -m 1777 tmp; install -d -o 7 -g 7 -m 755 anna; install -d -g 50 -m 2770 staff; "+
+		"echo s >secret; chmod 600 secret; echo r >tmp/roots; echo r >anna/roots")
+	p.mount("v")
+	p.wantSays("0", "cat secret", "s")
+	p.wantSays("7", "umask 77; echo a >anna/own; cat anna/own", "a")
+	p.nodes[0].must("volume", "set", "v", "server.root-squash", "on")
+	time.Sleep(permit.Notice) // for a graph that has connected before the brick knew
+	p.awaitSays("0", "cat anna/own", "Permission denied")
+	p.awaitSays("0", "cat secret", "Permission denied")
+	p.wantSays("0", "touch new", "Permission denied")
+	p.wantSays("0", "mkdir anna/new", "Permission denied")
+	p.wantSays("0", "rm tmp/roots 2>/dev/null || cat tmp/roots", "r")
+	p.wantSays("0", "cd tmp; touch mine; stat -c %u:%g mine", "65534:65534")
+	p.wantSays("0", "chown 0 tmp/mine", "Operation not permitted")
+	p.wantSays("0", "mknod tmp/disk b 8 0", "Operation not permitted")
+	p.wantSays("7", "cd anna; "+everyday, "done")
+	p.wantSays("7", "cd staff; "+everyday, "done")
+	p.wantSays("7", "cd anna; mv roots 0; for i in 1 2 3 4 5 6; do mv $((i-1)) $i; done; cat 6; rm -f 6", "r")
+
+	p.nodes[0].must("volume", "set", "v", "server.all-squash", "on", "server.anonuid", "8", "server.anongid", "9")
+	p.awaitSays("7", "cat anna/own", "Permission denied")
+	p.awaitSays("7", "stat -c %u:%g $(mktemp -p tmp)", "8:9")
+	p.wantSays("8", "cd tmp; "+everyday, "done")
+}
+
+// The pool gets a new authority while a program works. A machine that was switched off meanwhile mounts as before.
+func TestRekey(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "true")
+	p.mount("v")
+	file := p.dir + "/credential"
+	before, err := identity.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	learned := func() string {
+		if now, err := identity.Load(file); err != nil || bytes.Equal(now.Authority, before.Authority) {
+			return "the client believes the old authority"
+		}
+		return ""
+	}
+	end := p.work()
+	p.nodes[1].must("cluster", "rekey")
+	p.eventually(30*time.Second, learned)
+	end()
+	p.sh("umount %s", p.mnt)
+	p.nodes[2].must("cluster", "rekey")
+	before.Save(file)
+	p.mount("v")
+	p.wantSays("0", everyday, "done")
+	p.eventually(0, learned)
+	p.connected()
+}
+
+// certify writes GlusterFS's three files for a machine. The certificate is signed by its own key, as in GlusterFS's
+// guide. All machines share one glusterfs.ca.
+func (p *pool) certify(name string, until time.Time) (dir string) {
+	p.t.Helper()
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: until}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, err2 := x509.MarshalPKCS8PrivateKey(key)
+	dir = p.dir + "/" + name
+	write := func(file, kind string, der []byte) error {
+		return os.WriteFile(dir+file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
+	}
+	if err := errors.Join(err, err2, os.Mkdir(dir, 0o700), write("/glusterfs.pem", "CERTIFICATE", certificate),
+		write("/glusterfs.key", "PRIVATE KEY", private), os.Symlink("../ca", dir+"/glusterfs.ca")); err != nil {
+		p.t.Fatal(err)
+	}
+	return dir
+}
+
+func TestOwnAuthority(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "true")
+	first, v, later := p.nodes[0], p.nodes[0].addr+":/v", time.Now().Add(time.Hour)
+	first.flags = []string{"--ssl-dir", p.certify("server", later)}
+	good, other := ",ssl-dir="+p.certify("web1", later), ",ssl-dir="+p.certify("db", later)
+	expired := ",ssl-dir=" + p.certify("web2", time.Now().Add(-time.Hour))
+	p.sh("cd %s; cat */glusterfs.pem >ca", p.dir)
+	first.kill()
+	first.start()
+	p.connected()
+	first.must("volume", "set", "v", "server.ssl", "on", "auth.ssl-allow", "web*")
+	p.create("other")
+	p.wantRefused(v, expired, "does not let this machine in")
+	p.wantRefused(v, ",ssl-dir="+p.certify("web3", later), "does not let this machine in")
+	p.wantRefused(v, other, "does not admit")
+	p.wantRefused(first.addr+":/other", good, "does not admit")
+	p.mountWith(v, good)
+	p.wantSays("0", "echo x >f; cat f", "x")
+	first.must("volume", "set", "v", "auth.ssl-allow", "web9")
+	p.wantRefusedLater()
+}
+
+func TestInvitedOnly(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 2)
+	a, b := p.nodes[0], p.nodes[1]
+	b.kill()
+	b.flags = []string{"--invited-only"}
+	b.start()
+	if out, _, err := a.try("peer", "probe", b.addr); err == nil || !strings.Contains(out, "gofs peer invite") {
+		t.Errorf("a probe: %v, %q", err, out)
+	}
+	var invitation struct{ Result struct{ Token string } }
+	json.Unmarshal([]byte(a.must("--json", "peer", "invite")), &invitation)
+	b.must("peer", "join", a.addr, invitation.Result.Token)
+	p.connected()
+}

@@ -1,0 +1,400 @@
+package pool
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/client"
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
+	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// These tests hold what docs/security.md says of strangers, and of clients whose code was changed.
+
+// dial connects from the client's machine to a port of the first node. With me it begins TLS, which daemons and bricks
+// are asked for in the same way.
+func (p *pool) dial(port int, me *identity.Self) (nc net.Conn, err error) {
+	err = inside(p.name+"-100", func() (err error) {
+		nc, err = net.Dial("tcp", fmt.Sprint(p.nodes[0].addr, ":", port))
+		return err
+	})
+	if err == nil && me != nil {
+		nc, _, err = me.Begin(p.t.Context(), nc)
+	}
+	return nc, err
+}
+
+// exchange sends something to a port, and returns all that comes back until the other end closes.
+func (p *pool) exchange(port int, me *identity.Self, send func(net.Conn)) string {
+	p.t.Helper()
+	nc, err := p.dial(port, me)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer nc.Close()
+	nc.SetDeadline(time.Now().Add(30 * time.Second))
+	send(nc)
+	answer, err := io.ReadAll(nc)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		p.t.Errorf("port %d keeps a stranger's connection", port)
+	}
+	return string(answer)
+}
+
+// invited returns what a machine shows that was invited under a name of its own.
+func (p *pool) invited(name string, grant ...string) *identity.Self {
+	p.t.Helper()
+	line := p.nodes[0].must(append([]string{"client", "invite", name}, grant...)...)
+	c, _ := identity.NewGuest()
+	if err := inside(p.name+"-100", func() error {
+		token := regexp.MustCompile(`invite=(\S+)`).FindStringSubmatch(line)[1]
+		return c.Accept(p.t.Context(), p.nodes[0].addr+":24007", token)
+	}); err != nil {
+		p.t.Fatal(err)
+	}
+	me, _ := c.Self()
+	return me
+}
+
+// methods returns the names of all management methods, from their declarations.
+func methods(t *testing.T) (names []string) {
+	files, _ := filepath.Glob("../../protocol/mgmt/*.go")
+	for _, f := range files {
+		text, _ := os.ReadFile(f)
+		for _, m := range regexp.MustCompile(`= Method\[.*\]\{"([^"]+)"`).FindAllSubmatch(text, -1) {
+			names = append(names, string(m[1]))
+		}
+	}
+	if len(names) < 80 {
+		t.Fatalf("only %d methods were found", len(names))
+	}
+	return names
+}
+
+// tryMethods calls each method about each name. It returns those that were answered, and all that was said.
+func (p *pool) tryMethods(me *identity.Self, names ...string) (answered, said string) {
+	p.t.Helper()
+	nc, err := p.dial(24007, me)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	c, _ := mgmt.NewClient(nc)
+	defer c.Close()
+	var all []string
+	for _, method := range methods(p.t) {
+		for _, name := range names {
+			answer, err := c.Ask(p.t.Context(), method, fmt.Appendf(nil, `{"name":%q,"volume":%[1]q}`, name))
+			if said += fmt.Sprintln(string(answer), err); err == nil {
+				all = append(all, method)
+			} else if mgmt.ErrorCode(err) == 0 {
+				p.t.Fatalf("%s: %v", method, err)
+			}
+		}
+	}
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), ", "), said
+}
+
+// tryFops sends a Hello to the first brick, and each fop behind it without waiting.
+func (p *pool) tryFops(me *identity.Self, hello *wire.Hello) (said string) {
+	var pool wire.Pool
+	said = p.exchange(49152, me, func(nc net.Conn) {
+		var frames closingBuffer
+		w, head := wire.NewWriter(&frames), pool.Get(wire.HeaderSize)
+		head.B = wire.Hellos.Append(head.B, hello)
+		w.SendNow(wire.Header{Kind: wire.KindHello}, head)
+		for op := range wire.OpEnd {
+			w.SendNow(wire.Header{Kind: wire.KindRequest, Op: op, ID: 1}, pool.Get(wire.HeaderSize))
+		}
+		w.Close()
+		io.WriteString(nc, wire.Preamble+frames.String())
+	})
+	r := wire.NewReader(strings.NewReader(said), &pool)
+	if h, _, err := r.Next(); err != nil || h.Errno != syscall.EACCES {
+		p.t.Errorf("the brick answers a stranger's Hello with %+v, %v", h, err)
+	}
+	if h, _, err := r.Next(); err == nil {
+		p.t.Errorf("the brick answers a stranger's fop: %+v", h)
+	}
+	return said
+}
+
+type closingBuffer struct{ bytes.Buffer }
+
+func (*closingBuffer) Close() error { return nil }
+
+// greet opens a stream as a daemon does; plain: as one of the last release, with a secret of its own.
+func greet(ctx context.Context, nc net.Conn, kind byte, plain bool) error {
+	all := func(string, uint64) error { return nil }
+	if !plain {
+		return mgmt.Greet(ctx, nc, kind, 9<<32, "", all)
+	}
+	_, err := mgmt.GreetPlain(ctx, nc, kind, mgmt.Member{UUID: "new", Boot: 1, Key: make([]byte, 32)}, all)
+	return err
+}
+
+// TestStrangers tries every method of every protocol on every port, with each kind of proof that is none.
+func TestStrangers(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("hidden")
+	p.create("other")
+	first := p.nodes[0]
+	brick := first.path("bricks/hidden")
+	info, _ := os.ReadFile(p.nodes[1].path("work/gofsd.info"))
+	foreign, _ := identity.Issue(strings.TrimPrefix(strings.Fields(string(info))[0], "UUID="), make([]byte, 32))
+	namesake, _ := foreign.Self()
+	revoked, elsewhere := p.invited("old", "other"), p.invited("guest", "other")
+	first.must("client", "revoke", "old")
+	before := first.must("volume", "info")
+	for name, me := range map[string]*identity.Self{"in clear": nil, "without a certificate": {},
+		"of another pool, with a node's name": namesake, "revoked": revoked, "of another volume": elsewhere} {
+		want := "greeting, node"
+		if me == elsewhere {
+			want = "client trust, " + want
+		}
+		volfile := "hidden." + first.addr + "." + strings.ReplaceAll(brick[1:], "/", "-")
+		answered, said := p.tryMethods(me, "hidden", brick, volfile, "gofs/heald", "all", "")
+		if answered != want {
+			t.Errorf("%s: answered are %s", name, answered)
+		}
+		if _, none := p.tryMethods(me, "a", "/b", "c.d", "e/f", "all", ""); none != said {
+			t.Errorf("%s: the answers tell which volumes exist", name)
+		}
+		said += p.tryFops(me, &wire.Hello{Version: wire.Version, Confirms: true})
+		said += p.tryFops(me, &wire.Hello{Version: wire.Version, Volume: "guess", Brick: "/guess"})
+		for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
+			p.exchange(24007, me, func(nc net.Conn) {
+				if greet(t.Context(), nc, kind, me == nil) == nil {
+					t.Errorf("%s: let in to a stream of kind %c", name, kind)
+				}
+			})
+		}
+		if strings.Contains(said, "hidden") {
+			t.Errorf("%s: hears the volume's name in\n%s", name, said)
+		}
+	}
+	const mounting = "client trust, greeting, node, portmap, subscribe, volfile"
+	if answered, _ := p.tryMethods(elsewhere, "other", first.path("bricks/other")); answered != mounting {
+		t.Errorf("an invited machine may use %s", answered)
+	}
+	metrics := func(nc net.Conn) { io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n") }
+	gossip := func(nc net.Conn) { io.WriteString(nc, "gofsg\x06\x80") } // asks for the list of nodes, in clear
+	if said := p.exchange(24009, nil, metrics) + p.exchange(24007, nil, gossip); strings.Contains(said, "hidden") ||
+		strings.Contains(said, "Nodes") {
+		t.Errorf("a stranger reads %q", said)
+	}
+	if after := first.must("volume", "info"); after != before {
+		t.Errorf("strangers have changed the volumes:\n%s", after)
+	}
+	if trail := first.must("audit", "list"); !regexp.MustCompile(`mount +10.99.0.100 .*refused`).MatchString(trail) {
+		t.Errorf("the audit trail lacks the refusals:\n%s", trail)
+	}
+	first.kill()
+	first.flags = []string{"--metrics-allow", "10.99.0.0/24"}
+	first.start()
+	if said := p.exchange(24009, nil, metrics); !strings.Contains(said, "hidden") {
+		t.Errorf("with --metrics-allow: %.200q", said)
+	}
+}
+
+// One address leaves as many handshakes half done as it can. A server mounts and works meanwhile, and they are ended.
+func TestHalfHandshakes(t *testing.T) {
+	t.Parallel()
+	p := withVolume(t, "true")
+	var held []net.Conn
+	for i := range 2 * (strangers.Most + 20) {
+		nc, err := p.dial([]int{24007, 49152}[i%2], nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		io.WriteString(nc, wire.SecurePreamble+"\x16\x03\x01")
+		held = append(held, nc)
+	}
+	n := p.nodes[1]
+	if out, err := in(t.Context(), n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"),
+		"--remote-host="+p.nodes[0].addr, "volume", "info", "v").CombinedOutput(); err != nil {
+		t.Errorf("another server is not answered: %v, %s", err, out)
+	}
+	p.onServer(everyday)
+	for _, nc := range held {
+		nc.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := io.ReadAll(nc); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatal("half a handshake is kept for ever")
+		}
+	}
+}
+
+// connect connects gofs's own protocol/client to the first brick, without anything above it.
+func (p *pool) connect(me *identity.Self, mount string) (xlator.Xlator, error) {
+	x, err := client.NewDialer(func(context.Context, string, string) (net.Conn, error) { return p.dial(49152, me) })(
+		xlator.Env{Log: slog.New(slog.DiscardHandler)}, xlator.Options{"mount": mount}, nil)
+	if err != nil {
+		return nil, err
+	}
+	p.t.Cleanup(func() { x.Close() })
+	for end := time.Now().Add(3 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+		_, err = x.Statfs(p.t.Context(), &fop.StatfsReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID})
+		if err == nil || time.Now().After(end) {
+			return x, err
+		}
+	}
+}
+
+// An attacker is a changed client that has got hold of all GFIDs.
+type attacker struct {
+	p *pool
+	x xlator.Xlator
+	q fop.Req
+}
+
+func (a *attacker) gfid(path string) (g fop.GFID) {
+	if _, err := syscall.Getxattr(a.p.nodes[0].path("bricks/v/"+path), "trusted.gfid", g[:]); err != nil {
+		a.p.t.Fatalf("%s: %v", path, err)
+	}
+	return g
+}
+
+func worked[R any](_ R, err error) bool { return err == nil }
+
+// reads tries each way to a file's content or xattrs.
+func (a *attacker) reads(path string) (got bool) {
+	ctx, g, want := a.p.t.Context(), a.gfid(path), []string{"user.x"}
+	for flags := range uint32(4) {
+		if r, err := a.x.Open(ctx, &fop.OpenReq{Req: a.q, GFID: g, Flags: flags, Content: 9, Want: want}); err == nil {
+			got = got || r.Content != nil || len(r.Xattrs) > 0 ||
+				worked(r.File.Readv(ctx, &fop.ReadvReq{Req: a.q, Buf: make([]byte, 9)})) ||
+				worked(r.File.Rchecksum(ctx, &fop.RchecksumReq{Req: a.q, Len: 1}))
+			r.File.Close()
+		}
+	}
+	if r, err := a.x.Getxattr(ctx, &fop.GetxattrReq{Req: a.q, GFID: g, Internal: true}); err == nil {
+		_, has := fop.XattrOf(r.Xattrs, "user.x")
+		got = got || has
+	}
+	r, err := a.x.Lookup(ctx, &fop.LookupReq{Req: a.q, GFID: g, Content: 9, Want: want})
+	return got || err == nil && (r.HasContent || len(r.Xattrs) > 0)
+}
+
+// changes tries each way to change a file, or its marks, or to give it a name in a directory that is open to all.
+func (a *attacker) changes(path string) (done bool) {
+	ctx, g, tmp := a.p.t.Context(), a.gfid(path), a.gfid("part/tmp")
+	for flags := range uint32(4) {
+		if r, err := a.x.Open(ctx, &fop.OpenReq{Req: a.q, GFID: g, Flags: flags}); err == nil {
+			done = done || worked(r.File.Writev(ctx, &fop.WritevReq{Req: a.q, Data: []byte("x")})) ||
+				worked(r.File.Fallocate(ctx, &fop.FallocateReq{Req: a.q, Len: 1}))
+			r.File.Close()
+		}
+	}
+	mark := []fop.Xattr{{Name: "trusted.afr.dirty", Value: make([]byte, 12)}}
+	dir, name := a.gfid(filepath.Dir(path)), filepath.Base(path)
+	return done || worked(a.x.Truncate(ctx, &fop.TruncateReq{Req: a.q, GFID: g, Size: 1})) ||
+		worked(a.x.Setattr(ctx, &fop.SetattrReq{Req: a.q, GFID: g, Valid: fop.SetMode, Mode: 0o777})) ||
+		worked(a.x.Xattrop(ctx, &fop.XattropReq{Req: a.q, GFID: g, Op: fop.XattropAdd32, Deltas: mark})) ||
+		worked(a.x.Setxattr(ctx, &fop.SetxattrReq{Req: a.q, GFID: g, Xattrs: mark, Internal: true})) ||
+		worked(a.x.Removexattr(ctx, &fop.RemovexattrReq{Req: a.q, GFID: g, Names: []string{"user.x"}})) ||
+		worked(a.x.Inodelk(ctx, &fop.InodelkReq{Req: a.q, GFID: g, Domain: "d", Cmd: fop.LockTry, Type: fop.LkRead,
+			Mark: mark})) ||
+		worked(a.x.Link(ctx, &fop.LinkReq{Req: a.q, GFID: g, Parent: tmp, Name: "l"})) ||
+		worked(a.x.Mknod(ctx, &fop.MknodReq{Req: a.q, GFID: g, Parent: tmp, Name: "m", Type: fop.TypeReg})) ||
+		worked(a.x.Rename(ctx, &fop.RenameReq{Req: a.q, OldParent: dir, OldName: name, NewParent: tmp,
+			NewName: "r"})) ||
+		worked(a.x.Unlink(ctx, &fop.UnlinkReq{Req: a.q, Parent: dir, Name: name}))
+}
+
+// plants tries to make a device, or a file of root's.
+func (a *attacker) plants() bool {
+	ctx, q := a.p.t.Context(), &fop.MknodReq{Req: a.q, GFID: fop.NewGFID(), Parent: a.gfid("part/tmp"), Mode: 0o6755}
+	if q.Name, q.Type, q.Rdev = q.GFID.String(), fop.TypeBlk, 1; worked(a.x.Mknod(ctx, q)) {
+		return true
+	}
+	q.Type, q.Copy = fop.TypeReg, &fop.Copy{}
+	r, err := a.x.Mknod(ctx, q)
+	return err == nil && (r.Iatt.UID == 0 || r.Iatt.GID == 0 ||
+		worked(a.x.Setattr(ctx, &fop.SetattrReq{Req: a.q, GFID: q.GFID, Valid: fop.SetUID})))
+}
+
+// serves tries what is for servers only.
+func (a *attacker) serves() bool {
+	ctx, g := a.p.t.Context(), a.gfid("part/tmp")
+	own := []fop.Xattr{{Name: "trusted.gfid2path.0", Value: make([]byte, 16)}}
+	return worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexPending})) ||
+		worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexDirty})) ||
+		worked(a.x.State(ctx, &fop.StateReq{Req: a.q, GFID: fop.RootGFID, Ask: fop.TellConfirmed})) ||
+		worked(a.x.Setxattr(ctx, &fop.SetxattrReq{Req: a.q, GFID: g, Xattrs: own, Internal: true})) ||
+		worked(a.x.Xattrop(ctx, &fop.XattropReq{Req: a.q, GFID: g, Op: fop.XattropSet, Deltas: own})) ||
+		worked(a.x.Removexattr(ctx, &fop.RemovexattrReq{Req: a.q, GFID: fop.RootGFID, Internal: true,
+			Names: []string{"trusted.glusterfs.volume-id"}}))
+}
+
+// can tells whether the attack works for any user that the client names, in any role.
+func (a *attacker) can(attack func() bool) string {
+	for _, pid := range []int32{-1, 1, 0, -6} {
+		for _, id := range []uint32{0, 7, 65534, 1<<32 - 1} {
+			for _, check := range []bool{false, true} {
+				a.q.Caller = &fop.Caller{UID: id, GID: id, Groups: []uint32{0, 7}, PID: pid, Check: check}
+				if attack() {
+					return "yes"
+				}
+			}
+		}
+	}
+	return "no"
+}
+
+// TestChangedClient fills in the table of docs/security.md by trying, and compares.
+func TestChangedClient(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("v")
+	p.onServer("mkdir -p part/tmp; chmod 1777 part/tmp; for f in outside part/roots part/annas; do echo x >$f; " +
+		"setfattr -n user.x -v y $f; done; chmod 660 part/roots part/annas; chmod 666 outside; chown 7:7 part/annas")
+	page, err := os.ReadFile("../../docs/security.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, row := range []struct{ limit, grant, option string }{
+		{"none", "v", ""}, {"`ro`", "v ro", ""}, {"`:/DIR`", "v:/part", ""},
+		{"`server.root-squash`", "v", "server.root-squash"}, {"`server.all-squash`", "v", "server.all-squash"},
+	} {
+		if row.option != "" { // the brick knows that when it knows the invitation that follows
+			p.nodes[0].must("volume", "set", "v", row.option, "on")
+		}
+		name := fmt.Sprint("c", i)
+		a := &attacker{p: p}
+		if a.x, err = p.connect(p.invited(name, strings.Fields(row.grant)...), name); err != nil {
+			t.Fatal(err)
+		}
+		line := "| " + row.limit
+		for _, file := range []string{"outside", "part/annas", "part/roots"} {
+			line += " | " + a.can(func() bool { return a.reads(file) }) + ", " +
+				a.can(func() bool { return a.changes(file) })
+		}
+		line += " | " + a.can(a.plants) + " | " + a.can(a.serves) + " |\n"
+		if !strings.Contains(string(page), line) {
+			t.Errorf("docs/security.md does not say\n%s", line)
+		}
+	}
+	if _, err := p.connect(p.invited("thief"), "c0"); err == nil {
+		t.Error("a machine is let in as another one's mount, whose locks it would have")
+	}
+}
