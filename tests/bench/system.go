@@ -91,6 +91,8 @@ func newSystem(name, bin string) (system, error) {
 		return &gluster{tuned: name == "tuned"}, nil
 	case "gofs":
 		return &gofsSystem{bin: bin}, nil
+	case "plain", "tls":
+		return &overTCP{gofsSystem: gofsSystem{bin: bin}, encrypted: name == "tls"}, nil
 	}
 	return nil, fmt.Errorf("no such system: %s", name)
 }
@@ -280,7 +282,11 @@ func (g *gofsSystem) start(d *disks) (err error) {
 }
 
 func (g *gofsSystem) mount(volume, dir string) error {
-	return eventually("%s%s mount %s:/%s %s && stat %[5]s >/dev/null", g.in(), g.bin, address, volume, dir)
+	invite := ""
+	if g.namespace != "" {
+		invite = fmt.Sprintf("-o $(%s client invite bench | grep -o 'invite=[^ ]*')", g.cli())
+	}
+	return eventually("%s%s mount %s %s:/%s %s && stat %[6]s >/dev/null", g.in(), g.bin, invite, address, volume, dir)
 }
 
 func (g *gofsSystem) remount() error {
