@@ -13,34 +13,59 @@ const listedAtOnce = 1 << 16
 // Forget only for what it has looked up, so that a context for each would stay for ever. So only the latest files are
 // kept here. A file gets its context when it is used.
 type listed struct {
-	mu    sync.Mutex
-	young map[fop.GFID]int // guarded by mu
-	old   map[fop.GFID]int // guarded by mu
+	mu         sync.Mutex
+	young, old listedFiles // guarded by mu
+}
+
+// listedFiles are files with their subvolumes. Most are never used, as with ls -l. So they come into a map only when
+// one is looked for.
+type listedFiles struct {
+	recent []listedFile
+	byGFID map[fop.GFID]int
+}
+
+type listedFile struct {
+	gfid fop.GFID
+	sub  int
 }
 
 func (l *listed) remember(g fop.GFID, sub int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.young == nil || len(l.young) >= listedAtOnce {
-		l.old, l.young = l.young, map[fop.GFID]int{}
+	if l.young.len() >= listedAtOnce {
+		l.old, l.young = l.young, listedFiles{recent: l.old.recent[:0]}
 	}
-	l.young[g] = sub
+	l.young.recent = append(l.young.recent, listedFile{g, sub})
 }
 
 // take returns the subvolume of a file, and forgets it.
 func (l *listed) take(g fop.GFID) (sub int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if sub, ok = l.young[g]; !ok {
-		sub, ok = l.old[g]
+	sub, ok = l.old.take(g)
+	if newer, is := l.young.take(g); is {
+		return newer, true
 	}
-	delete(l.young, g)
-	delete(l.old, g)
 	return sub, ok
 }
 
 func (l *listed) len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.young) + len(l.old)
+	return l.young.len() + l.old.len()
 }
+
+func (fs *listedFiles) take(g fop.GFID) (sub int, ok bool) {
+	if fs.byGFID == nil {
+		fs.byGFID = make(map[fop.GFID]int, len(fs.recent))
+	}
+	for _, f := range fs.recent {
+		fs.byGFID[f.gfid] = f.sub
+	}
+	fs.recent = nil
+	sub, ok = fs.byGFID[g]
+	delete(fs.byGFID, g)
+	return sub, ok
+}
+
+func (fs *listedFiles) len() int { return len(fs.recent) + len(fs.byGFID) }

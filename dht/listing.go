@@ -321,6 +321,9 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 			return false, err
 		}
 		x.resumed = x.resumed || r.Resumed
+		if len(out.Entries) == 0 {
+			out.Entries = r.Entries[:0] // they are sifted in place
+		}
 		for _, e := range r.Entries {
 			off = e.Off
 			if to, _ := x.d.linktoTarget(e.Xattrs); to >= 0 && isLinkto(&e) {

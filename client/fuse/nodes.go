@@ -259,9 +259,10 @@ func (n *node) forgetXattrs() {
 // A node id is the first half of the GFID. So what the kernel, or an NFS client, kept of an inode leads to it on every
 // mount and after a new one: see Bridge.nodeOf.
 type nodeTable struct {
-	mu     sync.RWMutex
-	byID   map[uint64]*node   // guarded by mu
-	byGFID map[fop.GFID]*node // guarded by mu; the same nodes
+	mu   sync.RWMutex
+	byID map[uint64]*node // guarded by mu
+	// renumbered are the few of them whose id is not the first half of their GFID, such as the root. Guarded by mu.
+	renumbered map[fop.GFID]*node
 
 	// clock counts changes of all nodes. lost is when, on it, one changed last that the
 	// kernel has forgotten since.
@@ -272,7 +273,15 @@ type nodeTable struct {
 func (t *nodeTable) init(root fop.GFID) {
 	n := &node{id: gofuse.FUSE_ROOT_ID, gfid: root, lookups: 1, clock: &t.clock}
 	t.byID = map[uint64]*node{n.id: n}
-	t.byGFID = map[fop.GFID]*node{root: n}
+	t.renumbered = map[fop.GFID]*node{root: n}
+}
+
+// byGFID returns the node of gfid, nil if it is not known. mu is held.
+func (t *nodeTable) byGFID(gfid fop.GFID) *node {
+	if n := t.byID[gfid.Head()]; n != nil && n.gfid == gfid {
+		return n
+	}
+	return t.renumbered[gfid]
 }
 
 // get returns the node with an id, nil if it is not known.
@@ -286,14 +295,14 @@ func (t *nodeTable) get(id uint64) *node {
 func (t *nodeTable) find(gfid fop.GFID) *node {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.byGFID[gfid]
+	return t.byGFID(gfid)
 }
 
 // unchanged reports whether an answer about gfid still holds that was asked for at a time, when the clock was at then.
 // This mount must have made no change of it since, and have told the kernel nothing newer.
 func (t *nodeTable) unchanged(gfid fop.GFID, then uint64, asked time.Time) bool {
 	t.mu.RLock()
-	n, lost := t.byGFID[gfid], t.lost
+	n, lost := t.byGFID(gfid), t.lost
 	t.mu.RUnlock()
 	if n == nil {
 		return lost <= then
@@ -307,7 +316,7 @@ func (t *nodeTable) unchanged(gfid fop.GFID, then uint64, asked time.Time) bool 
 func (t *nodeTable) look(gfid fop.GFID) *node {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := t.byGFID[gfid]
+	n := t.byGFID(gfid)
 	if n == nil {
 		n = t.add(gfid)
 	}
@@ -319,7 +328,7 @@ func (t *nodeTable) look(gfid fop.GFID) *node {
 func (t *nodeTable) ensure(gfid fop.GFID) *node {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if n := t.byGFID[gfid]; n != nil {
+	if n := t.byGFID(gfid); n != nil {
 		return n
 	}
 	return t.add(gfid)
@@ -334,7 +343,10 @@ func (t *nodeTable) add(gfid fop.GFID) *node {
 		id++
 	}
 	n := &node{id: id, gfid: gfid, clock: &t.clock}
-	t.byID[n.id], t.byGFID[gfid] = n, n
+	t.byID[id] = n
+	if id != gfid.Head() {
+		t.renumbered[gfid] = n
+	}
 	return n
 }
 
@@ -351,7 +363,7 @@ func (t *nodeTable) forget(id, count uint64) (gfid fop.GFID, gone bool) {
 		return gfid, false
 	}
 	delete(t.byID, id)
-	delete(t.byGFID, n.gfid)
+	delete(t.renumbered, n.gfid)
 	t.lost = max(t.lost, n.changes.Load())
 	return n.gfid, true
 }

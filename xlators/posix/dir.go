@@ -17,6 +17,8 @@ var _ xlator.Dir = (*openDirectory)(nil)
 
 const (
 	direntBuf = 64 << 10
+	// leastDirent is the size of the shortest entry that getdents64(2) returns.
+	leastDirent = 24
 	// entryCost is what an entry's attributes count for in ReaddirpReq.Size.
 	entryCost    = 128
 	maxReplySize = 1 << 20
@@ -96,9 +98,12 @@ func (d *openDirectory) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.
 		if ctx.Err() != nil {
 			return nil, syscall.EINTR
 		}
+		if r.Entries == nil {
+			r.Entries = make([]fop.Dirent, 0, min(len(d.rest)/leastDirent, left/(leastDirent+entryCost))+1)
+		}
 		rd := direntReader{d.rest}
 		e := rd.next()
-		cost := 24 + len(e.name)
+		cost := leastDirent + len(e.name)
 		if q.Plus {
 			cost += entryCost
 		}
