@@ -2,6 +2,7 @@ package afr
 
 import (
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/replicas"
@@ -11,6 +12,20 @@ import (
 
 // several is what one brick answers to requests that are about names of one directory.
 type several[R any] []xlator.Result[R]
+
+// err is nil if the brick has done all. A refusal says that nothing has changed, and leaves no mark. So if the brick
+// may have done some, the error is EIO.
+func (s several[R]) err() error {
+	k := slices.IndexFunc(s, func(a xlator.Result[R]) bool { return a.Err != nil })
+	if k < 0 {
+		return nil
+	}
+	changed := func(a xlator.Result[R]) bool { return a.Err == nil || replicas.MayHaveChanged(a.Err) }
+	if !changed(s[k]) && slices.ContainsFunc(s, changed) {
+		return syscall.EIO
+	}
+	return s[k].Err
+}
 
 // together is one change of several names in a directory, with one message to each brick. It is for sets in which no
 // copy has missed anything. If it fails, the names are changed one by one.
@@ -47,12 +62,11 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 			}
 			out := make(several[R], len(reqs))
 			for k, a := range xlator.Batch(ctx, r.group.Children[i], reqs) {
-				if a.Err != nil {
-					return nil, a.Err
+				if out[k].Err = a.Err; a.Err == nil {
+					out[k].Reply = a.Reply.(R)
 				}
-				out[k].Reply = a.Reply.(R)
 			}
-			return out, nil
+			return out, out.err()
 		})
 	})
 	if err != nil {

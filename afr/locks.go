@@ -2,8 +2,10 @@ package afr
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -13,10 +15,10 @@ import (
 
 // lockAll takes or gives up a lock of inode g for the translators above on all live children: do does it on one. It is
 // held if a quorum has it. If too few copies are there, the inode is healed first.
-func (r *replicate) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd,
+func (r *replicate) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	for tries := 0; ; tries++ {
-		reply, err := r.lockOnce(ctx, g, cmd, do)
+		reply, err := r.lockOnce(ctx, g, cmd, on, do)
 		if err == nil || cmd == fop.LockUnlock || !r.reader.Healed(ctx, err, tries) {
 			return reply, err
 		}
@@ -24,7 +26,7 @@ func (r *replicate) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd,
 }
 
 // lockOnce is lockAll with the copies as they are.
-func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCmd,
+func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	g, v := r.group, r.group.View()
 	up := v.Up
@@ -54,7 +56,7 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 		replicas.Ask(s, undo)
 	}
 	take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) { return do(ctx, i, cmd) }
-	answers, err := xlator.LockOn(len(g.Children), up.Each, cmd, take, release)
+	answers, err := on(len(g.Children), up.Each, cmd, take, release)
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +85,51 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 	return nil, replicas.ErrDown
 }
 
+// A locking is a way to take one lock on several children. Arguments and results are those of xlator.LockOn.
+type locking = func(n int, children iter.Seq[int], cmd fop.LockCmd, take lockTaker,
+	release func(lockAnswers)) (lockAnswers, error)
+
+type (
+	lockTaker   = func(i int, cmd fop.LockCmd) (*fop.LockReply, error)
+	lockAnswers = []xlator.Result[*fop.LockReply]
+)
+
+const (
+	// lockPause is how long lockMost waits between two tries, and lockTries how often it tries. Together that is less
+	// than bricks wait for a client that has answered early.
+	lockPause = 20 * time.Millisecond
+	lockTries = 400
+)
+
+// lockMost is the locking of a name whose change was answered early. A brick that has lost this client for a moment may
+// have given the lock to another client. That one waits for the change at the other bricks. So it is not waited for:
+// more than half of the bricks are enough. ENOTCONN: so many have lost this client that the other one has the lock.
+func lockMost(ctx context.Context) locking {
+	return func(n int, children iter.Seq[int], _ fop.LockCmd, take lockTaker, release func(lockAnswers)) (lockAnswers,
+		error) {
+		for range lockTries {
+			answers := xlator.EachOf(n, children, func(i int) (*fop.LockReply, error) { return take(i, fop.LockTry) })
+			granted, refused := 0, false
+			for i := range children {
+				if answers[i].Err == nil {
+					granted++
+				}
+				refused = refused || fop.Errno(answers[i].Err) == syscall.EAGAIN
+			}
+			if !refused || 2*granted > n {
+				return answers, nil
+			}
+			release(answers)
+			select {
+			case <-time.After(lockPause):
+			case <-ctx.Done():
+				return nil, syscall.EINTR
+			}
+		}
+		return nil, replicas.ErrDown
+	}
+}
+
 // ticket puts children and the version of a view into one number. That of a lock has those that granted it, and the
 // view before they did.
 func ticket(v *replicas.View, s set) uint64 { return v.Version<<changelog.MaxReplicas | uint64(s) }
@@ -101,7 +148,8 @@ func (r *replicate) holds(ticket uint64) bool {
 }
 
 func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
-	return r.lockAll(ctx, q.GFID, q.Cmd, func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+	return r.lockAll(ctx, q.GFID, q.Cmd, xlator.LockOn, func(ctx context.Context, i int,
+		cmd fop.LockCmd) (*fop.LockReply, error) {
 		qq := *q
 		qq.Cmd = cmd
 		return r.group.Children[i].Inodelk(ctx, &qq)
@@ -109,7 +157,11 @@ func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockRe
 }
 
 func (r *replicate) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
-	return r.lockAll(ctx, q.GFID, q.Cmd, func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+	on := xlator.LockOn
+	if q.Cmd == fop.LockWait && xlator.IsAnswered(ctx) {
+		on = lockMost(ctx)
+	}
+	return r.lockAll(ctx, q.GFID, q.Cmd, on, func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
 		qq := *q
 		qq.Cmd = cmd
 		return r.group.Children[i].Entrylk(ctx, &qq)

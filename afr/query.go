@@ -75,6 +75,21 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 	}
 }
 
+// askEarly answers fop.AskEarly.
+func (r *replicate) askEarly(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	in := r.leases.Get(q.GFID)
+	defer r.leases.Put(in)
+	if !r.group.Clean.Now() || r.leases.Shared(in) {
+		return &fop.StateReply{}, nil
+	}
+	l, err := r.leases.Begin(ctx, &q.Req, in, changelog.Entry, lease.Attributes())
+	if err != nil {
+		return nil, err
+	}
+	defer r.leases.End(l, lease.Attributes())
+	return &fop.StateReply{Yes: r.leases.MayAnswerEarly(l, true)}, nil
+}
+
 // State answers questions about inodes. Those about a brick are for its own clients.
 func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	ask := func(i int) (*fop.StateReply, error) { return r.group.Children[i].State(ctx, q) }
@@ -83,6 +98,8 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 		return r.links(ask)
 	case fop.TellFollow, fop.AskChanged, fop.TakeChanged:
 		return r.changed(ctx, q, ask)
+	case fop.AskEarly:
+		return r.askEarly(ctx, q)
 	case fop.AskHeld:
 		return &fop.StateReply{Yes: r.holds(q.Number)}, nil
 	case fop.TellDecideNames:

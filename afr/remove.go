@@ -13,7 +13,8 @@ import (
 )
 
 func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	if q.OnlyLinkto {
+	// The healer would wait for a change that was answered early. All copies were alike then, and no file has migrated.
+	if q.OnlyLinkto && !xlator.IsAnswered(ctx) {
 		r.healLinkto(ctx, q.GFID)
 	}
 	for tries := 0; ; tries++ {

@@ -19,37 +19,50 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 		return r, err
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
-	if err := n.checkFree(ctx); err != nil {
+	var r *xlator.CreateReply
+	target, err := n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
+		r, err = sub.Create(ctx, fop.With(q, h))
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
+	r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
+	d.showParent(&r.PreDir, &r.PostDir)
+	return r, nil
+}
+
+// makeFile has a new file made where there is room for it, and returns that subvolume. do makes it, with the header h.
+func (n *newName) makeFile(ctx context.Context, do func(sub xlator.Xlator, h fop.Req) error) (int, error) {
+	d, q := n.d, n.q
+	if err := n.checkFree(ctx); err != nil {
+		return 0, err
+	}
 	for {
-		hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name)
+		hashed, err := d.hashedOf(ctx, q, n.parent, n.name)
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
-		target := d.place(hashed, d.room(ctx, &q.Req))
+		target := d.place(hashed, d.room(ctx, q))
 		if n.full {
-			if i := d.roomiest(d.askRoom(ctx, &q.Req), hashed, newFileRoom); i >= 0 {
+			if i := d.roomiest(d.askRoom(ctx, q), hashed, newFileRoom); i >= 0 {
 				target = i
 			}
 		}
-		var r *xlator.CreateReply
-		link, err := n.leadTo(ctx, hashed, target, &fop.Iatt{GFID: q.GFID, UID: q.Caller.UID, GID: q.Caller.GID})
+		link, err := n.leadTo(ctx, hashed, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID})
 		if err == nil {
-			there := *q
+			h := *q
 			if target == hashed {
-				there.Hash = n.hash
+				h.Hash = n.hash
 			} else {
-				there.Still = link.lock.checkHeld
+				h.Still = link.lock.checkHeld
 			}
-			r, err = d.subs[target].Create(ctx, &there)
+			err = do(d.subs[target], h)
 			link.finish(ctx, err)
 		}
 		if err == nil {
-			d.inodes.set(q.GFID, &knownInode{cached: target})
-			r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
-			d.showParent(&r.PreDir, &r.PostDir)
-			return r, nil
+			d.inodes.set(n.gfid, &knownInode{cached: target})
+			return target, nil
 		}
 		if fop.IsFull(err) && !n.full {
 			n.full = true
@@ -58,7 +71,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 			}
 		}
 		if err := n.prepareAgain(ctx, err); err != nil {
-			return nil, err
+			return 0, err
 		}
 	}
 }
@@ -67,8 +80,19 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 const newFileRoom = 1 << 20
 
 // Mknod makes a node on its hashed subvolume. If the GFID is that of a file elsewhere, the file gets one more name.
+// A file with content goes where Create would put it.
 func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	if c := d.inodes.get(q.GFID); c != nil && !d.single() && !c.isDir() {
+	c := d.inodes.get(q.GFID)
+	if c == nil && q.Copy != nil && !d.single() {
+		n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
+		var r *fop.EntryReply
+		_, err := n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
+			r, err = sub.Mknod(ctx, fop.With(q, h))
+			return err
+		})
+		return d.entryReply(r, err)
+	}
+	if c != nil && !d.single() && !c.isDir() {
 		hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name)
 		if err != nil {
 			return nil, err
@@ -83,30 +107,6 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryRepl
 		there.Req = h
 		return sub.Mknod(ctx, &there)
 	})
-}
-
-// MakeFiles implements xlator.FileMaker.
-func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
-	if m, ok := d.subs[0].(xlator.FileMaker); ok && d.single() {
-		made := m.MakeFiles(ctx, qs)
-		for k := range made {
-			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, made[k].Err)
-		}
-		return made
-	}
-	return xlator.OneByOne{Xlator: d}.MakeFiles(ctx, qs)
-}
-
-// RemoveFiles implements xlator.FileMaker.
-func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
-	if m, ok := d.subs[0].(xlator.FileMaker); ok && d.single() {
-		removed := m.RemoveFiles(ctx, qs)
-		for k := range removed {
-			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, removed[k].Err)
-		}
-		return removed
-	}
-	return xlator.OneByOne{Xlator: d}.RemoveFiles(ctx, qs)
 }
 
 func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
@@ -299,7 +299,7 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 	switch e := fop.Errno(err); {
 	case e == syscall.EREMCHG && n.moved < settleTries: // the name belongs elsewhere now, or the file migrates
 		n.moved++
-		n.d.outdate(n.parent)
+		n.d.doubtLayout(ctx, n.moved, n.parent)
 		return n.checkFree(ctx)
 	case e == syscall.EREMCHG:
 		return syscall.ENOTCONN

@@ -45,6 +45,7 @@ type distribute struct {
 	inodes   inodeTable
 	listed   listed
 	absent   absences
+	streaks  streaks
 	rootDone atomic.Bool // the root's layout was seen or written
 	disks    disks
 	growth   chan struct{} // holds one while a file moves that has outgrown its subvolume

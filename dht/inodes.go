@@ -210,6 +210,9 @@ func (d *distribute) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Get
 
 // State answers questions about inodes. Those about a brick are for its own clients.
 func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.AskEarly {
+		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
+	}
 	if q.Ask != fop.AskLinks {
 		return nil, syscall.EOPNOTSUPP
 	}

@@ -28,6 +28,7 @@ func (d *distribute) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryRepl
 	for {
 		r, err := d.mkdirOnce(ctx, q, n.hash)
 		if err == nil {
+			d.streaks.add(q.Parent, len(d.subs)-1)
 			return r, nil
 		}
 		if err := n.prepareAgain(ctx, err); err != nil {
@@ -71,6 +72,9 @@ func (d *distribute) mkdirOnce(ctx context.Context, q *fop.MkdirReq, hash fop.Na
 	})
 	mayBeThere := false // a copy with a range may have been made all the same
 	for i := range others {
+		if got[i].Err != nil || got[i].Reply.Iatt.Flags&fop.IattKept == 0 { // the bricks of all copies have to say so
+			r.Iatt.Flags &^= fop.IattKept
+		}
 		switch err := got[i].Err; {
 		case err == nil:
 			continue
@@ -95,7 +99,6 @@ func (d *distribute) mkdirOnce(ctx context.Context, q *fop.MkdirReq, hash fop.Na
 	}
 	d.inodes.set(q.GFID, &knownInode{layout: lay, ups: ups, mds: hashed, parent: q.Parent, name: q.Name})
 	showDir(&r.Iatt)
-	r.Iatt.Flags &^= fop.IattKept // the bricks of one copy only say so
 	return d.entryReply(r, nil)
 }
 

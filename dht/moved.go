@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // What clients do while a volume is rebalanced. Two things change then that a client remembers: which subvolume has a
@@ -98,7 +99,7 @@ func untilSettled[R any](ctx context.Context, d *distribute, q *fop.Req, dirs []
 		var m *migrating
 		if !errors.As(err, &m) {
 			for _, g := range dirs {
-				d.outdate(g)
+				d.doubtLayout(ctx, try, g)
 			}
 		} else if err := d.awaitMigration(ctx, q, m); err != nil {
 			return r, err
@@ -146,6 +147,21 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 		m.warnMarked(err)
 	}
 }
+
+// doubtLayout is outdate after bricks have refused a name. try is how often the operation was tried before.
+//
+// A mover that died may have left a new layout on some replicas only. If the others are no quorum, names are refused by
+// whichever layout is read. So now and then the replicas are made to agree (tests/sim: TestLayoutOnOneReplica).
+func (d *distribute) doubtLayout(ctx context.Context, try int, dir fop.GFID) {
+	if try > 0 && try%decideLayoutAfter == 0 { // where it fails, the operation goes on to be refused, and says so
+		xlator.Wind(ctx, d.subs, xlator.Xlator.State, &fop.StateReq{Req: unnoticed(), GFID: dir,
+			Ask: fop.TellDecideAttributes})
+	}
+	d.outdate(dir)
+}
+
+// decideLayoutAfter is more than clearAfter: a file's marks are the likelier reason.
+const decideLayoutAfter = 3 * clearAfter
 
 // outdate has a directory's layout read again before it is next used.
 func (d *distribute) outdate(dir fop.GFID) {

@@ -17,6 +17,12 @@ func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveR
 		return d.removeReply(d.subs[0].Unlink(ctx, q))
 	}
 	u := &unlinking{d: d, q: *q, begunOn: -1}
+	return u.run(ctx)
+}
+
+// run tries until the name is gone, or cannot be removed.
+func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
+	d, q := u.d, &u.q
 	for range renameTries {
 		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(try int) (*fop.RemoveReply, error) {
 			d.clearLastingMarks(ctx, try, u.files...)
@@ -180,6 +186,7 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 		var r *fop.RemoveReply
 		if r, failed = d.subs[hashed].Rmdir(ctx, &qq); failed == nil {
 			d.inodes.drop(g)
+			d.streaks.add(q.Parent, len(d.subs)-1)
 			return d.removeReply(r, nil)
 		}
 	}

@@ -98,7 +98,9 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 				l.grantedEarly |= changelog.Of(i)
 			}
 		}
-		t.noteEarly(l, l.grantedEarly)
+		if q.Later != nil || !l.entry { // else it was not refused, and the first program's change may ask for it
+			t.noteEarly(l, l.grantedEarly)
+		}
 		if l.entry {
 			return nil
 		}

@@ -268,6 +268,9 @@ func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	for _, s := range []*slot{&in.contents, &in.names} {
 		for s.state != free {
 			if s.state == held && s.lease.early.Load().mayHaveUnsent() {
+				if xlator.IsAnswered(ctx) { // the change would wait for itself
+					return replicas.ErrDown
+				}
 				l := s.lease
 				in.mu.Unlock()
 				t.settle(l)

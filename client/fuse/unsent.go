@@ -234,7 +234,7 @@ func (b *Bridge) sendUnsent() {
 
 // unlessMade is the error of making what c makes; nil: the last process has made it.
 func (b *Bridge) unlessMade(q fop.Req, c *unsentChange, name string, err error) error {
-	if fop.Errno(err) == syscall.EEXIST {
+	if fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) { // distribution says the latter if it finds its own inode
 		l, e := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: name})
 		if e == nil && l.Iatt.GFID == c.GFID {
 			return nil
@@ -277,6 +277,11 @@ func (b *Bridge) send(c *unsentChange, data []byte, damaged bool) error {
 		l, err := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: from})
 		if err != nil || l.Iatt.GFID != c.GFID {
 			return err // it was renamed before
+		}
+		l, err = b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.NewParent, Name: to})
+		if err == nil && l.Iatt.GFID == c.GFID { // distribution has left both names, and so would a rename
+			_, err = b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: from, GFID: c.GFID})
+			return err
 		}
 		r := &fop.RenameReq{Req: q, OldParent: c.Parent, OldName: from, NewParent: c.NewParent, NewName: to}
 		if damaged {

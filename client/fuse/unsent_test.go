@@ -120,3 +120,21 @@ func TestLostSource(t *testing.T) {
 	}
 	s.ok(rename())
 }
+
+// In a distributed volume the last process may have left a file that it renamed with both names.
+func TestUnsentRenameCutShort(t *testing.T) {
+	s := newSite(t)
+	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
+	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
+	if err := s.b.send(c, []byte("old/new"), false); err != nil {
+		t.Fatal(err)
+	}
+	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
+	if err != nil || r.Iatt.Nlink != 1 {
+		t.Errorf("the new name is not the only one: %+v, %v", r, err)
+	}
+}

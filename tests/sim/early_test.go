@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -52,9 +53,13 @@ func (f *earlyFile) write(text string) {
 	f.text += text
 }
 
-// earlyScript runs a script with clients that answer writes early, over links that take 2 ms each way.
+// earlyScript runs a script with clients that answer writes early, over links that take 2 ms each way: on one
+// replica set, and on two.
 func earlyScript(t *testing.T, f func(s *sim, writer, reader *client)) {
-	earlyScriptOn(t, "replica 3", f)
+	for _, kind := range []string{"replica 3", "distributed replica 3"} {
+		t.Log(kind)
+		earlyScriptOn(t, kind, f)
+	}
 }
 
 // earlyScriptOn is earlyScript for a kind of volume.
@@ -63,6 +68,9 @@ func earlyScriptOn(t *testing.T, kind string, f func(s *sim, writer, reader *cli
 	script(t, c, func(s *sim) {
 		s.early, s.keeps, s.latency = true, true, 2*time.Millisecond
 		writer, reader := s.connect(0), s.connect(1)
+		if c.distributed() {
+			time.Sleep(10 * time.Second) // both have looked at the root, and one has written its layout
+		}
 		f(s, writer, reader)
 		writer.Close()
 		reader.Close()
@@ -225,12 +233,15 @@ func TestEarlyReplacing(t *testing.T) {
 
 // replacer replaces a file, and asks before what the kernel asks.
 type replacer struct {
-	t *testing.T
-	c *client
+	t      *testing.T
+	c      *client
+	unsent sync.WaitGroup // changes that the bricks lack
 }
 
 func (w *replacer) later(fop.GFID) func(error) {
+	w.unsent.Add(1)
 	return func(err error) {
+		defer w.unsent.Done()
 		if err != nil {
 			w.t.Errorf("an early answer was wrong: %v", err)
 		}
@@ -467,7 +478,7 @@ func TestEarlyMessages(t *testing.T) {
 			before = append(before, l.sent())
 		}
 		make(1000)
-		time.Sleep(100 * time.Millisecond)
+		w.unsent.Wait()
 		for i, l := range writer.links {
 			if n := l.sent() - before[i]; n > 30 {
 				t.Errorf("1,000 files were made with %d messages to brick %d", n, i)
@@ -481,7 +492,7 @@ func TestEarlyMessages(t *testing.T) {
 			}
 			time.Sleep(400 * time.Microsecond)
 		}
-		time.Sleep(100 * time.Millisecond)
+		w.unsent.Wait()
 		for i, l := range writer.links {
 			if n := l.sent() - before[i]; n > 30 {
 				t.Errorf("1,000 files were removed with %d messages to brick %d", n, i)

@@ -23,6 +23,9 @@ func script(t *testing.T, c config, f func(s *sim)) {
 		}
 		s.confirmer = s.healer(948)
 		f(s)
+		if *requestsFlag {
+			logTrace(t, s.trace)
+		}
 	})
 }
 

@@ -61,6 +61,13 @@ const (
 	TellLocksMigrate
 	// AskHeld: does a quorum of the replicas still keep the lock with the Ticket Number? → Yes. No message is sent.
 	AskHeld
+	// AskEarly: may changes of names in the directory be answered early from now on (IattEarly)? → Yes. Replica sets
+	// take the lease on its names for that. Bricks are not asked this.
+	AskEarly
+	// AskOthersEarly: may another client answer changes of it early? → Yes
+	AskOthersEarly
+	// TellOthersYield ends that. It is answered when the brick has all that these clients have answered.
+	TellOthersYield
 )
 
 // MigratingLocks is the domain of the contention that TellLocksMigrate tells of.

@@ -113,7 +113,13 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 	default:
 		return nil, syscall.EINVAL
 	}
-	if err := l.acquire(ctx, g, k, cmd == fop.LockWait); err != nil {
+	var err error
+	if k.entry && len(mark) == 0 {
+		err = l.acquireNames(ctx, q, g, k, cmd == fop.LockWait)
+	} else {
+		err = l.acquire(ctx, g, k, cmd == fop.LockWait)
+	}
+	if err != nil {
 		return nil, err
 	}
 	r, err := l.markAndRead(context.WithoutCancel(ctx), q, g, early, mark, want)
@@ -129,7 +135,7 @@ func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, early b
 	want []string) (*fop.LockReply, error) {
 	out := &fop.LockReply{}
 	if len(mark) > 0 {
-		r, err := l.Child.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: mark,
+		r, err := l.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: mark,
 			Early: early})
 		if err != nil {
 			return nil, err

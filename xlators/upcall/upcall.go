@@ -165,6 +165,13 @@ func (x *Upcall) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, e
 			x.mu.Unlock()
 		}
 		return r, err
+	case fop.AskOthersEarly:
+		return &fop.StateReply{Yes: len(x.early.others(q.GFID, clientOf(&q.Req))) > 0}, nil
+	case fop.TellOthersYield:
+		if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+			return nil, err
+		}
+		return &fop.StateReply{}, nil
 	case fop.TellAck:
 		x.ack(q.Caller.Client, q.Number)
 		return &fop.StateReply{}, nil

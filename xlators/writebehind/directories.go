@@ -92,7 +92,11 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	} else {
 		b.finish()
 	}
-	return b.rmdir(ctx, q)
+	r, err := b.rmdir(ctx, q)
+	if err == nil && !r.PostDir.Known() {
+		b.namesChanged(ctx, &q.Req, b.now(), q.Parent, &r.Iatt, &r.PostDir)
+	}
+	return r, err
 }
 
 // rmdirEarly is createEarly for the Rmdir of a directory that is empty, and in which no other client can make a name

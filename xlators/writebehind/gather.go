@@ -1,7 +1,6 @@
 package writebehind
 
 import (
-	"context"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -140,7 +139,7 @@ func createAll(maker xlator.FileMaker, files []*pending) {
 	for k, p := range files {
 		qs[k] = p.make
 	}
-	for k, r := range maker.MakeFiles(context.Background(), qs) {
+	for k, r := range maker.MakeFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}
@@ -152,7 +151,7 @@ func removeAll(maker xlator.FileMaker, files []*pending) {
 	for k, p := range files {
 		qs[k] = p.remove
 	}
-	for k, r := range maker.RemoveFiles(context.Background(), qs) {
+	for k, r := range maker.RemoveFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}

@@ -62,6 +62,7 @@ type change struct {
 	always bool                                     // it is made even if one before it in the queue failed
 	err    error                                    // why it, or one before it, failed; set before done is closed
 	bytes  int
+	turn   int // of a change of names: how many before it had to wait for each other
 }
 
 // isSmallWrite is called with mu held.
@@ -300,7 +301,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		wait(c.before)
 		var post *fop.Iatt
 		if err == nil || c.always {
-			post, err = c.make(context.Background())
+			post, err = c.make(xlator.Answered())
 		}
 		b.mu.Lock()
 		in.begun = false

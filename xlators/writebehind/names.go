@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -46,11 +47,29 @@ func (b *writeBehind) endNames(d *directory) {
 	if d.under == 0 {
 		return
 	}
+	b.noteUncovered(d)
 	for _, e := range b.dirs {
 		if e.top == d {
 			b.uncover(e)
 		}
 	}
+}
+
+// noteUncovered keeps in b.uncovered what the bricks may lack under a directory, until they have it. mu is held.
+func (b *writeBehind) noteUncovered(d *directory) {
+	if d.under == 0 {
+		return
+	}
+	unsent := b.allUnsent()
+	b.uncovered[d.gfid] = unsent
+	b.makers.Go(func() {
+		wait(unsent)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if slices.Equal(b.uncovered[d.gfid], unsent) {
+			delete(b.uncovered, d.gfid)
+		}
+	})
 }
 
 // uncover notes that a directory can be found through one that is not early. mu is held, and clock is now.
@@ -201,7 +220,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {
 		b.changed(&r.Iatt)
-		b.learnNames(at, &r.PostDir)
+		b.namesChanged(ctx, &q.Req, at, q.Parent, &r.Iatt, &r.PostDir)
 	}
 	return r, err
 }
@@ -261,8 +280,12 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 		if !r.Iatt.Known() || r.Iatt.IsDir() {
 			b.uncoverAll()
 		}
-		b.learnNames(at, &r.PostOldDir)
-		b.learnNames(at, &r.PostNewDir)
+		b.namesChanged(ctx, &q.Req, at, q.NewParent, &r.Iatt, &r.PostNewDir)
+		if q.OldParent != q.NewParent {
+			b.namesChanged(ctx, &q.Req, at, q.OldParent, &r.Iatt, &r.PostOldDir)
+		} else {
+			r.PostOldDir = r.PostNewDir
+		}
 	}
 	return r, err
 }
@@ -293,7 +316,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to, over := b.mayDelay(&q.Req, q.OldParent), b.mayDelay(&q.Req, q.NewParent), b.inodes[q.Over.GFID]
-	if from == nil || to == nil || over != nil && over.changing > 0 {
+	if from == nil || to == nil || over != nil && over.changing > 0 || b.waitsLong(to.unsent[q.NewName]) {
 		return nil
 	}
 	done := q.Later(q.Was.GFID)
@@ -370,7 +393,7 @@ func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 	c.done = make(chan struct{})
 	for _, p := range at {
 		if o := p.in.unsent[p.name]; o != nil {
-			c.before = append(c.before, o)
+			c.before, c.turn = append(c.before, o), max(c.turn, o.turn+1)
 		}
 		if dir := b.inodes[p.in.gfid]; dir != nil && dir.last() != nil { // it may not be there yet
 			c.before = append(c.before, dir.last())
@@ -444,13 +467,13 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 }
 
 // makesName does a fop that makes a name, when the bricks have what was changed of it before.
-func makesName[Q any](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
+func makesName[Q interface{ Header() *fop.Req }](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)
 	at := b.now()
 	r, err := do(ctx, q)
 	if err == nil {
-		b.learnNames(at, &r.PostDir)
+		b.namesChanged(ctx, q.Header(), at, parent, &r.Iatt, &r.PostDir)
 	}
 	return r, err
 }

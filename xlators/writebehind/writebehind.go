@@ -53,6 +53,10 @@ type writeBehind struct {
 	forgotten map[fop.GFID]uint64
 	inodes    map[fop.GFID]*inode     // guarded by mu; those about which something is known, or unsent
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
+	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
+	// and have to wait for them, whichever brick they ask. Guarded by mu.
+	uncovered   map[fop.GFID][]*change
+	distributed bool // guarded by mu: the child has said yes to fop.AskEarly
 	// like is a file that the bricks made as newInode said, and likeDir a directory. nil: they do it otherwise, or that
 	// is not known. Guarded by mu.
 	like, likeDir *fop.Iatt
@@ -76,10 +80,8 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	b := &writeBehind{Pass: xlator.Pass{Child: subvols[0]}, inodes: map[fop.GFID]*inode{},
 		dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
-		gatherings: map[gatherPlace]*gathering{}}
-	if b.maker, on = b.Child.(xlator.FileMaker); !on {
-		b.maker = xlator.OneByOne{Xlator: b.Child}
-	}
+		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
+	b.maker = xlator.FileMakerOf(b.Child)
 	b.Child.Watch(b.event)
 	return b, nil
 }
@@ -106,19 +108,14 @@ func (b *writeBehind) event(e xlator.Event) {
 			b.endEarly(in)
 		}
 		for _, d := range b.dirs {
+			b.noteUncovered(d) // first: endNames of a directory under it counts that one out
+		}
+		for _, d := range b.dirs {
 			b.endNames(d)
 		}
 		return
 	}
 	unsent := b.unsent(e.GFID)
-	if d := b.dirs[e.GFID]; d != nil && d.under > 0 {
-		unsent = b.allUnsent() // other clients can find what is under it now
-	}
-	for _, c := range unsent {
-		if e.Before != nil {
-			e.Before.Go(func() { wait([]*change{c}) })
-		}
-	}
 	if in := b.inodes[e.GFID]; in != nil {
 		b.endEarly(in)
 	}
@@ -126,6 +123,11 @@ func (b *writeBehind) event(e xlator.Event) {
 		b.endNames(d)
 	} else { // an answer that allows early names may be on its way
 		b.forget(e.GFID, b.clock)
+	}
+	for _, c := range append(unsent, b.uncovered[e.GFID]...) {
+		if e.Before != nil {
+			e.Before.Go(func() { wait([]*change{c}) })
+		}
 	}
 }
 
@@ -148,7 +150,7 @@ func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Cre
 		return nil, err
 	}
 	b.end(q.GFID, at, &r.Iatt)
-	b.learnNames(at, &r.PostDir)
+	b.namesChanged(ctx, &q.Req, at, q.Parent, &r.Iatt, &r.PostDir)
 	b.learnMaking(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
 	r.File = &file{b: b, gfid: q.GFID, flags: q.Flags, child: r.File}
 	return r, nil

@@ -24,14 +24,21 @@ type FileMaker interface {
 	RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply]
 }
 
-// OneByOne makes any translator a FileMaker.
-type OneByOne struct{ Xlator }
+// FileMakerOf returns x if that is a FileMaker, else one that gives x a request for each file.
+func FileMakerOf(x Xlator) FileMaker {
+	if m, ok := x.(FileMaker); ok {
+		return m
+	}
+	return oneByOne{x}
+}
 
-func (o OneByOne) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
+type oneByOne struct{ Xlator }
+
+func (o oneByOne) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
 	return Each(len(qs), func(k int) (*fop.EntryReply, error) { return o.Mknod(ctx, qs[k]) })
 }
 
-func (o OneByOne) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply] {
+func (o oneByOne) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply] {
 	return Each(len(qs), func(k int) (*fop.RemoveReply, error) { return o.Unlink(ctx, qs[k]) })
 }
 

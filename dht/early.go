@@ -1,0 +1,60 @@
+package dht
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Another client may look for a name on any subvolume. So changes of names may be answered early only if all subvolumes
+// allow it (fop.IattEarly). A reply comes from one of them, and cannot say that: the layer above asks (fop.AskEarly).
+// The first xlator.Yield of any subvolume ends it.
+//
+// The changes are made later as any others, under the same locks. Bricks keep other clients from holding these locks
+// meanwhile (xlators/locks/early.go). So no layout changes then, and no file of the directory migrates.
+
+// askEarly answers fop.AskEarly.
+func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
+	// A lease on each subvolume costs more than a few changes do.
+	if d.single() || d.streaks.add(q.GFID, 1) < max(2, len(d.subs)/2) {
+		return false
+	}
+	if _, clean := d.Promised(); !clean || d.arrangedLayout(q.GFID) == nil {
+		return false
+	}
+	got := xlator.Wind(ctx, d.subs, xlator.Xlator.State, q)
+	refuses := func(a xlator.Result[*fop.StateReply]) bool { return a.Err != nil || !a.Reply.Yes }
+	return !slices.ContainsFunc(got, refuses)
+}
+
+// streakPause is after how long without a change a directory's streak is over.
+const streakPause = time.Second
+
+// streaks counts how often names were changed in a directory without a pause, once for each subvolume that took part.
+// The zero value is empty.
+type streaks struct {
+	mu sync.Mutex
+	of [64]streak // guarded by mu; by GFID. A directory takes the place of another one.
+}
+
+type streak struct {
+	dir   fop.GFID
+	count int
+	last  time.Time
+}
+
+// add counts n changes, and returns how many there were.
+func (ss *streaks) add(dir fop.GFID, n int) int {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	s, now := &ss.of[int(dir[15])%len(ss.of)], time.Now()
+	if s.dir != dir || now.Sub(s.last) > streakPause {
+		*s = streak{dir: dir}
+	}
+	s.count, s.last = s.count+n, now
+	return s.count
+}

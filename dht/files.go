@@ -1,0 +1,147 @@
+package dht
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Several files of one directory are made, or removed, with one message to each subvolume. That is for files that need
+// only their hashed subvolume. The others, and those that it refuses, go one by one.
+
+// MakeFiles implements xlator.FileMaker.
+func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
+	if d.single() || len(qs) == 0 {
+		made := xlator.FileMakerOf(d.subs[0]).MakeFiles(ctx, qs)
+		for k := range made {
+			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, made[k].Err)
+		}
+		return made
+	}
+	lay, room := d.arrangedLayout(qs[0].Parent), d.room(ctx, &qs[0].Req)
+	var b batches[*fop.MknodReq, *fop.EntryReply]
+	for _, q := range qs {
+		sub, h := d.atHashed(lay, q.Req, q.Name)
+		if sub >= 0 && d.place(sub, room) != sub {
+			sub = -1
+		}
+		b.add(sub, fop.With(q, h))
+	}
+	made := b.send(ctx, d, xlator.FileMaker.MakeFiles)
+	for k, sub := range b.subs {
+		if sub >= 0 && made[k].Err == nil {
+			d.inodes.set(qs[k].GFID, &knownInode{cached: sub})
+			d.showParent(&made[k].Reply.PreDir, &made[k].Reply.PostDir)
+		}
+	}
+	return b.finish(made, func(k int) (*fop.EntryReply, error) { return d.Mknod(ctx, qs[k]) })
+}
+
+// RemoveFiles implements xlator.FileMaker.
+func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
+	if d.single() || len(qs) == 0 {
+		removed := xlator.FileMakerOf(d.subs[0]).RemoveFiles(ctx, qs)
+		for k := range removed {
+			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, removed[k].Err)
+		}
+		return removed
+	}
+	lay := d.arrangedLayout(qs[0].Parent)
+	var b batches[*fop.UnlinkReq, *fop.RemoveReply]
+	for _, q := range qs {
+		sub, h := d.atHashed(lay, q.Req, q.Name)
+		if data, known := d.takePlace(q.GFID); !known || data != sub {
+			sub = -1
+		}
+		b.add(sub, fop.With(q, h))
+	}
+	removed := b.send(ctx, d, xlator.FileMaker.RemoveFiles)
+	for k, sub := range b.subs {
+		if sub >= 0 && removed[k].Err == nil {
+			d.showParent(&removed[k].Reply.PreDir, &removed[k].Reply.PostDir)
+		}
+	}
+	return b.finish(removed, func(k int) (*fop.RemoveReply, error) {
+		u := &unlinking{d: d, q: *qs[k], begunOn: b.subs[k]}
+		return u.run(ctx)
+	})
+}
+
+// takePlace returns the subvolume with the data of a file that is about to be removed, if that is known without asking.
+func (d *distribute) takePlace(g fop.GFID) (sub int, known bool) {
+	if c := d.inodes.get(g); c != nil {
+		return c.cached, !c.isDir()
+	}
+	return d.listed.take(g)
+}
+
+// arrangedLayout returns a directory's layout if that is known, and the directory is arranged; else nil.
+func (d *distribute) arrangedLayout(dir fop.GFID) layout.Layout {
+	c := d.inodes.get(dir)
+	if c == nil || !c.isDir() || c.outdated || !d.optimize || !d.arranged(c.layout) {
+		return nil
+	}
+	return c.layout
+}
+
+// atHashed returns the subvolume that alone decides about a name, and the header with which it refuses if that is not
+// so any more. lay is from arrangedLayout. -1: there is no such subvolume.
+func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, fop.Req) {
+	if lay == nil || hidden(name) || name == missingNames {
+		return -1, h
+	}
+	h.Hash = d.hashOf(name)
+	sub := lay.Search(h.Hash.Sum)
+	h.Hash.Commit = lay[sub].Commit
+	return sub, h
+}
+
+// batches are requests Q, each for a subvolume, or for none (-1). R is the reply to one.
+type batches[Q, R any] struct {
+	subs []int
+	qs   []Q
+}
+
+func (b *batches[Q, R]) add(sub int, q Q) { b.subs, b.qs = append(b.subs, sub), append(b.qs, q) }
+
+// send gives all subvolumes their requests at once. The results are in the order of add.
+func (b *batches[Q, R]) send(ctx context.Context, d *distribute,
+	do func(xlator.FileMaker, context.Context, []Q) []xlator.Result[R]) []xlator.Result[R] {
+	qs := make([][]Q, len(d.subs))
+	var asked []int
+	for k, sub := range b.subs {
+		if sub < 0 {
+			continue
+		}
+		if qs[sub] = append(qs[sub], b.qs[k]); len(qs[sub]) == 1 {
+			asked = append(asked, sub)
+		}
+	}
+	got := xlator.EachOf(len(d.subs), slices.Values(asked), func(i int) ([]xlator.Result[R], error) {
+		return do(xlator.FileMakerOf(d.subs[i]), ctx, qs[i]), nil
+	})
+	out := make([]xlator.Result[R], len(b.qs))
+	for k, sub := range b.subs {
+		if sub >= 0 {
+			out[k], got[sub].Reply = got[sub].Reply[0], got[sub].Reply[1:]
+		}
+	}
+	return out
+}
+
+// finish completes the results of send: alone does request k, which was for no subvolume, or has failed.
+func (b *batches[Q, R]) finish(out []xlator.Result[R], alone func(k int) (R, error)) []xlator.Result[R] {
+	var left []int
+	for k, sub := range b.subs {
+		if sub < 0 || out[k].Err != nil {
+			left = append(left, k)
+		}
+	}
+	for n, r := range xlator.Each(len(left), func(n int) (R, error) { return alone(left[n]) }) {
+		out[left[n]] = r
+	}
+	return out
+}

@@ -1,0 +1,63 @@
+package writebehind
+
+import (
+	"context"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// In a distributed volume each subvolume has a copy of a directory. The reply to a change of names comes from one. It
+// tells neither the directory's attributes, nor whether the next change may be answered early. So both are asked for.
+
+// namesChanged is learnNames after a change in the directory parent that a program has waited for. of is the inode
+// whose name it was. If post is not known, it is filled in where that can be done.
+func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, parent fop.GFID, of, post *fop.Iatt) {
+	if post.Known() {
+		b.learnNames(at, post)
+		return
+	}
+	if b.stillEarly(q, parent, of, post) || q.Later == nil {
+		return
+	}
+	at = b.now()
+	early, err := b.Child.State(ctx, &fop.StateReq{Req: *q, GFID: parent, Ask: fop.AskEarly})
+	if err != nil || !early.Yes {
+		return
+	}
+	b.mu.Lock()
+	b.distributed = true
+	b.mu.Unlock()
+	b.await(parent)
+	if r, err := b.Child.Stat(ctx, &fop.StatReq{Req: *q, GFID: parent}); err == nil {
+		*post = r.Iatt
+		post.Flags |= fop.IattEarly
+		b.learnNames(at, post)
+	}
+}
+
+// stillEarly reports whether a directory was early, and stays so: then post is set to its attributes. After a change of
+// a subdirectory's name its link count is not known, and early answers end.
+func (b *writeBehind) stillEarly(q *fop.Req, parent fop.GFID, of, post *fop.Iatt) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !of.Known() || of.IsDir() {
+		b.clock++
+		b.endNames(b.dir(parent))
+		return false
+	}
+	d := b.dirs[parent]
+	if d == nil || !d.early() {
+		return false
+	}
+	_, *post = d.changed(q.Caller)
+	return true
+}
+
+// mostTurns bounds change.turn in a distributed volume. A rename takes up to 13 round trips there. Other clients would
+// wait too long for mostNames of them in a row.
+const mostTurns = 64
+
+// waitsLong reports whether a rename must not be answered early, since it would come after c. mu is held.
+func (b *writeBehind) waitsLong(c *change) bool {
+	return b.distributed && c != nil && c.turn >= mostTurns
+}
