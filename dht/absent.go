@@ -1,10 +1,10 @@
 package dht
 
 import (
-	"hash/maphash"
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -14,7 +14,6 @@ const absentFor = time.Second
 
 // absences are names that were just looked for on all subvolumes in vain. Programs do so before they make a file.
 type absences struct {
-	seed  maphash.Seed
 	slots [64]atomic.Pointer[absence]
 }
 
@@ -25,7 +24,7 @@ type absence struct {
 }
 
 func (a *absences) slot(l fop.Link) *atomic.Pointer[absence] {
-	return &a.slots[maphash.Comparable(a.seed, l)%uint64(len(a.slots))]
+	return &a.slots[(layout.Hash(l.Name)+uint32(l.Parent[15]))%uint32(len(a.slots))]
 }
 
 func (a *absences) remember(l fop.Link, hashed int) { a.slot(l).Store(&absence{l, hashed, time.Now()}) }

@@ -3,6 +3,7 @@ package dht
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"syscall"
 	"time"
@@ -209,7 +210,7 @@ func (d *distribute) halfMoved(ctx context.Context, q *fop.Req, g fop.GFID, lay 
 	needless []map[string]fop.GFID) (out []string, err error) {
 	ask := make([][]any, len(d.subs))
 	for _, links := range needless {
-		for name := range links {
+		for _, name := range slices.Sorted(maps.Keys(links)) {
 			at := lay.Search(d.munger.Hash(name))
 			ask[at] = append(ask[at], &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: lookupWant})
 		}
@@ -254,7 +255,8 @@ func (d *distribute) dropNeedless(ctx context.Context, q *fop.Req, g fop.GFID, n
 			return struct{}{}, err
 		}
 		var qs []any
-		for name, link := range needless[i] {
+		for _, name := range slices.Sorted(maps.Keys(needless[i])) {
+			link := needless[i][name]
 			if r.Yes {
 				qs = append(qs, &fop.RemovexattrReq{Req: *q, GFID: link, Names: []string{layout.Moving(g, name)},
 					Internal: true})

@@ -3,7 +3,6 @@ package dht
 import (
 	"context"
 	"fmt"
-	"hash/maphash"
 	"iter"
 	"log/slog"
 	"slices"
@@ -82,7 +81,6 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	d.life, d.end = context.WithCancel(context.Background())
 	d.inodes.init()
-	d.absent.seed = maphash.MakeSeed()
 	d.reports = xlator.NewFirstReports(n, func() {})
 	for i, s := range subvols {
 		s.Watch(func(e xlator.Event) { d.subEvent(i, e) })

@@ -3,6 +3,7 @@ package dht
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"syscall"
 
@@ -104,7 +105,7 @@ func (d *distribute) healDirectories(ctx context.Context, own *fop.Req, dir fop.
 			}
 		}
 	}
-	for name := range uneven {
+	for _, name := range slices.Sorted(maps.Keys(uneven)) {
 		q := &fop.LookupReq{Req: *own, Parent: dir, Name: name, Want: lookupWant}
 		r, err := d.find(ctx, q, operation{})
 		if fop.Errno(err) == syscall.ENOENT {

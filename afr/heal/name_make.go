@@ -107,9 +107,10 @@ func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link) (free func(), ok bool) {
 	locks := map[fop.GFID]*lock{n.dir.gfid: n.dir.held}
 	free = func() {
-		for g, l := range locks {
-			if g != n.dir.gfid {
+		for _, at := range links {
+			if l := locks[at.Parent]; l != nil && at.Parent != n.dir.gfid {
 				l.release(ctx)
+				delete(locks, at.Parent)
 			}
 		}
 	}

@@ -62,10 +62,21 @@ func (k *reaper) remove(t *Table, s *slot) {
 	t.Put(s.in)
 }
 
+// slots lists those that hold a lease, in the order of their GFIDs, names last. Bricks then see the same each time that
+// the same happened.
 func (k *reaper) slots() []*slot {
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	return slices.Collect(maps.Keys(k.held))
+	all := slices.Collect(maps.Keys(k.held))
+	k.mu.Unlock()
+	slices.SortFunc(all, func(a, b *slot) int {
+		if a.in != b.in || a == b {
+			return bytes.Compare(a.in.gfid[:], b.in.gfid[:])
+		} else if a == &a.in.names {
+			return 1
+		}
+		return -1
+	})
+	return all
 }
 
 // RenewAll has all leases taken anew before their next use: something may have become of their inodes that is seen only
@@ -141,8 +152,7 @@ func (k *reaper) sweep(t *Table, now time.Time) {
 	}
 }
 
-// idle lists the leases that were last used before limit, or must be renewed, in the order of their GFIDs: bricks
-// then see the same each time that the same happened.
+// idle lists the leases that were last used before limit, or must be renewed.
 func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
 	v := t.group.View()
 	var out []idleLease
@@ -153,7 +163,6 @@ func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
 		}
 		s.in.mu.Unlock()
 	}
-	slices.SortFunc(out, func(a, b idleLease) int { return bytes.Compare(a.slot.in.gfid[:], b.slot.in.gfid[:]) })
 	return out
 }
 

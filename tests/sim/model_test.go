@@ -25,6 +25,7 @@ type history[S comparable] struct {
 
 	// A change that was answered before the bricks had it may still fail. Then all that came since is judged anew.
 	unsent  int       // how many such changes there are
+	running bool      // an operation of doLater runs: it is judged anew, too, when it has returned
 	was     []S       // possibilities before the operation that runs
 	before  []S       // possibilities before the first of changes
 	changes []*did[S] // changes since unsent was 0
@@ -125,9 +126,13 @@ func (h *history[S]) do(c change[S], op func() error, also ...syscall.Errno) err
 // doLater is do for an operation that may be answered before the bricks have its change (fop.Req.Later).
 func (h *history[S]) doLater(c change[S], op func(later fop.Later) error, also ...syscall.Errno) error {
 	d := &did[S]{change: c, at: now()}
+	h.mu.Lock()
+	h.running = true
+	h.mu.Unlock()
 	err := h.judge(c, func() error { return op(func(fop.GFID) func(error) { return h.delay(d) }) }, also...)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.running = false
 	if d.unsure = d.unsure || err != nil; h.unsent > 0 || len(h.changes) > 0 {
 		h.changes = append(h.changes, d)
 		h.settle()
@@ -178,7 +183,7 @@ func (h *history[S]) settle() {
 		}
 		h.note(all)
 	}
-	if h.unsent == 0 {
+	if h.unsent == 0 && !h.running {
 		h.changes = nil
 	}
 }

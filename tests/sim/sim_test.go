@@ -23,6 +23,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -52,7 +53,7 @@ var laterRegressions = map[string][]int64{
 	"replica 3":   {123, 190949, 1003299},
 	"arbiter":     {522, 4991, 6475, 7343, 1001338},
 	"distributed": {7831, 12705, 100181, 100809, 105480, 110835, 112147, 112507, 160243, 1001201},
-	"distributed replica 3": {28, 48, 79, 80, 111, 143, 151, 3546, 8020, 11446, 17163, 18469,
+	"distributed replica 3": {28, 48, 79, 80, 111, 143, 151, 2112, 2424, 3546, 8020, 11446, 17163, 18469,
 		20372},
 	"rebalanced": {351, 4238, 9183},
 	"rebalanced replica 3": {19, 37, 44, 81, 113, 239, 338, 408, 642, 676, 991, 1295, 1609, 1663, 1731, 2225, 2302,
@@ -211,6 +212,7 @@ func runSeed(t *testing.T, c config, seed int64) (ok bool) {
 			s.report(t)
 		}
 	}()
+	cryptotest.SetGlobalRandom(t, uint64(seed)) // for the GFIDs that translators make
 	synctest.Test(t, func(t *testing.T) {
 		s = &sim{t: t, conf: c, seed: seed, start: time.Now(), byGFID: map[fop.GFID]*inode{}, record: newRecord()}
 		s.more = !slices.Contains(regressions[c.name], seed)

@@ -1,6 +1,7 @@
 package writebehind
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -352,13 +353,14 @@ func (b *writeBehind) finish() {
 	wait(unsent)
 }
 
-// allUnsent is unsent for all inodes. mu is held.
+// allUnsent is unsent for all inodes, in the same order each time. mu is held.
 func (b *writeBehind) allUnsent() (unsent []*change) {
 	for _, in := range b.inodes {
 		if c := in.last(); c != nil {
 			unsent = append(unsent, c)
 		}
 	}
+	slices.SortFunc(unsent, func(a, b *change) int { return bytes.Compare(a.in.gfid[:], b.in.gfid[:]) })
 	return unsent
 }
 

@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"syscall"
 
@@ -270,7 +271,7 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	if r := b.renameEarly(q); r != nil {
 		return r, nil
 	}
-	if err := b.finishFor(&q.Was); err != nil {
+	if err := b.finishFor(ctx, q); err != nil {
 		return nil, err
 	}
 	at := b.now()
@@ -291,14 +292,23 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 }
 
 // finishFor is finish, before a file takes another one's place. The error is that of a change of the file that was lost
-// meanwhile: without its data it must not. If the file is not known, it may be any.
-func (b *writeBehind) finishFor(file *fop.Iatt) error {
+// meanwhile: without its data it must not.
+func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	b.mu.Lock()
 	unsent := b.allUnsent()
 	b.mu.Unlock()
 	wait(unsent)
-	for _, c := range unsent {
-		if c.err != nil && (!file.Known() || c.in.gfid == file.GFID) {
+	lost := slices.DeleteFunc(unsent, func(c *change) bool { return c.err == nil })
+	file := q.Was.GFID
+	if len(lost) > 0 && !q.Was.Known() {
+		r, err := b.Child.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName})
+		if err != nil {
+			return err
+		}
+		file = r.Iatt.GFID
+	}
+	for _, c := range lost {
+		if c.in.gfid == file {
 			return c.err
 		}
 	}
@@ -459,8 +469,8 @@ func (b *writeBehind) awaitName(parent fop.GFID, name string) {
 // unsentNames returns the changes of names in g that the bricks lack. mu is held.
 func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 	if d := b.dirs[g]; d != nil {
-		for _, c := range d.unsent {
-			cs = append(cs, c)
+		for _, name := range slices.Sorted(maps.Keys(d.unsent)) {
+			cs = append(cs, d.unsent[name])
 		}
 	}
 	return cs
