@@ -36,7 +36,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
-	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/tuning"
@@ -230,14 +229,14 @@ func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
 	nc.SetDeadline(time.Now().Add(s.cfg.HandshakeTimeout))
 	stream, from, err := s.open(nc, visit)
 	if err != nil {
-		s.cfg.Log.Info("connection refused", "brick", s.cfg.Brick, "addr", local.RemoteAddr(nc).String(), "reason",
-			err)
+		s.cfg.Log.Log(s.ctx, visit.LogLevel(slog.LevelInfo), "connection refused", "brick", s.cfg.Brick,
+			"addr", from.Addr.String(), "reason", err)
 		return
 	}
 	c := newConn(s, stream, from)
 	defer c.w.Close()
 	if err := c.handshake(); err != nil {
-		level := slog.LevelInfo
+		level := visit.LogLevel(slog.LevelInfo)
 		if errors.Is(err, syscall.EAGAIN) { // for a moment only: it will ask many times
 			level = slog.LevelDebug
 		}

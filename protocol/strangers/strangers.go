@@ -1,9 +1,10 @@
 // Package strangers bounds what connections cost that have not proven themselves. Without that, one address could use
-// up a server's descriptors, or its processors with handshakes.
+// up a server's descriptors, its processors with handshakes, or its disk with lines in the log.
 package strangers
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -17,6 +18,8 @@ const (
 	// not counted.
 	burst    = 200
 	interval = 20 * time.Millisecond
+	// mostLogged is how many connections of an address are worth a line in the log each second.
+	mostLogged = 10
 )
 
 // A Limit counts strangers by address. The zero value is ready; all methods may be called concurrently.
@@ -28,8 +31,9 @@ type Limit struct {
 
 // address is guarded by Limit.mu.
 type address struct {
-	conns int
-	paid  time.Time // when all handshakes that it has begun would have had their turn
+	conns  int
+	logged int       // since the last sweep
+	paid   time.Time // when all handshakes that it has begun would have had their turn
 }
 
 // A Visit is one connection, while it is counted. Its methods are for one goroutine.
@@ -69,7 +73,7 @@ func (l *Limit) sweep() {
 	busy := map[netip.Addr]*address{}
 	for addr, a := range l.from {
 		if a.conns > 0 || a.paid.After(now) {
-			busy[addr] = a
+			busy[addr], a.logged = a, 0
 		}
 	}
 	l.from, l.swept = busy, now
@@ -90,6 +94,19 @@ func (v *Visit) AwaitTurn(ctx context.Context) {
 		case <-time.After(wait):
 		}
 	}
+}
+
+// LogLevel returns the level for a line about the connection's refusal: the wanted one, or Debug in a flood.
+func (v *Visit) LogLevel(wanted slog.Level) slog.Level {
+	if v.from == nil {
+		return wanted
+	}
+	v.limit.mu.Lock()
+	defer v.limit.mu.Unlock()
+	if v.from.logged++; v.from.logged > mostLogged {
+		return slog.LevelDebug
+	}
+	return wanted
 }
 
 // Proven ends the counting of a connection that is no stranger's.

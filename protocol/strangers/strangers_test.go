@@ -1,6 +1,7 @@
 package strangers
 
 import (
+	"log/slog"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -45,6 +46,22 @@ func TestHandshakes(t *testing.T) {
 		}
 		if waited := storm(from(2), (*Visit).Proven); waited != 0 {
 			t.Errorf("a server waited %v", waited)
+		}
+	})
+}
+
+func TestLinesInTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limit
+		lines := 0
+		for range 200 {
+			if v, _ := l.Enter(from(1)); v.LogLevel(slog.LevelWarn) == slog.LevelWarn {
+				lines++
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if lines != 2*mostLogged {
+			t.Errorf("%d lines in two seconds", lines)
 		}
 	})
 }

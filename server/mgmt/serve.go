@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -111,18 +112,19 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 		return
 	case kind != mgmt.KindMgmt:
 		err = fmt.Errorf("streams of kind %q are not served here", kind)
+	default:
+		nc.SetReadDeadline(time.Time{})
+		err = d.serveCalls(ctx, raw, nc, &from)
 	}
 	if err != nil {
 		raw.Close()
-		d.cfg.Log.Warn("closed a connection", "from", raw.RemoteAddr().String(), "reason", err)
-		return
+		d.cfg.Log.Log(ctx, visit.LogLevel(slog.LevelWarn), "closed a connection", "from", raw.RemoteAddr().String(),
+			"reason", err)
 	}
-	nc.SetReadDeadline(time.Time{})
-	d.serveCalls(ctx, raw, nc, &from)
 }
 
 // serveCalls answers the requests in nc, which is the stream in the connection raw.
-func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Caller) {
+func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Caller) error {
 	as := mgmt.Anyone
 	if from.Addr == nil {
 		as = throughSocket(raw)
@@ -145,9 +147,7 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 	d.mu.Lock()
 	delete(d.conns, conn)
 	d.mu.Unlock()
-	if err != nil {
-		d.cfg.Log.Warn("closed a connection", "from", nc.RemoteAddr().String(), "reason", err)
-	}
+	return err
 }
 
 // notify tells the clients that asked for it that volfiles have changed.
