@@ -109,10 +109,10 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 	case len(m.down) == 0 && (len(m.missing) > 0 || len(m.foreign) > 0 || m.uneven || m.marks.behind ||
 		!m.layout.Whole()):
 		var h *merged
-		if h, why = d.healDirectory(ctx, q, op, hashed, m); why != nil {
-			d.log.Warn("a directory could not be healed", "gfid", g, "op_errno", fop.Errno(why))
-		} else {
+		if h, why = d.healDirectory(ctx, q, op, hashed, m); why == nil {
 			m = h
+		} else if !forbidden(why) {
+			d.log.Warn("a directory could not be healed", "gfid", g, "op_errno", fop.Errno(why))
 		}
 	case len(m.down) > 0:
 		why = syscall.ENOTCONN

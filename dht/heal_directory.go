@@ -177,6 +177,10 @@ func (d *distribute) makeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID
 	return why
 }
 
+// forbidden reports whether healing failed since this client lacks the right. Programs go on without the missing copy,
+// which has no names. Example: a client that was invited to /home/anna may not make /home on a new subvolume.
+func forbidden(err error) bool { return fop.Errno(err) == syscall.EACCES }
+
 // makeCopies puts the directory in its place on the subvolumes where it is not.
 func (d *distribute) makeCopies(ctx context.Context, q *fop.LookupReq, op operation, m *merged) error {
 	for _, r := range xlator.EachOf(len(d.subs), slices.Values(slices.Concat(m.missing, m.foreign)),
@@ -201,6 +205,9 @@ func (d *distribute) makeCopy(ctx context.Context, q *fop.LookupReq, op operatio
 	_, err := d.subs[i].Mkdir(ctx, mk)
 	if fop.IsGone(err) { // its parent is missing, too
 		d.lookupGFID(ctx, &fop.LookupReq{Req: q.Req, GFID: q.Parent, Want: lookupWant})
+		if parent := d.inodes.get(q.Parent); parent != nil && forbidden(parent.why) {
+			return parent.why
+		}
 		_, err = d.subs[i].Mkdir(ctx, mk)
 	}
 	if fop.Errno(err) != syscall.EEXIST {

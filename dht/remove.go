@@ -200,7 +200,7 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 func (d *distribute) checkAlike(g fop.GFID) error {
 	c := d.inodes.get(g)
 	switch {
-	case c == nil:
+	case c == nil, forbidden(c.why):
 		return nil
 	case c.differ != nil:
 		return c.differ

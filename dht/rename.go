@@ -231,6 +231,20 @@ func (d *distribute) exchange(ctx context.Context, q *fop.RenameReq, oldHashed, 
 	return r, nil
 }
 
+// staysMissing reports whether subvolume i has nothing to rename, after a copy could not be made there because of err.
+func (d *distribute) staysMissing(ctx context.Context, q *fop.Req, i int, err error, dirs ...*fop.LookupReply) bool {
+	if !forbidden(err) {
+		return false
+	}
+	return !slices.ContainsFunc(dirs, func(dir *fop.LookupReply) bool {
+		if dir == nil {
+			return false
+		}
+		_, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: ownRequest(q), GFID: dir.Iatt.GFID})
+		return !fop.IsGone(err)
+	})
+}
+
 // renameDir renames the copy on the new name's hashed subvolume, which decides, and then the others. If one of these
 // cannot be renamed, all are renamed back, and the copies of a directory that was replaced are made again.
 func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operation, locks []*nameLock, newHashed int,
@@ -268,10 +282,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	done := []int{newHashed}
 	var failed error
 	for i := range others {
-		if got[i].Err == nil {
+		if err := got[i].Err; err == nil {
 			done = append(done, i)
-		} else {
-			failed = got[i].Err
+		} else if !d.staysMissing(ctx, &q.Req, i, err, src, dst) {
+			failed = err
 		}
 	}
 	if failed != nil {

@@ -61,7 +61,7 @@ func (p *pool) says(user, script string) string {
 func (p *pool) wantSays(user, script, want string) {
 	p.t.Helper()
 	if got := p.says(user, script); !strings.HasSuffix(got, want) {
-		p.t.Errorf("user %s: %s: %q, want %q", user, script, got, want)
+		p.t.Fatalf("user %s: %.60s: %q, want %q", user, script, got, want)
 	}
 }
 
@@ -118,6 +118,44 @@ func TestInvitedToAPart(t *testing.T) {
 	unused := p.invite()
 	p.nodes[1].must("client", "revoke", "laptop")
 	p.wantRefused(v, unused, "the invitation does not hold")
+}
+
+// A client with limits can neither heal nor make the directories above its own. It works all the same while a server is
+// away, when that comes back, and after the volume has grown.
+func TestLimitedClientAtWork(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	os.Chmod(p.dir, 0o755)
+	p.probeAll()
+	p.create("v")
+	first := p.nodes[0]
+	p.mountWith(first.addr+":/v", p.invite("v", "ro")) // the first mount: the root has no layout yet
+	p.wantSays("0", "ls && echo listed", "listed")
+	p.sh("umount %s", p.mnt)
+	p.onServer("mkdir home; install -d -o 7 -g 7 home/anna")
+	first.must("volume", "set", "v", "server.root-squash", "on")
+	p.mountWith(first.addr+":/v/home/anna", p.invite("v:/home/anna"))
+	p.wantSays("7", "mkdir old; echo 1 >old/f; chmod 0 old/f; echo done", "done")
+	p.nodes[1].end()
+	p.wantSays("7", "chmod 600 old/f; mv old new; mkdir new/d; "+everyday, "done")
+	p.nodes[1].start()
+	p.connected()
+	p.wantSays("7", "echo 2 >>new/f; cd new/d; "+everyday, "done")
+	args := []string{"volume", "add-brick", "v"}
+	for _, n := range p.nodes {
+		args = append(args, n.addr+":"+n.path("bricks/v2"))
+	}
+	first.must(append(args, "force")...)
+	p.wantSays("7", everyday, "done")
+	first.must("volume", "rebalance", "v", "start")
+	p.eventually(time.Minute, func() string {
+		p.wantSays("7", everyday, "done")
+		if out := first.must("volume", "rebalance", "v", "status"); strings.Contains(out, "in progress") {
+			return out
+		}
+		return ""
+	})
+	p.wantSays("7", "xargs <new/f", "1 2")
 }
 
 func TestOpenByAddress(t *testing.T) {

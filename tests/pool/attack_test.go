@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
@@ -267,7 +270,7 @@ type attacker struct {
 }
 
 func (a *attacker) gfid(path string) (g fop.GFID) {
-	if _, err := syscall.Getxattr(a.p.nodes[0].path("bricks/v/"+path), "trusted.gfid", g[:]); err != nil {
+	if _, err := unix.Lgetxattr(a.p.nodes[0].path("bricks/v/"+path), "trusted.gfid", g[:]); err != nil {
 		a.p.t.Fatalf("%s: %v", path, err)
 	}
 	return g
@@ -396,5 +399,58 @@ func TestChangedClient(t *testing.T) {
 	}
 	if _, err := p.connect(p.invited("thief"), "c0"); err == nil {
 		t.Error("a machine is let in as another one's mount, whose locks it would have")
+	}
+}
+
+// A client that may use one directory gets out of it neither by a symbolic link nor by a name with slashes. Landlock
+// would not keep the brick from changing modes, owners and xattrs anywhere on its machine.
+func TestNoWayOut(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("v")
+	brick := p.nodes[0].path("bricks/v")
+	p.onServer("mkdir part other; echo secret >other/f; setfattr -n user.x -v y other/f; ln -s " + brick +
+		"/other/f part/file; ln -s " + brick + "/other part/dir; mknod part/device c 1 5")
+	x, err := p.connect(p.invited("c", "v:/part"), "c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	look := func() string {
+		out, _ := exec.Command("sh", "-c", "cd "+brick+"/other; stat -c '%n %a %u %s %h %Y' . *; getfattr -dm x . *").
+			CombinedOutput()
+		return string(out)
+	}
+	ctx, a, before := t.Context(), &attacker{p, x, fop.Req{Caller: &fop.Caller{PID: -1}}}, look()
+	part, one := a.gfid("part"), []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1}
+	for _, name := range []string{"part/file", "part/dir", "part/device"} {
+		g := a.gfid(name)
+		if a.reads(name) || worked(x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: g})) ||
+			worked(x.Lookup(ctx, &fop.LookupReq{Req: a.q, Parent: g, Name: "f"})) {
+			t.Errorf("the brick reads through %s", name)
+		}
+		for _, valid := range []fop.SetattrValid{fop.SetMode, fop.SetUID, fop.SetMtime} {
+			x.Setattr(ctx, &fop.SetattrReq{Req: a.q, GFID: g, Valid: valid, Mode: 0o777, UID: 7})
+		}
+		x.Truncate(ctx, &fop.TruncateReq{Req: a.q, GFID: g})
+		x.Setxattr(ctx, &fop.SetxattrReq{Req: a.q, GFID: g, Xattrs: []fop.Xattr{{Name: "trusted.x", Value: one}}})
+		x.Removexattr(ctx, &fop.RemovexattrReq{Req: a.q, GFID: g, Names: []string{"user.x"}})
+		x.Link(ctx, &fop.LinkReq{Req: a.q, GFID: g, Parent: part, Name: g.String()})
+		x.Unlink(ctx, &fop.UnlinkReq{Req: a.q, Parent: g, Name: "f"})
+	}
+	for _, way := range []string{"../other/", "dir/", "../../../../other/", brick + "/other/"} {
+		if worked(x.Lookup(ctx, &fop.LookupReq{Req: a.q, Parent: part, Name: way + "f"})) {
+			t.Errorf("the brick finds %sf", way)
+		}
+		x.Mkdir(ctx, &fop.MkdirReq{Req: a.q, Parent: part, Name: way + "new", GFID: fop.NewGFID()})
+		x.Unlink(ctx, &fop.UnlinkReq{Req: a.q, Parent: part, Name: way + "f"})
+		x.Rename(ctx, &fop.RenameReq{Req: a.q, OldParent: part, OldName: way + "f", NewParent: part, NewName: "f"})
+		for _, names := range [][2][]string{{{"n"}}, {{way + "new"}}, {nil, {way + "f"}}} {
+			x.Xattrop(ctx, &fop.XattropReq{Req: a.q, GFID: part, Op: fop.XattropAdd32, EntryCreate: names[0],
+				EntryDelete: names[1], Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: one}}})
+		}
+	}
+	if after := look(); after != before {
+		t.Errorf("outside of its directory the client has made\n%sof\n%s", after, before)
 	}
 }

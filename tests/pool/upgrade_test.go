@@ -77,6 +77,7 @@ func TestUpgrade(t *testing.T) {
 		return ""
 	})
 	first.must("volume", "set", "vol", "auth.allow", "none")
+	first.must("cluster", "rekey")
 	p.eventually(time.Minute, healed)
 	if answered, _ := p.tryMethods(nil, "vol"); answered != "greeting, node" || overheard() {
 		t.Errorf("after the upgrade a stranger hears the data, or may use %s", answered)

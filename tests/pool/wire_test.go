@@ -197,6 +197,7 @@ func TestClosedVolume(t *testing.T) {
 		t.Errorf("client list: %q", out)
 	}
 	first.must("client", "revoke", "laptop")
+	defer func(revoked time.Time) { t.Logf("the mount failed after %v", time.Since(revoked)) }(time.Now())
 	p.eventually(10*time.Second, func() string {
 		if _, err := os.ReadDir(p.mnt); err == nil {
 			return "the mount goes on after the invitation was taken back"
