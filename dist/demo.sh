@@ -84,6 +84,20 @@ start_mount() {
 	"$gofs" mount -o log-file="$demo/log/mount.log" "$(address 1),$(address 2),$(address 3):/demo" "$demo/mnt" || die "cannot mount; see $demo/log/mount.log"
 }
 
+# Each disk is a device too, for volumes by size. It promises more than it has, so that examples with 10G work.
+start_devices() {
+	for i in $nodes; do
+		device=$(address "$i"):$demo/b$i/device
+		mkdir -p "$demo/b$i/device"
+		on 1 device list | grep -qF "$device" || on 1 device add "$device" zone demo size 100G force >/dev/null
+	done
+}
+
+start_login() {
+	[ -s "$demo/token" ] || (umask 077 && on 1 login create demo >"$demo/token" 2>"$demo/log/login.out") ||
+		die "cannot make a login: $(cat "$demo/log/login.out")"
+}
+
 show() {
 	file=$demo/mnt/gluster.txt
 	printf 'GlusterFS ist cool\n' >"$file"
@@ -103,12 +117,18 @@ show() {
 	cat <<-END
 		    cd $demo/mnt
 		    export GOFS_SOCK=$(socket 1)        # or of node 2, 3: any of them takes orders
+		    $gofs doctor
 		    $gofs peer status
 		    $gofs volume status demo
 		    $gofs volume get demo all
+		    $gofs volume create mine size 100M
 		    $gofs volume help
 		and kill a brick (its Pid is in the status) or a daemon ($demo/n2/daemon.pid) while you
 		write: nothing is lost.
+
+		Watch that in a browser. It warns once, as the pool has made the certificate itself.
+		    https://$(address 1):24010/
+		    log in with the token $(cat "$demo/token")
 
 		    make demo-stop      ends it and removes everything
 	END
@@ -125,6 +145,8 @@ start() {
 	start_pool
 	start_volume
 	start_mount
+	start_devices
+	start_login
 	show
 }
 

@@ -33,6 +33,9 @@ else
 	need logrotate logrotate
 	need qemu-arm-static qemu-user-static
 	need ls coreutils
+	need chromium chromium
+	need chromedriver chromium-driver
+	need promtool prometheus
 	need ganesha.nfsd nfs-ganesha
 	need smbd samba
 	need exportfs nfs-kernel-server
@@ -67,7 +70,7 @@ if ! apt-get install -y --no-install-recommends $missing >/dev/null 2>&1; then
 fi
 # Nor are they wanted at the next boot.
 for server in samba:smbd samba:nmbd samba:samba-ad-dc nfs-ganesha:nfs-ganesha nfs-kernel-server:nfs-server \
-	keepalived:keepalived ctdb:ctdb; do
+	keepalived:keepalived ctdb:ctdb prometheus:prometheus; do
 	case "$missing " in
 	*" ${server%:*} "*) systemctl disable --quiet "${server#*:}" >/dev/null 2>&1 || true ;;
 	esac

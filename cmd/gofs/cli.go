@@ -70,6 +70,7 @@ func commands() []command {
 	all := slices.Concat(
 		[]command{{pattern: "help", help: "display command options", local: true, run: (*cli).help}},
 		globalCommands(),
+		loginCommands(),
 		peerCommands(),
 		clientCommands(),
 		deviceCommands(),

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gofs/gofs/logfile"
 	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/rest"
 	daemon "github.com/gofs/gofs/server/mgmt"
 	"github.com/gofs/gofs/tuning"
 )
@@ -29,16 +30,16 @@ const (
 	defaultLogDir      = "/var/log/gofs"
 )
 
-// metricsAddress is where the metrics are served; "": nowhere. A daemon with --port 0 serves none unless it is told
-// where: several such daemons may share an address.
-func metricsAddress(cfg *daemon.Config) string {
+// httpAddress is where the metrics or the web page are served, if their flag says given; "": nowhere. A daemon with
+// --port 0 serves none unless it is told where: several such daemons may share an address.
+func httpAddress(cfg *daemon.Config, given string, usualPort int) string {
 	switch {
-	case cfg.Metrics == "none" || cfg.Metrics == "" && cfg.Port == 0:
+	case given == "none" || given == "" && cfg.Port == 0:
 		return ""
-	case cfg.Metrics == "":
-		return net.JoinHostPort(cfg.Address, strconv.Itoa(defaultMetricsPort))
+	case given == "":
+		return net.JoinHostPort(cfg.Address, strconv.Itoa(usualPort))
 	}
-	return cfg.Metrics
+	return given
 }
 
 // daemonFlags are the flags of gofs daemon: they set cfg and the level of its log.
@@ -58,6 +59,11 @@ func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 		"`addresses` and networks, by commas, that may read the metrics; * for all (default: this machine only)")
 	f.StringVar(&cfg.Metrics, "metrics-address", "",
 		"`address:port` of http://.../metrics for Prometheus; none for no metrics (default: port 24009 of --address)")
+	f.StringVar(&cfg.Web.Address, "web-address", "",
+		"`address:port` of the web page and the REST API; none for neither (default: port 24010 of --address)")
+	f.StringVar(&cfg.Web.Certificate, "web-certificate", "",
+		"PEM `file` with the certificate for --web-address (default: one that the pool makes)")
+	f.StringVar(&cfg.Web.Key, "web-key", "", "PEM `file` with the key of --web-certificate (default: the same file)")
 	level = f.String("log-level", "INFO", "`level` of the log: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")
 	f.Bool("no-daemon", true, "stay in the foreground, which is always so")
 	return f, level
@@ -91,7 +97,8 @@ func runDaemon(ctx context.Context, args []string) int {
 		return fail("daemon", err)
 	}
 	cfg.Exe, cfg.Version = exe, version
-	cfg.Metrics = metricsAddress(&cfg)
+	cfg.Metrics = httpAddress(&cfg, cfg.Metrics, defaultMetricsPort)
+	cfg.Web.Address = httpAddress(&cfg, cfg.Web.Address, rest.Port)
 	var present slog.LevelVar
 	cfg.SetLevel = func(name string) {
 		if name == "" {

@@ -15,6 +15,8 @@ func globalCommands() []command {
 			help: "list who joined, was invited, mounted or was refused, and who changed what", run: (*cli).auditList},
 		{pattern: "completion <bash|zsh|fish>",
 			help: "print a script that completes gofs's words in that shell", local: true, run: (*cli).completion},
+		{pattern: "doctor",
+			help: "say what is wrong with the pool, worst first, and which command mends it", run: (*cli).doctor},
 		{pattern: "get-state [<daemon>] [[odir </path/to/output/dir/>] [file <filename>]] [detail|volumeoptions]",
 			help: "write what the daemon knows to a file on its machine", run: (*cli).getState},
 		{pattern: "global help",

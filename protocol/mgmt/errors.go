@@ -28,6 +28,9 @@ const (
 	CodeStopped       = 108   // nor is it meant to: its volume is not started
 )
 
+// NoQuorum begins the message of a change that has found no majority. GlusterFS has no code for it.
+const NoQuorum = "Quorum not met. Volume operation not allowed."
+
 // Errorf makes an Error of the general code.
 func Errorf(format string, a ...any) *Error {
 	return &Error{Code: CodeInternal, Message: fmt.Sprintf(format, a...)}

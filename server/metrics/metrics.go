@@ -23,6 +23,7 @@ type Node struct {
 	Peers   []mgmt.Peer
 	Volumes []Volume
 	Mounts  []mgmt.ProcessMetrics
+	Health  *mgmt.Health     // of the whole pool; nil: not known in time
 	Events  map[Event]uint64 // how many the audit trail has had since the daemon's start
 }
 
@@ -54,8 +55,8 @@ type Brick struct {
 	Process *mgmt.ProcessMetrics // nil if it does not answer
 }
 
-// gathering is how long it may take to ask all bricks and mounts.
-const gathering = 5 * time.Second
+// gathering is how long it may take to ask all bricks, mounts and peers. Prometheus waits for 10 seconds.
+const gathering = 9 * time.Second
 
 // Handler serves what gather finds out, anew for each request. gather may be called by two
 // requests at once.
@@ -88,6 +89,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		if !p.Self {
 			s.gauge(nodeUp, truth(p.Connected), p.UUID, p.Host)
 		}
+	}
+	if n.Health != nil {
+		s.health(n.Health, n.UUID)
 	}
 	for e, count := range n.Events {
 		outcome := "done"

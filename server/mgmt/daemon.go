@@ -6,6 +6,7 @@
 //   - bricks: the bricks of this node (packages brickproc and portmap).
 //   - provision: the commands about devices, and volumes by size (package placement).
 //   - devices: the devices of this node.
+//   - health: the facts for gofs doctor, the metrics and the web page.
 //   - volfiles: the configuration as volfiles.
 //
 // Each of them adds what it answers to the daemon's routes, in its New or Open. To find the work of a command, search
@@ -67,6 +68,8 @@ type Config struct {
 	Reopen func() error
 	// Metrics is the address that http://ADDRESS/metrics is served on; "": none.
 	Metrics string
+	// Web is for the web page and the REST API.
+	Web WebConfig
 	// Bricks makes what runs this node's bricks; nil: a brickproc.Supervisor.
 	Bricks func(brickproc.Config) bricks.Processes
 	// Ready, if not nil, is called when the daemon answers.
@@ -156,6 +159,8 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	if err := d.pool.Begin(ctx); err != nil {
 		return err
 	}
+	site := d.openSite()
+	wg.Go(func() { site.serve(ctx) })
 	listeners := d.withNamedSocket(tcp, local)
 	lost := make(chan error, len(listeners))
 	for _, l := range listeners {

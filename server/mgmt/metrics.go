@@ -75,6 +75,7 @@ func (d *daemon) gather(ctx context.Context) *metrics.Node {
 	for i, name := range s.Names() {
 		wg.Go(func() { n.Volumes[i] = d.gatherVolume(ctx, s.Volumes[name]) })
 	}
+	wg.Go(func() { n.Health, _ = mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{}) })
 	wg.Go(func() { n.Mounts = d.gatherMounts(ctx) })
 	wg.Wait()
 	return n

@@ -1,5 +1,3 @@
-// Package demo runs what "make demo" and "make demo-stop" run, beside a demo that may
-// be running: in a directory and on an address of its own.
 package demo
 
 import (
@@ -51,7 +49,7 @@ func TestDemo(t *testing.T) {
 	demo("start")
 	again := demo("start")
 	for _, want := range []string{"GlusterFS ist cool", "Status: Started", "19 bytes  2 links  " + dir + "/b1/",
-		"19 bytes  2 links  " + dir + "/b2/", "0 bytes  2 links  " + dir + "/b3/"} {
+		"19 bytes  2 links  " + dir + "/b2/", "0 bytes  2 links  " + dir + "/b3/", ".2:24010/", "token gofs_"} {
 		if !strings.Contains(again, want) {
 			t.Errorf("the demo, started twice, does not show %q:\n%s", want, again)
 		}

@@ -29,6 +29,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeCreate.Name, mgmt.VolumeStart.Name, mgmt.VolumeStop.Name, mgmt.VolumeDelete.Name,
 		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
+		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:

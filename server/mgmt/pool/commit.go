@@ -161,7 +161,7 @@ func (p *Pool) noMajority(maybe bool) error {
 			down = append(down, p.NameOf(id))
 		}
 	}
-	text := "Quorum not met. Volume operation not allowed. A majority of the deciding nodes cannot be reached"
+	text := mgmt.NoQuorum + " A majority of the deciding nodes cannot be reached"
 	if len(down) > 0 {
 		text += fmt.Sprintf(" (not connected: %s)", strings.Join(down, ", "))
 	}

@@ -12,6 +12,9 @@ type Command struct {
 	// command: it is applied once. "": it is never given again.
 	ID string `json:"id,omitempty"`
 
+	AddLogin    *AddLogin `json:"addLogin,omitempty"`
+	RemoveLogin *string   `json:"removeLogin,omitempty"` // its name
+
 	SetNode      *Node         `json:"setNode,omitempty"`
 	AddNode      *Node         `json:"addNode,omitempty"`
 	RemoveNode   *RemoveNode   `json:"removeNode,omitempty"`
@@ -86,6 +89,10 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.removeNode(c.RemoveNode)
 	case c.Rekey != nil:
 		return s.rekey(c.Rekey)
+	case c.AddLogin != nil:
+		return s.addLogin(c.AddLogin)
+	case c.RemoveLogin != nil:
+		return s.removeLogin(*c.RemoveLogin)
 	case c.SetGlobals != nil:
 		next := s.clone()
 		next.Options = setOptions(s.Options, c.SetGlobals)

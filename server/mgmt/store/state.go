@@ -30,6 +30,8 @@ type State struct {
 	HeketiCluster HeketiCluster           `json:"heketiCluster,omitzero"`
 	HeketiNodes   map[string]HeketiNode   `json:"heketiNodes,omitempty"` // by UUID
 	Secrets       Secrets                 `json:"secrets,omitzero"`
+
+	Web Web `json:"web,omitzero"`
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+func loginCommands() []command {
+	return []command{
+		{pattern: "login authority",
+			help: "print the certificate by which HTTPS clients verify all nodes", run: (*cli).loginAuthority},
+		{pattern: "login create <NAME> [read-only]",
+			help: "make a token for the web page and the REST API", run: (*cli).loginCreate},
+		{pattern: "login list",
+			help: "list the logins", run: (*cli).loginList},
+		{pattern: "login revoke <NAME>",
+			help: "end a login on all nodes", run: (*cli).loginRevoke},
+	}
+}
+
+// loginCreate prints nothing but the token on standard output, for scripts.
+func (c *cli) loginCreate(ctx context.Context, args []string) error {
+	readOnly := len(args) == 2 && args[1] == "read-only"
+	if len(args) != 1 && !readOnly {
+		return usage{}
+	}
+	r, err := mgmt.LoginCreate.Call(ctx, c.conn, &mgmt.LoginReq{Name: args[0], ReadOnly: readOnly})
+	if done, err := c.report(r, err, func() error {
+		x := newXML(nil)
+		x.leaf("token", r.Token)
+		x.leaf("url", r.URL)
+		return x.print(c.stdout)
+	}); done {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("login create: failed: %w", err)
+	}
+	fmt.Fprintln(c.stdout, r.Token)
+	if r.URL == "" {
+		fmt.Fprintln(c.stderr, "The token is shown only this once. This node serves no web page; other nodes may.")
+	} else {
+		fmt.Fprintf(c.stderr, "The token is shown only this once. Log in with it at %s or any other node.\n", r.URL)
+	}
+	return nil
+}
+
+func (c *cli) loginList(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	list, err := mgmt.LoginList.Call(ctx, c.conn, nil)
+	if done, err := c.report(list, err, func() error {
+		x := newXML(nil)
+		x.open("logins")
+		for _, l := range list {
+			x.open("login")
+			x.leaf("name", l.Name)
+			x.leaf("readOnly", l.ReadOnly)
+			x.leaf("created", l.Created.Format(time.RFC3339))
+			x.close("login")
+		}
+		x.close("logins")
+		return x.print(c.stdout)
+	}); done {
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	const row = "%-24s %-10s %s\n"
+	fmt.Fprintf(c.stdout, row, "Name", "Access", "Created")
+	for _, l := range list {
+		access := "full"
+		if l.ReadOnly {
+			access = "read-only"
+		}
+		fmt.Fprintf(c.stdout, row, l.Name, access, l.Created.Local().Format(time.DateTime))
+	}
+	return nil
+}
+
+func (c *cli) loginRevoke(ctx context.Context, args []string) error {
+	if len(args) != 1 {
+		return usage{}
+	}
+	err := mgmt.LoginRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+	return c.plainly(nil, "login revoke: success", "login revoke: failed: ", err)
+}
+
+func (c *cli) loginAuthority(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	r, err := mgmt.LoginAuthority.Call(ctx, c.conn, nil)
+	if done, err := c.report(r, err, func() error {
+		x := newXML(nil)
+		x.leaf("certificate", r.Text)
+		return x.print(c.stdout)
+	}); done {
+		return err
+	}
+	if err == nil {
+		fmt.Fprint(c.stdout, r.Text)
+	}
+	return err
+}

@@ -1,0 +1,132 @@
+# Alerts for gofs. A job is a pool (prometheus.yml). Several nodes report the same set or volume, so each rule makes one
+# alert of them. Where they disagree about a set, the node that sees most counts: the other one is cut off.
+groups:
+  - name: gofs
+    rules:
+      - alert: GofsSetWithoutQuorum
+        expr: max by (job, volume, set) (gofs_set_quorum) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Files in set {{ $labels.set }} of volume {{ $labels.volume }} cannot be used."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsSplitBrain
+        expr: max by (job, volume) (gofs_volume_split_brain_entries) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has {{ $value }} entries in split-brain."
+          description: "gofs volume heal {{ $labels.volume }} info split-brain"
+
+      - alert: GofsPoolWithoutQuorum
+        expr: max by (job) (gofs_pool_quorum) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The configuration of the pool cannot be changed."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsPoolSilent
+        expr: max by (job) (up{job=~"gofs.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node answers Prometheus, so no other alert can fire."
+          description: "systemctl status gofsd, on any server"
+
+      - alert: GofsDiskFull
+        expr: min by (job, instance) (gofs_brick_bytes{state="free"} / ignoring (state) gofs_brick_bytes{state="total"}) < 0.03
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsDaemonSilent
+        expr: up{job=~"gofs.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus."
+          description: "systemctl status gofsd, on that server"
+
+      - alert: GofsPeerAway
+        expr: min by (job, hostname) (gofs_node_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.hostname }} is not connected with all others."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsCopiesMissing
+        expr: min by (job, volume, set) (gofs_set_copies_missing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Set {{ $labels.set }} of volume {{ $labels.volume }} lacks {{ $value }} of its bricks."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsHealingStalls
+        expr: max by (job, volume) (gofs_volume_heal_entries > 0 and delta(gofs_volume_heal_entries[15m]) >= 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The entries to heal in volume {{ $labels.volume }} do not become fewer."
+          description: "gofs volume heal {{ $labels.volume }} info"
+
+      - alert: GofsDiskNearlyFull
+        expr: min by (job, instance) (gofs_brick_bytes{state="free"} / ignoring (state) gofs_brick_bytes{state="total"}) < 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsInodesNearlyUsedUp
+        expr: min by (job, instance) (gofs_brick_inodes{state="free"} / ignoring (state) gofs_brick_inodes{state="total"}) < 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its inodes left."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsVolumeNearlyFull
+        expr: min by (job, volume) (gofs_volume_bytes{state="free"} / ignoring (state) gofs_volume_bytes{state="total"}) < 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has {{ $value | humanizePercentage }} left."
+          description: "gofs doctor names the cause, and the command that mends it."
+
+      - alert: GofsDevicesNearlyPromised
+        expr: sum by (job) (gofs_device_bytes{state="free"}) / sum by (job) (gofs_device_bytes{state="total"}) < 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "There will soon be no room for new volumes."
+          description: "gofs device add HOST:/DIRECTORY"
+
+      - alert: GofsCertificateEnds
+        expr: gofs_certificate_end_time_seconds - time() < 14 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of the web page of {{ $labels.instance }} ends within two weeks."
+          description: "Renew {{ $labels.file }}; it needs no restart."
+
+      - alert: GofsJobStands
+        expr: max by (job, volume, kind) (gofs_job_state{kind!="heal", state=~"waits|failed"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} of volume {{ $labels.volume }} does not go on."
+          description: "gofs job list"
+
+      - alert: GofsNeedsAPerson
+        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "gofs doctor finds {{ $labels.check }}."
+          description: "gofs doctor names the cause, and the command that mends it."

@@ -1,0 +1,9 @@
+# What Prometheus needs for a pool: one job, whose name begins with gofs, with all servers.
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  - job_name: gofs
+    scrape_interval: 30s
+    static_configs:
+      - targets: ["s1:24009", "s2:24009", "s3:24009"]

@@ -1,0 +1,139 @@
+package mgmt
+
+import "time"
+
+// How the pool is doing: what gofs doctor, the web page and the metrics show.
+var (
+	// PoolHealth asks all nodes, and says what is wrong.
+	PoolHealth = Method[HealthReq, *Health]{"doctor", Root}
+	// MemberHealth asks a node about itself and its bricks.
+	MemberHealth = Method[HealthReq, *NodeReport]{"peer health", Members}
+)
+
+// HealthReq asks how the pool is doing.
+type HealthReq struct {
+	// Fresh makes the nodes look now. Without it the answer may be some seconds old, in a pool with many bricks.
+	Fresh bool `json:"fresh,omitempty"`
+}
+
+// Health is the pool at one moment, as one node sees it.
+type Health struct {
+	Time     time.Time      `json:"time"`
+	Quorum   bool           `json:"quorum"`   // the configuration can be changed
+	Findings []Finding      `json:"findings"` // worst first
+	Nodes    []NodeHealth   `json:"nodes"`
+	Volumes  []VolumeHealth `json:"volumes"` // by name
+	Devices  []Device       `json:"devices"`
+	Jobs     []Job          `json:"jobs"` // without the parts of single nodes
+}
+
+// Severity says how bad a Finding is.
+type Severity string
+
+const (
+	Critical Severity = "critical" // programs or commands fail, or are about to
+	Warning  Severity = "warning"  // all works, and the next fault may end that
+	Notice   Severity = "notice"   // it mends itself, or may be meant so
+)
+
+// A Finding is one thing that is wrong.
+type Finding struct {
+	Severity Severity `json:"severity"`
+	Check    string   `json:"check"` // its kind, for programs: brick-down, split-brain, ...
+	Volume   string   `json:"volume,omitempty"`
+	Node     string   `json:"node,omitempty"` // its name
+	Problem  string   `json:"problem"`        // sentences for a person
+	Remedies []Remedy `json:"remedies"`       // at least one, in the order in which to try them
+}
+
+// A Remedy is a command that mends something. Words in capitals in it are to be filled in.
+type Remedy struct {
+	When    string `json:"when"`
+	Command string `json:"command"`
+}
+
+// NodeReport is what a node says of itself.
+type NodeReport struct {
+	Time        time.Time              `json:"time"`   // by its clock
+	Healer      bool                   `json:"healer"` // its heal daemon runs
+	Certificate *WebCertificate        `json:"certificate,omitempty"`
+	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
+	Mounts      map[string][]Mount     `json:"mounts"` // by volume
+}
+
+// WebCertificate is a certificate that the operator has given a node for its web page.
+type WebCertificate struct {
+	File string    `json:"file"`
+	Ends time.Time `json:"ends"`
+}
+
+// NodeHealth is a node. What follows Answers is known only if that is true.
+type NodeHealth struct {
+	Peer
+	Answers     bool            `json:"answers"`
+	Healer      bool            `json:"healer"`
+	Skew        time.Duration   `json:"skew,omitempty"` // by how much its clock is ahead, at least
+	Certificate *WebCertificate `json:"certificate,omitempty"`
+}
+
+// VolumeHealth is a volume.
+type VolumeHealth struct {
+	Name     string      `json:"name"`
+	Status   string      `json:"status"` // as in Volume
+	Replica  int         `json:"replica"`
+	Arbiter  int         `json:"arbiter"`
+	Size     uint64      `json:"size,omitempty"` // of a provisioned volume, in bytes
+	Total    uint64      `json:"total"`          // bytes: Size, or what its disks hold
+	Used     uint64      `json:"used"`           // bytes of Total
+	SelfHeal bool        `json:"selfHeal"`       // heal daemons work for it
+	Pending  int         `json:"pending"`        // entries to heal
+	Split    int         `json:"split"`          // of Pending: in split-brain
+	Sets     []SetHealth `json:"sets"`
+	Mounts   []Mount     `json:"mounts,omitempty"`
+
+	QuorumType  string `json:"-"` // the options of these names
+	QuorumCount string `json:"-"`
+}
+
+// SetHealth is a replica set, or one brick of a volume without copies.
+type SetHealth struct {
+	Number  int           `json:"number"`
+	Quorum  bool          `json:"quorum"`  // enough bricks serve for its files to be used
+	Missing int           `json:"missing"` // bricks that should serve and are not known to
+	Bricks  []BrickHealth `json:"bricks"`
+}
+
+// States of a BrickHealth.
+const (
+	BrickOnline  = "online"
+	BrickOffline = "offline"
+	BrickUnknown = "unknown" // its node does not answer
+	BrickStopped = "stopped" // its volume is not started
+	BrickReset   = "reset"   // between volume reset-brick start and commit
+	BrickJoining = "joining" // clients do not know it yet, or not any more
+)
+
+// BrickHealth is a brick.
+type BrickHealth struct {
+	Brick
+	State  string    `json:"state"`
+	Reason string    `json:"reason,omitempty"`
+	Room   Room      `json:"room,omitzero"`  // zero: not known
+	Used   uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
+	Heal   *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
+}
+
+// Room is what the filesystem below a brick holds.
+type Room struct {
+	Filesystem uint64 `json:"filesystem"` // tells those of one node apart
+	Total      uint64 `json:"total"`      // bytes
+	Free       uint64 `json:"free"`       // bytes
+	Inodes     uint64 `json:"inodes"`
+	FreeInodes uint64 `json:"freeInodes"`
+}
+
+// Mount is a process that is connected with a volume, and is no heal daemon.
+type Mount struct {
+	Process string `json:"process"` // HOST-PID, as it calls itself
+	Address string `json:"address"`
+}

@@ -1,0 +1,171 @@
+// Package doctor says what is wrong with a pool, and which command mends it. It is pure: facts in, findings out. The
+// command gofs doctor, the web page and the metrics all show what Examine has found; server/mgmt/health gathers the
+// facts.
+//
+// One cause gives one finding. Example: a node that is away is named once, and not again for each of its bricks.
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// checks are the values of Finding.Check. Findings of one severity come in this order.
+var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
+	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
+	"job-waits", "device-strays", "same-node", "two-copies", "versions"}
+
+// Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
+// findings, worst first.
+func Examine(h *mgmt.Health) {
+	e := &exam{Health: h}
+	h.Findings = []mgmt.Finding{}
+	for i := range h.Volumes {
+		if v := &h.Volumes[i]; v.Status == "Started" {
+			sumUp(v)
+			e.volume(v)
+		}
+	}
+	e.quorum()
+	e.nodes()
+	e.versions()
+	e.disks()
+	e.devices()
+	e.jobs()
+	severities := []mgmt.Severity{mgmt.Critical, mgmt.Warning, mgmt.Notice}
+	slices.SortStableFunc(h.Findings, func(a, b mgmt.Finding) int {
+		return cmp.Or(slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),
+			slices.Index(checks, a.Check)-slices.Index(checks, b.Check))
+	})
+}
+
+// sumUp derives the state of a started volume and its sets from that of the bricks.
+func sumUp(v *mgmt.VolumeHealth) {
+	v.Total = v.Size
+	counted := map[disk]bool{} // sets may share a disk
+	for i := range v.Sets {
+		set := &v.Sets[i]
+		judgeQuorum(v, set)
+		var pending, split int
+		var used uint64
+		for _, b := range set.Bricks {
+			if used = max(used, b.Used); b.Heal != nil { // each good copy lists the same entries
+				pending, split = max(pending, b.Heal.Total), max(split, b.Heal.Split)
+			}
+		}
+		v.Pending, v.Split = v.Pending+pending, v.Split+split
+		if v.Size > 0 {
+			v.Used += used
+		} else if b := fullest(set); !counted[diskOf(&b)] {
+			counted[diskOf(&b)] = true
+			v.Used, v.Total = v.Used+b.Room.Total-b.Room.Free, v.Total+b.Room.Total
+		}
+	}
+}
+
+// fullest is the brick that limits what a set can take. It is zero if no disk is known.
+func fullest(set *mgmt.SetHealth) (found mgmt.BrickHealth) {
+	for _, b := range set.Bricks {
+		if !b.Arbiter && b.Room.Total > 0 && (found.Room.Total == 0 || b.Room.Free < found.Room.Free) {
+			found = b
+		}
+	}
+	return found
+}
+
+// A disk is a filesystem of a node.
+type disk struct {
+	node       string
+	filesystem uint64
+}
+
+func diskOf(b *mgmt.BrickHealth) disk { return disk{b.NodeID, b.Room.Filesystem} }
+
+// judgeQuorum applies the clients' rule to the bricks that clients know.
+func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	var up changelog.Set
+	known, data := 0, false
+	for _, b := range set.Bricks {
+		if b.State == mgmt.BrickOnline {
+			up, data = up|changelog.Of(known), data || !b.Arbiter
+		}
+		if b.State != mgmt.BrickJoining {
+			known++
+		}
+	}
+	set.Missing = known - up.Len()
+	set.Quorum = known == 0 || data && quorumOf(v, known).Met(up)
+}
+
+// quorumOf is the rule for a set of n bricks.
+func quorumOf(v *mgmt.VolumeHealth, n int) changelog.Quorum {
+	q, err := changelog.ParseQuorum(v.QuorumType, v.QuorumCount, n)
+	switch {
+	case err == nil:
+		return q
+	case q.Count > n: // further bricks are joining
+		return changelog.Quorum{N: n, Type: changelog.QuorumFixed, Count: n}
+	}
+	return changelog.Quorum{N: n, Type: changelog.QuorumAuto} // fixed, and the count is not set yet
+}
+
+// An exam collects the findings of a Health.
+type exam struct{ *mgmt.Health }
+
+// about is the volume and the node that a finding concerns.
+type about struct{ volume, node string }
+
+func (e *exam) find(severity mgmt.Severity, check string, at about, problem string, remedies ...mgmt.Remedy) {
+	e.Findings = append(e.Findings, mgmt.Finding{Severity: severity, Check: check, Volume: at.volume, Node: at.node,
+		Problem: problem, Remedies: remedies})
+}
+
+// remedy puts words into a command. Commands are pasted into root's shell, so each word is quoted if it needs that.
+func remedy(when, command string, words ...string) mgmt.Remedy {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:/"
+	quoted := make([]any, len(words))
+	for i, w := range words {
+		if strings.Trim(w, plain) != "" {
+			w = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+		quoted[i] = w
+	}
+	return mgmt.Remedy{When: when, Command: fmt.Sprintf(command, quoted...)}
+}
+
+// count is "1 brick" or "2 bricks".
+func count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// some lists the first of names.
+func some(names []string) string {
+	const shown = 5
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}
+
+// fullness returns how many percent of total are used, and how bad that is; "": not at all.
+func fullness(used, total uint64) (int, mgmt.Severity) {
+	if total == 0 {
+		return 0, ""
+	}
+	switch percent := int(100 * float64(used) / float64(total)); {
+	case percent >= 97:
+		return percent, mgmt.Critical
+	case percent >= 90:
+		return percent, mgmt.Warning
+	default:
+		return percent, ""
+	}
+}

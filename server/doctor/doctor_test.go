@@ -1,0 +1,122 @@
+package doctor
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// A scene is a healthy pool of three nodes with one volume, and short ways to its parts.
+type scene struct {
+	*mgmt.Health
+	v *mgmt.VolumeHealth
+	b []mgmt.BrickHealth
+}
+
+func healthy() scene {
+	h := &mgmt.Health{Time: time.Unix(1e9, 0), Quorum: true}
+	var bricks []mgmt.BrickHealth
+	for _, host := range []string{"a", "b", "c"} {
+		h.Nodes = append(h.Nodes, mgmt.NodeHealth{Peer: mgmt.Peer{UUID: host, Host: host, Voter: true, Version: "1"},
+			Answers: true, Healer: true})
+		bricks = append(bricks, mgmt.BrickHealth{Brick: mgmt.Brick{Host: host, NodeID: host, Path: "/v"},
+			State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{}, Room: mgmt.Room{Total: 100, Free: 60}})
+	}
+	h.Volumes = []mgmt.VolumeHealth{{Name: "v", Status: "Started", Replica: 3, SelfHeal: true,
+		Sets: []mgmt.SetHealth{{Bricks: bricks}}}}
+	return scene{h, &h.Volumes[0], bricks}
+}
+
+func (s scene) away(i int) { s.Nodes[i].Answers, s.b[i].State = false, mgmt.BrickUnknown }
+
+func (s scene) twoDown() { s.b[0].State, s.b[1].State = mgmt.BrickOffline, mgmt.BrickOffline }
+
+func TestExamine(t *testing.T) {
+	const twoDown = "warning brick-down, warning brick-down"
+	tests := []struct {
+		name, want string
+		harm       func(scene)
+	}{
+		{"healthy", "", func(scene) {}},
+		{"stopped", "", func(s scene) { s.twoDown(); s.v.Status = "Stopped" }},
+		{"bricks join", "", func(s scene) { s.b[1].State, s.b[2].State = mgmt.BrickJoining, mgmt.BrickJoining }},
+		{"reset", "warning brick-down", func(s scene) { s.b[0].State = mgmt.BrickReset }},
+		{"two bricks", "critical set-quorum, " + twoDown, scene.twoDown},
+		{"one is enough", twoDown, func(s scene) { s.twoDown(); s.v.QuorumType = "none" }},
+		{"an arbiter is not", "critical set-quorum, " + twoDown,
+			func(s scene) { s.twoDown(); s.v.QuorumType, s.b[2].Arbiter = "none", true }},
+		{"a node is named once", "warning node-away",
+			func(s scene) { s.away(1); s.Devices = []mgmt.Device{{NodeID: "b", Problem: "away"}} }},
+		{"two nodes", "critical set-quorum, critical pool-quorum, warning node-away, warning node-away",
+			func(s scene) { s.away(1); s.away(2); s.Quorum = false }},
+		{"worst first", "critical split-brain, warning clock, notice heal-pending",
+			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
+		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
+		{"no healer", "warning healer-down", func(s scene) { s.b[0].Heal, s.Nodes[0].Healer = nil, false }},
+		{"no count", "notice heal-unknown", func(s scene) { s.b[0].Heal = nil }},
+		{"a disk is named once", "warning disk-full",
+			func(s scene) { s.b[0].Room.Free = 10; s.v.Sets = append(s.v.Sets, s.v.Sets[0]) }},
+		{"inodes", "critical disk-full", func(s scene) { s.b[0].Room.Inodes = 10 }},
+		{"size", "critical volume-full", func(s scene) { s.v.Size, s.b[1].Used = 10, 10 }},
+		{"two copies", "notice two-copies", func(s scene) { s.v.Replica, s.v.Sets[0].Bricks = 2, s.b[:2] }},
+		{"one node", "notice same-node", func(s scene) { s.b[2].NodeID = "a" }},
+		{"versions", "notice versions", func(s scene) { s.Nodes[2].Version = "2" }},
+		{"certificates", "critical certificate, warning certificate", func(s scene) {
+			for i, days := range []int{30, 3, -1} {
+				s.Nodes[i].Certificate = &mgmt.WebCertificate{Ends: s.Time.AddDate(0, 0, days)}
+			}
+		}},
+		{"device", "warning device-unusable, notice device-strays",
+			func(s scene) { s.Devices = []mgmt.Device{{NodeID: "a", Problem: "gone", Strays: []string{"/x"}}} }},
+		{"jobs", "warning job-failed, notice job-waits", func(s scene) {
+			s.Jobs = []mgmt.Job{{Kind: "drain", Bricks: []string{"a:/%d"}, State: mgmt.RebalanceCompleted},
+				{Kind: "rebalance", State: mgmt.RebalanceFailed}, {Kind: "rebalance", State: mgmt.RebalanceCompleted}}
+		}},
+	}
+	all := ""
+	for _, test := range tests {
+		s := healthy()
+		test.harm(s)
+		Examine(s.Health)
+		var found []string
+		for _, f := range s.Findings {
+			found = append(found, string(f.Severity)+" "+f.Check)
+			if len(f.Remedies) == 0 {
+				t.Errorf("%s: %s has no remedy", test.name, f.Check)
+			}
+			for _, r := range f.Remedies {
+				if strings.Contains(r.Command, "%!") {
+					t.Errorf("%s: %s", test.name, r.Command)
+				}
+			}
+		}
+		if got := strings.Join(found, ", "); got != test.want {
+			t.Errorf("%s: found %q, want %q", test.name, got, test.want)
+		}
+		all += test.want
+	}
+	for _, check := range checks {
+		if !strings.Contains(all, check) {
+			t.Errorf("no test finds %s", check)
+		}
+	}
+}
+
+func TestSetsOnOneDiskCountOnce(t *testing.T) {
+	s := healthy()
+	s.v.Sets = append(s.v.Sets, s.v.Sets[0])
+	if Examine(s.Health); s.v.Total != 100 || s.v.Used != 40 {
+		t.Errorf("%d of %d bytes are used, want 40 of 100", s.v.Used, s.v.Total)
+	}
+}
+
+func TestRemediesCanBePasted(t *testing.T) {
+	const path = "a:/b;echo$(echo x)'y"
+	out, err := exec.Command("sh", "-c", remedy("", "echo %s", path).Command).Output()
+	if string(out) != path+"\n" {
+		t.Errorf("the shell makes %q of %q: %v", out, path, err)
+	}
+}

@@ -1,0 +1,181 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+const (
+	// mostSkew is how far clocks may differ. The times of files come from them.
+	mostSkew = 10 * time.Second
+	// renewal is how long before its end a certificate is warned of.
+	renewal = 14 * 24 * time.Hour
+)
+
+// bricks yields all bricks with their volumes.
+func (e *exam) bricks(yield func(*mgmt.VolumeHealth, *mgmt.BrickHealth) bool) {
+	for i := range e.Volumes {
+		for _, set := range e.Volumes[i].Sets {
+			for k := range set.Bricks {
+				if !yield(&e.Volumes[i], &set.Bricks[k]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func startDaemon(host string) mgmt.Remedy { return remedy("On "+host, "systemctl restart gofsd") }
+
+func (e *exam) quorum() {
+	if e.Quorum {
+		return
+	}
+	var away []string
+	for _, n := range e.Nodes {
+		if n.Voter && !n.Answers {
+			away = append(away, n.Host)
+		}
+	}
+	remedies := []mgmt.Remedy{remedy("An election takes some seconds; then look again", "gofs doctor")}
+	if away != nil {
+		remedies = []mgmt.Remedy{startDaemon(some(away)),
+			remedy("Only if they are gone for good, never for a cut in the network", "gofs cluster recover")}
+	}
+	e.find(mgmt.Critical, "pool-quorum", about{},
+		"The pool has no majority: its configuration cannot be changed. Bricks and mounts go on.", remedies...)
+}
+
+func (e *exam) nodes() {
+	bricks := map[string]int{}
+	uncounted := map[string][]string{} // by node: volumes of which it does not know what is to be healed
+	for v, b := range e.bricks {
+		bricks[b.NodeID]++
+		if v.SelfHeal && b.State == mgmt.BrickOnline && b.Heal == nil {
+			uncounted[b.NodeID] = append(uncounted[b.NodeID], v.Name)
+		}
+	}
+	for i := range e.Nodes {
+		n := &e.Nodes[i]
+		if !n.Answers {
+			e.away(n, bricks[n.UUID])
+			continue
+		}
+		e.healer(n, slices.Compact(uncounted[n.UUID]))
+		e.certificate(n)
+		if n.Skew.Abs() > mostSkew {
+			e.find(mgmt.Warning, "clock", about{node: n.Host},
+				fmt.Sprintf("The clock of %s differs from this node's by %v.", n.Host, n.Skew.Abs().Round(time.Second)),
+				remedy("On both", "timedatectl set-ntp true"))
+		}
+	}
+}
+
+func (e *exam) away(n *mgmt.NodeHealth, bricks int) {
+	problem := "Node " + n.Host + " does not answer"
+	if since, err := time.Parse(time.RFC3339, n.Since); err == nil && !n.Connected {
+		problem = "Node " + n.Host + " has been away since " + since.Format(time.DateTime+" MST")
+	}
+	remedies := []mgmt.Remedy{startDaemon(n.Host)}
+	gone := "If it is gone for good"
+	if bricks > 0 {
+		problem += "; it has " + count(bricks, "brick", "bricks")
+		remedies = append(remedies, replaceBrick(gone+", for each of its bricks", "VOLUME", n.Host+":PATH"))
+		gone = "Then"
+	}
+	remedies = append(remedies, remedy(gone, "gofs peer detach %s force", n.Host))
+	e.find(mgmt.Warning, "node-away", about{node: n.Host}, problem+".", remedies...)
+}
+
+// healer explains why a node does not know what is to be healed in volumes.
+func (e *exam) healer(n *mgmt.NodeHealth, volumes []string) {
+	switch at := (about{node: n.Host}); {
+	case len(volumes) == 0:
+	case !n.Healer:
+		e.find(mgmt.Warning, "healer-down", at, "The heal daemon of "+n.Host+" does not run.", startDaemon(n.Host))
+	default:
+		e.find(mgmt.Notice, "heal-unknown", at,
+			fmt.Sprintf("%s has not counted in time what is to be healed in %s.", n.Host, some(volumes)),
+			remedy("Wait for the count", "gofs volume heal %s info summary", volumes[0]))
+	}
+}
+
+func (e *exam) certificate(n *mgmt.NodeHealth) {
+	c := n.Certificate
+	if c == nil || c.Ends.Sub(e.Time) > renewal {
+		return
+	}
+	severity, ends := mgmt.Warning, "ends"
+	if c.Ends.Before(e.Time) {
+		severity, ends = mgmt.Critical, "ended"
+	}
+	e.find(severity, "certificate", about{node: n.Host},
+		fmt.Sprintf("The certificate of the web page of %s %s on %s.", n.Host, ends, c.Ends.Format(time.DateOnly)),
+		remedy("On "+n.Host+"; it needs no restart", "cp NEW-CERTIFICATE %s", c.File))
+}
+
+func (e *exam) versions() {
+	hosts := map[string][]string{}
+	for _, n := range e.Nodes {
+		if n.Version != "" {
+			hosts[n.Version] = append(hosts[n.Version], n.Host)
+		}
+	}
+	if len(hosts) < 2 {
+		return
+	}
+	problem := "The nodes run different versions."
+	for _, version := range slices.Sorted(maps.Keys(hosts)) {
+		problem += fmt.Sprintf(" %s: %s.", version, some(hosts[version]))
+	}
+	e.find(mgmt.Notice, "versions", about{}, problem,
+		remedy("On one node after the other, after installing the newest", "systemctl restart gofsd gofs-bricks"))
+}
+
+// disks names each filesystem that is nearly full once, however many bricks it has.
+func (e *exam) disks() {
+	seen := map[disk]bool{}
+	for v, b := range e.bricks {
+		r, what := b.Room, "space"
+		percent, severity := fullness(r.Total-r.Free, r.Total)
+		if p, s := fullness(r.Inodes-r.FreeInodes, r.Inodes); p > percent {
+			percent, severity, what = p, s, "inodes"
+		}
+		if severity == "" || seen[diskOf(b)] {
+			continue
+		}
+		seen[diskOf(b)] = true
+		remedies := []mgmt.Remedy{remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name),
+			remedy("Then spread the files", "gofs volume rebalance %s start", v.Name)}
+		if v.Size > 0 {
+			remedies = []mgmt.Remedy{remedy("On "+b.Host+", find the disk to enlarge or clear", "df -h %s", b.Path)}
+		}
+		e.find(severity, "disk-full", about{v.Name, b.Host},
+			fmt.Sprintf("The disk below %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
+	}
+}
+
+func (e *exam) devices() {
+	answers := map[string]bool{}
+	for _, n := range e.Nodes {
+		answers[n.UUID] = n.Answers
+	}
+	for _, d := range e.Devices {
+		name, at := d.Host+":"+d.Path, about{node: d.Host}
+		if d.Problem != "" && answers[d.NodeID] {
+			e.find(mgmt.Warning, "device-unusable", at, fmt.Sprintf("Device %s cannot be used: %s.", name, d.Problem),
+				remedy("On "+d.Host+", if its disk is not mounted", "mount -a"),
+				remedy("If its disk is lost", "gofs device drain %s", name),
+				remedy("Then", "gofs device remove %s force", name))
+		}
+		if len(d.Strays) > 0 {
+			e.find(mgmt.Notice, "device-strays", at,
+				fmt.Sprintf("Device %s holds bricks that the pool does not know: %s.", name, some(d.Strays)),
+				remedy("On "+d.Host+", look at each before you remove it", "ls -lR %s", d.Strays[0]))
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// volume examines a started volume.
+func (e *exam) volume(v *mgmt.VolumeHealth) {
+	for i := range v.Sets {
+		set := &v.Sets[i]
+		e.setQuorum(v, set)
+		e.sameNode(v, set)
+		for k := range set.Bricks {
+			e.brick(v, &set.Bricks[k])
+		}
+	}
+	e.healing(v)
+	at := about{volume: v.Name}
+	if percent, severity := fullness(v.Used, v.Size); severity != "" {
+		e.find(severity, "volume-full", at, fmt.Sprintf("Volume %s has used %d%% of its size.", v.Name, percent),
+			remedy("Raise the size", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)))
+	}
+	if v.Replica == 2 && quorumOf(v, 2).Divides() {
+		e.find(mgmt.Notice, "two-copies", at,
+			fmt.Sprintf("Volume %s has two copies and no arbiter: a cut in the network can cause split-brain.", v.Name),
+			remedy("Add an arbiter to each set", "gofs volume add-brick %s replica 3 arbiter 1 NEW-BRICK...", v.Name))
+	}
+}
+
+func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	if set.Quorum {
+		return
+	}
+	var missing []string
+	var remedies []mgmt.Remedy
+	outcome := "cannot be used"
+	for _, b := range set.Bricks {
+		r := remedy("Start the bricks", "gofs volume start %s force", v.Name)
+		switch b.State {
+		case mgmt.BrickOnline, mgmt.BrickJoining:
+			continue
+		case mgmt.BrickUnknown:
+			r, outcome = startDaemon(b.Host), "are probably out of reach" // bricks outlive their daemon
+		}
+		missing = append(missing, b.Name())
+		if !slices.Contains(remedies, r) {
+			remedies = append(remedies, r)
+		}
+	}
+	if remedies == nil {
+		return // only an arbiter is known so far
+	}
+	e.find(mgmt.Critical, "set-quorum", about{volume: v.Name},
+		fmt.Sprintf("Files of volume %s %s: set %d has no quorum without %s.", v.Name, outcome, set.Number,
+			some(missing)), remedies...)
+}
+
+func (e *exam) sameNode(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	for i, b := range set.Bricks {
+		if slices.ContainsFunc(set.Bricks[:i], func(a mgmt.BrickHealth) bool { return a.NodeID == b.NodeID }) {
+			e.find(mgmt.Notice, "same-node", about{v.Name, b.Host},
+				fmt.Sprintf("Set %d of volume %s has several copies on %s: they fail together.", set.Number, v.Name,
+					b.Host),
+				replaceBrick("Move one to another node", v.Name, b.Name()))
+			return
+		}
+	}
+}
+
+func replaceBrick(when, volume, brick string) mgmt.Remedy {
+	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick)
+}
+
+func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
+	var remedies []mgmt.Remedy
+	switch b.State {
+	case mgmt.BrickReset:
+		remedies = append(remedies, remedy("When its disk is ready",
+			"gofs volume reset-brick %s %s %s commit force", v.Name, b.Name(), b.Name()))
+	case mgmt.BrickOffline:
+		remedies = append(remedies, remedy("When its disk is in order", "gofs volume start %s force", v.Name))
+		if v.Replica > 1 {
+			remedies = append(remedies, replaceBrick("If its disk is lost", v.Name, b.Name()))
+		}
+	default:
+		return
+	}
+	reason := strings.TrimSuffix(cmp.Or(b.Reason, "it is not running"), ".")
+	e.find(mgmt.Warning, "brick-down", about{v.Name, b.Host},
+		fmt.Sprintf("Brick %s of volume %s is offline: %s.", b.Name(), v.Name, reason), remedies...)
+}
+
+func (e *exam) healing(v *mgmt.VolumeHealth) {
+	at := about{volume: v.Name}
+	if v.Split > 0 {
+		e.find(mgmt.Critical, "split-brain", at,
+			fmt.Sprintf("Volume %s has %s in split-brain: programs get I/O errors there.", v.Name,
+				count(v.Split, "entry", "entries")),
+			remedy("List them", "gofs volume heal %s info split-brain", v.Name),
+			remedy("Choose a version, and keep the other beside it",
+				"gofs volume heal %s split-brain keep-both BRICK FILE", v.Name))
+	}
+	if v.Pending == v.Split {
+		return
+	}
+	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending-v.Split, "entry", "entries"))
+	if v.SelfHeal {
+		e.find(mgmt.Notice, "heal-pending", at, problem+".",
+			remedy("It heals by itself while its bricks are online; follow that", "gofs volume heal %s watch", v.Name))
+	} else {
+		e.find(mgmt.Warning, "heal-off", at, problem+", and healing is switched off.",
+			remedy("Switch it on", "gofs volume heal %s enable", v.Name))
+	}
+}
+
+func (e *exam) jobs() {
+	for _, j := range e.Jobs {
+		at, job := about{volume: j.Volume}, fmt.Sprintf("The %s of volume %s", j.Kind, j.Volume)
+		command, words := "gofs volume rebalance %s", []string{j.Volume}
+		if j.Kind == string(mgmt.Drain) {
+			command = "gofs volume remove-brick %s" + strings.Repeat(" %s", len(j.Bricks))
+			words = append(words, j.Bricks...)
+		}
+		status := remedy("See the details", command+" status", words...)
+		if j.Kind == string(mgmt.FixLayout) {
+			command += " fix-layout"
+		}
+		switch {
+		case j.State == mgmt.RebalanceFailed, j.State == mgmt.RebalanceCompleted && j.Total.Failed > 0:
+			e.find(mgmt.Warning, "job-failed", at, job+" has not done all its work.", status,
+				remedy("Begin again", command+" start", words...))
+		case j.State == mgmt.RebalanceWaits:
+			e.find(mgmt.Notice, "job-waits", at, job+" waits: "+j.Waiting+".", status)
+		case j.State == mgmt.RebalancePaused:
+			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
+				remedy("Go on", "gofs volume rebalance %s resume", j.Volume))
+		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
+			e.find(mgmt.Notice, "job-waits", at, job+" is complete.",
+				remedy("Take the bricks out", command+" commit", words...))
+		}
+	}
+}

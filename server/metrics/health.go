@@ -1,0 +1,85 @@
+package metrics
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// What a node shows of the whole pool. Several nodes show the same, so that it is known while some are away.
+var (
+	poolQuorum = desc("pool_quorum", "Whether the pool's configuration can be changed from this node.")
+	poolNodes  = desc("pool_nodes", "Nodes of the pool.")
+	nodesAway  = desc("pool_nodes_away", "Nodes that do not answer this one.")
+	findings   = desc("findings", "What gofs doctor finds.", "severity", "check")
+	certEnd    = desc("certificate_end_time_seconds", "When the operator's certificate ends, Unix time.", "file")
+	deviceRoom = desc("device_bytes", "What a device of this node can promise to volumes.", "device", "state")
+
+	healPending = desc("volume_heal_entries", "Entries that are to be healed.", "volume")
+	splitBrain  = desc("volume_split_brain_entries", "Entries in split-brain.", "volume")
+	volumeBytes = desc("volume_bytes", "Room of a volume: its size, or what its disks hold.", "volume", "state")
+	setQuorum   = desc("set_quorum", "Whether enough bricks of a set serve for its files to be used.", "volume", "set")
+	setMissing  = desc("set_copies_missing", "Bricks of a set that are not known to serve.", "volume", "set")
+
+	jobState    = desc("job_state", "1 for the state of a rebalance, drain or healing.", "volume", "kind", "state")
+	jobTimeLeft = desc("job_left_seconds", "How long a job will take, if that is known.", "volume", "kind")
+)
+
+// health shows the pool as the node with UUID self sees it.
+func (s sink) health(h *mgmt.Health, self string) {
+	s.gauge(poolQuorum, truth(h.Quorum))
+	away := 0.0
+	for _, n := range h.Nodes {
+		away += truth(!n.Answers)
+		if n.UUID == self && n.Certificate != nil {
+			s.gauge(certEnd, float64(n.Certificate.Ends.Unix()), n.Certificate.File)
+		}
+	}
+	s.gauge(poolNodes, float64(len(h.Nodes)))
+	s.gauge(nodesAway, away)
+	counts := map[[2]string]float64{}
+	for _, f := range h.Findings {
+		counts[[2]string{string(f.Severity), f.Check}]++
+	}
+	for labels, n := range counts {
+		s.gauge(findings, n, labels[:]...)
+	}
+	for _, d := range h.Devices {
+		if d.NodeID == self {
+			s.gauge(deviceRoom, float64(d.Size), d.Host+":"+d.Path, "total")
+			s.gauge(deviceRoom, float64(d.Free), d.Host+":"+d.Path, "free")
+		}
+	}
+	for i := range h.Volumes {
+		if h.Volumes[i].Status == "Started" {
+			s.volumeHealth(&h.Volumes[i], self)
+		}
+	}
+	for _, j := range h.Jobs {
+		s.gauge(jobState, 1, j.Volume, j.Kind, string(j.State))
+		if j.Total.Left > 0 {
+			s.gauge(jobTimeLeft, j.Total.Left.Seconds(), j.Volume, j.Kind)
+		}
+	}
+}
+
+// volumeHealth shows the sets that have a brick on this node: all sets on all nodes would be too many series. A set
+// without quorum is shown by all, as its own nodes may be away.
+func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
+	concerned := false
+	for _, set := range v.Sets {
+		here := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.NodeID == self })
+		concerned = concerned || here
+		if here || !set.Quorum {
+			s.gauge(setQuorum, truth(set.Quorum), v.Name, strconv.Itoa(set.Number))
+			s.gauge(setMissing, float64(set.Missing), v.Name, strconv.Itoa(set.Number))
+		}
+	}
+	if concerned {
+		s.gauge(healPending, float64(v.Pending), v.Name)
+		s.gauge(splitBrain, float64(v.Split), v.Name)
+		s.gauge(volumeBytes, float64(v.Total), v.Name, "total")
+		s.gauge(volumeBytes, float64(v.Total-min(v.Used, v.Total)), v.Name, "free")
+	}
+}

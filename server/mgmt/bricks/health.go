@@ -1,0 +1,70 @@
+package bricks
+
+import (
+	"context"
+	"net"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// Health looks at this node's bricks of a started volume, and lists the mounts of each. A frozen brick takes
+// AnswerTime, and counts as offline. If ctx ends first, the supervisor's last knowledge counts.
+func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickHealth, mounts []mgmt.Mount) {
+	for _, a := range b.Ask(ctx, v, mgmt.AskStatus.Question(v.Name, "", &mgmt.None{})) {
+		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: roomOf(a.Path)}
+		online := false
+		switch status, err := mgmt.AskStatus.Read(&a); {
+		case err == nil:
+			online, h.Reason, h.Used = status.Serving, status.Reason, status.Used
+			mounts = append(mounts, mountsAmong(status.Clients, v.Name)...)
+		case a.Silent && ctx.Err() == nil:
+			h.Reason = a.Error
+		default:
+			known := b.procs.State(ctx, a.Path)
+			online, h.Reason = known.Online, known.Reason
+		}
+		if why := b.whyStopped(v, a.ID); why != "" {
+			h.Reason = why
+		} else if !b.mayRun(v) {
+			h.Reason = "its node has lost the server quorum"
+		}
+		if online {
+			h.State = mgmt.BrickOnline
+		}
+		out = append(out, h)
+	}
+	return out, mounts
+}
+
+// mountsAmong leaves heal daemons and rebalances out. Mounts call themselves HOST-PID-VOLUME-client-N.
+func mountsAmong(clients []mgmt.ClientInfo, volume string) (out []mgmt.Mount) {
+	for _, c := range clients {
+		m := mgmt.Mount{Process: c.Name, Address: c.Addr}
+		if at := strings.LastIndex(c.Name, "-"+volume+"-client-"); at > 0 {
+			m.Process = c.Name[:at]
+		}
+		if host, _, err := net.SplitHostPort(c.Addr); err == nil {
+			m.Address = host
+		}
+		if c.Mount {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// roomOf is the part of DiskOf that is cheap enough for thousands of bricks. It is zero if dir cannot be had.
+func roomOf(dir string) mgmt.Room {
+	var fs unix.Statfs_t
+	var st unix.Stat_t
+	if unix.Statfs(dir, &fs) != nil || unix.Stat(dir, &st) != nil {
+		return mgmt.Room{}
+	}
+	size := uint64(fs.Bsize)
+	return mgmt.Room{Filesystem: st.Dev, Total: fs.Blocks * size, Free: min(fs.Bfree, fs.Blocks) * size,
+		Inodes: fs.Files, FreeInodes: min(fs.Ffree, fs.Files)}
+}

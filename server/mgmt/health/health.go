@@ -1,0 +1,160 @@
+// Package health gathers the facts about a pool that package doctor judges. It asks each node once, however many
+// volumes there are, and only when a command, a page or Prometheus asks.
+package health
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/server/mgmt/volumes"
+)
+
+// Config names the parts of the daemon that know the facts.
+type Config struct {
+	Pool    *pool.Pool
+	Bricks  *bricks.Bricks
+	Volumes *volumes.Volumes
+	Routes  mgmt.Routes
+	// Certificate returns the operator's certificate of this node's web page; nil: there is none.
+	Certificate func() *mgmt.WebCertificate
+}
+
+// A gatherer answers the questions about health.
+type gatherer struct {
+	Config
+	own   recent
+	paces paces
+}
+
+// Handle adds the questions about health to cfg.Routes.
+func Handle(cfg Config) {
+	g := &gatherer{Config: cfg, own: recent{turn: make(chan struct{}, 1)}}
+	mgmt.PoolHealth.Handle(cfg.Routes, g.health)
+	mgmt.MemberHealth.Handle(cfg.Routes, g.report)
+}
+
+// health answers mgmt.PoolHealth.
+func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health, error) {
+	s := g.Pool.State()
+	h := &mgmt.Health{Time: time.Now(), Volumes: []mgmt.VolumeHealth{}, Devices: []mgmt.Device{}}
+	var reports map[string]*mgmt.NodeReport
+	var wg sync.WaitGroup
+	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })
+	wg.Go(func() { h.Jobs = g.jobs(ctx, s) })
+	surveying, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
+	wg.Wait()
+	if err := cmp.Or(ctx.Err(), err); err != nil { // after the end of ctx all nodes seem to be away
+		return nil, err
+	}
+	h.Quorum, h.Devices = g.Pool.Led(), append(h.Devices, devices...)
+	for _, name := range s.Names() {
+		h.Volumes = append(h.Volumes, describe(s.Volumes[name], reports))
+	}
+	doctor.Examine(h)
+	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
+	return h, nil
+}
+
+// nodes asks the nodes that are connected. The reports are by UUID.
+func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHealth, map[string]*mgmt.NodeReport) {
+	peers := g.Pool.List()
+	slices.SortFunc(peers, func(a, b mgmt.Peer) int { return strings.Compare(a.Host, b.Host) })
+	var connected []string
+	for _, p := range peers {
+		if p.Connected || p.Self {
+			connected = append(connected, p.UUID)
+		}
+	}
+	asked := time.Now()
+	reports, _ := pool.Each(ctx, g.Pool, connected, reportTime+pool.Attempt, mgmt.MemberHealth, q)
+	answered := time.Now()
+	var out []mgmt.NodeHealth
+	for _, p := range peers {
+		n := mgmt.NodeHealth{Peer: p}
+		if r := reports[p.UUID]; r != nil {
+			n.Answers, n.Healer, n.Certificate = true, r.Healer, r.Certificate
+			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
+		}
+		out = append(out, n)
+	}
+	return out, reports
+}
+
+// jobs lists the rebalances and drains.
+func (g *gatherer) jobs(ctx context.Context, s *store.State) []mgmt.Job {
+	out := []mgmt.Job{}
+	for _, name := range s.Names() {
+		if j := g.Volumes.Job(ctx, s.Volumes[name]); j != nil && !j.DryRun {
+			j.Nodes = nil
+			out = append(out, *j)
+		}
+	}
+	return out
+}
+
+// describe puts what the nodes have reported of a volume into the order of its bricks.
+func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeHealth {
+	h := mgmt.VolumeHealth{Name: v.Name, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
+		SelfHeal: volfiles.Healed(v)}
+	if v.Provision != nil {
+		h.Size = v.Size()
+	}
+	h.QuorumType, _ = v.Option("cluster.quorum-type")
+	h.QuorumCount, _ = v.Option("cluster.quorum-count")
+	numbers := v.SetNumbers()
+	for i, b := range v.Bricks {
+		if i%v.Replica == 0 {
+			h.Sets = append(h.Sets, mgmt.SetHealth{Number: len(h.Sets)})
+		}
+		set := &h.Sets[i/v.Replica]
+		if v.Replica > 1 {
+			set.Number = numbers[i/v.Replica]
+		}
+		set.Bricks = append(set.Bricks, describeBrick(v, i, reports[b.Node]))
+		if r := reports[b.Node]; r != nil {
+			h.Mounts = append(h.Mounts, r.Mounts[v.Name]...)
+		}
+	}
+	h.Mounts = distinct(h.Mounts)
+	return h
+}
+
+// describeBrick is brick i of v. r is its node's report; nil: there is none.
+func describeBrick(v *store.Volume, i int, r *mgmt.NodeReport) mgmt.BrickHealth {
+	b := &v.Bricks[i]
+	h := mgmt.BrickHealth{State: mgmt.BrickUnknown}
+	if r != nil {
+		var known bool
+		if h, known = r.Bricks[b.Path]; !known {
+			h.State = mgmt.BrickJoining // it is newer than the report
+		}
+	}
+	h.Brick = bricks.Describe(v, i)
+	switch {
+	case v.Status != store.Started:
+		h.State = mgmt.BrickStopped
+	case b.Hidden():
+		h.State = mgmt.BrickJoining
+	case b.Held == store.HeldReset:
+		h.State = mgmt.BrickReset
+	}
+	return h
+}
+
+// distinct names each process once: it is connected with every brick.
+func distinct(mounts []mgmt.Mount) []mgmt.Mount {
+	slices.SortStableFunc(mounts, func(a, b mgmt.Mount) int { return strings.Compare(a.Process, b.Process) })
+	return slices.CompactFunc(mounts, func(a, b mgmt.Mount) bool { return a.Process == b.Process })
+}

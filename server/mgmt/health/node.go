@@ -1,0 +1,124 @@
+package health
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+const (
+	// lookTime is how long a node may ask its bricks and its heal daemon. A frozen brick must be noticed within it.
+	lookTime = bricks.AnswerTime + time.Second
+	// reportTime is how long a report may take: another look may have just begun.
+	reportTime = 2*lookTime + time.Second
+	// atOnce is how many volumes are looked at at the same time.
+	atOnce = 16
+	// reuse is for how many times its cost a report is used again. So open pages take a tenth of a node's time at most.
+	reuse = 10
+)
+
+// recent is a node's last report.
+type recent struct {
+	turn   chan struct{} // a lock that can be given up on; it guards the rest
+	report *mgmt.NodeReport
+	began  time.Time
+	stale  time.Time
+}
+
+// get returns the last report if it will do, else what look finds.
+func (r *recent) get(ctx context.Context, fresh bool, look func() *mgmt.NodeReport) (*mgmt.NodeReport, error) {
+	asked := time.Now()
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if r.began.Before(asked) && (fresh || r.stale.Before(asked)) {
+		r.began = time.Now()
+		r.report = look()
+		r.stale = r.began.Add(reuse * min(time.Since(r.began), lookTime))
+	}
+	return r.report, nil
+}
+
+// report answers mgmt.MemberHealth.
+func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	// Other callers get this report too, so a caller that goes away must not cut it short.
+	last, err := g.own.get(ctx, q.Fresh, func() *mgmt.NodeReport { return g.look(context.WithoutCancel(ctx)) })
+	if err != nil {
+		return nil, err
+	}
+	r := *last
+	r.Time = time.Now()
+	return &r, nil
+}
+
+// look asks this node's bricks, and meanwhile its heal daemon: either may be frozen.
+func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
+	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	defer cancel()
+	s := g.Pool.State()
+	r := &mgmt.NodeReport{Certificate: g.Certificate(), Bricks: map[string]mgmt.BrickHealth{},
+		Mounts: map[string][]mgmt.Mount{}}
+	var pending map[string]*mgmt.HealInfo
+	var wg sync.WaitGroup
+	wg.Go(func() { r.Healer, pending = g.Bricks.Healer(ctx).Online, g.pending(ctx, s) })
+	var mu sync.Mutex // guards the maps of r
+	eachStarted(s, func(v *store.Volume) {
+		found, mounts := g.Bricks.Health(ctx, v)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, b := range found {
+			r.Bricks[b.Path] = b
+		}
+		if mounts != nil {
+			r.Mounts[v.Name] = distinct(mounts)
+		}
+	})
+	wg.Wait()
+	for path, b := range r.Bricks {
+		b.Heal = pending[path]
+		r.Bricks[path] = b
+	}
+	return r
+}
+
+// pending counts what is to be healed, by the paths of this node's bricks.
+func (g *gatherer) pending(ctx context.Context, s *store.State) map[string]*mgmt.HealInfo {
+	var mu sync.Mutex // guards out
+	out := map[string]*mgmt.HealInfo{}
+	eachStarted(s, func(v *store.Volume) {
+		if v.Replica < 2 || ctx.Err() != nil {
+			return
+		}
+		for _, a := range g.Bricks.Ask(ctx, v, mgmt.AskHealInfo.Question(v.Name, "", &mgmt.HealInfoAsk{})) {
+			if info, err := mgmt.AskHealInfo.Read(&a); err == nil {
+				mu.Lock()
+				out[a.Path] = info
+				mu.Unlock()
+			}
+		}
+	})
+	return out
+}
+
+// eachStarted calls do for the started volumes, for several at once.
+func eachStarted(s *store.State, do func(*store.Volume)) {
+	var group errgroup.Group
+	group.SetLimit(atOnce)
+	for _, v := range s.Volumes {
+		if v.Status == store.Started {
+			group.Go(func() error { do(v); return nil })
+		}
+	}
+	group.Wait()
+}

@@ -1,0 +1,60 @@
+package store
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// Web is what all nodes need to serve the web page and the REST API. It comes with the first login and goes with the
+// last one. So revoking all logins replaces a key that a stolen server had.
+type Web struct {
+	Key    []byte  `json:"key"`    // the secret from which the nodes make their HTTPS certificates
+	Logins []Login `json:"logins"` // by name
+}
+
+// A Login is a named token.
+type Login struct {
+	Name     string    `json:"name"`
+	Hash     []byte    `json:"hash"` // SHA-256 of the token's secret
+	ReadOnly bool      `json:"readOnly,omitempty"`
+	Created  time.Time `json:"created"`
+}
+
+// AddLogin adds a login.
+type AddLogin struct {
+	Login
+	Key []byte `json:"key"` // becomes Web.Key if the login is the first
+}
+
+func (w *Web) find(name string) (int, bool) {
+	return slices.BinarySearchFunc(w.Logins, name, func(l Login, n string) int { return strings.Compare(l.Name, n) })
+}
+
+func (s *State) addLogin(c *AddLogin) (*State, error) {
+	if !ValidClient(c.Name) {
+		return nil, refuse("%q cannot be the name of a login; use up to 64 letters, digits and . - _", c.Name)
+	}
+	i, exists := s.Web.find(c.Name)
+	if exists {
+		return nil, refuse("login %s exists; 'gofs login revoke %[1]s' makes room for a new one", c.Name)
+	}
+	next := s.clone()
+	next.Web.Logins = slices.Insert(slices.Clone(s.Web.Logins), i, c.Login)
+	if next.Web.Key == nil {
+		next.Web.Key = c.Key
+	}
+	return next, nil
+}
+
+func (s *State) removeLogin(name string) (*State, error) {
+	i, exists := s.Web.find(name)
+	if !exists {
+		return nil, refuse("there is no login %q; 'gofs login list' shows them", name)
+	}
+	next := s.clone()
+	if next.Web.Logins = slices.Delete(slices.Clone(s.Web.Logins), i, i+1); len(next.Web.Logins) == 0 {
+		next.Web = Web{}
+	}
+	return next, nil
+}

@@ -1,0 +1,146 @@
+package mgmt
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/pem"
+	"net"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/rest"
+	"github.com/gofs/gofs/server/mgmt/health"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/web"
+)
+
+// WebConfig says how the web page and the REST API are served.
+type WebConfig struct {
+	Address string // address:port; "": not at all
+	// Certificate and Key are the operator's files; "": the pool makes certificates itself.
+	Certificate, Key string
+}
+
+// A site is this node's web page and REST API, with the commands about logins.
+type site struct {
+	pool     *pool.Pool
+	listener net.Listener // nil: nothing is served
+	cfg      web.Config
+}
+
+// openSite adds what the daemon answers about logins and health, and listens. Then serve must follow. A port that is
+// taken, or a certificate that is missing, is no reason for bricks not to run.
+func (d *daemon) openSite() *site {
+	s := &site{pool: d.pool, cfg: web.Config{Routes: d.routes, State: d.pool.State, Node: d.pool.Self(),
+		CatchUp: d.pool.CatchUp, Version: d.cfg.Version, Audit: d.trail.Add, Log: d.cfg.Log}}
+	if err := s.listen(d.cfg.Web); err != nil {
+		d.cfg.Log.Warn("no web page and no REST API", "error", err)
+	}
+	mgmt.LoginCreate.Handle(d.routes, s.createLogin)
+	mgmt.LoginList.Handle(d.routes, s.logins)
+	mgmt.LoginRevoke.Handle(d.routes, mgmt.Done(s.revokeLogin))
+	mgmt.LoginAuthority.Handle(d.routes, s.showAuthority)
+	mgmt.MemberLogins.Handle(d.routes, mgmt.Done(func(ctx context.Context, q *mgmt.CommitReply) error {
+		ctx, cancel := context.WithTimeout(ctx, spreadTime)
+		defer cancel()
+		return d.pool.Await(ctx, q.Index)
+	}))
+	health.Handle(health.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
+		Certificate: s.cfg.Files.Describe})
+	return s
+}
+
+func (s *site) listen(cfg WebConfig) (err error) {
+	if cfg.Address == "" {
+		return nil
+	}
+	if cfg.Certificate != "" {
+		if s.cfg.Files, err = web.OpenFiles(cfg.Certificate, cmp.Or(cfg.Key, cfg.Certificate)); err != nil {
+			return err
+		}
+	}
+	s.listener, err = net.Listen("tcp", cfg.Address)
+	return err
+}
+
+// serve serves until ctx ends.
+func (s *site) serve(ctx context.Context) {
+	if s.listener == nil {
+		return
+	}
+	s.cfg.Log.Info("the web page and the REST API are served", "url", s.url())
+	if err := web.Serve(ctx, s.listener, s.cfg); err != nil {
+		s.cfg.Log.Warn("no web page and no REST API any more", "error", err)
+	}
+}
+
+// url is the address of the page; "": there is none.
+func (s *site) url() string {
+	if s.listener == nil {
+		return ""
+	}
+	host, port, _ := net.SplitHostPort(s.listener.Addr().String())
+	if net.ParseIP(host).IsUnspecified() {
+		self := s.pool.State().Nodes[s.pool.Self()]
+		host = self.Name()
+	}
+	return "https://" + net.JoinHostPort(host, port) + "/"
+}
+
+// spreadTime is how long a change of the logins waits for a node. One that is away learns of it when it is back.
+const spreadTime = 3 * time.Second
+
+// commit changes the logins. A script uses its token at once and on any node, so all nodes are waited for.
+func (s *site) commit(ctx context.Context, c *store.Command) error {
+	index, err := s.pool.Commit(ctx, c)
+	if err == nil {
+		pool.Each(ctx, s.pool, s.pool.State().NodeIDs(), spreadTime, mgmt.MemberLogins, &mgmt.CommitReply{Index: index})
+	}
+	return err
+}
+
+func (s *site) createLogin(ctx context.Context, q *mgmt.LoginReq) (*mgmt.LoginReply, error) {
+	token := rest.Token{Secret: rand.Text()}
+	login := store.Login{Name: q.Name, Hash: token.Hash(), ReadOnly: q.ReadOnly,
+		Created: time.Now().UTC().Truncate(time.Second)}
+	if err := s.commit(ctx, &store.Command{AddLogin: &store.AddLogin{Login: login, Key: web.NewKey()}}); err != nil {
+		return nil, err
+	}
+	a, err := s.authority()
+	if err != nil {
+		return nil, err
+	}
+	token.Pin = rest.Pin(a.Certificate)
+	return &mgmt.LoginReply{Token: token.Text(), URL: s.url()}, nil
+}
+
+func (s *site) logins(context.Context, *mgmt.None) ([]mgmt.Login, error) {
+	out := []mgmt.Login{}
+	for _, l := range s.pool.State().Web.Logins {
+		out = append(out, mgmt.Login{Name: l.Name, ReadOnly: l.ReadOnly, Created: l.Created})
+	}
+	return out, nil
+}
+
+func (s *site) revokeLogin(ctx context.Context, q *mgmt.NameReq) error {
+	return s.commit(ctx, &store.Command{RemoveLogin: &q.Name})
+}
+
+func (s *site) authority() (*web.Authority, error) {
+	key := s.pool.State().Web.Key
+	if key == nil {
+		return nil, mgmt.Errorf("the pool has no login; 'gofs login create NAME' makes one, and the authority with it")
+	}
+	return web.NewAuthority(key)
+}
+
+func (s *site) showAuthority(context.Context, *mgmt.None) (*mgmt.TextReply, error) {
+	a, err := s.authority()
+	if err != nil {
+		return nil, err
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.Certificate.Raw})
+	return &mgmt.TextReply{Text: string(text)}, nil
+}

@@ -1,0 +1,234 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/rest"
+	"github.com/gofs/gofs/server/mgmt/audit"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// patience is how long a request waits for its change before it is answered with 202.
+const patience = 10 * time.Second
+
+// api serves requests that have a login.
+func (s *server) api() http.Handler {
+	mux := http.NewServeMux()
+	for _, o := range operations() {
+		mux.HandleFunc(o.verb+" "+o.path, func(w http.ResponseWriter, r *http.Request) { s.operate(w, r, o) })
+	}
+	mux.HandleFunc("GET /v1/changes/{id}", s.outcome)
+	mux.HandleFunc("GET /v1/login", func(w http.ResponseWriter, r *http.Request) {
+		l := loginOf(r)
+		send(w, http.StatusOK, &mgmt.Login{Name: l.Name, ReadOnly: l.ReadOnly, Created: l.Created})
+	})
+	mux.HandleFunc("GET /v1/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
+		description, err := openAPI(s.Version)
+		answer(w, description, err)
+	})
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		refuse(w, http.StatusNotFound, mgmt.CodeBadRequest,
+			fmt.Sprintf("there is no %s %s; GET /v1/openapi.json lists the operations", r.Method, r.URL.Path))
+	})
+	return mux
+}
+
+// operate answers a request for o.
+func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
+	login, volume := loginOf(r), cmp.Or(r.PathValue("name"), r.PathValue("source"))
+	from := fmt.Sprintf("%s (login %s)", hostOf(r.RemoteAddr), login.Name)
+	if login.ReadOnly && o.verb != http.MethodGet {
+		err := &mgmt.Error{Code: mgmt.CodeNotAllowed, Message: "login " + login.Name + " may only read"}
+		s.note(from, o, nil, err)
+		answer(w, nil, err)
+		return
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, mostBody)
+	q, err := o.read(r)
+	if err != nil {
+		refuse(w, http.StatusBadRequest, mgmt.CodeBadRequest, "the request cannot be read: "+err.Error())
+		return
+	}
+	call := func(ctx context.Context) (any, error) {
+		reply, err := o.call(ctx, s.Routes, q)
+		if err != nil && err.Error() == store.NoVolume(volume).Error() { // GlusterFS's commands have no code for it
+			err = &mgmt.Error{Code: mgmt.CodeNoVolume, Message: err.Error()}
+		}
+		s.note(from, o, q, err)
+		return reply, err
+	}
+	if o.verb == http.MethodGet {
+		var reply any
+		if err = s.catchUp(r); err == nil {
+			reply, err = call(r.Context())
+		}
+		answer(w, reply, err)
+	} else if c := s.changes.begin(login.Name, call); c != nil {
+		await(w, r, c)
+	} else {
+		w.Header().Set("Retry-After", "1")
+		refuse(w, http.StatusTooManyRequests, mgmt.CodeInternal, "this node is busy with other changes; try again")
+	}
+}
+
+// catchUp is for a GET that prefers an error to an old answer. Others are answered also without a majority.
+func (s *server) catchUp(r *http.Request) error {
+	if !strings.Contains(r.Header.Get("Prefer"), "current") {
+		return nil
+	}
+	return s.CatchUp(r.Context())
+}
+
+// note adds a change to the audit trail.
+func (s *server) note(from string, o *operation, q any, err error) {
+	if o.verb == http.MethodGet {
+		return
+	}
+	request, _ := json.Marshal(q) // it was read from JSON
+	e := mgmt.AuditEntry{Event: o.method, From: from}
+	var described bool
+	if e.About, described = audit.About(o.method, request); !described {
+		var named mgmt.NameReq
+		json.Unmarshal(request, &named)
+		e.About = named.Name
+	}
+	if err != nil {
+		e.Refused = err.Error()
+	}
+	s.Audit(e)
+}
+
+// outcome answers for a change that was begun earlier.
+func (s *server) outcome(w http.ResponseWriter, r *http.Request) {
+	if c := s.changes.find(loginOf(r).Name, r.PathValue("id")); c != nil {
+		await(w, r, c)
+		return
+	}
+	refuse(w, http.StatusGone, mgmt.CodeInternal,
+		"this node does not know that change, or not any more; look whether it was made, and send it again if not")
+}
+
+// await answers with the outcome of c, or with where that will be.
+func await(w http.ResponseWriter, r *http.Request, c *change) {
+	if r.Method == http.MethodGet || !strings.Contains(r.Header.Get("Prefer"), "respond-async") {
+		select {
+		case <-c.done:
+			answer(w, c.reply, c.err)
+			return
+		case <-time.After(patience):
+		case <-r.Context().Done():
+		}
+	}
+	location := "/v1/changes/" + c.id
+	w.Header().Set("Location", location)
+	send(w, http.StatusAccepted, &rest.Accepted{Location: location})
+}
+
+// answer sends what a method has returned.
+func answer(w http.ResponseWriter, reply any, err error) {
+	if err == nil {
+		send(w, http.StatusOK, reply)
+		return
+	}
+	refusal := mgmt.Errorf("%v", err)
+	errors.As(err, &refusal)
+	send(w, statusOf(err), refusal)
+}
+
+func statusOf(err error) int {
+	switch mgmt.ErrorCode(err) {
+	case mgmt.CodeBadRequest:
+		return http.StatusBadRequest
+	case mgmt.CodeNotAllowed:
+		return http.StatusForbidden
+	case mgmt.CodeNoVolume, mgmt.CodeNoDevice, mgmt.CodeNoFile:
+		return http.StatusNotFound
+	case mgmt.CodeExists, mgmt.CodeInUse, mgmt.CodeHasBricks:
+		return http.StatusConflict
+	case mgmt.CodeNoSpace:
+		return http.StatusInsufficientStorage
+	}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		strings.Contains(err.Error(), mgmt.NoQuorum) {
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusUnprocessableEntity
+}
+
+// read makes the method's request of r. The path, and what the operation fixes, come last and win: else a GET could be
+// made to change something.
+func (o *operation) read(r *http.Request) (any, error) {
+	q := reflect.New(o.request)
+	if o.hasBody() {
+		d := json.NewDecoder(r.Body)
+		d.DisallowUnknownFields()
+		if err := d.Decode(q.Interface()); err != nil && err != io.EOF {
+			return nil, err
+		}
+		if _, err := d.Token(); err != io.EOF {
+			return nil, errors.New("something follows its JSON")
+		}
+	}
+	values := r.URL.Query()
+	for name := range values {
+		if !slices.Contains(o.query, name) {
+			return nil, fmt.Errorf("unknown parameter %q", name)
+		}
+	}
+	for _, name := range o.inPath {
+		values.Set(name, r.PathValue(name))
+	}
+	for name, value := range o.fixed {
+		values.Set(name, value)
+	}
+	for name, texts := range values {
+		if err := set(field(q.Elem(), name), texts); err != nil {
+			return nil, fmt.Errorf("%s cannot be %q", name, texts[0])
+		}
+	}
+	if o.choice != "" && !slices.Contains(o.choices, field(q.Elem(), o.choice).String()) {
+		return nil, fmt.Errorf("%s must be one of %s", o.choice, strings.Join(o.choices, ", "))
+	}
+	return q.Interface(), nil
+}
+
+// field returns the field of a struct that has this name in JSON; a.b is one in a.
+func field(v reflect.Value, name string) reflect.Value {
+	for part := range strings.SplitSeq(name, ".") {
+		fields := reflect.VisibleFields(v.Type())
+		i := slices.IndexFunc(fields, func(f reflect.StructField) bool {
+			return strings.Split(f.Tag.Get("json"), ",")[0] == part
+		})
+		v = v.FieldByIndex(fields[i].Index) // TestOpenAPI looks up all names of the table
+	}
+	return v
+}
+
+// set gives a field the value of a parameter.
+func set(f reflect.Value, texts []string) error {
+	switch f.Kind() {
+	case reflect.String:
+		f.SetString(texts[0])
+	case reflect.Slice:
+		f.Set(reflect.ValueOf(texts))
+	case reflect.Bool:
+		on, err := strconv.ParseBool(texts[0])
+		f.SetBool(on)
+		return err
+	default:
+		return json.Unmarshal([]byte(texts[0]), f.Addr().Interface())
+	}
+	return nil
+}

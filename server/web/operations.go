@@ -1,0 +1,147 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"reflect"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// operations is the API. A read-only login may use each GET, so a GET must not change anything or show a secret.
+func operations() []*operation {
+	return []*operation{
+		op("GET /health?fresh", mgmt.PoolHealth, "Show health"),
+		op("GET /jobs", mgmt.JobList, "List jobs"),
+		op("GET /audit", mgmt.AuditList, "List audit trail"),
+		op("GET /logins", mgmt.LoginList, "List logins"),
+		op("GET /capacity?replica&arbiter&tags&zones&strictZones", mgmt.VolumeCapacity, "Show largest possible volume"),
+
+		op("GET /node", mgmt.NodeInfo, "Show this node"),
+		op("POST /node/recover", mgmt.ClusterRecover, "Recover pool without majority"),
+		op("GET /peers", mgmt.PoolList, "List peers"),
+		op("POST /peers", mgmt.PeerProbe, "Probe peer"),
+		op("POST /peers/invitations", mgmt.PeerInvite, "Invite peer"),
+		op("PATCH /peers/{hostname}", mgmt.PeerSet, "Change peer"),
+		op("DELETE /peers/{hostname}?force", mgmt.PeerDetach, "Detach peer"),
+
+		op("GET /clients", mgmt.ClientList, "List clients"),
+		op("POST /clients", mgmt.ClientInvite, "Invite client"),
+		op("DELETE /clients/{name}", mgmt.ClientRevoke, "Revoke client"),
+
+		op("GET /devices", mgmt.DeviceList, "List devices"),
+		op("POST /devices", mgmt.DeviceAdd, "Add device"),
+		op("PATCH /devices/{device}", mgmt.DeviceSet, "Change device"),
+		op("POST /devices/{name}/drain", mgmt.DeviceDrain, "Drain device"),
+		op("DELETE /devices/{device}?force", mgmt.DeviceRemove, "Remove device"),
+
+		op("GET /volumes", mgmt.VolumeInfo, "List volumes"),
+		op("POST /volumes", mgmt.VolumeProvision, "Create volume by size"),
+		oneVolume(op("GET /volumes/{name}", mgmt.VolumeInfo, "Show volume")),
+		op("PUT /volumes/{name}", mgmt.VolumeCreate, "Create volume from bricks"),
+		op("DELETE /volumes/{name}", mgmt.VolumeDelete, "Delete stopped volume"),
+		op("POST /volumes/{name}/destroy", mgmt.VolumeDestroy, "Destroy sized volume with its files"),
+		op("POST /volumes/{name}/start", mgmt.VolumeStart, "Start volume"),
+		op("POST /volumes/{name}/stop", mgmt.VolumeStop, "Stop volume"),
+		op("POST /volumes/{name}/expand", mgmt.VolumeExpand, "Expand volume"),
+		op("POST /volumes/{source}/clone", mgmt.VolumeClone, "Clone volume"),
+		op("GET /volumes/{name}/status?brick&detail&view", mgmt.VolumeStatus, "Show volume status"),
+
+		op("GET /volumes/{name}/options?key=all", mgmt.VolumeGet, "List options"),
+		op("GET /volumes/{name}/options/{key}", mgmt.VolumeGet, "Show option"),
+		op("PATCH /volumes/{name}/options", mgmt.VolumeSet, "Set options"),
+		op("DELETE /volumes/{name}/options?force", mgmt.VolumeReset, "Reset all options"),
+		op("DELETE /volumes/{name}/options/{key}?force", mgmt.VolumeReset, "Reset option"),
+
+		op("POST /volumes/{name}/add-brick", mgmt.VolumeAddBrick, "Add bricks"),
+		op("POST /volumes/{name}/remove-brick", mgmt.VolumeRemoveBrick, "Remove bricks").
+			choose("what", "start", "stop", "status", "commit", "force"),
+		op("POST /volumes/{name}/replace-brick?what=replace", mgmt.VolumeReplaceBrick, "Replace brick"),
+		op("POST /volumes/{name}/reset-brick", mgmt.VolumeReplaceBrick, "Reset brick").
+			choose("what", "start", "commit"),
+		op("GET /volumes/{name}/rebalance?what=watch", mgmt.VolumeRebalance, "Show rebalance or drain"),
+		op("POST /volumes/{name}/rebalance", mgmt.VolumeRebalance, "Control rebalance").
+			choose("what", "start", "fix-layout", "stop", "pause", "resume", "throttle"),
+
+		op("GET /volumes/{name}/heal?what=info&brick&info.entries&info.split", mgmt.VolumeHeal, "Show heal info"),
+		op("GET /volumes/{name}/heal/statistics?what=stats&brick", mgmt.VolumeHeal, "Show heal statistics"),
+		op("POST /volumes/{name}/heal", mgmt.VolumeHeal, "Heal now").choose("what", "index", "full"),
+		op("POST /volumes/{name}/split-brain?what=resolve", mgmt.VolumeHeal, "Resolve split brain").
+			choose("resolve.how", "bigger-file", "latest-mtime", "source-brick"),
+
+		op("GET /volumes/{name}/profile?op=info&peek=true", mgmt.VolumeProfile, "Show profile"),
+		op("POST /volumes/{name}/profile", mgmt.VolumeProfile, "Control profile").choose("op", "start", "stop", "info"),
+		op("POST /volumes/{name}/top", mgmt.VolumeTop, "Rank files").
+			choose("kind", "open", "read", "write", "opendir", "readdir", "read-perf", "write-perf", "clear"),
+		op("POST /volumes/{name}/statedump", mgmt.VolumeStatedump, "Dump state"),
+		op("POST /volumes/{name}/clear-locks", mgmt.VolumeClearLocks, "Clear locks").
+			choose("kind", "inode", "entry", "posix"),
+		op("POST /volumes/{name}/barrier", mgmt.VolumeBarrier, "Control barrier").choose("op", "enable", "disable"),
+		op("POST /volumes/{name}/rotate-log", mgmt.VolumeLogRotate, "Rotate logs"),
+		op("POST /volumes/{name}/sync", mgmt.VolumeSync, "Sync configuration"),
+	}
+}
+
+// An operation is one verb at one path. Its parameters are fields of the method's request, by their names in JSON.
+type operation struct {
+	verb, path, summary string
+	inPath, query       []string
+	fixed               map[string]string
+	choice              string // a field that must be one of choices; "": none
+	choices             []string
+
+	method         string
+	request, reply reflect.Type
+	call           func(ctx context.Context, routes mgmt.Routes, request any) (any, error)
+}
+
+// op makes an operation of a pattern: VERB /path/{field}?field&field=FIXED.
+func op[Q, R any](pattern string, m mgmt.Method[Q, R], summary string) *operation {
+	verb, path, _ := strings.Cut(pattern, " ")
+	path, query, _ := strings.Cut(path, "?")
+	o := &operation{verb: verb, path: "/v1" + path, summary: summary, fixed: map[string]string{},
+		method: m.Name, request: reflect.TypeFor[Q](), reply: reflect.TypeFor[R]()}
+	o.call = func(ctx context.Context, routes mgmt.Routes, q any) (any, error) {
+		return m.Here(ctx, routes, q.(*Q))
+	}
+	for part := range strings.SplitSeq(path, "/") {
+		if strings.HasPrefix(part, "{") {
+			o.inPath = append(o.inPath, strings.Trim(part, "{}"))
+		}
+	}
+	for part := range strings.SplitSeq(query, "&") {
+		if name, value, fixed := strings.Cut(part, "="); fixed {
+			o.fixed[name] = value
+		} else if name != "" {
+			o.query = append(o.query, name)
+		}
+	}
+	return o
+}
+
+// choose says which words a field takes.
+func (o *operation) choose(field string, words ...string) *operation {
+	o.choice, o.choices = field, words
+	return o
+}
+
+func (o *operation) hasBody() bool { return o.verb != http.MethodGet && o.verb != http.MethodDelete }
+
+// oneVolume makes an operation of mgmt.VolumeInfo answer with the volume instead of a list.
+func oneVolume(o *operation) *operation {
+	o.reply = reflect.TypeFor[mgmt.Volume]()
+	o.call = func(ctx context.Context, routes mgmt.Routes, request any) (any, error) {
+		q := request.(*mgmt.NameReq)
+		list, err := mgmt.VolumeInfo.Here(ctx, routes, q)
+		if err != nil {
+			return nil, err
+		}
+		if len(list) != 1 || list[0].Name != q.Name { // it was "all"
+			return nil, store.NoVolume(q.Name)
+		}
+		return list[0], nil
+	}
+	return o
+}

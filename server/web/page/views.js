@@ -1,0 +1,251 @@
+// How the page looks: functions from the answer of /v1/health to elements. They judge nothing: server/doctor has.
+
+import {h} from "./dom.js";
+
+// Words and numbers.
+
+const sum = (list, of) => list.reduce((total, item) => total + of(item), 0);
+const count = (n, one, many = one + "s") => `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
+const bricksOf = volume => volume.sets.flatMap(set => set.bricks.map(b => ({...b, volume, set: set.number})));
+const copies = v => v.arbiter ? "2 copies + arbiter" : count(v.replica, "copy", "copies");
+
+function bytes(n) {
+	const power = Math.floor(Math.log2(Math.max(n, 1)) / 10), value = n / 1024 ** power;
+	return `${Number(value.toFixed(value < 100 ? 1 : 0))} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
+}
+
+function duration(nanoseconds) {
+	const seconds = Math.ceil(nanoseconds / 1e9), minutes = Math.round(seconds / 60);
+	if (seconds < 90) return `${seconds} s`;
+	return minutes < 90 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
+// States are [tone, word]; the tones are the severities, good and idle.
+
+const tones = ["critical", "warning", "notice", "good", "idle"];
+const brickTones = {online: "good", offline: "critical", unknown: "warning", reset: "warning", joining: "notice"};
+
+function volumeState(v) {
+	if (v.status !== "Started") return ["idle", v.status.toLowerCase()];
+	if (v.sets.some(set => !set.quorum)) return ["critical", "no quorum"];
+	if (v.split) return ["critical", "split-brain"];
+	if (v.sets.some(set => set.missing)) return ["warning", "degraded"];
+	return v.pending ? ["notice", "healing"] : ["good", "healthy"];
+}
+
+function nodeState(health, node) {
+	if (!node.answers) return ["critical", "away"];
+	return urgent(health).some(f => f.node === node.hostname) ? ["warning", "needs care"] : ["good", "connected"];
+}
+
+const urgent = health => health.findings.filter(f => f.severity !== "notice");
+const worstFirst = (list, of) => list.toSorted((a, b) => tones.indexOf(of(a)[0]) - tones.indexOf(of(b)[0]));
+
+// Parts.
+
+const pill = ([tone, word]) => h("span.pill." + tone, word);
+const link = (kind, name, id = name) => h("a", {href: `#${kind}/${id}`}, name);
+const button = (kind, action, value, text) => h("button" + kind, {"data-action": action, value}, text);
+const command = text => h("div.command", h("code", text), button(".small", "copy", text, "Copy"));
+const none = text => h("p.none", text);
+const card = (name, tools, ...content) => h("section.card", h("div.head", h("h2", name), tools), content);
+const figure = (name, value, note) => h("div.card.figure", h("span.dim", name), h("strong", value), h("span.dim", note));
+const search = () => h("input", {type: "search", placeholder: "Filter", "aria-label": "Filter"});
+const matching = (state, list, name) => list.filter(item => name(item).toLowerCase().includes(state.filter));
+
+function room(used, total) {
+	if (!total) return "–";
+	return h("div.room", `${bytes(used)} of ${bytes(total)}`,
+		h(used >= 0.9 * total ? "progress.warning" : "progress", {value: used, max: total}));
+}
+
+// limited shows the first of a long list, and a button for the rest.
+function limited(state, name, list, most, show) {
+	if (list.length <= most || state.opened.has(name)) return show(list);
+	return [show(list.slice(0, most)), button(".more", "more", name, `Show all ${list.length}`)];
+}
+
+// table has a column for each function in columns. On a phone the cells show their column's name themselves.
+function table(state, rows, columns, most = 100) {
+	const names = Object.keys(columns);
+	return limited(state, names[0], rows, most, shown => h("table",
+		h("thead", h("tr", names.map(name => h("th", name)))),
+		h("tbody", shown.map(row => h("tr", names.map(name => h("td", {"data-name": name}, columns[name](row))))))));
+}
+
+function findings(state, list) {
+	const finding = f => h("article.finding." + f.severity,
+		h("p", pill([f.severity, f.severity]), " ", f.problem),
+		f.remedies.map(r => h("div.remedy", h("span.dim", r.when), command(r.command))));
+	return h("div", list.length > 0 &&
+		card("What needs attention", false, limited(state, "findings", list, 4, shown => shown.map(finding))));
+}
+
+function jobs(state, list) {
+	const tone = {runs: "notice", completed: "good", failed: "critical", stopped: "idle"};
+	const progress = ({kind, total: {scanned = 0, total = 0, files = 0} = {}}) => h("div.room",
+		kind === "heal" ? count(total - scanned, "entry", "entries") + " to heal" : count(files, "file") + " moved",
+		total > 0 && h("progress", {value: scanned, max: total}));
+	return h("div", list.length > 0 && card("Healing and jobs", false, table(state, list, {
+		Job: j => [j.kind, " of ", link("volumes", j.volume)],
+		State: j => [pill([tone[j.state] ?? "warning", j.state]), j.waiting && h("div.dim", j.waiting)],
+		Progress: progress,
+		"Time left": j => j.total?.left ? "about " + duration(j.total.left) : "–",
+	}, 10)));
+}
+
+function volumes(state, list, tools, most) {
+	const online = bricks => `${bricks.filter(b => b.state === "online").length} of ${bricks.length} online`;
+	return card("Volumes", [tools, !state.login.readOnly && button(".primary", "create", "", "New volume")],
+		list.length === 0 ? none("No volume.") : table(state, worstFirst(list, volumeState), {
+			Volume: v => link("volumes", v.name),
+			State: v => pill(volumeState(v)),
+			Copies: copies,
+			Bricks: v => online(bricksOf(v)),
+			Mounts: v => v.mounts?.length ?? 0,
+			Used: v => room(v.used, v.total),
+		}, most));
+}
+
+function bricks(state, list, more) {
+	return card("Bricks", false, list.length === 0 ? none("No brick.") : table(state, list, {
+		Brick: b => [link("nodes", b.host, b.node), ":" + b.path, b.arbiter && h("span.dim", " (arbiter)")],
+		State: b => pill([brickTones[b.state] ?? "idle", b.state]),
+		...more,
+		"To heal": b => b.heal?.total ?? "–",
+		Disk: b => room(b.room?.total - b.room?.free, b.room?.total),
+	}));
+}
+
+function mounts(state, list, tools) {
+	return card("Connected", tools, list.length === 0 ? none("No mount.") : table(state, list, {
+		"Machine and process": m => m.process,
+		Address: m => /^[\da-f]*[.:]/.test(m.address) ? m.address : "on a server",
+		Volume: m => link("volumes", m.volume),
+	}));
+}
+
+const mountsOf = v => (v.mounts ?? []).map(m => ({...m, volume: v.name}));
+const role = node => node.leader ? "leader" : node.voter ? "voter" : "member";
+
+// disks sums up the filesystems below bricks, each once.
+function disks(bricks) {
+	const rooms = [...new Map(bricks.filter(b => b.room).map(b => [b.node + b.room.filesystem, b.room])).values()];
+	return [sum(rooms, r => r.total - r.free), sum(rooms, r => r.total)];
+}
+
+// Pages.
+
+function overview(state) {
+	const {health} = state, started = health.volumes.filter(v => v.status === "Started");
+	const all = started.flatMap(bricksOf), [used, total] = disks(all);
+	const share = (list, is) => `${list.filter(is).length} / ${list.length}`;
+	const tile = node => {
+		const [tone, word] = nodeState(health, node);
+		return h("a.tile." + tone, {href: "#nodes/" + node.uuid, title: `${node.hostname}: ${word}`}, node.hostname);
+	};
+	return [
+		h("div.figures",
+			figure("Nodes connected", share(health.nodes, n => n.answers), health.quorum ? "with quorum" : "no quorum"),
+			figure("Volumes healthy", share(started, v => volumeState(v)[0] === "good"),
+				count(health.volumes.flatMap(mountsOf).length, "mount")),
+			figure("Bricks online", share(all, b => b.state === "online"),
+				count(sum(started, v => v.pending), "entry", "entries") + " to heal"),
+			figure("Free on disks", bytes(total - used), "of " + bytes(total))),
+		findings(state, health.findings),
+		jobs(state, health.jobs.filter(j => j.state !== "completed" && j.state !== "stopped")),
+		card("Nodes", false, h("div.tiles", health.nodes.map(tile))),
+		volumes(state, health.volumes, false, 10),
+	];
+}
+
+function volumePage(state, name) {
+	const {health} = state, v = health.volumes.find(v => v.name === name);
+	if (!v) return none("There is no such volume.");
+	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
+	return [
+		h("div.title", h("h1", v.name), pill(volumeState(v)),
+			!state.login.readOnly && button(".primary", "grow", v.name, "Grow")),
+		h("div.figures",
+			figure("Size", bytes(v.size ?? v.total), v.size ? "a limit" : "what its disks hold"),
+			figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %`),
+			figure("Sets", v.sets.length, "of " + copies(v)),
+			figure("To heal", v.pending, `${v.split} in split-brain`)),
+		findings(state, health.findings.filter(f => f.volume === name)),
+		jobs(state, health.jobs.filter(j => j.volume === name)),
+		bricks(state, bricksOf(v), {Set: b => b.set}),
+		mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
+	];
+}
+
+function nodesPage(state) {
+	const {health} = state, on = new Map(health.nodes.map(n => [n.uuid, []])), stateOf = n => nodeState(health, n);
+	health.volumes.flatMap(bricksOf).forEach(b => on.get(b.node)?.push(b));
+	return card("Nodes", search(), table(state, worstFirst(matching(state, health.nodes, n => n.hostname), stateOf), {
+		Node: n => link("nodes", n.hostname, n.uuid),
+		State: n => pill(stateOf(n)),
+		Role: role,
+		Version: n => n.version,
+		Bricks: n => on.get(n.uuid).length,
+		Disks: n => room(...disks(on.get(n.uuid))),
+	}));
+}
+
+function nodePage(state, uuid) {
+	const {health} = state, node = health.nodes.find(n => n.uuid === uuid);
+	if (!node) return none("There is no such node.");
+	const devices = health.devices.filter(d => d.node === uuid);
+	return [
+		h("div.title", h("h1", node.hostname), pill(nodeState(health, node)), h("span.dim", `${role(node)} · ${uuid}`)),
+		findings(state, health.findings.filter(f => f.node === node.hostname)),
+		card("Devices", command(`gofs device add ${node.hostname}:/DIRECTORY`),
+			devices.length === 0 ? none("No device.") : table(state, devices, {
+				Device: d => d.path,
+				State: d => pill(d.problem ? ["warning", "unusable"] : [d.state === "enabled" ? "good" : "idle", d.state]),
+				Zone: d => d.zone ?? "–",
+				Bricks: d => d.bricks,
+				Promised: d => room(d.promised, d.size),
+			})),
+		bricks(state, health.volumes.flatMap(bricksOf).filter(b => b.node === uuid),
+			{Volume: b => link("volumes", b.volume.name)}),
+	];
+}
+
+function page(state, [kind, name]) {
+	switch (kind) {
+	case "volumes":
+		return name ? volumePage(state, name) : volumes(state, matching(state, state.health.volumes, v => v.name), search());
+	case "nodes":
+		return name ? nodePage(state, name) : nodesPage(state);
+	case "mounts":
+		return mounts(state, matching(state, state.health.volumes.flatMap(mountsOf), m => Object.values(m).join(" ")),
+			search());
+	}
+	return overview(state);
+}
+
+function poolState({health, trouble}) {
+	if (trouble || !health) return ["idle", "Not known"];
+	const list = urgent(health);
+	if (list.length) return [list[0].severity, count(list.length, "problem")];
+	return health.volumes.some(v => v.pending) ? ["notice", "Healing"] : ["good", "All is well"];
+}
+
+export const title = state => state.login ? `${poolState(state)[1]} · gofs` : "gofs";
+
+export function header(state, [kind]) {
+	const tab = (to, name) => h("a", {href: "#" + to, "aria-current": to === kind}, name);
+	return h("header",
+		h("a.brand", {href: "#"}, h("img", {src: "icon.svg", alt: ""}), "gofs"),
+		h("span", {role: "status"}, pill(poolState(state))),
+		h("nav", tab("", "Overview"), tab("volumes", "Volumes"), tab("nodes", "Nodes"), tab("mounts", "Mounts")),
+		h("span.dim.user", state.login.name, state.login.readOnly && " (read-only)"),
+		button(".small", "logout", "", "Log out"));
+}
+
+export function main(state, place) {
+	const {health, trouble} = state;
+	const since = health ? ` What you see is from ${new Date(health.time).toLocaleTimeString()}.` : "";
+	return h("main", h("p.error", {role: "alert"}, trouble !== "" && trouble + since),
+		h(trouble ? "div.old" : "div", health ? page(state, place) : none("Asking the nodes…")));
+}

@@ -1,0 +1,33 @@
+package arch
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// onlyByRoot are the methods of the command line that the REST API does not offer, and why.
+var onlyByRoot = map[string]string{
+	"LoginCreate":       "a stolen token would make others, and outlive its revocation",
+	"LoginRevoke":       "a stolen token would lock the operator out",
+	"LoginAuthority":    "the connection has shown it already",
+	"GetState":          "it writes to any path of the server",
+	"PeerUseInvitation": "the node forgets its logins when it joins",
+}
+
+// TestRESTHasAllCommands: what the command line can do, a program can do by HTTP.
+func TestRESTHasAllCommands(t *testing.T) {
+	const table = "server/web/operations.go"
+	names, text := files(t, ".go")
+	call := regexp.MustCompile(`mgmt\.(\w+)\.(?:Call|Do)\(ctx, c\.conn`)
+	for _, name := range names {
+		if !strings.HasPrefix(name, "cmd/gofs/") {
+			continue
+		}
+		for _, m := range call.FindAllStringSubmatch(text[name], -1) {
+			if strings.Contains(text[table], "mgmt."+m[1]+",") == (onlyByRoot[m[1]] != "") {
+				t.Errorf("%s calls %s: it belongs either in %s or in onlyByRoot", name, m[1], table)
+			}
+		}
+	}
+}

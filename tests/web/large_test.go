@@ -1,0 +1,98 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/rest"
+	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/web"
+)
+
+// markup is what a hostile client calls itself.
+const markup = "<img src=x onerror=alert(1)>"
+
+// largePool makes up the facts of 100 nodes with 1,000 volumes. One node is away, and one volume is rebalanced.
+func largePool() *mgmt.Health {
+	h := &mgmt.Health{Time: time.Now(), Quorum: true}
+	for i := range 100 {
+		name := fmt.Sprint("store-", i+1)
+		h.Nodes = append(h.Nodes, mgmt.NodeHealth{Answers: i != 41, Healer: true,
+			Peer:        mgmt.Peer{UUID: name, Host: name, Voter: i < 5, Leader: i == 0, Version: "1"},
+			Certificate: &mgmt.WebCertificate{File: "/etc/gofs/web.pem", Ends: h.Time.AddDate(1, 0, 0)}})
+		h.Devices = append(h.Devices, mgmt.Device{NodeID: name, Host: name, Path: "/disk", State: mgmt.Enabled,
+			Size: 4 << 40, Promised: 3 << 40, Free: 1 << 40, Bricks: 30})
+	}
+	for i := range 1000 {
+		v := mgmt.VolumeHealth{Name: fmt.Sprintf("claim-%03d", i), Status: "Started", Replica: 3, Size: 100 << 30,
+			SelfHeal: true, Sets: make([]mgmt.SetHealth, 1), Mounts: []mgmt.Mount{{Process: markup, Address: "::1"}}}
+		for k := range 3 {
+			n := h.Nodes[(3*i+k)%100]
+			b := mgmt.BrickHealth{State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{}, Used: uint64(i%80) << 30,
+				Room: mgmt.Room{Total: 4 << 40, Free: 3 << 40}}
+			if !n.Answers {
+				b = mgmt.BrickHealth{State: mgmt.BrickUnknown}
+			}
+			b.Brick = mgmt.Brick{Host: n.Host, NodeID: n.UUID, Path: "/disk/" + v.Name}
+			v.Sets[0].Bricks = append(v.Sets[0].Bricks, b)
+		}
+		h.Volumes = append(h.Volumes, v)
+	}
+	progress := mgmt.RebalanceProgress{Files: 20500, Scanned: 61000, Total: 100000, Left: 25 * time.Minute}
+	h.Jobs = []mgmt.Job{{Volume: "claim-007", Kind: "rebalance", State: mgmt.RebalanceRuns,
+		Total: mgmt.JobNode{RebalanceProgress: progress}}}
+	doctor.Examine(h)
+	return h
+}
+
+func TestLargePool(t *testing.T) {
+	b := newBrowser(t)
+	routes, token := mgmt.Routes{}, rest.Token{Pin: strings.Repeat("0", 32), Secret: "secret"}
+	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) {
+		return largePool(), nil
+	})
+	state := &store.State{Web: store.Web{Logins: []store.Login{{Name: "anna", Hash: token.Hash()}}}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() {
+		web.Serve(ctx, l, web.Config{Routes: routes, State: func() *store.State { return state },
+			Log: slog.New(slog.DiscardHandler)})
+	})
+
+	b.devtools("Emulation.setEmulatedMedia",
+		object{"features": []object{{"name": "prefers-color-scheme", "value": "dark"}}}, nil)
+	b.open("https://" + l.Addr().String())
+	b.logIn(token.Text())
+	b.sees("99 / 100", "970 / 1000", "Node store-42 does not answer; it has 30 bricks", "about 25 min")
+	b.counts(".tile", 100)
+	b.picture("100-nodes", 1200, 1250)
+	t.Log("milliseconds to draw the overview anew:", b.value(`(begin => (dispatchEvent(new Event("hashchange")),
+		document.body.offsetHeight, Math.round(performance.now() - begin)))(performance.now())`))
+
+	b.resize(375, 700)
+	b.click(".tile.critical")
+	b.sees("store-42 away", "/disk enabled")
+	b.click("nav [href='#nodes']")
+	b.counts("tbody tr", 100)
+	b.click("nav [href='#volumes']")
+	b.sees("Show all 1000")
+	b.fill("[type=search]", "claim-99")
+	b.counts("tbody tr", 10)
+	b.click("nav [href='#mounts']")
+	b.sees(markup)
+
+	stop()
+	b.sees("Not known", "This node does not answer")
+}
