@@ -6,7 +6,7 @@ PREFIX  ?= /usr/local
 TIMEOUT ?= 25m
 export CGO_ENABLED ?= 0
 
-.PHONY: all build demo demo-stop unit test upgrade-test race bench sim lint man install uninstall package deps clean
+.PHONY: all build csi demo demo-stop unit test upgrade-test race bench sim lint man install uninstall package deps clean
 
 all: build
 
@@ -20,6 +20,10 @@ HOST    := $(shell $(GO) env GOARCH)
 
 build: $(call mod32,$(HOST))
 	$(GO) build $(call modfile,$(HOST)) -trimpath -o $(BIN) ./cmd/gofs
+
+# The driver for Kubernetes, a module of its own: see docs/kubernetes.md.
+csi: build
+	$(GO) -C csi build -trimpath -ldflags='-s -X main.version=$(VERSION)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
 
 # What the tests and the demo need of the machine. apt-get runs only if something is missing.
 deps:
@@ -48,6 +52,7 @@ test: deps lint
 	@mkdir -p bin
 	nice -n 19 $(GO) test -count=1 -timeout 60m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
 	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \
+	(cd csi && $(TEST) ./...) || others=1; \
 	wait $$sim; sim=$$?; cat bin/sim.log; exit $$((others + sim))
 
 # The upgrade of a running pool, from the last commit without encryption. It needs git's history.
@@ -79,6 +84,7 @@ lint:
 	@bad=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$bad" ]; then echo "not formatted by gofmt:"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
+	$(GO) -C csi vet ./...
 	$(GO) test -count=1 ./tests/arch
 
 # The manual pages, from the tables of commands and options.

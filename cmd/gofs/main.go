@@ -38,6 +38,8 @@ func run(args []string) int {
 			return runRebalance(ctx, args[2:])
 		case "mount":
 			return runMount(ctx, args[2:])
+		case "csi":
+			return runCSI(args[2:])
 		case "__complete":
 			return runComplete(ctx, args[2:], os.Stdout)
 		}

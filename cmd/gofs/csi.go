@@ -1,0 +1,23 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+)
+
+// runCSI becomes the driver for Kubernetes: the program gofs-csi, beside this one or in the PATH.
+func runCSI(args []string) int {
+	self, err := os.Executable()
+	if err != nil {
+		return fail("csi", err)
+	}
+	for _, name := range []string{filepath.Join(filepath.Dir(self), "gofs-csi"), "gofs-csi"} {
+		if path, err := exec.LookPath(name); err == nil {
+			return fail("csi", syscall.Exec(path, append([]string{path}, args...), os.Environ()))
+		}
+	}
+	return fail("csi", errors.New("the driver is the program gofs-csi, which is not installed; 'make csi' builds it"))
+}
