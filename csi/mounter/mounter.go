@@ -125,7 +125,7 @@ func (m *mounter) invite(ctx context.Context) (token string, err error) {
 		name = fmt.Sprintf("%.47s-%.8x", name, sha256.Sum256([]byte(name)))
 	}
 	var invitation mgmt.Invitation
-	err = pool.Do(ctx, http.MethodPost, "/v1/clients", &mgmt.NameReq{Name: name}, &invitation)
+	err = pool.Do(ctx, http.MethodPost, "/v1/clients", &mgmt.InviteReq{Name: name}, &invitation)
 	return invitation.Token, err
 }
 

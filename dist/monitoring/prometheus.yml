@@ -1,4 +1,5 @@
 # What Prometheus needs for a pool: one job, whose name begins with gofs, with all servers.
+# Their daemons need --metrics-allow with the address of Prometheus.
 rule_files:
   - alerts.yml
 

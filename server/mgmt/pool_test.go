@@ -720,6 +720,18 @@ func TestHundredNodes(t *testing.T) {
 		}
 		return ""
 	})
+	eventually(t, func() string {
+		var h *mgmt.Health
+		err := n[0].do(func(ctx context.Context, c *mgmt.Client) (err error) {
+			defer func(begin time.Time) { t.Log("gofs doctor took", time.Since(begin)) }(time.Now())
+			h, err = mgmt.PoolHealth.Call(ctx, c, &mgmt.HealthReq{Fresh: true})
+			return err
+		})
+		if err != nil || len(h.Nodes) != hundred || len(h.Findings) > 0 && h.Findings[0].Severity != mgmt.Notice {
+			return fmt.Sprintf("gofs doctor: %v %.500s", err, fmt.Sprint(h))
+		}
+		return ""
+	})
 }
 
 // BenchmarkHundredNodes reports, for a pool of a hundred nodes with a volume of 300 bricks,

@@ -20,7 +20,8 @@ func operations() []*operation {
 		op("GET /capacity?replica&arbiter&tags&zones&strictZones", mgmt.VolumeCapacity, "Show largest possible volume"),
 
 		op("GET /node", mgmt.NodeInfo, "Show this node"),
-		op("POST /node/recover", mgmt.ClusterRecover, "Recover pool without majority"),
+		op("POST /cluster/rekey", mgmt.ClusterRekey, "Give pool new secret"),
+		op("POST /cluster/recover", mgmt.ClusterRecover, "Recover pool without majority"),
 		op("GET /peers", mgmt.PoolList, "List peers"),
 		op("POST /peers", mgmt.PeerProbe, "Probe peer"),
 		op("POST /peers/invitations", mgmt.PeerInvite, "Invite peer"),

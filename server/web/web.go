@@ -64,7 +64,8 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 		ErrorLog:    slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug)} // else strangers could fill the log
 	defer context.AfterFunc(ctx, func() { h.Close() })()
 	// HTTP/2 is not offered: so a connection is one request at a time, and counting connections bounds the work.
-	err := h.Serve(tls.NewListener(l, &tls.Config{GetCertificate: s.certificate, MinVersion: tls.VersionTLS12}))
+	err := h.Serve(tls.NewListener(l,
+		&tls.Config{GetConfigForClient: awaitTurn, GetCertificate: s.certificate, MinVersion: tls.VersionTLS12}))
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
@@ -90,7 +91,7 @@ func (s *server) handler() http.Handler {
 				"the token is missing, wrong or revoked; 'gofs login create NAME' on a server makes one")
 			return
 		}
-		trust(r.Context())
+		visitOf(r.Context()).Proven()
 		api.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), loginKey{}, login)))
 	})
 }

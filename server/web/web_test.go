@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -284,27 +284,39 @@ func TestOwnCertificate(t *testing.T) {
 	must(t, s.reach(t, address))
 }
 
-// A flood that says nothing is cut back to the limit, and a user from the same address gets in.
+// A conn is a connection that only knows where it comes from, and whether it is closed.
+type conn struct {
+	net.Conn
+	from   byte
+	closed bool
+}
+
+func (c *conn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.from)} }
+func (c *conn) Close() error         { c.closed = true; return nil }
+
 func TestFlood(t *testing.T) {
 	var c connections
-	enter := func() (context.Context, net.Conn) {
-		near, far := net.Pipe()
-		return c.enter(t.Context(), tls.Server(near, nil)), far
+	var last *conn
+	enters := func(from byte) bool {
+		nc := &conn{from: from}
+		if c.enter(t.Context(), nc); !nc.closed && from == 1 {
+			last = nc
+		}
+		return !nc.closed
 	}
-	closed := func(far net.Conn) bool { return far.SetDeadline(time.Time{}) == io.ErrClosedPipe }
-	ctx, user := enter()
-	trust(ctx)
-	var flood []net.Conn
-	for range 2 * mostFrom {
-		_, far := enter()
-		flood = append(flood, far)
-	}
-	for i, far := range flood {
-		if closed(far) != (i < mostFrom) {
-			t.Fatalf("connection %d of %d: closed is %v", i, len(flood), closed(far))
+	s := newSite(t)
+	login := httptest.NewRequestWithContext(c.enter(t.Context(), &conn{from: 1}), "GET", "/v1/login", nil)
+	login.Header.Set("Authorization", "Bearer "+s.token("full").Text())
+	s.handler().ServeHTTP(httptest.NewRecorder(), login) // its connection counts no more
+	for i := range strangers.Most + 1 {
+		if got := enters(1); got != (i < strangers.Most) {
+			t.Fatalf("stranger %d enters: %v", i+1, got)
 		}
 	}
-	if closed(user) {
-		t.Error("the flood has ended the connection of a login")
+	if !enters(2) {
+		t.Error("the flood keeps another address out")
+	}
+	if c.changed(last, http.StateClosed); !enters(1) {
+		t.Error("a connection that has ended still counts")
 	}
 }

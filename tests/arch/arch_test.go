@@ -57,8 +57,9 @@ var laws = []law{
 	{of: "inspect", not: "...", unless: "protocol/mgmt xlators/iostats", why: "bricks, mounts and the daemon share it"},
 	{of: "protocol/rest", not: "...", unless: "protocol/mgmt", why: "programs outside this module use it"},
 	{of: "server/doctor", not: "...", unless: "protocol/mgmt afr/changelog", why: "findings are pure"},
-	{of: "server/web", not: "...", unless: "protocol/mgmt protocol/rest server/mgmt/store server/mgmt/audit",
-		why: "the API reaches the daemon through the methods that the command line uses"},
+	{of: "server/web", not: "...",
+		unless: "protocol/mgmt protocol/rest protocol/strangers server/mgmt/store server/mgmt/audit",
+		why:    "the API reaches the daemon through the methods that the command line uses"},
 	{of: "server/metrics", not: "...", unless: "protocol/mgmt", why: "it shows values; others gather them"},
 
 	{of: "server/mgmt/store", not: "...", unless: "durable",

@@ -3,6 +3,7 @@ package pool
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -204,6 +205,13 @@ func TestStrangers(t *testing.T) {
 		strings.Contains(said, "Nodes") {
 		t.Errorf("a stranger reads %q", said)
 	}
+	p.exchange(24010, nil, func(nc net.Conn) {
+		web := tls.Client(nc, &tls.Config{InsecureSkipVerify: true})
+		io.WriteString(web, "GET /v1/volumes HTTP/1.1\r\nHost: x\r\n\r\n")
+		if said, _ := io.ReadAll(web); !bytes.HasPrefix(said, []byte("HTTP/1.1 401")) {
+			t.Errorf("REST tells a stranger %q", said)
+		}
+	})
 	if after := first.must("volume", "info"); after != before {
 		t.Errorf("strangers have changed the volumes:\n%s", after)
 	}

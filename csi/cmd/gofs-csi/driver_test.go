@@ -217,6 +217,7 @@ func (c *cluster) refusals(t *testing.T) {
 // failover: claims are served without the server that the driver has talked to.
 func (c *cluster) failover(t *testing.T) {
 	c.pool.KillDaemon(t, 1)
+	os.Remove(c.dir + "/client.json") // a new machine is invited by another server
 	q := claim("failover", map[string]string{"volumetype": "replicate:2"})
 	demo.Eventually(t, func() error {
 		_, err := c.CreateVolume(t.Context(), q)
