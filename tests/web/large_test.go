@@ -54,6 +54,7 @@ func largePool() *mgmt.Health {
 }
 
 func TestLargePool(t *testing.T) {
+	t.Parallel()
 	b := newBrowser(t)
 	routes, token := mgmt.Routes{}, rest.Token{Pin: strings.Repeat("0", 32), Secret: "secret"}
 	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) {

@@ -102,6 +102,7 @@ func bricksCalled(p *demo.Pool, name string) (out []string) {
 }
 
 func TestPage(t *testing.T) {
+	t.Parallel()
 	b := newBrowser(t)
 	p := demo.Start(t, gofs, 21)
 	b.open("https://" + p.Hosts[0] + ":24010/")
@@ -188,6 +189,7 @@ func killAndHeal(t *testing.T, b *browser, p *demo.Pool) {
 }
 
 func TestPool(t *testing.T) {
+	t.Parallel()
 	p := demo.Start(t, gofs, 22)
 	t.Run("logins hold on all nodes at once", func(t *testing.T) {
 		token := p.Run(t, "login", "create", "script")
@@ -220,6 +222,23 @@ func TestPool(t *testing.T) {
 		}
 	})
 	t.Run("answers are as described", func(t *testing.T) { checkDescription(t, p) })
+	t.Run("what the command line never sends", func(t *testing.T) {
+		c := client(t, p.Token, p.Hosts[0])
+		for _, q := range []struct {
+			path string
+			body any
+		}{
+			{"remove-brick", &mgmt.RemoveReq{What: "commit"}},
+			{"remove-brick", &mgmt.RemoveReq{What: "force", Replica: -1, Bricks: bricksCalled(p, "demo")}},
+			{"add-brick", &mgmt.AddReq{}},
+			{"add-brick", &mgmt.AddReq{Arbiter: 2, Bricks: bricksCalled(p, "more")}},
+		} {
+			err := c.Do(t.Context(), "POST", "/v1/volumes/demo/"+q.path, q.body, nil)
+			if mgmt.ErrorCode(err) != mgmt.CodeBadRequest {
+				t.Errorf("%s %+v: %v", q.path, q.body, err)
+			}
+		}
+	})
 	t.Run("the remedy for a full volume works", func(t *testing.T) {
 		p.Run(t, "volume", "create", "small", "size", "16M")
 		mnt := t.TempDir()

@@ -22,6 +22,12 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 	if v == nil {
 		return nil, mgmt.Errorf("Unable to get volinfo for volume name %s", q.Name)
 	}
+	if len(q.Bricks) == 0 {
+		return nil, mgmt.BadRequest("name the bricks to add")
+	}
+	if q.Arbiter != 0 && (q.Arbiter != 1 || q.Replica != 3) {
+		return nil, mgmt.BadRequest("an arbiter is the third brick of a set: ask for replica 3 and arbiter 1")
+	}
 	more := q.Replica == 0 || q.Replica == v.Replica && q.Arbiter == v.Arbiter
 	check := checkRaise
 	if more {

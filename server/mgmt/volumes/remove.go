@@ -67,6 +67,8 @@ func checkRemoval(v *store.Volume, q *mgmt.RemoveReq, leaving []int) error {
 	lower := q.Replica > 0 && q.Replica < v.Replica
 	each := v.Replica - q.Replica
 	switch {
+	case len(leaving) == 0 || q.Replica < 0:
+		return mgmt.BadRequest("name the bricks to remove, and no replica count below 1")
 	case len(leaving) == len(v.Bricks):
 		return mgmt.Errorf("Deleting all the bricks of the volume is not allowed")
 	case q.Replica > 0 && v.Replica == 1:
