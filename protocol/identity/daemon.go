@@ -98,6 +98,10 @@ func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Sta
 		return nil, Unproven, fmt.Errorf("%w: what answers on %s cannot prove that it is of the pool that this "+
 			"machine knows there", mgmt.ErrConnection, host)
 	}
+	if here, err := local.DialDaemon(ctx, addr); err == nil { // it has started since the first try
+		nc.Close()
+		return clientOn(here, Here)
+	}
 	return clientOn(nc, Unproven)
 }
 
