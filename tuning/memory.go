@@ -11,6 +11,11 @@ func Collector(percent int, mib int64) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(percent)
 	}
+	Limit(mib)
+}
+
+// Limit is the second half of Collector.
+func Limit(mib int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(mib << 20)
 	}

@@ -52,6 +52,12 @@ type Options struct {
 	// Squashes, if not nil, says whether bricks take root, or all users, for another user. It may change at any time.
 	Squashes *atomic.Bool
 
+	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
+	MostNodes int
+
+	DirSync bool // changes of names are durable when they are answered
+	Sync    bool // writes are, too, and no other change is answered before the bricks have it
+
 	Atime Atime // which accesses change access times
 
 	ACL       bool // POSIX ACLs
@@ -118,10 +124,13 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	if opts.Log == nil {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
+	if opts.Sync || opts.DirSync {
+		top = &syncedDirs{xlator.Pass{Child: top}}
+	}
 	b := &Bridge{RawFileSystem: gofuse.NewDefaultRawFileSystem(), top: top, opts: opts, log: opts.Log,
 		memory: opts.Memory}
 	b.mounted, b.unmounted = context.WithCancel(background)
-	b.nodes.init(opts.Root)
+	b.nodes.init(opts.Root, opts.MostNodes)
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)
@@ -130,6 +139,7 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.accesses.at = map[*node]fop.Time{}
 	top.Watch(b.event)
 	b.wg.Go(b.sendNotices)
+	b.wg.Go(b.pruneNodes)
 	return b
 }
 

@@ -5,10 +5,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 const (
@@ -158,6 +159,10 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		}
 		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off}, data)
 	}
+	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
+	if past && b.opts.Sync { // after other writes the kernel asks for fsync
+		q.Flags |= syscall.O_SYNC
+	}
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		q.Flags |= fop.WriteInPlace
 		h.node.mapped.Store(true)
@@ -180,7 +185,6 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		h.node.grew(in.Offset + uint64(r.N))
 	}
 	b.end(h.node, c, &r.Post)
-	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
 	if past && h.node.cached.Load() {
 		// The kernel drops the pages that it had when the write began, but not those read meanwhile.
 		off, length := int64(in.Offset), int64(r.N)

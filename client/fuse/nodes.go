@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // node is an inode that the kernel knows. There are two questions about it, and each has three answers.
@@ -31,6 +32,7 @@ type node struct {
 	gfid fop.GFID
 
 	lookups uint64 // how often the kernel was told of it; guarded by nodeTable.mu
+	used    uint64 // when that was last, on nodeTable.uses; guarded by nodeTable.mu
 
 	// noXattrs is until when it is known to have no xattrs, in Unix nanoseconds.
 	noXattrs atomic.Int64
@@ -268,9 +270,17 @@ type nodeTable struct {
 	// kernel has forgotten since.
 	clock atomic.Uint64
 	lost  uint64 // guarded by mu
+
+	// See prune.go:
+
+	most    int           // Options.MostNodes
+	uses    uint64        // guarded by mu; counts lookups
+	added   int           // guarded by mu; nodes, since crowded was last told
+	crowded chan struct{} // has a token when there are more than most
 }
 
-func (t *nodeTable) init(root fop.GFID) {
+func (t *nodeTable) init(root fop.GFID, most int) {
+	t.most, t.crowded = most, make(chan struct{}, 1)
 	n := &node{id: gofuse.FUSE_ROOT_ID, gfid: root, lookups: 1, clock: &t.clock}
 	t.byID = map[uint64]*node{n.id: n}
 	t.renumbered = map[fop.GFID]*node{root: n}
@@ -321,6 +331,8 @@ func (t *nodeTable) look(gfid fop.GFID) *node {
 		n = t.add(gfid)
 	}
 	n.lookups++
+	t.uses++
+	n.used = t.uses
 	return n
 }
 
@@ -344,6 +356,7 @@ func (t *nodeTable) add(gfid fop.GFID) *node {
 	}
 	n := &node{id: id, gfid: gfid, clock: &t.clock}
 	t.byID[id] = n
+	t.countAdded()
 	if id != gfid.Head() {
 		t.renumbered[gfid] = n
 	}

@@ -75,7 +75,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 // Mount attaches the bridge to dir and begins to answer the kernel. It takes root.
 func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 	opts, options := b.protocol(o)
-	file, err := attach(dir, cmp.Or(o.Source, "gofs"), o.Flags, options)
+	file, err := attach(dir, cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags(), options)
 	if err != nil {
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}

@@ -148,6 +148,9 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte)) (ok bool) {
 // later lets a change be answered before the bricks have it. If they never get it, the next write, fsync, close or
 // rename of the file says so, once.
 func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
+	if b.opts.Sync || b.opts.DirSync && !c.Parent.IsZero() {
+		return nil
+	}
 	return func(g fop.GFID) func(error) {
 		c.GFID = g
 		at := 0

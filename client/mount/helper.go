@@ -8,8 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/client/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/client/fuse"
 )
 
 const usageHint = "\nUsage:\nman 8 mount.gofs"
@@ -18,7 +19,8 @@ const usageHint = "\nUsage:\nman 8 mount.gofs"
 // SPEC is SERVER[,SERVER...]:[/]VOLUME[/SUBDIR] or the path of a volfile. Its errors are
 // of type *Exit. Nothing is checked that may change until the mount; see Check.
 func ParseHelperArgs(args []string) (*Options, error) {
-	o := &Options{Fuse: fuse.DefaultOptions(), ServerPort: DefaultPort, FetchAttempts: 1, Retry: -1}
+	o := &Options{Fuse: fuse.DefaultOptions(), ServerPort: DefaultPort, FetchAttempts: 1, Retry: -1,
+		MemoryLimit: defaultMemory, LRULimit: -1}
 	o.setAtime(fuse.AtimeNone)
 	var words, lists []string
 	for i := 0; i < len(args); i++ {
@@ -206,7 +208,11 @@ func (o *Options) remount() error {
 			"mount.gofs: access times cannot be changed while " + o.MountPoint +
 				" is mounted; unmount it and mount it anew"}
 	}
-	if err := unix.Mount("", o.MountPoint, "", o.Flags|unix.MS_REMOUNT, ""); err != nil {
+	if before.Fuse.SyncFlags() != o.Fuse.SyncFlags() {
+		return &Exit{ExitFailure, "mount.gofs: sync and dirsync cannot be changed while " + o.MountPoint +
+			" is mounted; unmount it and mount it anew"}
+	}
+	if err := unix.Mount("", o.MountPoint, "", o.Flags|o.Fuse.SyncFlags()|unix.MS_REMOUNT, ""); err != nil {
 		return &Exit{ExitMounted, fmt.Sprintf("mount.gofs: cannot remount %s: %v", o.MountPoint, err)}
 	}
 	return nil

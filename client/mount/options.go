@@ -62,6 +62,8 @@ type Options struct {
 	RunDir          string // "": DefaultRunDir
 	Invitation      string // the token of an invitation to be used first
 	Credential      string // the file with what an invitation gave this machine; "": DefaultCredential
+	MemoryLimit     int    // MiB; see memory.go
+	LRULimit        int    // fuse.Options.MostNodes; -1: by MemoryLimit
 	SSLDir          string // of an identity.OwnAuthority; "": the default one
 	VolumeName      string // the translator to mount, "": the top one
 	XlatorOptions   []XlatorOption
@@ -107,6 +109,9 @@ var flagOptions = map[string]func(*Options){
 	"ro":      func(o *Options) { o.Flags |= syscall.MS_RDONLY },
 	"rw":      func(o *Options) { o.Flags &^= syscall.MS_RDONLY },
 	"acl":     func(o *Options) { o.Fuse.ACL = true },
+	"sync":    func(o *Options) { o.Fuse.Sync = true },
+	"async":   func(o *Options) { o.Fuse.Sync = false },
+	"dirsync": func(o *Options) { o.Fuse.DirSync = true },
 	"selinux": func(o *Options) { o.Fuse.SELinux = true },
 
 	"noatime":       func(o *Options) { o.setAtime(fuse.AtimeNone) },
@@ -136,9 +141,8 @@ var flagOptions = map[string]func(*Options){
 }
 
 // unhandled options are told about and ignored, as GlusterFS does.
-var unhandled = map[string]bool{"sync": true, "async": true, "dirsync": true, "mand": true, "nomand": true,
-	"silent": true, "loud": true,
-	"iversion": true, "noiversion": true}
+var unhandled = map[string]bool{"mand": true, "nomand": true, "silent": true, "loud": true, "iversion": true,
+	"noiversion": true}
 
 // refused options change what a mount means, and gofs does not have them.
 var refused = map[string]bool{"worm": true, "aux-gfid-mount": true, "thin-client": true}
@@ -154,6 +158,11 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"entry-timeout":     func(o *Options, v string) bool { return seconds(&o.Fuse.EntryTimeout, v) },
 	"negative-timeout":  func(o *Options, v string) bool { return seconds(&o.Fuse.NegativeTimeout, v) },
 	"gid-timeout":       func(o *Options, v string) bool { return seconds(&o.Fuse.GroupsTimeout, v) },
+
+	"lru-limit": func(o *Options, v string) bool { return number(&o.LRULimit, v) },
+	"memory-limit": func(o *Options, v string) bool {
+		return number(&o.MemoryLimit, v) && o.MemoryLimit >= leastMemory
+	},
 
 	"background-qlen":        func(o *Options, v string) bool { return number(&o.Attach.MaxBackground, v) },
 	"congestion-threshold":   func(o *Options, v string) bool { return number(&o.Attach.CongestionThreshold, v) },
@@ -182,7 +191,7 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"backupvolfile-server":   (*Options).addBackups,
 	"backupvolfile-servers":  (*Options).addBackups,
 
-	"volume-id": nil, "volfile-check": nil, "lru-limit": nil, "invalidate-limit": nil, "fuse-mountopts": nil,
+	"volume-id": nil, "volfile-check": nil, "invalidate-limit": nil, "fuse-mountopts": nil,
 	"event-history": nil, "reader-thread-count": nil, "auto-invalidation": nil, "no-root-squash": nil,
 	"root-squash": nil, "attr-times-granularity": nil, "dump-fuse": nil, "fuse-flush-handle-interrupt": nil,
 	"fuse-dev-eperm-ratelimit-ns": nil, "context": nil, "fscontext": nil, "defcontext": nil, "rootcontext": nil,

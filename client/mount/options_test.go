@@ -83,7 +83,7 @@ func TestOptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(o.Warnings) != 9 {
+	if len(o.Warnings) != 6 {
 		t.Errorf("warnings: %q", o.Warnings)
 	}
 	if !o.Fuse.ACL || !o.Fuse.Ino32 || !o.Fuse.KeepCache || !o.Fuse.DirectIO || !o.Attach.WritebackCache ||

@@ -140,6 +140,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
 	opts, at := o.Fuse, o.Attach
 	opts.Root, opts.Log, opts.Squashes = root, log, &o.squashes
+	opts.MostNodes = o.mostNodes()
 	at.Source, at.Flags = o.Source, o.Flags
 	b := fuse.New(top, opts)
 	defer b.Close()

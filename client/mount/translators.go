@@ -10,7 +10,6 @@ import (
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -45,7 +44,7 @@ func (o *Options) types(conns *connections) map[string]xlator.New {
 	return map[string]xlator.New{
 		"protocol/client":          conns.watch(o.named(client.New(o.resolve, o.toBricks))),
 		"cluster/replicate":        afr.New,
-		"performance/md-cache":     mdcache.New,
+		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,
 		"cluster/distribute":       dht.New,
 		"features/read-only":       readonly.New,

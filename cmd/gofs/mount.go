@@ -32,6 +32,7 @@ func runMount(ctx context.Context, args []string) int {
 		return 0
 	default:
 		defer tuning.Mount()()
+		tuning.Limit(2 * int64(o.MemoryLimit)) // caches near the limit would keep the collector busy
 		err = mount.Run(ctx, o)
 	}
 	if err == nil {

@@ -50,3 +50,24 @@ func TestSecondLookIsFree(t *testing.T) {
 		t.Errorf("after another mount's changes: %s", out)
 	}
 }
+
+// With the mount options sync and dirsync, the bricks have synced a change when its call returns.
+func TestSyncMounts(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.must("volume", "profile", c.vol, "start")
+	names := []string{"mkdir d", ": >d/f", "ln d/f d/g", "ln -s f d/s", "mkfifo d/p", "mv d/g h", "rm h", "rm -r d"}
+	for _, m := range []struct {
+		option, fop string
+		commands    []string
+	}{{"dirsync", "FSYNCDIR", names}, {"sync", "FSYNCDIR", names}, {"sync", "FSYNC", []string{"echo x >w"}}} {
+		dir := c.mount(m.option).dir
+		c.sh("findmnt -no OPTIONS %s | grep -w %s", dir, m.option)
+		for _, command := range m.commands {
+			c.asked()
+			if c.sh("cd %s && %s", dir, command); c.asked()[m.fop] < 2 {
+				t.Errorf("-o %s: no %s on a quorum after %q", m.option, m.fop, command)
+			}
+		}
+	}
+}

@@ -49,6 +49,7 @@ type cache struct {
 }
 
 // New makes an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
+// Option cache-bytes bounds what it remembers.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("performance/md-cache %s: wants one subvolume, has %d", env.Name, len(subvols))
@@ -60,8 +61,13 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if !on {
 		return subvols[0], nil
 	}
+	size, err := opts.Int("cache-bytes", 100<<20)
+	if err != nil {
+		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
+	}
 	c := &cache{Pass: xlator.Pass{Child: subvols[0]}}
 	c.source, _ = c.Child.(xlator.Promiser)
+	c.most = int(size / weighed)
 	c.memory.init()
 	c.Child.Watch(c.event)
 	return c, nil

@@ -11,16 +11,18 @@ import (
 )
 
 const (
-	// mostKept is how much is remembered: inodes, names and entries of listings together, about 200 bytes each. Content
-	// counts as much for each of its weighed bytes.
-	mostKept = 1 << 19
-	weighed  = 200
+	// weighed is about how many bytes a name or an entry of a listing takes: the unit of weights. Content weighs by its
+	// bytes.
+	weighed     = 200
+	inodeWeight = 2
 	// mostListed is how many names of one directory are remembered as a listing.
 	mostListed = 1 << 16
 )
 
 // memory is what a cache remembers of inodes.
 type memory struct {
+	most int // the weight of all that is remembered
+
 	mu sync.Mutex
 	// clock counts what may make answers stale: recalls, and this client's own changes. Guarded by mu.
 	clock uint64
@@ -84,7 +86,7 @@ func (m *memory) peek(g fop.GFID) *inode {
 	if in != nil {
 		delete(m.old, g)
 		m.young[g] = in
-		m.grow(1 + len(in.names) + len(in.list) + len(in.content)/weighed)
+		m.grow(inodeWeight + len(in.names) + len(in.list) + len(in.content)/weighed)
 	}
 	return in
 }
@@ -95,14 +97,14 @@ func (m *memory) get(g fop.GFID) *inode {
 	if in == nil {
 		in = &inode{gfid: g, recalled: m.lost, changed: m.lost}
 		m.young[g] = in
-		m.grow(1)
+		m.grow(inodeWeight)
 	}
 	return in
 }
 
 // grow adds to what is remembered, and forgets what was not used for long. mu is held.
 func (m *memory) grow(weight int) {
-	if m.weight += weight; m.weight < mostKept/2 {
+	if m.weight += weight; m.weight < m.most/2 {
 		return
 	}
 	forgotten := m.old

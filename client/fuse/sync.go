@@ -1,0 +1,86 @@
+package fuse
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// SyncFlags are the flags of mount(2) for Sync and DirSync.
+func (o *Options) SyncFlags() (flags uintptr) {
+	if o.Sync {
+		flags |= syscall.MS_SYNCHRONOUS
+	}
+	if o.DirSync {
+		flags |= syscall.MS_DIRSYNC
+	}
+	return flags
+}
+
+// syncedDirs makes each change of names durable before it is answered. The kernel leaves the mount options sync and
+// dirsync to the filesystem.
+type syncedDirs struct{ xlator.Pass }
+
+// after syncs the directories of a change, unless that has failed with err.
+func (s *syncedDirs) after(ctx context.Context, q *fop.Req, err error, dirs ...fop.GFID) error {
+	own := fop.Req{Caller: &fop.Caller{Time: q.Caller.Time}} // the program may not be allowed to read them
+	for _, g := range slices.Compact(dirs) {
+		var r *xlator.OpendirReply
+		if err == nil {
+			r, err = s.Child.Opendir(ctx, &fop.OpendirReq{Req: own, GFID: g})
+		}
+		if err == nil {
+			_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: own})
+			r.Dir.Close()
+		}
+	}
+	return err
+}
+
+func (s *syncedDirs) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	r, err := s.Child.Create(ctx, q)
+	if err == nil {
+		if err = s.after(ctx, &q.Req, nil, q.Parent); err != nil {
+			r.File.Close()
+		}
+	}
+	return r, err
+}
+
+func (s *syncedDirs) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	r, err := s.Child.Mkdir(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	r, err := s.Child.Mknod(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	r, err := s.Child.Symlink(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	r, err := s.Child.Link(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	r, err := s.Child.Unlink(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	r, err := s.Child.Rmdir(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.Parent)
+}
+
+func (s *syncedDirs) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	r, err := s.Child.Rename(ctx, q)
+	return r, s.after(ctx, &q.Req, err, q.OldParent, q.NewParent)
+}

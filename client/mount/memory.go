@@ -1,0 +1,35 @@
+package mount
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/gofs/gofs/xlators/mdcache"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Of a mount's memory-limit a quarter is for the inodes that the kernel knows, and a quarter for md-cache. The rest is
+// for changes on their way, requests and garbage.
+
+const (
+	defaultMemory = 256 // MiB
+	leastMemory   = 192 // changes on their way take up to 64 MiB
+	nodeBytes     = 512 // about what the bridge and the translators keep for an inode that the kernel knows
+)
+
+func (o *Options) quarter() int64 { return int64(o.MemoryLimit) << 20 / 4 }
+
+// mostNodes is fuse.Options.MostNodes.
+func (o *Options) mostNodes() int {
+	if o.LRULimit >= 0 {
+		return o.LRULimit
+	}
+	return int(o.quarter() / nodeBytes)
+}
+
+// newCache is mdcache.New with its part of the memory.
+func (o *Options) newCache(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+	with := xlator.Options{"cache-bytes": fmt.Sprint(o.quarter())}
+	maps.Copy(with, opts)
+	return mdcache.New(env, with, subvols)
+}
