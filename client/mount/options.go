@@ -279,8 +279,15 @@ func (o *Options) addBackups(v string) bool {
 
 // parse reads a comma-separated list of options.
 func (o *Options) parse(list string) error {
+	inBackups := false
 	for _, opt := range strings.Split(list, ",") {
 		key, value, hasValue := strings.Cut(opt, "=")
+		// heketi prints the servers with commas between them. Without a dot or digit it may be a mistyped option.
+		if _, flag := flagOptions[key]; inBackups && !hasValue && !flag && !strings.HasPrefix(key, "x-") &&
+			!refused[key] && !unhandled[key] && strings.ContainsAny(key, ".0123456789") {
+			key, value, hasValue = "backup-volfile-servers", opt, true
+		}
+		inBackups = key == "backup-volfile-servers"
 		// mount(8) repeats what the mount table has, the kernel's own options among it
 		if f := flagOptions[key]; o.Remount {
 			if f != nil && !hasValue {

@@ -64,6 +64,9 @@ func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 	f.StringVar(&cfg.Web.Certificate, "web-certificate", "",
 		"PEM `file` with the certificate for --web-address (default: one that the pool makes)")
 	f.StringVar(&cfg.Web.Key, "web-key", "", "PEM `file` with the key of --web-certificate (default: the same file)")
+	f.StringVar(&cfg.Heketi, "heketi-config", "", "heketi.json `file`: serve heketi's API with its port and keys")
+	f.BoolVar(&cfg.HeketiOpen, "heketi-disable-auth", false,
+		"let everybody who reaches heketi's port delete volumes and wipe disks, without a key")
 	level = f.String("log-level", "INFO", "`level` of the log: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")
 	f.Bool("no-daemon", true, "stay in the foreground, which is always so")
 	return f, level

@@ -70,6 +70,9 @@ type Config struct {
 	Metrics string
 	// Web is for the web page and the REST API.
 	Web WebConfig
+	// Heketi is the path of a heketi.json, which switches heketi's API on. With HeketiOpen it needs no tokens.
+	Heketi     string
+	HeketiOpen bool
 	// Bricks makes what runs this node's bricks; nil: a brickproc.Supervisor.
 	Bricks func(brickproc.Config) bricks.Processes
 	// Ready, if not nil, is called when the daemon answers.
@@ -161,6 +164,11 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	}
 	site := d.openSite()
 	wg.Go(func() { site.serve(ctx) })
+	serveHeketi, err := d.listenHeketi()
+	if err != nil {
+		return err
+	}
+	wg.Go(func() { serveHeketi(ctx) })
 	listeners := d.withNamedSocket(tcp, local)
 	lost := make(chan error, len(listeners))
 	for _, l := range listeners {

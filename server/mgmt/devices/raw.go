@@ -38,6 +38,13 @@ func tool(ctx context.Context, name string, args ...string) (string, error) {
 
 // claimDisk formats and mounts a disk. One that was formatted here before is taken as it is, unless it is to be wiped.
 func (ds *Devices) claimDisk(ctx context.Context, disk string, wipe bool) (*mgmt.Claim, error) {
+	fd, inUse := unix.Open(disk, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
+	if inUse == nil {
+		unix.Close(fd)
+	} else if inUse != unix.EBUSY {
+		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, allow it raw disks as "+
+			"docs/provisioning.md says", disk, inUse)
+	}
 	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)
 	if err != nil {
 		return nil, err
@@ -50,12 +57,9 @@ func (ds *Devices) claimDisk(ctx context.Context, disk string, wipe bool) (*mgmt
 	if r := ds.rawClaim(id); ours && (isMounted(r.Dir) || ds.pool.State().Devices[r.ID] != nil) {
 		return r, nil
 	}
-	fd, err := unix.Open(disk, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, mgmt.BadRequest("%s is mounted elsewhere or in use (%v); release it, or name its mount point", disk,
-			err)
+	if inUse != nil {
+		return nil, mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or name its mount point", disk)
 	}
-	unix.Close(fd)
 	if len(signature) > 0 && !ours && !wipe {
 		return nil, mgmt.BadRequest("%s has data (%s); name an empty disk, or destroy the data with 'wipe'", disk,
 			signature[0])
