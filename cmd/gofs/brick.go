@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"log/slog"
 	"os/signal"
 	"syscall"
@@ -17,8 +18,39 @@ import (
 // what a volfile says.
 func runBrick(ctx context.Context, args []string) int {
 	signal.Ignore(syscall.SIGHUP) // as in runDaemon
-	f := flag.NewFlagSet("gofs brick", flag.ContinueOnError)
 	var cfg brick.Config
+	f := brickFlags(&cfg)
+	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
+		return 0
+	} else if err != nil {
+		return 2
+	}
+	if f.NArg() > 0 || cfg.VolfilePath == "" && (cfg.Daemon == "" || cfg.VolfileID == "" && !cfg.Shared) {
+		return fail("brick", errors.New("need --volfile, or --daemon and --volfile-id"))
+	}
+	syscall.Umask(0) // objects get the modes that clients ask for
+	log, err := openBrickLog(&cfg)
+	if err != nil {
+		return fail("brick", err)
+	}
+	defer log.Close()
+	cfg.Confine = cfg.VolfilePath == "" // by hand there is no daemon to ask
+	defer tuning.Brick()()
+	if cfg.Shared {
+		err = brick.RunShared(ctx, cfg, configureBrick)
+	} else {
+		err = brick.Run(ctx, cfg)
+	}
+	if err != nil {
+		cfg.Log.Error("the brick cannot serve", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
+		return fail("brick", err)
+	}
+	return 0
+}
+
+// brickFlags are the flags of gofs brick: they set cfg.
+func brickFlags(cfg *brick.Config) *flag.FlagSet {
+	f := flag.NewFlagSet("gofs brick", flag.ContinueOnError)
 	f.StringVar(&cfg.Daemon, "daemon", "", "`socket` of the daemon to get the volfile from")
 	f.StringVar(&cfg.VolfileID, "volfile-id", "", "which volfile to ask for")
 	f.StringVar(&cfg.VolfilePath, "volfile", "", "`file` with the volfile, instead of asking the daemon")
@@ -30,31 +62,25 @@ func runBrick(ctx context.Context, args []string) int {
 	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` that is locked and holds the process number")
 	f.StringVar(&cfg.Socket, "socket", "", "admin `socket` for the daemon")
 	f.StringVar(&cfg.ServedFile, "age-file", "", "`file` that keeps until when the brick served")
-	logPath := f.String("log-file", "-", "`file` of the log; - for standard error")
-	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
-		return 0
-	} else if err != nil {
-		return 2
+	f.StringVar(&cfg.LogFile, "log-file", "-", "`file` of the log; - for standard error")
+	f.BoolVar(&cfg.Shared, "shared", false, "serve the bricks in --brick-path that the daemon names")
+	return f
+}
+
+// openBrickLog opens the log that the flags name.
+func openBrickLog(cfg *brick.Config) (io.Closer, error) {
+	cfg.Level = new(slog.LevelVar) // INFO, until the volfile says more
+	log, file, err := logfile.Logger(cfg.LogFile, cfg.Level)
+	if cfg.Log, cfg.Rotate = log, file.Reopen; file == nil {
+		cfg.LogFile = ""
 	}
-	if f.NArg() > 0 || cfg.VolfilePath == "" && (cfg.Daemon == "" || cfg.VolfileID == "") {
-		return fail("brick", errors.New("need --volfile, or --daemon and --volfile-id"))
+	return file, err
+}
+
+// configureBrick is a brick.Configure.
+func configureBrick(args []string) (cfg brick.Config, log io.Closer, err error) {
+	if err = brickFlags(&cfg).Parse(args); err == nil {
+		log, err = openBrickLog(&cfg)
 	}
-	syscall.Umask(0)        // objects get the modes that clients ask for
-	var level slog.LevelVar // INFO, until the volfile says more
-	log, file, err := logfile.Logger(*logPath, &level)
-	if err != nil {
-		return fail("brick", err)
-	}
-	defer file.Close()
-	cfg.Log, cfg.Level, cfg.Rotate = log, &level, file.Reopen
-	if file != nil {
-		cfg.LogFile = *logPath
-	}
-	cfg.Confine = cfg.VolfilePath == "" // by hand there is no daemon to ask
-	defer tuning.Brick()()
-	if err := brick.Run(ctx, cfg); err != nil {
-		cfg.Log.Error("the brick cannot serve", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
-		return fail("brick", err)
-	}
-	return 0
+	return cfg, log, err
 }

@@ -144,9 +144,8 @@ func (c *cli) deviceDrain(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return usage{}
 	}
-	err := mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
-	return c.plainly(nil, "device drain: success: the new bricks are being filled; see 'gofs job list'",
-		"device drain: failed: ", err)
+	fmt.Fprintln(c.stderr, "This ends when the new bricks are filled; 'gofs job list' shows how far that is.")
+	return c.outcome("device drain", nil, mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
 }
 
 func (c *cli) deviceRemove(ctx context.Context, args []string) error {

@@ -401,6 +401,9 @@ const watchPing = time.Second
 func awaitNews(ctx context.Context, c *Client, changed <-chan struct{}) error {
 	ping := time.NewTicker(watchPing)
 	defer ping.Stop()
+	if c.conn.RemoteAddr().Network() == "unix" {
+		ping.Stop() // the kernel tells of its end, and a thousand bricks would keep it busy
+	}
 	for {
 		select {
 		case <-ctx.Done():

@@ -8,7 +8,8 @@ var (
 	DeviceList = Method[None, []Device]{"device list", Root}
 	// DeviceSet enables, disables or tags a device. Code CodeNoDevice: there is none.
 	DeviceSet = Method[DeviceSetReq, None]{"device set", Root}
-	// DeviceDrain disables a device, and replaces each of its bricks by one on another device that healing fills.
+	// DeviceDrain disables a device, and replaces each of its bricks by one on another device. It returns when
+	// healing has filled them, unless the device is offline.
 	DeviceDrain = Method[NameReq, None]{"device drain", Root}
 	// DeviceRemove forgets a device. Code CodeHasBricks: volumes still use it.
 	DeviceRemove = Method[DeviceRemoveReq, None]{"device remove", Root}

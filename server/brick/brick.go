@@ -62,6 +62,8 @@ type Config struct {
 	// Confine has the process give up, for good, what a brick does not need (confine.go). It serves nothing else then,
 	// and has a daemon.
 	Confine bool
+	// Shared: this is the Config of a process for several bricks; see RunShared.
+	Shared bool
 }
 
 // fetchTimeout is how long the daemon may take to send the volfile.
@@ -71,12 +73,9 @@ const fetchTimeout = 30 * time.Second
 // is one sentence for the daemon and the log.
 func Run(ctx context.Context, cfg Config) error {
 	if cfg.PidFile != "" {
-		pid, err := brickproc.Lock(cfg.PidFile)
-		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return fmt.Errorf("brick %s is served by another process already", cfg.Path)
-		}
+		pid, err := cfg.lock()
 		if err != nil {
-			return fmt.Errorf("cannot keep the pid file: %w", err)
+			return err
 		}
 		defer pid.Close()
 	}
@@ -120,6 +119,18 @@ func Run(ctx context.Context, cfg Config) error {
 		return errors.Join(err, b.xlators.barrier.Close())
 	}
 	return b.serve(ctx, ln, b.quarantine)
+}
+
+// lock locks the pid file, until it is closed.
+func (c *Config) lock() (*os.File, error) {
+	pid, err := brickproc.Lock(c.PidFile)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return nil, fmt.Errorf("brick %s is served by another process already", c.Path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot keep the pid file: %w", err)
+	}
+	return pid, nil
 }
 
 // fetch gets the volfile.
@@ -225,7 +236,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	if err == nil {
 		near := b.listenLocal()
 		if b.cfg.Confine {
-			if err := b.confine(); err != nil {
+			if err := b.cfg.confine(); err != nil {
 				b.cfg.Log.Warn("whoever takes the brick over can do more than he should", "reason", err)
 			}
 		}

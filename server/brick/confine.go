@@ -32,34 +32,39 @@ const (
 )
 
 // confine takes the rights from all threads of the process. After an error it has more of them than it should.
-func (b *process) confine() error {
+func (c *Config) confine() error {
 	time.Now().Zone() // reads the file of the time zone, which the process may not do later
 	if _, err := cap.Prctlw(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("cannot give up new rights: %w", err)
 	}
-	return errors.Join(b.confineFiles(), dropCapabilities())
+	return errors.Join(c.confineFiles(), dropCapabilities())
 }
 
 // confineFiles leaves the process its own files, and the connections that others open to it.
-func (b *process) confineFiles() error {
+func (c *Config) confineFiles() error {
 	if v, err := kernel.LandlockGetABIVersion(); err != nil || v < leastLandlock {
 		return errors.New("the kernel has no Landlock, or an old one: the brick can open all files of the machine")
 	}
-	own := []string{b.dumpDir(), filepath.Dir(b.cfg.Daemon)}
-	if b.cfg.ServedFile != "" {
-		dir := filepath.Dir(b.cfg.ServedFile)
+	own := []string{c.dumpDir(), filepath.Dir(c.Daemon)}
+	if c.ServedFile != "" {
+		dir := filepath.Dir(c.ServedFile)
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
 		own = append(own, dir)
 	}
-	if b.cfg.LogFile != "" {
-		own = append(own, filepath.Dir(b.cfg.LogFile))
+	if c.LogFile != "" {
+		own = append(own, filepath.Dir(c.LogFile))
+	}
+	rules, inOwn := landlock.V11.BestEffort(), landlock.AccessFSSet(ownFiles)
+	if c.Shared { // bricks that come later have to listen
+		rules.HandledAccessNet &^= kernel.AccessNetBindTCP
+		inOwn |= kernel.AccessFSMakeSock
 	}
 	// With /proc/self alone the brick could not tell its memory after a while: the kernel forgets the directory, and
 	// makes another one.
-	err := landlock.V11.BestEffort().Restrict(landlock.PathAccess(anyFile, b.cfg.Path),
-		landlock.PathAccess(ownFiles, own...), landlock.PathAccess(kernel.AccessFSReadFile, "/proc"))
+	err := rules.Restrict(landlock.PathAccess(anyFile, c.Path),
+		landlock.PathAccess(inOwn, own...), landlock.PathAccess(kernel.AccessFSReadFile, "/proc"))
 	if err != nil {
 		return fmt.Errorf("the brick can open all files of the machine: %w", err)
 	}

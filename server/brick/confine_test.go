@@ -62,7 +62,7 @@ func tryConfined(dir string) {
 			tried <- struct{}{}
 		}
 	}()
-	if err := b.confine(); err != nil {
+	if err := b.cfg.confine(); err != nil {
 		fmt.Println(err)
 		return
 	}

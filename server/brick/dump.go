@@ -93,7 +93,7 @@ func clientInfo(c *server.ClientInfo) mgmt.ClientInfo {
 // dump writes the brick's state to a file and returns its name.
 func (b *process) dump(parts []string) (string, error) {
 	name := strings.ReplaceAll(strings.TrimPrefix(b.cfg.Path, "/"), "/", "-")
-	return inspect.Write(b.dumpDir(), name, parts, func(d *inspect.Dump) {
+	return inspect.Write(b.cfg.dumpDir(), name, parts, func(d *inspect.Dump) {
 		if d.Wants("callpool") {
 			b.dumpCalls(d)
 		}

@@ -167,9 +167,9 @@ func (b *process) metrics() *mgmt.ProcessMetrics {
 }
 
 // dumpDir is where dumps go: the run directory.
-func (b *process) dumpDir() string {
-	if b.cfg.Socket != "" {
-		return filepath.Dir(b.cfg.Socket)
+func (c *Config) dumpDir() string {
+	if c.Socket != "" {
+		return filepath.Dir(c.Socket)
 	}
 	return "/run/gofs"
 }

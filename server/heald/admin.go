@@ -34,7 +34,10 @@ func (d *Daemon) routes() mgmt.Routes {
 		}
 		return err
 	}))
-	mgmt.AskHealStats.Handle(r, func(_ context.Context, q *mgmt.HealAsk) (*mgmt.HealStats, error) {
+	mgmt.AskHealStats.Handle(r, func(ctx context.Context, q *mgmt.HealAsk) (*mgmt.HealStats, error) {
+		if c := d.resting(ctx, &q.HealBrick); c != nil {
+			return c.stats(), nil
+		}
 		c, err := d.connected(&q.HealBrick)
 		if err != nil {
 			return nil, err
@@ -42,6 +45,9 @@ func (d *Daemon) routes() mgmt.Routes {
 		return c.stats(), nil
 	})
 	mgmt.AskHealInfo.Handle(r, func(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo, error) {
+		if d.resting(ctx, &q.HealBrick) != nil {
+			return &mgmt.HealInfo{}, nil
+		}
 		c, err := d.connected(&q.HealBrick)
 		if err != nil {
 			return nil, err
@@ -68,7 +74,7 @@ func (d *Daemon) routes() mgmt.Routes {
 
 // connected returns the crawler of a brick of this node, if it reaches the brick.
 func (d *Daemon) connected(q *mgmt.HealBrick) (*crawler, error) {
-	c := d.crawler(q)
+	c := d.awake(q)
 	if c == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: errNoBrick.Error()}
 	}

@@ -15,9 +15,9 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -41,6 +41,9 @@ type Config struct {
 // Daemon is a running heal daemon.
 type Daemon struct {
 	cfg Config
+	ctx context.Context // of all sets
+
+	changing sync.Mutex // held while sets are made or closed; taken before mu
 
 	mu   sync.Mutex
 	sets map[string]*set // guarded by mu; by name of the replicate translator
@@ -60,10 +63,11 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return fmt.Errorf("cannot listen for the daemon: %w", err)
 	}
-	d := &Daemon{cfg: cfg, sets: map[string]*set{}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	d := &Daemon{cfg: cfg, ctx: ctx, sets: map[string]*set{}}
 	var wg sync.WaitGroup
+	wg.Go(func() { d.tend(ctx) })
 	wg.Go(func() { d.serveAdmin(ctx, admin) })
 	cfg.Log.Info("the heal daemon runs")
 	said := ""
@@ -72,6 +76,8 @@ func Run(ctx context.Context, cfg Config) error {
 		if err := d.use(ctx, text); err != nil {
 			cfg.Log.Error("the volfile cannot be used", "error", err)
 		}
+		// A large volfile takes long to make and to read. Changes that come meanwhile are fetched together.
+		time.Sleep(time.Duration(len(d.all())-alwaysAwake) * 2 * time.Millisecond)
 		return false
 	}, func(err error) {
 		if text := err.Error(); text != said {
@@ -96,23 +102,25 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 		}
 	}
 	wanted := map[string]*volfile.Node{}
+	byName := map[string]*volfile.Node{}
 	for _, n := range g.Nodes {
+		byName[n.Name] = n
 		if n.Type == "cluster/replicate" {
 			wanted[n.Name] = n
 		}
 	}
-	d.mu.Lock()
-	old := maps.Clone(d.sets)
-	d.mu.Unlock()
+	d.changing.Lock()
+	defer d.changing.Unlock()
+	old := d.all()
 	var errs []error
 	next := map[string]*set{}
 	for name, n := range wanted {
-		spec := stanza(g, n)
+		spec := stanza(byName, n)
 		if s := old[name]; s != nil && s.spec == spec {
 			next[name] = s
 			continue
 		}
-		s, err := newSet(&d.cfg, g, n, spec)
+		s, err := d.open(spec)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -136,15 +144,20 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 }
 
 // stanza is the text of a set and its bricks, by which a change is seen.
-func stanza(g *volfile.Graph, n *volfile.Node) string {
+func stanza(byName map[string]*volfile.Node, n *volfile.Node) string {
 	part := &volfile.Graph{}
-	for _, b := range g.Nodes {
-		if slices.Contains(n.Subvolumes, b.Name) {
-			part.Nodes = append(part.Nodes, b)
-		}
+	for _, name := range n.Subvolumes {
+		part.Nodes = append(part.Nodes, byName[name])
 	}
 	part.Nodes = append(part.Nodes, n)
 	return part.String()
+}
+
+// all returns a copy of sets.
+func (d *Daemon) all() map[string]*set {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.sets)
 }
 
 // setsOf lists the sets of a volume.
@@ -152,8 +165,8 @@ func (d *Daemon) setsOf(volume string) []*set {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var out []*set
-	for _, name := range slices.Sorted(maps.Keys(d.sets)) {
-		if s := d.sets[name]; s.volume == volume {
+	for _, s := range d.sets {
+		if s.volume == volume {
 			out = append(out, s)
 		}
 	}

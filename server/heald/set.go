@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
@@ -31,6 +32,11 @@ type set struct {
 	crawlers     []*crawler // of the children on this node
 	cancel       context.CancelFunc
 	running      sync.WaitGroup
+	closing      sync.Once
+	made         time.Time
+	needed       time.Time // guarded by Daemon.changing; when it last had to be awake
+	// restingOn is nil unless the set rests (rest.go). Then it has what mounts returned.
+	restingOn atomic.Pointer[[]uint64]
 
 	mu      sync.Mutex
 	up      []bool    // guarded by mu; by child
@@ -46,7 +52,7 @@ func clientName(child string) string { return "glustershd-" + child }
 // newSet makes the set of stanza n; its bricks connect from then on.
 func newSet(cfg *Config, g *volfile.Graph, n *volfile.Node, spec string) (*set, error) {
 	s := &set{name: n.Name, spec: spec, up: make([]bool, len(n.Subvolumes)), claimed: map[fop.GFID]bool{},
-		cancel: func() {}}
+		cancel: func() {}, made: time.Now(), needed: time.Now()}
 	s.volume, _ = n.Get("volume")
 	s.log = cfg.Log.With("vol", s.volume, "set", n.Name)
 	local, _ := n.Get("local")
@@ -209,11 +215,13 @@ func (s *set) start(ctx context.Context) {
 
 // close ends the crawlers and the connections.
 func (s *set) close() {
-	s.cancel()
-	s.running.Wait()
-	if err := s.closeChildren(); err != nil {
-		s.log.Warn("closing connections to bricks", "error", err)
-	}
+	s.closing.Do(func() {
+		s.cancel()
+		s.running.Wait()
+		if err := s.closeChildren(); err != nil {
+			s.log.Warn("closing connections to bricks", "error", err)
+		}
+	})
 }
 
 func (s *set) closeChildren() error {

@@ -11,7 +11,7 @@ import (
 // OpVersion is the GlusterFS version whose behaviour gofs has, as GlusterFS counts.
 const OpVersion = 100000
 
-// A global is an option of the whole cluster. spec.doc is "" for one that cannot be set.
+// A global is an option of the whole cluster. Without spec.doc it is checked by CheckGlobal or checkPlain.
 type global struct {
 	row
 	spec spec
@@ -28,8 +28,8 @@ var globals = []global{
 	{row: row{"cluster.enable-shared-storage", "disable", true}, why: "it makes no volume for itself", off: true},
 	{row: row{"cluster.op-version", strconv.Itoa(OpVersion), false}},
 	{row: row{"cluster.max-op-version", strconv.Itoa(OpVersion), false}},
-	{row: row{"cluster.brick-multiplex", "disable", true}, why: "every brick is a process of its own"},
-	{row: row{"cluster.max-bricks-per-process", "250", true}, why: "every brick is a process of its own"},
+	{row: row{"cluster.brick-multiplex", "disable", true}},
+	{row: row{"cluster.max-bricks-per-process", "250", true}},
 	{row: row{"glusterd.vol_count_per_thread", "100", true}, why: "volumes are not handed out to threads"},
 	{row: row{"cluster.localtime-logging", "disable", true}, why: "logs have local time with its offset from UTC"},
 	{row: row{"cluster.daemon-log-level", "INFO", true}, spec: spec{opt: "daemon-log-level", kind: enum,
@@ -69,7 +69,7 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 			return "", "", errors.New("Brick-multiplexing is not enabled. Please enable brick multiplexing before " +
 				"trying to set this option.")
 		}
-		return full, value, g.checkIdle(value)
+		return full, value, g.checkPlain(value)
 	case "cluster.daemon-log-level":
 		if !slices.Contains(daemonLevels, value) {
 			return "", "", fmt.Errorf("Invalid option(%s). Valid options are 'INFO' or 'WARNING' or 'ERROR' or "+
@@ -81,12 +81,12 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 			stored, err = g.spec.check(nil, value)
 			return full, stored, err
 		}
-		return full, value, g.checkIdle(value)
+		return full, value, g.checkPlain(value)
 	}
 }
 
-// checkIdle checks a value that changes nothing.
-func (g *global) checkIdle(value string) error {
+// checkPlain checks a switch or a number.
+func (g *global) checkPlain(value string) error {
 	switch {
 	case g.def == "disable" && !isBool(value):
 		return fmt.Errorf("%s is not a valid boolean value. %s expects a valid boolean value.", value, g.key)

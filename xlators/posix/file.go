@@ -443,6 +443,7 @@ func (f *file) Close() error {
 		f.plain = -1
 	}
 	f.mu.Unlock()
+	f.b.recount(f.in, -1)
 	f.b.closed(f.in)
 	f.b.put(f.in)
 	return err

@@ -6,6 +6,7 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,9 +21,13 @@ import (
 // refused.
 //
 // The count is saved once a second, and may be off after a crash. So each start counts again while the brick serves.
+// In a file with holes, blocks that XFS keeps behind the end cannot be told from data. It frees them at a close, or
+// within five minutes. So the parts with such files are counted again for a while.
 
 const (
-	block = 4096
+	block      = 4096
+	doubtEvery = 3 * time.Minute
+	doubtTimes = 3
 	// usageFile, in .glusterfs, has the parts of the count, 8 bytes each.
 	usageFile = "gofs-usage"
 )
@@ -33,6 +38,7 @@ type usage struct {
 	used    atomic.Int64      // the sum of parts
 	claimed atomic.Int64      // by changes under way
 	parts   [256]atomic.Int64 // by the GFIDs' first byte; changed under the stripe of such a GFID
+	doubts  [256]atomic.Int32 // how many times more a part is to be counted again
 	unsaved atomic.Bool
 }
 
@@ -100,6 +106,9 @@ func (f *file) claimRange(c *fop.Caller, pre *fop.Iatt, off, n int64) (claimed i
 	begin, end := off/block*block, wholeBlocks(uint64(off)+uint64(n))
 	if pre.Blocks*512 >= pre.Size { // it has no holes
 		begin = max(begin, wholeBlocks(pre.Size))
+	}
+	if pre.Blocks*512 < pre.Size || off > int64(pre.Size) {
+		f.b.usage.doubts[f.in.gfid[0]].Store(doubtTimes)
 	}
 	claimed = max(end-begin, 0)
 	if err = f.b.claim(c, claimed); err == nil {
@@ -172,7 +181,24 @@ func (b *brick) beginCounting(limit int64) {
 			b.usage.add(byte(i), int64(binary.BigEndian.Uint64(text[8*i:])))
 		}
 	}
-	b.wg.Go(b.countAll)
+	b.wg.Go(b.keepCounting)
+}
+
+// keepCounting counts everything, and then the parts that are in doubt, until the brick is closed.
+func (b *brick) keepCounting() {
+	b.countAll()
+	for {
+		select {
+		case <-b.done:
+			return
+		case <-time.After(doubtEvery):
+		}
+		for part := range b.usage.doubts {
+			if left := &b.usage.doubts[part]; left.Load() > 0 && b.countPart(byte(part)) == nil {
+				left.Add(-1)
+			}
+		}
+	}
 }
 
 // saveUsage writes the count. A failure is put right by the next start.

@@ -47,10 +47,11 @@ const (
 
 // A Supervisor keeps the wanted bricks running. All methods may be called concurrently.
 type Supervisor struct {
-	cfg    Config
-	ctx    context.Context // of every supervision; ends with Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // supervisions
+	cfg     Config
+	ctx     context.Context // of every supervision; ends with Close
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup // supervisions
+	sharing sync.Mutex     // held while a brick is given to a shared process: else each would start one
 
 	mu         sync.Mutex
 	supervised map[string]*supervision // guarded by mu; by brick path
@@ -133,7 +134,7 @@ func (s *Supervisor) StopUnknown(volume string, known []Spec) {
 		if mine[file] {
 			continue
 		}
-		p, err := findAt(file)
+		p, err := s.findAt(file)
 		if err != nil || p == nil {
 			continue
 		}

@@ -22,6 +22,9 @@ type Spec struct {
 	Path      string // directory; tells the bricks of a node apart
 	VolfileID string // for the daemon
 	Part      Part   // of a Rebalance
+	// PerProcess, unless 0, has a brick start in a process that up to so many bricks in the directory Device share.
+	PerProcess int
+	Device     string
 }
 
 // A Part is what one process does of a rebalance.
@@ -56,6 +59,8 @@ const (
 	// Rebalance moves files between subvolumes. It has no port, and stays until it is not wanted any more. Of a Spec it
 	// has Volume, VolfileID, Part and the Path PartPath.
 	Rebalance
+	// shared is a process for several bricks (shared.go).
+	shared
 )
 
 // HealdPath stands where a brick's path does: it is no path of a brick.
@@ -66,7 +71,7 @@ func PidFile(runDir string, s *Spec) string {
 	if s.Kind == Heald {
 		return filepath.Join(runDir, "vols", "heald", "heald.pid") // where what ends bricks looks
 	}
-	if s.Kind == Rebalance {
+	if s.Kind == Rebalance || s.Kind == shared {
 		return filepath.Join(runDir, "vols", s.Volume, s.Path+".pid")
 	}
 	return filepath.Join(runDir, "vols", s.Volume, s.Host+"-"+dashed(s.Path)+".pid")

@@ -22,6 +22,8 @@ type process struct {
 	pidfd *os.File  // readable once the process has ended
 	child *exec.Cmd // nil if an earlier daemon started it
 	port  int       // it was started with; 0 if not known yet
+	// shared is the socket of the process if other bricks share it, and pidFile names the brick there.
+	shared, pidFile string
 }
 
 // attach takes hold of the process pid.
@@ -35,17 +37,22 @@ func attach(pid int) (*process, error) {
 
 // find returns the process that serves the brick, nil if there is none.
 func (s *Supervisor) find(spec *Spec) (*process, error) {
-	return findAt(PidFile(s.cfg.RunDir, spec))
+	return s.findAt(PidFile(s.cfg.RunDir, spec))
 }
 
 // findAt returns the process that has a pid file locked.
-func findAt(file string) (*process, error) {
+func (s *Supervisor) findAt(file string) (*process, error) {
 	pid, err := holder(file)
 	if pid == 0 || err != nil {
 		return nil, err
 	}
 	p, err := attach(pid)
 	if err != nil {
+		return nil, err
+	}
+	p.pidFile = file
+	if p.shared, err = s.sharedSocket(pid); err != nil {
+		p.pidfd.Close()
 		return nil, err
 	}
 	// The number may have been given anew between reading it and attaching.
@@ -76,9 +83,18 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 		return nil, err
 	}
 	defer words.Close()
+	if spec.PerProcess > 0 {
+		p, err := s.startShared(spec, args[1:])
+		if err == nil {
+			p.port = port
+		}
+		return p, err
+	}
 	cmd := exec.Command(s.cfg.Exe, args...)
 	cmd.Dir = "/"
-	cmd.Env = append(os.Environ(), s.processors()...)
+	if spec.Kind != shared {
+		cmd.Env = append(os.Environ(), s.processors()...)
+	}
 	cmd.Stderr = words
 	// Its own session: what ends the daemon (a terminal's ^C) must not end the brick.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -104,11 +120,15 @@ func (s *Supervisor) arguments(spec *Spec) (args []string, port int, err error) 
 	if spec.Kind == Rebalance {
 		return append(s.rebalanceArguments(spec), files...), 0, nil
 	}
-	if port, err = s.cfg.Ports.Assign(spec.Path); err != nil {
-		return nil, 0, err
-	}
 	if s.cfg.StateDir != "" {
 		files = append(files, "--age-file", s.ageFile(spec))
+	}
+	if spec.Kind == shared {
+		args = []string{"brick", "--shared", "--daemon", s.cfg.Daemon, "--brick-path", spec.Device}
+		return append(args, files...), 0, nil
+	}
+	if port, err = s.cfg.Ports.Assign(spec.Path); err != nil {
+		return nil, 0, err
 	}
 	return append([]string{"brick", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID,
 		"--volume", spec.Volume, "--volume-id", spec.VolumeID, "--brick-path", spec.Path,
@@ -148,6 +168,9 @@ func (s *Supervisor) processors() []string {
 
 // wait returns how the process ended, or ctx's error.
 func (p *process) wait(ctx context.Context) (string, error) {
+	if p.shared != "" {
+		return p.waitShared(ctx)
+	}
 	// A deadline in the past wakes the reader.
 	stop := context.AfterFunc(ctx, func() { p.pidfd.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -177,6 +200,9 @@ func (p *process) wait(ctx context.Context) (string, error) {
 
 // signal sends sig to this very process, never to one that got its number later.
 func (p *process) signal(sig syscall.Signal) error {
+	if p.shared != "" {
+		return p.detach()
+	}
 	conn, err := p.pidfd.SyscallConn()
 	if err != nil {
 		return err

@@ -179,7 +179,7 @@ func (s *Supervisor) watch(k *supervision, p *process) {
 	var deadline <-chan time.Time
 	for {
 		if !k.isWanted() && deadline == nil {
-			if err := p.signal(syscall.SIGTERM); err == nil {
+			if err := p.signal(syscall.SIGTERM); err == nil || p.shared != "" { // that one is asked again
 				deadline = time.After(graceful)
 			}
 		}

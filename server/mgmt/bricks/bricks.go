@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -116,14 +117,21 @@ func (b *Bricks) Drive() {
 	b.driving.Lock()
 	defer b.driving.Unlock()
 	s := b.pool.State()
-	var wanted []brickproc.Spec
+	count, healed := running(s, b.pool.Self())
+	wanted := make([]brickproc.Spec, 0, count+1)
 	for _, name := range s.Names() {
 		if v := s.Volumes[name]; v.Status == store.Started && b.mayRun(v) {
-			wanted = append(wanted, b.specs(v, (*store.Brick).Runs)...)
+			for _, brick := range v.Bricks {
+				if brick.Node == b.pool.Self() && brick.Runs() {
+					spec := specOf(v, &brick)
+					spec.PerProcess, spec.Device = perProcess(s, &brick, count), filepath.Dir(brick.Path)
+					wanted = append(wanted, spec)
+				}
+			}
 			wanted = append(wanted, b.parts(s, v)...)
 		}
 	}
-	if g := volfiles.Heal(s, b.pool.Self()); g != nil {
+	if healed {
 		wanted = append(wanted, healer)
 	}
 	b.procs.Want(wanted)
@@ -134,11 +142,14 @@ func (b *Bricks) specs(v *store.Volume, which func(*store.Brick) bool) []brickpr
 	var out []brickproc.Spec
 	for _, brick := range v.Bricks {
 		if brick.Node == b.pool.Self() && which(&brick) {
-			out = append(out, brickproc.Spec{Volume: v.Name, VolumeID: v.ID, Host: brick.Host, Path: brick.Path,
-				VolfileID: volfiles.BrickID(v, &brick)})
+			out = append(out, specOf(v, &brick))
 		}
 	}
 	return out
+}
+
+func specOf(v *store.Volume, b *store.Brick) brickproc.Spec {
+	return brickproc.Spec{Volume: v.Name, VolumeID: v.ID, Host: b.Host, Path: b.Path, VolfileID: volfiles.BrickID(v, b)}
 }
 
 func every(*store.Brick) bool { return true }
@@ -158,6 +169,9 @@ func (b *Bricks) stopStrays(s *store.State) {
 // forgetDeleted gives up the ports of bricks that are no more, and the preparations whose bricks have come to be.
 func (b *Bricks) forgetDeleted(before, now *store.State) {
 	for name, v := range before.Volumes {
+		if now.Volumes[name] == v {
+			continue
+		}
 		for _, spec := range b.specs(v, every) {
 			if _, still := now.BrickAt(v.ID, b.pool.Self(), spec.Path); still {
 				continue

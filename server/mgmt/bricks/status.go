@@ -21,20 +21,26 @@ import (
 
 // StatusTime is how long nodes may take for a status. It is short: a status is shown at once, without the nodes that do
 // not answer. It is longer if bricks have to look into their memory or at their disks.
-func StatusTime(q *mgmt.StatusReq) time.Duration {
+// It grows with the number of volumes that are asked about.
+func StatusTime(q *mgmt.StatusReq, volumes int) time.Duration {
+	more := time.Duration(volumes) * 3 * time.Millisecond
 	if q.View != "" || q.Detail {
-		return AnswerTime
+		return AnswerTime + more
 	}
-	return 150 * time.Millisecond
+	return 150*time.Millisecond + more
 }
 
 // status answers mgmt.MemberStatus: the states of this node's bricks.
 func (b *Bricks) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, StatusTime(q)*2/3)
+	volumes := b.pool.State().Volumes
+	if q.Name != "" && q.Name != "all" {
+		volumes = map[string]*store.Volume{q.Name: volumes[q.Name]}
+	}
+	ctx, cancel := context.WithTimeout(ctx, StatusTime(q, len(volumes))*2/3)
 	defer cancel()
 	r := &mgmt.StatusReply{Volumes: []mgmt.VolumeProcesses{}}
-	for name, v := range b.pool.State().Volumes {
-		if v.Status == store.Started && (q.Name == "" || q.Name == "all" || q.Name == name) {
+	for name, v := range volumes {
+		if v != nil && v.Status == store.Started {
 			r.Volumes = append(r.Volumes, mgmt.VolumeProcesses{Name: name, Bricks: b.states(ctx, v, q)})
 		}
 	}

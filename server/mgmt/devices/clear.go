@@ -8,10 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/pkg/xattr"
 
 	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -32,7 +36,7 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	if err := checkPresent(d); err != nil {
 		return err
 	}
-	if err := ds.bricks.Forget(ctx, x); err != nil {
+	if err := ds.bricks.Forget(ctx, x); err != nil || ds.stillNeeded(ctx, x) {
 		return err
 	}
 	switch err := remove(x); {
@@ -45,6 +49,25 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	}
 	_, err := ds.pool.Commit(ctx, &store.Command{Cleared: x})
 	return err
+}
+
+// stillNeeded tells whether x was replaced by a brick that is not known to be filled. If the other copies were lost
+// meanwhile, x would be all that is left.
+func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
+	v := ds.pool.State().VolumeWithID(x.VolumeID)
+	if v == nil || x.Unused {
+		return false
+	}
+	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == x.ID })
+	return i >= 0 && slices.ContainsFunc(v.Bricks[i-i%v.Replica:][:v.Replica], func(b store.Brick) bool {
+		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}})
+		answers, _ := pool.Each(ctx, ds.pool, []string{b.Node}, bricks.Limit(q), mgmt.MemberAskBricks, q)
+		if len(answers[b.Node]) != 1 {
+			return true
+		}
+		r, err := mgmt.AskBlame.Read(&answers[b.Node][0])
+		return err != nil || r.More || len(r.Inodes) > 0
+	})
 }
 
 // remove removes the directory of x if it has the volume's mark, which goes last.

@@ -247,6 +247,16 @@ func (p *Provisioner) drainDevice(ctx context.Context, q *mgmt.NameReq) error {
 		return mgmt.Errorf("%d brick(s) stay on device %s: %v", n, d.Name(),
 			cmp.Or(first, error(mgmt.Errorf("they were being made; try again"))))
 	}
+	// The node removes each old brick when the new one is filled. A disk that is lost is not waited for.
+	for ctx.Err() == nil && p.pool.State().Uses()[d.ID].Discards > 0 {
+		if survey, ok := p.survey(ctx, false)[d.ID]; !ok || survey.Problem != "" {
+			break
+		}
+		p.awaitCleared(ctx, func(x store.Discard) bool { return x.Device == d.ID })
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	return p.label(ctx, d.ID, store.Labels{State: mgmt.Drained}, mgmt.TagChange{})
 }
 

@@ -185,7 +185,7 @@ func (vs *Volumes) checkRoom(ctx context.Context, v *store.Volume, leaving []str
 func (vs *Volumes) disks(ctx context.Context, v *store.Volume) map[string]*mgmt.Disk {
 	out := map[string]*mgmt.Disk{}
 	q := &mgmt.StatusReq{Name: v.Name, Detail: true}
-	parts, _ := pool.Each(ctx, vs.pool, vs.nodesOf(v), bricks.StatusTime(q), mgmt.MemberStatus, q)
+	parts, _ := pool.Each(ctx, vs.pool, vs.nodesOf(v), bricks.StatusTime(q, 1), mgmt.MemberStatus, q)
 	for _, p := range parts {
 		for _, of := range p.Volumes {
 			for _, b := range of.Bricks {

@@ -7,8 +7,6 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/mgmt/bricks"
-	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
@@ -103,13 +101,11 @@ func (vs *Volumes) explainMissing(ctx context.Context, v *store.Volume, q *mgmt.
 }
 
 // healers are the heal daemons of the nodes that have bricks of v and answer, this node's first.
-func (vs *Volumes) healers(ctx context.Context, v *store.Volume) (out []mgmt.ProcessState) {
+func (vs *Volumes) healers(v *store.Volume, states map[string]*mgmt.ProcessState) (out []mgmt.ProcessState) {
 	if !volfiles.Healed(v) {
 		return nil
 	}
-	nodes := vs.nodesOf(v)
-	states, _ := pool.Each(ctx, vs.pool, nodes, bricks.StatusTime(&mgmt.StatusReq{}), mgmt.MemberHealer, nil)
-	for _, id := range nodes {
+	for _, id := range vs.nodesOf(v) {
 		st := states[id]
 		if st == nil {
 			continue

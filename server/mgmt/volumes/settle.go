@@ -139,7 +139,7 @@ func withoutGoing(v *store.Volume) (after []store.Brick, numbers []int) {
 // serving tells by the bricks' IDs which bricks of v serve.
 func (vs *Volumes) serving(ctx context.Context, v *store.Volume) map[string]bool {
 	q := &mgmt.StatusReq{Name: v.Name}
-	parts, _ := pool.Each(ctx, vs.pool, vs.nodesOf(v), bricks.StatusTime(q), mgmt.MemberStatus, q)
+	parts, _ := pool.Each(ctx, vs.pool, vs.nodesOf(v), bricks.StatusTime(q, 1), mgmt.MemberStatus, q)
 	out := map[string]bool{}
 	for _, p := range parts {
 		for _, of := range p.Volumes {

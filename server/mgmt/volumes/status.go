@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -28,20 +27,20 @@ func (vs *Volumes) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusR
 		}
 		names = []string{v.Name}
 	}
-	parts, errs := pool.Each(ctx, vs.pool, vs.pool.State().NodeIDs(), bricks.StatusTime(q), mgmt.MemberStatus, q)
+	limit := bricks.StatusTime(q, len(names))
+	parts, errs := pool.Each(ctx, vs.pool, vs.pool.State().NodeIDs(), limit, mgmt.MemberStatus, q)
 	r := merge(vs.pool.State(), names, parts)
 	r.Away = vs.away(errs)
 	if q.Brick != "" || q.Detail || q.View != "" {
 		return r, nil
 	}
-	var wg sync.WaitGroup
+	healers, _ := pool.Each(ctx, vs.pool, slices.Collect(maps.Keys(parts)), limit, mgmt.MemberHealer, nil)
 	for i := range r.Volumes {
 		if v := vs.pool.State().Volumes[r.Volumes[i].Name]; v != nil {
 			r.Volumes[i].Tasks = vs.tasks(v)
-			wg.Go(func() { r.Volumes[i].Daemons = vs.healers(ctx, v) })
+			r.Volumes[i].Daemons = vs.healers(v, healers)
 		}
 	}
-	wg.Wait()
 	return r, nil
 }
 

@@ -1,0 +1,175 @@
+package heald
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The connections of a thousand sets would keep a processor busy with pings. So on a node with many sets, one with
+// nothing to heal rests: it is closed, and only the directories of its bricks' indexes are read now and then.
+
+const (
+	// alwaysAwake is up to how many sets none rests.
+	alwaysAwake = 16
+	// restLook is the pause between two looks at the indexes, and how long a set is awake at least.
+	restLook = 5 * time.Second
+	// connecting is how long a command waits for the connections of a set that it has woken.
+	connecting = time.Second
+)
+
+// tend lets sets rest and wakes them, until ctx ends.
+func (d *Daemon) tend(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(restLook):
+		}
+		sets := d.all()
+		for name, s := range sets {
+			if many := len(sets) > alwaysAwake; many || s.rests() {
+				d.restOrWake(name, s.quiet() && many)
+			}
+		}
+	}
+}
+
+// restOrWake lets the set with this name rest if it may and has no work, and else has it awake.
+func (d *Daemon) restOrWake(name string, mayRest bool) {
+	d.changing.Lock()
+	defer d.changing.Unlock()
+	d.mu.Lock()
+	s := d.sets[name]
+	d.mu.Unlock()
+	switch {
+	case s == nil:
+	case !mayRest && s.rests():
+		next, err := d.open(s.spec)
+		if err != nil {
+			s.log.Error("the set cannot be woken", "error", err)
+			return
+		}
+		next.start(d.ctx)
+		d.mu.Lock()
+		d.sets[name] = next
+		d.mu.Unlock()
+	case !mayRest:
+		s.needed = time.Now()
+	case !s.rests() && time.Since(s.needed) > restLook && !slices.ContainsFunc(s.crawlers, (*crawler).hasWork):
+		mounts := s.mounts()
+		s.restingOn.Store(&mounts)
+		s.close()
+	}
+}
+
+// open makes the set of a stanza. One made of the whole volfile would keep all that text in memory.
+func (d *Daemon) open(spec string) (*set, error) {
+	g, err := volfile.Parse(spec)
+	if err != nil {
+		return nil, err
+	}
+	return newSet(&d.cfg, g, g.Top(), spec)
+}
+
+func (s *set) rests() bool { return s.restingOn.Load() != nil }
+
+// dir is the directory of the crawler's brick.
+func (c *crawler) dir() string {
+	name := c.s.bricks[c.child]
+	return name[strings.Index(name, ":/")+1:]
+}
+
+// hasWork tells whether a crawl runs or is asked for, or the brick may have to be confirmed.
+func (c *crawler) hasWork() bool {
+	up, _ := c.s.connected(c.child)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !up || c.full || len(c.crawls) > 0 && c.crawls[len(c.crawls)-1].End.IsZero()
+}
+
+// mounts numbers the mounts of the set's bricks on this node.
+func (s *set) mounts() (out []uint64) {
+	for _, c := range s.crawlers {
+		var st unix.Statx_t
+		if unix.Statx(unix.AT_FDCWD, c.dir(), 0, unix.STATX_MNT_ID_UNIQUE, &st) == nil {
+			out = append(out, st.Mnt_id)
+		}
+	}
+	return out
+}
+
+// quiet tells whether the indexes of the set's bricks on this node are empty. A brick whose disk was mounted anew
+// during the rest may wait to be confirmed, and is not quiet.
+func (s *set) quiet() bool {
+	if was := s.restingOn.Load(); was != nil && !slices.Equal(*was, s.mounts()) {
+		return false
+	}
+	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {
+		indices := filepath.Join(c.dir(), ".glusterfs", "indices")
+		return listsInodes(indices+"/xattrop") || listsInodes(indices+"/dirty")
+	})
+}
+
+// listsInodes tells whether an index has more than its base files, or cannot be read.
+func listsInodes(dir string) bool {
+	f, err := os.OpenFile(dir, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	defer f.Close()
+	for {
+		names, err := f.Readdirnames(1)
+		if err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if _, err := fop.ParseGFID(names[0]); err == nil {
+			return true
+		}
+	}
+}
+
+// resting returns the crawler of a brick that serves, has nothing to heal and whose set rests; else nil. Questions
+// about such a brick wake nothing: monitors ask about all of them.
+func (d *Daemon) resting(ctx context.Context, q *mgmt.HealBrick) *crawler {
+	c := d.crawler(q)
+	if c == nil || !c.s.rests() || !c.s.quiet() {
+		return nil
+	}
+	daemon, err := mgmt.Dial(ctx, d.cfg.Daemon)
+	if err != nil {
+		return nil
+	}
+	defer daemon.Close()
+	if mgmt.Portmap.Do(ctx, daemon, &mgmt.NameReq{Name: c.dir()}) != nil {
+		return nil
+	}
+	return c
+}
+
+// awake is crawler for a command that needs connections.
+func (d *Daemon) awake(q *mgmt.HealBrick) *crawler {
+	c := d.crawler(q)
+	if c == nil || len(d.all()) <= alwaysAwake && !c.s.rests() {
+		return c
+	}
+	d.restOrWake(c.s.name, false)
+	for c = d.crawler(q); c != nil && time.Since(c.s.made) < connecting; time.Sleep(connecting / 100) {
+		if _, all := c.s.connected(c.child); all == len(c.s.children) {
+			break
+		}
+	}
+	return c
+}
