@@ -136,9 +136,7 @@ func (c *heketiClient) useVolume() {
 	c.ask("GET /volumes/"+v.ID, "200", `"name":"vol_`+v.ID, `"size":1048576`)
 	const backups = "backup-volfile-servers"
 	how := v.Mount.GlusterFS
-	if out, err := p.tryMount(how.Device, ","+backups+"="+how.Options[backups]); err != nil {
-		p.t.Fatal(err, out)
-	}
+	p.mountWith(how.Device, ","+backups+"="+how.Options[backups]+p.invite())
 	v = c.ask("POST /volumes/"+v.ID+`/expand {"expand_size":1}`, fetched, `"size":2,`)
 	if size, _ := p.df(); size != 2<<30 || len(v.Bricks) != 3 {
 		p.t.Fatalf("%d bytes on %d bricks", size, len(v.Bricks))

@@ -77,7 +77,11 @@ func TestSharedProcess(t *testing.T) {
 // TestManyVolumes: beyond a few, bricks share processes unasked. With -v -volumes 1000 it prints the figures of
 // docs/provisioning.md.
 func TestManyVolumes(t *testing.T) {
-	p := withDevices(t, "100T")
+	p := newPool(t, 3)
+	p.probeAll()
+	for _, n := range p.nodes {
+		n.must("device", "add", n.addr+":"+n.loopDisk("20G"), "size", "100T")
+	}
 	n := p.nodes[0]
 	timed := func(what string, do func()) {
 		begin := time.Now()

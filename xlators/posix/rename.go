@@ -21,6 +21,17 @@ type move struct {
 
 // Rename implements xlator.Entries.
 func (b *brick) Rename(_ context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	for {
+		if r, err := b.rename(q); err != errNewTarget {
+			return r, err
+		}
+	}
+}
+
+// errNewTarget: the new name was made during a rename. Creations do not hold the stripe of their name.
+const errNewTarget = brickErr("the new name has appeared")
+
+func (b *brick) rename(q *fop.RenameReq) (*fop.RenameReply, error) {
 	if q.Flags&^(fop.RenameNoReplace|fop.RenameExchange) != 0 || q.Flags == fop.RenameNoReplace|fop.RenameExchange {
 		return nil, syscall.EINVAL
 	}
@@ -110,10 +121,17 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 		}
 	}
 	b.recordNewName(m.in, m.to, m.newName)
-	if err := unix.Renameat2(m.from.fd, m.oldName, m.to.fd, m.newName, uint(m.flags)); err != nil {
+	flags := uint(m.flags)
+	if m.target == nil { // an inode that was replaced unseen would keep its handle, and its room, for ever
+		flags = unix.RENAME_NOREPLACE
+	}
+	if err := unix.Renameat2(m.from.fd, m.oldName, m.to.fd, m.newName, flags); err != nil {
 		undo()
 		b.forgetName(m.in, m.to, m.newName)
 		if err == syscall.EEXIST && m.flags != fop.RenameNoReplace {
+			if m.target == nil {
+				return replaced, errNewTarget
+			}
 			err = syscall.ENOTEMPTY // XFS says it so
 		}
 		return replaced, staleDir(m.to, err)

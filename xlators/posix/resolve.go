@@ -391,7 +391,7 @@ func (b *brick) coldFile(p *inode, name string, st *unix.Statx_t) (*inode, error
 	var rb [relLen]byte
 	err = statAt(b.dot, string(appendRel(rb[:0], g)), &hst)
 	if err == nil && identOf(&hst) == identOf(st) {
-		in := b.newInode(g, st, -1)
+		in := b.newInode(g, &hst, -1)
 		b.table.add(in)
 		return in, nil
 	}
