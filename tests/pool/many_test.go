@@ -107,6 +107,10 @@ func TestManyVolumes(t *testing.T) {
 		timed(fmt.Sprint(listing), func() { n.must(listing...) })
 	}
 	p.eventually(time.Minute, p.notServing)
+	timed("doctor", func() {
+		out, _, _ := n.try("doctor")
+		t.Logf("%.600s", out)
+	})
 	pids := slices.Compact(slices.Sorted(slices.Values(n.brickPids())))
 	if most := 16 + 1 + (*manyVolumes+249)/250; len(pids) > most {
 		t.Errorf("%d processes, want %d at most", len(pids), most)
