@@ -1,5 +1,6 @@
 # Alerts for gofs. A job is a pool (prometheus.yml). Several nodes report the same set or volume, so each rule makes one
 # alert of them. Where they disagree about a set, the node that sees most counts: the other one is cut off.
+# A busy node may not count the entries of all volumes for each scrape: then the last count holds.
 groups:
   - name: gofs
     rules:
@@ -12,7 +13,7 @@ groups:
           description: "gofs doctor names the cause, and the command that mends it."
 
       - alert: GofsSplitBrain
-        expr: max by (job, volume) (gofs_volume_split_brain_entries) > 0
+        expr: max by (job, volume) (last_over_time(gofs_volume_split_brain_entries[10m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -68,7 +69,9 @@ groups:
           description: "gofs doctor names the cause, and the command that mends it."
 
       - alert: GofsHealingStalls
-        expr: max by (job, volume) (gofs_volume_heal_entries > 0 and delta(gofs_volume_heal_entries[15m]) >= 0)
+        expr: >-
+          max by (job, volume)
+          (last_over_time(gofs_volume_heal_entries[10m]) > 0 and delta(gofs_volume_heal_entries[15m]) >= 0)
         for: 30m
         labels: {severity: warning}
         annotations:

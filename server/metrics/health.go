@@ -67,18 +67,21 @@ func (s sink) health(h *mgmt.Health, self string) {
 // volumeHealth shows the sets that have a brick on this node: all sets on all nodes would be too many series. A set
 // without quorum is shown by all, as its own nodes may be away.
 func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
-	concerned := false
+	concerned, counted := false, false
 	for _, set := range v.Sets {
 		here := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.NodeID == self })
 		concerned = concerned || here
+		counted = counted || slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Heal != nil })
 		if here || !set.Quorum {
 			s.gauge(setQuorum, truth(set.Quorum), v.Name, strconv.Itoa(set.Number))
 			s.gauge(setMissing, float64(set.Missing), v.Name, strconv.Itoa(set.Number))
 		}
 	}
-	if concerned {
+	if concerned && counted { // a count that is not known is not 0
 		s.gauge(healPending, float64(v.Pending), v.Name)
 		s.gauge(splitBrain, float64(v.Split), v.Name)
+	}
+	if concerned {
 		s.gauge(volumeBytes, float64(v.Total), v.Name, "total")
 		s.gauge(volumeBytes, float64(v.Total-min(v.Used, v.Total)), v.Name, "free")
 	}

@@ -79,3 +79,14 @@ func TestOddNames(t *testing.T) {
 		t.Errorf("the other brick is missing:\n%s", text)
 	}
 }
+
+// A 0 for a volume that was not counted in time would end its alert about split-brain.
+func TestUnknownCountsAreLeftOut(t *testing.T) {
+	for _, heal := range []*mgmt.HealInfo{nil, {}} {
+		text := scrape(t, &Node{Health: &mgmt.Health{Volumes: []mgmt.VolumeHealth{
+			{Status: "Started", Sets: []mgmt.SetHealth{{Bricks: []mgmt.BrickHealth{{Heal: heal}}}}}}}})
+		if shown := strings.Contains(text, "gofs_volume_split_brain_entries"); shown != (heal != nil) {
+			t.Errorf("with the count %v, shown is %v", heal, shown)
+		}
+	}
+}
