@@ -14,6 +14,8 @@ import (
 //
 //  1. If enough say that the inode is gone, it is.
 //  2. If enough do not do it, the request is refused: at least one refuses, and the others refuse or lack the inode.
+//     A stale copy may say for ever that the inode has moved. So if more than half refuse for other reasons, these
+//     count (rebalanced replica 3, seed 299).
 //  3. If one says that the inode has moved to another subvolume, the layer above has to look.
 //  4. Else the worst failure counts, and ErrDown if there was none.
 func (g *Group) Verdict(among Set, errs []error) error {
@@ -37,6 +39,9 @@ func (g *Group) Verdict(among Set, errs []error) error {
 		}
 	}
 	agreed := func(s Set) bool { return 2*s.Len() > len(g.Children) || s == answered && g.Quorum.Met(s) }
+	if others := slices.DeleteFunc(slices.Clone(refusals), fop.IsMoved); 2*len(others) > len(g.Children) {
+		refusals = others
+	}
 	switch {
 	case agreed(gone):
 		return Worst(losses)
