@@ -96,7 +96,8 @@ func ipv6Answers(p *pool) {
 		})
 	}
 	a[0].showsBricks(3)
-	remote, err := in(p.t.Context(), p.name+"-100", gofs, "--remote-host="+a[1].addr, "volume", "list").CombinedOutput()
+	remote, err := in(p.t.Context(), a[0].ns, gofs, "--gofsd-sock="+a[0].path("run/gofsd.socket"),
+		"--remote-host="+a[1].addr, "volume", "list").CombinedOutput()
 	if err != nil || strings.TrimSpace(string(remote)) != "vol" {
 		p.t.Errorf("--remote-host=%s: %v\n%s", a[1].addr, err, remote)
 	}

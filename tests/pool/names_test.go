@@ -18,6 +18,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
+	p.nodes[1].must("volume", "set", "vol", "auth.allow", "10.99.0.100")
 	hosts := filepath.Join(p.dir, "hosts")
 	// The first address is nobody's, the second that of a daemon that will not answer.
 	text := fmt.Sprintf("10.99.0.77 servers\n%s servers\n%s servers\n", p.nodes[0].addr, p.nodes[1].addr)
