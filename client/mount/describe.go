@@ -29,7 +29,7 @@ func Describe() []Described {
 		{"log-file=FILE", "Where to log; by default /var/log/gofs/MOUNT-POINT.log."},
 		{"log-level=LEVEL", "TRACE, DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE; by default what " +
 			"diagnostics.client-log-level of the volume says."},
-		{"lru-limit=N", "How many unused inodes the kernel keeps, from Linux 6.18 on; by default 512 for each MiB of " +
+		{"lru-limit=N", "How many unused inodes the kernel keeps, from Linux 6.18 on; by default 341 for each MiB of " +
 			"memory-limit; 0 for all."},
 		{"memory-limit=MIB", "What the mount's caches are sized for; by default 256, at least 192."},
 		{"negative-timeout=SECONDS", "How long the kernel may take for true that a name does not exist."},
