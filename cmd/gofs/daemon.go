@@ -117,7 +117,7 @@ func runDaemon(ctx context.Context, args []string) int {
 	}
 	defer file.Close()
 	cfg.Log, cfg.Reopen = log, func() error { return file.Reopen(false) }
-	tuning.Collector(50, 60)
+	tuning.Collector(50, 120) // with a thousand volumes, half of it would keep the collector running
 	cfg.Ready = notifySystemd
 	if err := daemon.Run(ctx, cfg); err != nil {
 		cfg.Log.Error("the daemon cannot run", "error", err)

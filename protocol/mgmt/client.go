@@ -388,10 +388,16 @@ func endpointsSoon(ctx context.Context, addr string) []string {
 
 // volfileSoon is Volfile with a limit.
 func (c *Client) volfileSoon(ctx context.Context, volume string) (string, error) {
+	if c.isLocal() { // there is no other daemon to turn to, and a busy one would be asked for ever
+		return c.Volfile(ctx, volume)
+	}
 	ctx, cancel := context.WithTimeout(ctx, watchDial)
 	defer cancel()
 	return c.Volfile(ctx, volume)
 }
+
+// isLocal tells whether c is connected to a socket in the run directory, as a node's own processes are.
+func (c *Client) isLocal() bool { return strings.HasPrefix(c.conn.RemoteAddr().String(), "/") }
 
 // watchPing is how often a daemon that has no news is asked whether it is there, and how
 // long it may take to say so.
@@ -401,7 +407,7 @@ const watchPing = time.Second
 func awaitNews(ctx context.Context, c *Client, changed <-chan struct{}) error {
 	ping := time.NewTicker(watchPing)
 	defer ping.Stop()
-	if c.conn.RemoteAddr().Network() == "unix" {
+	if c.isLocal() {
 		ping.Stop() // the kernel tells of its end, and a thousand bricks would keep it busy
 	}
 	for {

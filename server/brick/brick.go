@@ -62,7 +62,7 @@ type Config struct {
 	// Confine has the process give up, for good, what a brick does not need (confine.go). It serves nothing else then,
 	// and has a daemon.
 	Confine bool
-	// Shared: this is the Config of a process for several bricks; see RunShared.
+	// Shared: the process serves several bricks; see RunShared.
 	Shared bool
 }
 
@@ -97,7 +97,8 @@ func Run(ctx context.Context, cfg Config) error {
 		identity: identity.DaemonSource(cfg.Daemon),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		xlators:  translators{stats: iostats.NewStats()},
-		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner)}}
+		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
+			shared: cfg.Shared}}
 	if err := b.rollback.check(); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ type rollbackCheck struct {
 	dir    string // the brick's
 	volume string // volume-id
 	id     string // brick-id, see package brickid
+	shared bool   // the brick is in a shared process
 }
 
 // brick names the brick in the record. The record of another brick does not count.
@@ -50,7 +51,8 @@ type served struct {
 }
 
 // recordEvery is how often the time of the last health check is copied to the file.
-const recordEvery = 5 * time.Second
+// Each copy takes three syncs, so the hundreds of bricks in a shared process make theirs less often.
+const recordEvery, sharedRecordEvery = 5 * time.Second, 5 * time.Minute
 
 func (c *rollbackCheck) healthFile() string {
 	return filepath.Join(c.dir, ".glusterfs", "health_check")
@@ -149,6 +151,9 @@ func (c *rollbackCheck) run(ctx context.Context, log *slog.Logger) {
 		case <-ctx.Done():
 			ended = true
 		case <-tick.C:
+		}
+		if c.shared {
+			tick.Reset(sharedRecordEvery)
 		}
 		if err := c.record(); err != nil && err.Error() != said {
 			said = err.Error()

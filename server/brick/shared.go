@@ -111,7 +111,7 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	}
 	ctx, stop := context.WithCancel(s.ctx)
 	a, name := &attached{stop, make(chan struct{})}, cfg.PidFile
-	s.bricks[name], cfg.PidFile, cfg.Confine = a, "", false
+	s.bricks[name], cfg.PidFile, cfg.Confine, cfg.Shared = a, "", false, true
 	s.wg.Go(func() {
 		if err := Run(ctx, cfg); err != nil {
 			cfg.Log.Error("the brick cannot serve", "vol", cfg.Volume, "brick", cfg.Path, "error", err)

@@ -27,8 +27,8 @@ func (d *Daemon) status() *mgmt.BrickStatus {
 func (d *Daemon) routes() mgmt.Routes {
 	r := mgmt.Routes{}
 	mgmt.AskStatus.Handle(r, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) { return d.status(), nil })
-	mgmt.AskHeal.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.HealAsk) error {
-		c, err := d.connected(&q.HealBrick)
+	mgmt.AskHeal.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.HealAsk) error {
+		c, err := d.connected(ctx, &q.HealBrick)
 		if err == nil {
 			c.wake(q.Full)
 		}
@@ -38,7 +38,7 @@ func (d *Daemon) routes() mgmt.Routes {
 		if c := d.resting(ctx, &q.HealBrick); c != nil {
 			return c.stats(), nil
 		}
-		c, err := d.connected(&q.HealBrick)
+		c, err := d.connected(ctx, &q.HealBrick)
 		if err != nil {
 			return nil, err
 		}
@@ -48,21 +48,21 @@ func (d *Daemon) routes() mgmt.Routes {
 		if d.resting(ctx, &q.HealBrick) != nil {
 			return &mgmt.HealInfo{}, nil
 		}
-		c, err := d.connected(&q.HealBrick)
+		c, err := d.connected(ctx, &q.HealBrick)
 		if err != nil {
 			return nil, err
 		}
 		return c.info(ctx, q)
 	})
 	mgmt.AskHealResolve.Handle(r, func(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Healed, error) {
-		c, err := d.connected(&q.HealBrick)
+		c, err := d.connected(ctx, &q.HealBrick)
 		if err != nil {
 			return nil, err
 		}
 		return c.resolve(ctx, q.How, q.File)
 	})
 	mgmt.AskHealFind.Handle(r, func(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Healed, error) {
-		c, err := d.connected(&q.HealBrick)
+		c, err := d.connected(ctx, &q.HealBrick)
 		if err != nil {
 			return nil, err
 		}
@@ -73,12 +73,12 @@ func (d *Daemon) routes() mgmt.Routes {
 }
 
 // connected returns the crawler of a brick of this node, if it reaches the brick.
-func (d *Daemon) connected(q *mgmt.HealBrick) (*crawler, error) {
-	c := d.awake(q)
+func (d *Daemon) connected(ctx context.Context, q *mgmt.HealBrick) (*crawler, error) {
+	c := d.awake(ctx, q)
 	if c == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: errNoBrick.Error()}
 	}
-	if up, _ := c.s.connected(c.child); !up {
+	if up, _ := c.s.connected(c.child); !up || c.s.rests() {
 		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: "Transport endpoint is not connected"}
 	}
 	return c, nil

@@ -125,7 +125,9 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 			errs = append(errs, err)
 			continue
 		}
-		next[name] = s
+		if next[name] = s; len(wanted) > alwaysAwake {
+			s.rest(nil)
+		}
 	}
 	d.mu.Lock()
 	d.sets = next
@@ -136,7 +138,7 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 		}
 	}
 	for name, s := range next {
-		if old[name] != s {
+		if old[name] != s && !s.rests() {
 			s.start(ctx)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -20,12 +21,16 @@ import (
 
 // The connections of a thousand sets would keep a processor busy with pings. So on a node with many sets, one with
 // nothing to heal rests: it is closed, and only the directories of its bricks' indexes are read now and then.
+// After a reboot their attempts to connect would keep the daemon from starting the bricks. So a set also rests until
+// its brick serves.
 
 const (
 	// alwaysAwake is up to how many sets none rests.
 	alwaysAwake = 16
 	// restLook is the pause between two looks at the indexes, and how long a set is awake at least.
 	restLook = 5 * time.Second
+	// tendedAtOnce keeps a look short while the daemon is busy: a brick that lost power waits only 30 s for a healer.
+	tendedAtOnce = 16
 	// connecting is how long a command waits for the connections of a set that it has woken.
 	connecting = time.Second
 )
@@ -39,11 +44,18 @@ func (d *Daemon) tend(ctx context.Context) {
 		case <-time.After(restLook):
 		}
 		sets := d.all()
+		var group errgroup.Group
+		group.SetLimit(tendedAtOnce)
 		for name, s := range sets {
-			if many := len(sets) > alwaysAwake; many || s.rests() {
-				d.restOrWake(name, s.quiet() && many)
-			}
+			mayRest := len(sets) > alwaysAwake && s.quiet()
+			group.Go(func() error {
+				if mayRest || !s.rests() || d.serves(ctx, s.crawlers...) {
+					d.restOrWake(name, mayRest)
+				}
+				return nil
+			})
 		}
+		group.Wait()
 	}
 }
 
@@ -69,9 +81,7 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 	case !mayRest:
 		s.needed = time.Now()
 	case !s.rests() && time.Since(s.needed) > restLook && !slices.ContainsFunc(s.crawlers, (*crawler).hasWork):
-		mounts := s.mounts()
-		s.restingOn.Store(&mounts)
-		s.close()
+		s.rest(s.mounts())
 	}
 }
 
@@ -82,6 +92,12 @@ func (d *Daemon) open(spec string) (*set, error) {
 		return nil, err
 	}
 	return newSet(&d.cfg, g, g.Top(), spec)
+}
+
+// rest closes the set. Without mounts it is not quiet: its bricks have not been looked at.
+func (s *set) rest(mounts []uint64) {
+	s.restingOn.Store(&mounts)
+	s.close()
 }
 
 func (s *set) rests() bool { return s.restingOn.Load() != nil }
@@ -145,24 +161,33 @@ func listsInodes(dir string) bool {
 // about such a brick wake nothing: monitors ask about all of them.
 func (d *Daemon) resting(ctx context.Context, q *mgmt.HealBrick) *crawler {
 	c := d.crawler(q)
-	if c == nil || !c.s.rests() || !c.s.quiet() {
-		return nil
-	}
-	daemon, err := mgmt.Dial(ctx, d.cfg.Daemon)
-	if err != nil {
-		return nil
-	}
-	defer daemon.Close()
-	if mgmt.Portmap.Do(ctx, daemon, &mgmt.NameReq{Name: c.dir()}) != nil {
+	if c == nil || !c.s.rests() || !c.s.quiet() || !d.serves(ctx, c) {
 		return nil
 	}
 	return c
 }
 
+// serves asks the daemon whether one of the crawlers' bricks serves.
+func (d *Daemon) serves(ctx context.Context, crawlers ...*crawler) bool {
+	ctx, cancel := context.WithTimeout(ctx, restLook)
+	defer cancel()
+	daemon, err := mgmt.Dial(ctx, d.cfg.Daemon)
+	if err != nil {
+		return false // nor could a set find the brick's port
+	}
+	defer daemon.Close()
+	return slices.ContainsFunc(crawlers, func(c *crawler) bool {
+		return mgmt.Portmap.Do(ctx, daemon, &mgmt.NameReq{Name: c.dir()}) == nil
+	})
+}
+
 // awake is crawler for a command that needs connections.
-func (d *Daemon) awake(q *mgmt.HealBrick) *crawler {
+func (d *Daemon) awake(ctx context.Context, q *mgmt.HealBrick) *crawler {
 	c := d.crawler(q)
 	if c == nil || len(d.all()) <= alwaysAwake && !c.s.rests() {
+		return c
+	}
+	if c.s.rests() && !d.serves(ctx, c) {
 		return c
 	}
 	d.restOrWake(c.s.name, false)

@@ -31,6 +31,7 @@ func (p *pool) pidOf(volume string) (pid int) {
 }
 
 func TestSharedProcess(t *testing.T) {
+	t.Parallel() // it waits most of the time
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1", "size", "1T")
@@ -74,9 +75,10 @@ func TestSharedProcess(t *testing.T) {
 	})
 }
 
-// TestManyVolumes: beyond a few, bricks share processes unasked. With -v -volumes 1000 it prints the figures of
-// docs/provisioning.md.
+// TestManyVolumes: beyond a few, bricks share processes unasked. With -v -volumes 1000 it prints what so
+// many cost.
 func TestManyVolumes(t *testing.T) {
+	t.Parallel()
 	p := newPool(t, 3)
 	p.probeAll()
 	for _, n := range p.nodes {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/brickproc"
 )
 
 // call calls a method at a node, as root.
@@ -261,6 +262,51 @@ func TestCloneWhileWritten(t *testing.T) {
 		t.Fatalf("df says %d of %d", used, size)
 	}
 	p.healed("copy")
+}
+
+// TestForgottenFreeze: the daemon that clones dies while the bricks are frozen. Programs wait, and see no error.
+func TestForgottenFreeze(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	p := withDevices(t, "10G")
+	v, err := call(p.nodes[0], mgmt.VolumeProvision, &mgmt.ProvisionReq{Name: "v", Size: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.mount("v")
+	tell := func(i int, step string) error {
+		spec := &brickproc.Spec{Volume: "v", Host: v.Bricks[i].Host, Path: v.Bricks[i].Path}
+		c, err := mgmt.Dial(t.Context(), brickproc.Socket(p.nodes[i].path("run"), spec))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		return mgmt.AskFreeze.Do(t.Context(), c, &mgmt.FreezeAsk{Step: step})
+	}
+	if err := cmp.Or(tell(0, mgmt.FreezeBegin), tell(1, mgmt.FreezeBegin), tell(2, mgmt.FreezeBegin)); err != nil {
+		t.Fatal(err)
+	}
+	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
+	if tell(0, mgmt.FreezeEnd) == nil {
+		t.Error("a file was written while the bricks were frozen")
+	}
+	p.healed("v")
+}
+
+// TestLostNodeIsReplaced: the bricks of a node that is gone are made anew on another one.
+func TestLostNodeIsReplaced(t *testing.T) {
+	t.Parallel()
+	p := withDevices(t, "10G")
+	n, lost := p.nodes[0], p.nodes[1]
+	n.must("volume", "create", "v", "size", "1G", "replica", "2")
+	p.mount("v")
+	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
+	lost.end()
+	device := lost.addr + ":" + lost.path("d1")
+	n.must("device", "drain", device)
+	p.healed("v")
+	p.sh("grep x %s/v-*/f", p.nodes[2].path("d1"))
+	n.must("device", "remove", device, "force")
+	n.must("peer", "detach", lost.addr, "force")
 }
 
 // loopDisk returns a raw disk of the node.

@@ -2,7 +2,6 @@ package brickproc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -76,7 +75,8 @@ func (s *Supervisor) Want(specs []Spec) {
 	if s.ctx.Err() != nil {
 		return
 	}
-	wanted := map[string]bool{}
+	wanted := make(map[string]bool, len(specs))
+	last := map[string]<-chan struct{}{} // by device: closed when its last new shared brick has been tried
 	for _, spec := range specs {
 		wanted[spec.Path] = true
 		k := s.supervised[spec.Path]
@@ -89,7 +89,12 @@ func (s *Supervisor) Want(specs []Spec) {
 			}
 			k = newSupervision(spec)
 			s.supervised[spec.Path] = k
-			s.wg.Go(func() { s.supervise(k) })
+			var turn <-chan struct{}
+			if spec.PerProcess > 0 {
+				turn, last[spec.Device] = last[spec.Device], k.changed
+			}
+			k.want(true)
+			s.wg.Go(func() { s.superviseAfter(turn, k) })
 		}
 		k.want(true)
 	}
@@ -239,8 +244,8 @@ func (s *Supervisor) State(ctx context.Context, path string) State {
 		return now
 	}
 	r, err := s.ask(ctx, &k.spec)
-	switch {
-	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
+	switch end, limited := ctx.Deadline(); {
+	case err != nil && limited && !time.Now().Before(end):
 		// The caller is in a hurry: what is known must do.
 	case err != nil:
 		now.Online, now.Reason = false, fmt.Sprintf("the process does not answer: %v", err)

@@ -40,6 +40,18 @@ func (s *Supervisor) sharedSocket(pid int) (string, error) {
 	return "", err
 }
 
+// superviseAfter is supervise, once turn is closed; nil: at once. A thousand bricks take long to start. In the same
+// order on all nodes, those of one volume come up together after a loss of power, and can confirm each other.
+func (s *Supervisor) superviseAfter(turn <-chan struct{}, k *supervision) {
+	if turn != nil {
+		select {
+		case <-turn:
+		case <-s.ctx.Done():
+		}
+	}
+	s.supervise(k)
+}
+
 // startShared starts a brick in the first shared process of its device that takes it.
 func (s *Supervisor) startShared(spec *Spec, args []string) (*process, error) {
 	s.sharing.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,11 +18,12 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 	for _, a := range b.Ask(ctx, v, mgmt.AskStatus.Question(v.Name, "", &mgmt.None{})) {
 		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: roomOf(a.Path)}
 		online := false
+		end, limited := ctx.Deadline()
 		switch status, err := mgmt.AskStatus.Read(&a); {
 		case err == nil:
 			online, h.Reason, h.Used = status.Serving, status.Reason, status.Used
 			mounts = append(mounts, mountsAmong(status.Clients, v.Name)...)
-		case a.Silent && ctx.Err() == nil:
+		case a.Silent && ctx.Err() == nil && (!limited || time.Now().Before(end)): // Err may come a little late
 			h.Reason = a.Error
 		default:
 			known := b.procs.State(ctx, a.Path)

@@ -24,7 +24,7 @@ type savedState struct {
 	wg      sync.WaitGroup
 }
 
-// gathering is how long changes are gathered before the file is written.
+// gathering is how long changes are gathered before the file is written. A large one is written less often.
 const gathering = 100 * time.Millisecond
 
 // run starts the goroutine; close ends it.
@@ -33,7 +33,7 @@ func (f *savedState) run(log *slog.Logger) {
 	f.wg.Go(func() {
 		for v := range f.pending {
 			f.save(v, log)
-			time.Sleep(gathering)
+			time.Sleep(gathering + time.Duration(len(v.state.Volumes))*time.Millisecond)
 		}
 	})
 }
