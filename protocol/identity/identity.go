@@ -290,6 +290,9 @@ func (s *Self) peer(certificates []*x509.Certificate) (*Peer, error) {
 			ed25519.Verify(by, c.RawTBSCertificate, c.Signature)
 	}
 	p.Member = slices.ContainsFunc(certificates, func(c *x509.Certificate) bool { return signed(c, s.authority) })
-	p.Former = !p.Member && slices.ContainsFunc(s.former, func(by ed25519.PublicKey) bool { return signed(c, by) })
+	// After cluster recover two nodes may have different later secrets, and share the first one.
+	oldest := certificates[len(certificates)-1]
+	p.Former = !p.Member &&
+		slices.ContainsFunc(s.former, func(by ed25519.PublicKey) bool { return signed(c, by) || signed(oldest, by) })
 	return p, nil
 }

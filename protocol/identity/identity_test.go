@@ -130,6 +130,10 @@ func TestNewSecret(t *testing.T) {
 	if behind.Member || !behind.Former || !back.Member {
 		t.Errorf("with the old secret: %+v; with both: %+v", behind, back)
 	}
+	forked, _ := meet(t, newProcess(t, "a", old, next), newProcess(t, "b", old, make([]byte, 32)))
+	if forked.Member || !forked.Former {
+		t.Errorf("with another later secret: %+v", forked)
+	}
 }
 
 // Each server shows its certificate to all. It is of no use behind another key's.

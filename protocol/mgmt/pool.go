@@ -178,6 +178,8 @@ type Greeting struct {
 	Pool    string `json:"pool"` // UUID of its pool, "" if it has never been in one
 	Nodes   int    `json:"nodes"`
 	Volumes int    `json:"volumes"`
+	// InvitedOnly: it refuses probes.
+	InvitedOnly bool `json:"invitedOnly,omitempty"`
 }
 
 // Fresh tells whether the daemon may be taken into a pool.

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -114,6 +115,9 @@ func TestInvitedToAPart(t *testing.T) {
 	p.sh("umount %s", p.mnt)
 	first.must("volume", "set", "v", "auth.ssl-allow", "desk*")
 	p.wantRefused(v, "", "gofs client invite")
+
+	line := strings.Fields(first.must("client", "invite", "desk"))
+	p.wantRefused(v, ","+line[slices.Index(line, "-o")+1], "was invited as laptop")
 
 	unused := p.invite()
 	p.nodes[1].must("client", "revoke", "laptop")
@@ -296,6 +300,10 @@ func TestOwnAuthority(t *testing.T) {
 	p.wantRefused(first.addr+":/other", good, "does not admit")
 	p.mountWith(v, good)
 	p.wantSays("0", "echo x >f; cat f", "x")
+	out, _, err := first.try("client", "revoke", strings.Fields(first.must("client", "list"))[0])
+	if err == nil || !strings.Contains(out, "auth.ssl-allow") {
+		t.Errorf("revoking a certificate: %v, %q", err, out)
+	}
 	first.must("volume", "set", "v", "auth.ssl-allow", "web9")
 	p.wantRefusedLater()
 }
@@ -304,6 +312,11 @@ func TestInvitedOnly(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)
 	a, b := p.nodes[0], p.nodes[1]
+	b.must("login", "create", "admin")
+	if out, _, err := a.try("peer", "probe", b.addr); err == nil || !strings.Contains(out, "logins") {
+		t.Fatalf("a probe of a server that is in use: %v, %q", err, out)
+	}
+	b.must("login", "revoke", "admin")
 	b.kill()
 	b.flags = []string{"--invited-only"}
 	b.start()

@@ -459,3 +459,17 @@ func (p *pool) notServing() string {
 	}
 	return ""
 }
+
+// A brick whose daemon is away may have mounts. Its volume is not deleted.
+func TestDeleteWhileDaemonIsAway(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 2)
+	p.probeAll()
+	p.nodes[1].addDevice("d1")
+	p.nodes[0].must("volume", "create", "v", "size", "1M", "none")
+	p.nodes[1].kill()
+	_, err := call(p.nodes[0], mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: "v"})
+	if mgmt.ErrorCode(err) != mgmt.CodeInUse {
+		t.Errorf("deleting it: %v", err)
+	}
+}

@@ -149,7 +149,13 @@ func (p *Pool) clients(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error
 func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
 	withdrawn, _ := Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, q)
 	unused := slices.Contains(slices.Collect(maps.Values(withdrawn)), true)
-	if !slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == q.Name }) {
+	clients := p.State().Clients
+	i := slices.IndexFunc(clients, func(c store.Client) bool { return c.Name == q.Name })
+	if i >= 0 && clients[i].Certified != "" {
+		return mgmt.Errorf("%s would come back with its certificate; set auth.ssl-allow of its volumes to a list "+
+			"without %s", q.Name, clients[i].Certified)
+	}
+	if i < 0 {
 		if unused {
 			return nil
 		}

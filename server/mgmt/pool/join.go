@@ -24,7 +24,7 @@ func (p *Pool) Begin(ctx context.Context) error {
 func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	inviter := p.inviter.Load()
 	if inviter == nil && p.cfg.InvitedOnly || inviter != nil && *inviter != CallerOf(ctx).Peer.Key {
-		return mgmt.Errorf("that node joins by invitation only: run 'gofs peer invite' here, 'gofs peer join' there")
+		return &invitedOnly
 	}
 	if !p.probing.TryLock() {
 		return mgmt.Errorf("that node is probing another or being probed; try again")
@@ -36,6 +36,9 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	defer p.staying.Unlock()
 	if s := p.State(); len(s.Nodes) > 1 || len(s.Volumes) > 0 {
 		return mgmt.Errorf("that node is either already part of another cluster or having volumes configured")
+	}
+	if s := p.State(); len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 { // in use, though without volumes just now
+		return mgmt.Errorf("that node has devices, logins or invited machines of its own; remove them there first")
 	}
 	return p.enter(q)
 }

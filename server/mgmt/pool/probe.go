@@ -62,7 +62,7 @@ func (p *Pool) List() []mgmt.Peer {
 func (p *Pool) greeting(context.Context, *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
 	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: stateVersion,
-		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes)}, nil
+		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.cfg.InvitedOnly}, nil
 }
 
 // localhost answers a probe of the node itself.
@@ -70,6 +70,10 @@ var localhost = mgmt.ProbeReply{Code: 1, Message: "Probe on localhost not needed
 
 // unreachable is what a probe of a host without a daemon returns, in GlusterFS's words.
 var unreachable = mgmt.Error{Code: mgmt.CodeOffline, Message: "Probe returned with Transport endpoint is not connected"}
+
+// invitedOnly is the refusal of a node with Config.InvitedOnly.
+var invitedOnly = mgmt.Error{Code: mgmt.CodeInternal,
+	Message: "that node joins by invitation only: run 'gofs peer invite' here, and 'gofs peer join' there"}
 
 // probe answers mgmt.PeerProbe.
 func (p *Pool) probe(ctx context.Context, q *mgmt.NameReq) (*mgmt.ProbeReply, error) {
@@ -141,6 +145,9 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	}
 	if !g.Fresh() {
 		return nil, mgmt.Errorf("%s is either already part of another cluster or having volumes configured", host)
+	}
+	if g.InvitedOnly && key == "" { // before it is sent the pool's secret
+		return nil, &invitedOnly
 	}
 	if !known {
 		if other, ok := p.State().NodeCalled(host); ok {
@@ -301,6 +308,10 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 		for id := range s.Nodes {
 			if up, _ := p.Alive(id); !up && id != n.UUID {
 				return mgmt.Errorf("One of the peers is probably down. Check with 'peer status'")
+			}
+			if id != n.UUID && s.Nodes[id].Version != p.cfg.Version {
+				return mgmt.Errorf("%s would keep the pool's secret until all servers run the same version; finish "+
+					"the upgrade first, or use force", q.Host)
 			}
 		}
 	}

@@ -73,6 +73,11 @@ func (s *State) setClient(c *Client) (*State, error) {
 	if !ValidClient(c.Name) {
 		return nil, refuse("%q cannot be the name of a machine", c.Name)
 	}
+	for _, o := range s.Clients { // the limits under one name, or its revocation, would not hold under the other
+		if o.Key == c.Key && o.Name != c.Name && o.Certified == "" && c.Certified == "" {
+			return nil, refuse("this machine was invited as %s; invite it under that name, or revoke that", o.Name)
+		}
+	}
 	added := *c
 	added.Grants = slices.Clone(c.Granted())
 	if i := slices.IndexFunc(s.Clients, func(o Client) bool { return o.Name == c.Name && o.Key == c.Key }); i >= 0 {

@@ -58,15 +58,23 @@ func (vs *Volumes) AwaitLimits(ctx context.Context, name string) {
 	}
 }
 
-// CheckUnmounted returns an error with code mgmt.CodeInUse if a mount is connected to a brick of v.
+// CheckUnmounted returns an error with code mgmt.CodeInUse if a mount is connected to a brick of v, or may be:
+// bricks and mounts go on while daemons are away.
 func (vs *Volumes) CheckUnmounted(ctx context.Context, v *store.Volume) error {
-	return vs.awaitBricks(ctx, v, func(_ int, st *mgmt.BrickStatus) error {
+	answered := false
+	err := vs.awaitBricks(ctx, v, func(_ int, st *mgmt.BrickStatus) error {
+		answered = true
 		if i := slices.IndexFunc(st.Clients, func(c mgmt.ClientInfo) bool { return c.Mount }); i >= 0 {
 			return &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf("Volume %s is mounted by %s; unmount it, or "+
 				"stop the volume first", v.Name, st.Clients[i].Addr)}
 		}
 		return nil
 	})
+	if err == nil && !answered && v.Status == store.Started {
+		return &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf("Volume %s may be mounted, as none of its "+
+			"bricks answers; try again later, or stop the volume first", v.Name)}
+	}
+	return err
 }
 
 // WhileFrozen calls do while nothing changes on the bricks of v. It fails if that did not hold to the end.
