@@ -186,10 +186,11 @@ func (t *Table) Yield(g fop.GFID) (unsent []*sync.WaitGroup) {
 
 // yieldOutdated yields the leases that a brick has not granted which came since. They are taken anew then.
 func (t *Table) yieldOutdated(v *replicas.View) {
-	for _, s := range t.reaper.slots() {
+	outdated := func(l *Lease) bool { return l.early.Load().holds() && l.misses(v) }
+	for _, s := range t.reaper.slots(outdated) {
 		s.in.mu.Lock()
 		l := s.lease
-		due := s.state == held && l.early.Load().holds() && l.misses(v)
+		due := s.state == held && outdated(l)
 		s.in.mu.Unlock()
 		if due {
 			t.group.Tasks.Go(func() { t.settle(l) })

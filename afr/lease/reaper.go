@@ -62,12 +62,17 @@ func (k *reaper) remove(t *Table, s *slot) {
 	t.Put(s.in)
 }
 
-// slots lists those that hold a lease, in the order of their GFIDs, names last. Bricks then see the same each time that
-// the same happened.
-func (k *reaper) slots() []*slot {
+// slots lists those that hold a lease which is due, in the order of their GFIDs, names last. Bricks then see the same
+// each time that the same happened. due is called with in.mu held; what it saw may be over when slots returns.
+func (k *reaper) slots(due func(*Lease) bool) []*slot {
 	k.mu.Lock()
 	all := slices.Collect(maps.Keys(k.held))
 	k.mu.Unlock()
+	all = slices.DeleteFunc(all, func(s *slot) bool {
+		s.in.mu.Lock()
+		defer s.in.mu.Unlock()
+		return s.state != held || !due(s.lease)
+	})
 	slices.SortFunc(all, func(a, b *slot) int {
 		if a.in != b.in || a == b {
 			return bytes.Compare(a.in.gfid[:], b.in.gfid[:])
@@ -82,7 +87,7 @@ func (k *reaper) slots() []*slot {
 // RenewAll has all leases taken anew before their next use: something may have become of their inodes that is seen only
 // then.
 func (t *Table) RenewAll() {
-	for _, s := range t.reaper.slots() {
+	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
 		s.in.mu.Lock()
 		if l := s.lease; s.state == held {
 			t.afterYield(l, func() { l.contended = true })
@@ -156,9 +161,10 @@ func (k *reaper) sweep(t *Table, now time.Time) {
 func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
 	v := t.group.View()
 	var out []idleLease
-	for _, s := range k.slots() {
+	due := func(l *Lease) bool { return l.users == 0 && (l.lastUse.Before(limit) || l.mustRenew(v)) }
+	for _, s := range k.slots(due) {
 		s.in.mu.Lock()
-		if s.state == held && s.lease.users == 0 && (s.lease.lastUse.Before(limit) || s.lease.mustRenew(v)) {
+		if s.state == held && due(s.lease) {
 			out = append(out, idleLease{s, s.lease, s.lease.uses})
 		}
 		s.in.mu.Unlock()
