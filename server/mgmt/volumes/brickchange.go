@@ -80,6 +80,19 @@ func (c *brickChange) commit(
 	return index, nil
 }
 
+// overtaken tells whether a daemon has shown or started a new brick since the change last looked. That fails a commit,
+// although no other command was given. It happens twice for each new brick at most.
+func (c *brickChange) overtaken(ctx context.Context) bool {
+	if c.v == nil { // deleted
+		return false
+	}
+	now, err := c.vs.current(ctx, c.v.Name)
+	return err == nil && slices.ContainsFunc(c.v.Bricks, func(was store.Brick) bool {
+		i := now.BrickCalled(was.Name())
+		return i >= 0 && (was.Waits && !now.Bricks[i].Waits || was.Joins && !now.Bricks[i].Joins)
+	})
+}
+
 // hold stops bricks. Then it refuses if the others lack a good copy of something. Only now is that certain, when no
 // client changes files through these bricks any more. gone tells whether all their processes are known to have ended.
 // Those on nodes that are not connected may go on.

@@ -32,8 +32,11 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 		return vs.removeSubvolumes(ctx, v, q, leaving)
 	}
 	c := vs.beginChange(v)
-	defer c.end(ctx)
 	warning, err := c.lower(ctx, q.Replica, leaving)
+	again := err != nil && c.overtaken(ctx)
+	if c.end(ctx); again {
+		return vs.removeBricks(ctx, q)
+	}
 	if err != nil {
 		return nil, err
 	}
