@@ -142,7 +142,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer processes.Close()
 	d.bricks = bricks.New(d.pool, processes, ports, d.routes, cfg.Log)
 	d.volumes = volumes.New(d.pool, d.bricks, cfg.RunDir, d.routes, cfg.Log)
-	// Not inside WorkDir: an administrator who removes that, to reset a node, would empty the disks.
+	// Not inside WorkDir: removing that, to reset a node, would empty the disks.
 	mounts := filepath.Clean(cfg.WorkDir) + "-devices"
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
 	d.provisioner = provision.New(d.pool, d.volumes, d.routes, cfg.Log)
