@@ -205,14 +205,20 @@ func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	b.put(in)
 }
 
-// changed notes that inodes have changed in a way that iatt does not tell.
-func (b *writeBehind) changed(as ...*fop.Iatt) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.clock++
+// changed notes that files have got or lost a name, by a fop that began at that time and has answered as. That may lack
+// their changes which were on their way: a cache above must not keep it then.
+func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 	for _, a := range as {
-		if in := b.inodes[a.GFID]; in != nil {
+		b.mu.Lock()
+		b.clock++
+		in := b.inodes[a.GFID]
+		old := in != nil || b.lastTouch(a.GFID) > at
+		if in != nil {
 			b.endEarly(in)
+		}
+		b.mu.Unlock()
+		if old && a.Type == fop.TypeReg && a.Nlink > 0 {
+			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: a.GFID})
 		}
 	}
 }
@@ -317,7 +323,7 @@ func (b *writeBehind) makeAll(in *inode) {
 			in.bytes -= c.bytes
 		}
 		switch {
-		case err != nil || post != nil && post.Flags&fop.IattEarly == 0:
+		case err != nil || !in.early || post != nil && post.Flags&fop.IattEarly == 0: // also for shows
 			b.clock++
 			in.early, in.touched = false, b.clock
 		case len(in.queue) == 0 && in.early && post != nil:

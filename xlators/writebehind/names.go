@@ -220,7 +220,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	at := b.now()
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {
-		b.changed(&r.Iatt)
+		b.changed(at, &r.Iatt)
 		b.namesChanged(ctx, &q.Req, at, q.Parent, &r.Iatt, &r.PostDir)
 	}
 	return r, err
@@ -277,7 +277,7 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	at := b.now()
 	r, err := b.Child.Rename(ctx, q)
 	if err == nil {
-		b.changed(&r.Iatt, &r.Replaced)
+		b.changed(at, &r.Iatt, &r.Replaced)
 		if !r.Iatt.Known() || r.Iatt.IsDir() {
 			b.uncoverAll()
 		}
