@@ -40,9 +40,7 @@ func testIPv6(t *testing.T, net network) {
 			t.Fatalf("mounted from %s: %v", source, err)
 		}
 		for _, n := range a[:2] {
-			if text, err := os.ReadFile(n.path("bricks/vol/" + name)); string(text) != "content" {
-				t.Errorf("mounted from %s: the copy at %s: %q, %v", source, n.addr, text, err)
-			}
+			n.getsCopy(name, "content")
 		}
 		if i < 2 {
 			if err := syscall.Unmount(p.mnt, 0); err != nil {

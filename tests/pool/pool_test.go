@@ -398,13 +398,22 @@ func TestThreeServersAndAClient(t *testing.T) {
 	if err := os.WriteFile(p.mnt+"/gluster.txt", []byte("GlusterFS ist cool\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range []int64{19, 19, 0} {
-		st, err := os.Stat(p.nodes[i].path("bricks/vol/gluster.txt"))
-		if err != nil || st.Size() != want {
-			t.Errorf("the file on brick %d: %v, %v, want %d bytes", i+1, st, err, want)
-		}
+	for i, want := range []string{"GlusterFS ist cool\n", "GlusterFS ist cool\n", ""} {
+		p.nodes[i].getsCopy("gluster.txt", want)
 	}
 	p.nodes[2].showsBricks(3)
+}
+
+// getsCopy waits until the node's brick of vol has a file. A write may be answered early, and a new mount begins with a
+// quorum of the bricks.
+func (n *node) getsCopy(name, want string) {
+	n.p.t.Helper()
+	n.p.eventually(time.Minute, func() string {
+		if text, err := os.ReadFile(n.path("bricks/vol/" + name)); err != nil || string(text) != want {
+			return fmt.Sprintf("%s on node %d: %q, %v; want %q", name, n.number, text, err, want)
+		}
+		return ""
+	})
 }
 
 // showsBricks waits until the node's status shows so many bricks as online: a status leaves
