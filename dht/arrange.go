@@ -203,9 +203,9 @@ func (d *distribute) decideNamesOn(ctx context.Context, q *fop.Req, i int, g fop
 	return err
 }
 
-// halfMoved returns the names of needless linkto files for which their hashed subvolume has none, or that of another
-// file. A rename may have been cut short before the data had the new name. Only such a linkto file tells of it then
-// (seeds 50594 and 72060 of rebalanced replica sets).
+// halfMoved returns the names of needless linkto files whose data is not on their hashed subvolume. A rename may have
+// been cut short before the data had the name. Only the needless one may tell of it then (rebalanced, seed 9004385;
+// rebalanced replica 3, seeds 50594 and 72060).
 func (d *distribute) halfMoved(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout,
 	needless []map[string]fop.GFID) (out []string, err error) {
 	ask := make([][]any, len(d.subs))
@@ -225,11 +225,7 @@ func (d *distribute) halfMoved(ctx context.Context, q *fop.Req, g fop.GFID, lay 
 				} else if a.Err != nil {
 					return nil, a.Err
 				}
-				r := a.Reply.(*fop.LookupReply)
-				if _, link := d.linkto(r); link && slices.ContainsFunc(needless, func(links map[string]fop.GFID) bool {
-					other, there := links[name]
-					return there && other != r.Iatt.GFID
-				}) {
+				if _, link := d.linkto(a.Reply.(*fop.LookupReply)); link {
 					out = append(out, name)
 				}
 			}
