@@ -313,10 +313,12 @@ func fill(fd int, mode uint32, c *fop.Copy) error {
 		}
 		off += k
 	}
-	if err := unix.Fchmod(fd, mode); err != nil {
-		return err
+	if mode&(unix.S_ISUID|unix.S_ISGID) != 0 { // writing may have cleared them
+		if err := unix.Fchmod(fd, mode); err != nil {
+			return err
+		}
 	}
-	return utimensat(unix.AT_FDCWD, procPath(fd), &[2]timespec{timespecOf(c.Atime), timespecOf(c.Mtime)}, 0)
+	return utimensat(fd, "", &[2]timespec{timespecOf(c.Atime), timespecOf(c.Mtime)}, 0)
 }
 
 // dressAny is the part of dress that directories need too. Nothing else refers to in yet, so what it sets is all there
