@@ -389,7 +389,7 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		return status(err)
 	}
 	n := b.entryOut(&r.Iatt, 0, &out.EntryOut)
-	b.opened(&in.InHeader, &fileHandle{node: n, file: r.File, flags: in.Flags}, nil, &out.OpenOut)
+	b.opened(&in.InHeader, &fileHandle{node: n, file: r.File, flags: in.Flags | flagMade}, nil, &out.OpenOut)
 	return gofuse.OK
 }
 

@@ -84,11 +84,18 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	return gofuse.OK
 }
 
+// flagMade is among a fileHandle's flags if the file was made with it. open(2) has no such flag.
+const flagMade = 1 << 31
+
 // goesPast reports whether writes go past the kernel's cache for a file that is opened with these flags, although its
-// program did not ask for that. Appended records do. Through the cache the kernel would cut a write at each page, and
-// other machines' records could come between the parts.
+// program did not ask for that. Two kinds do, if the file is open for writing only:
+//
+//   - Appended records. Through the cache the kernel would cut a write at each page, and other machines' records could
+//     come between the parts.
+//   - What fills a new file. Through the cache each write would cost a copy, and up to three requests instead of one.
 func (b *Bridge) goesPast(flags uint32) bool {
-	return b.opts.DirectIO || flags&syscall.O_APPEND != 0 && flags&syscall.O_ACCMODE == syscall.O_WRONLY && !b.writeback
+	return b.opts.DirectIO ||
+		flags&(syscall.O_APPEND|flagMade) != 0 && flags&syscall.O_ACCMODE == syscall.O_WRONLY && !b.writeback
 }
 
 // opened gives the kernel a handle for a file that was opened as q asks. iatt, when not nil, is what the
@@ -150,6 +157,11 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			return 0, status(err)
 		}
 	}
+	if h.uncached {
+		if st := b.killCapability(h.node, &in.InHeader); !st.Ok() {
+			return 0, st
+		}
+	}
 	c := b.begin(h.node)
 	q := &fop.WritevReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Data: data}
 	if in.Flags&syscall.O_DIRECT == 0 {
@@ -160,7 +172,8 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off}, data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
-	if past && b.opts.Sync { // after other writes the kernel asks for fsync
+	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
+	if past && b.opts.Sync || h.uncached && in.Flags&^h.flags&syscall.O_SYNC != 0 {
 		q.Flags |= syscall.O_SYNC
 	}
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {

@@ -26,6 +26,8 @@ const (
 	unsentRing  = unsentAt + 64
 	ringSize    = 64 << 20
 	unsentAlign = 64
+	// ringWarm is from where an empty ring begins anew. Pages that are never touched cost neither memory nor faults.
+	ringWarm = 1 << 20
 
 	entryUnsent = 1
 	entrySent   = 2
@@ -80,6 +82,11 @@ func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 		taken += uint64(order.Uint32(ring[taken%ringSize+4:]))
 	}
 	order.PutUint64(m.data[unsentAt:], taken)
+	if taken == put && put%ringSize > ringWarm { // in this order, a crash between the two leaves it empty
+		taken, put = 0, 0
+		order.PutUint64(m.data[unsentAt+8:], 0)
+		order.PutUint64(m.data[unsentAt:], 0)
+	}
 	n := uint64(8+unsentSize+len(data)+unsentAlign-1) / unsentAlign * unsentAlign
 	if rest := ringSize - put%ringSize; rest < n { // it goes to the beginning
 		if put+rest+n > taken+ringSize {

@@ -5,8 +5,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // label is SELinux's.
@@ -28,6 +29,23 @@ func (b *Bridge) GetXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string, de
 	if name == capability {
 		b.dropLastPage(n)
 	}
+	return b.xattrOf(n, h, name, dest)
+}
+
+// killCapability takes a program's capabilities away before a write that goes past the kernel's cache. The kernel does
+// that before other writes only. Left to the bricks' kernels, an arbiter would keep them.
+func (b *Bridge) killCapability(n *node, h *gofuse.InHeader) gofuse.Status {
+	if size, _ := b.xattrOf(n, h, capability, nil); size == 0 {
+		return gofuse.OK // an error comes again with the write
+	}
+	if st := b.RemoveXAttr(nil, h, capability); st != gofuse.ENODATA && st != gofuse.EPERM {
+		return st
+	}
+	return gofuse.OK
+}
+
+// xattrOf reads an xattr of n, as put gives it.
+func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) (uint32, gofuse.Status) {
 	switch {
 	case b.off(name):
 		return 0, gofuse.Status(syscall.EOPNOTSUPP)

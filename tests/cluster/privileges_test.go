@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"syscall"
@@ -48,6 +49,31 @@ func TestSetUserID(t *testing.T) {
 			}
 			if st.Mode() != want {
 				t.Errorf("%v after %q by another user: %v, want %v", mode, change, st.Mode(), want)
+			}
+		}
+	}
+}
+
+// TestCapabilities: a program that is changed loses its capabilities on all bricks, however it was opened.
+func TestCapabilities(t *testing.T) {
+	t.Parallel()
+	const capability = "security.capability"
+	netRaw := []byte{0: 1, 3: 2, 5: 0x20, 19: 0} // cap_net_raw=ep
+	c := start(t, arbiter)
+	m := c.mount("")
+	for name, flags := range map[string]int{"new": os.O_WRONLY, "log": os.O_WRONLY | os.O_APPEND, "both": os.O_RDWR} {
+		f, err := os.OpenFile(m.path(name), flags|os.O_CREATE, 0o755)
+		if err != nil {
+			t.Fatal(err)
+		}
+		set := syscall.Setxattr(m.path(name), capability, netRaw, 0)
+		_, err = f.WriteString("changed")
+		if err := errors.Join(set, err, f.Sync(), f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		for _, dir := range append([]string{m.dir}, c.bricks...) {
+			if _, err := syscall.Getxattr(dir+"/"+name, capability, nil); err != syscall.ENODATA {
+				t.Errorf("capabilities of %s/%s after a write: %v, want ENODATA", dir, name, err)
 			}
 		}
 	}
