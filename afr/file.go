@@ -222,15 +222,18 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 // writes come one after the other.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	touches := lease.Range(q.Off, q.Off+int64(len(q.Data))-1)
-	t := &transaction{span: touches.Span()}
+	t := &transaction{span: touches.Span(), more: q.More}
+	if len(q.More) > 0 {
+		touches = lease.Range(0, math.MaxInt64)
+	}
 	if f.flags&syscall.O_APPEND != 0 {
 		touches = lease.Range(0, math.MaxInt64)
 		t.span, t.brickDecides, t.appends = fop.Span{}, true, true
 	}
 	return changeData(ctx, f, t, q, touches, func(c xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
-		a, err := c.Writev(ctx, q)
-		if err == nil && a.N < len(q.Data) {
-			return a, syscall.ENOSPC // a short write on one copy would make copies differ
+		a, err := xlator.WriteAll(ctx, c, q) // a short write on one copy would make copies differ
+		if err != nil && a != nil && !replicas.MayHaveChanged(err) {
+			return a, syscall.EIO // a refusal would say that nothing was written
 		}
 		if err == nil && t.brickDecides {
 			end := int64(a.Post.Size)

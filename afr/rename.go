@@ -80,6 +80,10 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 		t.deferred = r.onlyKnowledge(ctx, target.file)
 	}
 	reply, err = run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rename, nil))
+	if err == nil {
+		r.allowEarly(from.lease, &q.Req, &reply.PostOldDir)
+		r.allowEarly(to.lease, &q.Req, &reply.PostNewDir)
+	}
 	r.afterRemoval(err)
 	return reply, found, err
 }

@@ -19,7 +19,8 @@ type transaction struct {
 	leases []*lease.Lease // on every inode that changes
 	// names[k] are the names that change in the directory of leases[k]. The healer then looks at these only.
 	names [][]string
-	span  fop.Span // where data changes
+	span  fop.Span    // where data changes
+	more  []fop.Piece // and where else
 	// frozen are places whose names no client may change meanwhile. They are held after the inode itself: a client that
 	// takes its lease may have to wait for others that remove its names.
 	frozen []place
@@ -202,6 +203,9 @@ func (t *transaction) prepare(ctx context.Context) error {
 	}
 	if err := g.Enough(t.good, connected); err != nil {
 		return t.refused(err, connected)
+	}
+	for _, p := range t.more {
+		t.leases[0].Changed(fop.Span{Off: p.Off, End: p.Off + int64(len(p.Data))})
 	}
 	// A replica that cannot store a mark does not take part, and is blamed in turn.
 	for absent := g.All() &^ t.members; ; {

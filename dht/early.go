@@ -19,8 +19,12 @@ import (
 
 // askEarly answers fop.AskEarly.
 func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
+	if d.single() {
+		r, err := d.subs[0].State(ctx, q)
+		return err == nil && r.Yes
+	}
 	// A lease on each subvolume costs more than a few changes do.
-	if d.single() || d.streaks.add(q.GFID, 1) < max(2, len(d.subs)/2) {
+	if d.streaks.add(q.GFID, 1) < max(2, len(d.subs)/2) {
 		return false
 	}
 	if _, clean := d.Promised(); !clean || d.arrangedLayout(q.GFID) == nil {

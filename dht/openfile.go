@@ -229,7 +229,7 @@ func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 	appends := f.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
 	for err == nil && r.N > 0 && r.N < len(q.Data) && !appends {
 		rest := *q
-		rest.Off, rest.Data = q.Off+int64(r.N), q.Data[r.N:]
+		rest.Off, rest.Data, rest.More = q.Off+int64(r.N), q.Data[r.N:], nil
 		more, err := f.write(ctx, &rest)
 		if err != nil || more.N == 0 {
 			break // the program hears of it when it writes the rest

@@ -60,7 +60,8 @@ func (o *opened) restored(ctx context.Context, err error) {
 // file is an open file.
 type file struct {
 	opened
-	flags uint32 // to open it again with
+	flags uint32       // to open it again with
+	reads atomic.Int64 // in this session, that could have gone past the brick
 }
 
 var _ xlator.File = (*file)(nil)
@@ -104,6 +105,7 @@ func (f *file) reopen(ctx context.Context, s *session) {
 	if f.broken.Load() != 0 {
 		return
 	}
+	f.reads.Store(0)
 	q := &fop.OpenReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid, Flags: f.flags}
 	_, err := do(ctx, s, &wire.Open, q, transfer{handle: f.id})
 	for _, l := range f.c.locks.Of(f.gfid, f.id) {
@@ -116,14 +118,34 @@ func (f *file) reopen(ctx context.Context, s *session) {
 	f.restored(ctx, err)
 }
 
-// Readv reads straight from the socket into q.Buf.
+// Readv reads past a brick on this machine where it may (borrow.go).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	s, err := f.session(&q.Req)
+	if err != nil {
+		return nil, err
+	}
+	if q.Kept == nil || s.borrowed.lender == 0 {
+		return f.read(ctx, s, q, false)
+	}
+	if r := s.borrowed.read(f.id, q); r != nil {
+		return r, nil
+	}
+	lend := f.reads.Add(1) == borrowAfter
+	r, err := f.read(ctx, s, q, lend)
+	if err == nil && lend {
+		s.borrowed.add(f.id, r.Lent)
+	}
+	return r, err
+}
+
+// read reads straight from the socket into q.Buf.
+func (f *file) read(ctx context.Context, s *session, q *fop.ReadvReq, lend bool) (*fop.ReadvReply, error) {
 	var total int
 	for {
 		want := q.Buf[total:min(len(q.Buf), total+wire.MaxPayload)]
 		var got []byte
-		a := &wire.ReadvArgs{Req: q.Req, Off: q.Off + int64(total), Size: uint32(len(want))}
-		r, err := on(ctx, &f.opened, &wire.Readv, a, transfer{into: want, payload: &got})
+		a := &wire.ReadvArgs{Req: q.Req, Off: q.Off + int64(total), Size: uint32(len(want)), Lend: lend}
+		r, err := do(ctx, s, &wire.Readv, a, transfer{handle: f.id, into: want, payload: &got})
 		if err != nil {
 			return nil, err
 		}
@@ -143,7 +165,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	var all *fop.WritevReply
 	for done := 0; done < len(q.Data); {
 		part := *q
-		part.Off += int64(done)
+		part.Off, part.More = q.Off+int64(done), nil
 		part.Data = q.Data[done:min(len(q.Data), done+wire.MaxPayload)]
 		r, err := on(ctx, &f.opened, &wire.Writev, &part, transfer{send: part.Data})
 		if err != nil {
@@ -227,6 +249,9 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 
 // Close gives the handle up without waiting for the brick.
 func (f *file) Close() error {
+	if s := f.c.cur.Load(); s != nil && f.reads.Load() >= borrowAfter {
+		s.borrowed.drop(f.id)
+	}
 	f.c.locks.Close(f.gfid, f.id)
 	f.c.drop(f.id)
 	return nil

@@ -69,6 +69,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
+	lender := local.PID(conn)
 	if conn, err = tuning.Conn(conn); err != nil {
 		return nil, err
 	}
@@ -78,6 +79,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	conn.SetDeadline(deadline)
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
+	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]int{}
 	s.clock.Store(time.Now().UnixNano())
 	if err := s.handshake(); err != nil {
 		s.w.Close()

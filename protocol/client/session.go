@@ -23,6 +23,8 @@ type session struct {
 	r    *wire.Reader
 	w    *wire.Writer
 
+	borrowed borrowed
+
 	dead chan struct{} // the reader has stopped; reason is set
 	// reason is why the connection ended.
 	reason error
@@ -178,6 +180,7 @@ func (s *session) await(ctx context.Context, p *pendingCall, id uint64, keep boo
 
 // read takes frames until the connection ends.
 func (s *session) read() {
+	defer s.borrowed.close()
 	defer close(s.dead)
 	for {
 		h, msg, err := s.r.Next()

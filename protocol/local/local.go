@@ -208,22 +208,33 @@ func Is(c net.Conn) bool {
 // ofRoot returns nil if the process at the other end is root's, in this process's
 // user namespace or above.
 func ofRoot(c *net.UnixConn) error {
+	cred, err := peerOf(c)
+	if err == nil && cred.Uid != 0 {
+		return errNotRoot
+	}
+	return err
+}
+
+// PID returns the process at the other end of c; 0: it is on another machine, or not in this namespace of processes.
+func PID(c net.Conn) int {
+	if u, ok := c.(*net.UnixConn); ok {
+		if cred, err := peerOf(u); err == nil {
+			return int(cred.Pid)
+		}
+	}
+	return 0
+}
+
+func peerOf(c *net.UnixConn) (cred *syscall.Ucred, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var cred *syscall.Ucred
 	var inner error
 	err = raw.Control(func(fd uintptr) {
 		cred, inner = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
 	})
-	if err = errors.Join(err, inner); err != nil {
-		return err
-	}
-	if cred.Uid != 0 {
-		return errNotRoot
-	}
-	return nil
+	return cred, errors.Join(err, inner)
 }
 
 // enlarge makes room for large writes. It is a matter of speed only.

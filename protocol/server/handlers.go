@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"syscall"
 
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -288,7 +289,8 @@ func readv(q *request) {
 	defer q.c.put(h)
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
-	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B})
+	lend := m.Lend && local.IsSocket(q.c.nc)
+	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend})
 	if err != nil {
 		q.fail(err)
 		return
@@ -309,8 +311,27 @@ func writev(q *request) {
 	if q.payload != nil {
 		m.Data = q.payload.B
 	}
-	r, err := h.file.Writev(q.ctx, m)
+	r, err := writeEach(q.ctx, h.file, m)
 	reply(q, &wire.Writev, r, err, nil)
+}
+
+// writeEach gives f the writes of q one by one, until one fails. The client sends that one again, and hears why.
+func writeEach(ctx context.Context, f xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
+	more := q.More
+	q.More = nil
+	all, err := f.Writev(ctx, q)
+	if err != nil || all.N < len(q.Data) {
+		return all, err
+	}
+	for _, p := range more {
+		q.Off, q.Data = p.Off, p.Data
+		r, err := f.Writev(ctx, q)
+		if err != nil || r.N < len(p.Data) {
+			break
+		}
+		all.More, all.Post = all.More+1, r.Post
+	}
+	return all, nil
 }
 
 func lk(q *request) {

@@ -182,6 +182,10 @@ func serve(t testing.TB, top xlator.Xlator, cfg server.Config) *link {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveOn(t, ln, top, cfg)
+}
+
+func serveOn(t testing.TB, ln net.Listener, top xlator.Xlator, cfg server.Config) *link {
 	l := &link{t: t, srv: server.New(top, cfg), ln: ln}
 	done := make(chan struct{})
 	go func() { defer close(done); l.srv.Serve(context.Background(), ln) }()
@@ -199,7 +203,7 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if l.refuse {
 		return nil, syscall.ECONNREFUSED
 	}
-	c, err := net.Dial("tcp", l.ln.Addr().String())
+	c, err := net.Dial(l.ln.Addr().Network(), l.ln.Addr().String())
 	if err == nil {
 		l.conns = append(l.conns, c)
 	}

@@ -6,22 +6,33 @@ func readvReq(m *message, q *ReadvArgs) {
 	m.req(&q.Req)
 	signed(m, 2, &q.Off)
 	number(m, 3, &q.Size)
+	m.flag(4, &q.Lend)
 }
 
 // The payload is what was read.
-func readvReply(m *message, a *fop.ReadvReply) { m.iatts(&a.Iatt) }
+func readvReply(m *message, a *fop.ReadvReply) {
+	m.iatt(1, &a.Iatt)
+	signed(m, 2, &a.Lent.Number)
+	number(m, 3, &a.Lent.Dev)
+	number(m, 4, &a.Lent.Ino)
+}
 
 // The payload is what to write.
 func writevReq(m *message, q *fop.WritevReq) {
 	m.req(&q.Req)
 	signed(m, 2, &q.Off)
 	number(m, 3, &q.Flags)
+	list(m, 4, &q.More, func(p *fop.Piece) {
+		signed(m, 1, &p.Off)
+		m.bytes(2, &p.Data)
+	})
 }
 
 func writevReply(m *message, a *fop.WritevReply) {
 	signed(m, 1, &a.N)
 	m.iatt(2, &a.Pre)
 	m.iatt(3, &a.Post)
+	signed(m, 4, &a.More)
 }
 
 func fsyncReq(m *message, q *fop.FsyncReq) {

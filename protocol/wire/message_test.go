@@ -12,9 +12,10 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	"pgregory.net/rapid"
 )
 
 // half is one Codec with its type forgotten.
@@ -72,7 +73,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},
 	reflect.TypeFor[fop.LockReply]():     {"Session", "Ticket"},
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
-	reflect.TypeFor[fop.ReadvReply]():    {"N"},
+	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},

@@ -75,6 +75,7 @@ type ReadvArgs struct {
 	fop.Req
 	Off  int64
 	Size uint32
+	Lend bool
 }
 
 // CopyRangeArgs is a CopyRangeReq on the wire: with the destination's handle.

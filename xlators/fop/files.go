@@ -34,12 +34,25 @@ type ReadvReq struct {
 	Req
 	Off int64
 	Buf []byte
+	// Kept, if it is set, are the file's attributes, and the bricks call back before another client changes it. Such a
+	// read may go past the brick's process. The caller drops such a reply if it was called back meanwhile.
+	Kept *Iatt
+	// Lend asks the brick for ReadvReply.Lent.
+	Lend bool
+}
+
+// A Descriptor is a file that a brick's process has open, as root on the same machine can find it.
+type Descriptor struct {
+	Number   int    // in that process
+	Dev, Ino uint64 // as fstat(2) tells them; Ino 0: there is none
 }
 
 // ReadvReply answers Readv. N < len(Buf) only at the end of the file.
 type ReadvReply struct {
 	N    int
 	Iatt Iatt
+	Lent Descriptor // it has the bytes that Readv gives
+	Past bool       // the read went past the brick; not on the wire
 }
 
 // WritevReq writes Data at Off (O_APPEND: at the end, whatever Off says).
@@ -53,6 +66,15 @@ type WritevReq struct {
 	// Flags: O_SYNC/O_DSYNC for this write, beyond what the file was opened with; and
 	// WriteInPlace.
 	Flags uint32
+	// More are further writes, in their order, to a file without O_APPEND. A file may leave any of them undone, from some
+	// one on: see xlator.WriteAll. The translators of a brick never get them.
+	More []Piece
+}
+
+// A Piece is data for a place in a file.
+type Piece struct {
+	Off  int64
+	Data []byte
 }
 
 // WriteInPlace in WritevReq.Flags: at Off even though the file is open with O_APPEND.
@@ -61,7 +83,8 @@ const WriteInPlace = 1 << 31
 
 // WritevReply answers Writev.
 type WritevReply struct {
-	N    int
+	N    int // bytes of Data
+	More int // how many of WritevReq.More were written, wholly
 	Pre  Iatt
 	Post Iatt
 }

@@ -20,6 +20,8 @@ const (
 	mostUnused  = 64
 	dirsAtOnce  = 4
 	filesAtOnce = 16
+	// mostDoomed bounds the leases that are taken ahead. Each costs the bricks a mark.
+	mostDoomed = 16
 	// entriesAhead bounds the listing of a directory that no program has asked for.
 	entriesAhead = 4096
 )
@@ -189,4 +191,28 @@ func (c *cache) readAhead(q fop.Req, g fop.GFID) {
 	if err == nil && r.HasContent && uint64(len(r.Content)) == r.Iatt.Size {
 		c.learnContent(t, &r.Iatt, r.Content)
 	}
+}
+
+// nextDoomed notes that a program has removed a directory. If it began with the first of the listing, it will empty
+// those that follow. They are returned, each once, and up to mostDoomed ahead of the program.
+func (m *memory) nextDoomed(parent, removed fop.GFID) (next []fop.GFID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	dir := m.peek(parent)
+	if dir == nil || len(dir.doomed) == 0 {
+		return nil
+	}
+	if dir.doomed[0] != removed {
+		dir.doomed = nil
+		return nil
+	}
+	dir.doomed = dir.doomed[1:]
+	from := max(dir.leased-1, 0)
+	dir.leased = min(dir.leased+2, mostDoomed, len(dir.doomed))
+	return dir.doomed[from:dir.leased]
+}
+
+// leaseAhead has changes of names in a directory answered early from the first one on.
+func (c *cache) leaseAhead(q fop.Req, g fop.GFID) {
+	c.Child.State(context.Background(), &fop.StateReq{Req: q, GFID: g, Ask: fop.AskEarly}) // else the program waits
 }

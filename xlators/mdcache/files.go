@@ -166,7 +166,28 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.c.learnContent(t, &answer.Iatt, answer.Content)
 		return readFrom(answer.Content, &answer.Iatt, q), nil
 	}
+	return f.readKept(ctx, t, child, q)
+}
+
+// readKept reads with fop.ReadvReq.Kept, and once more without it if the file did not stay as it was.
+func (f *file) readKept(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	if a, ok := f.c.attributes(t, f.gfid); ok {
+		kept := *q
+		kept.Kept = &a
+		r, err := child.Readv(ctx, &kept)
+		if err != nil || !r.Past || f.c.stayed(t, f.c.ask(&q.Req), f.gfid) {
+			return r, err
+		}
+	}
 	return child.Readv(ctx, q)
+}
+
+// stayed reports whether an inode was kept, and not changed, from one question to a later one.
+func (m *memory) stayed(from, to question, g fop.GFID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	in := m.peek(g)
+	return from.epoch == to.epoch && in.current(to) && in.recalled <= from.at && in.changed <= from.at
 }
 
 // onFile does a fop on the open file that changes nothing.
@@ -228,7 +249,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	ch.write, ch.appends = q, f.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
 	return changing(f, q, ch, func(q *fop.WritevReq) (*fop.WritevReply, error) { return child.Writev(ctx, q) },
 		func(r *fop.WritevReply) *fop.Iatt {
-			if r.N < len(q.Data) {
+			if r.N < len(q.Data) || r.More > 0 {
 				ch.write = nil
 			}
 			return &r.Post

@@ -303,7 +303,13 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	if t := c.ask(&q.Req); t.keeps {
 		q.Was = c.empty(t, c.known(t, at))
 	}
-	return removes(ctx, c, q, at, xlator.Xlator.Rmdir)
+	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
+	if err == nil && q.Later != nil && q.Was.Known() {
+		for _, g := range c.nextDoomed(q.Parent, q.Was.GFID) {
+			c.opening.Go(func() { c.leaseAhead(q.Req, g) })
+		}
+	}
+	return r, err
 }
 
 // Rename implements xlator.Xlator. An exchange leaves both names to be asked for. So does the rename of a file with

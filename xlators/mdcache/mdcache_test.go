@@ -409,3 +409,41 @@ func TestRenameToTheSameFile(t *testing.T) {
 		}
 	}
 }
+
+// lender answers reads that may go past the brick with old data, after meanwhile.
+type lender struct {
+	xlator.File
+	meanwhile func()
+}
+
+func (l *lender) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	if q.Kept == nil {
+		return l.File.Readv(ctx, q)
+	}
+	l.meanwhile()
+	return &fop.ReadvReply{N: copy(q.Buf, "old"), Iatt: *q.Kept, Past: true}, nil
+}
+
+// What was read past the brick counts only if no other client has changed the file meanwhile.
+func TestReadPastTheBrick(t *testing.T) {
+	brick, ctx, g := newBrick(t), t.Context(), fop.NewGFID()
+	reader, _ := connect(t, brick, 1)
+	other, _ := connect(t, brick, 2)
+	made, err := reader.Create(ctx, &fop.CreateReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g, Mode: 0o644,
+		Flags: syscall.O_RDWR})
+	if err == nil {
+		_, err = reader.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 1 << 20})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := made.File.(*file)
+	l := &lender{f.child, func() {}}
+	f.child = l
+	for _, want := range []int{len("old"), 0} {
+		if r, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 9)}); err != nil || r.N != want {
+			t.Errorf("read %+v, %v; want %d bytes", r, err, want)
+		}
+		l.meanwhile = func() { other.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}) }
+	}
+}

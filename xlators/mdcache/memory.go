@@ -65,6 +65,8 @@ type inode struct {
 	visited time.Time  // when a program listed it, or what is under it, or read a file in it
 	unused  int        // how many inodes in it are ahead
 	below   []fop.GFID // directories in its last listing that were not listed ahead since
+	doomed  []fop.GFID // directories in its last listing that were not removed since, in that order
+	leased  int        // how many of doomed were leased ahead
 	reads   int        // how many files programs have read in it, or in directories of it where they read several
 	fetched int        // how far in the listing the content of files was asked for ahead
 }

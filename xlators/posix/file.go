@@ -160,7 +160,12 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 	if err != nil {
 		return nil, err
 	}
-	return &fop.ReadvReply{N: n, Iatt: a}, nil
+	r := &fop.ReadvReply{N: n, Iatt: a}
+	var st unix.Stat_t
+	if q.Lend && !f.direct && unix.Fstat(f.fd, &st) == nil {
+		r.Lent = fop.Descriptor{Number: f.fd, Dev: st.Dev, Ino: st.Ino}
+	}
+	return r, nil
 }
 
 // pread reads until buf is full or the file ends.

@@ -11,18 +11,27 @@ const blockSize = 4096
 
 // The functions below say in advance what xlators/posix does to attributes. TestAnswersAreTrue compares the two.
 
-// written makes a the attributes after a write, as the bricks will have them. false: that cannot be told, as there are
-// holes.
+// safeSize is a size that a file can have on each brick's filesystem. Beyond it a write may fail with EFBIG.
+const safeSize = 1 << 40
+
+func hasHoles(a *fop.Iatt) bool { return a.Blocks*512 < a.Size }
+
+// written makes a the attributes after a write, as the bricks will have them. false: that cannot be told.
+//
+// It is not known where a file's holes are. Programs such as tar take too few blocks for missing data. So each write to
+// such a file counts as one into a hole, until the bricks have it.
 func written(a *fop.Iatt, q *fop.WritevReq, appends bool) bool {
 	off := uint64(q.Off)
 	if appends {
 		off = a.Size
 	}
-	if off > a.Size || a.Blocks*512 < a.Size || a.Mode&(syscall.S_ISUID|syscall.S_ISGID) != 0 {
+	if off > max(a.Size, safeSize) || a.Mode&(syscall.S_ISUID|syscall.S_ISGID) != 0 {
 		return false
 	}
-	a.Size = max(a.Size, off+uint64(len(q.Data)))
-	a.Blocks = max(a.Blocks, (a.Size+blockSize-1)/blockSize*(blockSize/512))
+	upTo := func(end uint64) uint64 { return (end + blockSize - 1) / blockSize * (blockSize / 512) }
+	end := off + uint64(len(q.Data))
+	a.Size = max(a.Size, end)
+	a.Blocks = max(a.Blocks, min(upTo(a.Size), a.Blocks+upTo(end)-upTo(off-off%blockSize)))
 	changedAt(a, q.Caller, true)
 	return true
 }

@@ -114,6 +114,7 @@ func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
 		return nil
 	}
 	later := *q
+	later.GFID = goes.gfid // that spares a lookup
 	c := &change{dones: []func(error){done}, always: true, before: b.unsentNames(goes.gfid)}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		r, err := b.rmdir(ctx, &later)
@@ -145,4 +146,28 @@ func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 		b.learnNames(at, &r.PostDir)
 	}
 	return r, err
+}
+
+// State implements xlator.Xlator. The layer above may ask for early answers in a directory ahead of the changes.
+func (b *writeBehind) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask != fop.AskEarly {
+		return b.Child.State(ctx, q)
+	}
+	at := b.now()
+	if early, err := b.Child.State(ctx, q); err != nil || !early.Yes {
+		return early, err
+	}
+	r, err := b.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	// A program that has begun meanwhile may have made these attributes old.
+	untouched := b.dirs[q.GFID] == nil && b.inodes[q.GFID] == nil && b.lastTouch(q.GFID) <= at
+	if untouched {
+		d := b.dir(q.GFID)
+		d.own, d.iatt = true, r.Iatt
+	}
+	return &fop.StateReply{Yes: untouched}, nil
 }

@@ -45,7 +45,7 @@ const durable = syscall.O_SYNC | syscall.O_DSYNC
 // Writev implements xlator.File.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if q.Later == nil || (f.flags|q.Flags)&durable != 0 || q.Flags&fop.WriteInPlace != 0 || len(q.Data) == 0 ||
-		!f.b.isEarly(f.gfid) {
+		len(q.More) > 0 || !f.b.isEarly(f.gfid) {
 		return f.writeNow(ctx, q)
 	}
 	done := q.Later(f.gfid)
@@ -83,12 +83,9 @@ func (w *write) make(ctx context.Context) (*fop.Iatt, error) {
 	if w.file.child == nil {
 		return nil, w.file.failed
 	}
-	r, err := w.file.child.Writev(ctx, &w.q)
-	switch {
-	case err != nil:
+	r, err := xlator.WriteAll(ctx, w.file.child, &w.q)
+	if err != nil {
 		return nil, err
-	case r.N < len(w.q.Data):
-		return nil, syscall.ENOSPC
 	}
 	return &r.Post, nil
 }

@@ -17,12 +17,15 @@ const (
 	window = 4 << 20
 	// longest is how many changes of an inode they may lack.
 	longest = 64
-	// lullTime is how long a change of attributes, or a small write, waits for others.
+	// lullTime is how long a change of attributes waits for others. A small write waits for gatherTime.
 	lullTime = time.Millisecond
 	// smallWrite is up to how many bytes count as one.
 	smallWrite = 64 << 10
-	// most is how many bytes go in one write.
-	most = 1 << 20
+	// most is how many bytes go in one write, and mostPieces to how many further places.
+	most       = 1 << 20
+	mostPieces = 63
+	// mostSteps bounds inode.steps: each may cost a disk a seek, while another client waits.
+	mostSteps = 256
 )
 
 // inode is what is known of an inode. It is guarded by writeBehind.mu.
@@ -34,6 +37,8 @@ type inode struct {
 	// early: changes may be answered before the bricks have them. Then iatt has the inode's attributes.
 	early bool
 	iatt  fop.Iatt
+	// guessed: programs may have been told of too many blocks since the queue was empty last. See written.
+	guessed bool
 	// touched is when, on writeBehind.clock, early answers ended last, or a change came that was not answered early.
 	touched  uint64
 	changing int           // changes under way that are not answered early
@@ -241,18 +246,19 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			b.mu.Unlock()
 			return pre, post, false
 		}
-		if len(in.queue) >= longest || in.bytes > 0 && in.bytes+bytes > window {
+		if len(in.queue) >= longest || in.steps() >= mostSteps || in.bytes > 0 && in.bytes+bytes > window {
 			first := in.queue[0]
 			b.mu.Unlock()
 			wait([]*change{first})
 			continue
 		}
 		pre, post = in.iatt, in.iatt
-		if !say(&post) || !b.room.take(b, bytes) {
+		if !say(&post) || !b.room.take(b, max(bytes, int(post.Blocks-pre.Blocks)*512)) {
 			b.mu.Unlock()
 			return pre, post, false
 		}
 		in.iatt = post
+		in.guessed = in.guessed || c.write != nil && (hasHoles(&pre) || hasHoles(&post))
 		in.bytes += bytes
 		if !in.join(c) {
 			c.done, c.bytes = make(chan struct{}), bytes
@@ -266,7 +272,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 // push puts a change into an inode's queue. mu is held.
 func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
-	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].isSmallWrite() {
+	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
 		in.hurry() // no more can join it
 	}
 	if !in.making {
@@ -290,9 +296,9 @@ func (b *writeBehind) makeAll(in *inode) {
 		c := in.queue[0]
 		lastWrite := len(in.queue) == 1 && c.isSmallWrite()
 		b.mu.Unlock()
-		if c.attrs != nil || lastWrite {
+		if c.attrs != nil {
 			in.lull(lullTime)
-		} else if c.create != nil {
+		} else if c.create != nil || lastWrite {
 			in.lull(gatherTime)
 		}
 		b.mu.Lock()
@@ -322,15 +328,17 @@ func (b *writeBehind) makeAll(in *inode) {
 		for _, c := range made {
 			in.bytes -= c.bytes
 		}
+		guessed := in.guessed && len(in.queue) == 0
+		in.guessed = in.guessed && !guessed
 		switch {
 		case err != nil || !in.early || post != nil && post.Flags&fop.IattEarly == 0: // also for shows
 			b.clock++
 			in.early, in.touched = false, b.clock
-		case len(in.queue) == 0 && in.early && post != nil:
+		case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
 			in.iatt.Blocks = post.Blocks
 		}
 		b.mu.Unlock()
-		if err != nil || c.kept && post.Flags&fop.IattKept == 0 { // what programs were told is not so
+		if err != nil || guessed || c.kept && post.Flags&fop.IattKept == 0 { // what programs were told is not so
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
 		for _, c := range made {
@@ -434,18 +442,40 @@ func (last *change) joinAttrs(c *change) bool {
 	return true
 }
 
-// joinWrite adds a write to one that ends where it begins.
+// joinWrite adds a write to the one before it: to its data if it begins where that ends, else as a piece.
 func (last *change) joinWrite(c *change) bool {
 	if last.write == nil || c.write == nil || last.write.file != c.write.file {
 		return false
 	}
 	old, q := &last.write.q, &c.write.q
 	appends := c.write.file.flags&syscall.O_APPEND != 0
-	if len(old.Data)+len(q.Data) > most || !appends && old.Off+int64(len(old.Data)) != q.Off {
+	switch {
+	case last.bytes+len(q.Data) > most:
+		return false
+	case appends || len(old.More) == 0 && old.Off+int64(len(old.Data)) == q.Off:
+		old.Data = append(old.Data, q.Data...)
+	case len(old.More) < mostPieces && len(q.Data) < smallWrite:
+		old.More = append(old.More, fop.Piece{Off: q.Off, Data: q.Data})
+	default:
 		return false
 	}
-	old.Data = append(old.Data, q.Data...)
 	old.Caller = q.Caller
 	last.bytes += len(q.Data)
 	return true
+}
+
+// pieces are all that the write has, in their order.
+func (w *write) pieces() []fop.Piece {
+	return append([]fop.Piece{{Off: w.q.Off, Data: w.q.Data}}, w.q.More...)
+}
+
+// steps is how many writes and other changes a brick has to make for the queue. mu is held.
+func (in *inode) steps() int {
+	n := len(in.queue)
+	for _, c := range in.queue {
+		if c.write != nil {
+			n += len(c.write.q.More)
+		}
+	}
+	return n
 }

@@ -24,16 +24,17 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 		case c.closes == first.file:
 			return asNode(first.create, &c.iatt, content), i + 2
 		case c.write != nil && c.write.file == first.file:
-			off := int(c.write.q.Off)
-			if appends {
-				off = len(content)
+			for _, p := range c.write.pieces() {
+				if appends {
+					p.Off = int64(len(content))
+				}
+				end := p.Off + int64(len(p.Data))
+				if end > mostWhole || p.Off > int64(len(content)) { // a hole stays one
+					return nil, 0
+				}
+				content = append(content, make([]byte, max(0, int(end)-len(content)))...)
+				copy(content[p.Off:], p.Data)
 			}
-			end := off + len(c.write.q.Data)
-			if end > mostWhole {
-				return nil, 0
-			}
-			content = append(content, make([]byte, max(0, end-len(content)))...)
-			copy(content[off:], c.write.q.Data)
 		case c.attrs == nil:
 			return nil, 0
 		}

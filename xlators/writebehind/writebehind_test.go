@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -170,12 +171,15 @@ func TestAnswersAreTrue(t *testing.T) {
 	for seed := range uint64(50) {
 		b, _ := over(t, brick)
 		u := &user{t: t, b: b}
+		var recalls atomic.Int32
+		b.Watch(func(xlator.Event) { recalls.Add(1) })
 		rng := rand.New(rand.NewPCG(seed, 0))
 		flags := []uint32{0, syscall.O_APPEND}[rng.IntN(2)]
 		g, f := u.create(flags)
 		for range 30 {
 			var post fop.Iatt
 			what := "write"
+			recalls.Store(0)
 			if rng.IntN(3) > 0 {
 				post = u.write(f, rng.Int64N(20_000), strings.Repeat("x", 1+rng.IntN(10_000)))
 			} else {
@@ -196,6 +200,9 @@ func TestAnswersAreTrue(t *testing.T) {
 			}
 			if post.Blocks != r.Iatt.Blocks && post.Blocks*512 >= post.Size { // the disk may give more than is needed
 				post.Blocks = r.Iatt.Blocks
+			}
+			if hasHoles(&r.Iatt) && what == "write" && post.Blocks > r.Iatt.Blocks && recalls.Load() > 0 {
+				post.Blocks = r.Iatt.Blocks // guessed, and taken back
 			}
 			if post != r.Iatt {
 				t.Fatalf("seed %d: the answer to a %s was\n%+v, the brick has\n%+v", seed, what, post, r.Iatt)

@@ -7,10 +7,12 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 var fileTests = []test{
 	{"read and write", nil, (*fs).testReadWrite},
+	{"scattered writes", nil, (*fs).testScattered},
 	{"open", nil, (*fs).testOpen},
 	{"open truncates", nil, (*fs).testOpenTrunc},
 	{"append", nil, (*fs).testAppend},
@@ -41,6 +43,17 @@ func (s *fs) testReadWrite() {
 	s.write(f, 10, "XYZ")
 	if got := s.read(f, 8, 8); got != "89XYZdef" {
 		s.Errorf("read %q after an overwrite", got)
+	}
+}
+
+func (s *fs) testScattered() {
+	g, f := s.create(root, "f")
+	s.write(f, 0, "0123456789")
+	r, err := xlator.WriteAll(s.ctx(), f, &fop.WritevReq{Req: s.req(), Off: 6, Data: []byte("aaa"),
+		More: []fop.Piece{{Off: 1, Data: []byte("bb")}, {Off: 12, Data: []byte("c")}, {Off: 5, Data: []byte("dd")}}})
+	s.ok(err, "WriteAll")
+	if got := s.content(g); got != "0bb34ddaa9\x00\x00c" || r.N != 3 || r.More != 3 || r.Post.Size != 13 {
+		s.Errorf("content %q, reply %+v", got, r)
 	}
 }
 
