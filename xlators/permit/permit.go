@@ -123,6 +123,8 @@ type check struct {
 	free  bool // nothing limits the request but what is for servers only
 	user  user
 	err   error
+	// moved: the inode that is judged has migrated away. A refusal would reach the program; EREMCHG has it follow.
+	moved bool
 }
 
 func (v *View) check(ctx context.Context, q *fop.Req) check {
@@ -141,7 +143,9 @@ func (c *check) decided() bool { return c.free || c.err != nil }
 // require refuses the request with errno unless ok.
 func (c *check) require(ok bool, errno syscall.Errno) {
 	if !ok && c.err == nil {
-		c.err = errno
+		if c.err = errno; c.moved {
+			c.err = syscall.EREMCHG
+		}
 	}
 }
 

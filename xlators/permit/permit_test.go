@@ -61,6 +61,23 @@ func TestRightsChange(t *testing.T) {
 	})
 }
 
+// The mode of a linkto file lets no user in. A program that opens a file which has migrated is sent on, not refused.
+func TestFileThatHasMoved(t *testing.T) {
+	x := memBrick(t)
+	v := Over(x, x, Rights{Squash: SquashRoot, AnonUID: 5})
+	q := fop.Req{Caller: &fop.Caller{UID: 7, PID: 1, Mount: 1, Check: true}}
+	for xattr, want := range map[string]error{linktoXattr: syscall.EREMCHG, "user.other": syscall.EACCES} {
+		r, err := x.Mknod(t.Context(), &fop.MknodReq{Req: q, Parent: fop.RootGFID, Name: xattr, GFID: fop.NewGFID(),
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: xattr, Value: []byte("v")}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := v.Open(t.Context(), &fop.OpenReq{Req: q, GFID: r.Iatt.GFID}); err != want {
+			t.Errorf("with %s: %v, want %v", xattr, err, want)
+		}
+	}
+}
+
 // answers is a brick that does no work.
 type answers struct{ xlator.Pass }
 

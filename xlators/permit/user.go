@@ -49,10 +49,13 @@ func (r *Rights) squashed(c *fop.Caller) *fop.Caller {
 func (u *user) is(uid uint32) bool { return u.root || u.UID == uid || u.anyButRoot && uid != 0 }
 func (u *user) in(gid uint32) bool { return u.root || u.InGroup(gid) || u.anyButRoot && gid != 0 }
 
+const linktoXattr = "trusted.glusterfs.dht.linkto"
+
 // An inode is what permissions depend on.
 type inode struct {
 	fop.Iatt
-	acl fop.ACL // made of the mode bits if it has none
+	acl    fop.ACL // made of the mode bits if it has none
+	linkto bool    // it stands for a file on another subvolume, and does not have its mode
 }
 
 // may reports whether the user may do want, a sum of fop.ToRead, fop.ToWrite and fop.ToExecute.
@@ -99,7 +102,7 @@ var own = fop.Req{Caller: &fop.Caller{PID: -1}}
 
 // read returns the inode that a name in the directory g refers to; without a name, g itself.
 func (c *check) read(g fop.GFID, name string) (*inode, error) {
-	q := &fop.LookupReq{Req: own, GFID: g, Want: []string{fop.ACLAccess}}
+	q := &fop.LookupReq{Req: own, GFID: g, Want: []string{fop.ACLAccess, linktoXattr}}
 	if name != "" {
 		q.GFID, q.Parent, q.Name = fop.GFID{}, g, name
 	}
@@ -112,13 +115,15 @@ func (c *check) read(g fop.GFID, name string) (*inode, error) {
 	if mode := uint16(r.Iatt.Mode); !ok || mode&0o070 == 0 { // Linux does not read an ACL with an empty mask
 		acl = fop.ACL{{Tag: fop.ACLGroupObj, Perm: mode >> 3 & 7}, {Tag: fop.ACLOther, Perm: mode & 7}}
 	}
-	return &inode{r.Iatt, acl}, nil
+	_, leads := fop.XattrOf(r.Xattrs, linktoXattr)
+	return &inode{r.Iatt, acl, leads && r.Iatt.Mode&0o7777 == syscall.S_ISVTX}, nil
 }
 
 // inode returns g if its permissions have to be looked at, else nil.
 func (c *check) inode(g fop.GFID) (in *inode) {
 	if !c.decided() && !c.user.root {
 		in, c.err = c.read(g, "")
+		c.moved = in != nil && in.linkto && !c.user.reach
 	}
 	return in
 }
