@@ -66,8 +66,8 @@ type WritevReq struct {
 	// Flags: O_SYNC/O_DSYNC for this write, beyond what the file was opened with; and
 	// WriteInPlace.
 	Flags uint32
-	// More are further writes, in their order, to a file without O_APPEND. A file may leave any of them undone, from some
-	// one on: see xlator.WriteAll. The translators of a brick never get them.
+	// More are further writes, in their order, to a file without O_APPEND. A file may stop before any of them:
+	// see xlator.WriteAll. The translators of a brick never get them.
 	More []Piece
 }
 

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -162,6 +163,28 @@ func TestLostDataFailsRename(t *testing.T) {
 		t.Errorf("the rename of a file without its data: %v", err)
 	}
 	f.file.Close()
+}
+
+// A directory keeps the time that programs were told when a file was made in it, whatever is written to that later.
+func TestTimeOfDirectory(t *testing.T) {
+	brick := newBrick(t)
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := newNamer(t, brick, 0)
+		p.clock = 1 << 31 // after the directory was made
+		for _, name := range []string{"first", "early"} {
+			if err := p.create(name); err != nil {
+				t.Fatal(err)
+			}
+			f := p.has[name]
+			p.write(f.file, 0, "later")
+			f.file.Close()
+			p.b.finish()
+			r, err := brick.Stat(ctx, &fop.StatReq{Req: p.req(), GFID: fop.RootGFID})
+			if err != nil || r.Iatt.Mtime != f.iatt.Mtime {
+				t.Errorf("%s was made at %v; the directory: %+v, %v", name, f.iatt.Mtime, r, err)
+			}
+		}
+	})
 }
 
 // newNamer makes a program over a brick whose changes may all be answered early.

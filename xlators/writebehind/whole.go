@@ -45,7 +45,7 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 // asNode returns the request that makes the file which q makes, with the attributes a and this content.
 func asNode(q *fop.CreateReq, a *fop.Iatt, content []byte) *fop.MknodReq {
 	by := *q.Caller
-	by.UID, by.GID, by.Time = a.UID, a.GID, a.Ctime
+	by.UID, by.GID = a.UID, a.GID // its time stays: programs were told it as that of the directory
 	n := &fop.MknodReq{Req: q.Req, Parent: q.Parent, Name: q.Name, GFID: q.GFID, Type: fop.TypeReg, Mode: a.Mode,
 		Copy: &fop.Copy{Content: content, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
 	n.Caller = &by
