@@ -94,8 +94,8 @@ const flagMade = 1 << 31
 //     come between the parts.
 //   - What fills a new file. Through the cache each write would cost a copy, and up to three requests instead of one.
 func (b *Bridge) goesPast(flags uint32) bool {
-	return b.opts.DirectIO ||
-		flags&(syscall.O_APPEND|flagMade) != 0 && flags&syscall.O_ACCMODE == syscall.O_WRONLY && !b.writeback
+	kind := flags&syscall.O_APPEND != 0 || flags&flagMade != 0 && !b.opts.Sync // with Sync the kernel asks for fsync
+	return b.opts.DirectIO || kind && flags&syscall.O_ACCMODE == syscall.O_WRONLY && !b.writeback
 }
 
 // opened gives the kernel a handle for a file that was opened as q asks. iatt, when not nil, is what the

@@ -256,7 +256,8 @@ func (b *Bridge) unlessMade(q fop.Req, c *unsentChange, name string, err error) 
 // send makes one such change. The last process may have made it already. damaged: the file lacks an earlier change, and
 // must not replace another one.
 func (b *Bridge) send(c *unsentChange, data []byte, damaged bool) error {
-	q := fop.Req{Caller: &fop.Caller{PID: -1, Time: c.Time}} // the program was allowed to
+	// The program was allowed to. Bricks would not tell one of gofs's own callers that the file has migrated.
+	q := fop.Req{Caller: &fop.Caller{Time: c.Time}}
 	flags := uint32(syscall.O_WRONLY)
 	switch c.Kind {
 	case unsentSetattr:

@@ -100,7 +100,7 @@ func (b *brick) makeNode(parent fop.GFID, n *newNode) (*inode, *fop.EntryReply, 
 		return nil, nil, syscall.EINVAL
 	}
 	// A linkto file is allowed on a full disk: the file itself is then made where there is room.
-	if n.mode&07777 != syscall.S_ISVTX {
+	if n.mode&07777 != syscall.S_ISVTX || n.copy != nil && len(n.copy.Content) > 0 {
 		if err := b.room(n.caller, newInode); err != nil {
 			return nil, nil, err
 		}
