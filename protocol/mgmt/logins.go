@@ -12,8 +12,6 @@ var (
 	LoginRevoke = Method[NameReq, None]{"login revoke", Root}
 	// LoginAuthority returns the certificate, in PEM, by which HTTPS clients verify all nodes.
 	LoginAuthority = Method[None, *TextReply]{"login authority", Root}
-	// MemberLogins waits until a node knows a change of the logins.
-	MemberLogins = Method[CommitReply, None]{"peer logins", Members}
 )
 
 // LoginReq asks for a login.

@@ -42,11 +42,6 @@ func (d *daemon) openSite() *site {
 	mgmt.LoginList.Handle(d.routes, s.logins)
 	mgmt.LoginRevoke.Handle(d.routes, mgmt.Done(s.revokeLogin))
 	mgmt.LoginAuthority.Handle(d.routes, s.showAuthority)
-	mgmt.MemberLogins.Handle(d.routes, mgmt.Done(func(ctx context.Context, q *mgmt.CommitReply) error {
-		ctx, cancel := context.WithTimeout(ctx, spreadTime)
-		defer cancel()
-		return d.pool.Await(ctx, q.Index)
-	}))
 	health.Handle(health.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
 		Certificate: s.cfg.Files.Describe})
 	return s
@@ -89,18 +84,6 @@ func (s *site) url() string {
 	return "https://" + net.JoinHostPort(host, port) + "/"
 }
 
-// spreadTime is how long a change of the logins waits for a node. One that is away learns of it when it is back.
-const spreadTime = 3 * time.Second
-
-// commit changes the logins. A script uses its token at once and on any node, so all nodes are waited for.
-func (s *site) commit(ctx context.Context, c *store.Command) error {
-	index, err := s.pool.Commit(ctx, c)
-	if err == nil {
-		pool.Each(ctx, s.pool, s.pool.State().NodeIDs(), spreadTime, mgmt.MemberLogins, &mgmt.CommitReply{Index: index})
-	}
-	return err
-}
-
 func (s *site) createLogin(ctx context.Context, q *mgmt.LoginReq) (*mgmt.LoginReply, error) {
 	if err := s.pool.SameVersions(); err != nil {
 		return nil, err
@@ -108,7 +91,8 @@ func (s *site) createLogin(ctx context.Context, q *mgmt.LoginReq) (*mgmt.LoginRe
 	token := rest.Token{Secret: rand.Text()}
 	login := store.Login{Name: q.Name, Hash: token.Hash(), ReadOnly: q.ReadOnly,
 		Created: time.Now().UTC().Truncate(time.Second)}
-	if err := s.commit(ctx, &store.Command{AddLogin: &store.AddLogin{Login: login, Key: web.NewKey()}}); err != nil {
+	add := &store.AddLogin{Login: login, Key: web.NewKey()}
+	if err := s.pool.Spread(ctx, &store.Command{AddLogin: add}); err != nil {
 		return nil, err
 	}
 	a, err := s.authority()
@@ -128,7 +112,7 @@ func (s *site) logins(context.Context, *mgmt.None) ([]mgmt.Login, error) {
 }
 
 func (s *site) revokeLogin(ctx context.Context, q *mgmt.NameReq) error {
-	return s.commit(ctx, &store.Command{RemoveLogin: &q.Name})
+	return s.pool.Spread(ctx, &store.Command{RemoveLogin: &q.Name})
 }
 
 func (s *site) authority() (*web.Authority, error) {

@@ -121,9 +121,12 @@ func mountWith(t *testing.T, qemu, program string) {
 		return os.WriteFile(at+"/f", text, 0o644)
 	})
 	for _, path := range []string{at + "/f", dir + "/1/f", dir + "/3/f"} {
-		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, text) {
-			t.Errorf("%s has %d bytes, %v, want %d", path, len(got), err, len(text))
-		}
+		eventually(func() error { // the mount may have begun before a brick was connected
+			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, text) {
+				return fmt.Errorf("%s has %d bytes, %v, want %d", path, len(got), err, len(text))
+			}
+			return nil
+		})
 	}
 }
 

@@ -40,13 +40,6 @@ func withVolume(t *testing.T, script string) *pool {
 	return p
 }
 
-// spread returns when all daemons know the last change: each catches up before it makes an invitation.
-func (p *pool) spread() {
-	for _, n := range p.nodes {
-		n.must("client", "invite", "unused")
-	}
-}
-
 // onServer runs a script as root in a mount of v on the first node.
 func (p *pool) onServer(script string) {
 	p.t.Helper()
@@ -176,7 +169,6 @@ func TestOpenByAddress(t *testing.T) {
 	if !strings.Contains(out, "warning: ") {
 		t.Errorf("volume set: %q", out)
 	}
-	p.spread()
 	p.wantRefused(v, "", "may use only /pub")
 	p.mountWith(v+"/pub", "")
 	p.wantSays("0", everyday, "done")
@@ -224,7 +216,6 @@ func TestSquash(t *testing.T) {
 	p.awaitSays("0", "cat anna/own", "Permission denied")
 	p.awaitSays("0", "cat secret", "Permission denied")
 	p.sh("umount %s", p.mnt) // its notice ends at another moment on each brick; a new mount has none
-	p.spread()
 	p.mount("v")
 	p.wantSays("0", "touch new", "Permission denied")
 	p.wantSays("0", "mkdir anna/new", "Permission denied")
@@ -237,7 +228,6 @@ func TestSquash(t *testing.T) {
 	p.wantSays("7", "cd anna; mv roots 0; for i in 1 2 3 4 5 6; do mv $((i-1)) $i; done; cat 6; rm -f 6", "r")
 
 	p.nodes[0].must("volume", "set", "v", "server.all-squash", "on", "server.anonuid", "8", "server.anongid", "9")
-	p.spread()
 	p.awaitSays("7", "cat anna/own", "Permission denied")
 	p.awaitSays("7", "stat -c %u:%g $(mktemp -p tmp)", "8:9")
 	p.wantSays("8", "cd tmp; "+everyday, "done")
@@ -265,7 +255,6 @@ func TestRekey(t *testing.T) {
 	end()
 	p.sh("umount %s", p.mnt)
 	p.nodes[2].must("cluster", "rekey")
-	p.spread()
 	before.Save(file)
 	p.mount("v")
 	p.wantSays("0", everyday, "done")

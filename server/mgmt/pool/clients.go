@@ -119,12 +119,9 @@ func (p *Pool) certifyClient(ctx context.Context, q *mgmt.CertifyReq) (*mgmt.Adm
 }
 
 func (p *Pool) addClient(ctx context.Context, c *store.Client) (*mgmt.Admitted, error) {
-	index, err := p.Commit(ctx, &store.Command{SetClient: c})
-	if err != nil {
+	if err := p.Spread(ctx, &store.Command{SetClient: c}); err != nil {
 		return nil, err
 	}
-	// The machine's next question may go to any server. One that does not answer here refuses it for a moment.
-	Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index})
 	trust, err := p.trust()
 	if err != nil {
 		return nil, err

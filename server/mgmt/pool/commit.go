@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +52,17 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 		case <-time.After(retrying):
 		}
 	}
+}
+
+// Spread is Commit for a change that the next command may rely on at any node. Example: a machine is let in, and mounts
+// at once. It waits a moment until the other nodes know the change. One that is away learns of it when it is back.
+func (p *Pool) Spread(ctx context.Context, c *store.Command) error {
+	index, err := p.Commit(ctx, c)
+	if err == nil {
+		alive := slices.DeleteFunc(p.State().NodeIDs(), func(id string) bool { up, _ := p.Alive(id); return !up })
+		Each(ctx, p, alive, Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index})
+	}
+	return err
 }
 
 // refusal is the error of a command that does not fit the state.

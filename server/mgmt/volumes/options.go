@@ -31,7 +31,7 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if err := vs.checkPermits(ctx, v, c.Options); err != nil {
 		return nil, err
 	}
-	if _, err = vs.pool.Commit(ctx, &store.Command{SetOptions: c}); err != nil {
+	if err := vs.pool.Spread(ctx, &store.Command{SetOptions: c}); err != nil {
 		return nil, err
 	}
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
@@ -173,8 +173,7 @@ func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string
 			return err
 		}
 	}
-	_, err := vs.pool.Commit(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
-	return err
+	return vs.pool.Spread(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
 }
 
 // globals are the options of the whole pool that are set.
@@ -219,6 +218,5 @@ func (vs *Volumes) resetGlobals(ctx context.Context, q *mgmt.ResetReq) error {
 	if len(c.ResetGlobals) == 0 {
 		return nil
 	}
-	_, err := vs.pool.Commit(ctx, c)
-	return err
+	return vs.pool.Spread(ctx, c)
 }
