@@ -41,6 +41,8 @@ else
 	need exportfs nfs-kernel-server
 	need keepalived keepalived
 	need linux.uml user-mode-linux
+	need lvm lvm2
+	need thin_check thin-provisioning-tools
 	need modprobe kmod
 	[ -x /usr/libexec/ctdb/ctdb_mutex_fcntl_helper ] || missing="$missing ctdb"
 	[ -n "$(ls /usr/lib/*/ganesha/libfsalvfs.so 2>/dev/null)" ] || missing="$missing nfs-ganesha-vfs"

@@ -15,7 +15,7 @@ import (
 
 func deviceCommands() []command {
 	return []command{
-		{pattern: "device add <DEVICE> [zone <ZONE>] [tag <TAG>]... [size <SIZE>] [wipe] [force]",
+		{pattern: "device add <DEVICE> [zone <ZONE>] [tag <TAG>]... [size <SIZE>] [thin] [wipe] [force]",
 			help: "let the pool make bricks in the directory, or on the raw disk, HOST:/PATH", run: (*cli).deviceAdd},
 		{pattern: "device disable <DEVICE>",
 			help: "make no new bricks on a device", run: deviceState("disable", mgmt.Disabled)},
@@ -90,7 +90,7 @@ func (c *cli) outcome(command string, result any, err error) error {
 }
 
 func (c *cli) deviceAdd(ctx context.Context, args []string) error {
-	name, with, err := parseClauses(args, "zone tag size", "wipe force")
+	name, with, err := parseClauses(args, "zone tag size", "thin wipe force")
 	size, bad := with.size("size")
 	if err := cmp.Or(err, bad); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (c *cli) deviceAdd(ctx context.Context, args []string) error {
 		return nil
 	}
 	r, err := mgmt.DeviceAdd.Call(ctx, c.conn, &mgmt.DeviceAddReq{Device: name, Zone: with.value("zone"),
-		Tags: with.tags().Set, Size: size, Force: with.has("force"), Wipe: with.has("wipe")})
+		Tags: with.tags().Set, Size: size, Force: with.has("force"), Wipe: with.has("wipe"), Thin: with.has("thin")})
 	return c.outcome("device add", r, err)
 }
 

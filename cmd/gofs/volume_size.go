@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -90,6 +93,32 @@ func (c *cli) volumeClone(ctx context.Context, args []string) error {
 		return err
 	}
 	q := &mgmt.CloneReq{Name: name, Source: args[0], Size: size, Unstarted: with.has("unstarted")}
+	cloning, ended := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { c.watchClone(cloning, name) })
 	v, err := mgmt.VolumeClone.Call(ctx, c.conn, q)
+	ended()
+	wg.Wait()
 	return c.sized("clone", "volClone", name, v, err)
+}
+
+// watchClone says on standard error how far a clone is, until ctx ends. A quick one shows nothing.
+func (c *cli) watchClone(ctx context.Context, name string) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(5 * time.Second):
+		}
+		jobs, _ := mgmt.JobList.Call(ctx, c.conn, &mgmt.NameReq{Name: name}) // the clone's own call tells of errors
+		if len(jobs) == 0 || jobs[0].Kind != mgmt.JobClone {
+			continue
+		}
+		n, left := &jobs[0].Total, ""
+		if n.Left > 0 {
+			left = ", time left " + strings.TrimSpace(clock(n.Left))
+		}
+		fmt.Fprintf(c.stderr, "in progress: %d of about %d files copied, %s, %s/s%s\n", n.Files, max(n.Files, n.Total),
+			human(n.Bytes), human(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
+	}
 }

@@ -16,6 +16,8 @@ var (
 	MemberDevices = Method[SurveyReq, map[string]Survey]{"peer devices", Members}
 	// MemberMakeBricks does one step for a node's reserved bricks.
 	MemberMakeBricks = Method[MakeReq, None]{"peer make bricks", Members}
+	// MemberClone tells how far a node is with the clone whose reservation has this order. No State: it makes none.
+	MemberClone = Method[NameReq, RebalanceProgress]{"peer clone", Members}
 )
 
 // AskFreeze keeps the directory of a provisioned brick from changing, while it is cloned.
@@ -27,6 +29,7 @@ type ClaimReq struct {
 	Path  string `json:"path"`
 	Force bool   `json:"force,omitempty"`
 	Wipe  bool   `json:"wipe,omitempty"`
+	Thin  bool   `json:"thin,omitempty"`
 }
 
 // A Claim is a directory that is ready to be a device.
@@ -34,6 +37,7 @@ type Claim struct {
 	ID        string `json:"id"`
 	Dir       string `json:"dir"`
 	Raw       bool   `json:"raw,omitempty"`
+	Thin      bool   `json:"thin,omitempty"`
 	Total     uint64 `json:"total"`     // bytes of its filesystem
 	Available uint64 `json:"available"` // bytes that volumes could store there
 }

@@ -6,8 +6,8 @@ import "time"
 var (
 	// VolumeRebalance begins, changes or shows the rebalance of a volume.
 	VolumeRebalance = Method[RebalanceReq, *Job]{"volume rebalance", Root}
-	// JobList lists the long work of all volumes: rebalances, bricks that are drained, and healing.
-	JobList = Method[None, []Job]{"job list", Root}
+	// JobList lists the long work of a volume, or of all: clones, rebalances, bricks that are drained, and healing.
+	JobList = Method[NameReq, []Job]{"job list", Root}
 	// MemberParts asks a node how far its parts of a job are, by their numbers.
 	MemberParts = Method[PartsReq, map[int]*RebalanceProgress]{"peer parts", Members}
 	// MemberLeft asks a node for names of files that its bricks still hold.
@@ -42,8 +42,11 @@ const (
 	OrderThrottle  = "throttle"
 )
 
-// JobHeal is the Kind of a Job that is healing; the others are RebalanceKinds.
-const JobHeal = "heal"
+// Kinds of a Job; the others are RebalanceKinds.
+const (
+	JobHeal  = "heal"
+	JobClone = "clone"
+)
 
 // Job is long work on a volume.
 type Job struct {

@@ -55,6 +55,8 @@ type DeviceAddReq struct {
 	Force bool `json:"force,omitempty"`
 	// Wipe takes a raw disk that holds data, and destroys that data.
 	Wipe bool `json:"wipe,omitempty"`
+	// Thin puts a thin pool of LVM below the filesystem of a raw disk.
+	Thin bool `json:"thin,omitempty"`
 }
 
 // States of a device, and of a node as a place for bricks.

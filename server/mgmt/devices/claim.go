@@ -44,6 +44,10 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 	switch {
 	case err != nil:
 		return nil, mgmt.BadRequest("%s cannot be used (%v); name a directory or a disk that exists", q.Path, err)
+	case st.Mode&unix.S_IFMT != unix.S_IFBLK && q.Thin:
+		return nil, mgmt.BadRequest("%s is no raw disk, and cannot get LVM; leave 'thin' out", q.Path)
+	case q.Thin:
+		r, err = ds.claimThin(ctx, path, q.Wipe)
 	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
 		r, err = ds.claimDisk(ctx, path, q.Wipe)
 	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
@@ -145,5 +149,8 @@ func (ds *Devices) release(ctx context.Context, q *mgmt.ReleaseReq) error {
 	if err := unix.Unmount(q.Dir, 0); err != nil {
 		return &fs.PathError{Op: "umount", Path: q.Dir, Err: err}
 	}
-	return os.Remove(q.Dir)
+	if err := os.Remove(q.Dir); err != nil || !q.Thin {
+		return err
+	}
+	return activate(ctx, q.ID, "n")
 }

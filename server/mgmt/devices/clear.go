@@ -97,7 +97,7 @@ func remove(x *store.Discard) error {
 	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) {
 		return errForeign
 	}
-	if err := os.RemoveAll(x.Path); err != nil {
+	if err := errors.Join(limitProject(x.Path, 0), os.RemoveAll(x.Path)); err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(x.Path))

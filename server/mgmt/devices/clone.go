@@ -30,6 +30,7 @@ const (
 type cloning struct {
 	from, to     string // the bricks' directories
 	source, name string // of the two volumes
+	*progress
 }
 
 // draft copies the files that rest, while the brick is in use. It goes by their handles, which programs cannot move.
@@ -37,13 +38,29 @@ func (c *cloning) draft(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Join(c.to, inodesDir), 0o700); err != nil {
 		return err
 	}
+	count := func(_ string, st *unix.Stat_t) error {
+		c.allFiles.Add(1)
+		c.allBytes.Add(uint64(st.Size))
+		return nil
+	}
+	if err := c.eachFile(ctx, count); err != nil {
+		return err
+	}
+	return c.eachFile(ctx, func(path string, st *unix.Stat_t) error {
+		rests := st.Size > 0 && time.Since(time.Unix(st.Ctim.Unix())) > resting
+		if rests && c.copyInode(ctx, path, c.drafted(st), st) != nil {
+			return os.Remove(c.drafted(st)) // it has changed; other errors come again in copy
+		}
+		return nil
+	})
+}
+
+// eachFile calls do for the regular files in the source's .glusterfs, which may come and go meanwhile.
+func (c *cloning) eachFile(ctx context.Context, do func(path string, st *unix.Stat_t) error) error {
 	return filepath.WalkDir(filepath.Join(c.from, dotName), func(path string, e fs.DirEntry, err error) error {
 		var st unix.Stat_t
-		if err == nil && e.Type().IsRegular() && unix.Lstat(path, &st) == nil && st.Size > 0 &&
-			time.Since(time.Unix(st.Ctim.Unix())) > resting {
-			if c.copyInode(ctx, path, c.drafted(&st), &st) != nil { // it has changed; other errors come again in copy
-				err = os.Remove(c.drafted(&st))
-			}
+		if err == nil && e.Type().IsRegular() && unix.Lstat(path, &st) == nil {
+			err = do(path, &st)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -149,7 +166,8 @@ func (c *cloning) copyName(ctx context.Context, from, to string, st *unix.Stat_t
 func (c *cloning) copyInode(ctx context.Context, from, to string, st *unix.Stat_t) (err error) {
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFREG:
-		err = copyData(ctx, from, to, st.Size)
+		err = c.copyData(ctx, from, to, st.Size)
+		c.files.Add(1)
 	case unix.S_IFLNK:
 		var target string
 		if target, err = os.Readlink(from); err == nil {
@@ -168,7 +186,7 @@ func (c *cloning) copyInode(ctx context.Context, from, to string, st *unix.Stat_
 const copyStep = 64 << 20
 
 // copyData shares the blocks of a file if the filesystem can, and else copies all but its holes.
-func copyData(ctx context.Context, from, to string, size int64) error {
+func (c *cloning) copyData(ctx context.Context, from, to string, size int64) error {
 	src, err := os.OpenFile(from, unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
@@ -179,10 +197,16 @@ func copyData(ctx context.Context, from, to string, size int64) error {
 		return err
 	}
 	defer dst.Close()
+	counted := int64(0)
+	reached := func(off int64) {
+		c.bytes.Add(uint64(max(off-counted, 0)))
+		counted = off
+	}
+	defer reached(size)
 	if unix.IoctlFileClone(int(dst.Fd()), int(src.Fd())) == nil {
 		return nil
 	}
-	for end := int64(0); ctx.Err() == nil; {
+	for end := int64(0); ctx.Err() == nil; reached(end) {
 		begin, err := src.Seek(end, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) || begin >= size {
 			return dst.Truncate(size)

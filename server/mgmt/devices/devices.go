@@ -41,8 +41,9 @@ type Devices struct {
 
 	claiming sync.Mutex // held while a disk is claimed, mounted or released
 
-	mu   sync.Mutex
-	busy map[string]bool // guarded by mu; the paths of bricks that are being made or removed
+	mu     sync.Mutex
+	busy   map[string]bool      // guarded by mu; the paths of bricks that are being made or removed
+	clones map[string]*progress // guarded by mu; by the Order of their reservations
 }
 
 // New makes the Devices of a daemon, and adds to routes what it answers.
@@ -52,15 +53,27 @@ func New(p *pool.Pool, b *bricks.Bricks, mounts string, routes mgmt.Routes, log 
 	mgmt.MemberReleaseDevice.Handle(routes, mgmt.Done(ds.release))
 	mgmt.MemberDevices.Handle(routes, ds.survey)
 	mgmt.MemberMakeBricks.Handle(routes, mgmt.Done(ds.makeBricks))
+	mgmt.MemberClone.Handle(routes, ds.cloneProgress)
 	return ds
 }
 
 // Run makes the disks follow the state until ctx ends.
 func (ds *Devices) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { // apart: a volume that grows must not wait while a large brick is removed
+		var qs quotas
+		ds.repeat(ctx, func(context.Context) error { return qs.follow(ds.pool.State(), ds.pool.Self()) })
+	})
+	ds.repeat(ctx, ds.reconcile)
+}
+
+// repeat calls follow after each change of the state, and now and then, until ctx ends.
+func (ds *Devices) repeat(ctx context.Context, follow func(context.Context) error) {
 	said := ""
 	for {
 		changed := ds.pool.Changed()
-		err := ds.reconcile(ctx)
+		err := follow(ctx)
 		if err != nil && err.Error() != said && ctx.Err() == nil {
 			ds.log.Warn("the devices are not as the pool wants them yet", "error", err)
 		}

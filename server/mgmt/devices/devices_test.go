@@ -56,7 +56,8 @@ func TestRemoveNeedsProof(t *testing.T) {
 
 func TestCloning(t *testing.T) {
 	const deep = `d=$(printf %0200d 0); for i in $(seq 25); do mkdir -p $d; cd $d; done; `
-	c := &cloning{source: "v", name: "w", to: newBrick(t, theirs, ""), from: newBrick(t, ours, `
+	c := &cloning{source: "v", name: "w", progress: &progress{},
+		to: newBrick(t, theirs, ""), from: newBrick(t, ours, `
 		mkdir -p .glusterfs/{aa/bb,staging}; echo v-client-0 >.glusterfs/gofs-brick
 		for f in rests changes goes; do echo old >$f; ln $f .glusterfs/aa/bb; done
 		setfattr -n trusted.afr.v-client-1 -v 1 rests
@@ -67,6 +68,9 @@ func TestCloning(t *testing.T) {
 		t.Fatal(err)
 	}
 	sh(t, c.to, "[ $(grep -rl old . | wc -l) = 3 ]")
+	if r := c.report(time.Now()); r.Files != r.Total || r.Bytes != uint64(len("v-client-0\n")+3*len("old\n")) {
+		t.Errorf("progress after the draft: %+v", r)
+	}
 	sh(t, c.from, "echo new >changes; rm goes .glusterfs/aa/bb/goes")
 	if err := errors.Join(c.copy(t.Context()), c.finish()); err != nil {
 		t.Fatal(err)

@@ -65,7 +65,8 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != b.Node {
 		return fmt.Errorf("volume %s was changed meanwhile", q.Source)
 	}
-	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume}
+	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume,
+		progress: ds.progressOf(r)}
 	switch q.Step {
 	case mgmt.MakeDraft:
 		return c.draft(ctx)
@@ -90,6 +91,6 @@ func makeRoot(dir, volumeID string, gid uint32) error {
 	if gid != 0 {
 		mode = 0o775 | fs.ModeSetgid
 	}
-	return errors.Join(xattr.LSet(dir, volumeIDAttr, id[:]), os.Lchown(dir, 0, int(gid)), os.Chmod(dir, mode),
-		durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
+	return errors.Join(makeProject(dir), xattr.LSet(dir, volumeIDAttr, id[:]), os.Lchown(dir, 0, int(gid)),
+		os.Chmod(dir, mode), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
 }

@@ -22,60 +22,90 @@ import (
 // label is that of the filesystems that are made here.
 const label = "gofs-device"
 
-// tool runs a program of util-linux or xfsprogs and returns what it prints.
+// tool runs a program of util-linux, xfsprogs or LVM and returns what it prints.
 func tool(ctx context.Context, name string, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, name, args...).Output()
 	var exit *exec.ExitError
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
-		return "", fmt.Errorf("raw disks need the program %s; install util-linux and xfsprogs", name)
+		return "", fmt.Errorf("raw disks need the program %s; install util-linux, xfsprogs or lvm2", name)
 	case errors.As(err, &exit):
-		first, _, _ := strings.Cut(string(exit.Stderr), "\n")
+		first, _, _ := strings.Cut(strings.TrimSpace(string(exit.Stderr)), "\n")
 		return "", fmt.Errorf("%s: %w: %s", name, err, first)
 	}
 	return strings.TrimSpace(string(out)), err
 }
 
+// A rawDisk is what was found of a disk.
+type rawDisk struct {
+	path      string
+	inUse     bool
+	signature []string // type, UUID and label of what is on it; none: it is empty
+}
+
+func examine(ctx context.Context, disk string) (*rawDisk, error) {
+	fd, err := unix.Open(disk, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
+	if err == nil {
+		unix.Close(fd)
+	} else if err != unix.EBUSY {
+		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, allow it raw disks as "+
+			"docs/provisioning.md says", disk, err)
+	}
+	inUse := err != nil
+	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)
+	return &rawDisk{disk, inUse, strings.Fields(found)}, err
+}
+
+// id is that of the device whose filesystem is on the disk; zero: there is none.
+func (d *rawDisk) id() (id fop.GFID) {
+	if s := d.signature; len(s) == 3 && s[0] == "xfs" && s[2] == label {
+		id, _ = fop.ParseGFID(s[1])
+	}
+	return id
+}
+
+// checkFree refuses a disk that is in use, and one with data unless that is allowed.
+func (d *rawDisk) checkFree(mayHaveData bool) error {
+	if d.inUse {
+		return mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or name its mount point", d.path)
+	}
+	if len(d.signature) > 0 && !mayHaveData {
+		return mgmt.BadRequest("%s has data (%s); name an empty disk, or destroy the data with 'wipe'", d.path,
+			d.signature[0])
+	}
+	return nil
+}
+
 // claimDisk formats and mounts a disk. One that was formatted here before is taken as it is, unless it is to be wiped.
 func (ds *Devices) claimDisk(ctx context.Context, disk string, wipe bool) (*mgmt.Claim, error) {
-	fd, inUse := unix.Open(disk, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	if inUse == nil {
-		unix.Close(fd)
-	} else if inUse != unix.EBUSY {
-		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, allow it raw disks as "+
-			"docs/provisioning.md says", disk, inUse)
-	}
-	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)
+	found, err := examine(ctx, disk)
 	if err != nil {
 		return nil, err
 	}
-	signature, id, ours := strings.Fields(found), fop.GFID{}, false
-	if len(signature) == 3 && signature[0] == "xfs" && signature[2] == label {
-		id, err = fop.ParseGFID(signature[1])
-		ours = err == nil
-	}
-	if r := ds.rawClaim(id); ours && (isMounted(r.Dir) || ds.pool.State().Devices[r.ID] != nil) {
+	id := found.id()
+	if r := ds.rawClaim(id, false); !id.IsZero() && ds.isTaken(r) {
 		return r, nil
 	}
-	if inUse != nil {
-		return nil, mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or name its mount point", disk)
+	if err := found.checkFree(wipe || !id.IsZero()); err != nil {
+		return nil, err
 	}
-	if len(signature) > 0 && !ours && !wipe {
-		return nil, mgmt.BadRequest("%s has data (%s); name an empty disk, or destroy the data with 'wipe'", disk,
-			signature[0])
-	}
-	if wipe || !ours {
+	if wipe || id.IsZero() {
 		id = fop.NewGFID()
 		if err := format(ctx, disk, id); err != nil {
 			return nil, err
 		}
 	}
-	r := ds.rawClaim(id)
+	r := ds.rawClaim(id, false)
 	return r, mount(disk, r.Dir)
 }
 
-func (ds *Devices) rawClaim(id fop.GFID) *mgmt.Claim {
-	return &mgmt.Claim{ID: id.String(), Dir: filepath.Join(ds.mounts, id.String()), Raw: true}
+func (ds *Devices) rawClaim(id fop.GFID, thin bool) *mgmt.Claim {
+	return &mgmt.Claim{ID: id.String(), Dir: filepath.Join(ds.mounts, id.String()), Raw: true, Thin: thin}
+}
+
+// isTaken reports whether a raw disk was claimed before, and not released.
+func (ds *Devices) isTaken(r *mgmt.Claim) bool {
+	return isMounted(r.Dir) || ds.pool.State().Devices[r.ID] != nil
 }
 
 func format(ctx context.Context, disk string, id fop.GFID) error {
@@ -96,7 +126,12 @@ func mount(disk, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := unix.Mount(disk, dir, "xfs", unix.MS_NOATIME|unix.MS_NOSUID|unix.MS_NODEV, ""); err != nil {
+	const flags = unix.MS_NOATIME | unix.MS_NOSUID | unix.MS_NODEV
+	err := unix.Mount(disk, dir, "xfs", flags, "prjquota")
+	if err == unix.EINVAL { // the kernel has no quota
+		err = unix.Mount(disk, dir, "xfs", flags, "")
+	}
+	if err != nil {
 		return fmt.Errorf("mounting %s at %s: %w", disk, dir, err)
 	}
 	return nil
@@ -111,6 +146,12 @@ func (ds *Devices) keepMounted(ctx context.Context, d *store.Device) error {
 	defer ds.claiming.Unlock()
 	if ds.pool.State().Devices[d.ID] == nil {
 		return nil // released just now
+	}
+	if d.Thin {
+		if err := activate(ctx, d.ID, "y"); err != nil {
+			return fmt.Errorf("no disk has the volume group of device %s: %w", d.Name(), err)
+		}
+		return mount(thinDisk(d.ID), d.Dir)
 	}
 	disks, err := tool(ctx, "blkid", "--cache-file", os.DevNull, "--output", "device", "--match-token", "UUID="+d.ID)
 	if err != nil {

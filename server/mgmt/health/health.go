@@ -92,9 +92,9 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 	return out, reports
 }
 
-// jobs lists the rebalances and drains.
+// jobs lists the clones, rebalances and drains.
 func (g *gatherer) jobs(ctx context.Context, s *store.State) []mgmt.Job {
-	out := []mgmt.Job{}
+	out := g.Volumes.Clones(ctx)
 	for _, name := range s.Names() {
 		if j := g.Volumes.Job(ctx, s.Volumes[name]); j != nil && !j.DryRun {
 			j.Nodes = nil

@@ -85,12 +85,12 @@ func (p *Provisioner) claim(ctx context.Context, q *mgmt.DeviceAddReq) (*store.D
 	}
 	nodes := []string{d.Node}
 	claims, errs := pool.Each(ctx, p.pool, nodes, longWork, mgmt.MemberClaimDevice,
-		&mgmt.ClaimReq{Index: p.pool.Index(), Path: d.Path, Force: q.Force, Wipe: q.Wipe})
+		&mgmt.ClaimReq{Index: p.pool.Index(), Path: d.Path, Force: q.Force, Wipe: q.Wipe, Thin: q.Thin})
 	if err := cmp.Or(errs.Reached()[d.Node], p.pool.FirstRefusal(nodes, errs, pool.Staging)); err != nil {
 		return nil, err
 	}
 	c := claims[d.Node]
-	if d.ID, d.Dir, d.Raw, d.Size, d.Tags = c.ID, c.Dir, c.Raw, q.Size, q.Tags; q.Size == 0 {
+	if d.ID, d.Dir, d.Raw, d.Thin, d.Size, d.Tags = c.ID, c.Dir, c.Raw, c.Thin, q.Size, q.Tags; q.Size == 0 {
 		d.Size, d.Total = c.Available, c.Total
 	}
 	return d, nil
@@ -219,7 +219,7 @@ func (p *Provisioner) removeDevice(ctx context.Context, q *mgmt.DeviceRemoveReq)
 		return err
 	}
 	_, errs := pool.Each(ctx, p.pool, []string{d.Node}, diskTime, mgmt.MemberReleaseDevice,
-		&mgmt.ReleaseReq{Index: index, Claim: mgmt.Claim{ID: d.ID, Dir: d.Dir, Raw: d.Raw}})
+		&mgmt.ReleaseReq{Index: index, Claim: mgmt.Claim{ID: d.ID, Dir: d.Dir, Raw: d.Raw, Thin: d.Thin}})
 	if err := errs[d.Node]; err != nil && !q.Force {
 		return mgmt.Errorf("Device %s is forgotten, but its node has not released %s: %v", d.Name(), d.Dir, err)
 	}

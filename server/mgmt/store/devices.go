@@ -13,8 +13,9 @@ type Device struct {
 	Host string `json:"host"` // as the user wrote it
 	Path string `json:"path"` // as the user wrote it: Dir, or a raw disk
 	Dir  string `json:"dir"`
-	Raw  bool   `json:"raw,omitempty"` // its node mounts the filesystem whose UUID is ID at Dir
-	Size uint64 `json:"size"`          // bytes that may be promised to bricks
+	Raw  bool   `json:"raw,omitempty"`  // its node mounts the filesystem whose UUID is ID at Dir
+	Thin bool   `json:"thin,omitempty"` // that filesystem is on LVM
+	Size uint64 `json:"size"`           // bytes that may be promised to bricks
 	// Total is the size in bytes of the filesystem, with which Size grows; 0: the user has chosen Size.
 	Total uint64 `json:"total,omitempty"`
 	Labels

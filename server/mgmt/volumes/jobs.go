@@ -350,10 +350,11 @@ func (vs *Volumes) tasks(v *store.Volume) []mgmt.Job {
 }
 
 // jobs answers mgmt.JobList.
-func (vs *Volumes) jobs(ctx context.Context, _ *mgmt.None) ([]mgmt.Job, error) {
-	out := []mgmt.Job{}
+func (vs *Volumes) jobs(ctx context.Context, q *mgmt.NameReq) ([]mgmt.Job, error) {
+	other := func(name string) bool { return q.Name != "" && name != q.Name }
+	out := slices.DeleteFunc(vs.Clones(ctx), func(j mgmt.Job) bool { return other(j.Volume) })
 	s := vs.pool.State()
-	for _, name := range s.Names() {
+	for _, name := range slices.DeleteFunc(s.Names(), other) {
 		v := s.Volumes[name]
 		if j := vs.Job(ctx, v); j != nil {
 			out = append(out, *j)

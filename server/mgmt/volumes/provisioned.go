@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -135,4 +137,24 @@ func (vs *Volumes) freezing(ctx context.Context, v *store.Volume, do func(contex
 			}
 		}
 	}
+}
+
+// Clones lists the clones that are being made. The total of one is the part of the node that will take longest.
+func (vs *Volumes) Clones(ctx context.Context) []mgmt.Job {
+	out, reserved := []mgmt.Job{}, vs.pool.State().Reservations
+	for _, name := range slices.Sorted(maps.Keys(reserved)) {
+		r := reserved[name]
+		nodes := vs.nodesOf(&store.Volume{Bricks: r.Bricks})
+		parts, _ := pool.Each(ctx, vs.pool, nodes, pool.Attempt, mgmt.MemberClone, &mgmt.NameReq{Name: r.Order})
+		j := mgmt.Job{Volume: name, ID: r.Order, Kind: mgmt.JobClone}
+		for _, node := range nodes {
+			if p := parts[node]; p.State != "" && p.Left >= j.Total.Left {
+				j.State, j.Total.RebalanceProgress = p.State, p
+			}
+		}
+		if j.State != "" {
+			out = append(out, j)
+		}
+	}
+	return out
 }

@@ -1,0 +1,53 @@
+package devices
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// progress is how far a node is with the bricks of a clone. Bytes are the files' sizes, holes included.
+type progress struct {
+	began              time.Time
+	files, bytes       atomic.Uint64 // copied
+	allFiles, allBytes atomic.Uint64 // found so far
+}
+
+// fileBytes is how many bytes are copied in about the time that an empty file takes.
+const fileBytes = 64 << 10
+
+func (p *progress) report(now time.Time) mgmt.RebalanceProgress {
+	r := mgmt.RebalanceProgress{State: mgmt.RebalanceRuns, Files: p.files.Load(), Bytes: p.bytes.Load(),
+		Total: p.allFiles.Load(), Took: now.Sub(p.began)}
+	if done, all := r.Files*fileBytes+r.Bytes, r.Total*fileBytes+p.allBytes.Load(); done > 0 && done < all {
+		r.Left = time.Duration(float64(r.Took) * float64(all-done) / float64(done))
+	}
+	return r
+}
+
+// progressOf returns that of a clone, and forgets those that have ended.
+func (ds *Devices) progressOf(r *store.Reservation) *progress {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	going := map[string]*progress{r.Order: {began: time.Now()}}
+	for _, r := range ds.pool.State().Reservations {
+		if p := ds.clones[r.Order]; p != nil {
+			going[r.Order] = p
+		}
+	}
+	ds.clones = going
+	return going[r.Order]
+}
+
+// cloneProgress answers mgmt.MemberClone.
+func (ds *Devices) cloneProgress(_ context.Context, q *mgmt.NameReq) (r mgmt.RebalanceProgress, _ error) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	if p := ds.clones[q.Name]; p != nil {
+		r = p.report(time.Now())
+	}
+	return r, nil
+}

@@ -1,0 +1,81 @@
+package pool
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// TestNodeDiesMidway holds each command at its step on the disks, as the third node's disk is frozen. Then the node
+// that took the command dies, or another one. Nothing is left behind, and the command can be given again.
+func TestNodeDiesMidway(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	asked, disk := p.nodes[0], p.nodes[2].path("d1")
+	p.sh("mkfs.xfs -q %s && mkdir %s && mount %[1]s %[2]s", p.nodes[2].loopDisk("1G"), disk)
+	t.Cleanup(func() { exec.Command("fsfreeze", "-u", disk).Run() })
+	for _, n := range p.nodes {
+		n.addDevice("d1", "size", "10G")
+	}
+	for _, dies := range p.nodes[:2] {
+		for _, command := range []string{"create v size 1G", "clone v w unstarted", "delete w"} {
+			args := strings.Fields("volume " + command)
+			p.sh("fsfreeze -f %s", disk)
+			var wg sync.WaitGroup
+			wg.Go(func() { asked.try(args...) })
+			p.eventually(time.Minute, func() string {
+				if p.drift() == "" {
+					return command + " has not begun"
+				}
+				return ""
+			})
+			dies.end()
+			p.sh("fsfreeze -u %s", disk)
+			wg.Wait()
+			dies.start()
+			p.connected()
+			p.eventually(time.Minute, p.drift)
+			p.eventually(time.Minute, func() string {
+				if out, _, err := asked.try(args...); err != nil && !strings.Contains(out, "w does not exist") {
+					return fmt.Sprint(command, " again: ", out)
+				}
+				return p.notServing()
+			})
+			p.eventually(time.Minute, p.drift)
+		}
+		asked.must("volume", "stop", "v")
+		asked.must("volume", "delete", "v")
+		p.eventually(time.Minute, p.drift)
+	}
+}
+
+// A clone that is held up, as a brick of its source does not answer, is among the jobs with what it has to copy.
+func TestCloneIsAJob(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.addDevice("d1")
+	n.must("volume", "create", "v", "size", "10M", "none")
+	p.mountFrom(n.addr + ":/v")
+	p.sh("head -c 1M /dev/urandom >%s/f && umount %[1]s", p.mnt)
+	brick := p.pidOf("v")
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	syscall.Kill(brick, syscall.SIGSTOP)
+	defer syscall.Kill(brick, syscall.SIGCONT)
+	wg.Go(func() { t.Log(n.try("volume", "clone", "v", "w")) })
+	p.eventually(time.Minute, func() string {
+		jobs, err := call(n, mgmt.JobList, &mgmt.NameReq{Name: "w"})
+		if len(jobs) != 1 || jobs[0].Kind != mgmt.JobClone || jobs[0].Total.Total == 0 {
+			return fmt.Sprintf("%+v, %v", jobs, err)
+		}
+		return ""
+	})
+}

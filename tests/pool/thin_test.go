@@ -1,0 +1,39 @@
+package pool
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestThinDiskWithQuota runs under a kernel of its own (User Mode Linux): not every kernel has device mapper and
+// project quota. The guest has no network, and sees this machine's files read-only.
+func TestThinDiskWithQuota(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"linux.uml", "lvm", "thin_check"} {
+		if _, err := exec.LookPath(program); err != nil || os.Geteuid() != 0 {
+			t.Skipf("it takes root and %s: dist/deps.sh installs it", program)
+		}
+	}
+	dir := t.TempDir()
+	script, err := filepath.Abs("testdata/thin.sh")
+	if err == nil {
+		err = exec.Command("truncate", "-s", "2G", dir+"/a", dir+"/b").Run()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	// The guest's processes end with their namespace.
+	guest := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw", "linux.uml",
+		"mem=512M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "init="+script, "gofs="+gofs,
+		"con=null", "con0=null,fd:1", "quiet", "ubda="+dir+"/a", "ubdb="+dir+"/b", "uml_dir="+dir)
+	if out, err := guest.CombinedOutput(); !strings.Contains(string(out), "\nall is well") {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
