@@ -75,7 +75,7 @@ func BenchmarkLookup(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			x.table.evict(a.GFID)
+			x.table.evict(a.GFID, a.Type)
 		}
 	})
 }

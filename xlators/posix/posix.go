@@ -170,10 +170,11 @@ func (b *brick) closeFds() {
 	}
 }
 
-// Forget implements xlator.Xlator: unused inodes leave the table.
+// Forget implements xlator.Xlator: unused directories leave the table, and give their descriptors back. Files stay
+// until newer ones need their place: the next client that lists them would pay four more system calls for each.
 func (b *brick) Forget(_ context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
 	for _, g := range q.GFIDs {
-		b.table.evict(g)
+		b.table.evict(g, fop.TypeDir)
 	}
 	return &fop.Empty{}, nil
 }

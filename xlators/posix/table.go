@@ -191,10 +191,10 @@ func (t *table) forgetIdle(in *inode) {
 	}
 }
 
-// evict forgets g if it is not pinned.
-func (t *table) evict(g fop.GFID) {
+// evict forgets g if it is of that type, and not pinned.
+func (t *table) evict(g fop.GFID, typ fop.FileType) {
 	t.mu.Lock()
-	if in := t.byGFID[g]; in != nil && in.refs == 0 {
+	if in := t.byGFID[g]; in != nil && in.refs == 0 && in.typ == typ {
 		t.forget(in)
 	}
 	t.mu.Unlock()
