@@ -17,6 +17,18 @@ import (
 // readyEnv names the descriptor that the background process reports on.
 const readyEnv = "GOFS_MOUNT_READY_FD"
 
+// typedInEnv has the directory in which the mount was asked for. The processes in the background read the same
+// arguments in /, and would take the mount point "home" for /home.
+const typedInEnv = "GOFS_MOUNT_TYPED_IN"
+
+// absolute is filepath.Abs for a path in the arguments.
+func absolute(path string) (string, error) {
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(os.Getenv(typedInEnv), path)
+	}
+	return filepath.Abs(path)
+}
+
 // noticeAfter is when the process in the foreground says that it still tries.
 const noticeAfter = 3 * time.Second
 
@@ -65,7 +77,8 @@ func (o *Options) startBackground(ctx context.Context) error {
 	defer r.Close()
 	cmd := exec.Command(exe)
 	cmd.Args = os.Args
-	cmd.Env = append(os.Environ(), readyEnv+"=3")
+	here, _ := absolute(".") // if it is gone, no argument is relative
+	cmd.Env = append(os.Environ(), readyEnv+"=3", typedInEnv+"="+here)
 	cmd.ExtraFiles = []*os.File{w}
 	cmd.Stdout, cmd.Stderr = log, log // what the runtime prints before it dies
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

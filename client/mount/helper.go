@@ -3,7 +3,6 @@ package mount
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -69,7 +68,7 @@ func ParseHelperArgs(args []string) (*Options, error) {
 	if err := o.spec(words[0]); err != nil {
 		return nil, err
 	}
-	dir, err := filepath.Abs(words[1])
+	dir, err := absolute(words[1])
 	if err != nil {
 		return nil, &Exit{ExitFailure, err.Error()}
 	}
@@ -82,7 +81,7 @@ func ParseHelperArgs(args []string) (*Options, error) {
 		}
 	}
 	if o.LogFile != "" {
-		if o.LogFile, err = filepath.Abs(o.LogFile); err != nil {
+		if o.LogFile, err = absolute(o.LogFile); err != nil {
 			return nil, &Exit{ExitFailure, err.Error()}
 		}
 	}
@@ -117,12 +116,9 @@ func noVolume() error {
 
 // spec reads what to mount.
 func (o *Options) spec(s string) error {
-	if st, err := os.Stat(s); err == nil && st.Mode().IsRegular() {
-		abs, err := filepath.Abs(s)
-		o.Volfile, o.Source = abs, s
-		if err != nil {
-			return &Exit{ExitFailure, err.Error()}
-		}
+	file, _ := absolute(s) // without a working directory it is none
+	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() {
+		o.Volfile, o.Source = file, s
 		return nil
 	}
 	// The volume begins behind ":/", or without a slash behind the last colon, as an

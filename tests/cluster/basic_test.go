@@ -61,3 +61,12 @@ func TestClassic(t *testing.T) {
 	}
 	c.checkClean()
 }
+
+// Relative paths mean the same for the processes in the background, which work in /.
+func TestRelativeMountPoint(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	t.Cleanup(func() { syscall.Unmount(c.dir+"/relative", syscall.MNT_DETACH) })
+	c.sh("cd %s && mkdir relative && %s mount -o log-file=log/r.log %s:/%s relative && umount relative && "+
+		"grep msg=mounted log/r.log", c.dir, gofs, c.addr, c.vol)
+}
