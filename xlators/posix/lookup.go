@@ -193,12 +193,11 @@ func (b *brick) Statfs(_ context.Context, q *fop.StatfsReq) (*fop.StatfsReply, e
 	if b.down.Load() {
 		return nil, syscall.ENOTCONN
 	}
-	var s unix.Statfs_t
-	if err := unix.Fstatfs(b.root.fd, &s); err != nil {
+	s, free, err := b.statDisk(b.reserve)
+	if err != nil {
 		return nil, err
 	}
-	kept := b.reserve.blocks(&s)
 	return b.usage.limited(&fop.StatfsReply{Bsize: uint64(s.Bsize), Frsize: uint64(s.Frsize), Blocks: s.Blocks,
-		Bfree: s.Bfree, Bavail: s.Bavail - min(s.Bavail, kept), Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
+		Bfree: s.Bfree, Bavail: free, Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
 		Namemax: uint64(s.Namelen)}), nil
 }

@@ -2,6 +2,7 @@ package posix
 
 import (
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -52,6 +53,22 @@ func (r reserve) blocks(s *unix.Statfs_t) uint64 {
 	return uint64(r.share*float64(s.Blocks)) + max(r.bytes, marksRoom)/uint64(max(s.Frsize, 1))
 }
 
+// statDisk returns the numbers of the brick's disk, and how many blocks may be taken while r is kept.
+//
+// A brick with a size may be a project with a quota, whose numbers the kernel tells for its directory. A reserve could
+// be larger than all of that. So it is kept of the disk, as the directory above shows it.
+func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
+	beyond := func(r reserve, s *unix.Statfs_t) uint64 { return s.Bavail - min(s.Bavail, r.blocks(s)) }
+	if err := unix.Fstatfs(b.root.fd, &s); err != nil {
+		return s, 0, err
+	}
+	var above unix.Statfs_t
+	if b.usage != nil && unix.Statfs(filepath.Dir(b.dir), &above) == nil && above.Fsid == s.Fsid {
+		return s, min(beyond(r, &above), beyond(reserve{}, &s)), nil
+	}
+	return s, beyond(r, &s), nil
+}
+
 // room is ENOSPC when a client that adds n bytes would take from the reserve. A healer may take from it, but not from
 // marksRoom. The disk is asked again when half of what was free may be used, so that fast writes do not pass the
 // reserve. A full disk is asked each time, so that room is used as soon as it is free.
@@ -63,11 +80,11 @@ func (b *brick) room(c *fop.Caller, n int) error {
 		return nil
 	}
 	for {
-		var s unix.Statfs_t
-		if unix.Fstatfs(b.root.fd, &s) != nil {
+		s, blocks, err := b.statDisk(kept)
+		if err != nil {
 			return nil // the health check is for that
 		}
-		free := (int64(s.Bavail) - int64(kept.blocks(&s))) * int64(s.Frsize)
+		free := int64(blocks) * int64(s.Frsize)
 		if kept == b.reserve {
 			b.left.Store(free / 2)
 		}

@@ -46,10 +46,8 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 		return nil, mgmt.BadRequest("%s cannot be used (%v); name a directory or a disk that exists", q.Path, err)
 	case st.Mode&unix.S_IFMT != unix.S_IFBLK && q.Thin:
 		return nil, mgmt.BadRequest("%s is no raw disk, and cannot get LVM; leave 'thin' out", q.Path)
-	case q.Thin:
-		r, err = ds.claimThin(ctx, path, q.Wipe)
 	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
-		r, err = ds.claimDisk(ctx, path, q.Wipe)
+		r, err = ds.claimDisk(ctx, path, q.Thin, q.Wipe)
 	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
 		r, err = ds.claimDirectory(path, q.Force)
 	default:

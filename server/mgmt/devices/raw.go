@@ -56,12 +56,16 @@ func examine(ctx context.Context, disk string) (*rawDisk, error) {
 	return &rawDisk{disk, inUse, strings.Fields(found)}, err
 }
 
-// id is that of the device whose filesystem is on the disk; zero: there is none.
-func (d *rawDisk) id() (id fop.GFID) {
-	if s := d.signature; len(s) == 3 && s[0] == "xfs" && s[2] == label {
+// device returns the ID of the device that was made, or begun, on the disk; zero: none was.
+func (d *rawDisk) device(ctx context.Context) (id fop.GFID, thin bool, err error) {
+	switch s := d.signature; {
+	case len(s) == 3 && s[0] == "xfs" && s[2] == label:
 		id, _ = fop.ParseGFID(s[1])
+	case len(s) > 0 && s[0] == "LVM2_member":
+		id, err = thinID(ctx, d.path)
+		thin = true
 	}
-	return id
+	return id, thin, err
 }
 
 // checkFree refuses a disk that is in use, and one with data unless that is allowed.
@@ -77,25 +81,38 @@ func (d *rawDisk) checkFree(mayHaveData bool) error {
 }
 
 // claimDisk formats and mounts a disk. One that was formatted here before is taken as it is, unless it is to be wiped.
-func (ds *Devices) claimDisk(ctx context.Context, disk string, wipe bool) (*mgmt.Claim, error) {
+// A device of the pool is never wiped, under whatever name it is offered.
+func (ds *Devices) claimDisk(ctx context.Context, disk string, thin, wipe bool) (*mgmt.Claim, error) {
 	found, err := examine(ctx, disk)
 	if err != nil {
 		return nil, err
 	}
-	id := found.id()
-	if r := ds.rawClaim(id, false); !id.IsZero() && ds.isTaken(r) {
-		return r, nil
-	}
-	if err := found.checkFree(wipe || !id.IsZero()); err != nil {
+	id, wasThin, err := found.device(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if wipe || id.IsZero() {
-		id = fop.NewGFID()
-		if err := format(ctx, disk, id); err != nil {
-			return nil, err
-		}
+	if r := ds.rawClaim(id, wasThin); !id.IsZero() && ds.isTaken(r) {
+		return r, nil
 	}
-	r := ds.rawClaim(id, false)
+	if !id.IsZero() && wasThin && activate(ctx, id.String(), "n") == nil {
+		found.inUse = false // only its own group had it open
+	}
+	keep := !id.IsZero() && thin == wasThin && !wipe
+	if err := found.checkFree(keep || wipe); err != nil {
+		return nil, err
+	}
+	if !keep {
+		id = fop.NewGFID()
+	}
+	if thin {
+		disk, err = makeThin(ctx, disk, id, keep)
+	} else if !keep {
+		err = format(ctx, disk, id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := ds.rawClaim(id, thin)
 	return r, mount(disk, r.Dir)
 }
 

@@ -2,6 +2,7 @@ package devices
 
 import (
 	"context"
+	"os/exec"
 	"slices"
 	"strings"
 
@@ -23,12 +24,15 @@ const (
 func thinDisk(id string) string { return "/dev/" + groupPrefix + id + "/" + thinVolume }
 
 // thinID returns the ID of the thin device that was made, or begun, on a disk; zero: none was.
-func thinID(ctx context.Context, disk string) (id fop.GFID) {
-	group, _ := tool(ctx, "lvm", "pvs", "--noheadings", "--options", "vg_name", disk)
+func thinID(ctx context.Context, disk string) (id fop.GFID, err error) {
+	if _, err := exec.LookPath("lvm"); err != nil {
+		return id, nil // this node has no thin devices
+	}
+	group, err := tool(ctx, "lvm", "pvs", "--noheadings", "--options", "vg_name", disk)
 	if name, ok := strings.CutPrefix(group, groupPrefix); ok {
 		id, _ = fop.ParseGFID(name)
 	}
-	return id
+	return id, err
 }
 
 // activate makes a thin device's volume appear ("y") or go ("n").
@@ -37,46 +41,20 @@ func activate(ctx context.Context, id, how string) error {
 	return err
 }
 
-// claimThin is claimDisk for a thin device. It finishes one that a dead daemon began.
-func (ds *Devices) claimThin(ctx context.Context, disk string, wipe bool) (_ *mgmt.Claim, err error) {
+// makeThin makes a thin device on a disk, and returns where its filesystem is. begun: the disk has its group already.
+func makeThin(ctx context.Context, disk string, id fop.GFID, begun bool) (string, error) {
 	if _, err := tool(ctx, "dmsetup", "version"); err != nil {
-		return nil, mgmt.BadRequest("LVM does not work on this node (%v); add %s without 'thin'", err, disk)
+		return "", mgmt.BadRequest("LVM does not work on this node (%v); add %s without 'thin'", err, disk)
 	}
-	id := thinID(ctx, disk)
-	if r := ds.rawClaim(id, true); !id.IsZero() && ds.isTaken(r) {
-		return r, nil
-	}
-	if !id.IsZero() && wipe {
-		if err := activate(ctx, id.String(), "n"); err != nil {
-			return nil, err
+	if !begun {
+		if _, err := tool(ctx, "wipefs", "--all", disk); err != nil {
+			return "", err
+		}
+		if _, err := tool(ctx, "lvm", "vgcreate", groupPrefix+id.String(), disk); err != nil {
+			return "", err
 		}
 	}
-	if id.IsZero() || wipe {
-		if id, err = makeGroup(ctx, disk, wipe); err != nil {
-			return nil, err
-		}
-	}
-	if err := completeGroup(ctx, id); err != nil {
-		return nil, err
-	}
-	r := ds.rawClaim(id, true)
-	return r, mount(thinDisk(r.ID), r.Dir)
-}
-
-// makeGroup makes the volume group of a new device.
-func makeGroup(ctx context.Context, disk string, wipe bool) (fop.GFID, error) {
-	id := fop.NewGFID()
-	found, err := examine(ctx, disk)
-	if err == nil {
-		err = found.checkFree(wipe)
-	}
-	if err == nil {
-		_, err = tool(ctx, "wipefs", "--all", disk)
-	}
-	if err == nil {
-		_, err = tool(ctx, "lvm", "vgcreate", groupPrefix+id.String(), disk)
-	}
-	return id, err
+	return thinDisk(id.String()), completeGroup(ctx, id)
 }
 
 // completeGroup makes what a device's group lacks of pool, volume and filesystem.

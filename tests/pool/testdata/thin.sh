@@ -29,9 +29,14 @@ mkswap /dev/ubda
 g device add $host:/dev/ubda thin 2>&1 | grep 'has data (swap)'
 g device add $host:/dev/ubda thin wipe
 lvs --noheadings -o segtype | grep thin-pool
+ln -s /dev/ubda /run/alias
+g device add $host:/run/alias wipe 2>&1 | grep 'it is device .* already'
 
 # Programs meet the brick's limit, and what goes past the brick meets the kernel's.
 g volume create v size 8M none
+g volume set v storage.reserve 1GB # of the disk, not of the project
+g volume stop v
+g volume start v
 brick=$(echo /run/work-devices/*/v-*)
 eventually bound $brick 329
 $gofs mount -o log-file=/run/log/mnt.log $host:/v /run/mnt
