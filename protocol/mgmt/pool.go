@@ -180,6 +180,8 @@ type Greeting struct {
 	Volumes int    `json:"volumes"`
 	// InvitedOnly: it refuses probes.
 	InvitedOnly bool `json:"invitedOnly,omitempty"`
+	// InUse: it has devices, logins or invited machines of its own.
+	InUse bool `json:"inUse,omitempty"`
 }
 
 // Fresh tells whether the daemon may be taken into a pool.

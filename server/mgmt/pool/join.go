@@ -37,10 +37,17 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	if s := p.State(); len(s.Nodes) > 1 || len(s.Volumes) > 0 {
 		return mgmt.Errorf("that node is either already part of another cluster or having volumes configured")
 	}
-	if s := p.State(); len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 { // in use, though without volumes just now
-		return mgmt.Errorf("that node has devices, logins or invited machines of its own; remove them there first")
+	if inUse(p.State()) {
+		return errInUse("that node")
 	}
 	return p.enter(q)
+}
+
+// inUse reports whether a node would lose something by joining, though it has no volumes just now.
+func inUse(s *store.State) bool { return len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 }
+
+func errInUse(host string) error {
+	return mgmt.Errorf("%s has devices, logins or invited machines of its own; remove them there first", host)
 }
 
 // enter sets this node's log aside and waits for the pool's. staying is held for writing.

@@ -61,7 +61,7 @@ func (p *Pool) List() []mgmt.Peer {
 // greeting answers mgmt.PeerGreeting.
 func (p *Pool) greeting(context.Context, *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
-	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: stateVersion,
+	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: stateVersion, InUse: inUse(s),
 		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.cfg.InvitedOnly}, nil
 }
 
@@ -145,6 +145,9 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	}
 	if !g.Fresh() {
 		return nil, mgmt.Errorf("%s is either already part of another cluster or having volumes configured", host)
+	}
+	if g.InUse {
+		return nil, errInUse(host)
 	}
 	if g.InvitedOnly && key == "" { // before it is sent the pool's secret
 		return nil, &invitedOnly

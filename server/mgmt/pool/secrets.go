@@ -48,8 +48,7 @@ func (p *Pool) rekey(ctx context.Context, _ *mgmt.None) error {
 	next := make([]byte, keySize)
 	rand.Read(next) // never fails
 	c := &store.Rekey{Later: append(secrets[1:], next), Readers: slices.Collect(maps.Keys(p.store.Members()))}
-	_, err = p.Commit(ctx, &store.Command{Rekey: c})
-	return err
+	return p.Spread(ctx, &store.Command{Rekey: c})
 }
 
 // SameVersions refuses what a daemon of an earlier version would drop from the log, or not understand.
