@@ -240,7 +240,11 @@ func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 }
 
 func (f *openFile) write(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
-	return growing(ctx, f.d, f.gfid, int64(len(q.Data)), func() (*fop.WritevReply, error) {
+	need := len(q.Data)
+	for _, p := range q.More {
+		need += len(p.Data) + 2*4096 // it may begin and end in new blocks
+	}
+	return growing(ctx, f.d, f.gfid, int64(need), func() (*fop.WritevReply, error) {
 		return onOpen(ctx, f, xlator.File.Writev, q)
 	})
 }

@@ -172,6 +172,9 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off}, data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
+	if !past {
+		h.node.cached.Store(true)
+	}
 	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
 	if past && b.opts.Sync || h.uncached && in.Flags&^h.flags&syscall.O_SYNC != 0 {
 		q.Flags |= syscall.O_SYNC

@@ -59,7 +59,7 @@ type node struct {
 	acl    atomic.Pointer[knownACL]
 	// mappable is set once a program opened it in a way that lets it change pages in a mapping.
 	mappable atomic.Bool
-	// cached is set once the kernel asked for data to keep.
+	// cached is set once the kernel asked for data to keep, or wrote through its cache.
 	cached atomic.Bool
 	// renewing is held while the kernel is made to forget what Bridge.renew found to be old.
 	renewing sync.Mutex

@@ -9,9 +9,10 @@ import (
 	"syscall"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // When the process of a mount dies, another one takes the kernel's connection up (Bridge.Resume). Programs notice a
@@ -156,6 +157,7 @@ func (b *Bridge) reopen(number uint64) error {
 			f = lostFile{err} // the program gets the error at the next use
 		}
 		n.mapsWith(l.flags)
+		n.cached.Store(true) // the last process knew
 		b.files.put(number, &fileHandle{node: n, file: f, flags: l.flags, uncached: b.goesPast(l.flags)})
 	}
 	b.unopened.drop(number)

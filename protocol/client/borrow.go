@@ -2,6 +2,7 @@ package client
 
 import (
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -11,9 +12,11 @@ import (
 // A read from a brick on this machine would wake two threads and copy the data three times. So a file that is read much
 // borrows the brick's descriptor (pidfd_getfd(2), which takes root), and reads from the page cache itself.
 //
-// The brick's process does not see such reads. Three rules stand in for it:
+// The brick's process does not see such reads. Four rules stand in for it:
 //
 //   - Only reads with fop.ReadvReq.Kept go past it: no other client changes or moves the file meanwhile.
+//   - The brick may have made the file anew, or narrowed the client's rights. So it answers the first read after
+//     anything has happened to the file, and one in each second (approval).
 //   - A disk that hangs would hold the mount for ever. So what is not in the page cache is asked of the brick.
 //   - A descriptor keeps the disk from being unmounted. So it is closed when the connection ends.
 
@@ -23,6 +26,17 @@ const (
 	// mostBorrowed bounds the descriptors of one connection.
 	mostBorrowed = 256
 )
+
+// An approval is the last read of an open file that the brick has answered.
+type approval struct {
+	kept  fop.Kept
+	asked time.Time
+}
+
+// covers reports whether q may go past the brick. a may be nil.
+func (a *approval) covers(q *fop.ReadvReq) bool {
+	return a != nil && a.kept == *q.Kept && time.Since(a.asked) < time.Second
+}
 
 // borrowed has the descriptors that a session has borrowed.
 type borrowed struct {
@@ -61,7 +75,7 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	fd, has := b.fds[handle]
-	want := min(int64(len(q.Buf)), int64(q.Kept.Size)-q.Off)
+	want := min(int64(len(q.Buf)), int64(q.Kept.Iatt.Size)-q.Off)
 	if !has || q.Off < 0 || want <= 0 {
 		return nil
 	}
@@ -69,7 +83,7 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	if err != nil || int64(n) != want {
 		return nil
 	}
-	return &fop.ReadvReply{N: n, Iatt: *q.Kept, Past: true}
+	return &fop.ReadvReply{N: n, Iatt: q.Kept.Iatt, Past: true}
 }
 
 // drop closes the descriptor of a handle, if it has one.

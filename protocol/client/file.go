@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -60,8 +61,9 @@ func (o *opened) restored(ctx context.Context, err error) {
 // file is an open file.
 type file struct {
 	opened
-	flags uint32       // to open it again with
-	reads atomic.Int64 // in this session, that could have gone past the brick
+	flags    uint32       // to open it again with
+	reads    atomic.Int64 // in this session, that could have gone past the brick
+	approval atomic.Pointer[approval]
 }
 
 var _ xlator.File = (*file)(nil)
@@ -127,15 +129,21 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	if q.Kept == nil || s.borrowed.lender == 0 {
 		return f.read(ctx, s, q, false)
 	}
-	if r := s.borrowed.read(f.id, q); r != nil {
-		return r, nil
+	if f.approval.Load().covers(q) {
+		if r := s.borrowed.read(f.id, q); r != nil {
+			return r, nil
+		}
 	}
-	lend := f.reads.Add(1) == borrowAfter
+	lend, asked := f.reads.Add(1) == borrowAfter, time.Now()
 	r, err := f.read(ctx, s, q, lend)
-	if err == nil && lend {
+	if err != nil {
+		f.approval.Store(nil)
+		return nil, err
+	}
+	if f.approval.Store(&approval{*q.Kept, asked}); lend {
 		s.borrowed.add(f.id, r.Lent)
 	}
-	return r, err
+	return r, nil
 }
 
 // read reads straight from the socket into q.Buf.

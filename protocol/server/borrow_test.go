@@ -33,7 +33,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 			l, f, a := servedFile(t, c.network, c.address, "0123456789")
 			q := &fop.ReadvReq{Req: lookup("").Req, Off: 7, Buf: make([]byte, 5)}
 			if c.kept {
-				q.Kept = &a
+				q.Kept = &fop.Kept{Iatt: a}
 			}
 			past := false
 			for range 20 {
@@ -42,10 +42,14 @@ func TestBorrowedDescriptor(t *testing.T) {
 				if err != nil || string(q.Buf[:r.N]) != "789" || r.Iatt.Size != 10 {
 					t.Fatalf("read %q: %+v, %v", q.Buf, r, err)
 				}
-				past = r.Past
+				past = past || r.Past
 			}
 			if past != c.past {
 				t.Errorf("read past the brick: %v, want %v", past, c.past)
+			}
+			q.Kept = &fop.Kept{Iatt: a, Clock: 1}
+			if r, err := f.Readv(t.Context(), q); err != nil || r.Past {
+				t.Errorf("the first read after a callback is not the brick's: %+v, %v", r, err)
 			}
 			if c.cut {
 				l.srv.Close()

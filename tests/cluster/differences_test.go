@@ -54,6 +54,16 @@ var differences = map[string]func(m, other *mounted) error{
 		}
 		return nil
 	},
+	"blocks": func(m, _ *mounted) error {
+		m.c.sh("xfs_io -f -c 'truncate 1g' %s %s", strings.Repeat("-c 'pwrite 4k 4k' ", 200), m.path("holes"))
+		return eventually(time.Minute, func() error {
+			var st unix.Stat_t
+			if err := unix.Stat(m.path("holes"), &st); err != nil || st.Blocks < 8 || st.Blocks > 16 {
+				return fmt.Errorf("a block that was written 200 times counts as %d sectors: %v", st.Blocks, err)
+			}
+			return nil
+		})
+	},
 	"tmpfile": func(m, _ *mounted) error {
 		_, err := unix.Open(m.dir, unix.O_TMPFILE|unix.O_RDWR, 0o600)
 		return wants(err, syscall.EOPNOTSUPP)

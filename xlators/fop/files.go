@@ -34,11 +34,18 @@ type ReadvReq struct {
 	Req
 	Off int64
 	Buf []byte
-	// Kept, if it is set, are the file's attributes, and the bricks call back before another client changes it. Such a
-	// read may go past the brick's process. The caller drops such a reply if it was called back meanwhile.
-	Kept *Iatt
+	// Kept, if it is set, lets the read go past the brick's process. The caller drops such a reply if it was called
+	// back meanwhile.
+	Kept *Kept
 	// Lend asks the brick for ReadvReply.Lent.
 	Lend bool
+}
+
+// Kept is a file about which the bricks call back before another client changes it. Two are equal only if nothing has
+// happened to the file between them: no change, no callback, no end of the bricks' promises.
+type Kept struct {
+	Iatt         Iatt
+	Epoch, Clock uint64 // of the keeper
 }
 
 // A Descriptor is a file that a brick's process has open, as root on the same machine can find it.

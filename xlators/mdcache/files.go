@@ -171,23 +171,25 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 
 // readKept reads with fop.ReadvReq.Kept, and once more without it if the file did not stay as it was.
 func (f *file) readKept(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	if a, ok := f.c.attributes(t, f.gfid); ok {
-		kept := *q
-		kept.Kept = &a
-		r, err := child.Readv(ctx, &kept)
-		if err != nil || !r.Past || f.c.stayed(t, f.c.ask(&q.Req), f.gfid) {
+	if kept := f.c.kept(t, f.gfid); kept.Iatt.Known() {
+		with := *q
+		with.Kept = &kept
+		r, err := child.Readv(ctx, &with)
+		if err != nil || !r.Past || f.c.kept(f.c.ask(&q.Req), f.gfid) == kept {
 			return r, err
 		}
 	}
 	return child.Readv(ctx, q)
 }
 
-// stayed reports whether an inode was kept, and not changed, from one question to a later one.
-func (m *memory) stayed(from, to question, g fop.GFID) bool {
+// kept returns how an inode is kept; zero: it is not.
+func (m *memory) kept(t question, g fop.GFID) fop.Kept {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	in := m.peek(g)
-	return from.epoch == to.epoch && in.current(to) && in.recalled <= from.at && in.changed <= from.at
+	if in := m.peek(g); in.current(t) {
+		return fop.Kept{Iatt: in.iatt, Epoch: in.epoch, Clock: max(in.recalled, in.changed)}
+	}
+	return fop.Kept{}
 }
 
 // onFile does a fop on the open file that changes nothing.

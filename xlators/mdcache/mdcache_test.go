@@ -421,7 +421,7 @@ func (l *lender) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, e
 		return l.File.Readv(ctx, q)
 	}
 	l.meanwhile()
-	return &fop.ReadvReply{N: copy(q.Buf, "old"), Iatt: *q.Kept, Past: true}, nil
+	return &fop.ReadvReply{N: copy(q.Buf, "old"), Iatt: q.Kept.Iatt, Past: true}, nil
 }
 
 // What was read past the brick counts only if no other client has changed the file meanwhile.
