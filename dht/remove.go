@@ -184,7 +184,13 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 	}
 	if failed == nil {
 		var r *fop.RemoveReply
-		if r, failed = d.subs[hashed].Rmdir(ctx, &qq); failed == nil {
+		// Healing may have taken back a mkdir that was cut short. No copy is left then, and none must be made again
+		// (distributed replica 3, seed 11002793).
+		if r, failed = d.subs[hashed].Rmdir(ctx, &qq); fop.IsGone(failed) {
+			r, failed = &fop.RemoveReply{Iatt: there.Iatt}, nil
+			r.Iatt.Nlink = 0
+		}
+		if failed == nil {
 			d.inodes.drop(g)
 			d.streaks.add(q.Parent, len(d.subs)-1)
 			return d.removeReply(r, nil)
