@@ -59,7 +59,8 @@ func TestReplication(t *testing.T) {
 
 // work runs the seeds that come on the standard input, and says "ok" to each that is.
 func work(t *testing.T, c config) {
-	debug.SetGCPercent(-1) // or it would change the order of goroutines
+	debug.SetGCPercent(-1)        // or it would change the order of goroutines
+	debug.SetMemoryLimit(1 << 30) // a run that does not end would take all of the machine's
 	useHugePages()
 	holdDeepStacks()
 	in := bufio.NewScanner(os.Stdin)

@@ -209,17 +209,20 @@ func (b *writeBehind) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*
 	return onInode(ctx, b, q, q.GFID, b.Child.Removexattr)
 }
 
-// Lookup implements xlator.Xlator.
+// Lookup implements xlator.Xlator. It asks again if the inode may have had changes on their way, but once for each. The
+// lookup itself may end early answers each time, by healing (distributed replica 3, seed 11007741).
 func (b *writeBehind) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	var awaited fop.GFID // the bricks have what was answered of it before this lookup
 	for {
 		at := b.now()
 		b.await(q.GFID)
 		b.awaitName(q.Parent, q.Name)
 		r, err := b.Child.Lookup(ctx, q)
-		if err != nil || b.shows(at, &r.Iatt, len(q.Want) > 0 || q.Content > 0) {
+		if err != nil || b.shows(at, &r.Iatt, len(q.Want) > 0 || q.Content > 0) || r.Iatt.GFID == awaited {
 			return r, err
 		}
-		b.await(r.Iatt.GFID)
+		awaited = r.Iatt.GFID
+		b.await(awaited)
 	}
 }
 
