@@ -248,16 +248,16 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 		r.Iatt = u.Iatt
 	} else if !fop.IsGone(err) {
 		return nil, err
-	} else if m.keptAllNames(ctx) {
+	} else if fop.Errno(err) == syscall.ESTALE && m.keptAllNames(ctx) {
 		return nil, syscall.EIO
 	}
 	r.Replaced = fop.Iatt{}
 	return r, nil
 }
 
-// keptAllNames is for an old name that could not be removed, as it is not the file's. Mostly another client has just
-// removed it. true: the file has lost none. One replica alone had that name, from a client that died in the middle of a
-// change (distributed replica 3, seed 9001675).
+// keptAllNames is for an old name that could not be removed, as it leads to another file. Another client may just have
+// removed it and made it anew. true: the file has lost no name. One replica alone had that one, from a client that died
+// in the middle of a change (distributed replica 3, seed 9001675).
 func (m *move) keptAllNames(ctx context.Context) bool {
 	r, err := m.d.subs[m.data].Stat(ctx, &fop.StatReq{Req: ownRequest(&m.q.Req), GFID: m.src.Iatt.GFID})
 	return err == nil && r.Iatt.Nlink > m.src.Iatt.Nlink
