@@ -26,10 +26,14 @@ const (
 func (vs *Volumes) awaitAdmitted(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, admitting)
 	defer cancel()
-	for {
-		why := vs.admit(ctx, name)
-		if why == "" {
+	end, _ := ctx.Deadline()
+	for why := ""; ; {
+		now := vs.admit(ctx, name)
+		if now == "" {
 			return nil
+		}
+		if why == "" || time.Now().Before(end) { // a try that the deadline cuts short would blame a brick's silence
+			why = now
 		}
 		select {
 		case <-ctx.Done():
