@@ -117,6 +117,11 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 	if err != nil {
 		return nil, err
 	}
+	// Another file may have got the old name since an earlier try. Renamed too, it would replace the first one
+	// (distributed replica 3, seed 762).
+	if !before.begun.IsZero() && before.begun != src.Iatt.GFID {
+		return nil, syscall.ENOENT // wasRenamed answers
+	}
 	op.renaming = src.Iatt.GFID
 	dst, err := d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, op)
 	if err != nil && fop.Errno(err) != syscall.ENOENT {
