@@ -157,7 +157,7 @@ func (b *Bridge) reopen(number uint64) error {
 			f = lostFile{err} // the program gets the error at the next use
 		}
 		n.mapsWith(l.flags)
-		n.cached.Store(true) // the last process knew
+		n.cached.Store(true) // the kernel may have pages from the last process
 		b.files.put(number, &fileHandle{node: n, file: f, flags: l.flags, uncached: b.goesPast(l.flags)})
 	}
 	b.unopened.drop(number)

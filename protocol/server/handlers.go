@@ -316,6 +316,7 @@ func writev(q *request) {
 }
 
 // writeEach gives f the writes of q one by one, until one fails. The client sends that one again, and hears why.
+// The brick's translators look at Off and Data only: further pieces would pass them unchecked.
 func writeEach(ctx context.Context, f xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
 	more := q.More
 	q.More = nil

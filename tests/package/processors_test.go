@@ -120,13 +120,17 @@ func mountWith(t *testing.T, qemu, program string) {
 		}
 		return os.WriteFile(at+"/f", text, 0o644)
 	})
-	for _, path := range []string{at + "/f", dir + "/1/f", dir + "/3/f"} {
-		eventually(func() error { // the mount may have begun before a brick was connected
-			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, text) {
-				return fmt.Errorf("%s has %d bytes, %v, want %d", path, len(got), err, len(text))
-			}
-			return nil
-		})
+	hasText := func(path string) error {
+		if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, text) {
+			return fmt.Errorf("%s has %d bytes, %v, want %d", path, len(got), err, len(text))
+		}
+		return nil
+	}
+	if err := hasText(at + "/f"); err != nil {
+		t.Error(err)
+	}
+	for _, path := range []string{dir + "/1/f", dir + "/3/f"} {
+		eventually(func() error { return hasText(path) }) // the mount may have begun before a brick was connected
 	}
 }
 

@@ -130,13 +130,9 @@ func TestEarlyNamesAreSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 		var early atomic.Int64
-		later := func(fop.GFID) func(error) {
+		later := func(g fop.GFID) func(error) {
 			early.Add(1)
-			return func(err error) {
-				if err != nil {
-					t.Errorf("an early answer was wrong: %v", err)
-				}
-			}
+			return neverLost(t)(g)
 		}
 		name := func(i int) string { return fmt.Sprint("f", i) }
 		create := func(i int) {

@@ -89,6 +89,9 @@ type Iatt struct {
 	Ctime   Time
 }
 
+// HasHoles reports whether a file has fewer blocks than its size takes: a write within it may then need room.
+func (a *Iatt) HasHoles() bool { return a.Blocks*512 < a.Size }
+
 // Known reports whether a holds anything.
 func (a *Iatt) Known() bool { return a.Type != TypeUnknown }
 

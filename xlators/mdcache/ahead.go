@@ -20,8 +20,8 @@ const (
 	mostUnused  = 64
 	dirsAtOnce  = 4
 	filesAtOnce = 16
-	// mostDoomed bounds the leases that are taken ahead. Each costs the bricks a mark.
-	mostDoomed = 16
+	// mostLeased bounds the leases that are taken ahead. Each costs the bricks a mark.
+	mostLeased = 16
 	// entriesAhead bounds the listing of a directory that no program has asked for.
 	entriesAhead = 4096
 )
@@ -193,26 +193,26 @@ func (c *cache) readAhead(q fop.Req, g fop.GFID) {
 	}
 }
 
-// nextDoomed notes that a program has removed a directory. If it began with the first of the listing, it will empty
-// those that follow. They are returned, each once, and up to mostDoomed ahead of the program.
-func (m *memory) nextDoomed(parent, removed fop.GFID) (next []fop.GFID) {
+// nextToLease notes that a program has removed a directory. If it began with the first of the listing, it will empty
+// those that follow. They are returned, each once, and up to mostLeased ahead of the program.
+func (m *memory) nextToLease(parent, removed fop.GFID) (next []fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(parent)
-	if dir == nil || len(dir.doomed) == 0 {
+	if dir == nil || len(dir.remaining) == 0 {
 		return nil
 	}
-	if dir.doomed[0] != removed {
-		dir.doomed = nil
+	if dir.remaining[0] != removed {
+		dir.remaining = nil
 		return nil
 	}
-	dir.doomed = dir.doomed[1:]
+	dir.remaining = dir.remaining[1:]
 	from := max(dir.leased-1, 0)
-	dir.leased = min(dir.leased+2, mostDoomed, len(dir.doomed))
-	return dir.doomed[from:dir.leased]
+	dir.leased = min(dir.leased+2, mostLeased, len(dir.remaining))
+	return dir.remaining[from:dir.leased]
 }
 
-// leaseAhead has changes of names in a directory answered early from the first one on.
+// leaseAhead takes a directory's lease before a program needs it. Without it, rm -r waits two round trips in each one.
 func (c *cache) leaseAhead(q fop.Req, g fop.GFID) {
 	c.Child.State(context.Background(), &fop.StateReq{Req: q, GFID: g, Ask: fop.AskEarly}) // else the program waits
 }

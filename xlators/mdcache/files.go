@@ -169,7 +169,8 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	return f.readKept(ctx, t, child, q)
 }
 
-// readKept reads with fop.ReadvReq.Kept, and once more without it if the file did not stay as it was.
+// readKept reads with fop.ReadvReq.Kept, and once more without it if the file did not stay as it was. A read past
+// the brick calls no other client back, and would miss what that has written meanwhile.
 func (f *file) readKept(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	if kept := f.c.kept(t, f.gfid); kept.Iatt.Known() {
 		with := *q

@@ -208,7 +208,7 @@ func (m *memory) learnList(t question, g fop.GFID, list []entry) {
 			in.above = g
 		}
 	}
-	dir.doomed, dir.leased = dir.below, 0
+	dir.remaining, dir.leased = dir.below, 0
 	m.grow(2 * len(list))
 }
 

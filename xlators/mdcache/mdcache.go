@@ -305,7 +305,7 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	}
 	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
 	if err == nil && q.Later != nil && q.Was.Known() {
-		for _, g := range c.nextDoomed(q.Parent, q.Was.GFID) {
+		for _, g := range c.nextToLease(q.Parent, q.Was.GFID) {
 			c.opening.Go(func() { c.leaseAhead(q.Req, g) })
 		}
 	}

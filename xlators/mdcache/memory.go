@@ -62,13 +62,13 @@ type inode struct {
 
 	// See ahead.go:
 
-	visited time.Time  // when a program listed it, or what is under it, or read a file in it
-	unused  int        // how many inodes in it are ahead
-	below   []fop.GFID // directories in its last listing that were not listed ahead since
-	doomed  []fop.GFID // directories in its last listing that were not removed since, in that order
-	leased  int        // how many of doomed were leased ahead
-	reads   int        // how many files programs have read in it, or in directories of it where they read several
-	fetched int        // how far in the listing the content of files was asked for ahead
+	visited   time.Time  // when a program listed it, or what is under it, or read a file in it
+	unused    int        // how many inodes in it are ahead
+	below     []fop.GFID // directories in its last listing that were not listed ahead since
+	remaining []fop.GFID // directories in its last listing that were not removed since, in that order
+	leased    int        // how many of remaining were leased ahead
+	reads     int        // how many files programs have read in it, or in directories of it where they read several
+	fetched   int        // how far in the listing the content of files was asked for ahead
 }
 
 func (m *memory) init() { m.young, m.old = map[fop.GFID]*inode{}, map[fop.GFID]*inode{} }

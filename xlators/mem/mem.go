@@ -363,7 +363,7 @@ func (b *brick) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 	case q.NotLast && e.in.iatt.Nlink < 2:
 		return nil, syscall.EBUSY
 	}
-	if _, linkto := e.in.xattrs.get("trusted.glusterfs.dht.linkto"); q.OnlyLinkto &&
+	if _, linkto := e.in.xattrs.get(fop.LinktoXattr); q.OnlyLinkto &&
 		(!linkto || e.in.iatt.Mode != syscall.S_ISVTX) {
 		return nil, syscall.EBUSY
 	}

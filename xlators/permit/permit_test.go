@@ -66,7 +66,7 @@ func TestFileThatHasMoved(t *testing.T) {
 	x := memBrick(t)
 	v := Over(x, x, Rights{Squash: SquashRoot, AnonUID: 5})
 	q := fop.Req{Caller: &fop.Caller{UID: 7, PID: 1, Mount: 1, Check: true}}
-	for xattr, want := range map[string]error{linktoXattr: syscall.EREMCHG, "user.other": syscall.EACCES} {
+	for xattr, want := range map[string]error{fop.LinktoXattr: syscall.EREMCHG, "user.other": syscall.EACCES} {
 		r, err := x.Mknod(t.Context(), &fop.MknodReq{Req: q, Parent: fop.RootGFID, Name: xattr, GFID: fop.NewGFID(),
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: xattr, Value: []byte("v")}}})
 		if err != nil {

@@ -49,8 +49,6 @@ func (r *Rights) squashed(c *fop.Caller) *fop.Caller {
 func (u *user) is(uid uint32) bool { return u.root || u.UID == uid || u.anyButRoot && uid != 0 }
 func (u *user) in(gid uint32) bool { return u.root || u.InGroup(gid) || u.anyButRoot && gid != 0 }
 
-const linktoXattr = "trusted.glusterfs.dht.linkto"
-
 // An inode is what permissions depend on.
 type inode struct {
 	fop.Iatt
@@ -102,7 +100,7 @@ var own = fop.Req{Caller: &fop.Caller{PID: -1}}
 
 // read returns the inode that a name in the directory g refers to; without a name, g itself.
 func (c *check) read(g fop.GFID, name string) (*inode, error) {
-	q := &fop.LookupReq{Req: own, GFID: g, Want: []string{fop.ACLAccess, linktoXattr}}
+	q := &fop.LookupReq{Req: own, GFID: g, Want: []string{fop.ACLAccess, fop.LinktoXattr}}
 	if name != "" {
 		q.GFID, q.Parent, q.Name = fop.GFID{}, g, name
 	}
@@ -115,7 +113,7 @@ func (c *check) read(g fop.GFID, name string) (*inode, error) {
 	if mode := uint16(r.Iatt.Mode); !ok || mode&0o070 == 0 { // Linux does not read an ACL with an empty mask
 		acl = fop.ACL{{Tag: fop.ACLGroupObj, Perm: mode >> 3 & 7}, {Tag: fop.ACLOther, Perm: mode & 7}}
 	}
-	_, leads := fop.XattrOf(r.Xattrs, linktoXattr)
+	_, leads := fop.XattrOf(r.Xattrs, fop.LinktoXattr)
 	return &inode{r.Iatt, acl, leads && r.Iatt.Mode&0o7777 == syscall.S_ISVTX}, nil
 }
 

@@ -104,10 +104,10 @@ func (f *file) claimRange(c *fop.Caller, pre *fop.Iatt, off, n int64) (claimed i
 		return 0, nil
 	}
 	begin, end := off/block*block, wholeBlocks(uint64(off)+uint64(n))
-	if pre.Blocks*512 >= pre.Size { // it has no holes
+	if !pre.HasHoles() {
 		begin = max(begin, wholeBlocks(pre.Size))
 	}
-	if pre.Blocks*512 < pre.Size || off > int64(pre.Size) {
+	if pre.HasHoles() || off > int64(pre.Size) {
 		f.b.usage.doubts[f.in.gfid[0]].Store(doubtTimes)
 	}
 	claimed = max(end-begin, 0)

@@ -10,8 +10,6 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-const xattrLinkto = "trusted.glusterfs.dht.linkto"
-
 // Unlink implements xlator.Entries.
 func (b *brick) Unlink(_ context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	p, pre, err := b.toRemove(q.Parent, q.Name, q.Caller)
@@ -64,7 +62,7 @@ func (b *brick) isLinkto(in *inode, st *unix.Statx_t) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	b.load(in)
-	_, ok, err := b.value(in, xattrLinkto)
+	_, ok, err := b.value(in, fop.LinktoXattr)
 	return ok && err == nil
 }
 

@@ -14,8 +14,6 @@ const blockSize = 4096
 // safeSize is a size that a file can have on each brick's filesystem. Beyond it a write may fail with EFBIG.
 const safeSize = 1 << 40
 
-func hasHoles(a *fop.Iatt) bool { return a.Blocks*512 < a.Size }
-
 // written makes a the attributes after a write, as the bricks will have them. false: that cannot be told.
 //
 // It is not known where a file's holes are. Programs such as tar take too few blocks for missing data. So each write to

@@ -210,8 +210,8 @@ func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	b.put(in)
 }
 
-// changed notes that files have got or lost a name, by a fop that began at that time and has answered as. That may lack
-// their changes which were on their way: a cache above must not keep it then.
+// changed ends early answers about files that have got or lost a name. as are the bricks' answers to a fop that began
+// at that time. They may lack writes that were on their way, and md-cache would keep an old size: so it is called back.
 func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 	for _, a := range as {
 		b.mu.Lock()
@@ -258,7 +258,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			return pre, post, false
 		}
 		in.iatt = post
-		in.guessed = in.guessed || c.write != nil && (hasHoles(&pre) || hasHoles(&post))
+		in.guessed = in.guessed || c.write != nil && (pre.HasHoles() || post.HasHoles())
 		in.bytes += bytes
 		if !in.join(c) {
 			c.done, c.bytes = make(chan struct{}), bytes
@@ -331,7 +331,8 @@ func (b *writeBehind) makeAll(in *inode) {
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed
 		switch {
-		case err != nil || !in.early || post != nil && post.Flags&fop.IattEarly == 0: // also for shows
+		case err != nil || !in.early || post != nil && post.Flags&fop.IattEarly == 0:
+			// Without a new touched, shows would believe a lookup that has overtaken this change.
 			b.clock++
 			in.early, in.touched = false, b.clock
 		case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):

@@ -201,7 +201,7 @@ func TestAnswersAreTrue(t *testing.T) {
 			if post.Blocks != r.Iatt.Blocks && post.Blocks*512 >= post.Size { // the disk may give more than is needed
 				post.Blocks = r.Iatt.Blocks
 			}
-			if hasHoles(&r.Iatt) && what == "write" && post.Blocks > r.Iatt.Blocks && recalls.Load() > 0 {
+			if r.Iatt.HasHoles() && what == "write" && post.Blocks > r.Iatt.Blocks && recalls.Load() > 0 {
 				post.Blocks = r.Iatt.Blocks // guessed, and taken back
 			}
 			if post != r.Iatt {

@@ -120,15 +120,15 @@ func (qs *quotas) follow(s *store.State, node string) (first error) {
 			if b.Node != node || b.Device == "" || v.IsArbiter(i) {
 				continue
 			}
+			var err error
 			if (*qs)[b.Path] != b.Size {
-				if err := limitProject(b.Path, quotaOf(b.Size)); err != nil {
-					if !os.IsNotExist(err) { // else the disk is not mounted, which reconcile says
-						first = cmp.Or(first, err)
-					}
-					continue
-				}
+				err = limitProject(b.Path, quotaOf(b.Size))
 			}
-			set[b.Path] = b.Size
+			if err == nil {
+				set[b.Path] = b.Size
+			} else if !os.IsNotExist(err) { // else the disk is not mounted, which reconcile says
+				first = cmp.Or(first, err)
+			}
 		}
 	}
 	*qs = set

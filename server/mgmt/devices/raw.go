@@ -43,6 +43,7 @@ type rawDisk struct {
 	signature []string // type, UUID and label of what is on it; none: it is empty
 }
 
+// examine looks at a disk before anything is written to it: formatting would destroy what another program keeps there.
 func examine(ctx context.Context, disk string) (*rawDisk, error) {
 	fd, err := unix.Open(disk, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
 	if err == nil {
