@@ -163,6 +163,8 @@ func wait(cs []*change) {
 	for _, c := range cs {
 		c.in.waiters.Add(1)
 		c.in.hurry()
+	}
+	for _, c := range cs {
 		<-c.done
 		c.in.waiters.Add(-1)
 	}
@@ -272,6 +274,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 // push puts a change into an inode's queue. mu is held.
 func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
+	b.noteContent(c)
 	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
 		in.hurry() // no more can join it
 	}
@@ -327,6 +330,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		}
 		for _, c := range made {
 			in.bytes -= c.bytes
+			b.contentSent(c)
 		}
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed

@@ -217,6 +217,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
+	b.awaitContent()
 	at := b.now()
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {
@@ -244,7 +245,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	}
 	later := *q
 	later.GFID = q.Was.GFID // if a change before failed, another file may have the name
-	c := &change{dones: []func(error){done}, always: true}
+	c := &change{dones: []func(error){done}, always: true, before: slices.Clone(b.content)}
 	c.make = func(context.Context) (*fop.Iatt, error) {
 		return b.together(c.in, &pending{remove: &later})
 	}
@@ -343,6 +344,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 		}
 		return &r.Iatt, nil
 	}}
+	c.before = slices.Clone(b.content)
 	b.clock++
 	in := b.get(q.Was.GFID)
 	in.early, in.touched = false, b.clock

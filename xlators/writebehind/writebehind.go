@@ -17,6 +17,7 @@
 //
 //   - The changes of an inode that the bricks lack are in its queue. The first is being made.
 //   - A fop that sees or changes the inode otherwise waits until the queue is empty.
+//   - No unlink, rename or truncation overtakes the content of any file (order.go).
 //   - While changes may be answered early, inode.iatt has the attributes as programs know them.
 //
 // Lock order: writeBehind.mu is not held across calls to the child.
@@ -53,6 +54,7 @@ type writeBehind struct {
 	forgotten map[fop.GFID]uint64
 	inodes    map[fop.GFID]*inode     // guarded by mu; those about which something is known, or unsent
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
+	content   []*change               // guarded by mu: of all queues, those that hasContent, oldest first
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
 	uncovered   map[fop.GFID][]*change
@@ -198,6 +200,7 @@ func onInode[Q any](ctx context.Context, b *writeBehind, q Q, g fop.GFID, do fun
 }
 
 func (b *writeBehind) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	b.awaitContent()
 	return onInode(ctx, b, q, q.GFID, b.Child.Truncate)
 }
 
@@ -249,6 +252,9 @@ func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 
 // Open implements xlator.Xlator.
 func (b *writeBehind) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	if q.Flags&syscall.O_TRUNC != 0 {
+		b.awaitContent()
+	}
 	b.await(q.GFID)
 	r, err := b.Child.Open(ctx, q)
 	if err != nil {
