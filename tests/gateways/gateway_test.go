@@ -95,6 +95,6 @@ func (g *gateway) stop() {
 // server that waits for the mount would never end, if the mount's process has told the kernel to drop the very page.
 func (g *gateway) kill() {
 	g.try(fmt.Sprintf("ip -n %s link set eth0 down; ip netns pids %[1]s | xargs -r kill -9;"+
-		" mkdir -p %s/ctl && mount -t fusectl none %[2]s/ctl && echo 1 >%[2]s/ctl/%s/abort; umount -l %[2]s/ctl %s",
+		" mkdir -p %s/ctl && mount -t fusectl none %[2]s/ctl && echo 1 >%[2]s/ctl/%s/abort; umount -l %[2]s/ctl %[4]s",
 		g.name, g.dir, g.connection, g.vol))
 }
