@@ -169,7 +169,7 @@ type unlinkTarget struct {
 	notLast bool
 	// leftover: no quorum has the name. It is removed all the same, or the healer could bring it back.
 	leftover bool
-	file     fop.GFID // the inode, if it is a file that may have no other name
+	file     fop.GFID // the inode, if it is no directory, and may have no other name
 }
 
 // findTarget finds out, before a name under the lease l is taken away, which inode that would take away where.
@@ -213,7 +213,7 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 		return target, err
 	}
 	inode := answers.Of(right.Lowest()).Iatt
-	if inode.Type == fop.TypeReg {
+	if !inode.IsDir() {
 		target.file = inode.GFID
 	}
 	lastName, otherNames = lastName&right, otherNames&right

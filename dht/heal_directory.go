@@ -299,6 +299,7 @@ func (d *distribute) moveCopy(ctx context.Context, q *fop.LookupReq, op operatio
 	}
 	back := &fop.RenameReq{Req: ownRequest(&q.Req), OldParent: from.Parent, OldName: from.Name, NewParent: q.Parent,
 		NewName: q.Name, Flags: fop.RenameNoReplace}
+	replaced := ""
 	if hashed == i {
 		if taken != nil { // makeReplaced needs the place
 			here := fop.Link{Parent: q.Parent, Name: q.Name}
@@ -307,16 +308,16 @@ func (d *distribute) moveCopy(ctx context.Context, q *fop.LookupReq, op operatio
 			}
 			taken = nil
 		}
-		exchange, err := d.makeReplaced(ctx, q, there, i, g)
-		if err != nil {
+		if replaced, err = d.makeReplaced(ctx, q, there, i, g); err != nil {
 			return err
-		} else if exchange {
-			back.Flags = fop.RenameExchange
 		}
 	}
-	if taken != nil {
+	switch {
+	case replaced != "":
+		err = d.exchangeCopies(ctx, back, i, replaced)
+	case taken != nil:
 		err = d.replaceCopy(ctx, back, i, taken)
-	} else {
+	default:
 		_, err = d.subs[i].Rename(ctx, back)
 	}
 	if err == nil && hashed >= 0 {
@@ -325,10 +326,26 @@ func (d *distribute) moveCopy(ctx context.Context, q *fop.LookupReq, op operatio
 	return err
 }
 
+// exchangeCopies does the rename q on subvolume i. The copy that makeReplaced has made takes the place that is left.
+func (d *distribute) exchangeCopies(ctx context.Context, q *fop.RenameReq, i int, replaced string) error {
+	exchange, rest := *q, *q
+	exchange.NewName, exchange.Flags = replaced, fop.RenameExchange
+	if _, err := d.subs[i].Rename(ctx, &exchange); err != nil || replaced == q.NewName {
+		return err
+	}
+	rest.OldParent, rest.OldName = q.NewParent, replaced
+	_, err := d.subs[i].Rename(ctx, &rest)
+	return err
+}
+
 // makeReplaced looks for the directory that was in the place there before g took it, by a rename that was cut short. On
-// subvolume i, to which the name belongs, it would seem to be gone as soon as g leaves. So its copy is made in the
-// place q, and can be exchanged with g in one step (seed 7831 of the distributed simulation).
-func (d *distribute) makeReplaced(ctx context.Context, q, there *fop.LookupReq, i int, g fop.GFID) (made bool,
+// subvolume i, to which the name belongs, it would seem to be gone as soon as g leaves. So its copy is made in q's
+// directory, and can be exchanged with g in one step (seed 7831 of the distributed simulation). It returns the copy's
+// name; "": none was made.
+//
+// A copy that is left there would be taken for a directory of that name: so the name is a hidden one (rebalanced, seed
+// 11002818). Exception: q's name belongs to i, too. With a hidden name there, g would seem to be gone.
+func (d *distribute) makeReplaced(ctx context.Context, q, there *fop.LookupReq, i int, g fop.GFID) (name string,
 	err error) {
 	var away error
 	for _, a := range d.lookupOn(ctx, there) {
@@ -341,14 +358,18 @@ func (d *distribute) makeReplaced(ctx context.Context, q, there *fop.LookupReq, 
 		r := &a.Reply.Iatt
 		own := ownRequest(&q.Req)
 		own.Caller.UID, own.Caller.GID, own.Caller.Time = r.UID, r.GID, earliest(r.Atime, r.Mtime, r.Ctime)
-		_, err := d.subs[i].Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: q.Parent, Name: q.Name, GFID: r.GFID,
+		name = q.Name
+		if hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name); err == nil && hashed != i {
+			name = hiddenName(fop.NewGFID())
+		}
+		_, err := d.subs[i].Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: q.Parent, Name: name, GFID: r.GFID,
 			Mode: r.Mode})
 		if fop.Errno(err) == syscall.EEXIST { // its copy has another name there
-			return false, nil
+			return "", nil
 		}
-		return err == nil, err
+		return name, err
 	}
-	return false, away
+	return "", away
 }
 
 // refillPlace makes the copies of the directory that was in a place before directory g came there, by a rename that was

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -196,7 +197,7 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 	if err != nil {
 		return nil, err
 	}
-	if hashed >= 0 && !op.hasLocked(q) {
+	if !op.hasLocked(q) {
 		if err := d.lookAgain(ctx, q, op, hashed); !fop.IsGone(err) {
 			return nil, err
 		}
@@ -264,11 +265,19 @@ func (d *distribute) findLed(ctx context.Context, q *fop.LookupReq, linktos []in
 
 // lookAgain looks on the hashed subvolume for a name that no subvolume had. A file that migrates there may have come
 // after that one was asked, and have left its old subvolume before that one was. EREMCHG: so it was.
+//
+// While it is not known which is the hashed one, the file may have come to any (rebalanced replica 3, seed 11003982).
 func (d *distribute) lookAgain(ctx context.Context, q *fop.LookupReq, op operation, hashed int) error {
-	again := *q
-	if !op.refused {
-		again.Hash = d.hashOf(q.Name)
+	if hashed < 0 || op.refused {
+		for _, a := range d.lookupOn(ctx, q) {
+			if !fop.IsGone(a.Err) && fop.Errno(a.Err) != syscall.ENODATA {
+				return cmp.Or[error](a.Err, syscall.EREMCHG)
+			}
+		}
+		return syscall.ENOENT
 	}
+	again := *q
+	again.Hash = d.hashOf(q.Name)
 	_, err := d.lookupAt(ctx, hashed, &again)
 	if err == nil {
 		return syscall.EREMCHG

@@ -1,8 +1,10 @@
 package dht
 
 import (
+	"sync"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -40,5 +42,30 @@ func TestMarksGo(t *testing.T) {
 	look(t, m, fop.RootGFID, "dir")
 	if n := behind(); n != 0 {
 		t.Errorf("%d copies still note it", n)
+	}
+}
+
+// A program's chmod is not undone by a client that clears marks of a migration at that moment.
+func TestClearedMarksKeepTheMode(t *testing.T) {
+	subs := newSubs(t, 3)
+	program, m, g := newDHT(t, subs), newMortal(t, subs, 7, 1000), fop.NewGFID()
+	make1(t, program, fop.RootGFID, "f", g, false)
+	chmod := sync.OnceFunc(func() {
+		if _, err := program.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode,
+			Mode: 0o600}); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, l := range m.links {
+		l.SetRule(func(op fop.Fop, _ any) faults.Action {
+			if op == fop.OpSetattr || op == fop.OpRemovexattr {
+				chmod()
+			}
+			return faults.Action{}
+		})
+	}
+	m.clearMarks(ctx, g)
+	if r, err := program.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil || r.Iatt.Mode != 0o600 {
+		t.Errorf("after chmod 600 the file is %+v, %v", r, err)
 	}
 }

@@ -57,11 +57,18 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 }
 
 // namesThere returns the names that the old subvolume has for the file. A replica may know others, which the file had
-// once.
+// once. After a rename that was cut short, each may know another one. Left behind, that name would be lost: so they
+// agree first (rebalanced replica 3, seed 11003097).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
 	sub := m.d.subs[m.from]
 	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {
-		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
+		r, err := sub.Lookup(ctx, look)
+		if fop.IsUndecided(err) {
+			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent); err == nil {
+				r, err = sub.Lookup(ctx, look)
+			}
+		}
 		if err == nil && r.Iatt.GFID == m.gfid {
 			links = append(links, l)
 		} else if err != nil && !fop.IsGone(err) {

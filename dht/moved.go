@@ -142,7 +142,8 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 	if _, link := d.linkto(r); link {
 		return
 	}
-	m := &migration{d: d, own: own, gfid: g, from: c.cached, file: r.Iatt, modeNoted: r.Iatt.Type == fop.TypeReg}
+	// Programs are not kept out here, and may be changing the mode: so that stays (rebalanced replica 3, seed 11004375).
+	m := &migration{d: d, own: own, gfid: g, from: c.cached}
 	if err := m.undo(ctx); err != nil {
 		m.warnMarked(err)
 	}

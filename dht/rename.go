@@ -81,8 +81,9 @@ func (d *distribute) wasRenamed(ctx context.Context, q *fop.RenameReq, g fop.GFI
 
 // An earlierTry is what is known of earlier tries of a rename.
 type earlierTry struct {
-	begun fop.GFID   // a file that has been renamed, or may have been
-	files []fop.GFID // what had the names
+	begun   fop.GFID   // a file that has been renamed, or may have been
+	decided bool       // it surely got the new name
+	files   []fop.GFID // what had the names
 }
 
 // renameOnce is one try.
@@ -122,12 +123,14 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 	if !before.begun.IsZero() && before.begun != src.Iatt.GFID {
 		return nil, syscall.ENOENT // wasRenamed answers
 	}
-	op.renaming = src.Iatt.GFID
+	if !before.decided { // else the lookup finishes what the earlier try has begun
+		op.renaming = src.Iatt.GFID
+	}
 	dst, err := d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, op)
 	if err != nil && fop.Errno(err) != syscall.ENOENT {
 		return nil, err
 	}
-	if err := renameAllowed(q, src, dst); err != nil {
+	if err := renameAllowed(q, src, dst); err != nil && !before.decided {
 		return nil, err
 	}
 	before.files = []fop.GFID{src.Iatt.GFID}
@@ -146,10 +149,10 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 		return r, err
 	}
 	m := &move{d: d, q: q, locks: locks, src: src, dst: dst, oldHashed: oldHashed, newHashed: newHashed,
-		resumed: before.begun == src.Iatt.GFID}
+		resumed: before.begun == src.Iatt.GFID, decided: before.decided}
 	r, err := m.run(ctx)
 	if err != nil && m.begun {
-		before.begun = src.Iatt.GFID
+		before.begun, before.decided = src.Iatt.GFID, m.decided
 	}
 	return r, err
 }

@@ -26,6 +26,8 @@ type move struct {
 	data, replaced       int              // the subvolumes with the data of both files; -1: there is none
 	// resumed: an earlier try has given the file its new name, or may have. begun: this one has.
 	resumed, begun bool
+	// decided: the decisive request of this try, or of an earlier one, has succeeded.
+	decided bool
 }
 
 func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
@@ -36,6 +38,11 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	var err error
 	if m.data, err = d.dataOf(ctx, &q.Req, src.Iatt.GFID); err != nil {
 		return nil, err
+	}
+	// Another client may have removed the new name since. Renamed again, the file would be back (distributed replica 3,
+	// seed 11016145).
+	if m.decided {
+		return m.dropOldName(ctx)
 	}
 	m.replaced = -1
 	if dst != nil {
@@ -102,7 +109,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 }
 
 // dropOldName ends a rename that an earlier try has left with both names. To a new one they look like two names of one
-// file, and the old one would stay (rebalanced replica 3, seed 63937).
+// file, and the old one would stay (rebalanced replica 3, seed 63937). EIO: it is the last name by now, and stays.
 func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 	d, q, g := m.d, m.q, m.src.Iatt.GFID
 	r := &fop.RenameReply{Iatt: m.src.Iatt}
@@ -110,6 +117,8 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 		NotLast: true})
 	if err == nil {
 		r.Iatt = u.Iatt
+	} else if fop.Errno(err) == syscall.EBUSY {
+		return nil, syscall.EIO
 	} else if !fop.IsGone(err) {
 		return nil, err
 	}
@@ -198,6 +207,7 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 	// While the linkto file is there, a lookup may finish the rename, whatever is answered here (seeds 11446, 85123).
 	m.begun = true
 	if err := m.checkLocked(ctx); err != nil {
+		m.decided = true
 		return nil, err
 	}
 	q.Flags = 0
@@ -233,6 +243,7 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 	if err := d.replaceWithLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, true); err != nil {
 		return nil, err // the hidden name stays, as the linkto file may be there
 	}
+	m.decided = true
 	r, err := d.subs[m.data].Rename(ctx, &fop.RenameReq{Req: q.Req, OldParent: q.NewParent, OldName: temp,
 		NewParent: q.NewParent, NewName: q.NewName})
 	if fop.IsGone(err) { // a client that finished another rename of the file has removed the hidden name (seed 30041)
