@@ -192,7 +192,7 @@ func TestAlternate(t *testing.T) {
 				t.Errorf("seed %d: there are\n%s, want\n%s, after\n%s", seed, got, want, strings.Join(said, "\n"))
 			}
 			m.Close()
-			s.checkEqual()
+			s.checkEqual(0)
 		})
 		if t.Failed() || *seedFlag >= 0 {
 			return

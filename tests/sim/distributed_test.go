@@ -44,16 +44,20 @@ func (s *sim) finishDistributed() {
 	}
 	c := s.connect(900)
 	s.checkView(c)
-	if !s.hasFailed() && s.conf.replicas() == 1 { // else bricks may not be healed
+	if !s.hasFailed() && s.conf.replicas() == 1 { // else the bricks are healed first
 		s.checkParts(c)
 	}
 	time.Sleep(5 * time.Second)
 	c.Close()
 	s.checkLocks()
+	if !s.hasFailed() && s.quorum() {
+		s.heal()
+	}
 }
 
 // checkParts walks through the tree that a client sees. Of each directory every brick must have a copy, with ranges
 // that tile; of each file one brick its content, and the one that the name belongs to a linkto file if that is another.
+// Of a replica set, which is healed, the first brick stands for all.
 func (s *sim) checkParts(c *client) {
 	todo := []fop.GFID{fop.RootGFID}
 	for len(todo) > 0 && !s.hasFailed() {
@@ -64,15 +68,16 @@ func (s *sim) checkParts(c *client) {
 			s.fail("at the end, listing %s: %v", short(d), err)
 			return
 		}
-		lay := make(layout.Layout, len(s.bricks))
-		for i := range s.bricks {
+		lay := make(layout.Layout, s.conf.sets)
+		for set := range lay {
+			i := set * s.conf.replicas()
 			cp := s.copyOf(i, d)
 			if cp == nil {
 				s.show(d)
 				s.fail("at the end, brick %d lacks the directory %s", i, short(d))
 				return
 			}
-			lay[i] = s.layoutOn(i, d)
+			lay[set] = s.layoutOn(i, d)
 		}
 		if !lay.Whole() {
 			s.fail("at the end, the layout of %s has holes: %v", short(d), lay)
@@ -108,7 +113,7 @@ func (s *sim) layoutOn(i int, d fop.GFID) layout.Entry {
 // checkPart checks that one brick has a file's content.
 func (s *sim) checkPart(g fop.GFID) {
 	var with []int
-	for i := range s.bricks {
+	for i := 0; i < len(s.bricks); i += s.conf.replicas() {
 		if c := s.copyOf(i, g); c != nil && (c.iatt.Mode&07777 != syscall.S_ISVTX || !s.isLinkto(i, g)) {
 			with = append(with, i)
 		}

@@ -75,7 +75,7 @@ func earlyScriptOn(t *testing.T, kind string, f func(s *sim, writer, reader *cli
 		writer.Close()
 		reader.Close()
 		if !c.distributed() {
-			s.checkEqual()
+			s.checkEqual(0)
 		}
 	})
 }

@@ -56,16 +56,17 @@ func (s *sim) checkLocks() {
 	}
 	r := fop.Req{Caller: &fop.Caller{Client: 9999}}
 	for i, b := range s.bricks {
+		domain := fmt.Sprint("v-replicate-", i/s.conf.replicas())
 		for _, g := range gfids {
 			for _, cmd := range []fop.LockCmd{fop.LockTry, fop.LockUnlock} {
-				if _, err := b.Inodelk(ctx, &fop.InodelkReq{Req: r, GFID: g, Domain: "v-replicate-0", Owner: 1,
+				if _, err := b.Inodelk(ctx, &fop.InodelkReq{Req: r, GFID: g, Domain: domain, Owner: 1,
 					Cmd: cmd, Type: fop.LkWrite}); err != nil {
 					s.fail("somebody still holds the inodelk of %s on brick %d: %v", short(g), i, err)
 					break
 				}
 			}
 			for _, cmd := range []fop.LockCmd{fop.LockTry, fop.LockUnlock} {
-				if _, err := b.Entrylk(ctx, &fop.EntrylkReq{Req: r, GFID: g, Domain: "v-replicate-0", Owner: 1,
+				if _, err := b.Entrylk(ctx, &fop.EntrylkReq{Req: r, GFID: g, Domain: domain, Owner: 1,
 					Cmd: cmd}); err != nil {
 					s.fail("somebody still holds an entrylk of %s on brick %d: %v", short(g), i, err)
 					break

@@ -39,19 +39,23 @@ func (s *sim) healing(h *heal.Healer, stop <-chan struct{}, rng *rand.Rand) {
 // shortFile is the size of a file up to which healing does not ask which bytes were missed.
 const shortFile = 8
 
-// healer connects a healer to all bricks.
-func (s *sim) healer(id uint64) *heal.Healer {
-	cfg := heal.Config{Name: "v-replicate-0", Arbiter: -1, Short: shortFile, Log: s.logger("healer"),
-		Quorum: changelog.Quorum{N: len(s.bricks)}}
-	if len(s.bricks) > 2 {
+// healer connects a healer to all bricks of a volume of one set.
+func (s *sim) healer(id uint64) *heal.Healer { return s.healerOf(0, id) }
+
+// healerOf connects a healer to the bricks of a set.
+func (s *sim) healerOf(set int, id uint64) *heal.Healer {
+	n := s.conf.replicas()
+	cfg := heal.Config{Name: fmt.Sprint("v-replicate-", set), Arbiter: -1, Short: shortFile, Log: s.logger("healer"),
+		Quorum: changelog.Quorum{N: n}}
+	if s.quorum() {
 		cfg.Quorum.Type = changelog.QuorumAuto
 	}
 	if s.conf.arbiter {
 		cfg.Arbiter = len(s.bricks) - 1
 	}
 	var subs []xlator.Xlator
-	for i, b := range s.bricks {
-		l := s.newLink(fmt.Sprint("link healer-b", i), b, id)
+	for i := set * n; i < (set+1)*n; i++ {
+		l := s.newLink(fmt.Sprint("link healer-b", i), s.bricks[i], id)
 		switch id {
 		case 948:
 			s.clinks = append(s.clinks, l)
@@ -68,7 +72,7 @@ func (s *sim) healer(id uint64) *heal.Healer {
 // pending returns what the bricks' indices list.
 func (s *sim) pending(h *heal.Healer) []fop.GFID {
 	seen := map[fop.GFID]bool{}
-	for i := range s.bricks {
+	for i := range s.conf.replicas() {
 		err := h.Pending(ctx, i, func(g fop.GFID) error {
 			seen[g] = true
 			return nil
@@ -88,7 +92,28 @@ func (s *sim) pending(h *heal.Healer) []fop.GFID {
 // heal heals until nothing is pending; then all bricks must be equal, and all that was
 // acknowledged must be there.
 func (s *sim) heal() {
-	h := s.healer(950)
+	for set := range max(s.conf.sets, 1) {
+		s.healSet(set)
+	}
+	s.checkLocks()
+	if !s.conf.distributed() {
+		s.checkBricks()
+	}
+	if s.hasFailed() {
+		return
+	}
+	c := s.connect(901)
+	s.checkView(c)
+	if s.conf.distributed() {
+		s.checkParts(c)
+	}
+	time.Sleep(5 * time.Second)
+	c.Close()
+}
+
+// healSet heals one set, and compares its bricks.
+func (s *sim) healSet(set int) {
+	h := s.healerOf(set, 950)
 	rounds := 40
 	for r := range rounds {
 		gs := s.pending(h)
@@ -112,20 +137,12 @@ func (s *sim) heal() {
 		}
 		time.Sleep(time.Second)
 	}
-	s.checkLocks()
-	s.checkEqual()
-	s.checkBricks()
-	if s.hasFailed() {
-		return
-	}
-	c := s.connect(901)
-	s.checkView(c)
-	time.Sleep(5 * time.Second)
-	c.Close()
+	s.checkEqual(set)
 }
 
-// checkEqual compares all bricks, name by name.
-func (s *sim) checkEqual() {
+// checkEqual compares the bricks of a set, name by name.
+func (s *sim) checkEqual(set int) {
+	from, to := set*s.conf.replicas(), (set+1)*s.conf.replicas()
 	todo := []fop.GFID{fop.RootGFID}
 	seen := map[fop.GFID]bool{}
 	for len(todo) > 0 {
@@ -134,8 +151,8 @@ func (s *sim) checkEqual() {
 			continue
 		}
 		seen[g] = true
-		first := s.copyOf(0, g)
-		for i := range s.bricks {
+		first := s.copyOf(from, g)
+		for i := from; i < to; i++ {
 			c := s.copyOf(i, g)
 			if c == nil || first == nil {
 				s.show(g)
@@ -151,8 +168,8 @@ func (s *sim) checkEqual() {
 			todo = append(todo, h)
 		}
 	}
-	for i, b := range s.bricks {
-		for _, g := range b.journal.all() {
+	for i := from; i < to; i++ {
+		for _, g := range s.bricks[i].journal.all() {
 			if !seen[g] {
 				s.show(g)
 				s.fail("after healing, brick %d keeps %s, which has no name", i, short(g))

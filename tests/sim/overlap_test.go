@@ -50,7 +50,7 @@ func TestBrickLostBeforeOthersAreHealed(t *testing.T) {
 					t.Errorf("after healing there are\n%s, want\n%s", got, want)
 				}
 				m.Close()
-				s.checkEqual()
+				s.checkEqual(0)
 			})
 		})
 	}
@@ -112,7 +112,7 @@ func TestOneAfterAnother(t *testing.T) {
 					t.Errorf("after healing there are\n%s, want\n%s", got, want)
 				}
 				m.Close()
-				s.checkEqual()
+				s.checkEqual(0)
 			})
 			if t.Failed() || *seedFlag >= 0 {
 				return

@@ -95,7 +95,7 @@ type campaign struct {
 
 func newCampaign(t *testing.T, c config) *campaign {
 	n := &campaign{t: t, conf: c, start: time.Now(), seeds: slices.Concat(regressions[c.name],
-		laterRegressions[c.name])}
+		laterRegressions[c.name], latestRegressions[c.name])}
 	for i := range *runsFlag {
 		n.seeds = append(n.seeds, *fromFlag+i)
 	}

@@ -47,7 +47,7 @@ var regressions = map[string][]int64{
 	"distributed replica 3": {2045, 2453, 2820, 2858, 2993, 3006, 3051, 3228, 3355, 3546, 3662, 3916},
 }
 
-// laterRegressions are seeds that found a bug with all that is simulated.
+// laterRegressions are seeds that found a bug before distributed volumes had heal daemons, and run without these.
 var laterRegressions = map[string][]int64{
 	"replica 2":   {60000022},
 	"replica 3":   {123, 190949, 1003299},
@@ -64,6 +64,9 @@ var laterRegressions = map[string][]int64{
 		82204, 83085, 83246, 83530, 84559, 85123, 85339, 86371, 86537, 87131, 201635, 7102100,
 		11003097, 11003302, 11003982, 11004375},
 }
+
+// latestRegressions are seeds that found a bug with all that is simulated.
+var latestRegressions = map[string][]int64{}
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
 type config struct {
@@ -272,12 +275,14 @@ func (s *sim) run() {
 		n.prey = []int{0, 1, 2}
 	}
 	s.spared = s.quorum() && len(n.prey) == 1
-	var meanwhile *heal.Healer
+	var meanwhile []*heal.Healer // by set
 	hrng := rand.New(rand.NewPCG(uint64(s.seed), 3))
-	if !s.conf.distributed() {
-		if hrng.IntN(2) == 0 {
-			meanwhile = s.healer(949)
+	if s.hasHealers() && hrng.IntN(2) == 0 {
+		for set := range max(s.conf.sets, 1) {
+			meanwhile = append(meanwhile, s.healerOf(set, 949))
 		}
+	}
+	if !s.conf.distributed() {
 		s.confirmer = s.healer(948)
 	}
 	var trouble, work sync.WaitGroup
@@ -296,8 +301,12 @@ func (s *sim) run() {
 	for _, o := range s.sharers {
 		work.Go(o.run)
 	}
-	if meanwhile != nil {
-		trouble.Go(func() { s.healing(meanwhile, n.stop, hrng) })
+	for set, h := range meanwhile {
+		own := hrng
+		if set > 0 {
+			own = rand.New(rand.NewPCG(uint64(s.seed), uint64(200+set)))
+		}
+		trouble.Go(func() { s.healing(h, n.stop, own) })
 	}
 	time.Sleep(length)
 	close(n.stop)
@@ -310,6 +319,11 @@ func (s *sim) run() {
 		l.misbehave(nil)
 	}
 	s.finish()
+}
+
+// hasHealers reports whether heal daemons may work while clients do.
+func (s *sim) hasHealers() bool {
+	return !s.conf.distributed() || s.quorum() && s.more && !slices.Contains(laterRegressions[s.conf.name], s.seed)
 }
 
 // prepare makes the shared directories while all is well.

@@ -161,7 +161,7 @@ func TestTurns(t *testing.T) {
 					t.Errorf("after healing there are\n%s, want\n%s", got, c.want)
 				}
 				m.Close()
-				s.checkEqual()
+				s.checkEqual(0)
 			})
 		})
 	}
@@ -191,6 +191,6 @@ func TestApart(t *testing.T) {
 		}
 		a.Close()
 		b.Close()
-		s.checkEqual()
+		s.checkEqual(0)
 	})
 }
