@@ -274,7 +274,8 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 		return true
 	}
 	deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: n.h.blameOfNew(i, c.typ()).Bytes()}}
-	if n.dir.held.addMarks(ctx, n.decision.GFID, good, deltas) != nil {
+	if n.dir.held.addMarks(ctx, n.decision.GFID, good, deltas) != nil ||
+		n.dir.held.addMarks(ctx, n.decision.GFID, changelog.Of(i), deltas) != nil { // as in blameForNames
 		n.dir.postpone("a mark could not be stored")
 		return false
 	}

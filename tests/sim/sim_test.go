@@ -66,7 +66,9 @@ var laterRegressions = map[string][]int64{
 }
 
 // latestRegressions are seeds that found a bug with all that is simulated.
-var latestRegressions = map[string][]int64{}
+var latestRegressions = map[string][]int64{
+	"rebalanced replica 3": {13003983},
+}
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
 type config struct {
