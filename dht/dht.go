@@ -39,6 +39,7 @@ type distribute struct {
 	stays  []bool
 	owners atomic.Uint64
 	files  atomic.Uint64 // how many files were opened: numbers them
+	opened openFiles
 	locks  programLocks
 
 	inodes   inodeTable

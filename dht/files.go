@@ -55,6 +55,8 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 		sub, h := d.atHashed(lay, q.Req, q.Name)
 		if data, known := d.takePlace(q.GFID); !known || data != sub {
 			sub = -1
+		} else {
+			d.keepOpen(ctx, sub, q.GFID)
 		}
 		b.add(sub, fop.With(q, h))
 	}

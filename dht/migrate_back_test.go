@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 
@@ -14,18 +15,7 @@ import (
 // TestMigrateToAndFro: a program has a file open, and does nothing while that leaves its subvolume and comes back. What
 // it writes then is in the file. The bricks are on disk: those in memory find open files by their GFIDs.
 func TestMigrateToAndFro(t *testing.T) {
-	var subs []xlator.Xlator
-	for range 3 {
-		m, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{m})
-		if err != nil {
-			t.Fatal(err)
-		}
-		subs = append(subs, guard.Over(l))
-	}
+	subs := subsOnDisk(t)
 	a, b := newDHT(t, subs), newDHT(t, subs)
 	dir := dirs(t, a, fop.RootGFID, "dir")
 	name, g, f := fileOn(t, a, dir, 0, "f", 0)
@@ -55,4 +45,56 @@ func TestMigrateToAndFro(t *testing.T) {
 	if got := content(t, open(t, a, g)); got != "content" {
 		t.Errorf("the file has %q", got)
 	}
+}
+
+// TestRemovedAfterMigration: a program has a file open, and does nothing while that migrates. It takes the file's name
+// away, and can read it still.
+func TestRemovedAfterMigration(t *testing.T) {
+	for how, remove := range map[string]func(d *distribute, q *fop.UnlinkReq) error{
+		"unlink": func(d *distribute, q *fop.UnlinkReq) error {
+			_, err := d.Unlink(ctx, q)
+			return err
+		},
+		"with others": func(d *distribute, q *fop.UnlinkReq) error {
+			return d.RemoveFiles(ctx, []*fop.UnlinkReq{q})[0].Err
+		},
+		"rename": func(d *distribute, q *fop.UnlinkReq) error { return move1(d, q.Parent, "other", q.Name) },
+	} {
+		t.Run(how, func(t *testing.T) {
+			d := newDHT(t, subsOnDisk(t))
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			make1(t, d, dir, "other", fop.NewGFID(), false)
+			old, g, f := fileOn(t, d, dir, 0, "f", 0)
+			defer f.Close()
+			name := nameOn(d, dir, 1, "g")
+			if err := errors.Join(write(f, 0, "content"), move1(d, dir, old, name)); err != nil {
+				t.Fatal(err)
+			}
+			if moved, _, err := d.Migrate(ctx, dir, name); !moved || err != nil {
+				t.Fatal(moved, err)
+			}
+			if err := remove(d, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name, GFID: g}); err != nil {
+				t.Fatal(err)
+			}
+			if got := content(t, f); got != "content" {
+				t.Errorf("the file has %q", got)
+			}
+		})
+	}
+}
+
+func subsOnDisk(t *testing.T) []xlator.Xlator {
+	var subs []xlator.Xlator
+	for range 3 {
+		m, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{m})
+		if err != nil {
+			t.Fatal(err)
+		}
+		subs = append(subs, guard.Over(l))
+	}
+	return subs
 }

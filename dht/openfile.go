@@ -22,9 +22,10 @@ type openFile struct {
 	following chan struct{}
 
 	mu     sync.Mutex
-	at     *openAt // guarded by mu
-	locked bool    // guarded by mu: a program took a lock through it
-	closed bool    // guarded by mu
+	at     *openAt     // guarded by mu
+	kept   xlator.File // guarded by mu; see keepOpen
+	locked bool        // guarded by mu: a program took a lock through it
+	closed bool        // guarded by mu
 }
 
 // openAt is a file open on one subvolume. It is closed when no fop uses it any more.
@@ -38,8 +39,10 @@ var _ xlator.File = (*openFile)(nil)
 
 func (d *distribute) newOpenFile(f xlator.File, sub int, g fop.GFID, flags uint32) *openFile {
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
-	return &openFile{d: d, gfid: g, number: d.files.Add(1), flags: flags, following: make(chan struct{}, 1),
+	open := &openFile{d: d, gfid: g, number: d.files.Add(1), flags: flags, following: make(chan struct{}, 1),
 		at: &openAt{File: f, sub: sub, uses: 1}}
+	d.opened.add(open)
+	return open
 }
 
 // Open opens a file on its subvolume.
@@ -289,10 +292,14 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 
 // Close closes the file where it is.
 func (f *openFile) Close() error {
+	f.d.opened.forget(f)
 	f.mu.Lock()
 	f.closed = true
-	at, locked := f.at, f.locked
+	at, kept, locked := f.at, f.kept, f.locked
 	f.mu.Unlock()
+	if kept != nil {
+		kept.Close()
+	}
 	f.release(at)
 	if locked {
 		f.d.locks.forget(f)

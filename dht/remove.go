@@ -77,6 +77,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	if err := d.dropOldLinktos(ctx, &q.Req, q.Parent, q.Name, g, hashed, cached); err != nil {
 		return nil, err
 	}
+	d.keepOpen(ctx, cached, g)
 	u.files = []fop.GFID{g}
 	qq := *q
 	qq.GFID, qq.Still = g, still

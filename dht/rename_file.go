@@ -56,6 +56,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 		if m.replaced, err = d.dataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 			return nil, err
 		}
+		d.keepOpen(ctx, m.replaced, dst.Iatt.GFID)
 	}
 
 	if err := d.dropOldLinktos(ctx, &q.Req, q.OldParent, q.OldName, src.Iatt.GFID, m.oldHashed, m.data); err != nil {
