@@ -35,7 +35,7 @@ type dir struct {
 
 func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	d := &dir{r: r, gfid: q.GFID, given: map[string]uint64{}}
-	a, err := read.From(ctx, r.reader, q.GFID, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
+	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
 		a, err := r.group.Children[i].Opendir(ctx, q)
 		if err == nil {
 			d.child, d.d = i, a.Dir
@@ -193,7 +193,7 @@ func (d *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 
 // reopen goes on at another good copy, which is not one of bad.
 func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
-	_, err := read.From(ctx, d.r.reader, d.gfid, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
+	_, err := read.From(ctx, d.r.reader, q, d.gfid, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
 		if bad.Has(i) {
 			return nil, replicas.ErrDown
 		}

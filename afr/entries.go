@@ -258,7 +258,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		r.undoNew(ctx, t, held[0], made)
 		return nil, err
 	}
-	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), t.failed(), t.done)
+	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
+	// copies of the earlier inode were good. So the blame is stored once more (rebalanced replica 3, seed 13006320).
+	missed := t.failed()
+	if by := q.Header().Caller; t.makes != fop.TypeUnknown && by != nil && by.PID < 0 {
+		missed |= t.absent() | differing
+	}
+	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, t.done&^missed)
 	r.allowEarly(held[0].lease, q.Header(), &reply.PostDir)
 	return reply, nil
 }
@@ -320,6 +326,7 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	if err := r.leases.Retire(ctx, q.GFID); err != nil {
 		return nil, err
 	}
+	defer r.leases.Forget(q.GFID) // other copies may be good than of an earlier inode with the GFID
 	return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
 		func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
 }

@@ -23,7 +23,7 @@ func (r *replicate) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, e
 }
 
 func (r *replicate) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
-	return read.From(ctx, r.reader, q.GFID, changelog.Metadata, func(i int) (*fop.ReadlinkReply, error) {
+	return read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Metadata, func(i int) (*fop.ReadlinkReply, error) {
 		return r.group.Children[i].Readlink(ctx, q)
 	})
 }
@@ -40,7 +40,7 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	if fop.IsRealName(q.Name) {
 		class = changelog.Entry
 	}
-	return read.From(ctx, r.reader, q.GFID, class, func(i int) (*fop.GetxattrReply, error) {
+	return read.From(ctx, r.reader, &q.Req, q.GFID, class, func(i int) (*fop.GetxattrReply, error) {
 		return r.group.Children[i].Getxattr(ctx, q)
 	})
 }

@@ -60,6 +60,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 			q.NotLast = target.notLast || q.NotLast
 		}))
 		again := target.notLast && fop.Errno(err) == syscall.EBUSY || // its other names went meanwhile
+			target.notLast && t.targets == 0 && fop.IsDown(err) || // it was just getting one (seed 13023775)
 			target.leftover && fop.IsDown(err) // the bricks that had it do not have it now
 		if !again || tries == 2 {
 			if err == nil {

@@ -58,7 +58,9 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		return nil, syscall.ENOTCONN
 	}
 	r, err := d.find(ctx, q, operation{})
-	if err != nil {
+	if fop.IsFull(err) { // for a repair: the program has not asked for room (rebalanced replica 3, seed 13010049)
+		return nil, syscall.EIO
+	} else if err != nil {
 		return nil, err
 	}
 	r.Xattrs = slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return !slices.Contains(q.Want, x.Name) })

@@ -142,7 +142,7 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 	if _, link := d.linkto(r); link {
 		return
 	}
-	// Programs are not kept out here, and may be changing the mode: so that stays (rebalanced replica 3, seed 11004375).
+	// Programs are not kept out, and may be changing the mode: so it stays (rebalanced replica 3, seed 11004375).
 	m := &migration{d: d, own: own, gfid: g, from: c.cached}
 	if err := m.undo(ctx); err != nil {
 		m.warnMarked(err)
@@ -187,11 +187,30 @@ func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migratin
 		return nil
 	}
 	if err != nil && !fop.IsDown(err) {
+		if d.hasArrived(ctx, m) {
+			return nil
+		}
 		d.log.Warn("a file's migration was cut short, and cannot be ended", "gfid", m.gfid, "subvol", d.names[m.from],
 			"op_errno", fop.Errno(err))
 		return syscall.EIO // whatever the disk says: the program has not asked for a change
 	}
 	return err
+}
+
+// hasArrived reports whether another subvolume has the file, without marks. Then it does not matter what the old one
+// says of its remains (rebalanced replica 3, seed 13021358).
+func (d *distribute) hasArrived(ctx context.Context, m *migrating) bool {
+	for i := range d.except(m.from) {
+		r, err := d.lookupAt(ctx, i, &fop.LookupReq{Req: unnoticed(), GFID: m.gfid, Want: lookupWant})
+		if err != nil {
+			continue
+		}
+		if _, link := d.linkto(r); !link {
+			d.rememberFile(i, r)
+			return true
+		}
+	}
+	return false
 }
 
 // lockMigration locks file g on its old subvolume.

@@ -146,3 +146,14 @@ func (c *copies) oneType() bool {
 	}
 	return true
 }
+
+// ofWrongType returns the copies that have missed a change of attributes, and are of another type than a source.
+func (c *copies) ofWrongType() (wrong set) {
+	d := c.m.Direct(changelog.Metadata)
+	for i := range d.Sinks.Each {
+		if d.Sources != 0 && c.iatt[i].Type != c.iatt[d.Sources.Lowest()].Type {
+			wrong |= changelog.Of(i)
+		}
+	}
+	return wrong
+}

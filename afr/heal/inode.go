@@ -36,8 +36,9 @@ type job struct {
 func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (Outcome, error) {
 	j := &job{h: h, gfid: g, full: full, source: source}
 
-	// 1. The dirty marks of a client that is at work are nothing to heal.
-	if !full && source < 0 && h.inUse(ctx, g) {
+	// 1. The dirty marks of a client that is at work are nothing to heal. A program that waits has seen others, and
+	// that client may go on for ever (rebalanced replica 3, seed 13007570).
+	if !full && source < 0 && !h.Urgent && h.inUse(ctx, g) {
 		return Outcome{Kind: Busy, Why: "a client is at work on it"}, nil
 	}
 
@@ -116,6 +117,7 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		}
 		return false, nil
 	case !c.oneType() && c.madeAnew():
+		h.markParents(ctx, j.gfid, c, c.ofWrongType())
 		j.out.note(Partly, "a copy of another type has to be made anew first")
 		return false, nil
 	case !c.oneType():
@@ -124,7 +126,7 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 	case c.waits() && c.isNameless():
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():
-		h.markParents(ctx, j.gfid, c)
+		h.markParents(ctx, j.gfid, c, c.missing)
 		j.out.note(Partly, "it has to be made on other bricks first")
 		return false, nil
 	}
@@ -174,8 +176,9 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 
 // markParents has directories healed that name an inode which some copies lack, although the directory has no marks.
 // The inode went past the volume, or has another GFID there. The names are then voted on as if they had been missed.
-func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies) {
-	for i := range c.m.Replied.Each {
+// A copy of a wrong type counts as lacking, or it would never be made anew (rebalanced replica 3, seed 13008916).
+func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking set) {
+	for i := range (c.m.Replied &^ lacking).Each {
 		for _, at := range xlator.LinksOn(ctx, h.children[i], caller(), g) {
 			r, err := h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: at.Parent,
 				Name: at.Name})
@@ -183,13 +186,13 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies) {
 				continue // the name has been removed
 			}
 			p := h.lookUnlocked(ctx, at.Parent)
-			holders := p.m.Replied & c.m.Replied
+			holders := p.m.Replied & c.m.Replied &^ lacking
 			if p.broken != "" || p.m.Marked(changelog.Entry) || p.m.Marked(changelog.Data) || !h.Quorum.Met(holders) {
 				continue
 			}
 			q := &fop.XattropReq{Req: fop.Req{Caller: caller()}, GFID: at.Parent, Op: fop.XattropAdd32,
 				EntryCreate: []string{at.Name}}
-			for j := range (c.missing & p.m.Replied).Each {
+			for j := range (lacking & p.m.Replied).Each {
 				q.Deltas = append(q.Deltas, fop.Xattr{Name: h.Keys[j], Value: changelog.One(changelog.Entry).Bytes()})
 			}
 			if len(q.Deltas) == 0 {
@@ -197,7 +200,7 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies) {
 			}
 			h.Log.Error("healing: a name refers to something else on a brick, although nobody is blamed for its "+
 				"directory",
-				"gfid", g, "parent", at.Parent, "name", at.Name, "children", c.missing)
+				"gfid", g, "parent", at.Parent, "name", at.Name, "children", lacking)
 			xlator.Wind(ctx, h.childrenIn(holders), xlator.Xlator.Xattrop, q) // else the next crawl sees it
 		}
 	}

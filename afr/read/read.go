@@ -78,9 +78,9 @@ func (r *Reader) unlessAway(good, asked set) (set, error) {
 	return good, nil
 }
 
-// From does a reading fop on one good copy of g, and on the next if that one fails.
-func From[R any](ctx context.Context, r *Reader, g fop.GFID, class changelog.Class, do func(i int) (R, error)) (R,
-	error) {
+// From does a reading fop on one good copy of g, and on the next if that one fails. q is its header.
+func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
+	do func(i int) (R, error)) (R, error) {
 	var zero R
 	good, err := r.GoodCopies(ctx, g, class)
 	for tries := 0; err != nil; tries++ {
@@ -100,10 +100,8 @@ func From[R any](ctx context.Context, r *Reader, g fop.GFID, class changelog.Cla
 		if good &= r.group.Storing(); good == 0 {
 			return zero, replicas.ErrDown
 		}
-		// A copy that has missed a change of the attributes may not know that the file has moved to another subvolume.
-		// It would answer with old data, or refuse although the file is back.
-		if also, err := r.GoodCopies(ctx, g, changelog.Metadata); err == nil && also&good != 0 {
-			good &= also
+		if good, err = r.unlessMoved(ctx, q, g, good); err != nil {
+			return zero, err
 		}
 	}
 	errs := make([]error, changelog.MaxReplicas)
@@ -124,6 +122,24 @@ func From[R any](ctx context.Context, r *Reader, g fop.GFID, class changelog.Cla
 	return zero, r.group.Explained(replicas.Worst(errs), g, "", errs)
 }
 
+// unlessMoved returns those of the copies with good data that are to be read. A copy that has missed a change of the
+// attributes may not know that the file has moved to another subvolume. It would answer with old data, or refuse
+// although the file is back. If there are only such copies, another one is asked whether the file has moved (rebalanced
+// replica 3, seed 13016797).
+func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data set) (set, error) {
+	meta, err := r.GoodCopies(ctx, g, changelog.Metadata)
+	switch {
+	case err != nil || meta == 0:
+		return data, nil
+	case meta&data != 0:
+		return meta & data, nil
+	}
+	_, err = From(ctx, r, q, g, changelog.Metadata, func(i int) (*fop.StatReply, error) {
+		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
+	})
+	return data, err
+}
+
 // Stat is a lookup by GFID, unless one good copy is known.
 func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
 	if i := r.knownGood(q.GFID); i >= 0 {
@@ -140,7 +156,7 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 		if err != nil {
 			return nil, err
 		}
-		now, err := From(ctx, r, q.GFID, changelog.Metadata, func(i int) (*fop.StatReply, error) {
+		now, err := From(ctx, r, &q.Req, q.GFID, changelog.Metadata, func(i int) (*fop.StatReply, error) {
 			return r.group.Children[i].Stat(ctx, q)
 		})
 		mark := l.Iatt.Type != fop.TypeDir && l.Iatt.Mode&syscall.S_ISVTX != 0

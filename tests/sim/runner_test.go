@@ -25,7 +25,7 @@ var (
 	fromFlag     = flag.Int64("from", 0, "the first seed")
 	progressFlag = flag.Duration("progress", 0, "tell how far it is that often")
 	requestsFlag = flag.Bool("requests", false, "show each request to a brick, too, of -seed that fails")
-	allFlag      = flag.Bool("all", false, "run also the kinds of volume that are known to fail")
+	allFlag      = flag.Bool("all", false, "run new seeds also of the kinds that are known to fail")
 	workerFlag   = flag.Bool("worker", false, "run the seeds that come on the standard input")
 )
 
@@ -36,9 +36,6 @@ const enough = 10
 // of a run, and no run waits for another's garbage.
 func TestReplication(t *testing.T) {
 	for _, c := range configs {
-		if c.unsound && !*allFlag && !*workerFlag && *seedFlag < 0 {
-			continue
-		}
 		t.Run(c.name, func(t *testing.T) {
 			switch {
 			case *workerFlag:
@@ -96,8 +93,13 @@ type campaign struct {
 func newCampaign(t *testing.T, c config) *campaign {
 	n := &campaign{t: t, conf: c, start: time.Now(), seeds: slices.Concat(regressions[c.name],
 		laterRegressions[c.name], latestRegressions[c.name])}
-	for i := range *runsFlag {
-		n.seeds = append(n.seeds, *fromFlag+i)
+	if c.unsound && testing.Short() {
+		n.seeds = nil
+	}
+	if !c.unsound || *allFlag {
+		for i := range *runsFlag {
+			n.seeds = append(n.seeds, *fromFlag+i)
+		}
 	}
 	n.total = len(n.seeds)
 	return n

@@ -67,7 +67,8 @@ var laterRegressions = map[string][]int64{
 
 // latestRegressions are seeds that found a bug with all that is simulated.
 var latestRegressions = map[string][]int64{
-	"rebalanced replica 3": {13003983},
+	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
+		13021358, 13023651, 13023775},
 }
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
@@ -77,7 +78,7 @@ type config struct {
 	arbiter bool
 	sets    int  // 0: one
 	moves   bool // files migrate, and layouts change
-	// unsound: some seeds still find faults (docs/simulation-history.md). It runs with -all.
+	// unsound: some seeds still find faults (docs/simulation-history.md). Without -all only its regressions run.
 	unsound bool
 }
 

@@ -22,6 +22,9 @@ func script(t *testing.T, c config, f func(s *sim)) {
 			s.bricks = append(s.bricks, newBrick(t, c.arbiter && i == c.bricks-1, nil))
 		}
 		s.confirmer = s.healer(948)
+		for set := 1; set < c.sets; set++ { // clinks has one for each brick
+			s.healerOf(set, 948)
+		}
 		f(s)
 		if *requestsFlag {
 			logTrace(t, s.trace)

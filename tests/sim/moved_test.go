@@ -1,0 +1,75 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A file has migrated away. Of the two copies that a client reaches, one has missed that, and the other a write. The
+// program is sent on, and does not read what is left.
+func TestReadOfMovedFile(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "old")
+		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer r.File.Close()
+		time.Sleep(5 * time.Second) // the lease ends
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		blame := func(by, whom int, k changelog.Class) error {
+			key := fmt.Sprint("trusted.afr.v-client-", whom)
+			_, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32,
+				Deltas: []fop.Xattr{{Name: key, Value: changelog.One(k).Bytes()}}})
+			return err
+		}
+		_, err = s.bricks[2].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
+			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}})
+		if err := errors.Join(err, blame(1, 2, changelog.Data), blame(2, 1, changelog.Metadata)); err != nil {
+			s.t.Fatal(err)
+		}
+		c.links[0].hold()
+		if a, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 10)}); !fop.IsMoved(err) {
+			s.t.Errorf("the program reads %+v, %v", a, err)
+		}
+	})
+}
+
+// A file migrates back while the mover lacks a brick, which keeps the earlier inode. A client that has just read that
+// one is called back.
+func TestBlameByNewInode(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g := s.create(c, "f", "old")
+		time.Sleep(5 * time.Second) // the leases end
+		mover.links[1].hold()
+		s.create(mover, "other", "") // the set is not clean from now on
+		var told atomic.Bool
+		c.Watch(func(e xlator.Event) {
+			if e.Kind == xlator.Invalidate && e.GFID == g {
+				told.Store(true)
+			}
+		})
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		_, read := s.read(c, g)
+		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
+		_, made := mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
+			Type: fop.TypeReg, Mode: 0o644})
+		if err := errors.Join(read, removed, made); err != nil || !told.Load() {
+			s.t.Errorf("the client was called back: %v; %v", told.Load(), err)
+		}
+	})
+}
