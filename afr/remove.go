@@ -66,6 +66,9 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 			if err == nil {
 				r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 			}
+			if again && !q.NotLast && fop.Errno(err) == syscall.EBUSY { // the caller has not asked for that refusal
+				err = replicas.ErrDown
+			}
 			r.afterRemoval(err)
 			return reply, err
 		}

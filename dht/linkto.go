@@ -181,7 +181,7 @@ func (d *distribute) dropOldLinktos(ctx context.Context, q *fop.Req, parent fop.
 
 // takeBackLinkto drops the linkto file on sub of a name that target failed to make. If target has the name all the
 // same, the linkto file stays: the failure came after the deed. It may also have become the file, by a migration. gone:
-// the name is not there any more.
+// the name is not there any more, or is another file's.
 func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
 	a *fop.Iatt) (gone bool, err error) {
 	ctx = context.WithoutCancel(ctx)
@@ -195,8 +195,8 @@ func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target
 	}
 	err = d.dropLinkto(ctx, q, sub, parent, name, a.GFID)
 	d.endMoving(ctx, q, sub, a.GFID, parent, name)
-	_, there := d.subs[sub].Lookup(ctx, look)
-	return fop.IsGone(there), err
+	now, there := d.subs[sub].Lookup(ctx, look)
+	return fop.IsGone(there) || there == nil && now.Iatt.GFID != a.GFID, err
 }
 
 // ensureAbsent removes what may be left of a name that a subvolume does not show. Some brick of a replica set may have

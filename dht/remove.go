@@ -321,9 +321,6 @@ func (d *distribute) leadsToFile(ctx context.Context, q *fop.Req, parent fop.GFI
 	for i, a := range got {
 		if fop.IsGone(a.Err) && moving { // its data may not have the name yet
 			a.Reply, a.Err = d.subs[i].Lookup(ctx, &fop.LookupReq{Req: byName.Req, GFID: e.Iatt.GFID, Want: lookupWant})
-			if a.Err != nil {
-				continue
-			}
 		}
 		if fop.IsGone(a.Err) {
 			continue

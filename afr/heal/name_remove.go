@@ -194,8 +194,13 @@ var errNotEmpty = errors.New("there are names that others missed")
 // namesToKeep returns which names have to stay in a directory that is to go from the child. all: it is not known which
 // names the children that removed it had missed.
 func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names map[string]bool, all bool, err error) {
-	if !r.n.removes || !r.h.Quorum.Divides() {
+	if !r.n.removes {
 		return nil, false, nil
+	}
+	// After a rename that was cut short, the votes on the old name and on the new one may both be against a directory.
+	// No rmdir was acknowledged while most bricks have it: so what is in it stays (replica 3, seed 15008414).
+	if !r.h.Quorum.Divides() {
+		return nil, 2*c.m.Replied.Len() > len(r.h.children), nil
 	}
 	blames := false
 	for j := range r.ref.Each {
@@ -222,7 +227,7 @@ func (r *removal) keepDirectory() {
 
 // restoreDirectory makes the directory that child i has under the name anew on the children that have removed it.
 func (n *nameHealing) restoreDirectory(ctx context.Context, i int) {
-	n.h.Log.Warn("healing: a directory is back that was removed on one brick while names were made in it on another",
+	n.h.Log.Warn("healing: a directory is back that had lost its name on some bricks, since it is not empty",
 		"parent", n.dir.gfid, "name", n.name, "gfid", n.seen[i].GFID, "child", n.h.Names[i])
 	n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
 	n.fixAll(ctx, n.wrong())
