@@ -198,9 +198,9 @@ func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names
 		return nil, false, nil
 	}
 	// After a rename that was cut short, the votes on the old name and on the new one may both be against a directory.
-	// No rmdir was acknowledged while most bricks have it: so what is in it stays (replica 3, seed 15008414).
+	// No rmdir has happened while all bricks have it: so what is in it stays (replica 3, seed 15008414).
 	if !r.h.Quorum.Divides() {
-		return nil, 2*c.m.Replied.Len() > len(r.h.children), nil
+		return nil, c.m.Replied == r.h.all(), nil
 	}
 	blames := false
 	for j := range r.ref.Each {
