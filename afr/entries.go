@@ -326,7 +326,7 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	if err := r.leases.Retire(ctx, q.GFID); err != nil {
 		return nil, err
 	}
-	defer r.leases.Forget(q.GFID) // other copies may be good than of an earlier inode with the GFID
+	defer r.leases.Forget(q.GFID) // else reads would go to the good copies of an earlier inode with this GFID
 	return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
 		func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
 }

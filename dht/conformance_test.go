@@ -25,13 +25,18 @@ func newSubs(t *testing.T, n int) []xlator.Xlator {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{m})
-		if err != nil {
-			t.Fatal(err)
-		}
-		subs = append(subs, guard.Over(l))
+		subs = append(subs, brickOver(t, m))
 	}
 	return subs
+}
+
+// brickOver puts locks and the guard over storage. Without them no client would notice that a file has migrated.
+func brickOver(t *testing.T, storage xlator.Xlator) xlator.Xlator {
+	l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{storage})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return guard.Over(l)
 }
 
 func newDHT(t *testing.T, subs []xlator.Xlator) *distribute {

@@ -5,9 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -90,11 +88,7 @@ func subsOnDisk(t *testing.T) []xlator.Xlator {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{m})
-		if err != nil {
-			t.Fatal(err)
-		}
-		subs = append(subs, guard.Over(l))
+		subs = append(subs, brickOver(t, m))
 	}
 	return subs
 }

@@ -197,8 +197,8 @@ func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migratin
 	return err
 }
 
-// hasArrived reports whether another subvolume has the file, without marks. Then it does not matter what the old one
-// says of its remains (rebalanced replica 3, seed 13021358).
+// hasArrived reports whether another subvolume has the file, unmarked. Without this check a disk error on the old one
+// would give programs EIO for a file that is whole (rebalanced replica 3, seed 13021358).
 func (d *distribute) hasArrived(ctx context.Context, m *migrating) bool {
 	for i := range d.except(m.from) {
 		r, err := d.lookupAt(ctx, i, &fop.LookupReq{Req: unnoticed(), GFID: m.gfid, Want: lookupWant})

@@ -11,9 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -27,11 +25,7 @@ func newSmallSubs(t *testing.T, sizes ...string) []xlator.Xlator {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := locks.New(xlator.Env{}, nil, []xlator.Xlator{m})
-		if err != nil {
-			t.Fatal(err)
-		}
-		subs = append(subs, guard.Over(l))
+		subs = append(subs, brickOver(t, m))
 	}
 	return subs
 }

@@ -36,8 +36,8 @@ type job struct {
 func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (Outcome, error) {
 	j := &job{h: h, gfid: g, full: full, source: source}
 
-	// 1. The dirty marks of a client that is at work are nothing to heal. A program that waits has seen others, and
-	// that client may go on for ever (rebalanced replica 3, seed 13007570).
+	// 1. The dirty marks of a client that is at work are nothing to heal. Exception: a program waits for the healing,
+	// and would fail if that client kept its lease (rebalanced replica 3, seed 13007570).
 	if !full && source < 0 && !h.Urgent && h.inUse(ctx, g) {
 		return Outcome{Kind: Busy, Why: "a client is at work on it"}, nil
 	}
