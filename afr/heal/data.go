@@ -350,9 +350,13 @@ func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) err
 		return err
 	}
 	defer l.release(ctx)
-	if now := t.j.h.look(ctx, l, t.j.gfid); !t.stillRight(l, c, now) {
+	now := t.j.h.look(ctx, l, t.j.gfid)
+	if !t.stillRight(l, c, now) {
 		return nil
 	}
+	// A write that failed may have made only a sink longer. Copying would undo the front of that write, and the sink
+	// could be the next source (replica 3, seed 15004933).
+	t.dropOtherSizes(now, now.m.PossibleSources(changelog.Data))
 	t.copyRange(ctx, l, off, n)
 	return nil
 }
@@ -382,6 +386,17 @@ func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 	return ok && t.to != 0
 }
 
+// dropOtherSizes takes the sinks in among out that are not as long as the source. Clients write to sinks, too: so a
+// change has come to only one of the two, and has left a mark.
+func (t *transfer) dropOtherSizes(now *copies, among set) {
+	for i := range (t.to & among).Each {
+		if now.iatt[i].Size != now.iatt[t.from].Size {
+			t.to &^= changelog.Of(i)
+			t.j.out.note(Partly, "a brick missed changes while it was healed")
+		}
+	}
+}
+
 // syncFiles makes most of what was written durable while writers go on, so that the last
 // lock is short.
 func (t *transfer) syncFiles(ctx context.Context) {
@@ -407,14 +422,7 @@ func (t *transfer) conclude(ctx context.Context, c *copies) error {
 		l.release(ctx)
 		return nil
 	}
-	for i := range t.to.Each {
-		// Clients write to sinks too. One that differs in size now has missed a change that
-		// it will be blamed for.
-		if now.iatt[i].Size != now.iatt[t.from].Size {
-			t.to &^= changelog.Of(i)
-			t.j.out.note(Partly, "a brick missed changes while it was healed")
-		}
-	}
+	t.dropOtherSizes(now, t.to)
 	done := repair{changed: t.finish(ctx, l)}
 	done.merge(t.marksAfter(c))
 	t.j.recordAndUnlock(ctx, l, done)
