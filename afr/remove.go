@@ -1,12 +1,14 @@
 package afr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/lease"
+	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -55,7 +57,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		}
 		t := r.changeNames(held[0])
 		t.removesNames, t.excluded = true, target.excluded
-		t.deferred = r.onlyKnowledge(ctx, target.file)
+		t.deferred = r.saveKnowledge(ctx, target.file)
 		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		}))
@@ -283,13 +285,9 @@ func (r *replicate) livesOn(ctx context.Context, holders map[fop.GFID]set, missi
 	return 0
 }
 
-// onlyKnowledge returns the children without which no good copy of a file would be known. Such a child alone has all
-// of the file, or alone knows that another copy is stale. Or it alone knows which of two copies is right that blame
-// each other.
-//
-// If such a child did a removal, and the others did not, the file would live on, and nothing would tell what is in
-// it. So it does it last.
-func (r *replicate) onlyKnowledge(ctx context.Context, g fop.GFID) (needed set) {
+// saveKnowledge prepares the removal of a file, which may come to some copies only. The others must still tell what is
+// in the file then. It returns the children that have to remove it last.
+func (r *replicate) saveKnowledge(ctx context.Context, g fop.GFID) (last set) {
 	if g.IsZero() {
 		return 0
 	}
@@ -297,6 +295,38 @@ func (r *replicate) onlyKnowledge(ctx context.Context, g fop.GFID) (needed set) 
 	if err != nil {
 		return 0
 	}
+	return cmp.Or(r.onlyKnowledge(s), r.secondBlame(ctx, g, &s.Marks))
+}
+
+// secondBlame notes on each copy of a file that a quorum shares its blame of the children that did not reply
+// (changelog.Seconded). If only some copies can note it, it returns these.
+func (r *replicate) secondBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix) (noted set) {
+	if r.group.Quorum.Divides() || m.Replied == r.group.All() {
+		return 0
+	}
+	noted = replicas.Ask(m.Replied, func(i int) (*fop.XattropReply, error) {
+		q := &fop.XattropReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Op: fop.XattropAdd32}
+		for j := range (r.group.All() &^ m.Replied).Each {
+			q.Deltas = append(q.Deltas, r.group.Blame(m.ToSecond(i, j), changelog.Of(j))...)
+		}
+		if q.Deltas == nil {
+			return nil, nil
+		}
+		return r.group.Children[i].Xattrop(ctx, q)
+	}).OK()
+	if noted == m.Replied {
+		return 0
+	}
+	return noted
+}
+
+// onlyKnowledge returns the children without which no good copy of a file would be known. Such a child alone has all
+// of the file, or alone knows that another copy is stale. Or it alone knows which of two copies is right that blame
+// each other.
+//
+// If such a child did a removal, and the others did not, the file would live on, and nothing would tell what is in
+// it. So it does it last.
+func (r *replicate) onlyKnowledge(s *read.Survey) (needed set) {
 	data, meta := s.Marks.Readable(changelog.Data)&r.group.Storing(), s.Marks.Readable(changelog.Metadata)
 	if data == 0 || meta == 0 {
 		return 0

@@ -77,7 +77,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 			return nil, found, err
 		}
 		t.excluded |= target.excluded &^ t.noops
-		t.deferred = r.onlyKnowledge(ctx, target.file)
+		t.deferred = r.saveKnowledge(ctx, target.file)
 	}
 	reply, err = run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rename, nil))
 	if err == nil {

@@ -77,7 +77,7 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 		err = syscall.EINTR
 	}
 
-	if err == nil && j.out.Kind <= Healed && c.blamesAny(c.missing|h.all()&^(c.m.Replied|c.missing)) {
+	if err == nil && j.out.Kind <= Healed && c.blamesAny(c.missing|h.unheard(c)) {
 		j.out.note(Partly, "bricks that missed changes of it do not have it, or are away")
 	}
 	return j.out, err

@@ -35,7 +35,7 @@ type repair struct {
 // Blame of 3 and 4 is added to what there is. No brick knows for which regions it stands, so that the whole file is
 // compared the next time (xlators/regions).
 func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changelog.Class) (r repair) {
-	away := h.all() &^ (c.m.Replied | c.missing)
+	away := h.unheard(c)
 	allEqual := c.m.Replied&^equal == 0
 	decided := allEqual && away == 0 ||
 		!h.Quorum.Divides() && (allEqual || h.Quorum.Met(equal) && c.typ() != fop.TypeDir)

@@ -156,17 +156,23 @@ func (h *Healer) knowAll(c *copies) bool {
 	if c.typ() == fop.TypeLink || others&^c.missing == 0 {
 		return true
 	}
-	for j := range others.Each {
+	return !h.Quorum.Met(others &^ h.neverHad(c))
+}
+
+// neverHad returns the children without a copy that good copies blame for all of an inode, as if they had missed that
+// it was made.
+func (h *Healer) neverHad(c *copies) (s set) {
+	for j := range (h.all() &^ c.m.Replied).Each {
 		never := true
 		for k, n := range h.blameOfNew(h.stores().Lowest(), c.typ()) {
 			never = never && (n == 0 || c.blamedBy(j, c.m.Replied&^c.m.Blamed(changelog.Class(k)),
 				changelog.Class(k)))
 		}
 		if never {
-			others &^= changelog.Of(j)
+			s |= changelog.Of(j)
 		}
 	}
-	return !h.Quorum.Met(others)
+	return s
 }
 
 // lockInode takes the locks under which clients change an inode. free gives them up.
@@ -199,13 +205,17 @@ func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 }
 
 // newMarks are the marks that a new copy on child i begins with: blame of itself, and that of others which the good
-// copies have. Which names these missed is not known here: all.
+// copies have. Which names these missed is not known here: all. A file's copy also blames what the one before it may
+// have blamed (changelog.LostBlame).
 func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	xs := []fop.Xattr{{Name: h.Keys[i], Value: h.blameOfNew(i, c.typ()).Bytes()}}
 	for j, key := range h.Keys {
 		var d changelog.Counters
 		for k := changelog.Data; k <= changelog.Entry && j != i; k++ {
 			if s := c.m.Direct(k).Sources; !s.Has(j) && c.blamedBy(j, s, k) {
+				d[k] = 1
+			}
+			if c.typ() == fop.TypeReg && c.m.LostBlame(k).Has(j) {
 				d[k] = 1
 			}
 		}

@@ -227,3 +227,45 @@ func TestNamelessCopy(t *testing.T) {
 	o.File.Close()
 	r.wantEqual()
 }
+
+// outdatedBlame makes a file of which bricks 0 and 1 blame each other. Only brick 2 can tell that brick 1 is right.
+func (r *rig) outdatedBlame() fop.GFID {
+	f := create(r.t, r.client, fop.RootGFID, "f", "one")
+	r.without(1, func() { write(r.t, r.client, f, 0, []byte("two")) })
+	r.healWithout(0)
+	r.without(0, func() { write(r.t, r.client, f, 0, []byte("new")) })
+	return f
+}
+
+// An unlink that comes to brick 2 only does not take along what this brick knew.
+func TestBlameOutlivesACopy(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	f := r.outdatedBlame()
+	r.without(0, func() {
+		r.links[1].SetRule(cut(fop.OpUnlink, syscall.EIO, false))
+		if _, err := r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err == nil {
+			t.Fatal("one brick of three has acknowledged an unlink")
+		}
+	})
+	r.healWithout(2)
+	r.healAll()
+	r.wantEqual()
+	r.wantContent(f, "new")
+}
+
+// If brick 2 is replaced, nothing tells which copy is right. The healer does not guess.
+func TestNoGuessWithoutTheDecidingCopy(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	f := r.outdatedBlame()
+	r.unmount()
+	unlink(t, r.bricks[2], fop.RootGFID, "f")
+	for i := range 2 {
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changelog.One(changelog.Data, changelog.Entry))
+	}
+	if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.NamesMade != 1 {
+		t.Fatalf("healing the names: %+v, %v", o, err)
+	}
+	if o, err := r.healer.Inode(ctx, f); err != nil || o.Kind != heal.SplitBrain {
+		t.Errorf("healing the file: %+v, %v, want a split-brain", o, err)
+	}
+}

@@ -32,6 +32,10 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case r.n.isNeeded(ctx, s.GFID, only(r.on), 0):
 		return r.moveAway(ctx, dir, name, s, must)
 	}
+	if r.n.mayBeStranded(ctx, s.GFID) {
+		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
+		return false, nil
+	}
 	if r.n.dir.blameAway(ctx) != nil {
 		r.n.dir.postpone("blame could not be stored")
 		return false, nil
@@ -194,13 +198,8 @@ var errNotEmpty = errors.New("there are names that others missed")
 // namesToKeep returns which names have to stay in a directory that is to go from the child. all: it is not known which
 // names the children that removed it had missed.
 func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names map[string]bool, all bool, err error) {
-	if !r.n.removes {
+	if !r.n.removes || !r.h.Quorum.Divides() {
 		return nil, false, nil
-	}
-	// After a rename that was cut short, the votes on the old name and on the new one may both be against a directory.
-	// No rmdir has happened while all bricks have it: so what is in it stays (replica 3, seed 15008414).
-	if !r.h.Quorum.Divides() {
-		return nil, c.m.Replied == r.h.all(), nil
 	}
 	blames := false
 	for j := range r.ref.Each {

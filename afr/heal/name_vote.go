@@ -30,6 +30,7 @@ func (n *nameHealing) vote(ctx context.Context) {
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
+	n.keepStranded(ctx)
 }
 
 // chooseType picks the child to go by if the copies of the inode under the name have different types (hasOtherType). It

@@ -391,7 +391,7 @@ func (d *dirHealing) blameAway(ctx context.Context) error {
 }
 
 // away are the children that cannot say what they have.
-func (d *dirHealing) away() set { return d.h.all() &^ (d.copies.m.Replied | d.copies.missing) }
+func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
 
 // blameAwayIn blames the children that are away in the directory that l locks. That may be another one, from which a
 // directory is moved. Else a child that comes back could bring back the old name there, while the others have

@@ -1,0 +1,98 @@
+package heal
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The two directories of a rename that was cut short may be decided by different quorums. One goes by a brick that has
+// renamed, and the other by one that has not. Then neither name is right, and the inode is stranded: healing would
+// remove what no program has removed. So one of its names stays (tests/sim: TestRenameDecidedTwice).
+//
+// Two things tell a stranded inode from one that was removed:
+//
+//  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.
+//  2. Two bricks have it in different directories, and their copies of these are dirty.
+
+// keepStranded decides for a stranded inode, if the name that is to go is its refuge.
+func (n *nameHealing) keepStranded(ctx context.Context) {
+	if !n.removes {
+		return
+	}
+	for i := range n.dir.copies.m.Replied.Each {
+		g := n.seen[i].GFID
+		if g.IsZero() || n.h.unheard(n.copiesOf(ctx, g)) != 0 {
+			continue
+		}
+		if at, ok := n.refuge(ctx, g); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) &&
+			!n.isNeeded(ctx, g, 0, 0) {
+			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
+				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
+			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
+			return
+		}
+	}
+}
+
+// mayBeStranded reports whether an inode without a right name must not be removed yet. If it is parked, its only other
+// name may be on a child that is away.
+func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID) bool {
+	if _, ok := n.refuge(ctx, g); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
+		return ok
+	}
+	links, _ := n.dirtyLinks(ctx, g)
+	return slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
+}
+
+// dirtyLinks returns the names of an inode in dirty copies of directories, and the children that have these. It returns
+// none if a child has lost the inode, or only one has it.
+func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.Link, holders set) {
+	c := n.copiesOf(ctx, g)
+	if n.h.Quorum.Divides() || c.m.Replied.Len() < 2 || c.missing&^n.h.neverHad(c) != 0 {
+		return nil, 0
+	}
+	for i := range c.m.Replied.Each {
+		for _, l := range n.linksOn(ctx, i, g) {
+			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) {
+				links, holders = append(links, l), holders|only(i)
+			}
+		}
+	}
+	return links, holders
+}
+
+// refuge returns the name that an inode without a right name keeps, if it is stranded as far as the children tell that
+// are there. Healers of both directories choose the same one.
+func (n *nameHealing) refuge(ctx context.Context, g fop.GFID) (at fop.Link, ok bool) {
+	links, holders := n.dirtyLinks(ctx, g)
+	slices.SortFunc(links, func(a, b fop.Link) int {
+		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
+	})
+	if holders.Len() < 2 || links[0].Parent == links[len(links)-1].Parent {
+		return fop.Link{}, false
+	}
+	for _, l := range links {
+		if !Parked(l.Name) && n.isFreeFor(ctx, l, g) {
+			return l, true
+		}
+	}
+	return fop.Link{}, false
+}
+
+// isFreeFor reports whether a directory is on a quorum, and none of its sources has another inode than g under a name.
+func (n *nameHealing) isFreeFor(ctx context.Context, l fop.Link, g fop.GFID) bool {
+	m := &n.copiesOf(ctx, l.Parent).m
+	for i := range m.Direct(changelog.Entry).Sources.Each {
+		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
+			Name: l.Name})
+		if err == nil && a.Iatt.GFID != g {
+			return false
+		}
+	}
+	return n.h.Quorum.Met(m.Replied)
+}

@@ -1,0 +1,100 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// cutRenameSeeds returns the seeds of TestRenameDecidedTwice: 200 and those that failed once, or with -all 4,000.
+func cutRenameSeeds() (seeds []uint64) {
+	failed := []uint64{286, 635, 723, 860, 1301, 1482, 1651, 1978, 2086, 2435, 2478, 3001, 3157, 3640, 3654, 3706, 3935,
+		3954}
+	for seed := range uint64(4000) {
+		if *allFlag || seed < 200 || slices.Contains(failed, seed) {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds
+}
+
+// TestRenameDecidedTwice: a rename from a to b comes to one brick only. Then different pairs of bricks heal and change
+// the two directories. What was renamed keeps a name.
+func TestRenameDecidedTwice(t *testing.T) {
+	scenes := [][]string{
+		{"touch a/x", "write a/x text"},
+		{"touch a/x", "write a/x text", "touch b/y"},
+		{"mkdir a/x", "touch a/x/f", "write a/x/f text"},
+	}
+	for _, seed := range cutRenameSeeds() {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			script(t, configs[1+rng.IntN(2)], func(s *sim) {
+				m := s.connect(0)
+				defer m.Close()
+				scene, bricks := scenes[rng.IntN(len(scenes))], rng.Perm(3)
+				seen := rng.IntN(len(scene) + 1) // so many commands come to all bricks
+				t.Logf("%s: %q, without brick %d %q; brick %d renames", s.conf.name, scene[:seen], bricks[0],
+					scene[seen:], bricks[2])
+				s.do(m, "mkdir a", "mkdir b")
+				s.do(m, scene[:seen]...)
+				dirs := []fop.GFID{s.path(m, "a"), s.path(m, "b")}
+				s.cutRename(m, bricks[0], bricks[1], scene[seen:])
+				for range 2 + rng.IntN(5) {
+					s.decideByTwo(m, dirs, rng)
+				}
+				s.healAll()
+				if got := s.tree(m); !strings.Contains(got, "=text") {
+					t.Errorf("the text is lost: %s", got)
+				}
+				s.checkEqual(0)
+			})
+		})
+	}
+}
+
+// cutRename runs the commands, and renames a/x to b/y, while one brick is away. Another brick fails to rename.
+func (s *sim) cutRename(m *client, away, failing int, commands []string) {
+	time.Sleep(3 * time.Second)
+	m.links[away].hold()
+	s.do(m, commands...)
+	m.links[failing].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpRename {
+			a.Err = syscall.EIO
+		}
+		return a
+	})
+	if _, err := m.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: s.path(m, "a"), OldName: "x",
+		NewParent: s.path(m, "b"), NewName: "y"}); err == nil {
+		s.t.Fatal("one brick of three has acknowledged a rename")
+	}
+	time.Sleep(3 * time.Second)
+	m.links[failing].misbehave(nil)
+	m.links[away].release()
+}
+
+// decideByTwo heals one of the directories, or makes a name in it, while a brick is away. Either may fail.
+func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
+	away, k := rng.IntN(3), rng.IntN(len(dirs))
+	for _, l := range []*link{s.clinks[away], m.links[away]} {
+		l.hold()
+		defer l.release()
+	}
+	if rng.IntN(3) > 0 {
+		o, err := s.confirmer.Inode(ctx, dirs[k])
+		s.t.Logf("without brick %d, directory %d is healed: %v, %v", away, k, o.Kind, err)
+		return
+	}
+	g := gfid(rng)
+	_, err := m.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dirs[k], Name: fmt.Sprint(short(g)), GFID: g,
+		Type: fop.TypeReg})
+	s.t.Logf("without brick %d, directory %d gets a name: %v", away, k, err)
+	time.Sleep(3 * time.Second)
+}
