@@ -14,10 +14,11 @@ import (
 // renamed, and the other by one that has not. Then neither name is right, and the inode is stranded: healing would
 // remove what no program has removed. So one of its names stays (tests/sim: TestRenameDecidedTwice).
 //
-// Two things tell a stranded inode from one that was removed:
+// Three things tell a stranded inode from one that was removed:
 //
 //  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.
 //  2. Two bricks have it in different directories, and their copies of these are dirty.
+//  3. No acknowledged change has taken these names away (missedChange).
 
 // keepStranded decides for a stranded inode, if the name that is to go is its refuge.
 func (n *nameHealing) keepStranded(ctx context.Context) {
@@ -49,8 +50,8 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID) bool {
 	return slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
 }
 
-// dirtyLinks returns the names of an inode in dirty copies of directories, and the children that have these. It returns
-// none if a child has lost the inode, or only one has it.
+// dirtyLinks returns the names of an inode in dirty copies of directories, and the children that have these. Names that
+// are merely stale are left out. It returns none if a child has lost the inode, or only one has it.
 func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.Link, holders set) {
 	c := n.copiesOf(ctx, g)
 	if n.h.Quorum.Divides() || c.m.Replied.Len() < 2 || c.missing&^n.h.neverHad(c) != 0 {
@@ -58,12 +59,33 @@ func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.L
 	}
 	for i := range c.m.Replied.Each {
 		for _, l := range n.linksOn(ctx, i, g) {
-			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) {
+			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) &&
+				!n.missedChange(ctx, i, l) {
 				links, holders = append(links, l), holders|only(i)
 			}
 		}
 	}
 	return links, holders
+}
+
+// missedChange reports whether child i has missed a change of a name that a quorum of others took part in. Each of them
+// has recorded the name then. Without this question a removed file would come back if two bricks had missed renames of
+// it (distributed replica 3, seed 17001378). A child that cannot say counts as one without a record: a name too many is
+// better than a lost file.
+func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool {
+	if Parked(l.Name) { // healers record these, too
+		return false
+	}
+	var recorded set
+	for j := range (n.copiesOf(ctx, l.Parent).m.Replied &^ only(i)).Each {
+		n.h.indexed(ctx, j, fop.IndexNames(l.Parent), func(e *fop.Dirent) error {
+			if e.Name == l.Name {
+				recorded |= only(j)
+			}
+			return nil
+		})
+	}
+	return n.h.Quorum.Met(recorded)
 }
 
 // refuge returns the name that an inode without a right name keeps, if it is stranded as far as the children tell that

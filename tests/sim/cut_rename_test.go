@@ -60,6 +60,34 @@ func TestRenameDecidedTwice(t *testing.T) {
 	}
 }
 
+// TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
+// So all bricks have the file under a wrong name, as after a rename that was cut short. It does not come back.
+func TestRemovedFileStaysAway(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir c", "touch a/x")
+		for away, step := range []struct{ from, change, healed string }{
+			{"a", "mv a/x b/x", "b"}, {"b", "mv b/x c/x", "c"}, {"c", "rm c/x", ""},
+		} {
+			s.do(m, "touch "+step.from+"/f") // the brick's copy of this directory stays dirty
+			m.links[away].hold()
+			s.do(m, step.change)
+			time.Sleep(3 * time.Second)
+			m.links[away].release()
+			if step.healed != "" { // the brick gets the new name, and keeps the old one
+				if _, err := s.confirmer.Inode(ctx, s.path(m, step.healed)); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		s.healAll()
+		if got, want := s.tree(m), "a a/f b b/f c c/f"; got != want {
+			t.Errorf("after healing there are %s, want %s", got, want)
+		}
+	})
+}
+
 // cutRename runs the commands, and renames a/x to b/y, while one brick is away. Another brick fails to rename.
 func (s *sim) cutRename(m *client, away, failing int, commands []string) {
 	time.Sleep(3 * time.Second)
