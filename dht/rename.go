@@ -53,7 +53,7 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 					return nil, err
 				}
 			}
-		case e == syscall.EAGAIN && try < copyTries: // another client was moving a copy of the directory (seed 100809)
+		case e == syscall.EAGAIN && try < copyTries: // a copy of the directory was not in its place (seed 100809)
 		case e == syscall.EAGAIN:
 			return nil, syscall.ENOTCONN
 		case e != syscall.EEXIST || q.Flags == fop.RenameNoReplace:
@@ -274,6 +274,9 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	first.Hash, first.Still = d.hashOf(q.NewName), checkHeld(locks)
 	r, err := d.subs[newHashed].Rename(ctx, &first)
 	if fop.Errno(err) == syscall.ENOENT { // it lacks the copy, and the lookup has not been able to make it
+		if c := d.inodes.get(src.Iatt.GFID); c != nil && fop.IsDown(c.why) {
+			return nil, syscall.EAGAIN // the bricks that it lacked may be back (distributed replica 3, seed 17001161)
+		}
 		return nil, syscall.EIO
 	} else if err != nil {
 		return nil, err
