@@ -156,10 +156,7 @@ func (t *turner) command() string {
 // TestAlternate: two bricks without a quorum take turns, and are healed only then, or not at all in between. All that
 // was done is there in the end, as if it had been done to both.
 func TestAlternate(t *testing.T) {
-	for seed := range uint64(alternations) {
-		if *seedFlag >= 0 {
-			seed = uint64(*seedFlag)
-		}
+	eachSeed(t, alternations, func(seed uint64) {
 		script(t, configs[0], func(s *sim) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			m := s.connect(0)
@@ -194,10 +191,7 @@ func TestAlternate(t *testing.T) {
 			m.Close()
 			s.checkEqual(0)
 		})
-		if t.Failed() || *seedFlag >= 0 {
-			return
-		}
-	}
+	})
 }
 
 // alone does something while brick i is there and the other one is not, and perhaps heals with it alone.

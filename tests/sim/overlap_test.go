@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // TestBrickLostBeforeOthersAreHealed: one brick of three was away, and is back but not healed, when another one is
@@ -64,60 +67,128 @@ func TestOneAfterAnother(t *testing.T) {
 		conf config
 		prey []int // with an arbiter only one copy of the data may be missed
 	}{{configs[1], []int{0, 1, 2}}, {configs[2], []int{0, 2}}, {configs[2], []int{1, 2}}} {
-		for seed := range uint64(overlaps) {
-			if *seedFlag >= 0 {
-				seed = uint64(*seedFlag)
-			}
+		eachSeed(t, overlaps, func(seed uint64) {
 			script(t, c.conf, func(s *sim) {
-				rng := rand.New(rand.NewPCG(seed, 0))
-				m := s.connect(0)
-				next := 0
-				all := &node{dir: true, kids: map[string]*node{}}
-				here := copyTree(all)
-				var said []string
-				tr := &turner{rng: rng, side: -1, next: &next, all: all, here: here}
-				work := func(n int) {
-					for range n {
-						if c := tr.command(); c != "" {
-							said = append(said, c)
-							s.do(m, c)
-						}
-					}
-				}
-				defer func() {
-					if t.Failed() {
-						s.report(t)
-						t.Logf("%s, seed %d, after\n%s", c.conf.name, seed, strings.Join(said, "\n"))
-					}
-				}()
-				work(12)
+				m, p := s.connect(0), s.newProgram(seed)
+				defer p.report()
+				p.work(m, 12)
 				for range 2 {
 					// a third one could leave two that each blame the other, and only the one that is away knows better
 					for range 2 {
-						s.without(m, c.prey[rng.IntN(len(c.prey))], rng, func(i int) {
-							said = append(said, fmt.Sprint("# without brick ", i))
-							work(rng.IntN(8))
+						s.without(m, c.prey[p.rng.IntN(len(c.prey))], p.rng, func(i int) {
+							p.note("without brick ", i)
+							p.work(m, p.rng.IntN(8))
 						})
 					}
 					time.Sleep(3 * time.Second)
 					s.healAll()
 				}
-				if got, want := s.tree(m), all.String(); got != want {
-					t.Errorf("there are\n%s, want\n%s", got, want)
-				}
-				time.Sleep(3 * time.Second)
-				s.healAll()
-				time.Sleep(3 * time.Second)
-				if got, want := s.tree(m), all.String(); got != want {
-					t.Errorf("after healing there are\n%s, want\n%s", got, want)
-				}
-				m.Close()
-				s.checkEqual(0)
+				p.finish(m)
 			})
-			if t.Failed() || *seedFlag >= 0 {
-				return
-			}
+		})
+	}
+}
+
+// TestReplicaAdded: a set of two copies gets a third brick, or an arbiter, while one of the two has missed changes. So
+// only one of three bricks is right. All that programs do succeeds, before and while the others are healed.
+func TestReplicaAdded(t *testing.T) {
+	for _, three := range configs[1:3] {
+		eachSeed(t, overlaps, func(seed uint64) {
+			script(t, three, func(s *sim) {
+				p := s.newProgram(seed)
+				defer p.report()
+				m, stale := s.connectToTwo(), p.rng.IntN(2)
+				p.work(m, 12)
+				time.Sleep(time.Duration(p.rng.IntN(int(3 * time.Second))))
+				m.links[stale].hold()
+				p.note("without brick ", stale)
+				p.work(m, 1+p.rng.IntN(8))
+				m.links[stale].release()
+				p.note("with both bricks")
+				p.work(m, p.rng.IntN(4))
+				m.Close()
+
+				s.addThird()
+				p.note("with three bricks")
+				m = s.connect(1)
+				for range 3 {
+					p.work(m, p.rng.IntN(6))
+					if p.rng.IntN(2) == 0 {
+						s.healSome(p.rng)
+					}
+				}
+				p.finish(m)
+			})
+		})
+	}
+}
+
+// connectToTwo connects a client that knows only the first two bricks.
+func (s *sim) connectToTwo() *client {
+	conf, bricks := s.conf, s.bricks
+	defer func() { s.conf, s.bricks = conf, bricks }()
+	s.conf, s.bricks = configs[0], bricks[:2]
+	return s.connect(0)
+}
+
+// addThird has the first two bricks blame the third one for all of the root, as add-brick does (server/brick).
+func (s *sim) addThird() {
+	all := changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+	for _, l := range s.clinks[:2] {
+		if _, err := l.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-2", Value: all.Bytes()}}}); err != nil {
+			s.t.Fatal(err)
 		}
+	}
+}
+
+// A program makes random changes of a tree. Each has to succeed.
+type program struct {
+	*turner
+	s    *sim
+	seed uint64
+	said []string
+}
+
+func (s *sim) newProgram(seed uint64) *program {
+	all := &node{dir: true, kids: map[string]*node{}}
+	return &program{s: s, seed: seed,
+		turner: &turner{rng: rand.New(rand.NewPCG(seed, 0)), side: -1, next: new(0), all: all, here: copyTree(all)}}
+}
+
+// work makes up to n changes.
+func (p *program) work(m *client, n int) {
+	for range n {
+		if c := p.command(); c != "" {
+			p.said = append(p.said, c)
+			p.s.do(m, c)
+		}
+	}
+}
+
+func (p *program) note(what ...any) { p.said = append(p.said, "# "+fmt.Sprint(what...)) }
+
+// finish checks the tree before healing and after it, and closes the client.
+func (p *program) finish(m *client) {
+	s := p.s
+	if got, want := s.tree(m), p.all.String(); got != want {
+		s.t.Errorf("there are\n%s, want\n%s", got, want)
+	}
+	time.Sleep(3 * time.Second)
+	s.healAll()
+	time.Sleep(3 * time.Second)
+	if got, want := s.tree(m), p.all.String(); got != want {
+		s.t.Errorf("after healing there are\n%s, want\n%s", got, want)
+	}
+	m.Close()
+	s.checkEqual(0)
+}
+
+// report shows what was done, if the test has failed.
+func (p *program) report() {
+	if s := p.s; s.t.Failed() {
+		logTrace(s.t, s.trace)
+		s.t.Logf("%s, seed %d, after\n%s", s.conf.name, p.seed, strings.Join(p.said, "\n"))
 	}
 }
 
@@ -149,5 +220,5 @@ func (s *sim) healSome(rng *rand.Rand) {
 	}
 }
 
-// overlaps is how many seeds TestOneAfterAnother has for each kind of set.
+// overlaps is how many seeds TestOneAfterAnother and TestReplicaAdded have for each kind of set.
 const overlaps = 100

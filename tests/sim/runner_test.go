@@ -54,6 +54,19 @@ func TestReplication(t *testing.T) {
 	}
 }
 
+// eachSeed runs a script for so many seeds, or with -all for as many as -runs says. The first one that fails is the last.
+func eachSeed(t *testing.T, usual int64, run func(seed uint64)) {
+	from, n := int64(0), usual
+	if *seedFlag >= 0 {
+		from, n = *seedFlag, 1
+	} else if *allFlag {
+		from, n = *fromFlag, *runsFlag
+	}
+	for k := int64(0); k < n && !t.Failed(); k++ {
+		run(uint64(from + k))
+	}
+}
+
 // work runs the seeds that come on the standard input, and says "ok" to each that is.
 func work(t *testing.T, c config) {
 	debug.SetGCPercent(-1)        // or it would change the order of goroutines
