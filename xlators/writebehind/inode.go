@@ -331,6 +331,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		for _, c := range made {
 			in.bytes -= c.bytes
 			b.contentSent(c)
+			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
 		}
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed

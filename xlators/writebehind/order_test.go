@@ -1,11 +1,13 @@
 package writebehind
 
 import (
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -37,6 +39,42 @@ func TestCopyComesFirst(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { copyAndDrop(t, brick, drop) })
 		})
 	}
+}
+
+// A program replaces a file again and again, faster than the bricks. Each change waits for the one before it. Those that
+// are made do not stay in memory, with their data, for as long as that goes on.
+func TestMadeChangesAreFreed(t *testing.T) {
+	brick := newBrick(t)
+	synctest.Test(t, func(t *testing.T) {
+		p, r := newNamer(t, brick, 0)
+		defer p.b.finish()
+		replace := func() *change {
+			if err := p.create("new"); err != nil {
+				t.Fatal(err)
+			}
+			p.has["new"].file.Close()
+			if err := p.rename("new", "old"); err != nil {
+				t.Fatal(err)
+			}
+			p.b.mu.Lock()
+			defer p.b.mu.Unlock()
+			return p.b.dirs[fop.RootGFID].unsent["old"]
+		}
+		replace()
+		p.b.finish()
+		r.delay = time.Second
+		first := weak.Make(replace())
+		if first.Value() == nil {
+			t.Fatal("the rename was not answered early")
+		}
+		for range 10 {
+			replace()
+		}
+		time.Sleep(10 * r.delay) // half of them are made
+		if runtime.GC(); first.Value() != nil {
+			t.Error("a change that was made long ago is still in memory")
+		}
+	})
 }
 
 func copyAndDrop(t *testing.T, brick xlator.Xlator, drop func(p *namer, a fop.GFID) error) {
