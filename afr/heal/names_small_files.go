@@ -164,7 +164,9 @@ func (d *dirHealing) simple(n *missingFile) bool {
 	a := &n.c.iatt[n.from]
 	for i := range has.Each {
 		b := &n.c.iatt[i]
-		if a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode {
+		// All marks go in the end. Copies of a linkto file may differ though neither is blamed: one brick made it, and
+		// another gave an older one the name (distributed replica 3, seed 17004369).
+		if a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode || i != d.h.Arbiter && a.Mtime != b.Mtime {
 			return false
 		}
 	}

@@ -62,6 +62,20 @@ func TestMissingFiles(t *testing.T) {
 	}
 }
 
+// The copies that there are differ, although neither is blamed. Healing does not leave them so.
+func TestMissingFileOfUnequalCopies(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	var f fop.GFID
+	r.without(1, func() { f = create(t, r.client, fop.RootGFID, "f", "") })
+	r.unmount()
+	if _, err := r.bricks[2].Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: f, Valid: fop.SetMtime,
+		Mtime: fop.Time{Sec: 7}}); err != nil {
+		t.Fatal(err)
+	}
+	r.healAll()
+	r.wantEqual()
+}
+
 // What could not be made durable stays marked.
 func TestMissingFilesNotDurable(t *testing.T) {
 	r := newRig(t, 3, false, nil)
