@@ -53,7 +53,8 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 		l, err := r.leases.Begin(ctx, &q.Req, in, class, lease.Attributes())
 		if err == nil {
 			err = r.reader.CheckLease(l, class)
-			if err == nil && l.Undecided(class) {
+			// Size and times are attributes, and follow the data.
+			if err == nil && (l.Undecided(class) || class == changelog.Metadata && l.Undecided(changelog.Data)) {
 				err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: replicas.ErrDown}
 			}
 			r.leases.End(l, lease.Attributes())

@@ -230,8 +230,10 @@ func (m *migration) begin(ctx context.Context) error {
 	if _, err := m.d.subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
 		return err
 	}
-	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
-	if err != nil { // a program may have changed it just before the mark
+	// A program may have changed it just before the mark. If a write failed, the size could come from a replica that
+	// has it, and the data from one that has not (rebalanced replica 3, seed 17000292).
+	r, err := m.lookupDecided(ctx, m.from)
+	if err != nil {
 		return err
 	}
 	m.file, m.modeNoted = r.Iatt, true

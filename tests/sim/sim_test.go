@@ -71,7 +71,7 @@ var latestRegressions = map[string][]int64{
 	"distributed":           {15006748},
 	"distributed replica 3": {15001713, 15002915, 15004454, 17001161, 17001378, 17002234, 17004369, 17005195},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
-		13021358, 13023651, 13023775},
+		13021358, 13023651, 13023775, 17000292},
 }
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
