@@ -229,6 +229,9 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 			if at == (fop.Link{Parent: n.dir.gfid, Name: name}) {
 				return true, nil // when healing was cut short
 			}
+			if !n.blameForGap(ctx, i, at) {
+				return false, nil
+			}
 			done, err := n.rename(ctx, i, at, fop.Link{Parent: n.dir.gfid, Name: name}, g)
 			if done || err != nil {
 				return done, err
@@ -254,6 +257,31 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 		n.noteTimes(ctx, i, g)
 	}
 	return err == nil, err
+}
+
+// blameForGap blames child i for a name that a directory is about to leave, if another inode belongs there. Else clients
+// would believe that child that there is no such name. Example: a rename over an empty directory came to child i only,
+// and is taken back (distributed replica 3, seed 17006089). false: the directory has to stay.
+func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool {
+	sources := n.copiesOf(ctx, at.Parent).m.Direct(changelog.Entry).Sources
+	if !sources.Has(i) || Parked(at.Name) || !n.hasOther(ctx, sources&^only(i), at, n.decision.GFID) {
+		return true
+	}
+	free, ok := n.blameForNames(ctx, i, []fop.Link{at})
+	free()
+	return ok
+}
+
+// hasOther reports whether a child in s has another inode than g under a name.
+func (n *nameHealing) hasOther(ctx context.Context, s set, l fop.Link, g fop.GFID) bool {
+	for i := range s.Each {
+		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
+			Name: l.Name})
+		if err == nil && a.Iatt.GFID != g {
+			return true
+		}
+	}
+	return false
 }
 
 // blameNameless has the good copies blame that on child i, which has no name, and gets one. It was there only since a

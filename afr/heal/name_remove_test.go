@@ -3,9 +3,11 @@ package heal_test
 import (
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -51,6 +53,39 @@ func TestTreeGoesInPieces(t *testing.T) {
 	}
 	if n := locks.Load(); n < 5 {
 		t.Errorf("the directory was locked %d times while half a second's work was done in it", n)
+	}
+	r.hlinks[1].SetRule(nil)
+	r.healAll()
+	r.wantEqual()
+}
+
+// A rename over an empty directory came to brick 1 only, and is taken back. That brick cannot make the other directory
+// again. It does not pass for a copy that has all names.
+func TestGapIsBlamed(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	mkdir(t, r.client, fop.RootGFID, "a")
+	mkdir(t, r.client, fop.RootGFID, "b")
+	r.without(2, func() {
+		r.links[0].SetRule(cut(fop.OpRename, syscall.EIO, false))
+		if _, err := r.client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "a",
+			NewParent: fop.RootGFID, NewName: "b"}); err == nil {
+			t.Fatal("one brick of three has acknowledged a rename")
+		}
+	})
+	r.hlinks[1].SetRule(cut(fop.OpMkdir, syscall.ENOSPC, false))
+	if _, err := r.healer.Inode(ctx, fop.RootGFID); err != nil {
+		t.Fatal(err)
+	}
+	const key = "trusted.afr.v-client-1"
+	root, err := r.bricks[0].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID, Want: []string{key}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	value, _ := fop.XattrOf(root.Xattrs, key)
+	blame, _ := changelog.Parse(value)
+	_, err = r.bricks[1].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "b"})
+	if err != nil && blame[changelog.Entry] == 0 {
+		t.Errorf("brick 1 is not blamed, and says of b: %v", err)
 	}
 	r.hlinks[1].SetRule(nil)
 	r.healAll()

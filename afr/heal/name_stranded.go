@@ -109,12 +109,5 @@ func (n *nameHealing) refuge(ctx context.Context, g fop.GFID) (at fop.Link, ok b
 // isFreeFor reports whether a directory is on a quorum, and none of its sources has another inode than g under a name.
 func (n *nameHealing) isFreeFor(ctx context.Context, l fop.Link, g fop.GFID) bool {
 	m := &n.copiesOf(ctx, l.Parent).m
-	for i := range m.Direct(changelog.Entry).Sources.Each {
-		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
-			Name: l.Name})
-		if err == nil && a.Iatt.GFID != g {
-			return false
-		}
-	}
-	return n.h.Quorum.Met(m.Replied)
+	return n.h.Quorum.Met(m.Replied) && !n.hasOther(ctx, m.Direct(changelog.Entry).Sources, l, g)
 }
