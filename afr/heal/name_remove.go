@@ -31,9 +31,11 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 		return false, nil
 	case r.n.isNeeded(ctx, s.GFID, only(r.on), 0):
 		return r.moveAway(ctx, dir, name, s, must)
-	}
-	if r.n.mayBeStranded(ctx, s.GFID) {
+	case r.n.mayBeStranded(ctx, s.GFID):
 		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
+		return false, nil
+	case r.isWitness(c):
+		r.n.dir.postpone("a file may live on with a brick that is away, and that has missed changes of it")
 		return false, nil
 	}
 	if r.n.dir.blameAway(ctx) != nil {
@@ -50,6 +52,21 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 		_, err = x.Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name, GFID: s.GFID})
 	}
 	return r.removed(err)
+}
+
+// isWitness reports whether the child's copy of a file blames a child that is away, and would go with a stale name. That
+// child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
+// believed (distributed replica 3, seed 17007808).
+func (r *removal) isWitness(c *copies) bool {
+	if c.typ() != fop.TypeReg || c.iatt[r.on].Nlink != 1 || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {
+		return false
+	}
+	for j := range r.h.unheard(c).Each {
+		if !c.m.Pending[r.on][j].IsZero() {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *removal) removed(err error) (bool, error) {

@@ -91,3 +91,26 @@ func TestGapIsBlamed(t *testing.T) {
 	r.healAll()
 	r.wantEqual()
 }
+
+// Brick 1 has missed a write, and brick 2 a rename. Then an unlink comes to brick 0 only. The copy on brick 2 is the
+// last good one, and does not go with its stale name while brick 1 is away.
+func TestLastGoodCopyUnderAStaleName(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	from, to := mkdir(t, r.client, fop.RootGFID, "from"), mkdir(t, r.client, fop.RootGFID, "to")
+	f := create(t, r.client, from, "f", "old")
+	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })
+	r.without(2, func() { rename(t, r.client, from, "f", to, "f") })
+	r.links[1].SetRule(cut(fop.OpUnlink, syscall.EIO, false))
+	if _, err := r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: to, Name: "f"}); err == nil {
+		t.Fatal("one brick of three has acknowledged an unlink")
+	}
+	r.unmount()
+	r.hlinks[1].SetDown(true)
+	if _, err := r.healer.Inode(ctx, from); err != nil {
+		t.Fatal(err)
+	}
+	r.hlinks[1].SetDown(false)
+	r.healAll()
+	r.wantEqual()
+	r.wantContent(f, "new")
+}
