@@ -274,7 +274,7 @@ func (d *distribute) checkEmpty(ctx context.Context, q *fop.Req, g fop.GFID) err
 			_, err = d.subs[e.sub].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(q), Parent: g, Name: e.Name,
 				GFID: e.Iatt.GFID})
 		}
-		if err != nil {
+		if err != nil && !fop.IsGone(err) { // perhaps only one replica had it (distributed replica 3, seed 17006705)
 			return err
 		}
 	}
