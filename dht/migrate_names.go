@@ -220,11 +220,8 @@ func (m *migration) checkNames(ctx context.Context) error {
 		return err
 	}
 	for _, l := range m.links {
-		r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
-		if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.gfid {
-			return syscall.EAGAIN // the file was removed, and made again
-		} else if err != nil {
-			return err
+		if has, err := m.hasName(ctx, m.to, l); !has {
+			return cmp.Or[error](err, syscall.EAGAIN) // the file was removed, and made again
 		}
 	}
 	for _, l := range xlator.LinksOn(ctx, m.d.subs[m.to], m.own.Caller, m.gfid) {

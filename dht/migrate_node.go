@@ -69,12 +69,20 @@ func (m *migration) markNode(ctx context.Context) error {
 
 // makeNewNode makes the inode on the new subvolume, under a hidden name.
 func (m *migration) makeNewNode(ctx context.Context) error {
+	sub, l := m.d.subs[m.to], m.links[0]
 	for _, l := range m.links {
+		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: lookupWant})
+		if err == nil {
+			if _, link := m.d.linkto(r); !link {
+				return syscall.EAGAIN // another file has the name there, and would be lost
+			}
+		} else if !fop.IsGone(err) {
+			return err
+		}
 		if err := m.standIn(ctx, m.to, m.from, l); err != nil {
 			return err
 		}
 	}
-	sub, l := m.d.subs[m.to], m.links[0]
 	// A linkto file may have further names, which the file had. One may be another file's by now, whose own linkto file
 	// was not made. Without any, lookups would not find that file (seed 3374).
 	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {
@@ -82,7 +90,7 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 		if hidden(l.Name) {
 			err = m.d.dropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, m.gfid)
 		} else {
-			err = m.standIn(ctx, m.to, m.from, l)
+			err = m.replaceOldLinkto(ctx, l)
 		}
 		if err != nil {
 			return err
@@ -115,6 +123,37 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 	return m.setMode(ctx, m.to, m.file.Mode) // last: a change of the owner may take bits of the mode away
 }
 
+// replaceOldLinkto has a stand-in take a name on the new subvolume from a linkto file with the file's GFID. A replica
+// that has missed a rename may tell a name that another file's data has by now. That file would be lost (rebalanced
+// replica 3, seed 17002662). So the name is looked up, and once more when it is locked.
+func (m *migration) replaceOldLinkto(ctx context.Context, l fop.Link) error {
+	if has, err := m.hasName(ctx, m.to, l); !has {
+		return err
+	}
+	hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+	if err != nil {
+		return err
+	}
+	lock, err := m.d.lockNameToHeal(ctx, &m.own, hashed, l.Parent, l.Name)
+	if err != nil {
+		return err
+	}
+	defer lock.unlock(ctx)
+	if has, err := m.hasName(ctx, m.to, l); !has {
+		return err
+	}
+	return m.standIn(ctx, m.to, m.from, l)
+}
+
+// hasName reports whether an inode with the file's GFID has a name on subvolume sub.
+func (m *migration) hasName(ctx context.Context, sub int, l fop.Link) (bool, error) {
+	r, err := m.d.subs[sub].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	if fop.IsGone(err) {
+		return false, nil
+	}
+	return err == nil && r.Iatt.GFID == m.gfid, err
+}
+
 // standIn has a linkto file with a GFID of its own take a name on subvolume sub, in one step. It leads to target.
 func (m *migration) standIn(ctx context.Context, sub, target int, l fop.Link) error {
 	g := fop.NewGFID()
@@ -145,11 +184,10 @@ func (m *migration) takeName(ctx context.Context, l fop.Link) error {
 func (m *migration) finishNode(ctx context.Context) error {
 	sub := m.d.subs[m.to]
 	for _, l := range m.links {
-		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
-		if err == nil && r.Iatt.GFID == m.gfid {
-			continue
-		} else if err != nil && !fop.IsGone(err) {
+		if has, err := m.hasName(ctx, m.to, l); err != nil {
 			return err
+		} else if has {
+			continue
 		}
 		if _, err := sub.Link(ctx, &fop.LinkReq{Req: m.own, GFID: m.gfid, Parent: l.Parent,
 			Name: hiddenName(m.gfid)}); err != nil && fop.Errno(err) != syscall.EEXIST {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -70,6 +71,52 @@ func TestBlameByNewInode(t *testing.T) {
 			Type: fop.TypeReg, Mode: 0o644})
 		if err := errors.Join(read, removed, made); err != nil || !told.Load() {
 			s.t.Errorf("the client was called back: %v; %v", told.Load(), err)
+		}
+	})
+}
+
+// A FIFO migrates to a set in which one replica still has a linkto file for it, under a name that is another file's by
+// now. That file stays.
+func TestStaleNameOfMigratingNode(t *testing.T) {
+	script(t, configs[len(configs)-1], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		onSet := func(set int, make func(name string) fop.GFID) (string, fop.GFID) {
+			for k := 0; ; k++ {
+				name := fmt.Sprint(set, "-", k)
+				if g := make(name); s.copyOf(3*set, g) != nil {
+					return name, g
+				}
+			}
+		}
+		fifoName, fifo := onSet(0, func(name string) fop.GFID {
+			r, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
+				Type: fop.TypeFifo})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r.Iatt.GFID
+		})
+		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+		defer mover.Close()
+		m, _ := dht.MigratorOf(mover.volume)
+		fixed := m.FixLayout(ctx, fop.RootGFID)
+		c.links[5].hold()
+		name, file := onSet(1, func(name string) fop.GFID { return s.create(c, name, "text") })
+		c.links[5].release()
+		time.Sleep(5 * time.Second) // the leases end
+		linkto := func(brick int, name string) error {
+			_, err := s.clinks[brick].Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}},
+				Parent: fop.RootGFID, Name: name, GFID: fifo, Type: fop.TypeReg, Mode: syscall.S_ISVTX})
+			return err
+		}
+		made := errors.Join(linkto(3, "earlier"), linkto(4, "earlier"), linkto(5, name))
+		moved, _, err := m.Migrate(ctx, fop.RootGFID, fifoName)
+		if err := errors.Join(made, fixed, err); err != nil || !moved {
+			t.Fatalf("the FIFO has moved: %v, %v", moved, err)
+		}
+		if text, err := s.read(c, file); text != "text" {
+			t.Errorf("the other file has %q, %v", text, err)
 		}
 	})
 }
