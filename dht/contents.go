@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -17,6 +18,8 @@ type Contents struct {
 	// Misplaced are the files that belong on other subvolumes.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
+
+	waiting []leftover // data of renames that were cut short, or are under way
 }
 
 // Dir is a directory in another one.
@@ -36,6 +39,16 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 			return nil, err
 		}
 	}
+	in, err := d.contents(ctx, &own, dir, subvolumes, lay)
+	if err != nil || len(in.waiting) == 0 {
+		return in, err
+	}
+	repair := unnoticed()
+	for _, data := range in.waiting {
+		if err := d.endWaiting(ctx, &repair, dir, data); err != nil {
+			return nil, fmt.Errorf("a rename that was cut short cannot be ended (%v): %w", err, syscall.EAGAIN)
+		}
+	}
 	return d.contents(ctx, &own, dir, subvolumes, lay)
 }
 
@@ -51,6 +64,8 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 		away := make([]Group, len(d.subs)) // by the subvolume where they belong
 		err := d.eachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			switch {
+			case isWaiting(e):
+				out.waiting = append(out.waiting, leftover{i, *e})
 			case hidden(e.Name) || isLinkto(e):
 			case e.Iatt.IsDir():
 				dirs[e.Name] = e.Iatt.GFID

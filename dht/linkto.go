@@ -280,8 +280,8 @@ func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op oper
 	}
 	d.endMoving(ctx, &q.Req, hashed, g, q.Parent, q.Name)
 	// The data may have waited under a hidden name.
-	d.subs[target].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(&q.Req), Parent: q.Parent, Name: hiddenName(g), GFID: g,
-		NotLast: true})
+	d.subs[target].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(&q.Req), Parent: q.Parent, Name: waitingName(g, q.Name),
+		GFID: g, NotLast: true})
 	return r, nil
 }
 

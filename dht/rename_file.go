@@ -95,7 +95,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	}
 	if aside {
 		u, err := d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.NewParent,
-			Name: hiddenName(dst.Iatt.GFID), GFID: dst.Iatt.GFID})
+			Name: waitingName(dst.Iatt.GFID, q.NewName), GFID: dst.Iatt.GFID})
 		if err != nil {
 			d.log.Warn("a replaced file's data stays", "subvol", d.names[m.replaced], "gfid", dst.Iatt.GFID, "op_errno",
 				fop.Errno(err))
@@ -161,11 +161,10 @@ func (m *move) setAside(ctx context.Context) error {
 		return err
 	}
 	// If the data has the hidden name already, of a rename that was cut short, the rename would leave both names.
-	d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(&q.Req), Parent: q.NewParent, Name: hiddenName(g),
-		GFID: g, NotLast: true})
-	_, err = d.subs[m.replaced].Rename(ctx, &fop.RenameReq{Req: ownRequest(&q.Req), OldParent: q.NewParent,
-		OldName:   q.NewName,
-		NewParent: q.NewParent, NewName: hiddenName(g)})
+	own, aside := ownRequest(&q.Req), waitingName(g, q.NewName)
+	d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: q.NewParent, Name: aside, GFID: g, NotLast: true})
+	_, err = d.subs[m.replaced].Rename(ctx, &fop.RenameReq{Req: own, OldParent: q.NewParent, OldName: q.NewName,
+		NewParent: q.NewParent, NewName: aside})
 	return err
 }
 
@@ -232,7 +231,7 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 // new name, and loses the old one.
 func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 	d, q, a := m.d, m.q, &m.src.Iatt
-	own, temp := ownRequest(&q.Req), hiddenName(a.GFID)
+	own, temp := ownRequest(&q.Req), waitingName(a.GFID, q.NewName)
 	if _, err := d.subs[m.data].Link(ctx, &fop.LinkReq{Req: own, GFID: a.GFID, Parent: q.NewParent,
 		Name: temp}); err != nil && fop.Errno(err) != syscall.EEXIST {
 		return nil, err
@@ -247,7 +246,7 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 	m.decided = true
 	r, err := d.subs[m.data].Rename(ctx, &fop.RenameReq{Req: q.Req, OldParent: q.NewParent, OldName: temp,
 		NewParent: q.NewParent, NewName: q.NewName})
-	if fop.IsGone(err) { // a client that finished another rename of the file has removed the hidden name (seed 30041)
+	if fop.IsGone(err) { // another client has finished the rename, or a mover has removed the hidden name (seed 30041)
 		r = &fop.RenameReply{Iatt: *a}
 		err = d.nameData(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, m.data, a.GFID)
 	}

@@ -1,0 +1,97 @@
+package dht
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// cutRenames has a rename of "old" over "new" stopped at each request, wherever the data of both files is. No client
+// has looked at the names when then is called.
+func cutRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GFID)) {
+	for birth := range 36 {
+		for left, dead := 0, true; dead && !t.Failed(); left++ {
+			subs := newSubs(t, 3)
+			first, src := newDHT(t, subs), fop.NewGFID()
+			born := func(as, name string, g fop.GFID) {
+				make1(t, first, fop.RootGFID, as, g, false)
+				if err := move1(first, fop.RootGFID, as, name); err != nil {
+					t.Fatal(err)
+				}
+			}
+			born(fmt.Sprint("a", birth/6), "old", src)
+			born(fmt.Sprint("b", birth%6), "new", fop.NewGFID())
+			m := newMortal(t, subs, 7, left)
+			move1(m, fop.RootGFID, "old", "new")
+			dead = m.die()
+			if then(subs, src); t.Failed() {
+				t.Logf("born as a%d and b%d, stopped after %d requests", birth/6, birth%6, left)
+			}
+		}
+	}
+}
+
+// Another file is renamed over the old name of a rename that was cut short. The new name keeps a file.
+func TestSecondRenameKeepsTheFirst(t *testing.T) {
+	for birth := range 3 {
+		cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+			d, other := newDHT(t, subs), fmt.Sprint("c", birth)
+			make1(t, d, fop.RootGFID, other, fop.NewGFID(), false)
+			if err := move1(d, fop.RootGFID, other, "old"); err != nil {
+				t.Fatal(err)
+			}
+			if len(look(t, d, fop.RootGFID, "new")) == 0 {
+				t.Error("the new name is gone")
+			}
+		})
+	}
+}
+
+// A subvolume is drained after a rename was cut short. Nothing that has a name stays there.
+func TestDrainAfterCutRename(t *testing.T) {
+	for leaving := range 3 {
+		cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+			name := fmt.Sprint("v-dht-client-", leaving)
+			mover := drainer(t, subs, name)
+			if err := mover.FixLayout(ctx, fop.RootGFID); err != nil {
+				t.Fatal(err)
+			}
+			in, err := mover.Contents(ctx, fop.RootGFID, []string{name})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, g := range in.Misplaced {
+				for _, file := range g.Names {
+					if _, _, err := mover.Migrate(ctx, fop.RootGFID, file); err != nil {
+						t.Errorf("migrating %s: %v", file, err)
+					}
+				}
+			}
+			if err := mover.Arrange(ctx, fop.RootGFID); err != nil {
+				t.Fatal(err)
+			}
+			seen := look(t, mover, fop.RootGFID, "old", "new")
+			if seen["new"].IsZero() || seen["old"] != src && seen["new"] != src {
+				t.Errorf("there is %v", seen)
+			}
+			for g := range maps.Values(seen) {
+				if at, err := mover.dataOf(ctx, new(req()), g); err != nil || at == leaving {
+					t.Errorf("%v of %v is on subvolume %d: %v", g, seen, at, err)
+				}
+			}
+		})
+	}
+}
+
+// drainer is a client that takes all ranges from a subvolume.
+func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
+	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{"decommissioned-bricks": name}, subs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { x.Close() })
+	return x.(*distribute)
+}
