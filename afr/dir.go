@@ -38,14 +38,23 @@ func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Ope
 	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
 		a, err := r.group.Children[i].Opendir(ctx, q)
 		if err == nil {
-			d.child, d.d = i, a.Dir
+			d.use(i, a.Dir)
 		}
 		return a, err
 	})
 	if err != nil {
+		d.use(0, nil)
 		return nil, err
 	}
 	return &xlator.OpendirReply{Dir: d, Iatt: a.Iatt}, nil
+}
+
+// use has the copy on child i listed, in the place of the one that was open.
+func (d *dir) use(i int, open xlator.Dir) {
+	if d.d != nil {
+		d.d.Close()
+	}
+	d.child, d.d = i, open
 }
 
 // Readdirp gives attributes only while no brick blames another: a copy's word about
@@ -54,6 +63,7 @@ func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Ope
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	relied := d.r.group.Clean.Rely()
 	clean := d.r.group.Clean.Now()
 	if q.Off == 0 {
 		clear(d.given)
@@ -82,7 +92,13 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		}
 		if err == nil {
 			var r *fop.ReaddirpReply
-			if r, err = d.next(ctx, q); err == nil {
+			if r, err = d.next(ctx, q); err == nil && clean && relied.Broken() {
+				clean = false
+				if good, e := d.r.reader.GoodCopies(ctx, d.gfid, changelog.Entry); e == nil && !good.Has(d.child) {
+					err = replicas.ErrDown // another copy is listed
+				}
+			}
+			if err == nil {
 				r.Resumed = d.resumed
 				if !clean || !d.r.group.Storing().Has(d.child) { // the arbiter does not know sizes
 					forgetAttributes(r)
@@ -199,8 +215,7 @@ func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 		}
 		a, err := d.r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
 		if err == nil {
-			d.d.Close()
-			d.child, d.d = i, a.Dir
+			d.use(i, a.Dir)
 		}
 		return a, err
 	})

@@ -57,6 +57,24 @@ func (c *Cleanliness) Believe(until time.Time) { c.until.Store(until.UnixNano())
 // Epoch changes when something may have been missed that a brick would have called back for.
 func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
 
+// A Reliance is the belief that the set is clean, as it was when one brick was asked for all.
+type Reliance struct {
+	of    *Cleanliness // nil: it was not believed
+	epoch uint64
+}
+
+// Rely is called before it is decided whether one brick answers for all.
+func (c *Cleanliness) Rely() Reliance {
+	if epoch := c.ended.Load(); c.until.Load() != 0 {
+		return Reliance{c, epoch}
+	}
+	return Reliance{}
+}
+
+// Broken reports whether the belief has ended since: then the brick's answer does not count. It may have waited in vain
+// for a client that answers early, and says so before it answers (xlators/upcall).
+func (r Reliance) Broken() bool { return r.of != nil && r.of.ended.Load() != r.epoch }
+
 // EndClean ends the belief: a brick came or went, or a copy has missed something.
 func (g *Group) EndClean() {
 	g.Clean.ended.Add(1)

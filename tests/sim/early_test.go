@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -495,6 +496,51 @@ func TestEarlyMessages(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A client loses one brick while another client waits there for what the first one's program was told of. That one has
+// asked this brick alone, since the set was clean. It does not take the old answer.
+func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
+	for name, sees := range map[string]func(c *client, f *earlyFile) bool{
+		"stat": func(c *client, f *earlyFile) bool {
+			r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: f.gfid})
+			return err == nil && int(r.Iatt.Size) == len(f.text)
+		},
+		"lookup": func(c *client, f *earlyFile) bool {
+			r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: f.gfid})
+			return err == nil && int(r.Iatt.Size) == len(f.text)
+		},
+		"read": func(c *client, f *earlyFile) bool {
+			text, err := contentOf(c, f.gfid)
+			return err == nil && text == f.text
+		},
+	} {
+		for brick := range 3 {
+			script(t, configs[1], func(s *sim) {
+				s.early, s.keeps = true, true
+				writer, reader := s.connect(0), s.connect(1)
+				defer writer.Close()
+				defer reader.Close()
+				f := newEarlyFile(t, writer, "f")
+				defer f.file.Close()
+				for range 30 {
+					f.write("and on ")
+					reader.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID}) // it finds the set clean
+					time.Sleep(100 * time.Millisecond)
+				}
+				lost, early := after(time.Second), f.early.Load()
+				writer.links[brick].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: lost} })
+				time.AfterFunc(time.Second/2, writer.links[brick].hold)
+				if f.write("piece "); f.early.Load() == early {
+					t.Fatal("the write was not answered early")
+				}
+				if !sees(reader, f) {
+					t.Errorf("%s: another client does not see all after brick %d was lost", name, brick)
+				}
+				<-lost
+			})
+		}
+	}
 }
 
 // A client loses one brick while that lacks what its program was told of. No client reads the old data there.

@@ -23,6 +23,7 @@ import (
 //
 // Example: a client has lost this brick, but not the others, and does not know it yet. Its program wrote. Another
 // client would read the old content here. So it waits until the first one has blamed this brick, or is disconnected.
+// After that this brick does not answer for its set for a while (doubt).
 type early struct {
 	some atomic.Int64 // how many inodes there are
 	mu   sync.Mutex
@@ -30,6 +31,9 @@ type early struct {
 	// by mu.
 	of   map[fop.GFID][]uint64
 	held atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
+	// doubted is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed this
+	// brick for yet.
+	doubted atomic.Int64
 }
 
 // earlyPatience is how long a client is waited for that may answer early. Mostly its silence ends that before: after 5
@@ -89,6 +93,31 @@ func (e *early) disconnect(client uint64) {
 	defer e.mu.Unlock()
 	forgetClient(e.of, client)
 	e.some.Store(int64(len(e.of)))
+}
+
+// has reports whether a client may answer early about any inode.
+func (e *early) has(client uint64) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, cs := range e.of {
+		if slices.Contains(cs, client) {
+			return true
+		}
+	}
+	return false
+}
+
+// doubt is called before this brick gives up waiting for a client that answers early. That client may go on with the
+// other bricks, so that old answers come from this one (replica 2, seed 17009182). So clients are told that the set is
+// not clean, before they get any such answer. They ask all bricks then, and the others still wait.
+func (x *Upcall) doubt() {
+	x.early.doubted.Store(time.Now().Add(earlyPatience).UnixNano())
+	x.mu.Lock()
+	clients := x.promises.clients(anyInode)
+	x.mu.Unlock()
+	for _, client := range clients {
+		x.w.Tell(xlator.Event{Kind: xlator.Invalidate, GFID: fop.RootGFID, Client: client})
+	}
 }
 
 // grantEarly lets the client of a request answer early about g, as it has just got the lock. It does not if other

@@ -163,6 +163,9 @@ func (x *Upcall) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, e
 			x.mu.Lock()
 			r.Breaks = x.blames + x.breaks
 			x.mu.Unlock()
+			if time.Now().UnixNano() < x.early.doubted.Load() {
+				r.Count++
+			}
 		}
 		return r, err
 	case fop.AskOthersEarly:
@@ -243,6 +246,9 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, patience time.
 			x.mu.Lock()
 			x.breaks++
 			x.mu.Unlock()
+			if c.kind == xlator.Yield {
+				x.doubt()
+			}
 			return true
 		case <-ctx.Done(): // the client that blames is gone
 			return false
@@ -304,6 +310,9 @@ func (x *Upcall) ack(client, number uint64) {
 
 // Disconnect forgets a client: it keeps nothing any more, and acknowledges nothing.
 func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	if x.early.has(q.Client) {
+		x.doubt()
+	}
 	x.keepers.disconnect(q.Client)
 	x.early.disconnect(q.Client)
 	x.mu.Lock()
