@@ -259,9 +259,9 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 	return err == nil, err
 }
 
-// blameForGap blames child i for a name that a directory is about to leave, if another inode belongs there. Else clients
-// would believe that child that there is no such name. Example: a rename over an empty directory came to child i only,
-// and is taken back (distributed replica 3, seed 17006089). false: the directory has to stay.
+// blameForGap blames child i for a name that a directory is about to leave, if another inode belongs there. Else
+// clients would believe that child that there is no such name. Example: a rename over an empty directory came to child
+// i only, and is taken back (distributed replica 3, seed 17006089). false: the directory has to stay.
 func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool {
 	sources := n.copiesOf(ctx, at.Parent).m.Direct(changelog.Entry).Sources
 	if !sources.Has(i) || Parked(at.Name) || !n.hasOther(ctx, sources&^only(i), at, n.decision.GFID) {

@@ -54,8 +54,8 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	return r.removed(err)
 }
 
-// isWitness reports whether the child's copy of a file blames a child that is away, and would go with a stale name. That
-// child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
+// isWitness reports whether the child's copy of a file blames a child that is away, and would go with a stale name.
+// That child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
 // believed (distributed replica 3, seed 17007808).
 func (r *removal) isWitness(c *copies) bool {
 	if c.typ() != fop.TypeReg || c.iatt[r.on].Nlink != 1 || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {

@@ -211,8 +211,8 @@ func (t *Table) readMarks(l *Lease, answers lockAnswers) (marks *changelog.Matri
 	for i := range l.granted.Each {
 		l.alike = l.alike && m.Dirty[i] == l.dirty // this lease's own mark, and no other
 		for c := changelog.Data; c <= changelog.Entry; c++ {
-			// A copy that a quorum blames is never believed, and a full disk could keep it dirty for ever. Exception: the
-			// healer looks at the names of all copies.
+			// A copy that a quorum blames is never believed, and a full disk could keep it dirty for ever. Exception:
+			// the healer looks at the names of all copies.
 			if m.Dirty[i][c] != l.dirty[c] && (c == changelog.Entry || m.PossibleSources(c).Has(i)) {
 				l.undecided[c] = true
 			}

@@ -54,7 +54,7 @@ func TestReplication(t *testing.T) {
 	}
 }
 
-// eachSeed runs a script for so many seeds, or with -all for as many as -runs says. The first one that fails is the last.
+// eachSeed runs a script for so many seeds, or with -all for as many as -runs says. It ends when one fails.
 func eachSeed(t *testing.T, usual int64, run func(seed uint64)) {
 	from, n := int64(0), usual
 	if *seedFlag >= 0 {

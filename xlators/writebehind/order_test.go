@@ -41,8 +41,8 @@ func TestCopyComesFirst(t *testing.T) {
 	}
 }
 
-// A program replaces a file again and again, faster than the bricks. Each change waits for the one before it. Those that
-// are made do not stay in memory, with their data, for as long as that goes on.
+// A program replaces a file again and again, faster than the bricks. Each change waits for the one before it. Those
+// that are made do not stay in memory, with their data, for as long as that goes on.
 func TestMadeChangesAreFreed(t *testing.T) {
 	brick := newBrick(t)
 	synctest.Test(t, func(t *testing.T) {
