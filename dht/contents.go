@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -18,6 +17,8 @@ type Contents struct {
 	// Misplaced are the files that belong on other subvolumes.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
+	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
+	Stuck []error
 
 	waiting []leftover // data of renames that were cut short, or are under way
 }
@@ -43,13 +44,16 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 	if err != nil || len(in.waiting) == 0 {
 		return in, err
 	}
-	repair := unnoticed()
+	var stuck []error
 	for _, data := range in.waiting {
-		if err := d.endWaiting(ctx, &repair, dir, data); err != nil {
-			return nil, fmt.Errorf("a rename that was cut short cannot be ended (%v): %w", err, syscall.EAGAIN)
+		if err := d.endWaiting(ctx, new(unnoticed()), dir, data); err != nil {
+			stuck = append(stuck, fmt.Errorf("a rename that was cut short cannot be ended: %w", err))
 		}
 	}
-	return d.contents(ctx, &own, dir, subvolumes, lay)
+	if in, err = d.contents(ctx, &own, dir, subvolumes, lay); err == nil {
+		in.Stuck = stuck
+	}
+	return in, err
 }
 
 // contents is Contents for the layout lay, whatever the directory has.

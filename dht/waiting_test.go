@@ -3,8 +3,10 @@ package dht
 import (
 	"fmt"
 	"maps"
+	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -60,8 +62,8 @@ func TestDrainAfterCutRename(t *testing.T) {
 				t.Fatal(err)
 			}
 			in, err := mover.Contents(ctx, fop.RootGFID, []string{name})
-			if err != nil {
-				t.Fatal(err)
+			if err != nil || len(in.Stuck) > 0 {
+				t.Fatal(in, err)
 			}
 			for _, g := range in.Misplaced {
 				for _, file := range g.Names {
@@ -83,6 +85,30 @@ func TestDrainAfterCutRename(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A rename that cannot be ended, as the disks are full, does not keep a mover from the other files.
+func TestStuckRenameIsTold(t *testing.T) {
+	stuck := 0
+	cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+		mover := newMortal(t, subs, 8, 0)
+		for _, l := range mover.links {
+			l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpLink {
+					a.Err = syscall.ENOSPC
+				}
+				return a
+			})
+		}
+		in, err := mover.Contents(ctx, fop.RootGFID, mover.names)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stuck += len(in.Stuck)
+	})
+	if stuck == 0 {
+		t.Error("no rename was told of")
 	}
 }
 

@@ -199,6 +199,10 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dh
 		return nil, err
 	}
 	if w.cfg.Kind != mgmt.FixLayout {
+		for _, err := range in.Stuck {
+			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ }) // a drain does not end before it has
+			w.state.problem("/"+path.Join(names...), err)
+		}
 		w.moveFiles(ctx, dir, names, in.Misplaced)
 	}
 	if ctx.Err() != nil { // the next process begins with this directory
