@@ -22,16 +22,19 @@ import (
 
 // keepStranded decides for a stranded inode, if the name that is to go is its refuge.
 func (n *nameHealing) keepStranded(ctx context.Context) {
-	if !n.removes {
+	if !n.removes || n.h.Quorum.Divides() {
 		return
 	}
 	for i := range n.dir.copies.m.Replied.Each {
 		g := n.seen[i].GFID
-		if g.IsZero() || n.h.unheard(n.copiesOf(ctx, g)) != 0 {
+		if g.IsZero() {
 			continue
 		}
-		if at, ok := n.refuge(ctx, g); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) &&
-			!n.isNeeded(ctx, g, 0, 0) {
+		// refuge lists whole indices: it is not asked about each file that was merely renamed, or removed.
+		if c := n.copiesOf(ctx, g); n.h.unheard(c) != 0 || c.m.Replied.Len() < 2 || n.isNeeded(ctx, g, 0, 0) {
+			continue
+		}
+		if at, ok := n.refuge(ctx, g); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
 			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
 				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
