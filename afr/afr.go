@@ -129,8 +129,12 @@ func (r *replicate) Promised() (epoch uint64, now bool) {
 
 // invalidated handles child i's news that another client blamed a brick for a missed change of an inode. That
 // client's program hears of its change only when this client has acknowledged that it does not rely on what it saw
-// before.
+// before. Without an inode, the brick doubts all that it has.
 func (r *replicate) invalidated(i int, e xlator.Event) {
+	if e.GFID.IsZero() {
+		r.group.Doubt()
+		return
+	}
 	r.group.EndClean() // before Forget: see lease.Table.Remember
 	r.leases.Forget(e.GFID)
 	r.acknowledge(i, e)

@@ -3,6 +3,7 @@ package afr
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -64,6 +65,16 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	relied := d.r.group.Clean.Rely()
+	r, err := d.list(ctx, q)
+	if relied.Broken() { // these names do not count as given
+		maps.DeleteFunc(d.given, func(_ string, off uint64) bool { return off > q.Off })
+		return d.list(ctx, q)
+	}
+	return r, err
+}
+
+// list is Readdirp by what is known of the copies now. mu is held.
+func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	clean := d.r.group.Clean.Now()
 	if q.Off == 0 {
 		clear(d.given)
@@ -92,13 +103,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		}
 		if err == nil {
 			var r *fop.ReaddirpReply
-			if r, err = d.next(ctx, q); err == nil && clean && relied.Broken() {
-				clean = false
-				if good, e := d.r.reader.GoodCopies(ctx, d.gfid, changelog.Entry); e == nil && !good.Has(d.child) {
-					err = replicas.ErrDown // another copy is listed
-				}
-			}
-			if err == nil {
+			if r, err = d.next(ctx, q); err == nil {
 				r.Resumed = d.resumed
 				if !clean || !d.r.group.Storing().Has(d.child) { // the arbiter does not know sizes
 					forgetAttributes(r)

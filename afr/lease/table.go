@@ -187,7 +187,8 @@ func (t *Table) RecentlyGood(g fop.GFID, class changelog.Class, v *replicas.View
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	s := in.seen
-	return s.good[class], s.valid && s.look.Version == v.Version && time.Since(s.look.At) < replicas.FreshFor
+	return s.good[class], s.valid && s.look.Version == v.Version && time.Since(s.look.At) < replicas.FreshFor &&
+		!s.look.Broken()
 }
 
 // Good returns which copies of g are good for class, if this client has the lease, and the lease's members.

@@ -17,6 +17,7 @@ const FreshFor = fop.PromiseTime
 type Cleanliness struct {
 	until  atomic.Int64  // unix nanoseconds up to which it is believed
 	ended  atomic.Uint64 // how often the belief was ended
+	doubts atomic.Uint64 // how often Doubt was called
 	wanted atomic.Int64  // unix nanoseconds of the last call of Now
 	// again has the bricks asked at once. Else each file that programs look at in the first quarter of a second after a
 	// pause would cost a request to every brick.
@@ -57,23 +58,24 @@ func (c *Cleanliness) Believe(until time.Time) { c.until.Store(until.UnixNano())
 // Epoch changes when something may have been missed that a brick would have called back for.
 func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
 
-// A Reliance is the belief that the set is clean, as it was when one brick was asked for all.
+// Doubt notes that a brick has given up waiting for a client that answers early (xlators/upcall). Its answers may be
+// old from now on, and no marks say so yet.
+func (g *Group) Doubt() {
+	g.EndClean() // first: what is asked again must not go to one brick
+	g.Clean.doubts.Add(1)
+}
+
+// A Reliance is the moment before one brick is asked for all.
 type Reliance struct {
-	of    *Cleanliness // nil: it was not believed
-	epoch uint64
+	of     *Cleanliness
+	doubts uint64
 }
 
 // Rely is called before it is decided whether one brick answers for all.
-func (c *Cleanliness) Rely() Reliance {
-	if epoch := c.ended.Load(); c.until.Load() != 0 {
-		return Reliance{c, epoch}
-	}
-	return Reliance{}
-}
+func (c *Cleanliness) Rely() Reliance { return Reliance{c, c.doubts.Load()} }
 
-// Broken reports whether the belief has ended since: then the brick's answer does not count. It may have waited in vain
-// for a client that answers early, and says so before it answers (xlators/upcall).
-func (r Reliance) Broken() bool { return r.of != nil && r.of.ended.Load() != r.epoch }
+// Broken reports whether there was a Doubt since: then the brick's answer does not count.
+func (r Reliance) Broken() bool { return r.of.doubts.Load() != r.doubts }
 
 // EndClean ends the belief: a brick came or went, or a copy has missed something.
 func (g *Group) EndClean() {
@@ -148,10 +150,13 @@ type Look struct {
 	At      time.Time
 	Version uint64 // of the View
 	ended   uint64 // Cleanliness.ended
+	Reliance
 }
 
 // BeginLook returns the present moment; v is the view by which the bricks are asked.
-func (g *Group) BeginLook(v *View) Look { return Look{time.Now(), v.Version, g.Clean.ended.Load()} }
+func (g *Group) BeginLook(v *View) Look {
+	return Look{time.Now(), v.Version, g.Clean.ended.Load(), g.Clean.Rely()}
+}
 
 // StillHolds reports whether this client has not heard of a missed change since l.
 func (g *Group) StillHolds(l Look) bool { return g.Clean.ended.Load() == l.ended }

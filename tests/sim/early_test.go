@@ -515,7 +515,8 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 			return err == nil && text == f.text
 		},
 	} {
-		for brick := range 3 {
+		for k := range 6 {
+			brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3] // promises end meanwhile
 			script(t, configs[1], func(s *sim) {
 				s.early, s.keeps = true, true
 				writer, reader := s.connect(0), s.connect(1)
@@ -528,14 +529,15 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 					reader.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID}) // it finds the set clean
 					time.Sleep(100 * time.Millisecond)
 				}
-				lost, early := after(time.Second), f.early.Load()
+				lost, early := after(silent+time.Second), f.early.Load()
 				writer.links[brick].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: lost} })
-				time.AfterFunc(time.Second/2, writer.links[brick].hold)
+				time.AfterFunc(silent, writer.links[brick].hold)
 				if f.write("piece "); f.early.Load() == early {
 					t.Fatal("the write was not answered early")
 				}
 				if !sees(reader, f) {
-					t.Errorf("%s: another client does not see all after brick %d was lost", name, brick)
+					t.Errorf("%s: another client does not see all after brick %d was silent for %v", name, brick,
+						silent)
 				}
 				<-lost
 			})

@@ -108,16 +108,11 @@ func (e *early) has(client uint64) bool {
 }
 
 // doubt is called before this brick gives up waiting for a client that answers early. That client may go on with the
-// other bricks, so that old answers come from this one (replica 2, seed 17009182). So clients are told that the set is
-// not clean, before they get any such answer. They ask all bricks then, and the others still wait.
+// other bricks, so that old answers come from this one (replica 2, seed 17009182). So all clients are told, before
+// they get any such answer. They ask all bricks then, and the others still wait.
 func (x *Upcall) doubt() {
 	x.early.doubted.Store(time.Now().Add(earlyPatience).UnixNano())
-	x.mu.Lock()
-	clients := x.promises.clients(anyInode)
-	x.mu.Unlock()
-	for _, client := range clients {
-		x.w.Tell(xlator.Event{Kind: xlator.Invalidate, GFID: fop.RootGFID, Client: client})
-	}
+	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
 }
 
 // grantEarly lets the client of a request answer early about g, as it has just got the lock. It does not if other

@@ -390,7 +390,8 @@ func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 			x.keepers.end(it.GFID, clientOf(&q.Req))
 		}
 		if it := &q.Items[i]; !it.NoUnlock && it.Name == "" {
-			x.early.end(it.GFID, clientOf(&q.Req), false)
+			// A client may have been granted twice under one lock, when it asked again. With its last mark all ends.
+			x.early.end(it.GFID, clientOf(&q.Req), !x.keepers.announced(it.GFID, clientOf(&q.Req)))
 		}
 	}
 	return r, err

@@ -246,7 +246,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, patience time.
 			x.mu.Lock()
 			x.breaks++
 			x.mu.Unlock()
-			if c.kind == xlator.Yield {
+			if patience == earlyPatience {
 				x.doubt()
 			}
 			return true
@@ -308,8 +308,12 @@ func (x *Upcall) ack(client, number uint64) {
 	close(c.acked)
 }
 
-// Disconnect forgets a client: it keeps nothing any more, and acknowledges nothing.
+// Disconnect forgets a client: it keeps nothing any more, and acknowledges nothing. Exception: at the end of a grace
+// period the client may be back under its old number, and keep what it has read since.
 func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	if q.Programs == fop.DropLostLocks {
+		return x.Child.Disconnect(ctx, q)
+	}
 	if x.early.has(q.Client) {
 		x.doubt()
 	}

@@ -232,3 +232,47 @@ func TestLookWaitsForEarlyAnswers(t *testing.T) {
 		})
 	}
 }
+
+// A client has lost its connection, and is back under its old number. The end of its grace period takes nothing that it
+// keeps since.
+func TestKeeperOutlivesGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, recalled := newWorld(t), false
+		w.x.Watch(func(e xlator.Event) { recalled = recalled || e.Kind == xlator.Recall && e.Client == 2 })
+		keep := by(2)
+		keep.Keep = true
+		_, lost := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.KeepProgramLocks})
+		_, kept := w.x.Stat(t.Context(), &fop.StatReq{Req: keep, GFID: w.gfid})
+		_, ended := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.DropLostLocks})
+		_, changed := w.x.Setattr(t.Context(), &fop.SetattrReq{Req: by(1), GFID: w.gfid, Valid: fop.SetMode})
+		if err := errors.Join(lost, kept, ended, changed); err != nil || !recalled {
+			t.Errorf("the client was called back: %v; %v", recalled, err)
+		}
+	})
+}
+
+// A client that has given its locks back leaves without a doubt, also if it had asked twice to answer early.
+func TestOrderlyEndIsNoDoubt(t *testing.T) {
+	w := newWorld(t)
+	w.x.Watch(func(e xlator.Event) {
+		if e.Kind == xlator.Invalidate {
+			t.Errorf("clients are told %+v", e)
+		}
+	})
+	dirty := func(n ...byte) []fop.Xattr {
+		return []fop.Xattr{{Name: "trusted.afr.dirty", Value: append(n, make([]byte, 8)...)}}
+	}
+	for _, mark := range [][]fop.Xattr{dirty(0, 0, 0, 1), dirty(0, 0, 0, 0)} {
+		r, err := w.x.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, Deltas: mark,
+			Early: true})
+		if err != nil || !r.Early {
+			t.Fatalf("no early answers: %+v, %v", r, err)
+		}
+	}
+	_, released := w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1),
+		Items: []fop.ReleaseItem{{GFID: w.gfid, Undo: dirty(0xff, 0xff, 0xff, 0xff)}}})
+	_, gone := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 1})
+	if err := errors.Join(released, gone); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -139,7 +139,7 @@ const (
 	// Contention: another client waits for a lock on (GFID, Domain) that this one holds.
 	Contention
 	// Invalidate: what is cached about GFID may be wrong. Another client changed it, or a brick was blamed for missing
-	// a change.
+	// a change. From a brick, without a GFID: it has lost a client that answers early, and any answer may be old.
 	Invalidate
 	// Recall: another client is about to change GFID. What is kept of it (fop.Req.Keep) is to be forgotten. The brick
 	// waits for the acknowledgement of Callback, and with it for all that is added to Before.
