@@ -545,3 +545,22 @@ func testNeedlessLinktos(t *testing.T) {
 		t.Errorf("%d linkto files are left", n)
 	}
 }
+
+// TestMigratedAndRemovedElsewhere holds a line of docs/posix.md.
+func TestMigratedAndRemovedElsewhere(t *testing.T) {
+	subs := newSubs(t, 2)
+	user, g := newDHT(t, subs), fop.NewGFID()
+	make1(t, user, fop.RootGFID, "f", g, false)
+	f := open(t, user, g)
+	defer f.Close()
+	other := drainer(t, subs, user.names[user.inodes.get(g).cached])
+	if err := other.FixLayout(ctx, fop.RootGFID); err != nil || migrateAll(t, other, fop.RootGFID) != 1 {
+		t.Fatalf("the file has not migrated: %v", err)
+	}
+	if _, err := other.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)}); fop.Errno(err) != syscall.ESTALE {
+		t.Errorf("the program reads: %v", err)
+	}
+}
