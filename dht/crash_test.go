@@ -248,3 +248,31 @@ func TestCutShort(t *testing.T) {
 		}
 	}
 }
+
+// A directory's rename was cut short, so that copies with its files still have the old name. Another directory gets
+// that name, and the first one keeps its files.
+func TestRenameToAHalfFreeName(t *testing.T) {
+	for k := range 6 {
+		for left, dead := 0, true; dead; left++ {
+			subs := newSubs(t, 3)
+			d, first, to := newDHT(t, subs), fop.NewGFID(), fmt.Sprint("new", k)
+			make1(t, d, fop.RootGFID, "old", first, true)
+			make1(t, d, fop.RootGFID, "other", fop.NewGFID(), true)
+			for i := range 9 {
+				make1(t, d, first, fmt.Sprint("f", i), fop.NewGFID(), false)
+			}
+			m := newMortal(t, subs, 7, left)
+			move1(m, fop.RootGFID, "old", to)
+			dead = m.die()
+			if len(look(t, d, fop.RootGFID, "old")) > 0 {
+				continue
+			}
+			if err := move1(d, fop.RootGFID, "other", "old"); err != nil {
+				t.Errorf("stopped after %d requests: a rename to the free name: %v", left, err)
+			}
+			if look(t, d, fop.RootGFID, to)[to] != first || len(list(t, d, first)) != 9 {
+				t.Errorf("stopped after %d requests: %s has %v", left, to, list(t, d, first))
+			}
+		}
+	}
+}

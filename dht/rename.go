@@ -283,12 +283,7 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	}
 	others := d.except(newHashed)
 	got := xlator.EachOf(len(d.subs), others, func(i int) (*fop.RenameReply, error) {
-		r, err := d.subs[i].Rename(ctx, &qq)
-		if fop.IsGone(err) { // the copy is missing, or has another name since a rename that was cut short
-			to := &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName, Want: lookupWant}
-			err = d.makeCopy(ctx, to, op, i, &src.Iatt)
-		}
-		return r, err
+		return nil, d.renameCopy(ctx, &qq, op, i, &src.Iatt, dst == nil)
 	})
 	done := []int{newHashed}
 	var failed error
@@ -327,4 +322,25 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	}
 	showDir(&r.Iatt)
 	return r, nil
+}
+
+// renameCopy renames the copy of directory a on subvolume i, after the hashed one.
+//
+// free: programs see nothing under the new name. The subvolume may have a copy of another directory there all the same,
+// whose rename was cut short. It may have names, or the right mode, and is not replaced (distributed, seed 17014301).
+func (d *distribute) renameCopy(ctx context.Context, q *fop.RenameReq, op operation, i int, a *fop.Iatt,
+	free bool) error {
+	to := &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName, Want: lookupWant}
+	if free {
+		if _, err := d.subs[i].Lookup(ctx, to); err == nil {
+			return d.makeCopy(ctx, to, op, i, a)
+		} else if !fop.IsGone(err) {
+			return err
+		}
+	}
+	_, err := d.subs[i].Rename(ctx, q)
+	if fop.IsGone(err) { // the copy is missing, or has another name since a rename that was cut short
+		return d.makeCopy(ctx, to, op, i, a)
+	}
+	return err
 }
