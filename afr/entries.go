@@ -255,7 +255,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		}
 	}))
 	if err != nil {
-		r.undoNew(ctx, t, held[0], made)
+		if _, links := any(q).(*fop.LinkReq); !links || !r.mayHaveName(ctx, t.doubtful, held[0].place) {
+			r.undoNew(ctx, t, held[0], made)
+		}
 		return nil, err
 	}
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
@@ -304,6 +306,20 @@ func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, ma
 		q := &fop.UnlinkReq{Req: req, Parent: h.dir, Name: h.names[0]}
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), q)
 	})
+}
+
+// mayHaveName reports whether a replica in s has the name, or cannot say. A link that failed is not taken back then. It
+// could be left with a stale copy alone, which would outlive the good ones, and be read (replica 3, seed 17017373).
+func (r *replicate) mayHaveName(ctx context.Context, s set, p place) bool {
+	for _, a := range replicas.Ask(s, func(i int) (*fop.LookupReply, error) {
+		return r.group.Children[i].Lookup(context.WithoutCancel(ctx),
+			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: p.dir, Name: p.names[0]})
+	}).Each {
+		if !fop.IsGone(a.Err) {
+			return true
+		}
+	}
+	return false
 }
 
 // undoDoubtful takes a new file away from replicas that have failed, and may have made it before that. Else healing

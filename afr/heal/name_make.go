@@ -160,9 +160,10 @@ func (h *Healer) knowAll(c *copies) bool {
 }
 
 // neverHad returns the children without a copy that good copies blame for all of an inode, as if they had missed that
-// it was made.
+// it was made. A child that is away does not count: it may have been healed since, and the copy that blames it be the
+// stale one (replica 3, seed 17017373).
 func (h *Healer) neverHad(c *copies) (s set) {
-	for j := range (h.all() &^ c.m.Replied).Each {
+	for j := range c.missing.Each {
 		never := true
 		for k, n := range h.blameOfNew(h.stores().Lowest(), c.typ()) {
 			never = never && (n == 0 || c.blamedBy(j, c.m.Replied&^c.m.Blamed(changelog.Class(k)),

@@ -269,3 +269,39 @@ func TestNoGuessWithoutTheDecidingCopy(t *testing.T) {
 		t.Errorf("healing the file: %+v, %v, want a split-brain", o, err)
 	}
 }
+
+// Brick 1 is stale, and still blames brick 0, which is away, for data and attributes. Brick 2 has lost the file. It
+// does not get it from brick 1: these two would be a quorum.
+func TestOldBlameIsNoWitness(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	f := create(t, r.client, fop.RootGFID, "f", "old")
+	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })
+	r.unmount()
+	r.mark(1, f, "trusted.afr.v-client-0", changelog.One(changelog.Data, changelog.Metadata))
+	unlink(t, r.bricks[2], fop.RootGFID, "f")
+	for i := range 2 {
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changelog.One(changelog.Data, changelog.Entry))
+	}
+	r.hlinks[0].SetDown(true)
+	if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.NamesMade != 0 {
+		t.Errorf("healing the names: %+v, %v", o, err)
+	}
+}
+
+// A link fails on brick 1, after the deed, while brick 0 is away. Brick 1 is stale. If the new name outlives the old
+// one, it has what was written.
+func TestFailedLinkKeepsAGoodCopy(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	dir := mkdir(t, r.client, fop.RootGFID, "d")
+	f := create(t, r.client, fop.RootGFID, "f", "old")
+	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })
+	r.without(0, func() {
+		r.links[1].SetRule(cut(fop.OpLink, syscall.EIO, true))
+		if _, err := r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: dir, Name: "g"}); err == nil {
+			t.Fatal("one brick of three has acknowledged a link")
+		}
+	})
+	r.without(1, func() { r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}) })
+	r.healAll()
+	r.wantContent(f, "new")
+}
