@@ -161,6 +161,9 @@ func (r *replicate) checkReplaced(ctx context.Context, q *fop.RenameReq, from, r
 // that was cut short. noops are the children on which both names are of one file, so that the rename changes nothing
 // there. blind are those that cannot say what they have, and so must not do it. EIO: the old name leads to different
 // inodes, which must not get the same new name.
+//
+// A name that no quorum has is not renamed. That would fail, but replace the new name's file on some copies, and
+// healing could go by these (arbiter, seed 17019961).
 func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to heldPlace) (noops, blind set,
 	err error) {
 	v := r.group.View()
@@ -173,10 +176,14 @@ func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to
 	}
 	sources, targets := look(q.OldParent, q.OldName), look(q.NewParent, q.NewName)
 	holders := map[fop.GFID]set{} // good copies, by what the old name leads to
+	var missing set               // good copies without it
 	for k, i := range sources.Children {
 		old, target := sources.Results[k], targets.Results[k]
 		if replicas.MayHaveChanged(old.Err) || replicas.MayHaveChanged(target.Err) {
 			blind |= changelog.Of(i)
+		}
+		if fop.IsGone(old.Err) {
+			missing |= changelog.Of(i) & from.lease.Good(changelog.Entry)
 		}
 		if old.Err != nil {
 			continue
@@ -191,6 +198,15 @@ func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to
 	}
 	if len(holders) > 1 {
 		return 0, 0, replicas.Disagreed(q.OldParent, q.OldName, holders)
+	}
+	for _, with := range holders {
+		switch {
+		case missing == 0 || r.group.Quorum.Met(with):
+		case r.group.Quorum.Met(missing):
+			return 0, 0, syscall.ENOENT
+		default:
+			return 0, 0, &replicas.Unhealed{GFID: q.OldParent, Whole: true, Why: replicas.ErrDown}
+		}
 	}
 	return noops, blind, nil
 }

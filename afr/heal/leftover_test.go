@@ -254,3 +254,20 @@ func TestDispute(t *testing.T) {
 		t.Errorf("the name is %v, %v, want the first brick's file", g, err)
 	}
 }
+
+// A creation that failed has left a name on the arbiter only. A rename of that name takes no file from the arbiter.
+func TestLeftoverReplacesNothing(t *testing.T) {
+	r := newRig(t, 3, true, nil)
+	f := create(t, r.client, fop.RootGFID, "f", "text")
+	r.without(1, func() {
+		create(t, r.bricks[2], fop.RootGFID, "left", "")
+		if _, err := r.client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "left",
+			NewParent: fop.RootGFID, NewName: "f"}); err == nil {
+			t.Fatal("a name that one brick of three has was renamed")
+		}
+	})
+	a, err := r.bricks[2].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+	if err != nil || a.Iatt.GFID != f {
+		t.Errorf("the arbiter has %+v, %v", a, err)
+	}
+}
