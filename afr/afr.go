@@ -129,10 +129,10 @@ func (r *replicate) Promised() (epoch uint64, now bool) {
 
 // invalidated handles child i's news that another client blamed a brick for a missed change of an inode. That
 // client's program hears of its change only when this client has acknowledged that it does not rely on what it saw
-// before. Without an inode, the brick doubts all that it has.
+// before. Without an inode, the brick warns that any answer may be old.
 func (r *replicate) invalidated(i int, e xlator.Event) {
 	if e.GFID.IsZero() {
-		r.group.Doubt()
+		r.group.Warned()
 		return
 	}
 	r.group.EndClean() // before Forget: see lease.Table.Remember

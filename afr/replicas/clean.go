@@ -15,10 +15,10 @@ const FreshFor = fop.PromiseTime
 // Cleanliness remembers that a moment ago all bricks were up, and no copy in the set was known to have missed anything.
 // While that holds, one brick answers for all.
 type Cleanliness struct {
-	until  atomic.Int64  // unix nanoseconds up to which it is believed
-	ended  atomic.Uint64 // how often the belief was ended
-	doubts atomic.Uint64 // how often Doubt was called
-	wanted atomic.Int64  // unix nanoseconds of the last call of Now
+	until    atomic.Int64  // unix nanoseconds up to which it is believed
+	ended    atomic.Uint64 // how often the belief was ended
+	warnings atomic.Uint64 // how often Warned was called
+	wanted   atomic.Int64  // unix nanoseconds of the last call of Now
 	// again has the bricks asked at once. Else each file that programs look at in the first quarter of a second after a
 	// pause would cost a request to every brick.
 	again chan struct{}
@@ -58,24 +58,24 @@ func (c *Cleanliness) Believe(until time.Time) { c.until.Store(until.UnixNano())
 // Epoch changes when something may have been missed that a brick would have called back for.
 func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
 
-// Doubt notes that a brick has given up waiting for a client that answers early (xlators/upcall). Its answers may be
+// Warned notes that a brick has given up waiting for a client that answers early (xlators/upcall). Its answers may be
 // old from now on, and no marks say so yet.
-func (g *Group) Doubt() {
+func (g *Group) Warned() {
 	g.EndClean() // first: what is asked again must not go to one brick
-	g.Clean.doubts.Add(1)
+	g.Clean.warnings.Add(1)
 }
 
 // A Reliance is the moment before one brick is asked for all.
 type Reliance struct {
-	of     *Cleanliness
-	doubts uint64
+	of       *Cleanliness
+	warnings uint64
 }
 
 // Rely is called before it is decided whether one brick answers for all.
-func (c *Cleanliness) Rely() Reliance { return Reliance{c, c.doubts.Load()} }
+func (c *Cleanliness) Rely() Reliance { return Reliance{c, c.warnings.Load()} }
 
-// Broken reports whether there was a Doubt since: then the brick's answer does not count.
-func (r Reliance) Broken() bool { return r.of.doubts.Load() != r.doubts }
+// Broken reports whether a brick has warned since (Group.Warned): then the brick's answer does not count.
+func (r Reliance) Broken() bool { return r.of.warnings.Load() != r.warnings }
 
 // EndClean ends the belief: a brick came or went, or a copy has missed something.
 func (g *Group) EndClean() {

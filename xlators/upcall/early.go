@@ -23,7 +23,7 @@ import (
 //
 // Example: a client has lost this brick, but not the others, and does not know it yet. Its program wrote. Another
 // client would read the old content here. So it waits until the first one has blamed this brick, or is disconnected.
-// After that this brick does not answer for its set for a while (doubt).
+// After that this brick does not answer for its set for a while (warn).
 type early struct {
 	some atomic.Int64 // how many inodes there are
 	mu   sync.Mutex
@@ -31,9 +31,9 @@ type early struct {
 	// by mu.
 	of   map[fop.GFID][]uint64
 	held atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
-	// doubted is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed this
-	// brick for yet.
-	doubted atomic.Int64
+	// warnedUntil is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed
+	// this brick for yet.
+	warnedUntil atomic.Int64
 }
 
 // earlyPatience is how long a client is waited for that may answer early. Mostly its silence ends that before: after 5
@@ -107,11 +107,11 @@ func (e *early) has(client uint64) bool {
 	return false
 }
 
-// doubt is called before this brick gives up waiting for a client that answers early. That client may go on with the
+// warn is called before this brick gives up waiting for a client that answers early. That client may go on with the
 // other bricks, so that old answers come from this one (replica 2, seed 17009182). So all clients are told, before
 // they get any such answer. They ask all bricks then, and the others still wait.
-func (x *Upcall) doubt() {
-	x.early.doubted.Store(time.Now().Add(earlyPatience).UnixNano())
+func (x *Upcall) warn() {
+	x.early.warnedUntil.Store(time.Now().Add(earlyPatience).UnixNano())
 	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
 }
 

@@ -163,7 +163,7 @@ func (x *Upcall) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, e
 			x.mu.Lock()
 			r.Breaks = x.blames + x.breaks
 			x.mu.Unlock()
-			if time.Now().UnixNano() < x.early.doubted.Load() {
+			if time.Now().UnixNano() < x.early.warnedUntil.Load() {
 				r.Count++
 			}
 		}
@@ -247,7 +247,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, patience time.
 			x.breaks++
 			x.mu.Unlock()
 			if patience == earlyPatience {
-				x.doubt()
+				x.warn()
 			}
 			return true
 		case <-ctx.Done(): // the client that blames is gone
@@ -315,7 +315,7 @@ func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Emp
 		return x.Child.Disconnect(ctx, q)
 	}
 	if x.early.has(q.Client) {
-		x.doubt()
+		x.warn()
 	}
 	x.keepers.disconnect(q.Client)
 	x.early.disconnect(q.Client)

@@ -251,8 +251,8 @@ func TestKeeperOutlivesGrace(t *testing.T) {
 	})
 }
 
-// A client that has given its locks back leaves without a doubt, also if it had asked twice to answer early.
-func TestOrderlyEndIsNoDoubt(t *testing.T) {
+// A client that has given its locks back leaves without a warning, also if it had asked twice to answer early.
+func TestOrderlyEndIsNoWarning(t *testing.T) {
 	w := newWorld(t)
 	w.x.Watch(func(e xlator.Event) {
 		if e.Kind == xlator.Invalidate {
