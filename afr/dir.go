@@ -50,7 +50,7 @@ func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Ope
 	return &xlator.OpendirReply{Dir: d, Iatt: a.Iatt}, nil
 }
 
-// use has the copy on child i listed, in the place of the one that was open.
+// use makes the copy on child i the one that is listed. It closes the one before, which would stay open on its brick.
 func (d *dir) use(i int, open xlator.Dir) {
 	if d.d != nil {
 		d.d.Close()

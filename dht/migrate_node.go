@@ -69,7 +69,7 @@ func (m *migration) markNode(ctx context.Context) error {
 
 // makeNewNode makes the inode on the new subvolume, under a hidden name.
 func (m *migration) makeNewNode(ctx context.Context) error {
-	sub, l := m.d.subs[m.to], m.links[0]
+	sub := m.d.subs[m.to]
 	for _, l := range m.links {
 		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: lookupWant})
 		if err == nil {
@@ -83,6 +83,7 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 			return err
 		}
 	}
+	l := m.links[0]
 	// A linkto file may have further names, which the file had. One may be another file's by now, whose own linkto file
 	// was not made. Without any, lookups would not find that file (seed 3374).
 	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {

@@ -20,7 +20,8 @@ import (
 //  2. Two bricks have it in different directories, and their copies of these are dirty.
 //  3. No acknowledged change has taken these names away (missedChange).
 
-// keepStranded decides for a stranded inode, if the name that is to go is its refuge.
+// keepStranded overrules the vote if the name that is to go is a stranded inode's refuge. Else that inode would lose
+// its last name.
 func (n *nameHealing) keepStranded(ctx context.Context) {
 	if !n.removes || n.h.Quorum.Divides() {
 		return

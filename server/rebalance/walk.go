@@ -200,7 +200,7 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dh
 	}
 	if w.cfg.Kind != mgmt.FixLayout {
 		for _, err := range in.Stuck {
-			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ }) // a drain does not end before it has
+			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ }) // else a drain would end without that file
 			w.state.problem("/"+path.Join(names...), err)
 		}
 		w.moveFiles(ctx, dir, names, in.Misplaced)
