@@ -17,7 +17,7 @@
 //  8. data: choose the source and the sinks (plan), and copy what differs (copyRange). Above 1 MiB, copyLarge does so
 //     in stretches, each under a lock of its range, while programs write between them. If the bricks know what was
 //     missed, nothing else is compared (dirtyRegions).
-//  9. recordAndUnlock: make all copies durable, subtract the marks that were seen, and unlock (marks.go).
+//  9. recordAndUnlock: make the equal copies durable, subtract the marks that were seen, and unlock (marks.go).
 //
 // # The healing of one directory
 //

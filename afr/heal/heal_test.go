@@ -508,3 +508,33 @@ func TestDirtyLast(t *testing.T) {
 	r.hlinks[2].SetDown(false)
 	r.healAll()
 }
+
+// TestHealedBesideAFailedDisk: a client has died in a write, and brick 0 grants locks, but its disk does nothing. The
+// two others are a quorum, and have to agree all the same (rebalanced replica 3, seed 1663).
+func TestHealedBesideAFailedDisk(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "text")
+	r.remount()
+	for i := range r.bricks {
+		r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+	}
+	write(t, r.bricks[1], g, 4, []byte(" and more"))
+	r.hlinks[0].SetRule(func(op fop.Fop, q any) (a faults.Action) {
+		if rel, is := q.(*fop.ReleaseReq); op != fop.OpInodelk && (!is || rel.Sync) {
+			a.Err = syscall.EIO
+		}
+		return a
+	})
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind > heal.Partly {
+		t.Errorf("healing: %+v, %v", o, err)
+	}
+	for i := 1; i < 3; i++ {
+		if marks := r.xattrs(filepath.Join(r.dirs[i], "f"), true); strings.Contains(marks, changelog.DirtyKey) ||
+			!strings.Contains(marks, "v-client-0") {
+			t.Errorf("brick %d has%s; want blame of brick 0, and no dirty mark", i, marks)
+		}
+	}
+	r.hlinks[0].SetRule(nil)
+	r.healAll()
+	r.wantEqual()
+}

@@ -11,6 +11,7 @@ import (
 // A repair is what was healed under one lock. It is recorded when the lock is given up.
 type repair struct {
 	changed set                                // children on which something was changed; it has to be durable first
+	equal   set                                // children whose copies the marks call equal
 	marks   [changelog.MaxReplicas][]fop.Xattr // for each child, what to add to its counters
 	names   []string                           // of a directory: the index forgets that these were missed
 }
@@ -35,6 +36,7 @@ type repair struct {
 // Blame of 3 and 4 is added to what there is. No brick knows for which regions it stands, so that the whole file is
 // compared the next time (xlators/regions).
 func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changelog.Class) (r repair) {
+	r.equal = equal
 	away := h.unheard(c)
 	allEqual := c.m.Replied&^equal == 0
 	decided := allEqual && away == 0 ||
@@ -111,14 +113,16 @@ func (r *repair) merge(other repair) {
 	}
 	r.names = append(r.names, other.names...)
 	r.changed |= other.changed
+	r.equal |= other.equal
 }
 
 // recordAndUnlock ends what was healed under one lock: it makes the copies durable, changes their marks, and gives the
-// lock up. If one copy cannot be made durable, no marks change.
+// lock up. If one of those that are called equal cannot be made durable, no marks change. The others do not count: a
+// brick whose disk has failed still grants locks, and would keep a quorum from agreeing (TestHealedBesideAFailedDisk).
 func (j *job) recordAndUnlock(ctx context.Context, l *lock, r repair) {
 	changed := r.changed
 	if !r.empty() {
-		changed = l.held // on all, since clients may have changed them
+		changed = r.equal & l.held // the sources too, since clients may have changed them
 	}
 	if ok := l.sync(ctx, changed); ok != changed {
 		l.release(ctx)
