@@ -31,11 +31,12 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 		if g.IsZero() {
 			continue
 		}
-		// refuge lists whole indices: it is not asked about each file that was merely renamed, or removed.
+		// dirtyLinks lists whole indices: it is not asked about each file that was merely renamed, or removed.
 		if c := n.copiesOf(ctx, g); n.h.unheard(c) != 0 || c.m.Replied.Len() < 2 || n.isNeeded(ctx, g, 0, 0) {
 			continue
 		}
-		if at, ok := n.refuge(ctx, g); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
+		links, holders := n.dirtyLinks(ctx, g)
+		if at, ok := n.refuge(ctx, g, links, holders); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
 			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
 				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
@@ -47,10 +48,10 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 // mayBeStranded reports whether an inode without a right name must not be removed yet. If it is parked, its only other
 // name may be on a child that is away.
 func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID) bool {
-	if _, ok := n.refuge(ctx, g); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
+	links, holders := n.dirtyLinks(ctx, g)
+	if _, ok := n.refuge(ctx, g, links, holders); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
 		return ok
 	}
-	links, _ := n.dirtyLinks(ctx, g)
 	return slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
 }
 
@@ -93,9 +94,8 @@ func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool 
 }
 
 // refuge returns the name that an inode without a right name keeps, if it is stranded as far as the children tell that
-// are there. Healers of both directories choose the same one.
-func (n *nameHealing) refuge(ctx context.Context, g fop.GFID) (at fop.Link, ok bool) {
-	links, holders := n.dirtyLinks(ctx, g)
+// are there. Healers of both directories choose the same one. links and holders are from dirtyLinks.
+func (n *nameHealing) refuge(ctx context.Context, g fop.GFID, links []fop.Link, holders set) (at fop.Link, ok bool) {
 	slices.SortFunc(links, func(a, b fop.Link) int {
 		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
 	})

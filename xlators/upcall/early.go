@@ -153,7 +153,7 @@ func (x *Upcall) see(ctx context.Context, q *fop.Req, gs ...fop.GFID) error {
 			cs = append(cs, x.callbacksTo(clients, xlator.Yield, g)...)
 		}
 	}
-	if !x.call(ctx, cs, earlyPatience) {
+	if !x.call(ctx, cs, true) {
 		return syscall.EINTR
 	}
 	for _, c := range cs {

@@ -216,9 +216,8 @@ func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) {
 // announce calls back the keepers of g before client changes it. end must follow, unless it fails.
 func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error {
 	callees := x.keepers.begin(g, client)
-	patience := fop.PromiseTime
-	for _, c := range x.early.others(g, client) {
-		patience = earlyPatience
+	early := x.early.others(g, client)
+	for _, c := range early {
 		if !slices.Contains(callees, c) {
 			callees = append(callees, c)
 		}
@@ -227,7 +226,7 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 		return nil
 	}
 	cs := x.callbacksTo(callees, xlator.Recall, g)
-	if !x.call(ctx, cs, patience) {
+	if !x.call(ctx, cs, len(early) > 0) {
 		x.keepers.end(g, client)
 		return syscall.EINTR
 	}

@@ -225,17 +225,22 @@ func adds(d fop.Xattr) bool {
 // callBack tells all clients that rely on what they read of g, except the one that blames. It waits until each has
 // acknowledged that, or its promise has ended. false: ctx ended before.
 func (x *Upcall) callBack(ctx context.Context, g fop.GFID, by uint64) bool {
-	return x.call(ctx, x.callbacks(g, by), fop.PromiseTime)
+	return x.call(ctx, x.callbacks(g, by), false)
 }
 
-// call sends callbacks, and waits for their acknowledgements as callBack does, but for so long.
-func (x *Upcall) call(ctx context.Context, callbacks []*callback, patience time.Duration) bool {
+// call sends callbacks, and waits for their acknowledgements as callBack does. early: one of the clients may answer
+// early, so they are waited for longer, and all clients are warned if that is in vain.
+func (x *Upcall) call(ctx context.Context, callbacks []*callback, early bool) bool {
 	if len(callbacks) == 0 {
 		return true
 	}
 	defer x.drop(callbacks)
 	for _, c := range callbacks {
 		x.w.Tell(xlator.Event{Kind: c.kind, GFID: c.gfid, Client: c.client, Callback: c.number})
+	}
+	patience := fop.PromiseTime
+	if early {
+		patience = earlyPatience
 	}
 	late := time.NewTimer(patience)
 	defer late.Stop()
@@ -246,7 +251,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, patience time.
 			x.mu.Lock()
 			x.breaks++
 			x.mu.Unlock()
-			if patience == earlyPatience {
+			if early {
 				x.warn()
 			}
 			return true
