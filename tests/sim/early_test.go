@@ -545,6 +545,58 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 	}
 }
 
+// The same for a listing: it has a name that the program of the other client was told of.
+func TestEarlyNameLostWhileListed(t *testing.T) {
+	for k := range 6 {
+		brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3]
+		script(t, configs[1], func(s *sim) {
+			s.early, s.keeps = true, true
+			writer, reader := s.connect(0), s.connect(1)
+			defer writer.Close()
+			defer reader.Close()
+			dir := fop.GFID{15: 99}
+			_, made := writer.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: dir,
+				Mode: 0o755})
+			open, err := reader.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
+			if made != nil || err != nil {
+				t.Fatal(made, err)
+			}
+			defer open.Dir.Close()
+			create := func(i int) (early bool) {
+				name := fmt.Sprint("f", i)
+				writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}) // as the kernel does
+				writer.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+				later := func(g fop.GFID) func(error) { early = true; return neverLost(t)(g) }
+				r, err := writer.Create(ctx, &fop.CreateReq{Req: reqLater(later), Parent: dir, Name: name,
+					GFID: fop.GFID{0: 1, 15: byte(i)}, Mode: 0o644, Flags: syscall.O_RDWR})
+				if err != nil {
+					t.Fatal(err)
+				}
+				r.File.Close()
+				return early
+			}
+			const files = 40
+			for i := range files {
+				create(i)
+				reader.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID}) // it finds the set clean
+				time.Sleep(100 * time.Millisecond)
+			}
+			lost := after(silent + time.Second)
+			writer.links[brick].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: lost} })
+			time.AfterFunc(silent, writer.links[brick].hold)
+			if !create(files) {
+				t.Fatal("the creation was not answered early")
+			}
+			l, err := open.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 64 << 10})
+			if err != nil || !slices.ContainsFunc(l.Entries, func(e fop.Dirent) bool { return e.Name == "f40" }) {
+				t.Errorf("another client does not list the last name after brick %d was silent for %v: %v", brick,
+					silent, err)
+			}
+			<-lost
+		})
+	}
+}
+
 // A client loses one brick while that lacks what its program was told of. No client reads the old data there.
 func TestEarlyAnswersBrickLost(t *testing.T) {
 	for i := range 15 {

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -119,4 +121,66 @@ func TestStaleNameOfMigratingNode(t *testing.T) {
 			t.Errorf("the other file has %q, %v", text, err)
 		}
 	})
+}
+
+// Just before a file is marked as migrating, a write fails that has come to one replica. The file arrives with that
+// write or without it, and not with zeros in its place (rebalanced replica 3, seed 17000292).
+func TestFailedWriteBeforeMigration(t *testing.T) {
+	for k := range 9 {
+		written, read := k%3, k/3
+		script(t, configs[len(configs)-1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			var g fop.GFID
+			name := ""
+			for s.copyOf(0, g) == nil {
+				name += "f"
+				g = s.create(c, name, "text")
+			}
+			f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.File.Close()
+			for i := range 3 {
+				c.links[i].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+					if op == fop.OpWritev {
+						a.Err, a.After = syscall.EIO, i == written
+					}
+					return a
+				})
+			}
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			defer mover.Close()
+			var write sync.Once
+			failed := make(chan struct{})
+			for i := range 3 {
+				mover.links[i].misbehave(func(op fop.Fop, q any) (a faults.Action) {
+					if l, is := q.(*fop.InodelkReq); is && l.Domain == "dht.file.migrate" {
+						write.Do(func() {
+							go func() {
+								defer close(failed)
+								f.File.Writev(ctx, &fop.WritevReq{Req: req(), Off: 4, Data: []byte(" and more")})
+							}()
+						})
+						a.Wait = failed
+					}
+					if op == fop.OpReadv && i != read {
+						a.Err = syscall.EIO
+					}
+					return a
+				})
+			}
+			m, _ := dht.MigratorOf(mover.volume)
+			fixed := m.FixLayout(ctx, fop.RootGFID)
+			moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+			<-failed
+			text, e := s.read(c, g)
+			// Where the write cannot be read, the replicas cannot agree, and the file stays.
+			if text != "text" && text != "text and more" || fixed != nil || !moved && read == written {
+				t.Errorf("written to replica %d, read from %d: the file has %q; moved: %v; %v", written, read, text,
+					moved, errors.Join(e, fixed, err))
+			}
+		})
+	}
 }
