@@ -64,9 +64,9 @@ func (d *dir) use(i int, open xlator.Dir) {
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	relied := d.r.group.Clean.Rely()
+	began := d.r.group.Clean.Moment()
 	r, err := d.list(ctx, q)
-	if relied.Broken() { // these names do not count as given
+	if began.WarnedSince() { // these names do not count as given
 		maps.DeleteFunc(d.given, func(_ string, off uint64) bool { return off > q.Off })
 		return d.list(ctx, q)
 	}

@@ -59,7 +59,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	clean := r.leases.CleanFor(q.GFID, v)
 	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean {
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
-		if err == nil && look.Broken() {
+		if err == nil && look.WarnedSince() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
 		} else if err == nil || !replicas.TryAnother(err) {
 			return reply, err
@@ -71,7 +71,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		one := with
 		return g.Children[i].Open(ctx, &one)
 	})
-	s := &read.Survey{Clean: clean && !look.Broken(), Marks: g.Matrix()}
+	s := &read.Survey{Clean: clean && !look.WarnedSince(), Marks: g.Matrix()}
 	f := &file{r: r, flags: with.Flags}
 	var gone set
 	moved := false // some copy says that the file has moved to another subvolume

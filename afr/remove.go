@@ -295,19 +295,19 @@ func (r *replicate) saveKnowledge(ctx context.Context, g fop.GFID) (last set) {
 	if err != nil {
 		return 0
 	}
-	return cmp.Or(r.onlyKnowledge(s), r.secondBlame(ctx, g, &s.Marks))
+	return cmp.Or(r.onlyKnowledge(s), r.shareBlame(ctx, g, &s.Marks))
 }
 
-// secondBlame notes on each copy of a file that a quorum shares its blame of the children that did not reply
-// (changelog.Seconded). If only some copies can note it, it returns these.
-func (r *replicate) secondBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix) (noted set) {
+// shareBlame notes on each copy of a file that a quorum shares its blame of the children that did not reply
+// (changelog.SharedByQuorum). If only some copies can note it, it returns these.
+func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix) (noted set) {
 	if r.group.Quorum.Divides() || m.Replied == r.group.All() {
 		return 0
 	}
 	noted = replicas.Ask(m.Replied, func(i int) (*fop.XattropReply, error) {
 		q := &fop.XattropReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Op: fop.XattropAdd32}
 		for j := range (r.group.All() &^ m.Replied).Each {
-			q.Deltas = append(q.Deltas, r.group.Blame(m.ToSecond(i, j), changelog.Of(j))...)
+			q.Deltas = append(q.Deltas, r.group.Blame(m.ToShare(i, j), changelog.Of(j))...)
 		}
 		if q.Deltas == nil {
 			return nil, nil

@@ -80,15 +80,15 @@ func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 	return s
 }
 
-// Seconded is added to a counter to say that a quorum blames the child. A client does so before it removes a file
+// SharedByQuorum is added to a counter to say that a quorum blames the child. A client does so before it removes a file
 // while a blamed child is away. The removal may come to one copy only, and take that copy's blame along.
-const Seconded = 1 << 24
+const SharedByQuorum = 1 << 24
 
 // LostBlame returns the children that a copy which is lost may have blamed, where that decides which is right. A new
 // copy has to blame them, or Direct would take the blame that is left for that of changes which failed.
 //
 // Example: A blames B, which was healed while A was away. Then B and C blame A, and C is lost. If B's blame is
-// Seconded, C has blamed A. Else it may have blamed either, and a person has to choose.
+// SharedByQuorum, C has blamed A. Else it may have blamed either, and a person has to choose.
 func (m *Matrix) LostBlame(k Class) Set {
 	if m.Direct(k).Sources != 0 {
 		return 0
@@ -97,22 +97,22 @@ func (m *Matrix) LostBlame(k Class) Set {
 	if rivals.Len() < 2 {
 		return 0
 	}
-	var seconded Set
+	var shared Set
 	for i := range m.Replied.Each {
 		for j := range rivals.Each {
-			if m.Pending[i][j][k] >= Seconded {
-				seconded |= Of(j)
+			if m.Pending[i][j][k] >= SharedByQuorum {
+				shared |= Of(j)
 			}
 		}
 	}
-	return cmp.Or(seconded, rivals)
+	return cmp.Or(shared, rivals)
 }
 
-// ToSecond returns what to add to child i's blame of child j, so that it is Seconded where a quorum blames j.
-func (m *Matrix) ToSecond(i, j int) (add Counters) {
+// ToShare returns what to add to child i's blame of child j, so that it is SharedByQuorum where a quorum blames j.
+func (m *Matrix) ToShare(i, j int) (add Counters) {
 	for k, n := range m.Pending[i][j] {
-		if n != 0 && n < Seconded && m.Quorum.Met(m.blamers(j, Class(k))) {
-			add[k] = Seconded
+		if n != 0 && n < SharedByQuorum && m.Quorum.Met(m.blamers(j, Class(k))) {
+			add[k] = SharedByQuorum
 		}
 	}
 	return add

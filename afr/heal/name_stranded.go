@@ -20,8 +20,8 @@ import (
 //  2. Two bricks have it in different directories, and their copies of these are dirty.
 //  3. No acknowledged change has taken these names away (missedChange).
 
-// keepStranded overrules the vote if the name that is to go is a stranded inode's refuge. Else that inode would lose
-// its last name.
+// keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
+// last name.
 func (n *nameHealing) keepStranded(ctx context.Context) {
 	if !n.removes || n.h.Quorum.Divides() {
 		return
@@ -36,7 +36,7 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 			continue
 		}
 		links, holders := n.dirtyLinks(ctx, g)
-		if at, ok := n.refuge(ctx, g, links, holders); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
+		if at, ok := n.nameThatStays(ctx, g, links, holders); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
 			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
 				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
@@ -49,7 +49,7 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 // name may be on a child that is away.
 func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID) bool {
 	links, holders := n.dirtyLinks(ctx, g)
-	if _, ok := n.refuge(ctx, g, links, holders); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
+	if _, ok := n.nameThatStays(ctx, g, links, holders); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
 		return ok
 	}
 	return slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
@@ -93,9 +93,9 @@ func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool 
 	return n.h.Quorum.Met(recorded)
 }
 
-// refuge returns the name that an inode without a right name keeps, if it is stranded as far as the children tell that
-// are there. Healers of both directories choose the same one. links and holders are from dirtyLinks.
-func (n *nameHealing) refuge(ctx context.Context, g fop.GFID, links []fop.Link, holders set) (at fop.Link, ok bool) {
+// nameThatStays returns the name that an inode without a right name keeps, if it is stranded as far as the children
+// tell that are there. Healers of both directories choose the same one. links and holders are from dirtyLinks.
+func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []fop.Link, holders set) (fop.Link, bool) {
 	slices.SortFunc(links, func(a, b fop.Link) int {
 		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
 	})

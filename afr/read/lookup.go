@@ -21,7 +21,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	if q.Name != "" {
 		where = q.Parent
 	}
-	if clean := r.group.Clean.Rely(); r.Leases.CleanFor(where, v) {
+	if began := r.group.Clean.Moment(); r.Leases.CleanFor(where, v) {
 		// gofs's own requests see more names than programs do.
 		if q.Name != "" && q.Caller != nil && q.Caller.PID >= 0 && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT
@@ -33,7 +33,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		if err == nil && isNameless(&reply.Iatt) {
 			err = syscall.ESTALE
 		}
-		if clean.Broken() {
+		if began.WarnedSince() {
 			v = r.group.View()
 		} else if !replicas.TryAnother(err) || fop.Errno(err) == syscall.ENOENT {
 			return reply, err

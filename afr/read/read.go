@@ -79,12 +79,12 @@ func (r *Reader) unlessAway(good, asked set) (set, error) {
 }
 
 // From does a reading fop on one good copy of g, and on the next if that one fails. q is its header. do may be called
-// again after it has succeeded (replicas.Reliance).
+// again after it has succeeded (replicas.Moment).
 func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
 	do func(i int) (R, error)) (R, error) {
-	clean := r.group.Clean.Rely()
+	began := r.group.Clean.Moment()
 	reply, err := fromGood(ctx, r, q, g, class, do)
-	if clean.Broken() {
+	if began.WarnedSince() {
 		return fromGood(ctx, r, q, g, class, do)
 	}
 	return reply, err
@@ -154,10 +154,10 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 
 // Stat is a lookup by GFID, unless one good copy is known.
 func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
-	clean := r.group.Clean.Rely()
+	began := r.group.Clean.Moment()
 	if i := r.knownGood(q.GFID); i >= 0 {
 		reply, err := r.group.Children[i].Stat(ctx, q)
-		if !clean.Broken() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
+		if !began.WarnedSince() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
 			return reply, err
 		}
 	}

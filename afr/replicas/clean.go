@@ -65,17 +65,17 @@ func (g *Group) Warned() {
 	g.Clean.warnings.Add(1)
 }
 
-// A Reliance is the moment before one brick is asked for all.
-type Reliance struct {
+// A Moment is the time just before one brick is asked for all. The answer counts only if no brick has warned since.
+type Moment struct {
 	of       *Cleanliness
 	warnings uint64
 }
 
-// Rely is called before it is decided whether one brick answers for all.
-func (c *Cleanliness) Rely() Reliance { return Reliance{c, c.warnings.Load()} }
+// Moment returns the present one. It is called before it is decided whether one brick answers for all.
+func (c *Cleanliness) Moment() Moment { return Moment{c, c.warnings.Load()} }
 
-// Broken reports whether a brick has warned since (Group.Warned): then the brick's answer does not count.
-func (r Reliance) Broken() bool { return r.of.warnings.Load() != r.warnings }
+// WarnedSince reports whether a brick has warned since (Group.Warned): then the brick's answer does not count.
+func (m Moment) WarnedSince() bool { return m.of.warnings.Load() != m.warnings }
 
 // EndClean ends the belief: a brick came or went, or a copy has missed something.
 func (g *Group) EndClean() {
@@ -150,12 +150,12 @@ type Look struct {
 	At      time.Time
 	Version uint64 // of the View
 	ended   uint64 // Cleanliness.ended
-	Reliance
+	Moment
 }
 
 // BeginLook returns the present moment; v is the view by which the bricks are asked.
 func (g *Group) BeginLook(v *View) Look {
-	return Look{time.Now(), v.Version, g.Clean.ended.Load(), g.Clean.Rely()}
+	return Look{time.Now(), v.Version, g.Clean.ended.Load(), g.Clean.Moment()}
 }
 
 // StillHolds reports whether this client has not heard of a missed change since l.
