@@ -57,7 +57,9 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		}
 		t := r.changeNames(held[0])
 		t.removesNames, t.excluded = true, target.excluded
-		t.deferred = r.saveKnowledge(ctx, target.file)
+		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
+			return nil, err
+		}
 		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		}))
@@ -175,7 +177,11 @@ type unlinkTarget struct {
 	notLast bool
 	// leftover: no quorum has the name. It is removed all the same, or the healer could bring it back.
 	leftover bool
-	file     fop.GFID // the inode, if it is no directory, and may have no other name
+	// file is the inode, if it is no directory, and may have no other name. It has the name link on the children in
+	// holders, whose other names of it were looked at.
+	file    fop.GFID
+	link    fop.Link
+	holders set
 }
 
 // findTarget finds out, before a name under the lease l is taken away, which inode that would take away where.
@@ -219,8 +225,9 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 		return target, err
 	}
 	inode := answers.Of(right.Lowest()).Iatt
+	removed := fop.Link{Parent: parent, Name: name}
 	if !inode.IsDir() {
-		target.file = inode.GFID
+		target.file, target.link, target.holders = inode.GFID, removed, right
 	}
 	lastName, otherNames = lastName&right, otherNames&right
 	if inode.IsDir() || otherNames == 0 {
@@ -231,7 +238,6 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 		return target, nil
 	}
 	// Copies disagree about whether the file has other names. If one of these was acknowledged, the file lives on.
-	removed := fop.Link{Parent: parent, Name: name}
 	other, found, unsure := r.acknowledgedName(ctx, inode.GFID, otherNames, removed)
 	if !found {
 		return target, nil
@@ -285,17 +291,36 @@ func (r *replicate) livesOn(ctx context.Context, holders map[fop.GFID]set, missi
 	return 0
 }
 
-// saveKnowledge prepares the removal of a file, which may come to some copies only. The others must still tell what is
-// in the file then. It returns the children that have to remove it last.
-func (r *replicate) saveKnowledge(ctx context.Context, g fop.GFID) (last set) {
-	if g.IsZero() {
-		return 0
+// prepareRemoval prepares the removal of a file, which may come to some copies only. The others must still tell what is
+// in the file then. It returns the children that have to remove it last. Unhealed: a directory has to be healed first.
+func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (last set, err error) {
+	if target.file.IsZero() {
+		return 0, nil
 	}
-	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
+	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: target.file})
 	if err != nil {
-		return 0
+		return 0, nil // the bricks say why, if the removal fails, too
 	}
-	return cmp.Or(r.onlyKnowledge(s), r.shareBlame(ctx, g, &s.Marks))
+	if err := r.checkNamesOnStale(ctx, target, s); err != nil {
+		return 0, err
+	}
+	return cmp.Or(r.onlyKnowledge(s), r.shareBlame(ctx, target.file, &s.Marks)), nil
+}
+
+// checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing
+// could let the file live on there under an undecided name, after its good copies have gone. So such a name is decided
+// first (TestUndecidedNameOnAStaleCopy).
+func (r *replicate) checkNamesOnStale(ctx context.Context, target unlinkTarget, s *read.Survey) error {
+	var linked set
+	for i := range (s.Present &^ target.holders).Each {
+		if s.Replies[i].Iatt.Nlink > 1 && !target.notLast {
+			linked |= changelog.Of(i)
+		}
+	}
+	if _, found, unsure := r.acknowledgedName(ctx, target.file, linked, target.link); found {
+		return unsure
+	}
+	return nil
 }
 
 // shareBlame notes on each copy of a file that a quorum shares its blame of the children that did not reply

@@ -77,7 +77,9 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 			return nil, found, err
 		}
 		t.excluded |= target.excluded &^ t.noops
-		t.deferred = r.saveKnowledge(ctx, target.file)
+		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
+			return nil, found, err
+		}
 	}
 	reply, err = run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rename, nil))
 	if err == nil {

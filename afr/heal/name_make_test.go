@@ -305,3 +305,37 @@ func TestFailedLinkKeepsAGoodCopy(t *testing.T) {
 	r.healAll()
 	r.wantContent(f, "new")
 }
+
+// Brick 2 alone has a second name of a file, whose unlink was cut short. It has also missed a write, and takes no part
+// when the first name goes. The file must not live on with its old content (distributed replica 3, seed 3240).
+func TestUndecidedNameOnAStaleCopy(t *testing.T) {
+	for how, remove := range map[string]func(r *rig){
+		"unlink": func(r *rig) { unlink(r.t, r.client, fop.RootGFID, "first") },
+		"rename": func(r *rig) { rename(r.t, r.client, fop.RootGFID, "other", fop.RootGFID, "first") },
+	} {
+		t.Run(how, func(t *testing.T) {
+			r := newRig(t, 3, false, nil)
+			f, d := create(t, r.client, fop.RootGFID, "first", "old"), mkdir(t, r.client, fop.RootGFID, "d")
+			r.without(1, func() {
+				ok[*fop.EntryReply](t)(r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: d, Name: "second"}))
+			})
+			r.without(2, func() {
+				write(t, r.client, f, 0, []byte("new"))
+				create(t, r.client, fop.RootGFID, "other", "")
+			})
+			for _, i := range []int{0, 2} {
+				r.mark(i, d, changelog.DirtyKey, changelog.One(changelog.Entry))
+			}
+			r.mark(2, f, "trusted.afr.v-client-1", changelog.One(changelog.Data, changelog.Metadata)) // outdated
+			unlink(t, r.bricks[0], d, "second")
+			remove(r)
+			r.remount()
+			r.healWithout(0)
+			r.healAll()
+			r.wantEqual()
+			if len(r.list(d)) > 0 {
+				r.wantContent(f, "new")
+			}
+		})
+	}
+}
