@@ -82,7 +82,7 @@ func (f *file) check(ctx context.Context, q *fop.Req) error {
 	return f.checkShared(ctx, q)
 }
 
-// checkShared is check with the file's stripe locked.
+// checkShared is check with the file's inode locked.
 func (f *file) checkShared(ctx context.Context, q *fop.Req) error {
 	if why := f.in.replaced.Load(); why != 0 {
 		return syscall.Errno(why)
@@ -123,13 +123,12 @@ func reading[Q, R any](ctx context.Context, f *file, h *fop.Req, do func(xlator.
 
 // lockForChange keeps a migration from beginning until unlock is called. EREMCHG: it has begun.
 func (f *file) lockForChange(ctx context.Context, q *fop.Req) (unlock func(), err error) {
-	stripe := &f.x.stripes[f.x.stripe(f.g)]
-	stripe.RLock()
+	unlock = f.x.share(f.g, f.g)
 	if err := f.checkShared(ctx, q); err != nil {
-		stripe.RUnlock()
+		unlock()
 		return nil, err
 	}
-	return stripe.RUnlock, nil
+	return unlock, nil
 }
 
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {

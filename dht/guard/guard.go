@@ -16,8 +16,8 @@
 //
 // Intercepts: the fops on inodes, on files, and those that make or look up names.
 //
-// Lock order: stripes in ascending order, then Guard.mu or inode.mu. Stripes are held across calls to the child, but
-// never while a request waits for another client's lock.
+// Lock order: the locks of inodes by ascending GFID (locks.go), then Guard.mu or inode.mu. The first are held across
+// calls to the child, but never while a request waits for another client's lock.
 //
 // Volfile: none; the brick process puts it over its graph.
 package guard
@@ -39,8 +39,7 @@ import (
 type Guard struct {
 	xlator.Pass
 	started time.Time
-	// stripes, by GFID, are held for reading by what may be refused, and for writing by what makes the difference.
-	stripes [256]sync.RWMutex
+	locks   inodeLocks
 
 	mu   sync.Mutex
 	open map[fop.GFID]*inode // guarded by mu; files that are open
@@ -84,26 +83,6 @@ const openAgain = 10 * time.Second
 
 // isProgram reports whether a request is made for a program, and not by a translator for itself.
 func isProgram(q *fop.Req) bool { return q.Caller == nil || q.Caller.PID >= 0 }
-
-func (x *Guard) stripe(g fop.GFID) int { return int(g[15]) }
-
-// share locks the stripes of a and b for reading. A stripe is locked once, since a second lock could wait for a writer
-// that waits for the first.
-func (x *Guard) share(a, b fop.GFID) (unlock func()) {
-	i, j := x.stripe(a), x.stripe(b)
-	if i > j {
-		i, j = j, i
-	}
-	x.stripes[i].RLock()
-	if i == j {
-		return x.stripes[i].RUnlock
-	}
-	x.stripes[j].RLock()
-	return func() {
-		x.stripes[j].RUnlock()
-		x.stripes[i].RUnlock()
-	}
-}
 
 // hasMoved reports whether a file migrates or has migrated. An inode that is not there has not.
 func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
@@ -198,9 +177,12 @@ func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	if isProgram(h) {
 		return onInode(ctx, x, h, g, do, q)
 	}
-	s := &x.stripes[x.stripe(g)]
-	s.Lock()
-	defer s.Unlock()
+	unlock, err := x.exclude(ctx, h, g)
+	if err != nil {
+		var none R
+		return none, err
+	}
+	defer unlock()
 	r, err := do(x.Child, ctx, q)
 	x.mu.Lock()
 	in := x.open[g]
@@ -457,9 +439,11 @@ func (x *Guard) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, er
 	if q.Ask != fop.TellFollow && q.Ask != fop.AskChanged && q.Ask != fop.TakeChanged {
 		return x.Child.State(ctx, q)
 	}
-	s := &x.stripes[x.stripe(q.GFID)]
-	s.Lock() // no change is under way
-	defer s.Unlock()
+	unlock, err := x.exclude(ctx, &q.Req, q.GFID) // no change is under way
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
 	x.mu.Lock()
 	in := x.open[q.GFID]
 	x.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -329,5 +330,74 @@ func TestMigratesWhileRead(t *testing.T) {
 	r, err := o.File.Readv(ctx, &fop.ReadvReq{Req: program, Buf: make([]byte, 10)})
 	if !fop.IsMoved(err) {
 		t.Errorf("the read said %+v, %v", r, err)
+	}
+}
+
+// waits is a child that waits for something else before it shows or changes an inode, as xlators/upcall does.
+type waits struct {
+	xlator.Pass
+	t     *testing.T
+	first func() // nil: it has been waited for
+}
+
+func (x *waits) wait() {
+	first := x.first
+	if x.first = nil; first == nil {
+		return
+	}
+	done := make(chan struct{})
+	go func() { defer close(done); first() }()
+	x.t.Cleanup(func() { <-done })
+	select {
+	case <-done:
+	case <-time.After(10 * time.Second):
+		x.t.Error("the guard holds up what its child waits for")
+	}
+}
+
+func (x *waits) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.TellOthersYield {
+		x.wait()
+	}
+	return x.Child.State(ctx, q)
+}
+
+func (x *waits) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	x.wait()
+	return x.Child.Setattr(ctx, q)
+}
+
+func (x *waits) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	x.wait()
+	return x.Child.Getxattr(ctx, q)
+}
+
+// A healer sets a file's times while a write is on its way that was answered early (replica 2, seed 4225).
+func TestEarlyWriteGoesFirst(t *testing.T) {
+	child := &waits{Pass: newGuard(t).Pass, t: t}
+	x := Over(child)
+	g, f := put(t, x)
+	child.first = func() { f.Writev(t.Context(), &fop.WritevReq{Req: program, Data: []byte("text")}) }
+	r, err := x.Setattr(t.Context(), &fop.SetattrReq{Req: translator, GFID: g, Valid: fop.SetCtime})
+	if err != nil || r.Post.Size != 4 {
+		t.Errorf("setting the times: %+v, %v", r, err)
+	}
+}
+
+// A request that waits for another client holds up no change of another inode. Else writes could wait behind that
+// change, although the request waits for them.
+func TestInodesDoNotWaitForEachOther(t *testing.T) {
+	child := &waits{Pass: newGuard(t).Pass, t: t}
+	x := Over(child)
+	g, _ := put(t, x)
+	child.first = func() {
+		for i := range g {
+			other := g
+			other[i]++
+			x.Setattr(t.Context(), &fop.SetattrReq{Req: translator, GFID: other, Valid: fop.SetCtime})
+		}
+	}
+	if _, err := x.Getxattr(t.Context(), &fop.GetxattrReq{Req: program, GFID: g}); err != nil {
+		t.Error(err)
 	}
 }

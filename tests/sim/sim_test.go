@@ -67,7 +67,7 @@ var laterRegressions = map[string][]int64{
 
 // latestRegressions are seeds that found a bug with all that is simulated.
 var latestRegressions = map[string][]int64{
-	"replica 2":   {17009182},
+	"replica 2":   {17009182, 4225},
 	"replica 3":   {15004933, 15008414, 17002055, 17017373},
 	"arbiter":     {17019961},
 	"distributed": {15006748, 17008926, 17014301},
