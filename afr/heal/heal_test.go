@@ -168,9 +168,11 @@ type stays struct{ xlator.Xlator }
 
 func (stays) Close() error { return nil }
 
-func (r *rig) connectHealer(p heal.Policy) {
-	var subs []xlator.Xlator
-	r.hlinks, subs = r.connect(2)
+func (r *rig) connectHealer(p heal.Policy) { r.healer, r.hlinks = r.newHealer(2, p) }
+
+// newHealer makes a healer with its own connections.
+func (r *rig) newHealer(id uint64, p heal.Policy) (*heal.Healer, []*faults.Faults) {
+	links, subs := r.connect(id)
 	cfg := heal.Config{Name: "v-replicate-0", Names: r.keys(), Arbiter: -1, Quorum: changelog.Quorum{N: len(r.dirs)},
 		Policy: p}
 	for _, k := range r.keys() {
@@ -182,7 +184,7 @@ func (r *rig) connectHealer(p heal.Policy) {
 	if r.arbiter {
 		cfg.Arbiter = len(r.dirs) - 1
 	}
-	r.healer = heal.New(cfg, subs)
+	return heal.New(cfg, subs), links
 }
 
 // without does something while brick i is away from the client.

@@ -31,7 +31,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 		return false, nil
 	case r.n.isNeeded(ctx, s.GFID, only(r.on), 0):
 		return r.moveAway(ctx, dir, name, s, must)
-	case r.n.mayBeStranded(ctx, s.GFID):
+	case r.n.mayBeStranded(ctx, s.GFID, r.on):
 		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
 		return false, nil
 	case r.blamesAbsent(c):

@@ -45,21 +45,33 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 	}
 }
 
-// mayBeStranded reports whether an inode without a right name must not be removed yet. If it is parked, its only other
-// name may be on a child that is away.
-func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID) bool {
-	links, holders := n.dirtyLinks(ctx, g)
-	if _, ok := n.nameThatStays(ctx, g, links, holders); ok || n.h.unheard(n.copiesOf(ctx, g)) == 0 {
-		return ok
+// mayBeStranded reports whether an inode without a right name must not be removed from child on yet:
+//
+//   - It is stranded.
+//   - It is parked, and its only other name may be on a child that is away.
+//   - It was stranded when the caller looked, and another healer has given it a right name since. So that is asked
+//     last (TestStrandedWhileLookedAt).
+func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) bool {
+	c := n.copiesOf(ctx, g)
+	if !n.isLostNowhere(c) {
+		return false
 	}
-	return slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
+	links, holders := n.dirtyLinks(ctx, g)
+	_, stays := n.nameThatStays(ctx, g, links, holders)
+	parked := slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
+	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0)
+}
+
+// isLostNowhere reports whether several children have an inode, and none has lost it. Else it is not stranded.
+func (n *nameHealing) isLostNowhere(c *copies) bool {
+	return !n.h.Quorum.Divides() && c.m.Replied.Len() >= 2 && c.missing&^n.h.neverHad(c) == 0
 }
 
 // dirtyLinks returns the names of an inode in dirty copies of directories, and the children that have these. Names that
 // are merely stale are left out. It returns none if a child has lost the inode, or only one has it.
 func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.Link, holders set) {
 	c := n.copiesOf(ctx, g)
-	if n.h.Quorum.Divides() || c.m.Replied.Len() < 2 || c.missing&^n.h.neverHad(c) != 0 {
+	if !n.isLostNowhere(c) {
 		return nil, 0
 	}
 	for i := range c.m.Replied.Each {
