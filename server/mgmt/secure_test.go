@@ -242,3 +242,30 @@ func TestDetachedIsShutOut(t *testing.T) {
 	mustProbe(t, away, gone)
 	wantPool(t, a, "2 voter; 3 voter; 4 voter; 5 voter; 1 voter")
 }
+
+// A probe that fails makes its node take a new secret. That does not end a stream of another pool's daemon, which may
+// be probing the node just then (TestProbeEachOther).
+func TestNewSecretSparesStrangers(t *testing.T) {
+	n := testNodes(t, 69, 3)
+	mustProbe(t, n[0], n[1])
+	self, _ := n[2].saved()
+	secure, _, err := self.Begin(t.Context(), n[0].dial())
+	if err != nil {
+		t.Fatal(err)
+	}
+	stranger, err := mgmt.NewClient(secure)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stranger.Close()
+	for _, when := range []string{"before", "after"} {
+		if _, err := mgmt.PeerGreeting.Call(t.Context(), stranger, nil); err != nil {
+			t.Fatalf("a greeting %s the new secret: %v", when, err)
+		}
+		if err := n[0].do(func(ctx context.Context, c *mgmt.Client) error {
+			return mgmt.ClusterRekey.Do(ctx, c, nil)
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

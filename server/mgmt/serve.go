@@ -132,7 +132,7 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 		as = mgmt.Servers
 	}
 	if from.Peer.Key != "" {
-		nc = d.pool.UntilRekeyed(nc)
+		nc = d.pool.UntilRekeyed(nc, &from.Peer)
 	}
 	var conn *mgmt.Conn
 	err := mgmt.Serve(ctx, nc, d.routes, as, func(c *mgmt.Conn) {

@@ -119,9 +119,14 @@ func (p *Pool) giveSecret(ctx context.Context, secret []byte) error {
 }
 
 // UntilRekeyed returns a stream that ends when the pool gets a new secret. The other end then proves itself anew, and
-// an invited machine learns the new authority.
-func (p *Pool) UntilRekeyed(nc net.Conn) net.Conn {
-	return &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later)}
+// an invited machine learns the new authority. Exception: a stranger has proven nothing that a new secret takes back.
+// Example: a daemon that probes this one, just after a probe in the other direction has failed.
+func (p *Pool) UntilRekeyed(nc net.Conn, peer *identity.Peer) net.Conn {
+	c := &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later)}
+	if !peer.Member && !peer.Former && p.State().ClientWith(peer.Key) == nil {
+		c.stranger = peer.Key
+	}
+	return c
 }
 
 // A provenConn is a stream whose other end has proven itself. A detached machine could keep it open, and be obeyed.
@@ -130,12 +135,15 @@ type provenConn struct {
 	pool  *Pool
 	later int    // how many later secrets there were at the proof
 	node  string // of a daemon, which is known by its key: its stream goes on while it is in the pool
+	// stranger is the key of a machine that was unknown at the proof: its stream goes on while it is not invited.
+	stranger string
 }
 
 func (c *provenConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	s := c.pool.State()
-	if _, member := s.Nodes[c.node]; !member && len(s.Secrets.Later) > c.later {
+	_, member := s.Nodes[c.node]
+	if len(s.Secrets.Later) > c.later && !member && (c.stranger == "" || s.ClientWith(c.stranger) != nil) {
 		return 0, io.EOF
 	}
 	return n, err
