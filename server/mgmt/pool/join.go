@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -61,6 +62,16 @@ func (p *Pool) enter(q *mgmt.JoinReq) error {
 	}
 	p.cfg.Log.Info("this node joins a pool", "pool", q.Pool, "as", q.Hosts)
 	return p.peers.startGossip(q.Addr)
+}
+
+// ownState is State, but fails while this node changes pools. It has the new pool's secret then, and the old one's
+// state. By that state, it could tell a member of the new pool that it was detached, and that one would leave.
+func (p *Pool) ownState() (*store.State, error) {
+	if !p.staying.TryRLock() {
+		return nil, errors.New("this node is changing pools")
+	}
+	defer p.staying.RUnlock()
+	return p.State(), nil
 }
 
 // readmitted answers mgmt.MemberReadmit: the leader has found that this node runs on an old copy of its state.

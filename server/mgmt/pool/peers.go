@@ -134,11 +134,14 @@ func (ps *peers) noteStranger(node string, err error) {
 // admit decides whether another daemon with the pool's key may take part. One that was detached is a stranger. One that
 // runs on an old copy of its state must not vote: it has forgotten what it acknowledged.
 func (ps *peers) admit(uuid string, boot uint64) error {
-	s := ps.p.State()
+	s, err := ps.p.ownState()
+	if err != nil {
+		return err
+	}
 	if life, removed := s.Removed[uuid]; removed && boot < bootNumber(life+1, 0) {
 		return mgmt.ErrStranger
 	}
-	err := ps.p.saved.meet(uuid, boot)
+	err = ps.p.saved.meet(uuid, boot)
 	if n, ok := s.Nodes[uuid]; ok && boot < bootNumber(n.Life, 0) {
 		err = mgmt.ErrOutdated
 	}

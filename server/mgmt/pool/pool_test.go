@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 func TestIsReachable(t *testing.T) {
@@ -55,5 +57,29 @@ func TestIdentity(t *testing.T) {
 	}
 	if id, err := ownUUID(dir, log); err == nil || !strings.Contains(err.Error(), "Write UUID=") {
 		t.Errorf("identity from rubbish, with a log = %q, %v", id, err)
+	}
+}
+
+// Two nodes have probed each other in vain, and each has the other among those that it removed. Then one joins the
+// other's pool. Meanwhile it does not call that one a stranger, which would leave its own pool (TestProbeEachOther).
+func TestNoStrangersWhileJoining(t *testing.T) {
+	p, err := Open(t.Context(), Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	other := store.Node{UUID: fop.NewGFID().String(), Hosts: []string{"other"}}
+	for _, c := range []store.Command{{AddNode: &other}, {RemoveNode: &store.RemoveNode{UUID: other.UUID}}} {
+		if _, err := p.Commit(t.Context(), &c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.peers.admit(other.UUID, 1); err != mgmt.ErrStranger {
+		t.Errorf("a node that was removed: %v", err)
+	}
+	p.staying.Lock() // as in join
+	defer p.staying.Unlock()
+	if err := p.peers.admit(other.UUID, 1); err == nil || err == mgmt.ErrStranger {
+		t.Errorf("the same while this one changes pools: %v", err)
 	}
 }

@@ -86,7 +86,11 @@ func (p *Pool) verify(peer *identity.Peer) error {
 // meet admits the member that has opened a stream.
 func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.Peer) error {
 	if peer != nil {
-		if _, removed := p.State().Removed[peer.Name]; removed && peer.Former { // it may not know yet
+		s, err := p.ownState()
+		if err != nil {
+			return err
+		}
+		if _, removed := s.Removed[peer.Name]; removed && peer.Former { // it may not know yet
 			return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrStranger })
 		}
 		if err := p.verify(peer); err != nil {
