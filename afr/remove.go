@@ -311,9 +311,12 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 // could let the file live on there under an undecided name, after its good copies have gone. So such a name is decided
 // first (TestUndecidedNameOnAStaleCopy).
 func (r *replicate) checkNamesOnStale(ctx context.Context, target unlinkTarget, s *read.Survey) error {
+	if target.notLast {
+		return nil // no good copy goes
+	}
 	var linked set
 	for i := range (s.Present &^ target.holders).Each {
-		if s.Replies[i].Iatt.Nlink > 1 && !target.notLast {
+		if s.Replies[i].Iatt.Nlink > 1 {
 			linked |= changelog.Of(i)
 		}
 	}

@@ -34,7 +34,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case r.n.mayBeStranded(ctx, s.GFID, r.on):
 		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
 		return false, nil
-	case r.blamesAbsent(c):
+	case r.blamesUnheard(c):
 		r.n.dir.postpone("a file may live on with a brick that is away, and that has missed changes of it")
 		return false, nil
 	}
@@ -54,10 +54,10 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	return r.removed(err)
 }
 
-// blamesAbsent reports whether the child's copy of a file blames a child that is away, and would go with a stale name.
+// blamesUnheard reports whether the child's copy of a file blames a child that is away, and would go with a stale name.
 // That child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
 // believed (distributed replica 3, seed 17007808).
-func (r *removal) blamesAbsent(c *copies) bool {
+func (r *removal) blamesUnheard(c *copies) bool {
 	if c.typ() != fop.TypeReg || c.iatt[r.on].Nlink != 1 || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {
 		return false
 	}

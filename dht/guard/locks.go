@@ -42,6 +42,7 @@ func (ls *inodeLocks) get(g fop.GFID) *inodeLock {
 	return l
 }
 
+// put forgets a lock that has no more users. Else there would be one for each inode that was ever used.
 func (ls *inodeLocks) put(l *inodeLock) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -73,7 +74,8 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
-// exclude locks inode g for writing, for the request with header h. EINTR: ctx has ended.
+// exclude locks inode g for writing, for the request with header h. Under the lock, that request could wait for early
+// changes that need the lock. So these arrive first. EINTR: ctx has ended.
 func (x *Guard) exclude(ctx context.Context, h *fop.Req, g fop.GFID) (unlock func(), err error) {
 	// Other errors say that no client can answer early here.
 	if _, err := x.Child.State(ctx, &fop.StateReq{Req: *h, GFID: g, Ask: fop.TellOthersYield}); err == syscall.EINTR {
