@@ -30,8 +30,8 @@ type nameHealing struct {
 func (d *dirHealing) healName(ctx context.Context, name string) {
 	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{}}
 
-	// 1. What do the copies have under it?
-	if !n.look(ctx) {
+	// 1. What do the copies have under it? A stale file among them must not look good.
+	if !n.look(ctx) || !n.blameOutlivedUnderName(ctx) {
 		return
 	}
 
@@ -421,4 +421,11 @@ func (n *nameHealing) copiesOf(ctx context.Context, g fop.GFID) *copies {
 		n.mu.Unlock()
 	}
 	return c
+}
+
+// lookAgain has the next copiesOf ask the children about an inode.
+func (n *nameHealing) lookAgain(g fop.GFID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.looked, g)
 }

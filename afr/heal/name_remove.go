@@ -37,6 +37,8 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case r.blamesUnheard(c):
 		r.n.dir.postpone("a file may live on with a brick that is away, and that has missed changes of it")
 		return false, nil
+	case !r.n.dir.voters.Has(r.on) && !r.n.blameOutlived(ctx, r.on, s): // below a directory that has gone
+		return false, nil
 	}
 	if r.n.dir.blameAway(ctx) != nil {
 		r.n.dir.postpone("blame could not be stored")
