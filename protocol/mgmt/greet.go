@@ -23,10 +23,10 @@ type Member struct {
 // lost.
 var ErrOutdated = errors.New("the state of this node is older than what its peers have seen of it")
 
-// ErrStranger is what a daemon is told that is not, or no longer, a member of the pool.
-var ErrStranger = errors.New("not a member of this pool")
+// ErrNotMember is what a daemon is told that is not, or no longer, a member of the pool.
+var ErrNotMember = errors.New("not a member of this pool")
 
-// An Admit says whether another member may come in: nil, ErrOutdated, ErrStranger or
+// An Admit says whether another member may come in: nil, ErrOutdated, ErrNotMember or
 // another error, which is told to it.
 type Admit func(uuid string, boot uint64) error
 
@@ -36,7 +36,7 @@ const greetTime = 2 * time.Second
 // greeting is one of the messages with which two members admit each other. Both say their boot number, or refuse.
 type greeting struct {
 	Boot   uint64 `json:"boot,omitempty"`
-	Refuse string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" or a sentence
+	Refuse string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
 
 	// Of GreetPlain:
 
@@ -47,7 +47,7 @@ type greeting struct {
 
 // Greet opens a stream of kind to a member of the pool that is called uuid, over an encrypted connection: TLS has
 // proven that. It returns when both have admitted each other. The caller closes the connection if there is an error.
-// ErrStranger and ErrOutdated can be relied on.
+// ErrNotMember and ErrOutdated can be relied on.
 func Greet(ctx context.Context, nc net.Conn, kind byte, boot uint64, uuid string, admit Admit) error {
 	defer bound(ctx, nc)()
 	if _, err := nc.Write([]byte(Magic + string(kind))); err != nil {
@@ -122,7 +122,7 @@ func hear(nc net.Conn) (*greeting, error) {
 	case "outdated":
 		return nil, ErrOutdated
 	case "stranger":
-		return nil, ErrStranger
+		return nil, ErrNotMember
 	}
 	return nil, errors.New(g.Refuse)
 }
@@ -131,7 +131,7 @@ func refusal(err error) *greeting {
 	switch {
 	case errors.Is(err, ErrOutdated):
 		return &greeting{Refuse: "outdated"}
-	case errors.Is(err, ErrStranger):
+	case errors.Is(err, ErrNotMember):
 		return &greeting{Refuse: "stranger"}
 	}
 	return &greeting{Refuse: err.Error()}

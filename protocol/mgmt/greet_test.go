@@ -53,7 +53,7 @@ func TestGreet(t *testing.T) {
 	if err, err2 := greetBoth(t, all, none(ErrOutdated)); !errors.Is(err, ErrOutdated) || err2 == nil {
 		t.Errorf("an outdated caller is told %v, the answerer returns %v", err, err2)
 	}
-	if err, err2 := greetBoth(t, all, none(ErrStranger)); !errors.Is(err, ErrStranger) || err2 == nil {
+	if err, err2 := greetBoth(t, all, none(ErrNotMember)); !errors.Is(err, ErrNotMember) || err2 == nil {
 		t.Errorf("a stranger is told %v, the answerer returns %v", err, err2)
 	}
 	if err, err2 := greetBoth(t, none(ErrOutdated), all); !errors.Is(err, ErrOutdated) ||

@@ -28,7 +28,7 @@ func proof(key []byte, side string, kind byte, a, b *greeting) []byte {
 }
 
 // GreetPlain opens a stream of kind to a member of the pool, from its first five bytes on. It returns the other's UUID
-// when both have admitted each other. The caller closes the connection if there is an error. ErrStranger and
+// when both have admitted each other. The caller closes the connection if there is an error. ErrNotMember and
 // ErrOutdated can be relied on: they come from admit, or from the other side after it has proven that it is of the
 // pool.
 func GreetPlain(ctx context.Context, nc net.Conn, kind byte, me Member, admit Admit) (string, error) {
@@ -42,11 +42,11 @@ func GreetPlain(ctx context.Context, nc net.Conn, kind byte, me Member, admit Ad
 	}
 	theirs, err := hear(nc)
 	if err != nil {
-		return "", fmt.Errorf("%v", err) // not proven yet: without ErrStranger
+		return "", fmt.Errorf("%v", err) // not proven yet: without ErrNotMember
 	}
 	if !hmac.Equal(theirs.Proof, proof(me.Key, "answerer", kind, mine, theirs)) {
 		return "", errors.Join(errors.New("the other daemon does not know this pool's key"),
-			say(nc, refusal(ErrStranger)))
+			say(nc, refusal(ErrNotMember)))
 	}
 	if err := admit(theirs.UUID, theirs.Boot); err != nil {
 		return "", errors.Join(fmt.Errorf("refusing %s: %w", theirs.UUID, err), say(nc, refusal(err)))
@@ -74,7 +74,7 @@ func MeetPlain(ctx context.Context, nc net.Conn, kind byte, me Member, admit Adm
 	if err != nil {
 		return "", err
 	}
-	err = ErrStranger
+	err = ErrNotMember
 	if hmac.Equal(last.Proof, proof(me.Key, "caller", kind, theirs, mine)) {
 		err = admit(theirs.UUID, theirs.Boot)
 	}

@@ -44,8 +44,9 @@ func TestGreetPlain(t *testing.T) {
 	if _, err, _, err2 := greetPlainBoth(t, a, b, all, none(ErrOutdated)); !errors.Is(err, ErrOutdated) || err2 == nil {
 		t.Errorf("an outdated caller is told %v, the answerer returns %v", err, err2)
 	}
-	if _, err, _, err2 := greetPlainBoth(t, a, b, all, none(ErrStranger)); !errors.Is(err, ErrStranger) || err2 == nil {
-		t.Errorf("a stranger is told %v, the answerer returns %v", err, err2)
+	if _, err, _, err2 := greetPlainBoth(t, a, b, all, none(ErrNotMember)); !errors.Is(err, ErrNotMember) ||
+		err2 == nil {
+		t.Errorf("a detached caller is told %v, the answerer returns %v", err, err2)
 	}
 	if _, err, _, err2 := greetPlainBoth(t, a, b, none(ErrOutdated), all); !errors.Is(err, ErrOutdated) ||
 		!errors.Is(err2, ErrOutdated) {
@@ -56,7 +57,7 @@ func TestGreetPlain(t *testing.T) {
 	if err == nil || err2 == nil {
 		t.Errorf("different keys: %v, %v", err, err2)
 	}
-	if errors.Is(err, ErrStranger) {
+	if errors.Is(err, ErrNotMember) {
 		t.Error("a daemon without the key has made the caller believe that it is not of the pool")
 	}
 }

@@ -80,7 +80,7 @@ func (ps *peers) open(ctx context.Context, kind byte, node string, admit mgmt.Ad
 		if nc, err = ps.openAt(ctx, kind, node, addr, admit); err == nil {
 			return nc, nil
 		}
-		ps.noteStranger(node, err)
+		ps.noteRefusal(node, err)
 	}
 	return nil, err
 }
@@ -124,14 +124,14 @@ func (ps *peers) openPlain(ctx context.Context, kind byte, node, addr string, ad
 	return nc, nil
 }
 
-// noteStranger notes that this node is not of the pool any more, if a member of it refused it as a stranger.
-func (ps *peers) noteStranger(node string, err error) {
-	if _, removed := ps.p.State().Removed[node]; errors.Is(err, mgmt.ErrStranger) && !removed {
+// noteRefusal notes that this node is not of the pool any more, if a member has refused it for that reason.
+func (ps *peers) noteRefusal(node string, err error) {
+	if _, removed := ps.p.State().Removed[node]; errors.Is(err, mgmt.ErrNotMember) && !removed {
 		ps.noteExpelled()
 	}
 }
 
-// admit decides whether another daemon with the pool's key may take part. One that was detached is a stranger. One that
+// admit decides whether another daemon with the pool's key may take part. One that was detached may not. One that
 // runs on an old copy of its state must not vote: it has forgotten what it acknowledged.
 func (ps *peers) admit(uuid string, boot uint64) error {
 	s, err := ps.p.ownState()
@@ -139,7 +139,7 @@ func (ps *peers) admit(uuid string, boot uint64) error {
 		return err
 	}
 	if life, removed := s.Removed[uuid]; removed && boot < bootNumber(life+1, 0) {
-		return mgmt.ErrStranger
+		return mgmt.ErrNotMember
 	}
 	err = ps.p.saved.meet(uuid, boot)
 	if n, ok := s.Nodes[uuid]; ok && boot < bootNumber(n.Life, 0) {

@@ -74,12 +74,12 @@ func TestNoStrangersWhileJoining(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := p.peers.admit(other.UUID, 1); err != mgmt.ErrStranger {
+	if err := p.peers.admit(other.UUID, 1); err != mgmt.ErrNotMember {
 		t.Errorf("a node that was removed: %v", err)
 	}
 	p.staying.Lock() // as in join
 	defer p.staying.Unlock()
-	if err := p.peers.admit(other.UUID, 1); err == nil || err == mgmt.ErrStranger {
+	if err := p.peers.admit(other.UUID, 1); err == nil || err == mgmt.ErrNotMember {
 		t.Errorf("the same while this one changes pools: %v", err)
 	}
 }

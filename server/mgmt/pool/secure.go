@@ -91,7 +91,7 @@ func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.
 			return err
 		}
 		if _, removed := s.Removed[peer.Name]; removed && peer.Former { // it may not know yet
-			return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrStranger })
+			return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
 		}
 		if err := p.verify(peer); err != nil {
 			p.cfg.Log.Info("refused a daemon", "from", nc.RemoteAddr().String(), "reason", err)
