@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -143,13 +144,14 @@ func (s *sim) checkBricks() {
 	seen := map[fop.GFID]bool{}
 	todo := []fop.GFID{fop.RootGFID}
 	anywhere := map[fop.GFID]bool{} // named on some brick
+	disputed := map[fop.GFID]bool{} // see noteDisputed
 	for len(todo) > 0 {
 		g := todo[0]
 		if todo = todo[1:]; seen[g] {
 			continue
 		}
 		seen[g] = true
-		todo = append(todo, s.checkInode(g, anywhere)...)
+		todo = append(todo, s.checkInode(g, anywhere, disputed)...)
 	}
 	for _, in := range s.all() {
 		if anywhere[in.gfid] || seen[in.gfid] {
@@ -179,8 +181,21 @@ func isDir(copies []*copied) bool {
 	return slices.ContainsFunc(copies, func(c *copied) bool { return c != nil && c.names != nil })
 }
 
+// noteDisputed notes the inodes that one good copy of a directory has, and another has under no name. Their removal or
+// their creation was cut short.
+func noteDisputed(copies []*copied, good changelog.Set, disputed map[fop.GFID]bool) {
+	for i := range good.Each {
+		for j := range (good &^ changelog.Of(i)).Each {
+			others := slices.Collect(maps.Values(copies[j].names))
+			for _, g := range copies[i].names {
+				disputed[g] = disputed[g] || !slices.Contains(others, g)
+			}
+		}
+	}
+}
+
 // checkInode checks all copies of an inode, and returns what a directory leads to.
-func (s *sim) checkInode(g fop.GFID, anywhere map[fop.GFID]bool) []fop.GFID {
+func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop.GFID {
 	m := changelog.NewMatrix(len(s.bricks), changelog.Quorum{N: len(s.bricks)})
 	if s.quorum() {
 		m.Quorum.Type = changelog.QuorumAuto
@@ -210,8 +225,11 @@ func (s *sim) checkInode(g fop.GFID, anywhere map[fop.GFID]bool) []fop.GFID {
 		stores &^= changelog.Of(len(s.bricks) - 1)
 	}
 	// The copy that knew which of two others is right may have gone with a removal that was not acknowledged. The file
-	// goes then, too.
-	decided := !s.more || in == nil || in.typ != fop.TypeReg || certain(in, now())
+	// goes then, too. Sharers' files have no model: the copies of their directory tell.
+	decided := !s.more || in == nil && !disputed[g] || in != nil && (in.typ != fop.TypeReg || certain(in, now()))
+	if isDir(copies) {
+		noteDisputed(copies, m.Readable(changelog.Entry), disputed)
+	}
 	for _, k := range []changelog.Class{changelog.Data, changelog.Metadata} {
 		holders := m.Replied
 		if k == changelog.Data && isDir(copies) {
