@@ -55,13 +55,15 @@ func (o outliving) test(t *testing.T) {
 	if o.secondFirst {
 		order = []fop.GFID{two, fop.RootGFID, one}
 	}
-	r.hlinks[a].SetDown(o.partly)
-	for _, g := range order {
-		if _, err := r.healer.Inode(ctx, g); err != nil {
-			t.Fatal(err)
+	// The directories come first: between them the file has no good copy, which healAll takes for a failure.
+	for _, away := range []bool{o.partly, false} {
+		r.hlinks[a].SetDown(away)
+		for _, g := range order {
+			if _, err := r.healer.Inode(ctx, g); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
-	r.hlinks[a].SetDown(false)
 	r.healAll()
 	r.wantEqual()
 	if len(r.list(two)) > 0 {
