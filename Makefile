@@ -45,14 +45,13 @@ unit:
 
 # -count=1: some tests build and run the binary, which the test cache does not see. What
 # runs whole processes has the machine to itself, but for the simulation: that needs processors and
-# nothing else, for minutes (about 14 on two), while the others mostly wait. So it runs beside them from the
-# beginning, and gives way.
+# nothing else, for minutes (about 20 on two), while the others mostly wait; so it runs beside them, and gives way.
 TEST = $(GO) test -count=1 -timeout $(TIMEOUT)
 test: deps lint
+	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/)
 	@mkdir -p bin
-	nice -n 19 $(GO) test -count=1 -timeout 75m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
-	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/); others=$$?; \
-	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim) || others=1; \
+	nice -n 19 $(GO) test -count=1 -timeout 60m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
+	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \
 	(cd csi && $(TEST) ./...) || others=1; \
 	wait $$sim; sim=$$?; cat bin/sim.log; exit $$((others + sim))
 
