@@ -49,8 +49,8 @@ type Decision struct {
 //  3. If the winning side has nothing, or such a file, another inode may stay: one that no winner has under another
 //     name, if its content is not lost. It may be the last copy. Example: a creation was cut short on one of two
 //     bricks. But if the winners are a majority of the replicas, it goes. It was never acknowledged, or is being
-//     removed. Exception: a file that has replaced the winners' file always stays, or a failed rename would take its
-//     target's name away. That file may keep its old name, too.
+//     removed. Exception: a file that has replaced the winners' file stays unless its own content is lost. Else a
+//     failed rename would take its target's name away. That file may keep its old name, too.
 //  4. Else the name goes.
 //
 // With Merge there are acknowledged changes on both sides: see merge. testdata/names.txt has an example for each rule.

@@ -423,7 +423,8 @@ func (n *nameHealing) copiesOf(ctx context.Context, g fop.GFID) *copies {
 	return c
 }
 
-// lookAgain has the next copiesOf ask the children about an inode.
+// lookAgain has the next copiesOf ask the children about an inode. Else it would tell the marks from before a lock was
+// taken, or a mark added.
 func (n *nameHealing) lookAgain(g fop.GFID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

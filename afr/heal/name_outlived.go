@@ -17,7 +17,8 @@ import (
 // The second name is undecided, and C's copy would give it content that is not the last. So such a copy blames itself.
 // The vote then finds the content lost, and finishes the unlink (changelog.NameVote).
 
-// blameOutlivedUnderName is blameOutlived for what the children have under the name. false: the name has to wait.
+// blameOutlivedUnderName is blameOutlived for what the children have under the name. It comes before the vote, which
+// would keep the name for a copy that looks good. false: the name has to wait.
 func (n *nameHealing) blameOutlivedUnderName(ctx context.Context) bool {
 	for i := range n.dir.copies.m.Replied.Each {
 		if n.iatt[i].Type == fop.TypeReg && n.iatt[i].Nlink > 1 && !n.blameOutlived(ctx, i, n.seen[i]) {
@@ -80,7 +81,8 @@ func (n *nameHealing) mayHaveOutlived(ctx context.Context, i int, g fop.GFID) bo
 }
 
 // mayBeUndecided reports whether a name on child i is in a dirty directory, of which another child may have a good
-// copy. Else the name stays. Example: two bricks were added to one, and have not got the directory yet.
+// copy. Any other name stays, and blame would make the last copy of its file unreadable. Example: two bricks were added
+// to one, and have not got the directory yet (TestLastCopyUnderAnUnhealedName).
 func (n *nameHealing) mayBeUndecided(ctx context.Context, i int, l fop.Link) bool {
 	c := n.copiesOf(ctx, l.Parent)
 	return c.unfinished(only(i), changelog.Entry) && n.h.all()&^only(i)&^c.missing&^c.m.Blamed(changelog.Entry) != 0

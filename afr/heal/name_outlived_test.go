@@ -17,7 +17,7 @@ type outliving struct {
 	partly        bool // healing begins without the brick that has done the unlink
 }
 
-// A file must not live on with old content under a name whose unlink was cut short, neither before healing nor after.
+// Healing must not let a file live on with old content under a name whose unlink was cut short.
 func TestUndecidedNameOnACopyThatIsAway(t *testing.T) {
 	for k := range 32 {
 		o := outliving{k&1 != 0, k&2 != 0, k&4 != 0, k&8 != 0, k&16 != 0}

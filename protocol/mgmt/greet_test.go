@@ -54,7 +54,7 @@ func TestGreet(t *testing.T) {
 		t.Errorf("an outdated caller is told %v, the answerer returns %v", err, err2)
 	}
 	if err, err2 := greetBoth(t, all, none(ErrNotMember)); !errors.Is(err, ErrNotMember) || err2 == nil {
-		t.Errorf("a stranger is told %v, the answerer returns %v", err, err2)
+		t.Errorf("a detached caller is told %v, the answerer returns %v", err, err2)
 	}
 	if err, err2 := greetBoth(t, none(ErrOutdated), all); !errors.Is(err, ErrOutdated) ||
 		!errors.Is(err2, ErrOutdated) {

@@ -182,7 +182,7 @@ func isDir(copies []*copied) bool {
 }
 
 // noteDisputed notes the inodes that one good copy of a directory has, and another has under no name. Their removal or
-// their creation was cut short.
+// their creation was cut short. Such a file may have no good copy, which checkInode would take for a split-brain.
 func noteDisputed(copies []*copied, good changelog.Set, disputed map[fop.GFID]bool) {
 	for i := range good.Each {
 		for j := range (good &^ changelog.Of(i)).Each {

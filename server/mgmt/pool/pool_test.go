@@ -62,7 +62,7 @@ func TestIdentity(t *testing.T) {
 
 // Two nodes have probed each other in vain, and each has the other among those that it removed. Then one joins the
 // other's pool. Meanwhile it does not call that one a stranger, which would leave its own pool (TestProbeEachOther).
-func TestNoStrangersWhileJoining(t *testing.T) {
+func TestNoExpulsionWhileJoining(t *testing.T) {
 	p, err := Open(t.Context(), Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
