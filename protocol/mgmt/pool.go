@@ -40,6 +40,8 @@ var (
 	MemberCommit = Method[json.RawMessage, *CommitReply]{"peer commit", Members}
 	// MemberIndex asks the leader for the newest log entry that its state contains. Other nodes refuse.
 	MemberIndex = Method[None, *CommitReply]{"peer index", Members}
+	// MemberHandOver makes the leader give the lead to the node with that UUID. Other nodes refuse.
+	MemberHandOver = Method[NameReq, None]{"peer hand over", Members}
 	// MemberDetached tells a node that it is no longer of the pool.
 	MemberDetached = Method[None, None]{"peer detached", Members}
 	// MemberReadmit tells a node to forget its log and to be given the pool's anew.

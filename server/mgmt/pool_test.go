@@ -690,8 +690,18 @@ func hundredNodes(t testing.TB, net int) []*testNode {
 		}
 	}
 	mustProbe(t, n[0], n[1:]...)
-	if err := n[1].create("big", 3, bricks...); err != nil {
-		t.Fatal(err)
+	// A node that takes a second to answer counts as not connected. On a busy machine the first 99 handshakes in one
+	// process take that long. The refusal changes nothing, so the command is given again.
+	const tries = 5
+	for try := 1; ; try++ {
+		err := n[1].create("big", 3, bricks...)
+		if err == nil {
+			break
+		}
+		if try == tries || !strings.HasSuffix(err.Error(), " not connected") {
+			t.Fatal(err)
+		}
+		t.Log(err)
 	}
 	if _, err := n[hundred-1].startVolume("big"); err != nil {
 		t.Fatal(err)
@@ -773,5 +783,39 @@ func TestBrickUsedAgain(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// The node that decides may be detached, too. In a pool of two it is the only one that does.
+func TestDetachLeader(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
+			n := testNodes(t, 70+size, size)
+			mustProbe(t, n[0], n[1:]...)
+			wantPool(t, n[0], map[int]string{2: "2; 1 voter", 3: "2 voter; 3 voter; 1 voter"}[size])
+			if err := n[1].detach(n[0].host, false); err != nil {
+				t.Fatal(err)
+			}
+			wantPool(t, n[0], "1 voter")
+			if err := n[1].create("v", 1, n[1].brick("v")); err != nil {
+				t.Errorf("a change after the leader has left: %v", err)
+			}
+		})
+	}
+}
+
+// A node announces itself once a round. That must neither bring it back after a detach, nor replace the record of its
+// probe. The rounds are not in step with the commands, so a node comes and goes many times.
+func TestDetachAgainAndAgain(t *testing.T) {
+	n := testNodes(t, 74, 4)
+	mustProbe(t, n[0], n[1], n[2])
+	for range 10 {
+		mustProbe(t, n[0], n[3])
+		wantPool(t, n[3], "1 voter; 2 voter; 3 voter; 4")
+		if err := n[0].detach(n[3].host, true); err != nil {
+			t.Fatal(err)
+		}
+		wantPool(t, n[3], "4 voter")
+		wantPool(t, n[0], "2 voter; 3 voter; 1 voter")
 	}
 }

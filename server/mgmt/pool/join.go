@@ -136,6 +136,12 @@ func (p *Pool) recover(ctx context.Context, _ *mgmt.None) error {
 
 // announce records this node's name and address if they are new.
 func (p *Pool) announce(ctx context.Context) error {
+	old, ok := p.State().Nodes[p.uuid]
+	// A member's record is made by the probe, and would be overwritten. It is missing here while the log arrives, and
+	// after a detach.
+	if !ok && p.saved.joined() {
+		return nil
+	}
 	n := p.self()
 	if len(n.Hosts) == 0 && p.cfg.Address != "" {
 		n.Hosts = []string{p.cfg.Address}
@@ -147,7 +153,6 @@ func (p *Pool) announce(ctx context.Context) error {
 		}
 		n.Addr = addr
 	}
-	old, ok := p.State().Nodes[p.uuid]
 	// A leader of an earlier version drops the key: it would be told again each second.
 	if leader := p.store.Leader(); leader != p.uuid && p.State().Nodes[leader].Key == "" {
 		n.Key = old.Key

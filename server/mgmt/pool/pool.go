@@ -127,6 +127,9 @@ func (p *Pool) handle(r mgmt.Routes) {
 	})
 	mgmt.MemberCommit.Handle(r, p.commitFor)
 	mgmt.MemberIndex.Handle(r, p.indexFor)
+	mgmt.MemberHandOver.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {
+		return p.store.HandOver(q.Name)
+	}))
 	mgmt.MemberDetached.Handle(r, mgmt.Done(p.detached))
 	mgmt.MemberReadmit.Handle(r, mgmt.Done(p.readmitted))
 }

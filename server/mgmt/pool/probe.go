@@ -318,6 +318,9 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 			}
 		}
 	}
+	if err := p.takeLeadFrom(ctx, &n); err != nil {
+		return err
+	}
 	// Once the node is removed, it is not recognized any more. If it is not reached now, it finds out from the first
 	// member of the pool that it meets.
 	leaving := p.reachLeaving(ctx, &n)
@@ -336,6 +339,24 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 		}
 	}
 	return nil
+}
+
+// takeLeadFrom makes this node the leader, if n is. A pool of two has one voter, and could elect no leader after that
+// one has left. So a node that is about to be detached gives up the lead first.
+func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
+	return until(ctx, patience, func() error {
+		if leader := p.store.Leader(); leader == "" {
+			return p.noMajority(false)
+		} else if leader != n.UUID {
+			return nil
+		}
+		_, err := callWithin(ctx, p, n.UUID, patience, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
+		if err == nil {
+			err = errors.New("it was elected again")
+		}
+		return mgmt.Errorf("%s leads the pool and does not hand that over (%v); nothing was changed. Try again",
+			n.Name(), err)
+	})
 }
 
 // reachLeaving connects to a node that is about to be detached; nil: it does not answer.

@@ -27,8 +27,15 @@ func (s *State) addNode(n *Node) (*State, error) {
 	return next, nil
 }
 
-// setNode replaces what is known of a node of the pool.
+// setNode replaces what is known of a node of the pool. A command that was made from an older state would undo a
+// detach, or give a node back a life that has ended. So both are refused.
 func (s *State) setNode(n *Node) (*State, error) {
+	if _, removed := s.Removed[n.UUID]; removed {
+		return nil, refuse("%s is not part of cluster", n.Name())
+	}
+	if n.Life < s.Nodes[n.UUID].Life {
+		return nil, refuse("%s was taken into the pool anew meanwhile; try again", n.Name())
+	}
 	for _, h := range n.Hosts {
 		if other, ok := s.NodeCalled(h); ok && other.UUID != n.UUID {
 			return nil, refuse("%s is already the name of node %s", h, other.UUID)

@@ -46,6 +46,9 @@ type Store struct {
 	log        *logStore
 	transport  raft.Transport
 
+	// governing is held while Raft's membership is changed. Govern would undo the first step of HandOver.
+	governing sync.Mutex
+
 	mu      sync.Mutex
 	changed chan struct{} // guarded by mu; closed at the next change
 }

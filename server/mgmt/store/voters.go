@@ -14,6 +14,9 @@ import (
 // maxVoters is how many nodes decide; more would make every change slower and none safer.
 const maxVoters = 5
 
+// changeWait is how long a change of Raft's membership waits for its turn.
+const changeWait = 2 * time.Second
+
 // A change of Raft's membership.
 type change struct {
 	node string
@@ -96,6 +99,8 @@ func leastMissed(voters []string, self string, alive func(string) bool) string {
 // Govern makes the next change that brings Raft's membership towards the nodes of the
 // state, if this node leads and there is one to make. It returns whether there may be more.
 func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error) {
+	s.governing.Lock()
+	defer s.governing.Unlock()
 	s.restarting.RLock()
 	defer s.restarting.RUnlock()
 	if s.raft.State() != raft.Leader {
@@ -120,17 +125,37 @@ func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error
 	var done raft.IndexFuture
 	switch c.to {
 	case gone:
-		done = s.raft.RemoveServer(id, 0, 2*time.Second)
+		done = s.raft.RemoveServer(id, 0, changeWait)
 	case voter:
-		done = s.raft.AddVoter(id, addr, 0, 2*time.Second)
+		done = s.raft.AddVoter(id, addr, 0, changeWait)
 	default:
 		if slices.ContainsFunc(f.Configuration().Servers, func(v raft.Server) bool { return v.ID == id }) {
-			done = s.raft.DemoteVoter(id, 0, 2*time.Second)
+			done = s.raft.DemoteVoter(id, 0, changeWait)
 		} else {
-			done = s.raft.AddNonvoter(id, addr, 0, 2*time.Second)
+			done = s.raft.AddNonvoter(id, addr, 0, changeWait)
 		}
 	}
 	return true, done.Error()
+}
+
+// HandOver makes another node a voter, and lets it call an election. As the leader, that node brings the number of
+// voters back in order. The error is ErrNotLeader at a node that does not lead.
+func (s *Store) HandOver(node string) error {
+	s.governing.Lock()
+	defer s.governing.Unlock()
+	s.restarting.RLock()
+	defer s.restarting.RUnlock()
+	if s.raft.State() != raft.Leader {
+		return ErrNotLeader
+	}
+	n, ok := s.State().Nodes[node]
+	if !ok {
+		return refuse("%s is not part of cluster", node)
+	}
+	if err := s.raft.AddVoter(raft.ServerID(node), address(&n), 0, changeWait).Error(); err != nil {
+		return err
+	}
+	return s.raft.LeadershipTransferToServer(raft.ServerID(node), address(&n)).Error()
 }
 
 // address is what Raft has as a node's address: its UUID and its life. The streams know where the node is.
