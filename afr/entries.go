@@ -242,12 +242,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		return nil, err
 	}
 	t := r.changeNames(held[0])
-	if _, is := any(q).(*fop.MknodReq); is {
+	node, _ := any(q).(*fop.MknodReq)
+	if node != nil {
 		t.makes = made
 	}
 	differing := set(0)
 	if mark != nil {
-		differing = r.differingIn(ctx, g)
+		differing = r.differingIn(ctx, g, node)
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
 		if mark != nil {
@@ -274,8 +275,8 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 // differingIn returns the replicas that have an inode with GFID g, if most have none, or the other way round. The new
 // inode blames them from the beginning: a client that dies right after it was made could not do so any more. Example: a
 // brick has missed that a file migrated away, and the file comes back. Under its name the brick has the old file, which
-// programs would read (rebalanced replica 3, seed 76137).
-func (r *replicate) differingIn(ctx context.Context, g fop.GFID) set {
+// programs would read (rebalanced replica 3, seed 76137). node makes the inode; nil: it is a directory.
+func (r *replicate) differingIn(ctx context.Context, g fop.GFID, node *fop.MknodReq) set {
 	if r.group.Clean.Now() {
 		return 0 // all copies have the same inodes
 	}
@@ -284,13 +285,20 @@ func (r *replicate) differingIn(ctx context.Context, g fop.GFID) set {
 		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}
 	}).Each {
 		switch {
-		case fop.IsGone(a.Err) || a.Err == nil && a.Reply.Iatt.Nlink == 0:
+		case fop.IsGone(a.Err) || a.Err == nil && givesWay(&a.Reply.Iatt, node):
 			lack |= changelog.Of(i)
 		case a.Err == nil:
 			have |= changelog.Of(i)
 		}
 	}
 	return minority(r.group.All().Len(), have, lack)
+}
+
+// givesWay reports whether a brick is sure to replace the old inode with the one that node makes. An inode without a
+// name lasts while a program has it open. A brick refuses to make a linkto file in place of such a file, and would heal
+// the others from it (rebalanced replica 3, seed 2715). So only one of the same mode counts as replaced.
+func givesWay(old *fop.Iatt, node *fop.MknodReq) bool {
+	return old.Nlink == 0 && (node == nil || old.Mode&07777 == node.Mode&07777)
 }
 
 // undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about

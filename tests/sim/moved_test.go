@@ -77,6 +77,50 @@ func TestBlameByNewInode(t *testing.T) {
 	})
 }
 
+// A brick has missed that a file migrated away, and keeps it without a name, since a program has it open. The brick
+// refuses a linkto file with that GFID. The others blame it at once, or a healer would make the old file theirs again.
+func TestLinktoBesideNamelessFile(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g := s.create(c, "f", "old")
+		open, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer open.File.Close()
+		time.Sleep(5 * time.Second) // the leases end
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		unlink := &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}
+		mover.links[0].hold()
+		_, left := mover.Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX})
+		_, removed := mover.Unlink(ctx, unlink)
+		_, healed := s.bricks[0].Unlink(ctx, unlink)
+		mover.links[0].release()
+		time.Sleep(5 * time.Second)
+
+		for _, l := range mover.links { // no blame comes later, as if the mover died
+			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if x, ok := q.(*fop.XattropReq); ok && x.GFID == g {
+					a.Err = syscall.EIO
+				}
+				return a
+			})
+		}
+		_, made := mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg,
+			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("other\x00")}}})
+		if err := errors.Join(left, removed, healed, made); err != nil {
+			s.t.Fatal(err)
+		}
+		for _, i := range []int{1, 2} {
+			if blame := s.copyOf(i, g).pending[0]; blame[changelog.Data] == 0 || blame[changelog.Metadata] == 0 {
+				s.t.Errorf("the linkto file of brick %d has %v against the old file", i, blame)
+			}
+		}
+	})
+}
+
 // A FIFO migrates to a set in which one replica still has a linkto file for it, under a name that is another file's by
 // now. That file stays.
 func TestStaleNameOfMigratingNode(t *testing.T) {
