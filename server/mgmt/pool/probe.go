@@ -342,20 +342,21 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 }
 
 // takeLeadFrom makes this node the leader, if n is. A pool of two has one voter, and could elect no leader after that
-// one has left. So a node that is about to be detached gives up the lead first.
+// one has left. So it returns when n does not lead, and the other voters are a majority without it.
 func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
 	return until(ctx, patience, func() error {
-		if leader := p.store.Leader(); leader == "" {
-			return p.noMajority(false)
-		} else if leader != n.UUID {
-			return nil
+		if p.store.Leader() == n.UUID {
+			_, err := callWithin(ctx, p, n.UUID, patience, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
+			if err != nil {
+				return mgmt.Errorf("%s leads the pool and does not hand that over (%v); it was not detached. Try again",
+					n.Name(), err)
+			}
 		}
-		_, err := callWithin(ctx, p, n.UUID, patience, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
-		if err == nil {
-			err = errors.New("it was elected again")
+		if leader := p.store.Leader(); leader == "" || leader == n.UUID || p.store.Needs(n.UUID) {
+			p.wake() // the next round takes the second vote away
+			return mgmt.Errorf("the pool cannot decide without %s yet; it was not detached. Try again", n.Name())
 		}
-		return mgmt.Errorf("%s leads the pool and does not hand that over (%v); nothing was changed. Try again",
-			n.Name(), err)
+		return nil
 	})
 }
 

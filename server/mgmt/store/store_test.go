@@ -72,7 +72,8 @@ func TestCommands(t *testing.T) {
 		{"reset nothing", []*Command{{ResetOptions: &ResetOptions{Name: "v"}}}, "Volume v does not exist"},
 		{"a detached node announces itself", []*Command{node, {RemoveNode: &RemoveNode{UUID: "node-1"}}, node},
 			"h is not part of cluster"},
-		{"a life that has ended", []*Command{{SetNode: &Node{UUID: "node-1", Life: 1}}, node}, "taken into the pool anew"},
+		{"a life that has ended", []*Command{{SetNode: &Node{UUID: "node-1", Life: 1}}, node},
+			"taken into the pool anew"},
 		{"of the future", []*Command{{}}, "newer version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -192,3 +192,17 @@ func (s *Store) Members() map[string]Membership {
 	}
 	return out
 }
+
+// Needs tells whether the other voters are no majority without a node, as far as this node knows.
+func (s *Store) Needs(node string) bool {
+	all, others := 0, 0
+	for id, m := range s.Members() {
+		if m.Voter {
+			all++
+		}
+		if m.Voter && id != node {
+			others++
+		}
+	}
+	return 2*others <= all
+}
