@@ -242,13 +242,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		return nil, err
 	}
 	t := r.changeNames(held[0])
-	node, _ := any(q).(*fop.MknodReq)
-	if node != nil {
+	mknod, _ := any(q).(*fop.MknodReq)
+	if mknod != nil {
 		t.makes = made
 	}
 	differing := set(0)
 	if mark != nil {
-		differing = r.differingIn(ctx, g, node)
+		differing = r.differingIn(ctx, g, mknod)
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
 		if mark != nil {
@@ -275,8 +275,8 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 // differingIn returns the replicas that have an inode with GFID g, if most have none, or the other way round. The new
 // inode blames them from the beginning: a client that dies right after it was made could not do so any more. Example: a
 // brick has missed that a file migrated away, and the file comes back. Under its name the brick has the old file, which
-// programs would read (rebalanced replica 3, seed 76137). node makes the inode; nil: it is a directory.
-func (r *replicate) differingIn(ctx context.Context, g fop.GFID, node *fop.MknodReq) set {
+// programs would read (rebalanced replica 3, seed 76137). mknod makes the inode; nil: it is a directory.
+func (r *replicate) differingIn(ctx context.Context, g fop.GFID, mknod *fop.MknodReq) set {
 	if r.group.Clean.Now() {
 		return 0 // all copies have the same inodes
 	}
@@ -285,7 +285,7 @@ func (r *replicate) differingIn(ctx context.Context, g fop.GFID, node *fop.Mknod
 		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}
 	}).Each {
 		switch {
-		case fop.IsGone(a.Err) || a.Err == nil && givesWay(&a.Reply.Iatt, node):
+		case fop.IsGone(a.Err) || a.Err == nil && givesWay(&a.Reply.Iatt, mknod):
 			lack |= changelog.Of(i)
 		case a.Err == nil:
 			have |= changelog.Of(i)
@@ -294,11 +294,12 @@ func (r *replicate) differingIn(ctx context.Context, g fop.GFID, node *fop.Mknod
 	return minority(r.group.All().Len(), have, lack)
 }
 
-// givesWay reports whether a brick is sure to replace the old inode with the one that node makes. An inode without a
-// name lasts while a program has it open. A brick refuses to make a linkto file in place of such a file, and would heal
-// the others from it (rebalanced replica 3, seed 2715). So only one of the same mode counts as replaced.
-func givesWay(old *fop.Iatt, node *fop.MknodReq) bool {
-	return old.Nlink == 0 && (node == nil || old.Mode&07777 == node.Mode&07777)
+// givesWay reports whether a brick replaces the old inode with the one that mknod makes. An old inode that stays, and
+// is not blamed, could become a healer's source. So only one without a name, and of the same mode, counts as replaced.
+// Example: a file has migrated away, and a program still has it open. The brick refuses a linkto file in its place
+// (rebalanced replica 3, seed 2715).
+func givesWay(old *fop.Iatt, mknod *fop.MknodReq) bool {
+	return old.Nlink == 0 && (mknod == nil || old.Mode&07777 == mknod.Mode&07777)
 }
 
 // undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about

@@ -690,8 +690,8 @@ func hundredNodes(t testing.TB, net int) []*testNode {
 		}
 	}
 	mustProbe(t, n[0], n[1:]...)
-	// A node that takes a second to answer counts as not connected. On a busy machine the first 99 handshakes in one
-	// process take that long. The refusal changes nothing, so the command is given again.
+	// A node that takes a second to answer counts as not connected. That was seen on a busy machine, probably in the
+	// first 99 handshakes. The refusal changes nothing, so the command is given again.
 	const tries = 5
 	for try := 1; ; try++ {
 		err := n[1].create("big", 3, bricks...)
@@ -804,8 +804,8 @@ func TestDetachLeader(t *testing.T) {
 	}
 }
 
-// A node announces itself once a round. That must neither bring it back after a detach, nor replace the record of its
-// probe. The rounds are not in step with the commands, so a node comes and goes many times.
+// A node announces itself once a round. That must not bring it back after a detach. The rounds are not in step with the
+// commands, so a node comes and goes many times.
 func TestDetachAgainAndAgain(t *testing.T) {
 	n := testNodes(t, 74, 4)
 	mustProbe(t, n[0], n[1], n[2])

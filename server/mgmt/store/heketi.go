@@ -28,7 +28,7 @@ func (s *State) setHeketiCluster(c HeketiCluster) *State {
 
 func (s *State) setHeketiNode(n *HeketiNode) (*State, error) {
 	if _, ok := s.Nodes[n.UUID]; !ok {
-		return nil, refuse("%s is not part of cluster", n.UUID)
+		return nil, noNode(n.UUID)
 	}
 	next := s.clone()
 	if next.HeketiNodes = put(s.HeketiNodes, n.UUID, *n); len(n.Manage) == 0 {

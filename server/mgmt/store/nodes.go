@@ -31,7 +31,7 @@ func (s *State) addNode(n *Node) (*State, error) {
 // detach, or give a node back a life that has ended. So both are refused.
 func (s *State) setNode(n *Node) (*State, error) {
 	if _, removed := s.Removed[n.UUID]; removed {
-		return nil, refuse("%s is not part of cluster", n.Name())
+		return nil, noNode(n.Name())
 	}
 	if n.Life < s.Nodes[n.UUID].Life {
 		return nil, refuse("%s was taken into the pool anew meanwhile; try again", n.Name())
@@ -49,7 +49,7 @@ func (s *State) setNode(n *Node) (*State, error) {
 // removeNode takes a node that has no bricks out of the pool.
 func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	if _, ok := s.Nodes[c.UUID]; !ok {
-		return nil, refuse("%s is not part of cluster", c.Name)
+		return nil, noNode(c.Name)
 	}
 	if len(s.BricksOn(c.UUID)) > 0 {
 		return nil, HostsBricks(c.Name)
@@ -67,6 +67,9 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	next.Removed[c.UUID] = s.Nodes[c.UUID].Life
 	return next, nil
 }
+
+// noNode is the refusal for a node that is not in the pool.
+func noNode(name string) error { return refuse("%s is not part of cluster", name) }
 
 // HostsBricks is the refusal to detach a node that has bricks.
 func HostsBricks(name string) error {

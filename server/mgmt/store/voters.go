@@ -138,8 +138,8 @@ func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error
 	return true, done.Error()
 }
 
-// HandOver makes another node a voter, and lets it call an election. As the leader, that node brings the number of
-// voters back in order. The error is ErrNotLeader at a node that does not lead.
+// HandOver gives the lead to another node. A node without a vote could not be elected, so it is made a voter first. As
+// the leader, it brings the number of voters back in order. The error is ErrNotLeader at a node that does not lead.
 func (s *Store) HandOver(node string) error {
 	s.governing.Lock()
 	defer s.governing.Unlock()
@@ -150,7 +150,7 @@ func (s *Store) HandOver(node string) error {
 	}
 	n, ok := s.State().Nodes[node]
 	if !ok {
-		return refuse("%s is not part of cluster", node)
+		return noNode(node)
 	}
 	if err := s.raft.AddVoter(raft.ServerID(node), address(&n), 0, changeWait).Error(); err != nil {
 		return err
@@ -193,7 +193,8 @@ func (s *Store) Members() map[string]Membership {
 	return out
 }
 
-// Needs tells whether the other voters are no majority without a node, as far as this node knows.
+// Needs tells whether the other voters are no majority without a node, as far as this node knows. If such a node
+// left, the pool could elect no leader any more.
 func (s *Store) Needs(node string) bool {
 	all, others := 0, 0
 	for id, m := range s.Members() {
