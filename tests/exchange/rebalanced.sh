@@ -28,11 +28,18 @@ fill() {
 
 linktos() { find $W/b1/v? -name .glusterfs -prune -o -type f -perm 1000 -size 0 -print | wc -l; }
 
-# moving: the files that are on the move, on the first brick of their sets. Their own mode may have both bits, too.
+# moving: the copies that are marked as on the move, on any brick. A file's own mode may have both bits, too.
 moving() {
-	find $W/b1/v? -name .glusterfs -prune -o -type f -perm -3000 -print0 |
+	find $W/b?/v? -name .glusterfs -prune -o -type f -perm -3000 -print0 |
 		xargs -0r getfattr -h -n trusted.glusterfs.dht.linkto 2>/dev/null | sed -n 's/^# file: /\//p' || true
 }
+
+# moving_on_all: the names, from the volume's root, of files that are marked on all three bricks of their set. A
+# process that is stopped may have sent the mark to two bricks only.
+moving_on_all() { moving | sed "s|^$W/b./v./||" | sort | uniq -c | awk '$1 == 3 { print $2 }'; }
+
+# at_least_moving N: a request that is on its way to the bricks may end a migration, so the files are counted twice.
+at_least_moving() { [ $(moving_on_all | wc -l) -ge $1 ] && sleep 0.2 && [ $(moving_on_all | wc -l) -ge $1 ]; }
 
 fail() { echo "$@"; moving; tail -n 30 $W/glog/*rebalance*.log $W/mount.log /var/log/glusterfs/v-rebalance.log 2>/dev/null; exit 1; }
 
@@ -49,7 +56,7 @@ cut_short() {
 	while kill -STOP $pids; do
 		now=$(movers)
 		[ "$now" = "$pids" ] || { pids=$now; continue; }
-		[ $(moving | wc -l) -lt $n ] || break
+		! at_least_moving $n || break
 		kill -CONT $pids
 		read -t 0.002 <>$W/never || true
 	done
@@ -60,10 +67,10 @@ cut_short() {
 }
 mkfifo $W/never
 
-# second_phase FILE: makes of a file on the move what GlusterFS leaves if it dies a moment later. The new copy is
+# second_phase NAME: makes of a file on the move what GlusterFS leaves if it dies a moment later. The new copy is
 # complete, but names the old one still. The old one is empty, and leads to the new one.
 second_phase() {
-	local name=${1#$W/b1/v?/} i old new
+	local name=$1 i old new
 	for i in 1 2 3; do
 		old=$(find $W/b$i/v?/$name -perm -3000)
 		new=$W/b$i/v$(getfattr --only-values -n trusted.glusterfs.dht.linkto $old | tr -d '\0' | sed 's/.*-//')/$name
@@ -103,7 +110,7 @@ cut_short 2 first
 # GlusterFS does not mend what is left of a migration, not even of its own (docs/disk-format.md). A client of gofs does.
 [ $WHO = gluster ] || { find $M -ls >/dev/null; [ -z "$(moving)" ] || fail "files are on the move after a client has looked"; }
 crash
-[ $WHO = gofs ] || second_phase $(moving | head -1)
+[ $WHO = gofs ] || second_phase $(moving_on_all | head -1)
 
 BRICKS=$(bricks 0 1 2); ${other}_up; show >$W/2
 same "$other, after a rebalance that was cut short," $W/1 $W/2
