@@ -3,6 +3,7 @@ package heal
 import (
 	"context"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -29,6 +30,7 @@ type transfer struct {
 	files   [changelog.MaxReplicas]xlator.File
 	session [changelog.MaxReplicas]uint64 // under which it began
 	regions *fop.Spans                    // what is to be compared; nil: all. See dirtyRegions
+	took    time.Duration                 // by the last stretch, with the wait for its lock
 }
 
 // data heals a regular file's data and times. The whole inode's lock is held, and given up here. done is what was
@@ -316,7 +318,7 @@ const (
 
 // next returns what is to be healed next under one lock, from off on; empty: nothing is left.
 func (t *transfer) next(off int64) fop.Span {
-	much := int64(t.j.turn.much(window, stretch))
+	much := int64(t.j.turn.much(windowsAfter(t.took)*window, stretch))
 	if t.regions == nil {
 		return fop.Span{Off: off, End: min(off+much, t.size)}
 	}
@@ -346,6 +348,8 @@ func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) err
 	t.j.turn.windows((min(n, stretch) + window - 1) / window)
 	l := t.j.h.newLock(t.j.gfid)
 	l.start, l.n = off, n
+	began := time.Now()
+	defer func() { t.took = time.Since(began) }()
 	if err := t.j.turn.wait(ctx, l); err != nil {
 		return err
 	}

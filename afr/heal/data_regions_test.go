@@ -2,11 +2,14 @@ package heal_test
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
@@ -232,4 +235,39 @@ func TestPowerLostWhileHealed(t *testing.T) {
 	}
 	r.healAll()
 	r.wantEqual()
+}
+
+// busyBrick says that programs are at work on it.
+type busyBrick struct{ xlator.Xlator }
+
+func (b busyBrick) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.AskAtWork {
+		return &fop.StateReply{Yes: true}, nil
+	}
+	return b.Xlator.State(ctx, q)
+}
+
+// A writer takes long to give up its lease, and the healer needs that for each stretch. So stretches become longer.
+func TestLocksThatTakeLong(t *testing.T) {
+	const size = 9 << 20
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "")
+	write(t, r.client, g, 0, random(size, 1))
+	r.without(1, func() { write(t, r.client, g, 0, random(size, 2)) })
+	r.remount()
+	r.bricks[0] = busyBrick{r.bricks[0]}
+	r.connectHealer(heal.PolicyNone)
+	var mebibytes []int64 // of each stretch; the healer takes one lock after the other
+	r.hlinks[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+		if k, ok := q.(*fop.InodelkReq); ok && k.Cmd == fop.LockTry && k.Len > 0 {
+			mebibytes = append(mebibytes, k.Len>>20)
+			return faults.Action{Delay: 200 * time.Millisecond}
+		}
+		return faults.Action{}
+	})
+	r.healAll()
+	r.wantEqual()
+	if want := []int64{1, 4, 4}; !slices.Equal(mebibytes, want) {
+		t.Errorf("stretches had %v MiB, want %v", mebibytes, want)
+	}
 }

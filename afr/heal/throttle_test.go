@@ -58,3 +58,11 @@ func TestHealingGoesOn(t *testing.T) {
 		t.Errorf("100 inodes had %v, want at most %v", took, 100*forInode)
 	}
 }
+
+func TestWindowsAfter(t *testing.T) {
+	for took, want := range map[time.Duration]int{0: 1, forWindow - 1: 1, forWindow + 1: 2, time.Hour: atOnce} {
+		if got := windowsAfter(took); got != want {
+			t.Errorf("after a stretch that took %v the next has %d windows, want %d", took, got, want)
+		}
+	}
+}
