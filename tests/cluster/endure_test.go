@@ -158,13 +158,17 @@ func (e *endurance) whole() {
 	e.t.Helper()
 	e.waitFor(time.Minute, func() error { return alive(e.killed) }) // its last writes may take seconds
 	e.waitOnline()
-	if err := eventually(3*time.Minute, func() error {
+	from := time.Now()
+	if err := eventually(10*time.Minute, func() error { // beside programs healing gives way: see afr/heal/throttle.go
 		out := e.must("volume", "heal", "v", "info", "summary")
 		if strings.Count(out, "Total Number of entries: 0") != len(e.bricks) {
 			return fmt.Errorf("bricks are not healed:\n%s", out)
 		}
 		return nil
 	}); err != nil {
-		e.t.Fatalf("%v\n%v\n%s", err, e.unclean(), e.must("volume", "heal", "v", "info"))
+		e.t.Fatalf("%v\n%s", err, e.must("volume", "heal", "v", "info"))
+	}
+	if took := time.Since(from); took > time.Minute {
+		e.t.Logf("healing took %v", took.Round(time.Second))
 	}
 }
