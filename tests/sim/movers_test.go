@@ -153,23 +153,14 @@ func (v *settled) check(s *sim, c *client) {
 // TestMoversDie: files migrate to and fro between two sets of three bricks. Movers die at any of their requests, and
 // one brick of each set comes and goes. Nothing is healed but what programs want. All that was done is there, and no
 // copy is wrong without being blamed.
-//
-//	go test ./tests/sim -run TestMoversDie -all
 func TestMoversDie(t *testing.T) {
 	c := configs[slices.IndexFunc(configs, func(c config) bool { return c.name == "rebalanced replica 3" })]
-	if c.unsound && !*allFlag {
-		t.Skip("this kind of volume is known to fail")
-	}
-	first, runs := uint64(*fromFlag), uint64(movings)
-	if *seedFlag >= 0 {
-		first, runs = uint64(*seedFlag), 1
-	}
-	for seed := first; seed < first+runs && !t.Failed(); seed++ {
+	eachSeed(t, min(movings, *runsFlag), func(seed uint64) {
 		script(t, c, func(s *sim) { s.moversDie(seed) })
 		if t.Failed() {
-			t.Logf("replay: go test ./tests/sim -run TestMoversDie -all -seed %d", seed)
+			t.Logf("replay: go test ./tests/sim -run TestMoversDie -seed %d", seed)
 		}
-	}
+	})
 }
 
 // moversDie is one run of TestMoversDie.

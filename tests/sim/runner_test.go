@@ -25,7 +25,7 @@ var (
 	fromFlag     = flag.Int64("from", 0, "the first seed")
 	progressFlag = flag.Duration("progress", 0, "tell how far it is that often")
 	requestsFlag = flag.Bool("requests", false, "show each request to a brick, too, of -seed that fails")
-	allFlag      = flag.Bool("all", false, "run new seeds also of the kinds that are known to fail")
+	allFlag      = flag.Bool("all", false, "run as many seeds as -runs says also of what is slow")
 	workerFlag   = flag.Bool("worker", false, "run the seeds that come on the standard input")
 )
 
@@ -106,10 +106,10 @@ type campaign struct {
 func newCampaign(t *testing.T, c config) *campaign {
 	n := &campaign{t: t, conf: c, start: time.Now(), seeds: slices.Concat(regressions[c.name],
 		laterRegressions[c.name], latestRegressions[c.name])}
-	if c.unsound && testing.Short() {
+	if c.slow && testing.Short() {
 		n.seeds = nil
 	}
-	if !c.unsound || *allFlag {
+	if !c.slow || *allFlag {
 		for i := range *runsFlag {
 			n.seeds = append(n.seeds, *fromFlag+i)
 		}

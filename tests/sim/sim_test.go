@@ -84,8 +84,8 @@ type config struct {
 	arbiter bool
 	sets    int  // 0: one
 	moves   bool // files migrate, and layouts change
-	// unsound: some seeds still find faults (docs/simulation-history.md). Without -all only its regressions run.
-	unsound bool
+	// slow: 2,000 seeds take ten minutes on two cores. Without -all only its regressions run.
+	slow bool
 }
 
 func (c *config) distributed() bool { return c.sets > 1 }
@@ -100,7 +100,7 @@ var configs = []config{
 	{name: "distributed", bricks: 3, sets: 3},
 	{name: "distributed replica 3", bricks: 6, sets: 2},
 	{name: "rebalanced", bricks: 3, sets: 3, moves: true},
-	{name: "rebalanced replica 3", bricks: 6, sets: 2, moves: true, unsound: true},
+	{name: "rebalanced replica 3", bricks: 6, sets: 2, moves: true, slow: true},
 }
 
 // A sim is one run.
