@@ -67,13 +67,32 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 		}
 		// A program may have a file open that is removed. Healing does not make it again where it was not open
 		// (rebalanced replica 3, seed 72683).
-		if _, e := r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, r.group.View()); fop.IsGone(e) {
+		_, e := r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, r.group.View())
+		switch {
+		case fop.IsGone(e) && class == changelog.Metadata && tries == 0 && r.decideRemoval(ctx, q):
+			// Healing has removed the last copy, or made the others again.
+		case fop.IsGone(e):
 			return nil, e
-		}
-		if !r.reader.Healed(ctx, err, tries) {
+		case !r.reader.Healed(ctx, err, tries):
 			return nil, err
 		}
 	}
+}
+
+// decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether there were
+// any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
+// lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
+func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided bool) {
+	links := replicas.Ask(r.group.View().Up, func(i int) ([]fop.Link, error) {
+		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, q.GFID), nil
+	})
+	for _, a := range links.Each {
+		for _, l := range a.Reply {
+			_, err := r.decide(ctx, &fop.StateReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
+			decided = decided || err == nil
+		}
+	}
+	return decided
 }
 
 // askEarly answers fop.AskEarly.

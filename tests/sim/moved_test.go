@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -224,6 +225,48 @@ func TestFailedWriteBeforeMigration(t *testing.T) {
 			if text != "text" && text != "text and more" || fixed != nil || !moved && read == written {
 				t.Errorf("written to replica %d, read from %d: the file has %q; moved: %v; %v", written, read, text,
 					moved, errors.Join(e, fixed, err))
+			}
+		})
+	}
+}
+
+// A mover dies when two of three replicas have removed the old copy of a file that has migrated. The third has it
+// still, with its marks, and is not blamed. Programs find the file all the same (rebalanced replica 3, seed 11207).
+func TestOldCopyOnOneReplica(t *testing.T) {
+	for k := range 12 {
+		typ, keeps := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/6], k%3
+		removal := []fop.Fop{fop.OpUnlink, fop.OpRename}[k/3%2]
+		script(t, configs[len(configs)-1], func(s *sim) {
+			if removal == fop.OpUnlink { // on bricks that have just started, a stand-in takes the name (dht: leaveName)
+				time.Sleep(time.Minute)
+			}
+			c := s.connect(0)
+			defer c.Close()
+			rng := rand.New(rand.NewPCG(0, 0))
+			q := &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Type: typ, Mode: 0o644}
+			for s.copyOf(0, q.GFID) == nil {
+				q.Name, q.GFID = q.Name+"f", gfid(rng)
+				if _, err := c.Mknod(ctx, q); err != nil {
+					t.Fatal(err)
+				}
+			}
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			defer mover.Close()
+			mover.links[keeps].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == removal {
+					time.AfterFunc(100*time.Millisecond, mover.crash)
+					a.Wait = make(chan struct{})
+				}
+				return a
+			})
+			m, _ := dht.MigratorOf(mover.volume)
+			fixed := m.FixLayout(ctx, fop.RootGFID)
+			if moved, _, err := m.Migrate(ctx, fop.RootGFID, q.Name); !moved || s.copyOf(keeps, q.GFID) == nil {
+				t.Fatalf("moved: %v; %v; or replica %d has no old copy", moved, errors.Join(fixed, err), keeps)
+			}
+			time.Sleep(time.Second)
+			if r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: q.GFID}); err != nil || r.Iatt.Mode != q.Mode {
+				t.Errorf("type %v, replica %d has missed %v: %+v, %v", typ, keeps, removal, r, err)
 			}
 		})
 	}
