@@ -70,7 +70,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 		_, e := r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, r.group.View())
 		switch {
 		case fop.IsGone(e) && class == changelog.Metadata && tries == 0 && r.decideRemoval(ctx, q):
-			// Healing has removed the last copy, or made the others again.
+			// Healing may have made the inode again, so it is looked at once more.
 		case fop.IsGone(e):
 			return nil, e
 		case !r.reader.Healed(ctx, err, tries):
@@ -79,7 +79,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 	}
 }
 
-// decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether there were
+// decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether they did for
 // any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
 // lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided bool) {

@@ -27,9 +27,9 @@ const (
 )
 
 // windowsAfter returns how many windows the next stretch of a file has beside programs, if the last one took so long.
-// For each stretch a writer has to sync the file and give up its lease. With one window in each, a busy 1 GiB image
-// took over three minutes (TestEndurance). So there is one more window for each forWindow that the last stretch took.
-// Beyond atOnce they would be healed one after the other, and writers would wait longer.
+// A stretch is what is healed under one lock, for which a writer has to sync the file and give up its lease. With one
+// window in each, a busy machine would spend much of its time on locks. So there is one more window for each forWindow
+// that the last stretch took. Beyond atOnce they would be healed one after the other, and writers would wait longer.
 func windowsAfter(took time.Duration) int { return min(1+int(took/forWindow), atOnce) }
 
 // A throttle spreads the pieces of one set's healing over time. Its zero value has had none.
