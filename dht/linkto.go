@@ -182,12 +182,18 @@ func (d *distribute) dropOldLinktos(ctx context.Context, q *fop.Req, parent fop.
 // takeBackLinkto drops the linkto file on sub of a name that target failed to make. If target has the name all the
 // same, the linkto file stays: the failure came after the deed. It may also have become the file, by a migration. gone:
 // the name is not there any more, or is another file's.
+//
+// Another file's stale linkto file on target is no sign of the deed (rebalanced replica 3, seed 15581).
 func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
 	a *fop.Iatt) (gone bool, err error) {
 	ctx = context.WithoutCancel(ctx)
-	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: parent, Name: name}
-	_, err = d.subs[target].Lookup(ctx, look)
-	if !fop.IsGone(err) {
+	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: parent, Name: name, Want: lookupWant}
+	has, err := d.subs[target].Lookup(ctx, look)
+	if err == nil {
+		if _, link := d.linkto(has); !link || has.Iatt.GFID == a.GFID {
+			return false, nil
+		}
+	} else if !fop.IsGone(err) {
 		return false, err
 	}
 	if err := d.ensureAbsent(ctx, q, target, parent, name, a.GFID, a.Nlink > 0); err != nil {
@@ -244,7 +250,8 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 }
 
 // finishRename gives file g on target the name that a rename meant it to have, which was cut short. It returns what the
-// file is; nil if there is nothing to finish.
+// file is; nil if there is nothing to finish. A file that migrates has marks in its mode, which programs would see. So
+// the error is migrating then (rebalanced replica 3, seed 14824).
 func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op operation, hashed, target int,
 	g fop.GFID) (*fop.LookupReply, error) {
 	if !op.hasLocked(q) {
@@ -264,7 +271,7 @@ func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op oper
 		}
 	}
 	ctx = context.WithoutCancel(ctx)
-	r, err := d.subs[target].Lookup(ctx, &fop.LookupReq{Req: q.Req, GFID: g, Want: q.Want})
+	r, err := d.lookupAt(ctx, target, &fop.LookupReq{Req: q.Req, GFID: g, Want: q.Want})
 	if fop.IsGone(err) {
 		return nil, nil // the linkto file leads nowhere
 	} else if err != nil {

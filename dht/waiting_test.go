@@ -121,3 +121,49 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 	t.Cleanup(func() { x.Close() })
 	return x.(*distribute)
 }
+
+// A rename was cut short, and then a mover that has marked the file. Programs do not see the mark in the file's mode
+// (rebalanced replica 3, seed 14824).
+func TestCutRenameOfMarkedFile(t *testing.T) {
+	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+		d, from := newDHT(t, subs), holder(t, subs, src)[0]
+		m := &migration{d: d, own: unnoticed(), gfid: src, from: from, to: (from + 1) % len(subs)}
+		if err := m.begin(ctx); err != nil {
+			t.Fatal(err)
+		}
+		r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Iatt.Mode != 0o644 {
+			t.Errorf("the mode is %o, want 644", r.Iatt.Mode)
+		}
+	})
+}
+
+// A file is removed while it is renamed. Its subvolume has a stale linkto file under the new name. That is no sign
+// that the rename was done, and the program is told what happened (rebalanced replica 3, seed 15581).
+func TestRenameBesideStaleLinkto(t *testing.T) {
+	subs := newSubs(t, 3)
+	m, g, own := newMortal(t, subs, 7, 1000), fop.NewGFID(), unnoticed()
+	make1(t, m, fop.RootGFID, "old", g, false)
+	data := holder(t, subs, g)[0]
+	name := elsewhere(m.distribute, fop.RootGFID, data, "new")
+	if _, err := subs[data].Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: syscall.S_ISVTX,
+		Xattrs: []fop.Xattr{m.linktoXattr((data + 1) % len(subs))}}); err != nil {
+		t.Fatal(err)
+	}
+	m.links[data].SetRule(func(op fop.Fop, _ any) faults.Action {
+		if op == fop.OpRename {
+			subs[data].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
+		}
+		return faults.Action{}
+	})
+	if err := move1(m, fop.RootGFID, "old", name); fop.Errno(err) != syscall.ENOENT {
+		t.Errorf("the rename: %v, want ENOENT", err)
+	}
+	if seen := look(t, m, fop.RootGFID, "old", name); len(seen) > 0 {
+		t.Errorf("there is %v", seen)
+	}
+}
