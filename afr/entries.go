@@ -267,7 +267,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if by := q.Header().Caller; t.makes != fop.TypeUnknown && by != nil && by.PID < 0 {
 		missed |= t.absent() | differing
 	}
-	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, t.done&^missed)
+	// An earlier inode may blame the only new copy, and the two would be in split-brain. So where the new copies are no
+	// quorum, the earlier ones blame themselves (rebalanced replica 3, seed 14332).
+	blamers := t.done &^ missed
+	if !r.group.Quorum.Met(blamers) {
+		blamers = t.done
+	}
+	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, blamers)
 	r.allowEarly(held[0].lease, q.Header(), &reply.PostDir)
 	return reply, nil
 }

@@ -8,12 +8,46 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/lease"
+	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // changeInode makes a change of data or attributes of inode g under its lease.
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
+	send sender[R]) (R, error) {
+	reply, err := changeUnderLease(ctx, t, q, g, f, send)
+	if unsent := t.targets == 0; unsent && fop.IsDown(err) && t.r.hasMoved(ctx, q, g) {
+		err = syscall.EREMCHG
+	}
+	return reply, err
+}
+
+// hasMoved reports whether a quorum says that g has moved to another subvolume, or lacks it.
+//
+// The old copy of a file that has migrated stays on the bricks where a program has it open. If these are no quorum, a
+// change gets no lease, and no brick gets to refuse it. Programs would get ENOTCONN for a file that is whole elsewhere
+// (rebalanced replica 3, seed 15865).
+func (r *replicate) hasMoved(ctx context.Context, q *fop.Req, g fop.GFID) bool {
+	up := r.group.View().Up
+	if !r.group.Usable(up) {
+		return false
+	}
+	var moved, gone set
+	for i, a := range replicas.AskFop(ctx, r.group, up, xlator.Xlator.Stat, func(int) *fop.StatReq {
+		return &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g}
+	}).Each {
+		if fop.IsMoved(a.Err) {
+			moved |= changelog.Of(i)
+		} else if fop.IsGone(a.Err) {
+			gone |= changelog.Of(i)
+		}
+	}
+	return moved != 0 && r.group.Quorum.Met(moved|gone)
+}
+
+// changeUnderLease takes the lease, heals what keeps it from being of use, and runs the transaction.
+func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	var none R
 	r := t.r

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
@@ -270,4 +271,87 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A file has migrated. Two replicas keep its old copy without a name, since a program has it open there. One of these
+// is lost while that program's client changes the file. The change comes to the file all the same (rebalanced
+// replica 3, seed 15865).
+func TestBrickLostBesideOldCopy(t *testing.T) {
+	for _, lostAt := range []fop.Fop{fop.OpInodelk, fop.OpXattrop, fop.OpTruncate} {
+		script(t, configs[len(configs)-1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			var g fop.GFID
+			name := ""
+			for s.copyOf(0, g) == nil {
+				name += "f"
+				g = s.create(c, name, "text")
+			}
+			time.Sleep(time.Minute) // the leases end
+			for _, l := range c.links[:2] {
+				open, err := l.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer open.File.Close()
+			}
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			m, _ := dht.MigratorOf(mover.volume)
+			fixed := m.FixLayout(ctx, fop.RootGFID)
+			moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+			if mover.Close(); !moved || s.copyOf(1, g) == nil || s.copyOf(2, g) != nil {
+				t.Fatalf("moved: %v; %v; or the old copy is not on two replicas", moved, errors.Join(fixed, err))
+			}
+
+			c.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == lostAt {
+					time.AfterFunc(100*time.Millisecond, c.links[1].hold)
+					a.Wait = make(chan struct{})
+				}
+				return a
+			})
+			_, err = c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 2})
+			if text, e := s.read(c, g); err != nil || text != "te" {
+				t.Errorf("a brick is lost at %v: %v; the file has %q, %v", lostAt, err, text, e)
+			}
+		})
+	}
+}
+
+// A linkto file is made where replica 1 is away, and replica 2 still has an earlier inode with its GFID. That one
+// blames replica 0 for something long healed. Healing ends without a split-brain (rebalanced replica 3, seed 14332).
+func TestEarlierInodeBlamesNewOne(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		mover := s.connect(0)
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		linkto := &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
+			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("earlier\x00")}}}
+		dir := &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID(), Mode: 0o755}
+		_, dirMade := mover.Mkdir(ctx, dir)
+		_, made := mover.Mknod(ctx, linkto)
+		time.Sleep(5 * time.Second) // the leases end
+		mover.links[2].hold()
+		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
+		mover.links[2].release()
+		_, blamed := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: linkto.GFID, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-0", Value: changelog.One(changelog.Metadata).Bytes()}}})
+		time.Sleep(5 * time.Second)
+
+		mover.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op != fop.OpLookup {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		linkto.Parent, linkto.Name = dir.GFID, "new"
+		linkto.Xattrs = []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("later\x00")}}
+		_, madeAgain := mover.Mknod(ctx, linkto)
+		if err := errors.Join(dirMade, made, removed, blamed, madeAgain, mover.Close()); err != nil {
+			t.Fatal(err)
+		}
+		s.confirmer.Inode(ctx, dir.GFID)
+		if o, err := s.confirmer.Inode(ctx, linkto.GFID); err != nil || o.Kind == heal.SplitBrain {
+			t.Errorf("healing the linkto file: %+v, %v", o, err)
+		}
+	})
 }
