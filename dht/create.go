@@ -361,7 +361,7 @@ func (l *leadingLink) finish(ctx context.Context, err error) {
 		return
 	}
 	if n := l.n; err != nil {
-		gone, _ := n.d.takeBackLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file)
+		gone, _ := n.d.takeBackLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, err)
 		n.led = !gone
 	}
 	l.lock.unlock(ctx)

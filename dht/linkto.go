@@ -179,18 +179,19 @@ func (d *distribute) dropOldLinktos(ctx context.Context, q *fop.Req, parent fop.
 	return nil
 }
 
-// takeBackLinkto drops the linkto file on sub of a name that target failed to make. If target has the name all the
-// same, the linkto file stays: the failure came after the deed. It may also have become the file, by a migration. gone:
-// the name is not there any more, or is another file's.
+// takeBackLinkto drops the linkto file on sub of a name that target failed to make, with the error why. If target has
+// the name all the same, the linkto file stays: the failure came after the deed. It may also have become the file, by a
+// migration. gone: the name is not there any more, or is another file's.
 //
-// Another file's stale linkto file on target is no sign of the deed (rebalanced replica 3, seed 15581).
+// Another file's stale linkto file on target is no sign of the deed (rebalanced replica 3, seed 15581). But if it was
+// in the way (EEXIST), no lookup would come by to remove it. So this one stays then, and leads there (seed 21732).
 func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
-	a *fop.Iatt) (gone bool, err error) {
+	a *fop.Iatt, why error) (gone bool, err error) {
 	ctx = context.WithoutCancel(ctx)
 	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: parent, Name: name, Want: lookupWant}
 	has, err := d.subs[target].Lookup(ctx, look)
 	if err == nil {
-		if _, link := d.linkto(has); !link || has.Iatt.GFID == a.GFID {
+		if _, link := d.linkto(has); !link || has.Iatt.GFID == a.GFID || fop.Errno(why) == syscall.EEXIST {
 			return false, nil
 		}
 	} else if !fop.IsGone(err) {

@@ -214,7 +214,7 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 	r, err := d.subs[m.data].Rename(ctx, &q)
 	if err != nil {
 		if made {
-			gone, e := d.takeBackLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a)
+			gone, e := d.takeBackLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, err)
 			m.begun = !gone || fop.IsHalfDone(err)
 			if e != nil {
 				return nil, e

@@ -141,22 +141,30 @@ func TestCutRenameOfMarkedFile(t *testing.T) {
 	})
 }
 
+// staleLinkto makes a linkto file on subvolume i, of a file that does not exist. It returns the name, which belongs on
+// another subvolume.
+func staleLinkto(t *testing.T, d *distribute, i int) string {
+	t.Helper()
+	name := elsewhere(d, fop.RootGFID, i, "new")
+	if _, err := d.subs[i].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name,
+		GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: syscall.S_ISVTX,
+		Xattrs: []fop.Xattr{d.linktoXattr((i + 1) % len(d.subs))}}); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
 // A file is removed while it is renamed. Its subvolume has a stale linkto file under the new name. That is no sign
 // that the rename was done, and the program is told what happened (rebalanced replica 3, seed 15581).
 func TestRenameBesideStaleLinkto(t *testing.T) {
 	subs := newSubs(t, 3)
-	m, g, own := newMortal(t, subs, 7, 1000), fop.NewGFID(), unnoticed()
+	m, g := newMortal(t, subs, 7, 1000), fop.NewGFID()
 	make1(t, m, fop.RootGFID, "old", g, false)
 	data := holder(t, subs, g)[0]
-	name := elsewhere(m.distribute, fop.RootGFID, data, "new")
-	if _, err := subs[data].Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
-		Type: fop.TypeReg, Mode: syscall.S_ISVTX,
-		Xattrs: []fop.Xattr{m.linktoXattr((data + 1) % len(subs))}}); err != nil {
-		t.Fatal(err)
-	}
+	name := staleLinkto(t, m.distribute, data)
 	m.links[data].SetRule(func(op fop.Fop, _ any) faults.Action {
 		if op == fop.OpRename {
-			subs[data].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
+			subs[data].Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "old"})
 		}
 		return faults.Action{}
 	})
@@ -165,5 +173,18 @@ func TestRenameBesideStaleLinkto(t *testing.T) {
 	}
 	if seen := look(t, m, fop.RootGFID, "old", name); len(seen) > 0 {
 		t.Errorf("there is %v", seen)
+	}
+}
+
+// A stale linkto file on a file's subvolume does not keep the file from getting that name (rebalanced replica 3, seed
+// 21732).
+func TestLinkBesideStaleLinkto(t *testing.T) {
+	subs := newSubs(t, 3)
+	d, g := newDHT(t, subs), fop.NewGFID()
+	make1(t, d, fop.RootGFID, "old", g, false)
+	name := staleLinkto(t, d, holder(t, subs, g)[0])
+	_, err := d.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: name})
+	if seen := look(t, d, fop.RootGFID, name); err != nil || seen[name] != g {
+		t.Errorf("the link: %v; there is %v", err, seen)
 	}
 }
