@@ -127,9 +127,17 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 // replaceOldLinkto has a stand-in take a name on the new subvolume from a linkto file with the file's GFID. A replica
 // that has missed a rename may tell a name that another file's data has by now. That file would be lost (rebalanced
 // replica 3, seed 17002662). So the name is looked up, and once more when it is locked.
+//
+// EAGAIN: the name is not a linkto file's. The new subvolume has such an inode already, and it would lose the name.
 func (m *migration) replaceOldLinkto(ctx context.Context, l fop.Link) error {
-	if has, err := m.hasName(ctx, m.to, l); !has {
+	r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	switch {
+	case fop.IsGone(err) || err == nil && r.Iatt.GFID != m.gfid:
+		return nil
+	case err != nil:
 		return err
+	case r.Iatt.Type != fop.TypeReg:
+		return syscall.EAGAIN
 	}
 	hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
 	if err != nil {

@@ -564,3 +564,25 @@ func TestMigratedAndRemovedElsewhere(t *testing.T) {
 		t.Errorf("the program reads: %v", err)
 	}
 }
+
+// Two subvolumes have a FIFO with one GFID, each under a name of its own. A migration of one takes no name from the
+// other.
+func TestTwinOfMigratingNode(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, subs), fop.NewGFID()
+	names := []string{elsewhere(d, fop.RootGFID, 1, "a"), elsewhere(d, fop.RootGFID, 0, "b")}
+	for i, name := range names {
+		if _, err := subs[i].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name, GFID: g,
+			Type: fop.TypeFifo, Mode: 0o644}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mover := drainer(t, subs, "v-dht-client-0")
+	if err := mover.FixLayout(ctx, fop.RootGFID); err != nil {
+		t.Fatal(err)
+	}
+	mover.Migrate(ctx, fop.RootGFID, names[0]) // it may stay
+	if seen := look(t, mover, fop.RootGFID, names...); len(seen) != len(names) {
+		t.Errorf("of %v there is %v", names, seen)
+	}
+}
