@@ -189,11 +189,21 @@ func (f *file) drop(i int, c xlator.File) {
 }
 
 // readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
+//
+// A copy that is blamed while the request is on its way may answer with what the file never had. Example: it is the
+// empty inode that a migration has left, and the file has just come back (rebalanced replica 3, seed 23343). So the fop
+// is done once more after such news.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
-	return read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
-		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
-	})
+	for again := false; ; again = true {
+		doubts := f.in.Doubts()
+		reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
+			return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
+		})
+		if err != nil || again || f.in.Doubts() == doubts {
+			return reply, err
+		}
+	}
 }
 
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {

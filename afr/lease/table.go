@@ -48,6 +48,7 @@ type Inode struct {
 	// open. 0: none has. Guarded by mu. See CleanFor.
 	opened uint64
 	yields uint64 // how often Table.Yield was called; guarded by mu
+	doubts uint64 // how often Table.Forget was called; guarded by mu
 
 	contents slot // data and attributes; guarded by mu
 	names    slot // of a directory; guarded by mu
@@ -176,6 +177,14 @@ func (t *Table) Forget(g fop.GFID) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.seen.valid = false
+	in.doubts++
+}
+
+// Doubts counts how often this client has forgotten which copies are good, mostly since it heard of new blame.
+func (in *Inode) Doubts() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.doubts
 }
 
 // RecentlyGood returns which copies of g are good for class, if that was seen a moment ago.

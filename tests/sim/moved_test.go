@@ -355,3 +355,97 @@ func TestEarlierInodeBlamesNewOne(t *testing.T) {
 		}
 	})
 }
+
+// A link has come to two replicas when a mover marks the file, and is on its way to the third. It succeeds, so the file
+// has both names afterwards, whichever replica the mover reads (rebalanced replica 3, seed 23132).
+func TestLinkUnderWayWhileMarked(t *testing.T) {
+	for k := range 6 {
+		typ, late := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/3], k%3
+		script(t, configs[len(configs)-1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			// With such GFIDs the directory and the file are read from the same replica.
+			dir := &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: fop.GFID{0: 2}, Mode: 0o755}
+			_, err := c.Mkdir(ctx, dir)
+			q := &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Type: typ, Mode: 0o644}
+			for err == nil && s.copyOf(0, q.GFID) == nil {
+				q.Name, q.GFID = q.Name+"f", fop.GFID{0: 3, 1: byte(len(q.Name))}
+				_, err = c.Mknod(ctx, q)
+			}
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			defer mover.Close()
+			m, _ := dht.MigratorOf(mover.volume)
+			if err := errors.Join(err, m.FixLayout(ctx, fop.RootGFID)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)           // the leases end
+			entriesOf(t, mover, fop.RootGFID) // it asks for the promises, and then reads from one replica
+			time.Sleep(100 * time.Millisecond)
+
+			c.links[late].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpLink {
+					a.Wait = after(500 * time.Millisecond)
+				}
+				return a
+			})
+			link := &fop.LinkReq{Req: req(), GFID: q.GFID, Parent: dir.GFID, Name: "l"}
+			var linking sync.WaitGroup
+			var begin sync.Once
+			for _, l := range mover.links[:3] {
+				l.misbehave(func(_ fop.Fop, r any) (a faults.Action) {
+					if l, is := r.(*fop.InodelkReq); is && l.Domain == "dht.file.migrate" {
+						begin.Do(func() {
+							linking.Go(func() { _, err = c.Link(ctx, link) })
+						})
+						a.Wait = after(100 * time.Millisecond)
+					}
+					return a
+				})
+			}
+			m.Migrate(ctx, fop.RootGFID, q.Name) // it may stay
+			linking.Wait()
+			for _, p := range []place{{dir.GFID, "l"}, {fop.RootGFID, q.Name}} {
+				r, e := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
+				if e := errors.Join(err, e); e != nil || r.Iatt.Nlink != 2 {
+					t.Errorf("type %v, replica %d is late: %v is %+v, %v", typ, late, p, r, e)
+				}
+			}
+		})
+	}
+}
+
+// A read is on its way to a copy when the others blame that one. The copy is an earlier inode with the file's GFID
+// then, and empty. The program reads the file all the same (rebalanced replica 3, seed 23343).
+func TestCopyBlamedWhileRead(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(5 * time.Second) // the lease ends
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		outdate := func(i int) {
+			blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", i),
+				Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}
+			for _, by := range []int{(i + 1) % 3, (i + 2) % 3} {
+				s.clinks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32,
+					Deltas: []fop.Xattr{blame}})
+			}
+			s.clinks[i].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
+		}
+		var first sync.Once
+		for i, l := range c.links {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpReadv {
+					first.Do(func() {
+						time.AfterFunc(0, func() { outdate(i) })
+						a.Wait = after(100 * time.Millisecond)
+					})
+				}
+				return a
+			})
+		}
+		if text, err := s.read(c, g); text != "text" {
+			t.Errorf("the program reads %q, %v", text, err)
+		}
+	})
+}
