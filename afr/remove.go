@@ -221,9 +221,10 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 	if err == syscall.ENOENT {
 		return unlinkTarget{excluded: r.livesOn(ctx, holders, missing), leftover: true}, nil
 	}
-	if target.excluded = answers.OK() &^ right; err != nil {
-		return target, err
+	if err != nil {
+		return unlinkTarget{}, g.Disagreed(parent, name, holders)
 	}
+	target.excluded = answers.OK() &^ right
 	inode := answers.Of(right.Lowest()).Iatt
 	removed := fop.Link{Parent: parent, Name: name}
 	if !inode.IsDir() {

@@ -199,7 +199,7 @@ func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to
 		}
 	}
 	if len(holders) > 1 {
-		return 0, 0, replicas.Disagreed(q.OldParent, q.OldName, holders)
+		return 0, 0, r.group.Disagreed(q.OldParent, q.OldName, holders)
 	}
 	for _, with := range holders {
 		switch {

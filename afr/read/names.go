@@ -41,7 +41,7 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	s.Present, err = r.Majority(holders, missing)
 	switch err {
 	case syscall.EIO: // A change was cut short, and a replica is away. Healing decides between the two outcomes.
-		return false, replicas.Disagreed(q.Parent, q.Name, holders)
+		return false, r.group.Disagreed(q.Parent, q.Name, holders)
 	case syscall.ENOENT:
 		return false, &fop.Undecided{Why: err}
 	}

@@ -110,7 +110,12 @@ func (d *Disagreement) Error() string {
 func (d *Disagreement) Unwrap() error { return syscall.EIO }
 
 // Disagreed returns the error for a name that leads to different inodes. Healing the directory helps, mostly.
-func Disagreed(dir fop.GFID, name string, holders map[fop.GFID]Set) error {
+//
+// A brick that is away may make a majority for one of them. So that is ENOTCONN, and no split-brain.
+func (g *Group) Disagreed(dir fop.GFID, name string, holders map[fop.GFID]Set) error {
+	if g.View().Up != g.All() {
+		return &Unhealed{GFID: dir, Whole: true, Why: ErrDown}
+	}
 	return &Unhealed{GFID: dir, Whole: true, Why: &Disagreement{dir, name, holders}}
 }
 

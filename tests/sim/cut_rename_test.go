@@ -126,3 +126,28 @@ func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
 	s.t.Logf("without brick %d, directory %d gets a name: %v", away, k, err)
 	time.Sleep(3 * time.Second)
 }
+
+// A rename over a file was cut short on two replicas, and the third is away. While healing cannot decide the name, the
+// program is told that a brick is missing, and not of a split-brain (rebalanced replica 3, seed 23759).
+func TestDisputedNameWithBrickAway(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.create(c, "new", "new text")
+		s.create(c, "f", "old text")
+		time.Sleep(5 * time.Second) // the leases end
+		if _, err := s.clinks[1].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "new",
+			NewParent: fop.RootGFID, NewName: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		c.links[0].hold()
+		_, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+		if !fop.IsDown(err) {
+			t.Errorf("the lookup: %v, want ENOTCONN", err)
+		}
+		_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+		if !fop.IsDown(err) {
+			t.Errorf("the unlink: %v, want ENOTCONN", err)
+		}
+	})
+}
