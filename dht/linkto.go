@@ -252,7 +252,7 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 
 // finishRename gives file g on target the name that a rename meant it to have, which was cut short. It returns what the
 // file is; nil if there is nothing to finish. A file that migrates has marks in its mode, which programs would see. So
-// the error is migrating then (rebalanced replica 3, seed 14824).
+// the caller gets EREMCHG then, and waits for the migration (rebalanced replica 3, seed 14824).
 func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op operation, hashed, target int,
 	g fop.GFID) (*fop.LookupReply, error) {
 	if !op.hasLocked(q) {

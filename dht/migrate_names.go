@@ -58,14 +58,14 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 
 // namesThere returns the names that the old subvolume has for the file. A replica may know others, which the file had
 // once. After a rename that was cut short, each may know another one. Left behind, that name would be lost: so they
-// agree first (rebalanced replica 3, seed 11003097). So would the name of a link that is under way, and has not come to
-// the replica that is read (seed 23132).
+// agree first (rebalanced replica 3, seed 11003097). A link that is under way would be lost, too, if it has not come to
+// the replica that is read. So it is waited for (seed 23132).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
 	sub := m.d.subs[m.from]
 	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {
 		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
 		r, err := sub.Lookup(ctx, look)
-		if fop.IsUndecided(err) || fop.IsGone(err) {
+		if fop.IsGone(err) { // an undecided name is, too
 			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent); err == nil {
 				r, err = sub.Lookup(ctx, look)
 			}

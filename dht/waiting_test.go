@@ -122,7 +122,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 	return x.(*distribute)
 }
 
-// A rename was cut short, and then a mover that has marked the file. Programs do not see the mark in the file's mode
+// A rename was cut short. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode
 // (rebalanced replica 3, seed 14824).
 func TestCutRenameOfMarkedFile(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {

@@ -180,7 +180,8 @@ func (t *Table) Forget(g fop.GFID) {
 	in.doubts++
 }
 
-// Doubts counts how often this client has forgotten which copies are good, mostly since it heard of new blame.
+// Doubts counts how often this client has forgotten which copies are good, mostly since it heard of new blame. A copy
+// that was good when a read began may be stale when it answers. So a reader compares the count before and after.
 func (in *Inode) Doubts() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()

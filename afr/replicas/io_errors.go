@@ -111,7 +111,8 @@ func (d *Disagreement) Unwrap() error { return syscall.EIO }
 
 // Disagreed returns the error for a name that leads to different inodes. Healing the directory helps, mostly.
 //
-// A brick that is away may make a majority for one of them. So that is ENOTCONN, and no split-brain.
+// With a brick away, EIO would tell of a split-brain that may be none: that brick may make a majority for one of the
+// inodes. So the error is ENOTCONN then.
 func (g *Group) Disagreed(dir fop.GFID, name string, holders map[fop.GFID]Set) error {
 	if g.View().Up != g.All() {
 		return &Unhealed{GFID: dir, Whole: true, Why: ErrDown}

@@ -127,7 +127,7 @@ func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
 	time.Sleep(3 * time.Second)
 }
 
-// A rename over a file was cut short on two replicas, and the third is away. While healing cannot decide the name, the
+// A rename over a file came to one of two replicas, and the third is away. While healing cannot decide the name, the
 // program is told that a brick is missing, and not of a split-brain (rebalanced replica 3, seed 23759).
 func TestDisputedNameWithBrickAway(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {

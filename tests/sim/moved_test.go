@@ -169,6 +169,16 @@ func TestStaleNameOfMigratingNode(t *testing.T) {
 	})
 }
 
+// createOnFirstSet makes a file in the root that is on the first replica set. The hash of a name decides that, so names
+// are tried until one fits.
+func (s *sim) createOnFirstSet(c *client, text string) (name string, g fop.GFID) {
+	for s.copyOf(0, g) == nil {
+		name += "f"
+		g = s.create(c, name, text)
+	}
+	return name, g
+}
+
 // Just before a file is marked as migrating, a write fails that has come to one replica. The file arrives with that
 // write or without it, and not with zeros in its place (rebalanced replica 3, seed 17000292).
 func TestFailedWriteBeforeMigration(t *testing.T) {
@@ -177,12 +187,7 @@ func TestFailedWriteBeforeMigration(t *testing.T) {
 		script(t, configs[len(configs)-1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			var g fop.GFID
-			name := ""
-			for s.copyOf(0, g) == nil {
-				name += "f"
-				g = s.create(c, name, "text")
-			}
+			name, g := s.createOnFirstSet(c, "text")
 			f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
 			if err != nil {
 				t.Fatal(err)
@@ -281,12 +286,7 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 		script(t, configs[len(configs)-1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			var g fop.GFID
-			name := ""
-			for s.copyOf(0, g) == nil {
-				name += "f"
-				g = s.create(c, name, "text")
-			}
+			name, g := s.createOnFirstSet(c, "text")
 			time.Sleep(time.Minute) // the leases end
 			for _, l := range c.links[:2] {
 				open, err := l.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
