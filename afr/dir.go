@@ -66,7 +66,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	defer d.mu.Unlock()
 	began := d.r.group.Clean.Moment()
 	r, err := d.list(ctx, q)
-	if began.WarnedSince() { // these names do not count as given
+	if began.Outdated() { // these names do not count as given
 		maps.DeleteFunc(d.given, func(_ string, off uint64) bool { return off > q.Off })
 		return d.list(ctx, q)
 	}

@@ -59,7 +59,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	clean := r.leases.CleanFor(q.GFID, v)
 	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean {
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
-		if err == nil && look.WarnedSince() {
+		if err == nil && look.Outdated() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
 		} else if err == nil || !replicas.TryAnother(err) {
 			return reply, err
@@ -71,7 +71,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		one := with
 		return g.Children[i].Open(ctx, &one)
 	})
-	s := &read.Survey{Clean: clean && !look.WarnedSince(), Marks: g.Matrix()}
+	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
 	f := &file{r: r, flags: with.Flags}
 	var gone set
 	moved := false // some copy says that the file has moved to another subvolume
@@ -189,21 +189,11 @@ func (f *file) drop(i int, c xlator.File) {
 }
 
 // readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
-//
-// A copy that is blamed while the request is on its way may answer with what the file never had. Example: it is the
-// empty inode that a migration has left, and the file has just come back (rebalanced replica 3, seed 23343). So the fop
-// is done once more after such news.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
-	for again := false; ; again = true {
-		doubts := f.in.Doubts()
-		reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
-			return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
-		})
-		if err != nil || again || f.in.Doubts() == doubts {
-			return reply, err
-		}
-	}
+	return read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
+		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
+	})
 }
 
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {

@@ -198,7 +198,7 @@ func (t *Table) RecentlyGood(g fop.GFID, class changelog.Class, v *replicas.View
 	defer in.mu.Unlock()
 	s := in.seen
 	return s.good[class], s.valid && s.look.Version == v.Version && time.Since(s.look.At) < replicas.FreshFor &&
-		!s.look.WarnedSince()
+		!s.look.Outdated()
 }
 
 // Good returns which copies of g are good for class, if this client has the lease, and the lease's members.

@@ -33,7 +33,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		if err == nil && isNameless(&reply.Iatt) {
 			err = syscall.ESTALE
 		}
-		if began.WarnedSince() {
+		if began.Outdated() {
 			v = r.group.View()
 		} else if !replicas.TryAnother(err) || fop.Errno(err) == syscall.ENOENT {
 			return reply, err

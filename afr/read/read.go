@@ -79,12 +79,18 @@ func (r *Reader) unlessAway(good, asked set) (set, error) {
 }
 
 // From does a reading fop on one good copy of g, and on the next if that one fails. q is its header. do may be called
-// again after it has succeeded (replicas.Moment).
+// again after it has succeeded.
+//
+// A copy that is blamed while the request is on its way may answer with what the file never had. Example: it is the
+// empty inode that a migration has left, and the file has just come back (rebalanced replica 3, seed 23343). So the fop
+// is done once more after such news, of the set or of this inode.
 func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
 	do func(i int) (R, error)) (R, error) {
-	began := r.group.Clean.Moment()
+	in := r.Leases.Get(g) // news is kept only of inodes with a reference
+	defer r.Leases.Put(in)
+	began, doubts := r.group.Clean.Moment(), in.Doubts()
 	reply, err := fromGood(ctx, r, q, g, class, do)
-	if began.WarnedSince() {
+	if began.Outdated() || in.Doubts() != doubts {
 		return fromGood(ctx, r, q, g, class, do)
 	}
 	return reply, err
@@ -157,7 +163,7 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	began := r.group.Clean.Moment()
 	if i := r.knownGood(q.GFID); i >= 0 {
 		reply, err := r.group.Children[i].Stat(ctx, q)
-		if !began.WarnedSince() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
+		if !began.Outdated() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
 			return reply, err
 		}
 	}

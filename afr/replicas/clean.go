@@ -17,7 +17,7 @@ const FreshFor = fop.PromiseTime
 type Cleanliness struct {
 	until    atomic.Int64  // unix nanoseconds up to which it is believed
 	ended    atomic.Uint64 // how often the belief was ended
-	warnings atomic.Uint64 // how often Warned was called
+	outdated atomic.Uint64 // how often the answers under way ceased to count: see Moment
 	wanted   atomic.Int64  // unix nanoseconds of the last call of Now
 	// again has the bricks asked at once. Else each file that programs look at in the first quarter of a second after a
 	// pause would cost a request to every brick.
@@ -62,25 +62,34 @@ func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
 // old from now on, and no marks say so yet.
 func (g *Group) Warned() {
 	g.EndClean() // first: what is asked again must not go to one brick
-	g.Clean.warnings.Add(1)
+	g.Clean.outdated.Add(1)
 }
 
-// A Moment is the time just before one brick is asked for all. The answer counts only if no brick has warned since.
+// A Moment is the time just before one brick is asked for all. The request may arrive after that brick's copy has
+// become stale, and is being healed. So the answer counts only if the moment is not Outdated.
 type Moment struct {
 	of       *Cleanliness
-	warnings uint64
+	outdated uint64
 }
 
 // Moment returns the present one. It is called before it is decided whether one brick answers for all.
-func (c *Cleanliness) Moment() Moment { return Moment{c, c.warnings.Load()} }
+func (c *Cleanliness) Moment() Moment { return Moment{c, c.outdated.Load()} }
 
-// WarnedSince reports whether a brick has warned since (Group.Warned): then the brick's answer does not count.
-func (m Moment) WarnedSince() bool { return m.of.warnings.Load() != m.warnings }
+// Outdated reports whether a brick has warned since (Group.Warned), or the set has ceased to be clean.
+func (m Moment) Outdated() bool { return m.of.outdated.Load() != m.outdated }
+
+// disbelieve ends the belief. Bricks call back only for the first file of which a copy misses something. So no answer
+// counts that was asked for under the belief, whichever file it is about.
+func (c *Cleanliness) disbelieve() {
+	if c.until.Swap(0) != 0 {
+		c.outdated.Add(1)
+	}
+}
 
 // EndClean ends the belief: a brick came or went, or a copy has missed something.
 func (g *Group) EndClean() {
 	g.Clean.ended.Add(1)
-	g.Clean.until.Store(0)
+	g.Clean.disbelieve()
 	g.Tell(xlator.Event{Kind: xlator.Recall})
 }
 
@@ -122,7 +131,7 @@ func (g *Group) pollClean() {
 	}
 	c.Believe(start.Add(FreshFor))
 	if c.ended.Load() != ended {
-		c.until.Store(0)
+		c.disbelieve()
 	}
 }
 

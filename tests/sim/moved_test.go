@@ -417,35 +417,80 @@ func TestLinkUnderWayWhileMarked(t *testing.T) {
 // A read is on its way to a copy when the others blame that one. The copy is an earlier inode with the file's GFID
 // then, and empty. The program reads the file all the same (rebalanced replica 3, seed 23343).
 func TestCopyBlamedWhileRead(t *testing.T) {
-	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
-		c := s.connect(0)
-		defer c.Close()
-		g := s.create(c, "f", "text")
-		time.Sleep(5 * time.Second) // the lease ends
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
-		outdate := func(i int) {
-			blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", i),
-				Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}
-			for _, by := range []int{(i + 1) % 3, (i + 2) % 3} {
-				s.clinks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32,
-					Deltas: []fop.Xattr{blame}})
+	reads := map[fop.Fop]func(s *sim, c *client, g fop.GFID) (string, error){
+		fop.OpReadv: (*sim).read,
+		fop.OpStat: func(_ *sim, c *client, g fop.GFID) (string, error) {
+			r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: g})
+			if err != nil {
+				return "", err
 			}
-			s.clinks[i].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
-		}
-		var first sync.Once
-		for i, l := range c.links {
-			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-				if op == fop.OpReadv {
-					first.Do(func() {
-						time.AfterFunc(0, func() { outdate(i) })
-						a.Wait = after(100 * time.Millisecond)
+			return "text"[:r.Iatt.Size], nil
+		},
+		fop.OpGetxattr: func(_ *sim, c *client, g fop.GFID) (string, error) {
+			r, err := c.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "user.x"})
+			if err != nil {
+				return "", err
+			}
+			return string(r.Xattrs[0].Value), nil
+		},
+	}
+	for op, read := range reads {
+		// If the set is clean, the first blame of any file is the only one that the bricks call back for.
+		for _, other := range []string{"never", "before", "meanwhile"} {
+			t.Run(fmt.Sprint(op, ", another file is blamed ", other), func(t *testing.T) {
+				script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+					c := s.connect(0)
+					defer c.Close()
+					g, h := s.create(c, "f", "text"), s.create(c, "other", "text")
+					x := []fop.Xattr{{Name: "user.x", Value: []byte("text")}}
+					if _, err := c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: x}); err != nil {
+						t.Fatal(err)
+					}
+					if other == "before" {
+						s.outdate(h, 0)
+					}
+					time.Sleep(5 * time.Second) // the leases end
+					s.read(c, h)                // the client asks whether the set is clean
+					time.Sleep(100 * time.Millisecond)
+					delayFirst(c, op, func(brick int) {
+						if other == "meanwhile" {
+							s.outdate(h, brick)
+						}
+						s.outdate(g, brick)
 					})
-				}
-				return a
+					if text, err := read(s, c, g); text != "text" {
+						t.Errorf("the program reads %q, %v", text, err)
+					}
+				})
 			})
 		}
-		if text, err := s.read(c, g); text != "text" {
-			t.Errorf("the program reads %q, %v", text, err)
-		}
-	})
+	}
+}
+
+// delayFirst has the client's next request of a kind arrive late, and calls meanwhile with the brick that it goes to.
+func delayFirst(c *client, delayed fop.Fop, meanwhile func(brick int)) {
+	var first sync.Once
+	for i, l := range c.links {
+		l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == delayed {
+				first.Do(func() {
+					time.AfterFunc(0, func() { meanwhile(i) })
+					a.Wait = after(100 * time.Millisecond)
+				})
+			}
+			return a
+		})
+	}
+}
+
+// outdate has the two other bricks blame a brick for g, and takes the content and the xattr user.x from its copy.
+func (s *sim) outdate(g fop.GFID, brick int) {
+	own := fop.Req{Caller: &fop.Caller{PID: -1}}
+	blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", brick),
+		Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}
+	for _, by := range []int{(brick + 1) % 3, (brick + 2) % 3} {
+		s.clinks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{blame}})
+	}
+	s.clinks[brick].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
+	s.clinks[brick].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{"user.x"}})
 }
