@@ -28,13 +28,18 @@ func (s *State) addNode(n *Node) (*State, error) {
 }
 
 // setNode replaces what is known of a node of the pool. A command that was made from an older state would undo a
-// detach, or give a node back a life that has ended. So both are refused.
+// detach, give a node back a life that has ended, or take a name from it. So these are refused.
 func (s *State) setNode(n *Node) (*State, error) {
 	if _, removed := s.Removed[n.UUID]; removed {
 		return nil, noNode(n.Name())
 	}
 	if n.Life < s.Nodes[n.UUID].Life {
 		return nil, refuse("%s was taken into the pool anew meanwhile; try again", n.Name())
+	}
+	for _, h := range s.Nodes[n.UUID].Hosts {
+		if !slices.Contains(n.Hosts, h) {
+			return nil, refuse("%s got the name %s meanwhile; try again", n.Name(), h)
+		}
 	}
 	for _, h := range n.Hosts {
 		if other, ok := s.NodeCalled(h); ok && other.UUID != n.UUID {

@@ -74,6 +74,8 @@ func TestCommands(t *testing.T) {
 			"h is not part of cluster"},
 		{"a life that has ended", []*Command{{SetNode: &Node{UUID: "node-1", Life: 1}}, node},
 			"taken into the pool anew"},
+		{"a name that was added since", []*Command{{SetNode: &Node{UUID: "node-1", Hosts: []string{"h", "i"}}}, node},
+			"h got the name i meanwhile"},
 		{"of the future", []*Command{{}}, "newer version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

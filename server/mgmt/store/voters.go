@@ -177,12 +177,16 @@ type Membership struct {
 
 // Members tells which nodes Raft has, as far as this node knows.
 func (s *Store) Members() map[string]Membership {
-	out := map[string]Membership{}
 	f := s.running().GetConfiguration()
 	if f.Error() != nil {
-		return out
+		return map[string]Membership{}
 	}
-	for _, v := range f.Configuration().Servers {
+	return members(f.Configuration().Servers)
+}
+
+func members(servers []raft.Server) map[string]Membership {
+	out := map[string]Membership{}
+	for _, v := range servers {
 		_, life, _ := strings.Cut(string(v.Address), "/")
 		n, err := strconv.Atoi(life)
 		if err != nil {
@@ -195,9 +199,11 @@ func (s *Store) Members() map[string]Membership {
 
 // Needs tells whether the other voters are no majority without a node, as far as this node knows. If such a node
 // left, the pool could elect no leader any more.
-func (s *Store) Needs(node string) bool {
+func (s *Store) Needs(node string) bool { return needs(s.Members(), node) }
+
+func needs(members map[string]Membership, node string) bool {
 	all, others := 0, 0
-	for id, m := range s.Members() {
+	for id, m := range members {
 		if m.Voter {
 			all++
 		}

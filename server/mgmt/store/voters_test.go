@@ -117,6 +117,27 @@ func TestPlanSettles(t *testing.T) {
 	})
 }
 
+func TestNeeds(t *testing.T) {
+	for _, c := range []struct {
+		servers string // as in TestPlan
+		want    bool   // of a
+	}{
+		{"a0*", true},
+		{"a0* b0", true},
+		{"a0 b0*", false},
+		{"a0* b0*", true},
+		{"a0* b0* c0", true},
+		{"a0* b0* c0*", false},
+		{"b0*", false},
+		{"", true}, // nothing is known
+	} {
+		servers, _, _, _ := parsePlan(c.servers, "")
+		if got := needs(members(servers), "a"); got != c.want {
+			t.Errorf("%q needs a: %v, want %v", c.servers, got, c.want)
+		}
+	}
+}
+
 func TestCommandThatComesAgain(t *testing.T) {
 	s := open(t, t.TempDir())
 	defer s.Close()
