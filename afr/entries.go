@@ -246,13 +246,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if mknod != nil {
 		t.makes = made
 	}
-	differing := set(0)
+	var before earlier
 	if mark != nil {
-		differing = r.differingIn(ctx, g, mknod)
+		before = r.earlierInode(ctx, g, mknod)
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
 		if mark != nil {
-			mark(q, r.group.Blame(missedByNew(made), t.absent()|differing))
+			mark(q, r.group.Blame(missedByNew(made), before.lacking(t.absent())|before.differing))
 		}
 	}))
 	if err != nil {
@@ -263,9 +263,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
 	// copies of the earlier inode were good. So the blame is stored once more (rebalanced replica 3, seed 13006320).
-	missed := t.failed()
+	missed := before.lacking(t.failed())
 	if by := q.Header().Caller; t.makes != fop.TypeUnknown && by != nil && by.PID < 0 {
-		missed |= t.absent() | differing
+		missed |= before.lacking(t.absent()) | before.differing
 	}
 	// An earlier inode may blame the only new copy, and the two would be in split-brain. So where the new copies are no
 	// quorum, the earlier ones blame themselves (rebalanced replica 3, seed 14332).
@@ -278,15 +278,32 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	return reply, nil
 }
 
-// differingIn returns the replicas that have an inode with GFID g, if most have none, or the other way round. The new
-// inode blames them from the beginning: a client that dies right after it was made could not do so any more. Example: a
-// brick has missed that a file migrated away, and the file comes back. Under its name the brick has the old file, which
-// programs would read (rebalanced replica 3, seed 76137). mknod makes the inode; nil: it is a directory.
-func (r *replicate) differingIn(ctx context.Context, g fop.GFID, mknod *fop.MknodReq) set {
-	if r.group.Clean.Now() {
-		return 0 // all copies have the same inodes
+// earlier is what the replicas have under the GFID of an inode that is about to be made.
+type earlier struct {
+	// differing are the replicas that have an inode with the GFID if most have none, or the other way round. The new
+	// inode blames them from the beginning: a client that dies right after it was made could not do so any more.
+	// Example: a brick has missed that a file migrated away, and the file comes back. Under its name the brick has the
+	// old file, which programs would read (rebalanced replica 3, seed 76137).
+	differing set
+	// linked: most replicas have the inode under another name, so that mknod only links it.
+	linked bool
+}
+
+// lacking returns which of the replicas that miss the new name are to be blamed for the inode. A replica that misses
+// only a link may have the one good copy, and its blame would be a split-brain (rebalanced replica 3, seed 26576).
+func (e earlier) lacking(missName set) set {
+	if e.linked {
+		return 0
 	}
-	var have, lack set
+	return missName
+}
+
+// earlierInode asks the replicas for GFID g. mknod makes the new inode; nil: it is a directory.
+func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.MknodReq) earlier {
+	if r.group.Clean.Now() {
+		return earlier{} // all copies have the same inodes, and are good
+	}
+	var have, lack, links set
 	for i, a := range replicas.AskFop(ctx, r.group, r.group.View().Up, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
 		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}
 	}).Each {
@@ -295,9 +312,13 @@ func (r *replicate) differingIn(ctx context.Context, g fop.GFID, mknod *fop.Mkno
 			lack |= changelog.Of(i)
 		case a.Err == nil:
 			have |= changelog.Of(i)
+			if mknod != nil && a.Reply.Iatt.Type == mknod.Type && a.Reply.Iatt.Nlink > 0 {
+				links |= changelog.Of(i)
+			}
 		}
 	}
-	return minority(r.group.All().Len(), have, lack)
+	n := r.group.All().Len()
+	return earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n}
 }
 
 // givesWay reports whether a brick replaces the old inode with the one that mknod makes. An old inode that stays, and

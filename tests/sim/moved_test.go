@@ -356,6 +356,41 @@ func TestEarlierInodeBlamesNewOne(t *testing.T) {
 	})
 }
 
+// A linkto file gets a second name by mknod while the only good copy's replica is away. That replica misses a name, and
+// nothing of the inode: there is no split-brain (rebalanced replica 3, seed 26576).
+func TestSecondNameOfLinkto(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		mover := s.connect(0)
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		linkto := &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "first", GFID: fop.NewGFID(), Type: fop.TypeReg,
+			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("there\x00")}}}
+		_, made := mover.Mknod(ctx, linkto)
+		time.Sleep(5 * time.Second) // the leases end
+		_, changed := s.bricks[1].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: linkto.GFID, Internal: true,
+			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("elsewhere\x00")}}})
+		missed := changelog.One(changelog.Metadata).Bytes()
+		blame := &fop.XattropReq{Req: own, GFID: linkto.GFID, Op: fop.XattropAdd32, Deltas: []fop.Xattr{
+			{Name: "trusted.afr.v-client-0", Value: missed}, {Name: "trusted.afr.v-client-2", Value: missed}}}
+		_, blamed := s.bricks[1].Xattrop(ctx, blame)
+		_, blamedItself := s.bricks[2].Xattrop(ctx, blame) // as in TestEarlierInodeBlamesNewOne
+
+		mover.links[1].hold()
+		linkto.Name = "second"
+		_, madeAgain := mover.Mknod(ctx, linkto)
+		if err := errors.Join(made, changed, blamed, blamedItself, madeAgain, mover.Close()); err != nil {
+			t.Fatal(err)
+		}
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		if o, err := s.confirmer.Inode(ctx, linkto.GFID); err != nil || o.Kind == heal.SplitBrain {
+			t.Errorf("healing the linkto file: %+v, %v", o, err)
+		}
+		second := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: "second"}
+		if _, err := s.bricks[1].Lookup(ctx, second); err != nil {
+			t.Errorf("the second name after healing: %v", err)
+		}
+	})
+}
+
 // A link has come to two replicas when a mover marks the file, and is on its way to the third. It succeeds, so the file
 // has both names afterwards, whichever replica the mover reads (rebalanced replica 3, seed 23132).
 func TestLinkUnderWayWhileMarked(t *testing.T) {

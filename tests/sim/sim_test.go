@@ -75,7 +75,7 @@ var latestRegressions = map[string][]int64{
 		17006089, 17006705, 17007808, 3240},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
 		13021358, 13023651, 13023775, 17000292, 17002662, 2715, 11207, 14332, 14824, 15581, 15865,
-		21732, 23132, 23343, 23759},
+		21732, 23132, 23343, 23759, 26576},
 }
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
