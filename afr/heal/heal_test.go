@@ -540,3 +540,33 @@ func TestHealedBesideAFailedDisk(t *testing.T) {
 	r.healAll()
 	r.wantEqual()
 }
+
+// TestDecidedBesideMarksThatStay: a client has died in a change, and brick 0 cannot undo its dirty mark. The copies
+// agree after healing, and a program that waits for that goes on (rebalanced replica 3, seed 33671).
+func TestDecidedBesideMarksThatStay(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "text")
+	r.remount()
+	for i := range r.bricks {
+		r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data, changelog.Metadata))
+	}
+	write(t, r.bricks[1], g, 4, []byte(" and more"))
+	r.links[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+		if rel, is := q.(*fop.ReleaseReq); is {
+			for k := range rel.Items {
+				rel.Items[k].Undo = nil // the lock is given up all the same
+			}
+		}
+		return a
+	})
+	decide := &fop.StateReq{Req: req(), GFID: g, Ask: fop.TellDecideAttributes}
+	if _, err := r.client.State(ctx, decide); err != nil {
+		t.Error(err)
+	}
+	for i := range r.dirs {
+		if text, err := os.ReadFile(filepath.Join(r.dirs[i], "f")); string(text) != "text and more" {
+			t.Errorf("brick %d has %q, %v", i, text, err)
+		}
+	}
+	r.links[0].SetRule(nil)
+}

@@ -210,15 +210,30 @@ func (t *Table) readMarks(l *Lease, answers lockAnswers) (marks *changelog.Matri
 	l.alike = l.granted == t.group.All() && m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry) == 0
 	for i := range l.granted.Each {
 		l.alike = l.alike && m.Dirty[i] == l.dirty // this lease's own mark, and no other
-		for c := changelog.Data; c <= changelog.Entry; c++ {
-			// A copy that a quorum blames is never believed, and a full disk could keep it dirty for ever. Exception:
-			// the healer looks at the names of all copies.
-			if m.Dirty[i][c] != l.dirty[c] && (c == changelog.Entry || m.PossibleSources(c).Has(i)) {
-				l.undecided[c] = true
-			}
-		}
+	}
+	for c := range l.undecided {
+		l.undecided[c] = l.wasCutShort(&m, changelog.Class(c))
 	}
 	return &m, gone
+}
+
+// wasCutShort reports whether the marks in m tell of a change of class c after which good copies may differ.
+//
+// A disk that is full, or fails, could keep its copy dirty for ever, and programs would wait in vain. So a dirty mark
+// does not count in two cases. A quorum blames that copy: it is never believed. Or a quorum of good copies is not
+// dirty: these lose their marks only when each other copy is equal or blamed (rebalanced replica 3, seed 33671).
+// Exception: the healer looks at the names of all copies, so that each mark for names counts.
+func (l *Lease) wasCutShort(m *changelog.Matrix, c changelog.Class) bool {
+	var dirty set
+	for i := range l.granted.Each {
+		if m.Dirty[i][c] != l.dirty[c] {
+			dirty |= changelog.Of(i)
+		}
+	}
+	if c == changelog.Entry {
+		return dirty != 0
+	}
+	return dirty&m.PossibleSources(c) != 0 && !m.Quorum.Met(l.good[c]&^dirty)
 }
 
 // errorsOf returns the errors, by child.
