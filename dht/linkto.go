@@ -245,9 +245,21 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 	if _, again := d.linkto(r); again || r.Iatt.IsDir() || r.Iatt.GFID != link.Iatt.GFID {
 		return d.findEverywhere(ctx, q, op, hashed, nil)
 	}
+	d.endLeftMoving(ctx, q, op, hashed, link)
 	r.Parent = link.Parent
 	d.rememberFile(target, r)
 	return r, nil
+}
+
+// endLeftMoving is endMoving for a linkto file whose data has the name, if the caller has locked that name.
+//
+// The mark of a rename that was cut short is on the inode, which the file's other names keep. It would outlive the
+// name's removal, and the next linkto file of that name would bring it back (rebalanced replica 3, seed 34419).
+func (d *distribute) endLeftMoving(ctx context.Context, q *fop.LookupReq, op operation, hashed int,
+	link *fop.LookupReply) {
+	if op.hasLocked(q) && isMoving(link.Xattrs, q.Parent, q.Name) {
+		d.endMoving(ctx, &q.Req, hashed, link.Iatt.GFID, q.Parent, q.Name)
+	}
 }
 
 // finishRename gives file g on target the name that a rename meant it to have, which was cut short. It returns what the
@@ -376,6 +388,8 @@ func (d *distribute) leadToFile(ctx context.Context, q *fop.LookupReq, op operat
 		err = d.makeLinkto(ctx, &own, hashed, file, q.Parent, q.Name, &r.Iatt, false)
 	} else if target, _ := d.linkto(h); target != file || h.Iatt.GFID != r.Iatt.GFID {
 		err = d.redirectLinkto(ctx, q, op, hashed, file, h, r)
+	} else {
+		d.endLeftMoving(ctx, q, op, hashed, h)
 	}
 	if err != nil {
 		d.log.Info("a linkto file could not be made", "subvol", d.names[hashed], "gfid", r.Iatt.GFID, "op_errno",

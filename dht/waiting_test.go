@@ -188,3 +188,34 @@ func TestLinkBesideStaleLinkto(t *testing.T) {
 		t.Errorf("the link: %v; there is %v", err, seen)
 	}
 }
+
+// A rename was cut short when the data had its new name. That name is removed, and a mover that has not seen this makes
+// its linkto file again. The name does not come back (rebalanced replica 3, seed 34419).
+func TestRemovedAfterCutRename(t *testing.T) {
+	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+		d := newDHT(t, subs)
+		if look(t, d, fop.RootGFID, "new")["new"] != src {
+			return // no mover can have seen that name
+		}
+		for i := range 8 { // these names keep the linkto file's inode
+			link := &fop.LinkReq{Req: req(), GFID: src, Parent: fop.RootGFID, Name: fmt.Sprint("l", i)}
+			if _, err := d.Link(ctx, link); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err != nil {
+			t.Fatal(err)
+		}
+		m := &migration{d: d, own: unnoticed(), gfid: src}
+		m.from, _ = d.dataOf(ctx, &m.own, src)
+		if m.to, _ = d.hashedOf(ctx, &m.own, fop.RootGFID, "new"); m.to == m.from {
+			return
+		}
+		if err := m.makeName(ctx, fop.Link{Parent: fop.RootGFID, Name: "new"}); err != nil {
+			t.Fatal(err)
+		}
+		if seen := look(t, d, fop.RootGFID, "new"); len(seen) > 0 {
+			t.Errorf("there is %v", seen)
+		}
+	})
+}
