@@ -395,7 +395,24 @@ func (d *distribute) leadToFile(ctx context.Context, q *fop.LookupReq, op operat
 		d.log.Info("a linkto file could not be made", "subvol", d.names[hashed], "gfid", r.Iatt.GFID, "op_errno",
 			fop.Errno(err))
 	}
+	if fop.IsMoved(err) {
+		d.settleOldInode(ctx, &q.Req, hashed, file, r.Iatt.GFID)
+	}
 	return r, nil
+}
+
+// settleOldInode ends the migration of file g, if subvolume from still has the old inode, marked as going to to.
+//
+// Bricks refuse a linkto file beside that inode. If it has only a hidden name, no lookup comes by to end its migration,
+// and the file could never go back (rebalanced replica 3, seed 42660). After an error the next lookup tries again.
+func (d *distribute) settleOldInode(ctx context.Context, q *fop.Req, from, to int, g fop.GFID) {
+	old, err := d.subs[from].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g, Want: lookupWant})
+	if err != nil || !isMigrating(&old.Iatt, old.Xattrs) {
+		return
+	}
+	if target, _ := d.linktoTarget(old.Xattrs); target == to {
+		d.awaitMigration(ctx, q, &migrating{from, g})
+	}
 }
 
 // redirectLinkto makes the linkto file was, of a name's hashed subvolume, lead to the file r. EAGAIN: another client is

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"syscall"
@@ -218,4 +219,37 @@ func TestRemovedAfterCutRename(t *testing.T) {
 			t.Errorf("there is %v", seen)
 		}
 	})
+}
+
+// A file has left its name's subvolume. The old inode is still there, marked, and has only a hidden name. It does not
+// keep the name from getting a linkto file (rebalanced replica 3, seed 42660).
+func TestOldInodeInTheWayOfLinkto(t *testing.T) {
+	subs := newSubs(t, 3)
+	d, g, own := newDHT(t, subs), fop.NewGFID(), unnoticed()
+	make1(t, d, fop.RootGFID, "old", g, false)
+	data := holder(t, subs, g)[0]
+	name, hashed := "", data
+	for hashed == data {
+		name += "n"
+		hashed, _ = d.hashedOf(ctx, &own, fop.RootGFID, name)
+	}
+	if err := move1(subs[data], fop.RootGFID, "old", name); err != nil {
+		t.Fatal(err)
+	}
+	standIn := &fop.Iatt{GFID: fop.NewGFID()}
+	make1(t, subs[hashed], fop.RootGFID, hiddenName(g), g, false)
+	m := &migration{d: d, own: own, gfid: g, from: hashed, to: data}
+	if err := errors.Join(m.begin(ctx),
+		d.makeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn, false)); err != nil {
+		t.Fatal(err)
+	}
+
+	for range 2 { // the first lookup clears the way
+		if seen := look(t, d, fop.RootGFID, name); seen[name] != g {
+			t.Errorf("there is %v", seen)
+		}
+	}
+	if at := holder(t, subs, g); len(at) != 1 || look(t, subs[hashed], fop.RootGFID, name)[name] != g {
+		t.Errorf("the file is on subvolumes %v, or its name has no linkto file", at)
+	}
 }
