@@ -20,7 +20,8 @@ import (
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	reply, err := changeUnderLease(ctx, t, q, g, f, send)
-	if unsent := t.targets == 0; unsent && fop.IsDown(err) && t.r.hasMoved(ctx, q, g) {
+	unsent, brickFailed := t.targets == 0, replicas.MayHaveChanged(err)
+	if unsent && brickFailed && t.r.hasMoved(ctx, q, g) {
 		err = syscall.EREMCHG
 	}
 	return reply, err
@@ -29,8 +30,8 @@ func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.G
 // hasMoved reports whether a quorum says that g has moved to another subvolume, or lacks it.
 //
 // The old copy of a file that has migrated stays on the bricks where a program has it open. If these are no quorum, a
-// change gets no lease, and no brick gets to refuse it. Programs would get ENOTCONN for a file that is whole elsewhere
-// (rebalanced replica 3, seed 15865).
+// change gets no lease, and no brick gets to refuse it. Programs would get ENOTCONN, or the error of one disk, for a
+// file that is whole elsewhere (rebalanced replica 3, seeds 15865 and 43634).
 func (r *replicate) hasMoved(ctx context.Context, q *fop.Req, g fop.GFID) bool {
 	up := r.group.View().Up
 	if !r.group.Usable(up) {

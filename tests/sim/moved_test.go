@@ -279,10 +279,11 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 }
 
 // A file has migrated. Two replicas keep its old copy without a name, since a program has it open there. One of these
-// is lost while that program's client changes the file. The change comes to the file all the same (rebalanced
-// replica 3, seed 15865).
+// is lost, or its disk fails, while that program's client changes the file. The change comes to the file all the same
+// (rebalanced replica 3, seeds 15865 and 43634).
 func TestBrickLostBesideOldCopy(t *testing.T) {
-	for _, lostAt := range []fop.Fop{fop.OpInodelk, fop.OpXattrop, fop.OpTruncate} {
+	for k := range 6 {
+		lostAt, diskFails := []fop.Fop{fop.OpInodelk, fop.OpXattrop, fop.OpTruncate}[k/2], k%2 == 1
 		script(t, configs[len(configs)-1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
@@ -304,7 +305,9 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 			}
 
 			c.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-				if op == lostAt {
+				if op == lostAt && diskFails {
+					a.Err = syscall.EIO
+				} else if op == lostAt {
 					time.AfterFunc(100*time.Millisecond, c.links[1].hold)
 					a.Wait = make(chan struct{})
 				}
@@ -312,7 +315,8 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 			})
 			_, err = c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 2})
 			if text, e := s.read(c, g); err != nil || text != "te" {
-				t.Errorf("a brick is lost at %v: %v; the file has %q, %v", lostAt, err, text, e)
+				t.Errorf("a brick is lost at %v (its disk: %v): %v; the file has %q, %v", lostAt, diskFails, err, text,
+					e)
 			}
 		})
 	}
