@@ -191,9 +191,13 @@ func (f *file) drop(i int, c xlator.File) {
 // readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
-	return read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
+	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
 	})
+	if fop.IsDown(err) && f.r.hasMoved(ctx, q.Header(), f.in.GFID()) {
+		err = syscall.EREMCHG
+	}
+	return reply, err
 }
 
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {

@@ -30,8 +30,8 @@ func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.G
 // hasMoved reports whether a quorum says that g has moved to another subvolume, or lacks it.
 //
 // The old copy of a file that has migrated stays on the bricks where a program has it open. If these are no quorum, a
-// change gets no lease, and no brick gets to refuse it. Programs would get ENOTCONN, or the error of one disk, for a
-// file that is whole elsewhere (rebalanced replica 3, seeds 15865 and 43634).
+// change gets no lease, a read finds no good copy, and no brick gets to refuse them. Programs would get ENOTCONN, or
+// the error of one disk, for a file that is whole elsewhere (rebalanced replica 3, seeds 15865, 43634 and 46433).
 func (r *replicate) hasMoved(ctx context.Context, q *fop.Req, g fop.GFID) bool {
 	up := r.group.View().Up
 	if !r.group.Usable(up) {

@@ -149,6 +149,7 @@ func (t *Table) CleanFor(g fop.GFID, v *replicas.View) bool {
 
 // Remember stores which copies are good by the marks in m, read since look, for an inode that has a reference. It would
 // be forgotten at once for another. Nothing is stored if this client has heard of a missed change since.
+// Nor is it if only a child that did not answer may have a good copy: that would be remembered as a split-brain.
 func (t *Table) Remember(g fop.GFID, m *changelog.Matrix, look replicas.Look) {
 	in := t.peek(g)
 	if in == nil {
@@ -157,6 +158,7 @@ func (t *Table) Remember(g fop.GFID, m *changelog.Matrix, look replicas.Look) {
 	s := seen{look: look, valid: true}
 	for c := range s.good {
 		s.good[c] = m.Readable(changelog.Class(c))
+		s.valid = s.valid && (s.good[c] != 0 || m.Replied == t.group.All())
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()

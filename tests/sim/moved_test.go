@@ -322,6 +322,87 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 	}
 }
 
+// A file has migrated while a program has it open. Two old copies are left, and blame each other. The program reads
+// the file on its new subvolume (rebalanced replica 3, seed 46433).
+func TestOldCopiesBlameEachOther(t *testing.T) {
+	script(t, configs[len(configs)-1], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		var g fop.GFID
+		name := ""
+		for s.copyOf(0, g) == nil {
+			name += "f"
+			g = s.create(c, name, "old")
+		}
+		time.Sleep(time.Minute) // the leases end
+		c.links[2].hold()
+		s.write(c, g, "text")
+		open, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer open.File.Close()
+		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+		mover.links[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink || op == fop.OpRename {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		m, _ := dht.MigratorOf(mover.volume)
+		fixed := m.FixLayout(ctx, fop.RootGFID)
+		moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+		if mover.Close(); !moved {
+			t.Fatal(errors.Join(fixed, err))
+		}
+		s.blame(g, 2, 1)
+		c.links[2].release()
+		c.links[0].hold() // the brick closes its copy
+		c.links[0].release()
+		time.Sleep(5 * time.Second)
+
+		buf := make([]byte, 4)
+		_, err = open.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
+		if err != nil || string(buf) != "text" {
+			t.Errorf("the program reads %q, %v", buf, err)
+		}
+	})
+}
+
+// Two copies blame each other, and the third brick is connected, but does not answer. It may have the good copy. So no
+// read tells of a split-brain, also none that goes by what the client remembers (rebalanced replica 3, seed 46433).
+func TestNoSplitBrainRemembered(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		open, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer open.File.Close()
+		time.Sleep(time.Minute) // the leases end
+		s.blame(g, 1, 2)
+		s.blame(g, 2, 1)
+		c.links[0].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Err: syscall.ENOTCONN} })
+		for range 2 {
+			if _, err := open.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 4)}); !fop.IsDown(err) {
+				t.Errorf("the read: %v, want ENOTCONN", err)
+			}
+		}
+	})
+}
+
+// blame has a brick of the first set say that another one has missed a write to g.
+func (s *sim) blame(g fop.GFID, by, whom int) {
+	s.t.Helper()
+	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changelog.One(changelog.Data).Bytes()}
+	if _, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+		Op: fop.XattropAdd32, Deltas: []fop.Xattr{x}}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
 // A linkto file is made where replica 1 is away, and replica 2 still has an earlier inode with its GFID. That one
 // blames replica 0 for something long healed. Healing ends without a split-brain (rebalanced replica 3, seed 14332).
 func TestEarlierInodeBlamesNewOne(t *testing.T) {
