@@ -216,8 +216,14 @@ func (m *migration) lockNames(ctx context.Context) (unlock func(), err error) {
 
 // checkNames makes the names on both subvolumes the same. EAGAIN: the file has others than the new subvolume has got.
 // That one may have more: linkto files stay where the file once was, until the directory is arranged.
+//
+// A client that died may have given the new inode a name on one replica only. Healing would take it away again, and the
+// file with it. So the replicas there agree first (rebalanced replica 3, seed 47214).
 func (m *migration) checkNames(ctx context.Context) error {
 	if err := m.checkNamesOnOld(ctx); err != nil {
+		return err
+	}
+	if err := m.decideLinks(ctx, m.to); err != nil {
 		return err
 	}
 	for _, l := range m.links {

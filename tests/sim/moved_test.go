@@ -403,6 +403,55 @@ func (s *sim) blame(g fop.GFID, by, whom int) {
 	}
 }
 
+// A client has died while it put a file's linkto file in the place of a stand-in: one replica has done it. The file
+// migrates there, and keeps its name, whichever replica the mover reads (rebalanced replica 3, seed 47214).
+func TestLinktoNamedOnOneReplica(t *testing.T) {
+	for renamed := 3; renamed < 6; renamed++ {
+		script(t, configs[len(configs)-1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			var g fop.GFID
+			name := ""
+			for s.copyOf(0, g) == nil {
+				name += "f"
+				g = s.create(c, name, "text")
+			}
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			m, _ := dht.MigratorOf(mover.volume)
+			errs := []error{m.FixLayout(ctx, fop.RootGFID)}
+			time.Sleep(time.Minute) // the leases end
+
+			own, root, hidden := fop.Req{Caller: &fop.Caller{PID: -1}}, fop.RootGFID, ".gofs-dht-"+g.String()
+			leads := []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte(setName(&s.conf, 0) + "\x00")}}
+			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+			for _, b := range s.bricks[3:] {
+				for name, g := range map[string]fop.GFID{name: {0: 9}, hidden: g} {
+					_, err := b.Mknod(ctx, &fop.MknodReq{Req: own, Parent: root, Name: name, GFID: g, Type: fop.TypeReg,
+						Mode: syscall.S_ISVTX, Xattrs: leads})
+					errs = append(errs, err)
+				}
+				_, err := b.Xattrop(ctx, &fop.XattropReq{Req: own, GFID: root, Op: fop.XattropAdd32, Deltas: dirty})
+				errs = append(errs, err)
+			}
+			_, err := s.bricks[renamed].Rename(ctx, &fop.RenameReq{Req: own, OldParent: root, OldName: hidden,
+				NewParent: root, NewName: name})
+			if err := errors.Join(append(errs, err)...); err != nil {
+				t.Fatal(err)
+			}
+			entriesOf(t, mover, root) // it asks for the promises, and then reads from one replica
+			time.Sleep(100 * time.Millisecond)
+			m.Migrate(ctx, root, name) // it may stay
+			mover.Close()
+
+			s.healAll()
+			_, err = c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: root, Name: name})
+			if text, e := s.read(c, g); err != nil || text != "text" {
+				t.Errorf("brick %d has renamed: the file has %q, %v", renamed, text, errors.Join(err, e))
+			}
+		})
+	}
+}
+
 // A linkto file is made where replica 1 is away, and replica 2 still has an earlier inode with its GFID. That one
 // blames replica 0 for something long healed. Healing ends without a split-brain (rebalanced replica 3, seed 14332).
 func TestEarlierInodeBlamesNewOne(t *testing.T) {
