@@ -16,7 +16,7 @@ import (
 // changeInode makes a change of data or attributes of inode g under its lease.
 //
 // After EREMCHG distribution makes the change again on another subvolume, and an append could be there twice. So that
-// error takes the place of ENOTCONN only if the change was sent to no replica.
+// error takes the place of a brick's failure only if the change was sent to no replica.
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	reply, err := changeUnderLease(ctx, t, q, g, f, send)

@@ -328,12 +328,7 @@ func TestOldCopiesBlameEachOther(t *testing.T) {
 	script(t, configs[len(configs)-1], func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
-		var g fop.GFID
-		name := ""
-		for s.copyOf(0, g) == nil {
-			name += "f"
-			g = s.create(c, name, "old")
-		}
+		name, g := s.createOnFirstSet(c, "old")
 		time.Sleep(time.Minute) // the leases end
 		c.links[2].hold()
 		s.write(c, g, "text")
@@ -410,12 +405,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 		script(t, configs[len(configs)-1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			var g fop.GFID
-			name := ""
-			for s.copyOf(0, g) == nil {
-				name += "f"
-				g = s.create(c, name, "text")
-			}
+			name, g := s.createOnFirstSet(c, "text")
 			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
 			m, _ := dht.MigratorOf(mover.volume)
 			errs := []error{m.FixLayout(ctx, fop.RootGFID)}
