@@ -97,8 +97,7 @@ const arrangeDomain = "gofs.dht.arrange"
 var errOthers = errors.New("other clients are at work in the directory")
 
 // lockArrange locks a directory for one client that arranges it, or for movers.
-func (d *distribute) lockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd, typ fop.LkType) (unlock func(),
-	err error) {
+func (d *distribute) lockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd, typ fop.LkType) (*inodeLock, error) {
 	return d.lockInode(ctx, 0, unnoticed().Caller, g, arrangeDomain, cmd, typ)
 }
 
@@ -107,36 +106,41 @@ func (d *distribute) BeginMoves(ctx context.Context, dir fop.GFID) (end func(), 
 	if d.single() {
 		return func() {}, nil
 	}
-	return d.lockArrange(ctx, dir, fop.LockWait, fop.LkRead)
+	l, err := d.lockArrange(ctx, dir, fop.LockWait, fop.LkRead)
+	if err != nil {
+		return nil, err
+	}
+	return func() { l.unlock(ctx) }, nil
 }
 
 // distrust has clients look for names of directory g on all subvolumes, until it is arranged again. The caller keeps
 // other clients from doing that (BeginMoves).
 func (d *distribute) distrust(ctx context.Context, g fop.GFID) error {
 	q := unnoticed()
-	unlock, err := d.lockLayout(ctx, &q, g)
+	lock, err := d.lockLayout(ctx, &q, g)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer lock.unlock(ctx)
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: q, GFID: g, Want: lookupWant}, -1, g)
 	if err != nil || !slices.ContainsFunc(m.layout, func(e layout.Entry) bool { return e.Commit != layout.NoCommit }) {
 		return err
 	}
 	defer d.outdate(g)
-	return d.writeLayout(ctx, q, g, m.layout.WithCommit(layout.NoCommit))
+	return d.writeLayout(ctx, q, heldLocks{&lock.heldLock}, g, m.layout.WithCommit(layout.NoCommit))
 }
 
 // arrange puts all names of a directory in their places, and notes that in the layout.
 func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout) error {
 	q := unnoticed()
-	leave, err := d.lockArrange(ctx, g, fop.LockTry, fop.LkWrite)
+	alone, err := d.lockArrange(ctx, g, fop.LockTry, fop.LkWrite)
 	if fop.Errno(err) == syscall.EAGAIN {
 		return errOthers
 	} else if err != nil {
 		return err
 	}
-	defer leave()
+	defer alone.unlock(ctx)
+	held := heldLocks{&alone.heldLock}
 	commit := d.commit.Load()
 	if err := d.decideNames(ctx, &q, g); err != nil {
 		return err
@@ -154,15 +158,15 @@ func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout)
 			return err
 		}
 	}
-	if err := d.dropNeedless(ctx, &q, g, needless); err != nil {
+	if err := d.dropNeedless(ctx, &q, held, g, needless); err != nil {
 		return err
 	}
 	now := lay.WithCommit(commit)
-	unlock, err := d.lockLayout(ctx, &q, g)
+	lock, err := d.lockLayout(ctx, &q, g)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer lock.unlock(ctx)
 	// Another client may have changed the layout. Its ranges would be taken back.
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: q, GFID: g, Want: lookupWant}, -1, g)
 	if err != nil {
@@ -171,7 +175,7 @@ func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout)
 		d.outdate(g)
 		return syscall.EAGAIN
 	}
-	if err := d.writeLayout(ctx, q, g, now); err != nil {
+	if err := d.writeLayout(ctx, q, append(held, &lock.heldLock), g, now); err != nil {
 		return err
 	}
 	if c := d.inodes.get(g); c != nil && slices.Equal(c.layout, lay) {
@@ -241,7 +245,8 @@ const batchMax = 1000
 // them for programs that were listing the directory (migration.leaveName). What a program is listing now stays, but
 // does not say any more that a rename gives the file that name. Else the name could come back long after it has gone,
 // when it belongs on that subvolume again (seed 24021 of rebalanced replica sets).
-func (d *distribute) dropNeedless(ctx context.Context, q *fop.Req, g fop.GFID, needless []map[string]fop.GFID) error {
+func (d *distribute) dropNeedless(ctx context.Context, q *fop.Req, held heldLocks, g fop.GFID,
+	needless []map[string]fop.GFID) error {
 	for _, a := range xlator.Each(len(d.subs), func(i int) (struct{}, error) {
 		if len(needless[i]) == 0 {
 			return struct{}{}, nil
@@ -263,6 +268,9 @@ func (d *distribute) dropNeedless(ctx context.Context, q *fop.Req, g fop.GFID, n
 			qs = append(qs, &fop.UnlinkReq{Req: own, Parent: g, Name: name, GFID: link, OnlyLinkto: true})
 		}
 		for some := range slices.Chunk(qs, batchMax) {
+			if err := held.check(ctx); err != nil { // a mover may be at work, and need them
+				return struct{}{}, err
+			}
 			for _, a := range xlator.Batch(ctx, d.subs[i], some) {
 				if a.Err != nil && !fop.IsGone(a.Err) && !fop.IsMoved(a.Err) && fop.Errno(a.Err) != syscall.EBUSY {
 					return struct{}{}, a.Err

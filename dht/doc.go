@@ -80,8 +80,8 @@
 //   - mkdir, rmdir, rename, and the healing of a directory;
 //   - create, link and unlink, if the data is on another subvolume.
 //
-// A rebalance locks, in this order: the file against other movers, its names, and the file against clients that want to
-// end its migration. A directory's layout is locked on the first subvolume while it is changed.
+// The locks of a migration are in migrate_locks.go. A directory's layout is locked on the first subvolume while it is
+// changed. A lock dies with its connection: held_lock.go says what keeps its client from going on.
 //
 // Two names are locked in the order of (subvolume, directory, name). Healing may need one lock more, out of that order,
 // and so waits for it for a second at most.

@@ -61,11 +61,11 @@ func (d *distribute) healDirectory(ctx context.Context, q *fop.LookupReq, op ope
 
 // healLayout fills holes in a directory's layout, or deals it anew.
 func (d *distribute) healLayout(ctx context.Context, q *fop.LookupReq, hashed int, g fop.GFID) (*merged, error) {
-	unlock, err := d.lockLayoutToHeal(ctx, &q.Req, g)
+	lock, err := d.lockLayoutToHeal(ctx, &q.Req, g)
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer lock.unlock(ctx)
 	m, err := d.mergeAgain(ctx, q, hashed, g)
 	if err != nil || len(m.down) > 0 || m.layout.Whole() {
 		return m, err
@@ -76,16 +76,22 @@ func (d *distribute) healLayout(ctx context.Context, q *fop.LookupReq, hashed in
 	}
 	own := ownRequest(&q.Req)
 	own.Caller.Time = m.reply.Iatt.Ctime
-	if err := d.writeLayout(ctx, own, g, lay); err != nil {
+	if err := d.writeLayout(ctx, own, heldLocks{&lock.heldLock}, g, lay); err != nil {
 		return nil, err
 	}
 	m.layout = lay
 	return m, nil
 }
 
-func (d *distribute) writeLayout(ctx context.Context, own fop.Req, g fop.GFID, lay layout.Layout) error {
+// writeLayout gives each copy of directory g its range. With a lost lock it would write over another client's layout,
+// so it needs those in held.
+func (d *distribute) writeLayout(ctx context.Context, own fop.Req, held heldLocks, g fop.GFID,
+	lay layout.Layout) error {
+	if err := held.check(ctx); err != nil {
+		return err
+	}
 	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.InodeReply, error) {
-		return d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
+		return d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: held.bind(own, i), GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: lay[i].Bytes()}}, Frozen: []fop.Link{{Parent: g}}})
 	}) {
 		if a.Err != nil {

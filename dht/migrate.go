@@ -25,14 +25,11 @@ import (
 //  6. The old file becomes a linkto file, or goes if none is needed there. Then the new one loses its marks (finish).
 //
 // Crash points: the next client that meets one of the two finds out from the new one whether step 5 was done. If so, it
-// does step 6. Else it takes the marks away, and the old file is the file as before (settleMigration). A copy that was
+// does step 6. Else it takes the marks away, and the old file is the file as before (settle). A copy that was
 // begun stays behind in the new linkto file, until the file migrates there after all.
 
 // errStays: another name of the file belongs where the file is, or it has none any more.
 var errStays = errors.New("the file stays")
-
-// moverDomain is the lock domain of clients that copy a file, on its old subvolume.
-const moverDomain = "gofs.dht.mover"
 
 // migration is one file's change of its subvolume.
 type migration struct {
@@ -50,8 +47,9 @@ type migration struct {
 	modeNoted bool
 	// programLocks: programs have locks of it.
 	programLocks bool
-	// downs is how often the old subvolume had been lost before the file was locked against other movers.
-	downs uint64
+	// held are the locks that changes are bound to, and unlocks gives them up (migrate_locks.go).
+	held    heldLocks
+	unlocks []func(context.Context)
 }
 
 func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) (moved bool, size uint64, err error) {
@@ -105,20 +103,17 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) 
 
 // run does all steps. EAGAIN: the file is in use, or has changed too much meanwhile.
 func (m *migration) run(ctx context.Context) error {
-	unlock, err := m.lockMover(ctx)
-	if err != nil {
+	defer m.unlockAll(ctx)
+	if err := m.lockMover(ctx); err != nil {
 		return err
 	}
-	defer unlock()
 	if err := m.findNames(ctx); err != nil {
 		return err
 	}
 	if m.outgrown || len(m.links) > 1 {
-		unlock, err := m.lockDirs(ctx)
-		if err != nil {
+		if err := m.lockDirs(ctx); err != nil {
 			return err
 		}
-		defer unlock()
 	}
 	if m.file.Type != fop.TypeReg {
 		return m.migrateNode(ctx)
@@ -127,6 +122,9 @@ func (m *migration) run(ctx context.Context) error {
 		if err := m.makeName(ctx, l); err != nil {
 			return err
 		}
+	}
+	if err := m.lockFile(ctx, m.to, moverDomain, fop.LockTry); err != nil {
+		return err
 	}
 	c, err := m.openCopy(ctx)
 	if err != nil {
@@ -139,11 +137,12 @@ func (m *migration) run(ctx context.Context) error {
 		}
 	}
 
-	unlockAll, err := m.lockAll(ctx)
-	if err != nil {
+	if err := m.lockOutPrograms(ctx); err != nil {
 		return err
 	}
-	defer unlockAll()
+	if err := m.lockArrival(ctx); err != nil {
+		return err
+	}
 	if err := m.checkUnmarked(ctx); err != nil {
 		return err
 	}
@@ -163,6 +162,9 @@ func (m *migration) run(ctx context.Context) error {
 	}
 	if err == nil {
 		err = m.awaitLocks(ctx)
+	}
+	if err == nil {
+		err = m.held.check(ctx)
 	}
 	if err != nil {
 		if e := m.undo(ctx); e != nil {
@@ -187,26 +189,6 @@ func (m *migration) run(ctx context.Context) error {
 func (m *migration) warnMarked(err error) {
 	m.d.log.Warn("a file that could not migrate is marked until a client uses it next", "gfid", m.gfid, "op_errno",
 		fop.Errno(err))
-}
-
-// lockMover keeps other clients from moving the file, too. A file that was outgrown waits for them: a program may need
-// the room.
-func (m *migration) lockMover(ctx context.Context) (unlock func(), err error) {
-	m.downs = m.d.downs[m.from].Load()
-	cmd := fop.LockTry
-	if m.outgrown {
-		cmd = fop.LockWait
-	}
-	return m.d.lockInode(ctx, m.from, m.own.Caller, m.gfid, moverDomain, cmd, fop.LkWrite)
-}
-
-// checkMover returns ENOTCONN if another client may be moving the file by now, since the lock was lost. What this one
-// copies would get into that one's file.
-func (m *migration) checkMover() error {
-	if m.d.downs[m.from].Load() != m.downs {
-		return syscall.ENOTCONN
-	}
-	return nil
 }
 
 // checkUnmarked returns EAGAIN if another client has moved the file since its names were found, or has begun to. Movers
@@ -253,17 +235,17 @@ func (m *migration) markRequest() *fop.SetxattrReq {
 	if m.modeNoted { // bricks refuse to remove the names already
 		mode, frozen = binary.BigEndian.AppendUint32(nil, m.file.Mode&07777), nil
 	}
-	return &fop.SetxattrReq{Req: m.own, GFID: m.gfid, Internal: true, Frozen: frozen,
+	return &fop.SetxattrReq{Req: m.on(m.from), GFID: m.gfid, Internal: true, Frozen: frozen,
 		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mode}, m.d.linktoXattr(m.to)}}
 }
 
 func (m *migration) setMode(ctx context.Context, i int, mode uint32) error {
-	_, err := m.d.subs[i].Setattr(ctx, m.modeRequest(mode))
+	_, err := m.d.subs[i].Setattr(ctx, m.modeRequest(i, mode))
 	return err
 }
 
-func (m *migration) modeRequest(mode uint32) *fop.SetattrReq {
-	return &fop.SetattrReq{Req: m.own, GFID: m.gfid, Valid: fop.SetMode, Mode: mode & 07777}
+func (m *migration) modeRequest(i int, mode uint32) *fop.SetattrReq {
+	return &fop.SetattrReq{Req: m.on(i), GFID: m.gfid, Valid: fop.SetMode, Mode: mode & 07777}
 }
 
 // undo takes the marks away: the file stays where it is.
@@ -278,7 +260,8 @@ func (m *migration) undo(ctx context.Context) error {
 
 // removeXattrs removes those that are there.
 func (m *migration) removeXattrs(ctx context.Context, i int, names ...string) error {
-	_, err := m.d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: m.own, GFID: m.gfid, Names: names, Internal: true})
+	_, err := m.d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: m.on(i), GFID: m.gfid, Names: names,
+		Internal: true})
 	return err
 }
 
@@ -293,7 +276,7 @@ func (m *migration) complete(ctx context.Context, c *fileCopy) error {
 	if err := m.copyXattrs(ctx); err != nil {
 		return err
 	}
-	if _, err := m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.own, GFID: m.gfid, Internal: true,
+	if _, err := m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Internal: true,
 		Xattrs: []fop.Xattr{m.d.arrivedXattr(m.from)}}); err != nil {
 		return err
 	}
@@ -317,7 +300,7 @@ func (m *migration) checkData(ctx context.Context) error {
 // copyAttributes gives the new inode the file's owner and times.
 func (m *migration) copyAttributes(ctx context.Context) error {
 	a := &m.file
-	_, err := m.d.subs[m.to].Setattr(ctx, &fop.SetattrReq{Req: m.own, GFID: m.gfid,
+	_, err := m.d.subs[m.to].Setattr(ctx, &fop.SetattrReq{Req: m.on(m.to), GFID: m.gfid,
 		Valid: fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime | fop.SetCtime, UID: a.UID, GID: a.GID,
 		Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime})
 	return err
@@ -354,7 +337,8 @@ func (m *migration) copyXattrs(ctx context.Context) error {
 	if len(want) == 0 {
 		return nil
 	}
-	_, err = m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.own, GFID: m.gfid, Xattrs: want, Internal: true})
+	_, err = m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Xattrs: want,
+		Internal: true})
 	return err
 }
 
@@ -387,7 +371,7 @@ func (m *migration) finish(ctx context.Context) error {
 	}
 	err := m.setMode(ctx, m.from, syscall.S_ISVTX)
 	if err == nil {
-		_, err = m.d.subs[m.from].Truncate(ctx, &fop.TruncateReq{Req: m.own, GFID: m.gfid})
+		_, err = m.d.subs[m.from].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.from), GFID: m.gfid})
 	}
 	if err != nil && !fop.IsGone(err) { // most replicas may have removed it, when this was done before
 		return err
@@ -411,9 +395,10 @@ func (m *migration) finish(ctx context.Context) error {
 	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)
 }
 
-// settleMigration ends the migration of a file whose client has died. The file is locked.
-func (d *distribute) settleMigration(ctx context.Context, g *migrating) error {
-	m := &migration{d: d, own: unnoticed(), gfid: g.gfid, from: g.from}
+// settle ends the migration of a file whose mover has died, or has lost its lock. The file is locked on the old
+// subvolume, where it still is.
+func (m *migration) settle(ctx context.Context) error {
+	d := m.d
 	old, err := m.lookupDecided(ctx, m.from)
 	if fop.IsGone(err) {
 		return m.forgetOld(ctx)
@@ -442,10 +427,14 @@ func (d *distribute) settleMigration(ctx context.Context, g *migrating) error {
 	switch {
 	case m.file.Type != fop.TypeReg && (m.to < 0 || m.to == m.from):
 		return m.removeXattrs(ctx, m.from, layout.MigratingXattr, layout.LinktoXattr)
-	case m.file.Type != fop.TypeReg:
-		return m.settleNode(ctx)
 	case m.to < 0 || m.to == m.from:
 		return m.undo(ctx)
+	}
+	if err := m.lockArrival(ctx); err != nil && !fop.IsGone(err) {
+		return fmt.Errorf("a file was about to migrate to %s: %w", d.names[m.to], err)
+	}
+	if m.file.Type != fop.TypeReg {
+		return m.settleNode(ctx)
 	}
 	now, err := m.lookupDecided(ctx, m.to)
 	gone := fop.IsGone(err)
@@ -461,7 +450,7 @@ func (d *distribute) settleMigration(ctx context.Context, g *migrating) error {
 	if _, link := d.linkto(now); link {
 		return m.undo(ctx)
 	}
-	if _, err := d.subs[m.to].Release(ctx, &fop.ReleaseReq{Req: m.own, Sync: true}); err != nil {
+	if _, err := d.subs[m.to].Release(ctx, &fop.ReleaseReq{Req: m.on(m.to), Sync: true}); err != nil {
 		return err
 	}
 	return m.finish(ctx)
@@ -496,11 +485,9 @@ func (m *migration) forgetOldAt(ctx context.Context, i int) error {
 	if err != nil || m.d.comesFrom(i, r) != m.from {
 		return nil
 	}
-	unlock, err := m.d.lockMigration(ctx, &m.own, i, m.gfid, fop.LockTry)
-	if err != nil {
+	if m.lockFile(ctx, i, migrationDomain, fop.LockTry) != nil {
 		return nil
 	}
-	defer unlock()
 	r, err = m.lookupDecided(ctx, i)
 	if err != nil || m.d.comesFrom(i, r) != m.from || isMigrating(&r.Iatt, r.Xattrs) {
 		return nil

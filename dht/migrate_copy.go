@@ -221,7 +221,8 @@ func (c *fileCopy) copyChanged(ctx context.Context, spans []fop.Span, size int64
 }
 
 func (c *fileCopy) resize(ctx context.Context, size int64) error {
-	_, err := c.m.d.subs[c.m.to].Truncate(ctx, &fop.TruncateReq{Req: c.m.own, GFID: c.m.gfid, Size: uint64(size)})
+	_, err := c.m.d.subs[c.m.to].Truncate(ctx, &fop.TruncateReq{Req: c.m.on(c.m.to), GFID: c.m.gfid,
+		Size: uint64(size)})
 	return err
 }
 
@@ -255,8 +256,8 @@ func (c *fileCopy) punch(ctx context.Context, s fop.Span, data []fop.Span) (zero
 		if hole.Off >= hole.End {
 			continue
 		}
-		_, err := c.dst.Fallocate(ctx, &fop.FallocateReq{Req: c.m.own, Off: hole.Off, Len: hole.End - hole.Off,
-			Mode: unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE})
+		_, err := c.dst.Fallocate(ctx, &fop.FallocateReq{Req: c.m.on(c.m.to), Off: hole.Off,
+			Len: hole.End - hole.Off, Mode: unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE})
 		if fop.Errno(err) == syscall.EOPNOTSUPP {
 			zeros = append(zeros, hole)
 		} else if err != nil {
@@ -319,7 +320,7 @@ func (p *pieces) next() (fop.Span, bool) {
 
 // copyOne copies one piece. buf has room for it.
 func (c *fileCopy) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
-	if err := c.m.checkMover(); err != nil {
+	if err := c.m.held.check(ctx); err != nil { // the rest would be copied in vain
 		return err
 	}
 	for off := s.Off; off < s.End; {
@@ -331,7 +332,7 @@ func (c *fileCopy) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
 			return nil
 		}
 		for data := buf[:r.N]; len(data) > 0; {
-			w, err := c.dst.Writev(ctx, &fop.WritevReq{Req: c.m.own, Off: off, Data: data})
+			w, err := c.dst.Writev(ctx, &fop.WritevReq{Req: c.m.on(c.m.to), Off: off, Data: data})
 			if err != nil {
 				return err
 			}
@@ -346,6 +347,6 @@ func (c *fileCopy) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
 
 // sync makes the new inode durable.
 func (c *fileCopy) sync(ctx context.Context) error {
-	_, err := c.dst.Fsync(ctx, &fop.FsyncReq{Req: c.m.own})
+	_, err := c.dst.Fsync(ctx, &fop.FsyncReq{Req: c.m.on(c.m.to)})
 	return err
 }

@@ -136,84 +136,6 @@ func (m *migration) makeName(ctx context.Context, l fop.Link) error {
 	}
 }
 
-// lockDirs keeps clients from arranging the directories of the names. A name that does not belong on the new subvolume
-// is needless there for them until the file has come. They would remove it, and the file would have no name (seed 4238
-// of the rebalanced simulation). A mover has locked only the directory where it is at work.
-func (m *migration) lockDirs(ctx context.Context) (unlock func(), err error) {
-	var held []func()
-	unlock = func() {
-		for _, u := range held {
-			u()
-		}
-	}
-	for i, l := range m.links { // sorted by directory
-		if i > 0 && l.Parent == m.links[i-1].Parent {
-			continue
-		}
-		u, err := m.d.lockArrange(ctx, l.Parent, fop.LockWait, fop.LkRead)
-		if err != nil {
-			unlock()
-			return nil, err
-		}
-		held = append(held, u)
-	}
-	return unlock, nil
-}
-
-// lockAll locks the names, and then the file, for the time in which programs wait.
-func (m *migration) lockAll(ctx context.Context) (unlock func(), err error) {
-	unlockNames, err := m.lockNames(ctx)
-	if err != nil {
-		return nil, err
-	}
-	unlockFile, err := m.d.lockMigration(ctx, &m.own, m.from, m.gfid, fop.LockWait)
-	if err != nil {
-		unlockNames()
-		return nil, err
-	}
-	return func() {
-		unlockFile()
-		unlockNames()
-	}, nil
-}
-
-// lockNames locks the names on their hashed subvolumes, in the order of all who lock several.
-func (m *migration) lockNames(ctx context.Context) (unlock func(), err error) {
-	type place struct {
-		sub int
-		fop.Link
-	}
-	var places []place
-	for _, l := range m.links {
-		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
-		if err != nil {
-			return nil, err
-		}
-		places = append(places, place{hashed, l})
-	}
-	slices.SortFunc(places, func(a, b place) int {
-		return cmp.Or(cmp.Compare(m.d.names[a.sub], m.d.names[b.sub]), bytes.Compare(a.Parent[:], b.Parent[:]),
-			cmp.Compare(a.Name, b.Name))
-	})
-	owner := m.d.newOwner()
-	var locks []*nameLock
-	unlock = func() {
-		for _, l := range locks {
-			l.unlock(ctx)
-		}
-	}
-	for _, p := range places {
-		l, err := m.d.lockNameAs(ctx, &m.own, owner, p.sub, p.Parent, p.Name)
-		if err != nil {
-			unlock()
-			return nil, err
-		}
-		locks = append(locks, l)
-	}
-	m.locked = true
-	return unlock, nil
-}
-
 // checkNames makes the names on both subvolumes the same. EAGAIN: the file has others than the new subvolume has got.
 // That one may have more: linkto files stay where the file once was, until the directory is arranged.
 //
@@ -235,7 +157,7 @@ func (m *migration) checkNames(ctx context.Context) error {
 		if slices.Contains(m.links, l) {
 			continue
 		}
-		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.own, Parent: l.Parent, Name: l.Name,
+		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: l.Name,
 			GFID: m.gfid}); err != nil && !fop.IsGone(err) {
 			return err
 		}
@@ -259,7 +181,7 @@ func (m *migration) leaveName(ctx context.Context, l fop.Link) error {
 	sub := m.d.subs[m.from]
 	listed, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: l.Parent, Ask: fop.AskListed})
 	if err == nil && !listed.Yes {
-		_, err := sub.Unlink(ctx, &fop.UnlinkReq{Req: m.own, Parent: l.Parent, Name: l.Name, GFID: m.gfid})
+		_, err := sub.Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.from), Parent: l.Parent, Name: l.Name, GFID: m.gfid})
 		if fop.IsGone(err) {
 			return nil
 		}

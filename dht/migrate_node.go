@@ -22,17 +22,28 @@ import (
 
 // migrateNode does all steps. The names are known.
 func (m *migration) migrateNode(ctx context.Context) error {
-	unlock, err := m.lockAll(ctx)
-	if err != nil {
+	if err := m.lockOutPrograms(ctx); err != nil {
 		return err
 	}
-	defer unlock()
 	if err := m.checkUnmarked(ctx); err != nil {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx)
-	if err = m.markNode(ctx); err == nil {
+	err := m.markNode(ctx)
+	if err == nil {
 		err = m.makeNewNode(ctx)
+	}
+	if err == nil {
+		err = m.lockArrival(ctx)
+	}
+	if err == nil { // it fails if another client has ended the migration before the new inode was locked
+		_, err = m.d.subs[m.from].Setxattr(ctx, m.markRequest())
+	}
+	if err == nil {
+		err = m.completeNode(ctx)
+	}
+	if err == nil {
+		err = m.held.check(ctx)
 	}
 	if err != nil {
 		if e := m.undoNode(ctx); e != nil {
@@ -104,17 +115,20 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 		if r, err = m.d.subs[m.from].Readlink(ctx, &fop.ReadlinkReq{Req: m.own, GFID: m.gfid}); err != nil {
 			return err
 		}
-		_, err = sub.Symlink(ctx, &fop.SymlinkReq{Req: m.own, Parent: l.Parent, Name: hiddenName(m.gfid), GFID: m.gfid,
-			Target: r.Target, Xattrs: xs})
+		_, err = sub.Symlink(ctx, &fop.SymlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: hiddenName(m.gfid),
+			GFID: m.gfid, Target: r.Target, Xattrs: xs})
 	} else {
-		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: m.own, Parent: l.Parent, Name: hiddenName(m.gfid), GFID: m.gfid,
-			Type: m.file.Type, Mode: m.file.Mode & 07777, Rdev: m.file.Rdev, Xattrs: xs})
+		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: m.on(m.to), Parent: l.Parent, Name: hiddenName(m.gfid),
+			GFID: m.gfid, Type: m.file.Type, Mode: m.file.Mode & 07777, Rdev: m.file.Rdev, Xattrs: xs})
 	}
 	if fop.Errno(err) == syscall.EEXIST { // another client has led a name there meanwhile
 		return syscall.EAGAIN
-	} else if err != nil {
-		return err
 	}
+	return err
+}
+
+// completeNode gives the new inode the file's xattrs and attributes.
+func (m *migration) completeNode(ctx context.Context) error {
 	if err := m.copyXattrs(ctx); err != nil {
 		return err
 	}
@@ -177,15 +191,15 @@ func (m *migration) standIn(ctx context.Context, sub, target int, l fop.Link) er
 	if err != nil {
 		return err
 	}
-	_, err = m.d.subs[sub].Rename(ctx, &fop.RenameReq{Req: m.own, OldParent: l.Parent, OldName: hiddenName(g),
+	_, err = m.d.subs[sub].Rename(ctx, &fop.RenameReq{Req: m.on(sub), OldParent: l.Parent, OldName: hiddenName(g),
 		NewParent: l.Parent, NewName: l.Name})
 	return err
 }
 
 // takeName gives the new inode a name that a stand-in has, from its hidden one.
 func (m *migration) takeName(ctx context.Context, l fop.Link) error {
-	_, err := m.d.subs[m.to].Rename(ctx, &fop.RenameReq{Req: m.own, OldParent: l.Parent, OldName: hiddenName(m.gfid),
-		NewParent: l.Parent, NewName: l.Name})
+	_, err := m.d.subs[m.to].Rename(ctx, &fop.RenameReq{Req: m.on(m.to), OldParent: l.Parent,
+		OldName: hiddenName(m.gfid), NewParent: l.Parent, NewName: l.Name})
 	return err
 }
 
@@ -198,7 +212,7 @@ func (m *migration) finishNode(ctx context.Context) error {
 		} else if has {
 			continue
 		}
-		if _, err := sub.Link(ctx, &fop.LinkReq{Req: m.own, GFID: m.gfid, Parent: l.Parent,
+		if _, err := sub.Link(ctx, &fop.LinkReq{Req: m.on(m.to), GFID: m.gfid, Parent: l.Parent,
 			Name: hiddenName(m.gfid)}); err != nil && fop.Errno(err) != syscall.EEXIST {
 			return err
 		}
@@ -207,7 +221,7 @@ func (m *migration) finishNode(ctx context.Context) error {
 		}
 	}
 	// Else a loss of power could take the new inode after the old one has gone.
-	if _, err := sub.Release(ctx, &fop.ReleaseReq{Req: m.own, Sync: true}); err != nil {
+	if _, err := sub.Release(ctx, &fop.ReleaseReq{Req: m.on(m.to), Sync: true}); err != nil {
 		return err
 	}
 	for _, l := range m.links {
@@ -233,8 +247,8 @@ func (m *migration) finishNode(ctx context.Context) error {
 // undoNode removes the new inode, which has no name that programs see, and takes the marks away.
 func (m *migration) undoNode(ctx context.Context) error {
 	for _, l := range m.links {
-		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.own, Parent: l.Parent, Name: hiddenName(m.gfid),
-			GFID: m.gfid}); err != nil && !fop.IsGone(err) {
+		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent,
+			Name: hiddenName(m.gfid), GFID: m.gfid}); err != nil && !fop.IsGone(err) {
 			return err
 		}
 	}

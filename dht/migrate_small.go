@@ -15,11 +15,11 @@ import (
 //  1. The names are looked up on the old subvolume. Files with other names, sparse and marked ones are left to Migrate.
 //  2. The names are locked on the new subvolume, and the files against clients that want to end their migration.
 //  3. The files are marked. From now on bricks refuse programs, whose clients wait. Then they are read.
-//  4. They are made on the new subvolume, with their content, as linkto files, and made durable.
+//  4. They are made on the new subvolume, with their content, as linkto files, made durable, and locked.
 //  5. Each gets its mode, and so is no linkto file any more: the decisive request. That is made durable.
 //  6. The old files become linkto files, and go. Then the new ones lose their marks.
 //
-// The marks are those of migrate.go, and so are the crash points: settleMigration ends what was cut short.
+// The marks are those of migrate.go, and so are the crash points: settle ends what was cut short.
 
 // A Group is files of one directory that belong on another subvolume than where they are.
 type Group struct {
@@ -49,10 +49,16 @@ type smallFileMigration struct {
 	name    string
 	content []byte
 	xattrs  []fop.Xattr
-	lock    fop.ReleaseItem // that was asked for last
-	taken   bool            // a linkto file has the name on the new subvolume
-	marked  bool            // the old file has marks, or may have
-	left    bool            // Migrate has to move it
+	lock    smallLock // that was asked for last
+	taken   bool      // a linkto file has the name on the new subvolume
+	marked  bool      // the old file has marks, or may have
+	left    bool      // Migrate has to move it
+}
+
+// A smallLock is a lock that is taken, and given up, together with those of other files.
+type smallLock struct {
+	*heldLock
+	item fop.ReleaseItem
 }
 
 // MigrateSmall implements Migrator.
@@ -65,7 +71,7 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 	m.look(ctx, g.Names)
 	unlockNames := m.lockNames(ctx)
 	defer unlockNames()
-	unlockFiles := m.lockFiles(ctx)
+	unlockFiles := m.lockFiles(ctx, m.from, migrationDomain)
 	defer unlockFiles()
 
 	ctx = context.WithoutCancel(ctx)
@@ -78,6 +84,9 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 	if err != nil {
 		m.leaveAll()
 	}
+	unlockArrival := m.lockFiles(ctx, m.to, arrivalDomain)
+	defer unlockArrival()
+	m.markModes(ctx)
 	m.undo(ctx)
 	err = m.decide(ctx)
 	if err == nil {
@@ -182,10 +191,10 @@ func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 	})
 }
 
-// lockFiles locks the files on the old subvolume against clients that want to end their migration.
-func (m *smallMigration) lockFiles(ctx context.Context) (unlock func()) {
-	return m.lock(ctx, m.from, func(f *smallFileMigration) (any, fop.ReleaseItem) {
-		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: migrationDomain, Owner: fop.LkOwner(m.d.owners.Add(1)),
+// lockFiles locks the files on subvolume i against clients that want to end their migration.
+func (m *smallMigration) lockFiles(ctx context.Context, i int, domain string) (unlock func()) {
+	return m.lock(ctx, i, func(f *smallFileMigration) (any, fop.ReleaseItem) {
+		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: fop.LkOwner(m.d.owners.Add(1)),
 			Cmd: fop.LockTry, Type: fop.LkWrite}
 		return q, fop.ReleaseItem{GFID: f.gfid, Domain: q.Domain, Owner: q.Owner}
 	})
@@ -197,11 +206,16 @@ func (m *smallMigration) lock(ctx context.Context, i int,
 	var held []fop.ReleaseItem
 	m.ask(ctx, i, func(f *smallFileMigration) []any {
 		q, item := lockOf(f)
-		f.lock = item
+		l := m.d.beforeLock(i, m.own.Caller, item.GFID)
+		f.lock = smallLock{&l, item}
 		return []any{q}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
 		if leaveFailed(f, got); !f.left || fop.IsDown(got[0].Err) { // it may have been granted
-			held = append(held, f.lock)
+			held = append(held, f.lock.item)
+		}
+		if !f.left {
+			f.lock.noteGrant(got[0].Reply.(*fop.LockReply))
+			f.held = append(f.held, f.lock.heldLock)
 		}
 	})
 	return func() {
@@ -254,9 +268,17 @@ func (m *smallMigration) read(ctx context.Context) {
 		f.modeNoted = true
 		return []any{f.markRequest()}
 	}, leaveFailed)
-	m.ask(ctx, m.from, func(f *smallFileMigration) []any { // only where the mark tells the mode
-		return []any{f.modeRequest(f.file.Mode | syscall.S_ISVTX | syscall.S_ISGID)}
+}
+
+// markModes changes the modes of the old files, whose marks tell the real ones. It comes after the new inodes were
+// locked, and leaves files of which a lock is lost: another client may have ended their migration (migrate_locks.go).
+func (m *smallMigration) markModes(ctx context.Context) {
+	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
+		return []any{f.modeRequest(m.from, f.file.Mode|syscall.S_ISVTX|syscall.S_ISGID)}
 	}, leaveFailed)
+	for _, f := range m.files {
+		f.left = f.left || f.held.check(ctx) != nil
+	}
 }
 
 // setXattrs notes the programs' xattrs.
@@ -274,7 +296,7 @@ func (f *smallFileMigration) setXattrs(xs []fop.Xattr) {
 func (m *smallMigration) make(ctx context.Context) error {
 	marks, taken := []fop.Xattr{m.d.linktoXattr(m.from), m.d.arrivedXattr(m.from)}, false
 	mknod := func(f *smallFileMigration) []any {
-		own, a := unnoticed(), &f.file
+		own, a := f.held.bind(unnoticed(), m.to), &f.file
 		own.Caller.UID, own.Caller.GID = a.UID, a.GID
 		// see checkLeftLocks
 		locks := &fop.StateReq{Req: m.own, GFID: f.gfid, Ask: fop.AskProgramLocks}
@@ -298,7 +320,7 @@ func (m *smallMigration) make(ctx context.Context) error {
 			if !f.taken {
 				return nil
 			}
-			return []any{&fop.UnlinkReq{Req: m.own, Parent: m.dir, Name: f.name, GFID: f.gfid, OnlyLinkto: true}}
+			return []any{&fop.UnlinkReq{Req: f.on(m.to), Parent: m.dir, Name: f.name, GFID: f.gfid, OnlyLinkto: true}}
 		}, leaveFailed)
 		m.ask(ctx, m.to, func(f *smallFileMigration) []any {
 			if !f.taken {
@@ -315,6 +337,7 @@ func (m *smallMigration) sync(ctx context.Context) error {
 	q := &fop.ReleaseReq{Req: m.own, Sync: true, Alone: true}
 	for _, f := range m.files {
 		if !f.left {
+			q.Req = f.on(m.to) // the names were locked together, so any file's header will do
 			q.Items = append(q.Items, fop.ReleaseItem{GFID: f.gfid, NoUnlock: true})
 		}
 	}
@@ -336,7 +359,7 @@ func (m *smallMigration) undo(ctx context.Context) {
 // decide makes the new inodes the files. If a request fails, it may have happened: the next client finds out.
 func (m *smallMigration) decide(ctx context.Context) error {
 	m.ask(ctx, m.to, func(f *smallFileMigration) []any {
-		return []any{f.modeRequest(f.file.Mode)}
+		return []any{f.modeRequest(m.to, f.file.Mode)}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
 		if leaveFailed(f, got); !f.left {
 			m.d.inodes.set(f.gfid, &knownInode{cached: m.to})
@@ -354,10 +377,10 @@ func (m *smallMigration) finish(ctx context.Context) error {
 	// A program may have the old file open, so that it stays without a name. It has to be a linkto file by then, or it
 	// would be taken for the file.
 	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
-		qs := []any{f.modeRequest(syscall.S_ISVTX), &fop.RemovexattrReq{Req: f.own, GFID: f.gfid, Internal: true,
-			Names: []string{layout.MigratingXattr}}}
+		qs := []any{f.modeRequest(m.from, syscall.S_ISVTX), &fop.RemovexattrReq{Req: f.on(m.from), GFID: f.gfid,
+			Internal: true, Names: []string{layout.MigratingXattr}}}
 		if !listed.Yes {
-			qs = append(qs, &fop.UnlinkReq{Req: m.own, Parent: m.dir, Name: f.name, GFID: f.gfid})
+			qs = append(qs, &fop.UnlinkReq{Req: f.on(m.from), Parent: m.dir, Name: f.name, GFID: f.gfid})
 		}
 		return qs
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
@@ -379,7 +402,7 @@ func (m *smallMigration) finish(ctx context.Context) error {
 		if f.marked { // the old file could be taken for the file, if the new one were removed
 			return nil
 		}
-		return []any{&fop.RemovexattrReq{Req: f.own, GFID: f.gfid, Internal: true,
+		return []any{&fop.RemovexattrReq{Req: f.on(m.to), GFID: f.gfid, Internal: true,
 			Names: []string{layout.LinktoXattr, layout.ArrivedXattr}}}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
 		if e := got[0].Err; e != nil && !fop.IsGone(e) {

@@ -15,10 +15,6 @@ import (
 // file, and which names belong on which (migrate.go, relayout.go). Bricks refuse requests that rely on what is not so
 // any more, with EREMCHG (package guard). Then the client forgets what it knew, and asks again.
 
-// migrationDomain is the lock domain of the short time in which a file changes its subvolume. It is locked on the old
-// one.
-const migrationDomain = "dht.file.migrate"
-
 // settleTries bounds how often an operation begins anew because something moved. Each time a file or a range moved
 // meanwhile, which takes milliseconds.
 const settleTries = 100
@@ -129,11 +125,11 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 	if err != nil || c.isDir() {
 		return
 	}
-	unlock, err := d.lockMigration(ctx, &own, c.cached, g, fop.LockTry)
-	if err != nil {
+	m := &migration{d: d, own: own, gfid: g, from: c.cached}
+	defer m.unlockAll(ctx)
+	if m.lockFile(ctx, m.from, migrationDomain, fop.LockTry) != nil {
 		return
 	}
-	defer unlock()
 	ctx = context.WithoutCancel(ctx)
 	r, err := d.lookupAt(ctx, c.cached, &fop.LookupReq{Req: own, GFID: g, Want: lookupWant})
 	if err != nil {
@@ -143,7 +139,6 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 		return
 	}
 	// Programs are not kept out, and may be changing the mode: so it stays (rebalanced replica 3, seed 11004375).
-	m := &migration{d: d, own: own, gfid: g, from: c.cached}
 	if err := m.undo(ctx); err != nil {
 		m.warnMarked(err)
 	}
@@ -176,13 +171,18 @@ func (d *distribute) outdate(dir fop.GFID) {
 // awaitMigration returns when a file has changed its subvolume. If the client that moved it has died, this one ends the
 // migration.
 func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migrating) error {
-	unlock, err := d.lockMigration(ctx, q, m.from, m.gfid, fop.LockWait)
+	left := &migration{d: d, own: unnoticed(), gfid: m.gfid, from: m.from}
+	defer left.unlockAll(ctx)
+	l, err := d.lockInode(ctx, m.from, q.Caller, m.gfid, migrationDomain, fop.LockWait, fop.LkWrite)
 	if err == nil {
-		defer unlock()
+		left.keep(&l.heldLock, l.unlock)
 	} else if !fop.IsGone(err) { // else only the new one has marks left
 		return err
 	}
-	err = d.settleMigration(context.WithoutCancel(ctx), m)
+	err = left.settle(context.WithoutCancel(ctx))
+	if errors.Is(err, errLockLost) { // the caller meets the marks again, if they are still there
+		return nil
+	}
 	if fop.IsGone(err) { // it was removed, or has migrated again (rebalanced replica 3, seed 86537)
 		return nil
 	}
@@ -211,11 +211,4 @@ func (d *distribute) hasArrived(ctx context.Context, m *migrating) bool {
 		}
 	}
 	return false
-}
-
-// lockMigration locks file g on its old subvolume.
-func (d *distribute) lockMigration(ctx context.Context, q *fop.Req, from int, g fop.GFID,
-	cmd fop.LockCmd) (unlock func(),
-	err error) {
-	return d.lockInode(ctx, from, q.Caller, g, migrationDomain, cmd, fop.LkWrite)
 }

@@ -15,12 +15,8 @@ const entryDomain = "dht.entry.sync"
 
 // A nameLock keeps other clients from a name.
 type nameLock struct {
-	d     *distribute
-	sub   int
-	q     *fop.EntrylkReq
-	downs uint64 // how often the subvolume was lost before
-	// ticket is the replica set's (fop.AskHeld); 0: the subvolume is one brick.
-	ticket uint64
+	heldLock
+	q *fop.EntrylkReq
 }
 
 // allNames stands for all names of a directory in lock requests.
@@ -54,7 +50,7 @@ func (d *distribute) lockNameAs(ctx context.Context, q *fop.Req, owner fop.LkOwn
 		r.Hash = d.hashOf(name)
 	}
 	sub = max(sub, 0)
-	l := &nameLock{d: d, sub: sub, downs: d.downs[sub].Load(), q: &fop.EntrylkReq{Req: r, GFID: parent,
+	l := &nameLock{heldLock: d.beforeLock(sub, q.Caller, parent), q: &fop.EntrylkReq{Req: r, GFID: parent,
 		Domain: entryDomain, Owner: owner, Cmd: fop.LockWait, Name: name}}
 	err := l.take(ctx)
 	if fop.IsMoved(err) {
@@ -66,11 +62,11 @@ func (d *distribute) lockNameAs(ctx context.Context, q *fop.Req, owner fop.LkOwn
 	return l, nil
 }
 
-// take waits for the lock, and keeps its ticket.
+// take waits for the lock.
 func (l *nameLock) take(ctx context.Context) error {
 	r, err := l.d.subs[l.sub].Entrylk(ctx, l.q)
 	if err == nil {
-		l.ticket = r.Ticket
+		l.noteGrant(r)
 	}
 	return err
 }
@@ -123,24 +119,7 @@ func (l *nameLock) unlock(ctx context.Context) {
 	}
 }
 
-// checkHeld returns an error if the lock may have gone to another client. ENOTCONN: its subvolume was lost meanwhile.
-// EREMCHG: too many of its replicas were lost, one after the other; then the operation begins anew.
-func (l *nameLock) checkHeld(ctx context.Context) error {
-	if l.d.downs[l.sub].Load() != l.downs {
-		return syscall.ENOTCONN
-	}
-	if l.ticket == 0 {
-		return nil
-	}
-	r, err := l.d.subs[l.sub].State(ctx, &fop.StateReq{Req: fop.Req{Caller: l.q.Caller}, GFID: l.q.GFID,
-		Ask: fop.AskHeld, Number: l.ticket})
-	if err == nil && !r.Yes {
-		return syscall.EREMCHG
-	}
-	return err
-}
-
-// checkHeld is nameLock.checkHeld for several locks, as fop.Req.Still wants it.
+// checkHeld is heldLock.checkHeld for several locks, as fop.Req.Still wants it.
 func checkHeld(locks []*nameLock) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for _, l := range locks {
@@ -169,18 +148,4 @@ func (o operation) hasLocked(q *fop.LookupReq) bool {
 func (o operation) with(q *fop.LookupReq) operation {
 	o.locked = append(slices.Clone(o.locked), fop.Link{Parent: q.Parent, Name: q.Name})
 	return o
-}
-
-// lockInode locks inode g on subvolume sub against other clients, in a domain.
-func (d *distribute) lockInode(ctx context.Context, sub int, caller *fop.Caller, g fop.GFID, domain string,
-	cmd fop.LockCmd, typ fop.LkType) (unlock func(), err error) {
-	l := fop.InodelkReq{Req: fop.Req{Caller: caller}, GFID: g, Domain: domain, Owner: fop.LkOwner(d.owners.Add(1)),
-		Cmd: cmd, Type: typ}
-	if _, err := d.subs[sub].Inodelk(ctx, &l); err != nil {
-		return nil, err
-	}
-	return func() {
-		l.Cmd = fop.LockUnlock
-		d.subs[sub].Inodelk(context.WithoutCancel(ctx), &l) // if it fails, the lock went with the connection
-	}, nil
 }

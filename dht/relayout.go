@@ -151,6 +151,7 @@ func (d *distribute) Arrange(ctx context.Context, dir fop.GFID) error {
 func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	ctx = context.WithoutCancel(ctx)
 	var locks []*nameLock
+	var held heldLocks
 	defer func() {
 		for _, l := range locks {
 			l.unlock(ctx)
@@ -161,13 +162,14 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 		if err != nil {
 			return err
 		}
-		locks = append(locks, l)
+		locks, held = append(locks, l), append(held, &l.heldLock)
 	}
-	unlock, err := d.lockLayout(ctx, &own, dir)
+	lock, err := d.lockLayout(ctx, &own, dir)
 	if err != nil {
 		return err
 	}
-	defer unlock()
+	defer lock.unlock(ctx)
+	held = append(held, &lock.heldLock)
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
 	if err != nil {
 		return err
@@ -186,7 +188,7 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 		return err
 	}
 	for _, step := range []layout.Layout{m.layout.Common(want), want} {
-		if err := d.writeLayout(ctx, own, dir, step); err != nil {
+		if err := d.writeLayout(ctx, own, held, dir, step); err != nil {
 			d.outdate(dir)
 			return err
 		}
@@ -213,17 +215,17 @@ func (d *distribute) inLockOrder() []int {
 
 // lockLayoutToHeal is lockLayout for a lookup. It may hold a lock on a name, for which changeLayout waits. EAGAIN: the
 // layout is being changed for long.
-func (d *distribute) lockLayoutToHeal(ctx context.Context, q *fop.Req, dir fop.GFID) (unlock func(), err error) {
+func (d *distribute) lockLayoutToHeal(ctx context.Context, q *fop.Req, dir fop.GFID) (*inodeLock, error) {
 	wait, cancel := context.WithTimeout(ctx, healPatience)
 	defer cancel()
-	unlock, err = d.lockLayout(wait, q, dir)
+	l, err := d.lockLayout(wait, q, dir)
 	if err != nil && ctx.Err() == nil && wait.Err() != nil {
 		return nil, syscall.EAGAIN
 	}
-	return unlock, err
+	return l, err
 }
 
 // lockLayout keeps other clients from changing a directory's layout.
-func (d *distribute) lockLayout(ctx context.Context, q *fop.Req, dir fop.GFID) (unlock func(), err error) {
+func (d *distribute) lockLayout(ctx context.Context, q *fop.Req, dir fop.GFID) (*inodeLock, error) {
 	return d.lockInode(ctx, 0, q.Caller, dir, layoutDomain, fop.LockWait, fop.LkWrite)
 }
