@@ -245,7 +245,7 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 	if _, again := d.linkto(r); again || r.Iatt.IsDir() || r.Iatt.GFID != link.Iatt.GFID {
 		return d.findEverywhere(ctx, q, op, hashed, nil)
 	}
-	d.endLeftMoving(ctx, q, op, hashed, link)
+	d.endLeftMoving(ctx, q, op, hashed, target, link)
 	r.Parent = link.Parent
 	d.rememberFile(target, r)
 	return r, nil
@@ -255,9 +255,20 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 //
 // The mark of a rename that was cut short is on the inode, which the file's other names keep. It would outlive the
 // name's removal, and the next linkto file of that name would bring it back (rebalanced replica 3, seed 34419).
-func (d *distribute) endLeftMoving(ctx context.Context, q *fop.LookupReq, op operation, hashed int,
+//
+// The data may have the name on one replica only, and lose it by healing. Without the mark the name would lead nowhere
+// then. So the replicas of subvolume data agree first (seed 1000001836).
+func (d *distribute) endLeftMoving(ctx context.Context, q *fop.LookupReq, op operation, hashed, data int,
 	link *fop.LookupReply) {
-	if op.hasLocked(q) && isMoving(link.Xattrs, q.Parent, q.Name) {
+	if !op.hasLocked(q) || !isMoving(link.Xattrs, q.Parent, q.Name) {
+		return
+	}
+	own := unnoticed()
+	if d.decideNamesOn(ctx, &own, data, q.Parent) != nil {
+		return
+	}
+	r, err := d.subs[data].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.Parent, Name: q.Name})
+	if err == nil && r.Iatt.GFID == link.Iatt.GFID {
 		d.endMoving(ctx, &q.Req, hashed, link.Iatt.GFID, q.Parent, q.Name)
 	}
 }
@@ -389,7 +400,7 @@ func (d *distribute) leadToFile(ctx context.Context, q *fop.LookupReq, op operat
 	} else if target, _ := d.linkto(h); target != file || h.Iatt.GFID != r.Iatt.GFID {
 		err = d.redirectLinkto(ctx, q, op, hashed, file, h, r)
 	} else {
-		d.endLeftMoving(ctx, q, op, hashed, h)
+		d.endLeftMoving(ctx, q, op, hashed, file, h)
 	}
 	if err != nil {
 		d.log.Info("a linkto file could not be made", "subvol", d.names[hashed], "gfid", r.Iatt.GFID, "op_errno",

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -251,5 +252,46 @@ func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	}
 	if at := holder(t, subs, g); len(at) != 1 || look(t, subs[hashed], fop.RootGFID, name)[name] != g {
 		t.Errorf("the file is on subvolumes %v, or its name has no linkto file", at)
+	}
+}
+
+// undecided is a replica set on which a name is only on the replica that is read. It goes when the replicas agree.
+type undecided struct {
+	xlator.Pass
+	name string // in the root
+}
+
+func (u *undecided) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.TellDecideNames {
+		u.decide()
+	}
+	return u.Child.State(ctx, q)
+}
+
+func (u *undecided) decide() {
+	u.Child.Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: u.name})
+}
+
+// A rename was cut short when the data got the new name, on one replica. A client sees that, and healing takes it back.
+// The name is the file's all the same (rebalanced replica 3, seed 1000001836).
+func TestCutRenameOnOneReplica(t *testing.T) {
+	subs, own := newSubs(t, 2), unnoticed()
+	d := newDHT(t, subs)
+	old, name, g := nameOn(d, fop.RootGFID, 0, "a"), nameOn(d, fop.RootGFID, 1, "b"), fop.NewGFID()
+	make1(t, d, fop.RootGFID, old, g, false)
+	_, linked := subs[0].Link(ctx, &fop.LinkReq{Req: own, GFID: g, Parent: fop.RootGFID, Name: name})
+	led := d.makeLinkto(ctx, &own, 1, 0, fop.RootGFID, name, &fop.Iatt{GFID: g}, true)
+	if err := errors.Join(linked, led); err != nil {
+		t.Fatal(err)
+	}
+
+	set := &undecided{xlator.Pass{Child: subs[0]}, name}
+	q := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: name, Want: lookupWant}
+	if _, err := newDHT(t, []xlator.Xlator{set, subs[1]}).find(ctx, q, operation{}.with(q)); err != nil {
+		t.Fatal(err)
+	}
+	set.decide()
+	if seen := look(t, d, fop.RootGFID, name); seen[name] != g {
+		t.Errorf("there is %v", seen)
 	}
 }
