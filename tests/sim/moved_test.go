@@ -653,3 +653,42 @@ func (s *sim) outdate(g fop.GFID, brick int) {
 	s.clinks[brick].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
 	s.clinks[brick].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{"user.x"}})
 }
+
+// A linkto file is made on replica 2 only, since the mover loses the others. Replica 0 still has the file from before
+// it migrated away, which blames replica 2. That is no split-brain (rebalanced replica 3, seed 1000000726).
+func TestEarlierInodeBesideCutMknod(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		mover := s.connect(0)
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		g, dir := s.create(mover, "old", "text"), fop.NewGFID()
+		_, dirMade := mover.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755})
+		time.Sleep(5 * time.Second) // the leases end
+		mover.links[0].hold()
+		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
+		mover.links[0].release()
+		s.blame(g, 0, 2)
+		time.Sleep(5 * time.Second)
+
+		for i, l := range mover.links {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpMknod {
+					a.Err, a.After = syscall.ENOTCONN, i == 2
+				}
+				return a
+			})
+		}
+		mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: dir, Name: "new", GFID: g, Type: fop.TypeReg,
+			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("other\x00")}}})
+		if err := errors.Join(dirMade, removed, mover.Close()); err != nil {
+			t.Fatal(err)
+		}
+		m := changelog.NewMatrix(3, changelog.Quorum{N: 3, Type: changelog.QuorumAuto})
+		for _, i := range []int{0, 2} {
+			m.Replied |= changelog.Of(i)
+			copy(m.Pending[i][:], s.copyOf(i, g).pending[:])
+		}
+		if rivals := m.LostBlame(changelog.Data); rivals != 0 {
+			t.Errorf("a copy that healing makes on replica 1 would blame the replicas %v", rivals)
+		}
+	})
+}
