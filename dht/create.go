@@ -181,7 +181,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			} else {
 				there.Still = link.lock.checkHeld
 			}
-			r, err = d.subs[cached].Link(ctx, &there)
+			if r, err = d.subs[cached].Link(ctx, &there); err == nil {
+				err = link.restore(ctx)
+			}
 			link.finish(ctx, err)
 		}
 		if err == nil && !r.Iatt.Known() { // it migrates
@@ -352,6 +354,22 @@ func (n *newName) leadTo(ctx context.Context, hashed, target int, file *fop.Iatt
 		return nil, err
 	}
 	return &leadingLink{n, lock, hashed, target, file}, nil
+}
+
+// restore makes the linkto file again if it is gone. Target has the name by now, so no mover takes it any more.
+//
+// Until then a mover may have moved the file to the hashed subvolume and back, and removed this name there as a
+// leftover. No lookup would find the link (rebalanced replica 3, seed 1000003904).
+func (l *leadingLink) restore(ctx context.Context) error {
+	if l == nil {
+		return nil
+	}
+	n := l.n
+	_, err := n.d.subs[l.hashed].Lookup(ctx, &fop.LookupReq{Req: ownRequest(n.q), Parent: n.parent, Name: n.name})
+	if !fop.IsGone(err) {
+		return nil
+	}
+	return n.d.makeLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, false)
 }
 
 // finish removes the linkto file if target failed to make the name, and unlocks the name. If it is gone, another client

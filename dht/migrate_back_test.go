@@ -2,9 +2,11 @@ package dht
 
 import (
 	"errors"
+	"math"
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -91,4 +93,32 @@ func subsOnDisk(t *testing.T) []xlator.Xlator {
 		subs = append(subs, brickOver(t, m))
 	}
 	return subs
+}
+
+// A link is on its way to a file, while that migrates to the new name's subvolume and back. The mover has removed the
+// name's linkto file. The name is there all the same (rebalanced replica 3, seed 1000003904).
+func TestLinkWhileMigratedToAndFro(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, linker := newDHT(t, subs), newMortal(t, subs, 1, math.MaxInt)
+	here, there := dirs(t, d, fop.RootGFID, "a"), dirs(t, d, fop.RootGFID, "b")
+	name, g, f := fileOn(t, d, here, 0, "f", 0)
+	f.Close()
+	linker.links[0].SetRule(func(op fop.Fop, _ any) faults.Action {
+		for i := 1; i >= 0 && op == fop.OpLink; i-- {
+			next := nameOn(d, here, i, "g")
+			renamed := move1(d, here, name, next)
+			name = next
+			if moved, _, err := d.Migrate(ctx, here, name); !moved {
+				t.Error(renamed, err)
+			}
+		}
+		return faults.Action{}
+	})
+	link := nameOn(d, there, 1, "l")
+	if _, err := linker.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: there, Name: link}); err != nil {
+		t.Fatal(err)
+	}
+	if seen := look(t, newDHT(t, subs), there, link); seen[link] != g {
+		t.Errorf("there is %v", seen)
+	}
 }
