@@ -264,12 +264,13 @@ func (n *newName) checkFree(ctx context.Context) error {
 	}
 	n.hash = n.d.hashOf(n.name)
 	hashed := lay.Search(n.hash.Sum)
+	name := fop.Link{Parent: n.parent, Name: n.name}
+	absent := n.d.absent.forget(name, hashed) // in any case: it would be believed after the layout has changed back
 	if n.d.hashedDecides(lay, hashed) {
 		n.hash.Commit = lay[hashed].Commit // or names may be elsewhere, that nobody has looked for
 		return nil
 	}
-	name := fop.Link{Parent: n.parent, Name: n.name}
-	if n.d.absent.forget(name, hashed) {
+	if absent {
 		return nil
 	}
 	there, err := n.lookup(ctx)

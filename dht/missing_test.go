@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -49,4 +50,38 @@ func total(all []*counted) (n int64) {
 		n += c.lookups.Load()
 	}
 	return n
+}
+
+// A name is looked for in vain, made under the next layout, and the first layout is back. The client does not make the
+// name a second time (rebalanced replica 3, seed 1000003964).
+func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		d := newDHT(t, subs)
+		dir := dirs(t, d, fop.RootGFID, "dir")
+		drain := func(name string) *distribute {
+			mover := drainer(t, subs, name)
+			if err := mover.FixLayout(ctx, dir); err != nil {
+				t.Fatal(err)
+			}
+			return mover
+		}
+		drain("v-dht-client-1")
+		d.absent.remember(fop.Link{Parent: dir, Name: "f"}, 0)
+		if err := drain("v-dht-client-0").Arrange(ctx, dir); err != nil {
+			t.Fatal(err)
+		}
+		d.outdate(dir)
+		make1(t, d, dir, "f", fop.NewGFID(), false)
+		end, err := drain("v-dht-client-1").BeginMoves(ctx, dir) // or the client would arrange the directory
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer end()
+		_, err = d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(),
+			Type: fop.TypeFifo})
+		if fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("making it again: %v, want EEXIST", err)
+		}
+	})
 }
