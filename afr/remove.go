@@ -302,6 +302,11 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 	if err != nil {
 		return 0, nil // the bricks say why, if the removal fails, too
 	}
+	// The removal could come to the good copy alone. The stale one's old blame of it would then pass for a sign that it
+	// never had the file, and healing would spread old content (rebalanced replica 3, seed 1000005028).
+	if err := r.reader.CheckDecided(s); err != nil && !target.notLast {
+		return 0, err
+	}
 	if err := r.checkNamesOnStale(ctx, target, s); err != nil {
 		return 0, err
 	}

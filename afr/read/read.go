@@ -9,6 +9,7 @@ package read
 
 import (
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
@@ -148,7 +149,7 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 	meta, err := r.GoodCopies(ctx, g, changelog.Metadata)
 	switch {
 	case err != nil || meta == 0:
-		return data, nil
+		return data, r.anySaysMoved(ctx, q, g)
 	case meta&data != 0:
 		return meta & data, nil
 	}
@@ -156,6 +157,19 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
 	})
 	return data, err
+}
+
+// anySaysMoved returns EREMCHG if a replica says that g has moved. It is for a file of which no copy is known to have
+// good attributes. The copy with good data may then be the one that lacks the marks (rebalanced replica 3, seed
+// 1000004059).
+func (r *Reader) anySaysMoved(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.StatReply, error) {
+		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
+	})
+	if slices.ContainsFunc(answers.Errs(), fop.IsMoved) {
+		return syscall.EREMCHG
+	}
+	return nil
 }
 
 // Stat is a lookup by GFID, unless one good copy is known.

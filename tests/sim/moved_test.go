@@ -389,9 +389,12 @@ func TestNoSplitBrainRemembered(t *testing.T) {
 }
 
 // blame has a brick of the first set say that another one has missed a write to g.
-func (s *sim) blame(g fop.GFID, by, whom int) {
+func (s *sim) blame(g fop.GFID, by, whom int) { s.blameFor(g, by, whom, changelog.Data) }
+
+// blameFor is blame for changes of any classes.
+func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changelog.Class) {
 	s.t.Helper()
-	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changelog.One(changelog.Data).Bytes()}
+	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changelog.One(classes...).Bytes()}
 	if _, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
 		Op: fop.XattropAdd32, Deltas: []fop.Xattr{x}}); err != nil {
 		s.t.Fatal(err)
@@ -492,16 +495,15 @@ func TestSecondNameOfLinkto(t *testing.T) {
 		time.Sleep(5 * time.Second) // the leases end
 		_, changed := s.bricks[1].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: linkto.GFID, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("elsewhere\x00")}}})
-		missed := changelog.One(changelog.Metadata).Bytes()
-		blame := &fop.XattropReq{Req: own, GFID: linkto.GFID, Op: fop.XattropAdd32, Deltas: []fop.Xattr{
-			{Name: "trusted.afr.v-client-0", Value: missed}, {Name: "trusted.afr.v-client-2", Value: missed}}}
-		_, blamed := s.bricks[1].Xattrop(ctx, blame)
-		_, blamedItself := s.bricks[2].Xattrop(ctx, blame) // as in TestEarlierInodeBlamesNewOne
+		for _, by := range []int{1, 2} { // replica 2 blames itself, as in TestEarlierInodeBlamesNewOne
+			s.blameFor(linkto.GFID, by, 0, changelog.Metadata)
+			s.blameFor(linkto.GFID, by, 2, changelog.Metadata)
+		}
 
 		mover.links[1].hold()
 		linkto.Name = "second"
 		_, madeAgain := mover.Mknod(ctx, linkto)
-		if err := errors.Join(made, changed, blamed, blamedItself, madeAgain, mover.Close()); err != nil {
+		if err := errors.Join(made, changed, madeAgain, mover.Close()); err != nil {
 			t.Fatal(err)
 		}
 		s.confirmer.Inode(ctx, fop.RootGFID)
@@ -645,10 +647,8 @@ func delayFirst(c *client, delayed fop.Fop, meanwhile func(brick int)) {
 // outdate has the two other bricks blame a brick for g, and takes the content and the xattr user.x from its copy.
 func (s *sim) outdate(g fop.GFID, brick int) {
 	own := fop.Req{Caller: &fop.Caller{PID: -1}}
-	blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", brick),
-		Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}
 	for _, by := range []int{(brick + 1) % 3, (brick + 2) % 3} {
-		s.clinks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{blame}})
+		s.blameFor(g, by, brick, changelog.Data, changelog.Metadata)
 	}
 	s.clinks[brick].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
 	s.clinks[brick].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{"user.x"}})
@@ -689,6 +689,58 @@ func TestEarlierInodeBesideCutMknod(t *testing.T) {
 		}
 		if rivals := m.LostBlame(changelog.Data); rivals != 0 {
 			t.Errorf("a copy that healing makes on replica 1 would blame the replicas %v", rivals)
+		}
+	})
+}
+
+// A file has migrated away. Replica 1 has missed the marks, and an old blame of replica 2 makes it look as good. With
+// replica 0 away, the program is sent on, and does not read what is left (rebalanced replica 3, seed 1000004059).
+func TestReadBesideUndecidedMarks(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "old")
+		open, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		defer open.File.Close()
+		time.Sleep(5 * time.Second) // the lease ends
+		if _, err = s.bricks[2].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+			s.t.Fatal(err)
+		}
+		s.blameFor(g, 1, 2, changelog.Data, changelog.Metadata)
+		s.blameFor(g, 2, 1, changelog.Metadata)
+		c.links[0].hold()
+		if a, err := open.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 10)}); !fop.IsMoved(err) {
+			s.t.Errorf("the program reads %+v, %v", a, err)
+		}
+	})
+}
+
+// Replica 0 has missed a write, and still blames replica 1 for something long healed. With replica 2 away, a removal
+// would come to replica 1 only. The old content does not come back (rebalanced replica 3, seed 1000005028).
+func TestRemovalBetweenRivals(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "new")
+		time.Sleep(5 * time.Second) // the lease ends
+		s.outdate(g, 0)
+		s.blameFor(g, 0, 1, changelog.Data, changelog.Metadata)
+		c.links[2].hold()
+		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err == nil {
+			t.Fatal("one replica has removed it for all")
+		}
+		if text, err := s.read(c, g); err == nil && text != "new" {
+			t.Errorf("the file has %q", text)
 		}
 	})
 }
