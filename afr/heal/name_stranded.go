@@ -18,7 +18,8 @@ import (
 //
 //  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.
 //  2. Two bricks have it in different directories, and their copies of these are dirty.
-//  3. No acknowledged change has taken these names away (missedChange).
+//  3. No acknowledged change has taken one of these names away (missedChange). The other one may have been changed:
+//     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
 
 // keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
 // last name.
@@ -31,12 +32,12 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 		if g.IsZero() {
 			continue
 		}
-		// dirtyLinks lists whole indices: it is not asked about each file that was merely renamed, or removed.
+		// missedChange lists whole indices: it is not asked about each file that was merely renamed, or removed.
 		if c := n.copiesOf(ctx, g); n.h.unheard(c) != 0 || c.m.Replied.Len() < 2 || n.isNeeded(ctx, g, 0, 0) {
 			continue
 		}
-		links, holders := n.dirtyLinks(ctx, g)
-		if at, ok := n.nameThatStays(ctx, g, links, holders); ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
+		at, ok := n.nameThatStays(ctx, g, n.dirtyLinks(ctx, g))
+		if ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
 			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
 				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
@@ -56,9 +57,9 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 	if !n.isLostNowhere(c) {
 		return false
 	}
-	links, holders := n.dirtyLinks(ctx, g)
-	_, stays := n.nameThatStays(ctx, g, links, holders)
-	parked := slices.ContainsFunc(links, func(l fop.Link) bool { return Parked(l.Name) })
+	links := n.dirtyLinks(ctx, g)
+	_, stays := n.nameThatStays(ctx, g, links)
+	parked := slices.ContainsFunc(links, func(l dirtyLink) bool { return Parked(l.Name) })
 	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0)
 }
 
@@ -67,22 +68,26 @@ func (n *nameHealing) isLostNowhere(c *copies) bool {
 	return !n.h.Quorum.Divides() && c.m.Replied.Len() >= 2 && c.missing&^n.h.neverHad(c) == 0
 }
 
-// dirtyLinks returns the names of an inode in dirty copies of directories, and the children that have these. Names that
-// are merely stale are left out. It returns none if a child has lost the inode, or only one has it.
-func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.Link, holders set) {
+// A dirtyLink is a name that a child has in its dirty copy of a directory.
+type dirtyLink struct {
+	fop.Link
+	child int
+}
+
+// dirtyLinks returns such names of an inode. It returns none if a child has lost the inode, or only one has it.
+func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []dirtyLink) {
 	c := n.copiesOf(ctx, g)
 	if !n.isLostNowhere(c) {
-		return nil, 0
+		return nil
 	}
 	for i := range c.m.Replied.Each {
 		for _, l := range n.linksOn(ctx, i, g) {
-			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) &&
-				!n.missedChange(ctx, i, l) {
-				links, holders = append(links, l), holders|only(i)
+			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) {
+				links = append(links, dirtyLink{l, i})
 			}
 		}
 	}
-	return links, holders
+	return links
 }
 
 // missedChange reports whether child i has missed a change of a name that a quorum of others took part in. Each of them
@@ -90,9 +95,6 @@ func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []fop.L
 // it (distributed replica 3, seed 17001378). A child that cannot say counts as one without a record: a name too many is
 // better than a lost file.
 func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool {
-	if Parked(l.Name) { // healers record these, too
-		return false
-	}
 	var recorded set
 	for j := range (n.copiesOf(ctx, l.Parent).m.Replied &^ only(i)).Each {
 		n.h.indexed(ctx, j, fop.IndexNames(l.Parent), func(e *fop.Dirent) error {
@@ -106,17 +108,21 @@ func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool 
 }
 
 // nameThatStays returns the name that an inode without a right name keeps, if it is stranded as far as the children
-// tell that are there. Healers of both directories choose the same one. links and holders are from dirtyLinks.
-func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []fop.Link, holders set) (fop.Link, bool) {
-	slices.SortFunc(links, func(a, b fop.Link) int {
+// tell that are there. Healers of both directories choose the same one. links are from dirtyLinks.
+func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dirtyLink) (fop.Link, bool) {
+	slices.SortFunc(links, func(a, b dirtyLink) int {
 		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
 	})
+	var holders set
+	for _, l := range links {
+		holders |= only(l.child)
+	}
 	if holders.Len() < 2 || links[0].Parent == links[len(links)-1].Parent {
 		return fop.Link{}, false
 	}
 	for _, l := range links {
-		if !Parked(l.Name) && n.isFreeFor(ctx, l, g) {
-			return l, true
+		if !Parked(l.Name) && !n.missedChange(ctx, l.child, l.Link) && n.isFreeFor(ctx, l.Link, g) {
+			return l.Link, true
 		}
 	}
 	return fop.Link{}, false

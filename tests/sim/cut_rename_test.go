@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -56,6 +57,39 @@ func TestRenameDecidedTwice(t *testing.T) {
 				}
 				s.checkEqual(0)
 			})
+		})
+	}
+}
+
+// A rename from a/x to b/y comes to brick 0 only. The others decide b, and make and remove another b/y. Then brick 0
+// decides a. What was renamed keeps a name (rebalanced replica 3, seed 1000005665).
+func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
+	for _, scene := range [][]string{
+		{"touch a/x", "write a/x text"},
+		{"mkdir a/x", "touch a/x/f", "write a/x/f text"},
+	} {
+		script(t, configs[1], func(s *sim) {
+			m := s.connect(0)
+			defer m.Close()
+			s.do(m, "mkdir a", "mkdir b")
+			s.do(m, scene...)
+			a, b := s.path(m, "a"), s.path(m, "b")
+			s.cutRename(m, 2, 1, nil)
+			s.blameFor(a, 2, 1, changelog.Entry) // long healed; it leaves brick 0 as the only source
+
+			s.clinks[0].hold()
+			m.links[0].hold()
+			s.confirmer.Inode(ctx, b)
+			s.do(m, "touch b/y", "rm b/y")
+			time.Sleep(3 * time.Second)
+			s.clinks[0].release()
+			m.links[0].release()
+
+			s.confirmer.Inode(ctx, a)
+			s.healAll()
+			if got := s.tree(m); !strings.Contains(got, "=text") {
+				t.Errorf("%q: the text is lost: %s", scene, got)
+			}
 		})
 	}
 }
