@@ -36,7 +36,7 @@ type openFile struct {
 }
 
 func (o *owner) run() {
-	for time.Since(o.s.start) < length && !o.c.isDead() && !o.s.hasFailed() {
+	for time.Since(o.s.start) < o.s.length() && !o.c.isDead() && !o.s.hasFailed() {
 		o.n++
 		at := time.Now()
 		what, err := o.step()
@@ -55,10 +55,10 @@ func (o *owner) run() {
 			o.judge(what, err)
 		}
 		if o.rng.IntN(3) == 0 {
-			time.Sleep(time.Duration(o.rng.IntN(int(400 * time.Millisecond))))
+			time.Sleep(time.Duration(o.rng.IntN(int(o.s.paced(400 * time.Millisecond)))))
 		}
 		if o.rng.IntN(40) == 0 {
-			time.Sleep(time.Duration(o.rng.IntN(int(4 * time.Second))))
+			time.Sleep(time.Duration(o.rng.IntN(int(o.s.paced(4 * time.Second)))))
 		}
 	}
 	for _, f := range o.files {

@@ -163,7 +163,7 @@ func (s *sim) share(rng *rand.Rand) {
 }
 
 func (s *sharer) run() {
-	for time.Since(s.s.start) < length && !s.c.isDead() && !s.s.hasFailed() {
+	for time.Since(s.s.start) < s.s.length() && !s.c.isDead() && !s.s.hasFailed() {
 		s.n++
 		at := time.Now()
 		what, err := s.step()

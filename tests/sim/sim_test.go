@@ -75,7 +75,9 @@ var latestRegressions = map[string][]int64{
 		17006089, 17006705, 17007808, 3240},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
 		13021358, 13023651, 13023775, 17000292, 17002662, 2715, 11207, 14332, 14824, 15581, 15865,
-		21732, 23132, 23343, 23759, 26576, 33671, 34419, 42660, 43634, 46433, 47214},
+		21732, 23132, 23343, 23759, 26576, 33671, 34419, 42660, 43634, 46433, 47214,
+		1000000726, 1000000853, 1000001545, 1000001578, 1000001836, 1000002239, 1000002928, 1000003904, 1000003964,
+		1000004059, 1000005028, 1000005665},
 }
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
@@ -126,6 +128,7 @@ type sim struct {
 	early     bool       // clients answer writes before the bricks have them
 	errors    bool       // disks fail
 	small     bool       // the first brick has room for a few files only: those that outgrow it move
+	rough     bool       // faults come and go more often: see roughSeeds
 	moverDied atomic.Bool
 	spared    bool // a quorum of bricks of which nothing happens to any
 	start     time.Time
@@ -210,11 +213,31 @@ func (s *sim) all() []*inode {
 	return slices.Clone(s.inodes)
 }
 
-// length is how long clients work, in the bubble's time; longest how long one operation
-// may take, whatever goes wrong meanwhile: hand-overs between clients are bounded.
+// longest is how long one operation may take, whatever goes wrong meanwhile: hand-overs between clients are bounded.
+const longest = 30 * time.Second
+
+// length is how long clients work, in the bubble's time.
+func (s *sim) length() time.Duration {
+	if s.rough {
+		return 7 * time.Second
+	}
+	return 16 * time.Second
+}
+
+// paced is a pause of owners or of the nemesis, as long as it is in this run.
+func (s *sim) paced(d time.Duration) time.Duration {
+	if s.rough {
+		return d / roughness
+	}
+	return d
+}
+
+// roughSeeds is the first seed of a rough run. Most faults that are left need two or three things to go wrong within one
+// operation, which ordinary seeds seldom do. In a rough run faults come and go roughness times as often, movers lose
+// their links, and in half of the runs most movers die at work.
 const (
-	length  = 16 * time.Second
-	longest = 30 * time.Second
+	roughSeeds = 1_000_000_000
+	roughness  = 5
 )
 
 // runSeed does one run, and reports whether all promises were kept.
@@ -233,6 +256,8 @@ func runSeed(t *testing.T, c config, seed int64) (ok bool) {
 		watchdog := time.AfterFunc(time.Hour, func() {
 			buf := make([]byte, 1<<20)
 			fmt.Fprintf(os.Stderr, "%s, seed %d: stuck\n%s\n", c.name, seed, buf[:runtime.Stack(buf, true)])
+			s.logf("VIOLATION stuck")
+			s.report(t)
 			os.Exit(2)
 		})
 		defer watchdog.Stop()
@@ -269,7 +294,8 @@ func (s *sim) run() {
 	// Hardly two things happen at one instant then, so that the seed decides their order.
 	l := rand.New(rand.NewPCG(uint64(s.seed), 4))
 	s.latency = []time.Duration{20 * time.Microsecond, 200 * time.Microsecond, 2 * time.Millisecond}[l.IntN(3)]
-	s.calm = rng.IntN(10) == 0
+	s.rough = s.seed >= roughSeeds
+	s.calm = rng.IntN(10) == 0 && !s.rough
 	s.errors = !s.calm && rng.IntN(2) == 0
 	for id := range 1 + rng.IntN(3) {
 		s.clients = append(s.clients, s.connect(id))
@@ -303,7 +329,7 @@ func (s *sim) run() {
 		trouble.Go(func() { s.leaving(n.prey, n.stop, rand.New(rand.NewPCG(uint64(s.seed), 5))) })
 	}
 	if s.conf.moves {
-		trouble.Go(func() { s.moving(n.stop, rand.New(rand.NewPCG(uint64(s.seed), 6))) })
+		trouble.Go(func() { s.moving(n.prey, n.stop, rand.New(rand.NewPCG(uint64(s.seed), 6))) })
 	}
 	for _, o := range s.owners {
 		work.Go(o.run)
@@ -318,7 +344,7 @@ func (s *sim) run() {
 		}
 		trouble.Go(func() { s.healing(h, n.stop, own) })
 	}
-	time.Sleep(length)
+	time.Sleep(s.length())
 	close(n.stop)
 	work.Wait()
 	trouble.Wait()

@@ -290,7 +290,7 @@ func (n *nemesis) intn(max int) int {
 func (n *nemesis) pause(max time.Duration) {
 	select {
 	case <-n.stop:
-	case <-time.After(time.Duration(n.intn(int(max)))):
+	case <-time.After(time.Duration(n.intn(int(n.s.paced(max))))):
 	}
 }
 
@@ -349,6 +349,9 @@ func (n *nemesis) strike() {
 
 // killClient ends a client, unless it is the last.
 func (n *nemesis) killClient(c *client) {
+	if n.s.rough && n.intn(roughness) > 0 { // else all but one would be dead after the first seconds
+		return
+	}
 	for _, o := range n.s.clients {
 		if o != c && !o.isDead() {
 			n.s.logf("client %d crashes", c.id)
