@@ -263,8 +263,10 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 // clients would believe that child that there is no such name. Example: a rename over an empty directory came to child
 // i only, and is taken back (distributed replica 3, seed 17006089). false: the directory has to stay.
 func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool {
-	sources := n.copiesOf(ctx, at.Parent).m.Direct(changelog.Entry).Sources
-	if !sources.Has(i) || Parked(at.Name) || !n.hasOther(ctx, sources&^only(i), at, n.decision.GFID) {
+	m := &n.copiesOf(ctx, at.Parent).m
+	sources := m.Direct(changelog.Entry).Sources
+	believed := m.PossibleSources(changelog.Entry).Has(i) // also if a stale copy blames it (arbiter, seed 1000000707)
+	if !believed || Parked(at.Name) || !n.hasOther(ctx, sources&^only(i), at, n.decision.GFID) {
 		return true
 	}
 	free, ok := n.blameForNames(ctx, i, []fop.Link{at})

@@ -92,6 +92,35 @@ func TestGapIsBlamed(t *testing.T) {
 	r.wantEqual()
 }
 
+// As in TestGapIsBlamed, but the stale brick 2 still blames brick 1 for the directory. Clients believe brick 1 in spite
+// of that. So it is blamed for the gap, too (arbiter, seed 1000000707).
+func TestGapBesideOldBlame(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	mkdir(t, r.client, fop.RootGFID, "a")
+	dir := mkdir(t, r.client, fop.RootGFID, "dir")
+	mkdir(t, r.client, dir, "b")
+	r.without(2, func() {
+		r.links[0].SetRule(cut(fop.OpRename, syscall.EIO, false))
+		if _, err := r.client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "a",
+			NewParent: dir, NewName: "b"}); err == nil {
+			t.Fatal("one brick of three has acknowledged a rename")
+		}
+	})
+	old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Entry).Bytes()}
+	if _, err := r.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dir, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{old}}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.healer.Inode(ctx, fop.RootGFID); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.client.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "b"}); err != nil {
+		t.Errorf("looking up b: %v", err)
+	}
+	r.healAll()
+	r.wantEqual()
+}
+
 // Brick 1 has missed a write, and brick 2 a rename. Then an unlink comes to brick 0 only. The copy on brick 2 is the
 // last good one, and does not go with its stale name while brick 1 is away.
 func TestLastGoodCopyUnderAStaleName(t *testing.T) {
