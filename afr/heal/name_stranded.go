@@ -20,6 +20,8 @@ import (
 //  2. Two bricks have it in different directories, and their copies of these are dirty.
 //  3. No acknowledged change has taken one of these names away (missedChange). The other one may have been changed:
 //     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
+//
+// A directory needs only 1 and 2. It has no second name by which it could outlive its removal on a brick.
 
 // keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
 // last name.
@@ -120,8 +122,9 @@ func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dir
 	if holders.Len() < 2 || links[0].Parent == links[len(links)-1].Parent {
 		return fop.Link{}, false
 	}
+	isDir := n.copiesOf(ctx, g).typ() == fop.TypeDir
 	for _, l := range links {
-		if !Parked(l.Name) && !n.missedChange(ctx, l.child, l.Link) && n.isFreeFor(ctx, l.Link, g) {
+		if !Parked(l.Name) && (isDir || !n.missedChange(ctx, l.child, l.Link)) && n.isFreeFor(ctx, l.Link, g) {
 			return l.Link, true
 		}
 	}

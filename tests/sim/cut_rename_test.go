@@ -73,25 +73,48 @@ func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
 			defer m.Close()
 			s.do(m, "mkdir a", "mkdir b")
 			s.do(m, scene...)
-			a, b := s.path(m, "a"), s.path(m, "b")
-			s.cutRename(m, 2, 1, nil)
-			s.blameFor(a, 2, 1, changelog.Entry) // long healed; it leaves brick 0 as the only source
-
-			s.clinks[0].hold()
-			m.links[0].hold()
-			s.confirmer.Inode(ctx, b)
-			s.do(m, "touch b/y", "rm b/y")
-			time.Sleep(3 * time.Second)
-			s.clinks[0].release()
-			m.links[0].release()
-
-			s.confirmer.Inode(ctx, a)
-			s.healAll()
-			if got := s.tree(m); !strings.Contains(got, "=text") {
-				t.Errorf("%q: the text is lost: %s", scene, got)
-			}
+			s.useNewNameAgain(m, func(a fop.GFID) { s.blameFor(a, 2, 1, changelog.Entry) })
 		})
 	}
+}
+
+// useNewNameAgain is the course of TestNewNameOfCutRenameUsedAgain. blame has brick 2 blame brick 1 for directory a,
+// so that brick 0 is its only source.
+func (s *sim) useNewNameAgain(m *client, blame func(a fop.GFID)) {
+	a, b := s.path(m, "a"), s.path(m, "b")
+	s.cutRename(m, 2, 1, nil)
+	blame(a)
+
+	s.clinks[0].hold()
+	m.links[0].hold()
+	s.confirmer.Inode(ctx, b)
+	s.do(m, "touch b/y", "rm b/y")
+	time.Sleep(3 * time.Second)
+	s.clinks[0].release()
+	m.links[0].release()
+
+	s.confirmer.Inode(ctx, a)
+	s.healAll()
+	if got := s.tree(m); !strings.Contains(got, "=text") {
+		s.t.Errorf("the text is lost: %s", got)
+	}
+}
+
+// As in TestNewNameOfCutRenameUsedAgain, but old records also say that the bricks have missed changes of a/x. A
+// directory that two bricks have was not removed, whatever these say (rebalanced replica 3, seed 1000005665).
+func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir a/x", "touch a/x/f", "write a/x/f text")
+		s.useNewNameAgain(m, func(a fop.GFID) {
+			old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Entry).Bytes()}
+			if _, err := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: a, Op: fop.XattropAdd32,
+				Deltas: []fop.Xattr{old}, EntryCreate: []string{"x"}}); err != nil {
+				t.Fatal(err)
+			}
+		})
+	})
 }
 
 // TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
