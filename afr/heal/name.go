@@ -63,9 +63,12 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 }
 
 // wrong returns the children on which the name does not refer to what it is to.
+//
+// Exception: the only voter keeps an inode of another type. It would be blamed for the name, and no copy of the
+// directory would be right. It is made anew when the others are healed (markParents).
 func (n *nameHealing) wrong() (s set) {
 	for i := range n.dir.copies.m.Replied.Each {
-		if n.seen[i].GFID != n.decision.GFID || n.hasOtherType(i) {
+		if n.seen[i].GFID != n.decision.GFID || n.hasOtherType(i) && n.dir.voters != only(i) {
 			s |= changelog.Of(i)
 		}
 	}

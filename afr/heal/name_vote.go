@@ -1,6 +1,7 @@
 package heal
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -36,31 +37,38 @@ func (n *nameHealing) vote(ctx context.Context) {
 // chooseType picks the child to go by if the copies of the inode under the name have different types (hasOtherType). It
 // is one of those that have missed nothing of the inode, and has the type that most of them have (rebalanced replica 3,
 // seed 63103).
+//
+// It need not be a voter. A copy that is right about the names may have an earlier inode. If each directory went by its
+// own voters, healing would make the inode anew with one type and the other in turn (seed 1000006949).
 func (n *nameHealing) chooseType(ctx context.Context) {
-	var holders set
-	same := true
-	for i := range n.dir.voters.Each {
-		if s := n.seen[i]; !s.GFID.IsZero() && s.GFID == n.decision.GFID {
-			holders |= changelog.Of(i)
-			same = same && s.Type == n.decision.Type
-		}
-	}
-	if same {
+	g := n.decision.GFID
+	if g.IsZero() || n.decision.Type == fop.TypeDir || n.wrong() == 0 {
 		return
 	}
-	if good := holders &^ n.copiesOf(ctx, n.decision.GFID).m.Blamed(changelog.Metadata); good != 0 {
-		holders = good
+	c := n.copiesOf(ctx, g)
+	if c.oneType() {
+		return
 	}
-	most := 0
-	for i := range holders.Each {
+	var named, holders set
+	for i := range c.m.Replied.Each {
+		if c.iatt[i].Nlink > 0 {
+			named |= only(i)
+		}
+		if n.dir.voters.Has(i) && n.seen[i].GFID == g {
+			holders |= only(i)
+		}
+	}
+	good := cmp.Or(c.m.Direct(changelog.Metadata).Sources&named, c.m.PossibleSources(changelog.Metadata)&named)
+	among, most := cmp.Or(good&holders, good, holders), 0
+	for i := range among.Each {
 		alike := 0
-		for j := range holders.Each {
-			if n.seen[j].Type == n.seen[i].Type {
+		for j := range among.Each {
+			if c.iatt[j].Type == c.iatt[i].Type {
 				alike++
 			}
 		}
 		if alike > most {
-			most, n.decision = alike, changelog.Decision{Seen: n.seen[i], From: i}
+			most, n.decision.Type, n.decision.From = alike, c.iatt[i].Type, i
 		}
 	}
 }

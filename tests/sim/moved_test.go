@@ -744,3 +744,32 @@ func TestRemovalBetweenRivals(t *testing.T) {
 		}
 	})
 }
+
+// Replica 0 has missed that a FIFO came in the place of its linkto file, which blames replica 1 for something long
+// healed. Replica 2 has missed the name. Healing makes FIFOs (rebalanced replica 3, seed 1000006949).
+func TestTypeBesideOldBlame(t *testing.T) {
+	for _, voters := range [][]int{{0, 1}, {0}} {
+		script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+			own, g := fop.Req{Caller: &fop.Caller{PID: -1}}, fop.NewGFID()
+			for i, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
+				if _, err := s.bricks[i].Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
+					Type: typ, Mode: 0o644}); err != nil {
+					t.Fatal(err)
+				}
+				s.blameFor(g, i, 0, changelog.Metadata)
+			}
+			s.blameFor(g, 0, 1, changelog.Metadata)
+			for _, by := range voters {
+				for stale := len(voters); stale < 3; stale++ {
+					s.blameFor(fop.RootGFID, by, stale, changelog.Entry, changelog.Data)
+				}
+			}
+			s.healAll()
+			for i := range s.bricks {
+				if c := s.copyOf(i, g); c == nil || c.iatt.Type != fop.TypeFifo {
+					t.Errorf("with the sources %v, brick %d has %+v", voters, i, c)
+				}
+			}
+		})
+	}
+}
