@@ -2,7 +2,9 @@ package dht
 
 import (
 	"fmt"
+	"math"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -299,5 +301,35 @@ func removeAll(t *testing.T, x xlator.Xlator, dir fop.GFID, made map[fop.GFID]tr
 		if err != nil {
 			t.Errorf("removing %s: %v", name, err)
 		}
+	}
+}
+
+// A layout has a hole. A subvolume stops answering while a client waits for the lock to fill it. The program is told
+// that a subvolume is away, and not of an I/O error (rebalanced replica 3, seed 1000009156).
+func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
+	subs := newSubs(t, 2)
+	first := newDHT(t, subs)
+	dir := dirs(t, first, fop.RootGFID, "dir")
+	name := nameOn(first, dir, 1, "f")
+	if _, err := subs[1].Removexattr(ctx, &fop.RemovexattrReq{Req: unnoticed(), GFID: dir,
+		Names: []string{layout.Xattr}, Internal: true}); err != nil {
+		t.Fatal(err)
+	}
+	d := newMortal(t, subs, 1, math.MaxInt)
+	var locked atomic.Bool
+	d.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+		if l, is := q.(*fop.InodelkReq); is && l.Domain == layoutDomain {
+			locked.Store(l.Cmd != fop.LockUnlock)
+		}
+		return faults.Action{}
+	})
+	d.links[1].SetRule(func(fop.Fop, any) (a faults.Action) {
+		if locked.Load() {
+			a.Err = syscall.ENOTCONN
+		}
+		return a
+	})
+	if _, err := d.hashedOf(ctx, new(req()), dir, name); !fop.IsDown(err) {
+		t.Errorf("where the name belongs: %v, want ENOTCONN", err)
 	}
 }

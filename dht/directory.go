@@ -110,7 +110,9 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 		!m.layout.Whole()):
 		var h *merged
 		if h, why = d.healDirectory(ctx, q, op, hashed, m); why == nil {
-			m = h
+			if m = h; len(m.down) > 0 { // it was lost while the locks were waited for
+				why = syscall.ENOTCONN
+			}
 		} else if !forbidden(why) {
 			d.log.Warn("a directory could not be healed", "gfid", g, "op_errno", fop.Errno(why))
 		}

@@ -392,7 +392,8 @@ func (d *distribute) hashedOf(ctx context.Context, q *fop.Req, parent fop.GFID, 
 		case try == 0:
 		case try == copyTries || c != nil && fop.IsDown(c.why):
 			return 0, syscall.ENOTCONN
-		case c == nil || fop.Errno(c.why) != syscall.EAGAIN: // EAGAIN: another client was at work on the layout
+		case c == nil || !slices.Equal(c.layout, lay): // another operation has looked at the directory since
+		case fop.Errno(c.why) != syscall.EAGAIN: // EAGAIN: another client was at work on the layout
 			return 0, syscall.EIO
 		}
 		d.inodes.drop(parent) // the next lookup fills the hole
