@@ -2,8 +2,10 @@ package dht
 
 import (
 	"context"
+	"math"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -42,6 +44,26 @@ func TestForgottenMeanwhile(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err != nil {
+		t.Error(err)
+	}
+}
+
+// A directory is forgotten right after it was looked up for its layout. That is no sign that it is a file (rebalanced
+// replica 3, seed 1000009744).
+func TestDirectoryForgottenMeanwhile(t *testing.T) {
+	subs := newSubs(t, 2)
+	dir := dirs(t, newDHT(t, subs), fop.RootGFID, "dir")
+	if err := drainer(t, subs, "v-dht-client-1").FixLayout(ctx, dir); err != nil { // so the next lookup arranges it
+		t.Fatal(err)
+	}
+	d := newMortal(t, subs, 1, math.MaxInt)
+	d.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+		if l, is := q.(*fop.InodelkReq); is && l.Domain == arrangeDomain {
+			d.inodes.drop(dir)
+		}
+		return faults.Action{}
+	})
+	if _, err := d.layoutOf(ctx, new(req()), dir); err != nil {
 		t.Error(err)
 	}
 }

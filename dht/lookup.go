@@ -362,14 +362,19 @@ func (d *distribute) layoutOf(ctx context.Context, q *fop.Req, dir fop.GFID) (la
 	if c := d.inodes.get(dir); c != nil && c.isDir() && !c.outdated && (c.ups == d.ups.Load() || c.layout.Whole()) {
 		return c.layout, nil
 	}
-	if _, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir,
-		Want: lookupWant}); err != nil {
-		return nil, err
+	for range settleTries { // another operation may forget the directory right after the lookup
+		r, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir, Want: lookupWant})
+		if err != nil {
+			return nil, err
+		}
+		if !r.Iatt.IsDir() {
+			return nil, syscall.ENOTDIR
+		}
+		if c := d.inodes.get(dir); c != nil && c.isDir() {
+			return c.layout, nil
+		}
 	}
-	if c := d.inodes.get(dir); c != nil && c.isDir() {
-		return c.layout, nil
-	}
-	return nil, syscall.ENOTDIR
+	return nil, syscall.ENOTCONN
 }
 
 // hashedOf returns a name's hashed subvolume. If the layout has a hole there that cannot be filled: ENOTCONN if a
@@ -396,7 +401,7 @@ func (d *distribute) hashedOf(ctx context.Context, q *fop.Req, parent fop.GFID, 
 		case fop.Errno(c.why) != syscall.EAGAIN: // EAGAIN: another client was at work on the layout
 			return 0, syscall.EIO
 		}
-		d.inodes.drop(parent) // the next lookup fills the hole
+		d.outdate(parent) // the next lookup fills the hole
 	}
 }
 
