@@ -232,9 +232,9 @@ func (s *sim) paced(d time.Duration) time.Duration {
 	return d
 }
 
-// roughSeeds is the first seed of a rough run. Most faults that are left need two or three things to go wrong within one
-// operation, which ordinary seeds seldom do. In a rough run faults come and go roughness times as often, movers lose
-// their links, and in half of the runs most movers die at work.
+// roughSeeds is the first seed of a rough run. Most faults that are left need two or three things to go wrong within
+// one operation, which ordinary seeds seldom do. In a rough run faults come and go roughness times as often, and movers
+// lose their links. In half of the runs most movers die at work.
 const (
 	roughSeeds = 1_000_000_000
 	roughness  = 5
