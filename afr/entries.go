@@ -180,10 +180,9 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	})
 	if err != nil {
 		f.Close()
-		r.undoNew(ctx, t, held[0], fop.TypeReg)
-		r.undoDoubtful(ctx, t, held[0], q.GFID)
+		left := r.undoNew(ctx, t, held[0], fop.TypeReg) | r.undoDoubtful(ctx, t, held[0], q.GFID)
 		r.leases.Abandon(l)
-		return nil, err
+		return nil, t.afterUndo(ctx, err, left)
 	}
 	blamed := t.absent()
 	if r.leases.BlameNew(ctx, held[0].lease, q.GFID, missedByNew(fop.TypeReg), t.failed(), t.done) {
@@ -261,10 +260,15 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		}
 	}))
 	if err != nil {
-		if _, links := any(q).(*fop.LinkReq); !links || !r.mayHaveName(ctx, t.doubtful, held[0].place) {
-			r.undoNew(ctx, t, held[0], made)
+		_, links := any(q).(*fop.LinkReq)
+		if links && r.mayHaveName(ctx, t.doubtful, held[0].place) {
+			return nil, err
 		}
-		return nil, err
+		left := r.undoNew(ctx, t, held[0], made) | t.doubtful
+		if links || made == fop.TypeDir { // distribution can make these again without harm
+			return nil, err
+		}
+		return nil, t.afterUndo(ctx, err, left)
 	}
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
 	// copies of the earlier inode were good. So the blame is stored once more (rebalanced replica 3, seed 13006320).
@@ -342,9 +346,9 @@ func givesWay(old *fop.Iatt, mknod *fop.MknodReq) bool {
 
 // undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about
 // the name until they are healed. Example: two disks of three are full. The next program that makes the name would
-// get EEXIST from the third brick, or the name would lead to two inodes: EIO.
-func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) {
-	replicas.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
+// get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
+func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
+	return notRemoved(replicas.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
 		req := fop.Req{Caller: replicas.Internal, Session: h.lease.Session(i)}
 		if made == fop.TypeDir {
 			q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}
@@ -352,7 +356,17 @@ func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, ma
 		}
 		q := &fop.UnlinkReq{Req: req, Parent: h.dir, Name: h.names[0]}
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), q)
-	})
+	}))
+}
+
+// notRemoved returns the replicas that may still have a name which they were asked to remove.
+func notRemoved(answers replicas.Answers[*fop.RemoveReply]) (s set) {
+	for i, a := range answers.Each {
+		if a.Err != nil && !fop.IsGone(a.Err) {
+			s |= changelog.Of(i)
+		}
+	}
+	return s
 }
 
 // mayHaveName reports whether a replica in s has the name, or cannot say. A link that failed is not taken back then. It
@@ -371,13 +385,13 @@ func (r *replicate) mayHaveName(ctx context.Context, s set, p place) bool {
 
 // undoDoubtful takes a new file away from replicas that have failed, and may have made it before that. Else healing
 // could bring it back. And distribution could not lead its name to another subvolume, where there is room (rebalanced
-// replica 3, seed 75750). It must be a new file: nothing else has its GFID.
-func (r *replicate) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) {
-	replicas.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
+// replica 3, seed 75750). It must be a new file: nothing else has its GFID. left may still have it.
+func (r *replicate) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) (left set) {
+	return notRemoved(replicas.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{
 			Req: fop.Req{Caller: replicas.Internal, Session: h.lease.Session(i)}, Parent: h.dir, Name: h.names[0],
 			GFID: g})
-	})
+	}))
 }
 
 func (r *replicate) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {

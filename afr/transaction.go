@@ -347,17 +347,34 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 	if made == 0 {
 		return why
 	}
-	refused := t.targets &^ made
-	if !t.r.group.Quorum.Met(refused & t.good) {
+	if !t.blameMade(ctx, made) {
 		return &fop.HalfDone{Why: why}
+	}
+	return why
+}
+
+// blameMade has the replicas in made blamed for a change that the others lack. It reports whether a quorum of good
+// copies has stored that: then healing takes the change back.
+func (t *transaction) blameMade(ctx context.Context, made set) bool {
+	lacking := t.targets &^ made
+	if !t.r.group.Quorum.Met(lacking & t.good) {
+		return false
 	}
 	t.exclude(made)
 	for k, l := range t.leases {
-		stored, _ := t.r.leases.Blame(ctx, l, t.class, made, t.namesIn(k), refused)
-		refused &= stored
+		stored, _ := t.r.leases.Blame(ctx, l, t.class, made, t.namesIn(k), lacking)
+		lacking &= stored
 	}
-	if !t.r.group.Quorum.Met(refused & t.good) {
-		return &fop.HalfDone{Why: why}
+	return t.r.group.Quorum.Met(lacking & t.good)
+}
+
+// afterUndo returns the error of a new file that failed with why, and that the replicas in left may still have.
+//
+// After EREMCHG distribution makes the file on another subvolume. If healing kept it here, it would be there twice
+// (rebalanced replica 3, seed 1000013355). So the error is ENOTCONN, unless a quorum blames these replicas.
+func (t *transaction) afterUndo(ctx context.Context, why error, left set) error {
+	if left != 0 && fop.IsHalfDone(why) && !t.blameMade(context.WithoutCancel(ctx), left) {
+		return replicas.ErrDown
 	}
 	return why
 }

@@ -773,3 +773,41 @@ func TestTypeBesideOldBlame(t *testing.T) {
 		})
 	}
 }
+
+// Replica 1 makes a new file and is lost, replica 2 says that the name belongs elsewhere, and replica 0 is away. The
+// file may stay here. So distribution is not told to make it on another subvolume, too (rebalanced replica 3, seed
+// 1000013355).
+func TestNewFileLeftOnOneReplica(t *testing.T) {
+	for name, make := range map[string]func(c *client) error{
+		"create": func(c *client) error {
+			_, err := c.Create(ctx, &fop.CreateReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID()})
+			return err
+		},
+		"mkfifo": func(c *client) error {
+			_, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+				Type: fop.TypeFifo})
+			return err
+		},
+	} {
+		script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			c.links[0].hold()
+			c.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpUnlink {
+					a.Err = syscall.ENOTCONN
+				}
+				return a
+			})
+			c.links[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpCreate || op == fop.OpMknod {
+					a.Err = syscall.EREMCHG
+				}
+				return a
+			})
+			if err := make(c); !fop.IsDown(err) {
+				t.Errorf("%s: %v, want ENOTCONN", name, err)
+			}
+		})
+	}
+}
