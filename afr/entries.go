@@ -251,7 +251,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
-	for i := range before.left.Each {
+	for i := range before.holding.Each {
 		r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), changelog.Of(i), changelog.Of(i))
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
@@ -294,8 +294,8 @@ type earlier struct {
 	// Example: a brick has missed that a file migrated away, and the file comes back. Under its name the brick has the
 	// old file, which programs would read (rebalanced replica 3, seed 76137).
 	differing set
-	// left, of differing: the replicas that have the inode, where mknod makes it anew on most.
-	left set
+	// holding, of differing: the replicas that have the inode, where mknod makes it anew on most.
+	holding set
 	// linked: most replicas have the inode under another name, so that mknod only links it.
 	linked bool
 }
@@ -331,7 +331,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 	n := r.group.All().Len()
 	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n}
 	if mknod != nil {
-		e.left = e.differing & have
+		e.holding = e.differing & have
 	}
 	return e
 }
