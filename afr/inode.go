@@ -33,20 +33,10 @@ func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.G
 // change gets no lease, a read finds no good copy, and no brick gets to refuse them. Programs would get ENOTCONN, or
 // the error of one disk, for a file that is whole elsewhere (rebalanced replica 3, seeds 15865, 43634 and 46433).
 func (r *replicate) hasMoved(ctx context.Context, q *fop.Req, g fop.GFID) bool {
-	up := r.group.View().Up
-	if !r.group.Usable(up) {
+	if !r.group.Usable(r.group.View().Up) {
 		return false
 	}
-	var moved, gone set
-	for i, a := range replicas.AskFop(ctx, r.group, up, xlator.Xlator.Stat, func(int) *fop.StatReq {
-		return &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g}
-	}).Each {
-		if fop.IsMoved(a.Err) {
-			moved |= changelog.Of(i)
-		} else if fop.IsGone(a.Err) {
-			gone |= changelog.Of(i)
-		}
-	}
+	moved, gone := r.reader.AskMoved(ctx, q, g)
 	return moved != 0 && r.group.Quorum.Met(moved|gone)
 }
 

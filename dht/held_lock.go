@@ -34,6 +34,7 @@ func (d *distribute) beforeLock(sub int, caller *fop.Caller, g fop.GFID) heldLoc
 	return heldLock{d: d, sub: sub, caller: caller, gfid: g, downs: d.downs[sub].Load()}
 }
 
+// noteGrant notes over which connections the lock was granted. Without it no change could be bound to the lock.
 func (l *heldLock) noteGrant(r *fop.LockReply) { l.session, l.ticket = r.Session, r.Ticket }
 
 // checkHeld returns an error if the lock may have gone to another client. ENOTCONN: its subvolume was lost meanwhile.
@@ -56,13 +57,21 @@ func (l *heldLock) checkHeld(ctx context.Context) error {
 // heldLocks are the locks that a piece of work relies on.
 type heldLocks []*heldLock
 
-// check returns errLockLost if this client knows that one of them is lost. It sends no message: a loss that the client
-// has not heard of yet shows only when a bound request fails.
-func (ls heldLocks) check(ctx context.Context) error {
+// checkHeld is heldLock.checkHeld for all of them: the first error.
+func (ls heldLocks) checkHeld(ctx context.Context) error {
 	for _, l := range ls {
-		if l.checkHeld(ctx) != nil {
-			return errLockLost
+		if err := l.checkHeld(ctx); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// check is checkHeld for work that does not begin anew by itself: its error is errLockLost. It sends no message, so a
+// loss that this client has not heard of yet shows only when a bound request fails.
+func (ls heldLocks) check(ctx context.Context) error {
+	if ls.checkHeld(ctx) != nil {
+		return errLockLost
 	}
 	return nil
 }

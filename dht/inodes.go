@@ -22,6 +22,12 @@ func (d *distribute) where(ctx context.Context, q *fop.Req, g fop.GFID) (*knownI
 		d.inodes.set(g, c)
 		return c, nil
 	}
+	return d.learn(ctx, q, g)
+}
+
+// learn looks an inode up, and returns what is known of it then. Another fop may forget that at once, for example
+// since the file migrates. So it is looked up again (rebalanced replica 3, seed 1000009744).
+func (d *distribute) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*knownInode, error) {
 	for range settleTries {
 		if _, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g,
 			Want: lookupWant}); err != nil {
@@ -30,7 +36,6 @@ func (d *distribute) where(ctx context.Context, q *fop.Req, g fop.GFID) (*knownI
 		if c := d.inodes.get(g); c != nil {
 			return c, nil
 		}
-		// Another fop has just found out that it migrates, and forgotten where it is.
 	}
 	return nil, syscall.ENOTCONN
 }

@@ -362,19 +362,14 @@ func (d *distribute) layoutOf(ctx context.Context, q *fop.Req, dir fop.GFID) (la
 	if c := d.inodes.get(dir); c != nil && c.isDir() && !c.outdated && (c.ups == d.ups.Load() || c.layout.Whole()) {
 		return c.layout, nil
 	}
-	for range settleTries { // another operation may forget the directory right after the lookup
-		r, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir, Want: lookupWant})
-		if err != nil {
-			return nil, err
-		}
-		if !r.Iatt.IsDir() {
-			return nil, syscall.ENOTDIR
-		}
-		if c := d.inodes.get(dir); c != nil && c.isDir() {
-			return c.layout, nil
-		}
+	c, err := d.learn(ctx, q, dir)
+	if err != nil {
+		return nil, err
 	}
-	return nil, syscall.ENOTCONN
+	if !c.isDir() {
+		return nil, syscall.ENOTDIR
+	}
+	return c.layout, nil
 }
 
 // hashedOf returns a name's hashed subvolume. If the layout has a hole there that cannot be filled: ENOTCONN if a

@@ -129,7 +129,7 @@ func (c lostLock) write(t *testing.T, x xlator.Xlator, g fop.GFID, text string) 
 	r, err := x.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
 	if err == nil {
 		defer r.File.Close()
-		_, err = r.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte(text)})
+		err = write(r.File, 0, text)
 	}
 	if err != nil {
 		t.Errorf("writing: %v", err)

@@ -396,7 +396,7 @@ func (m *migration) finish(ctx context.Context) error {
 }
 
 // settle ends the migration of a file whose mover has died, or has lost its lock. The file is locked on the old
-// subvolume, where it still is.
+// subvolume, unless it is gone from there.
 func (m *migration) settle(ctx context.Context) error {
 	d := m.d
 	old, err := m.lookupDecided(ctx, m.from)

@@ -18,11 +18,14 @@ import (
 //  5. migrationDomain, on the old subvolume;
 //  6. arrivalDomain, on the new subvolume.
 //
+// Small files that migrate together need only 4 to 6 (migrate_small.go).
+//
 // A mover that has lost lock 5 may live on. Another client takes it for dead, and lets programs use the old file again.
 // If the mover then made the new inode the file, what these have written would be lost (rebalanced replica 3, seed
 // 1000000853). So these rules hold:
 //
-//   - Each change is bound to the locks on its subvolume (migration.on).
+//   - Each change of the old file or the new inode is bound to the locks on its subvolume (migration.on). Exception:
+//     requests that only make, redirect or drop linkto files, as lookups do, too (makeName).
 //   - A client that ends another's migration takes lock 6 before it looks at the new inode. So a decisive request
 //     that is on its way comes first, or is refused.
 //   - Between taking lock 6 and deciding, the mover changes the old file. That fails if lock 5 was lost before.
@@ -70,7 +73,8 @@ func (m *migration) lockMover(ctx context.Context) error {
 	return m.lockFile(ctx, m.from, moverDomain, cmd)
 }
 
-// lockArrival takes lock 6.
+// lockArrival takes lock 6. Without it a mover could make the new inode the file after another client has undone the
+// migration.
 func (m *migration) lockArrival(ctx context.Context) error {
 	return m.lockFile(ctx, m.to, arrivalDomain, fop.LockWait)
 }
@@ -100,7 +104,8 @@ func (m *migration) lockOutPrograms(ctx context.Context) error {
 	return m.lockFile(ctx, m.from, migrationDomain, fop.LockWait)
 }
 
-// lockNames locks the names on their hashed subvolumes, in the order of all who lock several.
+// lockNames locks the names on their hashed subvolumes, in the order in which renames lock theirs. In another order
+// a mover and a rename could wait for each other.
 func (m *migration) lockNames(ctx context.Context) error {
 	type place struct {
 		sub int

@@ -185,7 +185,7 @@ func canMigrateSmall(r *fop.LookupReply) bool {
 func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 	return m.lock(ctx, m.to, func(f *smallFileMigration) (any, fop.ReleaseItem) {
 		q := &fop.EntrylkReq{Req: unnoticed(), GFID: m.dir, Domain: entryDomain,
-			Owner: fop.LkOwner(m.d.owners.Add(1)), Cmd: fop.LockTry, Name: f.name}
+			Owner: m.d.newOwner(), Cmd: fop.LockTry, Name: f.name}
 		q.Hash = m.d.hashOf(f.name)
 		return q, fop.ReleaseItem{GFID: m.dir, Domain: q.Domain, Owner: q.Owner, Entry: true, Name: q.Name}
 	})
@@ -194,7 +194,7 @@ func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 // lockFiles locks the files on subvolume i against clients that want to end their migration.
 func (m *smallMigration) lockFiles(ctx context.Context, i int, domain string) (unlock func()) {
 	return m.lock(ctx, i, func(f *smallFileMigration) (any, fop.ReleaseItem) {
-		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: fop.LkOwner(m.d.owners.Add(1)),
+		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: m.d.newOwner(),
 			Cmd: fop.LockTry, Type: fop.LkWrite}
 		return q, fop.ReleaseItem{GFID: f.gfid, Domain: q.Domain, Owner: q.Owner}
 	})

@@ -119,16 +119,12 @@ func (l *nameLock) unlock(ctx context.Context) {
 	}
 }
 
-// checkHeld is heldLock.checkHeld for several locks, as fop.Req.Still wants it.
-func checkHeld(locks []*nameLock) func(context.Context) error {
-	return func(ctx context.Context) error {
-		for _, l := range locks {
-			if err := l.checkHeld(ctx); err != nil {
-				return err
-			}
-		}
-		return nil
+// heldOf returns the locks of several names, to be checked together.
+func heldOf(locks []*nameLock) (held heldLocks) {
+	for _, l := range locks {
+		held = append(held, &l.heldLock)
 	}
+	return held
 }
 
 // An operation is what looks a name up. A lookup may heal, and then must neither wait for the operation's own locks nor

@@ -151,7 +151,6 @@ func (d *distribute) Arrange(ctx context.Context, dir fop.GFID) error {
 func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	ctx = context.WithoutCancel(ctx)
 	var locks []*nameLock
-	var held heldLocks
 	defer func() {
 		for _, l := range locks {
 			l.unlock(ctx)
@@ -162,14 +161,14 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 		if err != nil {
 			return err
 		}
-		locks, held = append(locks, l), append(held, &l.heldLock)
+		locks = append(locks, l)
 	}
 	lock, err := d.lockLayout(ctx, &own, dir)
 	if err != nil {
 		return err
 	}
 	defer lock.unlock(ctx)
-	held = append(held, &lock.heldLock)
+	held := append(heldOf(locks), &lock.heldLock)
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
 	if err != nil {
 		return err

@@ -271,7 +271,7 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	qq := *q
 	qq.Flags = 0
 	first := qq
-	first.Hash, first.Still = d.hashOf(q.NewName), checkHeld(locks)
+	first.Hash, first.Still = d.hashOf(q.NewName), heldOf(locks).checkHeld
 	r, err := d.subs[newHashed].Rename(ctx, &first)
 	if fop.Errno(err) == syscall.ENOENT { // it lacks the copy, and the lookup has not been able to make it
 		if c := d.inodes.get(src.Iatt.GFID); c != nil && fop.IsDown(c.why) {

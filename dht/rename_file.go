@@ -32,7 +32,7 @@ type move struct {
 
 func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	locked := *m.q
-	locked.Still = checkHeld(m.locks)
+	locked.Still = heldOf(m.locks).checkHeld
 	m.q = &locked
 	d, q, src, dst := m.d, m.q, m.src, m.dst
 	var err error
@@ -133,7 +133,7 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 }
 
 // checkLocked returns an error if another client may have one of the names: then no further request may be sent.
-func (m *move) checkLocked(ctx context.Context) error { return checkHeld(m.locks)(ctx) }
+func (m *move) checkLocked(ctx context.Context) error { return heldOf(m.locks).checkHeld(ctx) }
 
 // setAside renames the replaced file's data to a hidden name. Until the decisive request the new name is still that
 // file: its linkto file is marked first, so that a lookup finds the data by its GFID.

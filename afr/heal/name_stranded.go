@@ -76,7 +76,8 @@ type dirtyLink struct {
 	child int
 }
 
-// dirtyLinks returns such names of an inode. It returns none if a child has lost the inode, or only one has it.
+// dirtyLinks returns the names that an inode has in dirty copies of directories: a cut rename may have left these. It
+// returns none if a child has lost the inode, or only one has it.
 func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []dirtyLink) {
 	c := n.copiesOf(ctx, g)
 	if !n.isLostNowhere(c) {

@@ -9,7 +9,6 @@ package read
 
 import (
 	"context"
-	"slices"
 	"syscall"
 	"time"
 
@@ -149,7 +148,11 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 	meta, err := r.GoodCopies(ctx, g, changelog.Metadata)
 	switch {
 	case err != nil || meta == 0:
-		return data, r.anySaysMoved(ctx, q, g)
+		// The copy with good data may be the one that lacks the marks (rebalanced replica 3, seed 1000004059).
+		if moved, _ := r.AskMoved(ctx, q, g); moved != 0 {
+			return 0, syscall.EREMCHG
+		}
+		return data, nil
 	case meta&data != 0:
 		return meta & data, nil
 	}
@@ -159,17 +162,19 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 	return data, err
 }
 
-// anySaysMoved returns EREMCHG if a replica says that g has moved. It is for a file of which no copy is known to have
-// good attributes. The copy with good data may then be the one that lacks the marks (rebalanced replica 3, seed
-// 1000004059).
-func (r *Reader) anySaysMoved(ctx context.Context, q *fop.Req, g fop.GFID) error {
-	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.StatReply, error) {
+// AskMoved asks all live replicas about g, for the caller of q. One copy may have missed that the file has migrated,
+// and its answer alone would not tell. moved are those that say so, gone those that lack the inode.
+func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, gone set) {
+	for i, a := range replicas.Ask(r.group.View().Up, func(i int) (*fop.StatReply, error) {
 		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
-	})
-	if slices.ContainsFunc(answers.Errs(), fop.IsMoved) {
-		return syscall.EREMCHG
+	}).Each {
+		if fop.IsMoved(a.Err) {
+			moved |= changelog.Of(i)
+		} else if fop.IsGone(a.Err) {
+			gone |= changelog.Of(i)
+		}
 	}
-	return nil
+	return moved, gone
 }
 
 // Stat is a lookup by GFID, unless one good copy is known.
