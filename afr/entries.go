@@ -31,6 +31,21 @@ type heldPlace struct {
 
 // hold takes part in the leases on the places. The result is in the order of the places; letGo must follow.
 func (r *replicate) hold(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
+	held, err := r.holdHealed(ctx, q, places)
+	if err != nil || xlator.IsAnswered(ctx) { // the healer would wait for a change that was answered early
+		return held, err
+	}
+	dispute := r.findDispute(ctx, held)
+	if dispute == nil {
+		return held, nil
+	}
+	r.letGo(held)
+	r.reader.Healed(ctx, dispute, 0) // if that fails, the change may still succeed: a rename over the name, for one
+	return r.holdHealed(ctx, q, places)
+}
+
+// holdHealed is holdOnce, after healing where too few copies are good.
+func (r *replicate) holdHealed(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
 	for tries := 0; ; tries++ {
 		held, err := r.holdOnce(ctx, q, places)
 		if err == nil || !r.reader.Healed(ctx, err, tries) {
@@ -39,8 +54,8 @@ func (r *replicate) hold(ctx context.Context, q *fop.Req, places ...place) ([]he
 	}
 }
 
-// holdOnce is hold with the copies as they are. Leases are taken in the order of GFIDs, so that two clients never
-// wait for each other.
+// holdOnce takes the leases with the copies as they are. They are taken in the order of GFIDs, so that two clients
+// never wait for each other.
 func (r *replicate) holdOnce(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
 	held := make([]heldPlace, len(places))
 	order := make([]*heldPlace, len(places))

@@ -102,6 +102,9 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	dir := q.GFID
 	if dir.IsZero() {
 		found, err := r.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.Parent, Name: q.Name})
+		if fop.IsUndecided(err) { // after ENOENT, healing could bring the directory back
+			return nil, &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: err}
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -136,32 +139,41 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 // the names, and their blame of others, would be lost with them.
 func (r *replicate) staleCopies(h heldPlace) set { return r.group.All() &^ r.goodCopies(h) }
 
-// checkEmpty looks into a directory that is about to go, if a copy of it is stale. That copy may be empty only
-// because it missed what others have, and would let the directory go.
+// checkEmpty looks into the good copies of a directory that is about to go, if a copy of it is stale. That copy may be
+// empty only because it missed what others have, and would let the directory go. Unhealed: the good copies disagree,
+// and the empty ones are no quorum.
 func (r *replicate) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) error {
 	good := r.goodCopies(h)
 	if good == r.group.All() {
 		return nil
 	}
-	err := error(replicas.ErrDown)
-	for i := range good.Each {
-		var d *xlator.OpendirReply
-		if d, err = r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller},
-			GFID: h.dir}); err != nil {
-			continue
+	answers := replicas.Ask(good, func(i int) (bool, error) { return r.isEmpty(ctx, q, i, h.dir) })
+	var empty set
+	for i, a := range answers.Each {
+		if a.Err == nil && a.Reply {
+			empty |= changelog.Of(i)
 		}
-		var l *fop.ReaddirpReply
-		l, err = d.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: fop.Req{Caller: q.Caller}, Size: 1})
-		d.Dir.Close()
-		switch {
-		case err != nil:
-			continue
-		case len(l.Entries) > 0:
-			return syscall.ENOTEMPTY
-		}
+	}
+	switch {
+	case answers.OK() == 0:
+		return answers.Worst()
+	case empty == 0:
+		return syscall.ENOTEMPTY
+	case empty == answers.OK() || r.group.Quorum.Met(empty):
 		return nil
 	}
-	return err
+	return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}
+}
+
+// isEmpty reports whether child i's copy of a directory has no names.
+func (r *replicate) isEmpty(ctx context.Context, q *fop.Req, i int, dir fop.GFID) (bool, error) {
+	d, err := r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: dir})
+	if err != nil {
+		return false, err
+	}
+	defer d.Dir.Close()
+	l, err := d.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: fop.Req{Caller: q.Caller}, Size: 1})
+	return err == nil && len(l.Entries) == 0, err
 }
 
 // An unlinkTarget is the inode that loses a name.

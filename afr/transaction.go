@@ -202,7 +202,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 		t.members = t.good
 	}
 	if err := g.Enough(t.good, connected); err != nil {
-		return t.refused(err, connected)
+		return t.refused(err)
 	}
 	for _, p := range t.more {
 		t.leases[0].Changed(fop.Span{Off: p.Off, End: p.Off + int64(len(p.Data))})
@@ -234,15 +234,18 @@ func (t *transaction) prepare(ctx context.Context) error {
 }
 
 // refused returns the error of a change for which too few copies are good. err is what it would be if that cannot be
-// mended, connected are the replicas that could take part.
+// mended.
 //
-// A rename needs copies that are right about two directories. Example: of two bricks each has missed a name in one of
-// them. Either is enough for one directory, and none for both. So one of them is healed first.
-func (t *transaction) refused(err error, connected set) error {
+// A rename or an rmdir needs copies that are right about two directories. Example: of two bricks each has missed a name
+// in one of them. Either is enough for one directory, and none for both. So one of them is healed first. That holds for
+// a replica that an earlier change has taken out of the lease, too.
+func (t *transaction) refused(err error) error {
 	g := t.r.group
+	v := g.View()
+	live := v.Up &^ t.excluded
 	for _, l := range t.leases {
-		good := l.Good(t.class) & connected
-		if t.removesNames && g.Usable(connected) && good != 0 && good != connected {
+		good := l.Good(t.class) & l.Members(v) & live
+		if t.removesNames && g.Usable(live) && good != 0 && good != live {
 			return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: replicas.ErrDown}
 		}
 		if err == syscall.EIO && good == 0 {

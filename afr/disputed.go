@@ -1,0 +1,48 @@
+package afr
+
+import (
+	"context"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A change that was cut short leaves good copies that disagree about a name. The next change of that name succeeds on
+// some of them only. With three good copies, two make a quorum all the same. With two, the program would get ENOTCONN,
+// although enough bricks are up. So the healer decides such a name first.
+
+// findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names, and each of
+// them is needed for a quorum. Else it returns nil.
+func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
+	for _, h := range held {
+		if !h.lease.Undecided(changelog.Entry) || r.hasSpare(r.goodCopies(h)) {
+			continue
+		}
+		for _, name := range h.names {
+			if r.isDisputed(ctx, h, name) {
+				return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}
+			}
+		}
+	}
+	return nil
+}
+
+// hasSpare reports whether the replicas in s are a quorum without any one of them.
+func (r *replicate) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
+
+// isDisputed reports whether a name leads to different inodes on good copies, or to none on some.
+func (r *replicate) isDisputed(ctx context.Context, h heldPlace, name string) bool {
+	seen := map[fop.GFID]bool{}
+	for _, a := range replicas.Ask(r.goodCopies(h), func(i int) (*fop.LookupReply, error) {
+		return r.group.Children[i].Lookup(ctx,
+			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: h.dir, Name: name})
+	}).Each {
+		if a.Err == nil {
+			seen[a.Reply.Iatt.GFID] = true
+		} else if fop.IsGone(a.Err) {
+			seen[fop.GFID{}] = true
+		}
+	}
+	return len(seen) > 1
+}

@@ -1,0 +1,97 @@
+package afr
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// missName makes a name in dir that one brick misses, and removes it again. That brick is blamed from then on.
+func missName(t *testing.T, c *client, brick int, dir fop.GFID) {
+	t.Helper()
+	c.links[brick].SetDown(true)
+	createIn(t, c, dir, "missed")
+	if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: "missed"}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(3 * time.Second) // the leases end
+	c.links[brick].SetDown(false)
+}
+
+// Each brick is up. One is stale in the root, and another one in a directory there. The first rmdir leaves the client
+// with a lease on the root in which the first of these takes no part any more.
+func TestRmdirWithTwoStaleReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBricks(t, 3).client(t, 1, nil)
+		defer c.Close()
+		for brick, name := range []string{"a", "b"} {
+			missName(t, c, brick, mkdir(t, c, name))
+		}
+		for _, name := range []string{"a", "b"} {
+			if _, err := c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil {
+				t.Errorf("rmdir %s: %v", name, err)
+			}
+		}
+	})
+}
+
+// Each brick is up, and brick 2 is stale in a directory. A client died when its mkdir had come to one of the other two.
+// The next client is told what healing decides about the name, and not that bricks are away.
+func TestChangeOfDisputedName(t *testing.T) {
+	changes := map[string]func(c *client, dir fop.GFID) error{
+		"mkdir": func(c *client, dir fop.GFID) error {
+			_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: dir, Name: "x", GFID: fop.NewGFID(), Mode: 0o755})
+			return err
+		},
+		"rmdir": func(c *client, dir fop.GFID) error {
+			_, err := c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: dir, Name: "x"})
+			return err
+		},
+		"rmdir of the directory": func(c *client, _ fop.GFID) error {
+			_, err := c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"})
+			return err
+		},
+	}
+	for what, change := range changes {
+		for reached := range 2 {
+			synctest.Test(t, func(t *testing.T) {
+				bs := newBricks(t, 3)
+				c := bs.client(t, 1, nil)
+				defer c.Close()
+				dir := mkdir(t, c, "d")
+				missName(t, c, 2, dir)
+				bs.cutMkdir(t, reached, dir, "x")
+				if err := change(c, dir); fop.IsDown(err) {
+					t.Errorf("%s, after mkdir came to brick %d: %v", what, reached, err)
+				}
+				if a, b := bs.has(0, dir, "x"), bs.has(1, dir, "x"); a != b {
+					t.Errorf("%s, after mkdir came to brick %d: good copies have the name: %v, %v", what, reached, a, b)
+				}
+			})
+		}
+	}
+}
+
+// cutMkdir leaves what a client leaves that dies when its mkdir has come to one brick.
+func (bs bricks) cutMkdir(t *testing.T, reached int, dir fop.GFID, name string) {
+	t.Helper()
+	_, err := bs[reached].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Mode: 0o755})
+	for _, b := range bs {
+		_, marked := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dir, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}})
+		err = errors.Join(err, marked)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (bs bricks) has(i int, dir fop.GFID, name string) bool {
+	_, err := bs[i].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+	return fop.Errno(err) != syscall.ENOENT && fop.Errno(err) != syscall.ESTALE
+}
