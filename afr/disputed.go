@@ -9,14 +9,16 @@ import (
 )
 
 // A change that was cut short leaves good copies that disagree about a name. The next change of that name succeeds on
-// some of them only. With three good copies, two make a quorum all the same. With two, the program would get ENOTCONN,
-// although enough bricks are up. So the healer decides such a name first.
+// some of them only. With two good copies the program would get ENOTCONN, although enough bricks are up. With three,
+// it may be told that the name exists, and a listing of the third copy would lack it. So the healer decides first.
 
-// findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names, and each of
-// them is needed for a quorum. Else it returns nil.
+// findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names, else nil.
+//
+// Exception: in a directory that several clients share, their dirty marks look like those of a change that was cut
+// short. Asking before each change would slow them all. There it is done only if each good copy is needed.
 func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
 	for _, h := range held {
-		if !h.lease.Undecided(changelog.Entry) || r.hasSpare(r.goodCopies(h)) {
+		if !h.lease.Undecided(changelog.Entry) || h.lease.OnSingleNames() && r.hasSpare(r.goodCopies(h)) {
 			continue
 		}
 		for _, name := range h.names {

@@ -65,7 +65,8 @@ func TestChangeOfDisputedName(t *testing.T) {
 				defer c.Close()
 				dir := mkdir(t, c, "d")
 				missName(t, c, 2, dir)
-				bs.cutMkdir(t, reached, dir, "x")
+				bs.cutMkdir(t, &fop.MkdirReq{Req: req(), Parent: dir, Name: "x", GFID: fop.NewGFID(), Mode: 0o755},
+					reached)
 				if err := change(c, dir); fop.IsDown(err) {
 					t.Errorf("%s, after mkdir came to brick %d: %v", what, reached, err)
 				}
@@ -77,12 +78,31 @@ func TestChangeOfDisputedName(t *testing.T) {
 	}
 }
 
-// cutMkdir leaves what a client leaves that dies when its mkdir has come to one brick.
-func (bs bricks) cutMkdir(t *testing.T, reached int, dir fop.GFID, name string) {
+// A mount's process died when its mkdir had come to two bricks of three. The next process sends it again, and takes
+// EEXIST for success. From then on each copy lists the name.
+func TestNameMadeAgainIsOnAllCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		q := &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "x", GFID: fop.NewGFID(), Mode: 0o755}
+		bs.cutMkdir(t, q, 1, 2)
+		if _, err := c.Mkdir(ctx, q); fop.Errno(err) != syscall.EEXIST || !bs.has(0, fop.RootGFID, "x") {
+			t.Errorf("mkdir: %v, want EEXIST; brick 0 has the name: %v", err, bs.has(0, fop.RootGFID, "x"))
+		}
+	})
+}
+
+// cutMkdir leaves what a client leaves that dies when its mkdir has come to some bricks.
+func (bs bricks) cutMkdir(t *testing.T, q *fop.MkdirReq, reached ...int) {
 	t.Helper()
-	_, err := bs[reached].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Mode: 0o755})
+	var err error
+	for _, i := range reached {
+		_, made := bs[i].Mkdir(ctx, q)
+		err = errors.Join(err, made)
+	}
 	for _, b := range bs {
-		_, marked := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dir, Op: fop.XattropAdd32,
+		_, marked := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: q.Parent, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}})
 		err = errors.Join(err, marked)
 	}

@@ -87,6 +87,9 @@ type Lease struct {
 // GFID is the inode that the lease is on.
 func (l *Lease) GFID() fop.GFID { return l.in.gfid }
 
+// OnSingleNames reports whether the lease is from LockNames: other clients may change other names of the directory.
+func (l *Lease) OnSingleNames() bool { return l.names != nil }
+
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
 
