@@ -1,6 +1,7 @@
 package afr
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -91,9 +92,10 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	case t.r.group.Quorum.Met(answers.OK() | deferred.First()):
 		answers = answers.And(send(ctx, deferred|stale, header))
 		errs = answers.Errs()
-	case deferred != 0: // they keep what they have; the quorum lacks them because of the others' error
+	case deferred != 0: // they keep what they have
+		why := whyNotAsked(errs)
 		for i := range deferred.Each {
-			errs[i] = answers.Worst()
+			errs[i] = why
 		}
 	default: // the good copies refused, or failed: a stale one is not asked
 		t.targets &^= stale
@@ -128,6 +130,14 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		r.ForgetAttrs()
 	}
 	return reply, nil
+}
+
+// whyNotAsked returns the error that stands for deferred replicas which did not get the fop, from the others' errors.
+// They have the name, and would make a majority for ENOENT with one replica that lacks it. So any other error comes
+// first (rebalanced replica 3, seed 3584).
+func whyNotAsked(errs []error) error {
+	return cmp.Or[error](replicas.Worst(slices.DeleteFunc(slices.Clone(errs), fop.IsGone)), replicas.Worst(errs),
+		replicas.ErrDown)
 }
 
 // outvoted returns the replicas on which mknod gave the name to another inode than on most of the n. A brick that has

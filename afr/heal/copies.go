@@ -81,15 +81,25 @@ func (c *copies) waits() bool {
 	return true
 }
 
-// isNameless reports whether the inode has no name any more, and is there only since a program has it open. Bricks that
-// lack it cannot get it.
-func (c *copies) isNameless() bool {
+// nameless returns the copies that have no name any more, and are there only since a program has them open.
+func (c *copies) nameless() (s set) {
 	for i := range c.m.Replied.Each {
-		if a := &c.iatt[i]; a.Type == fop.TypeDir || a.Nlink > 0 {
-			return false
+		if a := &c.iatt[i]; a.Type != fop.TypeDir && a.Nlink == 0 {
+			s |= changelog.Of(i)
 		}
 	}
-	return c.m.Replied != 0
+	return s
+}
+
+// isNameless reports whether all copies are nameless. Bricks that lack the inode cannot get it.
+func (c *copies) isNameless() bool { return c.m.Replied != 0 && c.nameless() == c.m.Replied }
+
+// needsNameless reports whether a child is away, and the others are a quorum only with a copy that has lost its name.
+// That copy goes when it is closed, and its marks with it. Then a healed copy and the one that was away would blame
+// each other, and no third would decide (rebalanced replica 3, seed 14441). So healing waits.
+func (h *Healer) needsNameless(c *copies) bool {
+	named := c.m.Replied &^ c.nameless()
+	return h.unheard(c) != 0 && named != 0 && !h.Quorum.Met(named) && h.Quorum.Met(c.m.Replied)
 }
 
 // blamesAny reports whether some copy blames a child in s.

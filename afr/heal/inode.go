@@ -125,6 +125,9 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		return false, nil
 	case c.waits() && c.isNameless():
 		return false, nil
+	case h.needsNameless(c):
+		j.out.note(Partly, "a copy has lost its name, and another one is away")
+		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():
 		h.markParents(ctx, j.gfid, c, c.missing)
 		j.out.note(Partly, "it has to be made on other bricks first")

@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// An unlink has come to brick 2 only, which keeps the file while it is open. Brick 0 is stale, and brick 1 away. If
+// these two were healed, and brick 2 lost its copy, the others would blame each other (rebalanced replica 3, seed
+// 14441).
+func TestNamelessCopyIsNoWitness(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(5 * time.Second) // the leases end
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		open, err := s.bricks[2].Open(ctx, &fop.OpenReq{Req: own, GFID: g})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.outdate(g, 0)
+		s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{{
+			Name: changelog.DirtyKey, Value: changelog.One(changelog.Data).Bytes()}}})
+		if _, err := s.bricks[2].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		s.clinks[1].hold()
+		s.confirmer.Inode(ctx, g)
+		open.File.Close()
+		s.clinks[1].release()
+		time.Sleep(5 * time.Second)
+		s.healAll()
+		if text, err := s.read(c, g); text != "text" {
+			t.Errorf("the file has %q, %v", text, err)
+		}
+	})
+}
+
+// Brick 0 has missed the end of a migration, and refuses programs. Brick 1 has lost the name in an unlink that was cut
+// short. Brick 2 has the only good attributes, and is asked last. The next unlink does not say that the name is gone
+// (rebalanced replica 3, seed 3584).
+func TestUnlinkBesideMarkedReplica(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		c.links[0].hold()
+		s.create(c, "other", "") // the set is not clean from now on
+		c.links[0].release()
+		time.Sleep(5 * time.Second) // the leases end
+		if _, err := s.confirmer.Inode(ctx, fop.RootGFID); err != nil {
+			t.Fatal(err)
+		}
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		_, marked := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
+			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}})
+		s.blameFor(g, 2, 0, changelog.Metadata)
+		s.blameFor(g, 2, 1, changelog.Metadata)
+		_, removed := s.bricks[1].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
+		if marked != nil || removed != nil {
+			t.Fatal(marked, removed)
+		}
+		_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g})
+		if fop.Errno(err) != syscall.EREMCHG { // distribution clears the marks then
+			t.Errorf("unlink: %v, want EREMCHG", err)
+		}
+	})
+}
