@@ -1,11 +1,15 @@
 package dht
 
 import (
+	"errors"
 	"fmt"
+	"math"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -82,6 +86,75 @@ func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
 			Type: fop.TypeFifo})
 		if fop.Errno(err) != syscall.EEXIST {
 			t.Errorf("making it again: %v, want EEXIST", err)
+		}
+	})
+}
+
+// A rename finds its new name nowhere, and makes it. The file migrates away, and the first layout is back. The client
+// does not make the name a second time (rebalanced replica 3, seed 4719).
+func TestAbsenceEndsWithRename(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		d := newMortal(t, subs, 1, math.MaxInt).distribute
+		dir := dirs(t, d, fop.RootGFID, "dir")
+		drain := func(name string) *distribute {
+			mover := drainer(t, subs, name)
+			if err := mover.FixLayout(ctx, dir); err != nil {
+				t.Fatal(err)
+			}
+			return mover
+		}
+		end, err := drain("v-dht-client-1").BeginMoves(ctx, dir) // or the client would arrange the directory
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.outdate(dir)
+		make1(t, d, dir, "old", fop.NewGFID(), false)
+		_, renamed := d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: "old", NewParent: dir,
+			NewName: "f"})
+		end()
+		moved, _, err := drain("v-dht-client-0").Migrate(ctx, dir, "f")
+		_, dropped := subs[0].Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: dir, Name: "f", OnlyLinkto: true})
+		if err := errors.Join(renamed, err, dropped); err != nil || !moved {
+			t.Fatalf("the file has moved: %v, %v", moved, err)
+		}
+		drain("v-dht-client-1")
+		_, err = d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(),
+			Type: fop.TypeFifo})
+		if fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("making it again: %v, want EEXIST", err)
+		}
+	})
+}
+
+// While an rmdir is under way, the directory gets another layout and a file. The copy that was removed in vain does not
+// come back with its old range, which would hide the file (rebalanced replica 3, seed 6833).
+func TestRmdirInVainAfterNewLayout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		d := newMortal(t, subs, 1, math.MaxInt)
+		name := nameOn(d.distribute, fop.RootGFID, 0, "dir") // that copy goes last
+		dir := dirs(t, d.distribute, fop.RootGFID, name)
+		file := nameOn(d.distribute, dir, 1, "f")
+		var once sync.Once
+		d.links[1].SetRule(func(op fop.Fop, _ any) faults.Action {
+			if op == fop.OpRmdir {
+				once.Do(func() {
+					mover := drainer(t, subs, "v-dht-client-1")
+					if err := mover.FixLayout(ctx, dir); err != nil {
+						t.Error(err)
+					}
+					make1(t, mover, dir, file, fop.NewGFID(), false)
+				})
+			}
+			return faults.Action{}
+		})
+		_, err := d.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: name})
+		if fop.Errno(err) != syscall.ENOTEMPTY {
+			t.Fatalf("rmdir: %v, want ENOTEMPTY", err)
+		}
+		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: file}); err != nil {
+			t.Errorf("the file: %v", err)
 		}
 	})
 }

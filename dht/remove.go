@@ -224,7 +224,7 @@ func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, parent fop.GF
 	subs []int) {
 	own := ownRequest(q)
 	own.Caller.UID, own.Caller.GID = a.UID, a.GID
-	lay, _ := d.layoutOf(ctx, q, a.GFID)
+	lay := d.layoutBeforeRemoval(ctx, q, a.GFID)
 	for i, r := range xlator.EachOf(len(d.subs), slices.Values(subs), func(i int) (*fop.EntryReply, error) {
 		mk := &fop.MkdirReq{Req: own, Parent: parent, Name: name, GFID: a.GFID, Mode: a.Mode}
 		if i < len(lay) {
@@ -243,6 +243,22 @@ func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, parent fop.GF
 				"op_errno", fop.Errno(r.Err))
 		}
 	}
+}
+
+// layoutBeforeRemoval returns the layout that a directory had when some of its copies were removed; nil: it is not
+// known, and a lookup fills the holes. An old range would overlap a newer one, and hide that one's files. So the known
+// layout counts only if the copies that are left agree with it (rebalanced replica 3, seed 6833).
+func (d *distribute) layoutBeforeRemoval(ctx context.Context, q *fop.Req, dir fop.GFID) layout.Layout {
+	known, _ := d.layoutOf(ctx, q, dir)
+	got := d.lookupOn(ctx, &fop.LookupReq{Req: ownRequest(q), GFID: dir, Want: lookupWant})
+	now := d.merge(got, -1).layout
+	for i := range known {
+		if got[i].Err == nil && now[i] != known[i] {
+			d.outdate(dir)
+			return nil
+		}
+	}
+	return known
 }
 
 // A leftover is an entry on a subvolume that an interrupted change has left, and that is not there for programs.

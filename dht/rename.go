@@ -32,7 +32,8 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	if hidden(q.OldName) || hidden(q.NewName) || q.NewName == missingNames {
 		return nil, syscall.EPERM
 	}
-	d.absent.forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
+	// The rename's own lookup may note the absence, too (rebalanced replica 3, seed 4719).
+	defer d.absent.forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
 	var before earlierTry
 	for try := range renameTries {
 		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.OldParent, q.NewParent}, func(try int) (
