@@ -215,13 +215,18 @@ func (d *distribute) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Get
 
 // State answers questions about inodes. Those about a brick are for its own clients.
 func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskEarly {
+	switch q.Ask {
+	case fop.AskEarly:
 		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
+	case fop.AskLinks:
+		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
+	case fop.TellDecideNames:
+		if err := d.decideNames(ctx, &q.Req, q.GFID); err != nil {
+			return nil, err
+		}
+		return &fop.StateReply{}, nil
 	}
-	if q.Ask != fop.AskLinks {
-		return nil, syscall.EOPNOTSUPP
-	}
-	return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
+	return nil, syscall.EOPNOTSUPP
 }
 
 func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {

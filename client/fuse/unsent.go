@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -285,6 +286,11 @@ func (b *Bridge) send(c *unsentChange, data []byte, damaged bool) error {
 		return err
 	case unsentRename:
 		from, to, _ := strings.Cut(string(data), "/")
+		// Most replicas may have made the rename, and the lookup say so. A listing of another one would show the old
+		// name until it is healed. If that is not possible now, the lookup decides.
+		for _, dir := range slices.Compact([]fop.GFID{c.Parent, c.NewParent}) {
+			b.top.State(background, &fop.StateReq{Req: q, GFID: dir, Ask: fop.TellDecideNames})
+		}
 		l, err := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: from})
 		if err != nil || l.Iatt.GFID != c.GFID {
 			return err // it was renamed before

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // The next process finds what the last one did not bring to the bricks, in its order, however often the ring was
@@ -136,5 +138,30 @@ func TestUnsentRenameCutShort(t *testing.T) {
 	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
 	if err != nil || r.Iatt.Nlink != 1 {
 		t.Errorf("the new name is not the only one: %+v, %v", r, err)
+	}
+}
+
+// decisions notes the directories whose names are to be decided.
+type decisions struct {
+	xlator.Xlator
+	dirs []fop.GFID
+}
+
+func (d *decisions) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.TellDecideNames {
+		d.dirs = append(d.dirs, q.GFID)
+	}
+	return d.Xlator.State(ctx, q)
+}
+
+// A rename that looks done may have come to most replicas only. They are asked to agree on both directories.
+func TestUnsentRenameIsDecided(t *testing.T) {
+	s := newSite(t)
+	file, top := s.file(s.z, "new"), &decisions{Xlator: s.b.top}
+	s.b.top = top
+	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
+	s.b.send(c, []byte("old/new"), false)
+	if want := []fop.GFID{s.a.gfid, s.z.gfid}; !slices.Equal(top.dirs, want) {
+		t.Errorf("names were decided in %v, want %v", top.dirs, want)
 	}
 }
