@@ -32,8 +32,8 @@ func TestMoverLosesItsLocks(t *testing.T) {
 			c := lostLock{how: how, lost: k % 2, inFlight: k/2 == 1}
 			t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 				for at, came := 0, true; came && !t.Failed(); at++ {
-					for _, movesToo := range []bool{false, true} {
-						synctest.Test(t, func(t *testing.T) { came = c.run(t, at, movesToo) })
+					for _, second := range []string{"", "large", "small"} {
+						synctest.Test(t, func(t *testing.T) { came = c.run(t, at, second) })
 					}
 				}
 			})
@@ -41,9 +41,9 @@ func TestMoverLosesItsLocks(t *testing.T) {
 	}
 }
 
-// run has the connection lost at the mover's request number at. It reports whether the mover sends so many. movesToo:
-// there is a second mover.
-func (c lostLock) run(t *testing.T, at int, movesToo bool) (came bool) {
+// run has the connection lost at the mover's request number at. It reports whether the mover sends so many. second is
+// how a second mover moves the file; empty: there is none.
+func (c lostLock) run(t *testing.T, at int, second string) (came bool) {
 	subs := newSubs(t, 2)
 	user, mover := newMortal(t, subs, 1, math.MaxInt), newMortal(t, subs, 2, math.MaxInt)
 	mover.copiedAhead = 0
@@ -56,8 +56,8 @@ func (c lostLock) run(t *testing.T, at int, movesToo bool) (came bool) {
 		mover.links[c.lost].SetDown(false)
 		others.Go(func() {
 			c.change(t, user, g)
-			if movesToo {
-				user.Migrate(ctx, dir, name) // it may be refused, while the first mover has a lock left
+			if second != "" {
+				migrateAs(second, user.distribute, dir, name) // it may be refused: the first mover has a lock left
 				c.change(t, user, g)
 			}
 		})
@@ -82,19 +82,24 @@ func (c lostLock) run(t *testing.T, at int, movesToo bool) (came bool) {
 			return a
 		})
 	}
-	if c.how == "small" {
-		mover.MigrateSmall(ctx, dir, Group{From: 0, To: 1, Names: []string{name}})
-	} else {
-		mover.Migrate(ctx, dir, name)
-	}
+	migrateAs(c.how, mover.distribute, dir, name)
 	others.Wait()
 	if came = sent.Load() > int64(at); came {
 		c.check(t, subs, dir, name, g)
 	}
 	if t.Failed() {
-		t.Logf("at request %d, with a second mover: %v", at, movesToo)
+		t.Logf("at request %d, with a second mover: %q", at, second)
 	}
 	return came
+}
+
+// migrateAs moves a file from subvolume 0 to 1: together with others if how is "small", else alone.
+func migrateAs(how string, d *distribute, dir fop.GFID, name string) {
+	if how == "small" {
+		d.MigrateSmall(ctx, dir, Group{From: 0, To: 1, Names: []string{name}})
+	} else {
+		d.Migrate(ctx, dir, name)
+	}
 }
 
 // misplace makes a file on subvolume 0, whose name belongs on subvolume 1.

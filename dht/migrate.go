@@ -131,6 +131,11 @@ func (m *migration) run(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
+	// If lock 1 was lost before lock 3 was taken, the new subvolume may have the file by now, which the copy would
+	// overwrite. Opening the old file has told of such a loss.
+	if err := m.held.check(ctx); err != nil {
+		return err
+	}
 	if m.file.Size >= m.d.copiedAhead {
 		if err := c.copyAhead(ctx); err != nil {
 			return err
@@ -192,8 +197,8 @@ func (m *migration) warnMarked(err error) {
 }
 
 // checkUnmarked returns EAGAIN if another client has moved the file since its names were found, or has begun to. Movers
-// of small files take no lock against that (migrate_small.go). The marks are the other client's, and must stay: without
-// them the old file, which is empty, would be taken for the file.
+// of older versions take no lock against that. The marks are the other client's, and must stay: without them the old
+// file, which is empty, would be taken for the file.
 func (m *migration) checkUnmarked(ctx context.Context) error {
 	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 //  5. migrationDomain, on the old subvolume;
 //  6. arrivalDomain, on the new subvolume.
 //
-// Small files that migrate together need only 4 to 6 (migrate_small.go).
+// Small files that migrate together wait for none of them, need no lock 2, and take lock 3 after 5 (migrate_small.go).
 //
 // A mover that has lost lock 5 may live on. Another client takes it for dead, and lets programs use the old file again.
 // If the mover then made the new inode the file, what these have written would be lost (rebalanced replica 3, seed

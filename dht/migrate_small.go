@@ -13,7 +13,8 @@ import (
 // Small files migrate many at a time. Each step is one message to a subvolume, or a few:
 //
 //  1. The names are looked up on the old subvolume. Files with other names, sparse and marked ones are left to Migrate.
-//  2. The names are locked on the new subvolume, and the files against clients that want to end their migration.
+//  2. The names are locked on the new subvolume, and the files against other movers and clients that want to end their
+//     migration.
 //  3. The files are marked. From now on bricks refuse programs, whose clients wait. Then they are read.
 //  4. They are made on the new subvolume, with their content, as linkto files, made durable, and locked.
 //  5. Each gets its mode, and so is no linkto file any more: the decisive request. That is made durable.
@@ -69,6 +70,8 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 		return 0, 0, g.Names
 	}
 	m.look(ctx, g.Names)
+	unlockMovers := m.lockFiles(ctx, m.from, moverDomain)
+	defer unlockMovers()
 	unlockNames := m.lockNames(ctx)
 	defer unlockNames()
 	unlockFiles := m.lockFiles(ctx, m.from, migrationDomain)
@@ -84,6 +87,8 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 	if err != nil {
 		m.leaveAll()
 	}
+	unlockCopiers := m.lockFiles(ctx, m.to, moverDomain)
+	defer unlockCopiers()
 	unlockArrival := m.lockFiles(ctx, m.to, arrivalDomain)
 	defer unlockArrival()
 	m.markModes(ctx)
@@ -191,7 +196,7 @@ func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 	})
 }
 
-// lockFiles locks the files on subvolume i against clients that want to end their migration.
+// lockFiles locks the files on subvolume i, in one of the domains of migrate_locks.go.
 func (m *smallMigration) lockFiles(ctx context.Context, i int, domain string) (unlock func()) {
 	return m.lock(ctx, i, func(f *smallFileMigration) (any, fop.ReleaseItem) {
 		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: m.d.newOwner(),

@@ -191,8 +191,8 @@ func (b *beforeLock) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 	return b.Child.Entrylk(ctx, q)
 }
 
-// TestOutgrowWhileRebalanced: a rebalance moves a file together with other small ones, just before the client whose
-// program has filled the brick locks it. The file stays where it has come.
+// TestOutgrowWhileRebalanced: a rebalance comes for a file together with other small ones, just before the client whose
+// program has filled the brick locks its name. The rebalance leaves the file to that client.
 func TestOutgrowWhileRebalanced(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "8MB", "4MB")
 	mover := newDHT(t, subs)
@@ -208,13 +208,13 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 	}
 	above := slices.Clone(subs)
 	above[2] = &beforeLock{xlator.Pass{Child: subs[2]}, sync.OnceFunc(func() {
-		if n, _, left := mover.MigrateSmall(ctx, dir, Group{From: 0, To: 2, Names: []string{name}}); n != 1 {
-			t.Errorf("the rebalance has left %v", left)
+		if n, _, _ := mover.MigrateSmall(ctx, dir, Group{From: 0, To: 2, Names: []string{name}}); n != 0 {
+			t.Error("the rebalance has moved a file that another client is moving")
 		}
 	})}
 	newMortal(t, above, 7, math.MaxInt).makeRoom(ctx, g, 2<<20)
 	after := newDHT(t, subs)
-	if at := holder(t, subs, g); !slices.Equal(at, []int{2}) {
+	if at := holder(t, subs, g); !slices.Equal(at, []int{1}) {
 		t.Errorf("the file is on subvolumes %v", at)
 	}
 	if look(t, after, dir, name)[name] != g || len(content(t, open(t, after, g))) != 8<<10 {
