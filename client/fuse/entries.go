@@ -83,6 +83,9 @@ func (b *Bridge) changing(h *gofuse.InHeader, id uint64) (*node, gofuse.Status) 
 	if st.Ok() {
 		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
 	}
+	if st.Ok() && resent(h) {
+		b.decideNames(dir.gfid)
+	}
 	return dir, st
 }
 
@@ -296,6 +299,8 @@ func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName
 		}
 	} else if b.takenAgain(&in.InHeader, names[0]) {
 		return gofuse.OK
+	} else if b.hasBothNames(&in.InHeader, names[0], names[1]) {
+		return b.Unlink(nil, &in.InHeader, oldName)
 	}
 	if e := b.lostSource(&in.InHeader, names[0]); e != 0 {
 		return gofuse.Status(e)
@@ -376,14 +381,11 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		}
 		return c
 	})
-	if fop.Errno(err) == syscall.EEXIST {
-		before, _ := b.madeBefore(&in.InHeader, entry{dir, name}, q.GFID, err)
-		if before != nil { // another client may have written since
-			return b.openExisting(&in.InHeader, q, in.Flags&^syscall.O_TRUNC, out)
-		}
-		if in.Flags&syscall.O_EXCL == 0 {
-			return b.openExisting(&in.InHeader, q, in.Flags, out)
-		}
+	if before, _ := b.madeBefore(&in.InHeader, entry{dir, name}, q.GFID, err); before != nil {
+		return b.openExisting(&in.InHeader, q, in.Flags&^syscall.O_TRUNC, out) // another client may have written since
+	}
+	if fop.Errno(err) == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
+		return b.openExisting(&in.InHeader, q, in.Flags, out)
 	}
 	if err != nil {
 		return status(err)

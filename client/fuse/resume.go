@@ -28,6 +28,7 @@ import (
 //	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it
 //	link                            the same, with the GFID of the file that gets the name
 //	unlink, rmdir, rename           ENOENT is a success, and a name that another client has used since (takenAgain)
+//	rename                          a file that has both names loses the old one (hasBothNames)
 //	rename with RENAME_EXCHANGE     what the names were before is kept in Memory (exchangedBefore)
 //	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier process came (renameWhiteout)
 //	setxattr with XATTR_CREATE      EEXIST is a success if the value is the same
@@ -262,10 +263,21 @@ func (b *Bridge) refersTo(h *gofuse.InHeader, at entry, g fop.GFID) bool {
 	return err == nil && iatt.GFID == g
 }
 
+// decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
+// made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
+func (b *Bridge) decideNames(dir fop.GFID) {
+	b.top.State(background, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
+		Ask: fop.TellDecideNames})
+}
+
+// mayBeMade reports whether err may mean that an earlier process has made the name. Distribution answers ENOTCONN when
+// it finds the very inode that it is to make.
+func mayBeMade(err error) bool { return fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) }
+
 // madeBefore answers a request that was sent again and failed since the name exists: if that is what it was to make, it
 // succeeded.
 func (b *Bridge) madeBefore(h *gofuse.InHeader, at entry, g fop.GFID, err error) (*fop.EntryReply, error) {
-	if !resent(h) || fop.Errno(err) != syscall.EEXIST {
+	if !resent(h) || !mayBeMade(err) {
 		return nil, err
 	}
 	iatt, lerr := b.lookup(h, at)
@@ -289,6 +301,16 @@ func (b *Bridge) takenAgain(h *gofuse.InHeader, at entry) bool {
 	}
 	iatt, err := b.lookup(h, at)
 	return err == nil && !b.invalidateAttrs(iatt.GFID.Head())
+}
+
+// hasBothNames reports whether an earlier process has left a file with both names of a rename, as distribution may. The
+// kernel sends no rename between two names of one file, and a second rename would leave both.
+func (b *Bridge) hasBothNames(h *gofuse.InHeader, from, to entry) bool {
+	if !resent(h) {
+		return false
+	}
+	a, err := b.lookup(h, from)
+	return err == nil && !a.IsDir() && b.refersTo(h, to, a.GFID)
 }
 
 // exchangedBefore reports whether an earlier process exchanged two names. Both exist before and after it, so doing it

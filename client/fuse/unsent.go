@@ -2,7 +2,6 @@ package fuse
 
 import (
 	"encoding/binary"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -221,8 +220,14 @@ const sendPatience = 20 * time.Second
 // sendUnsent brings to the bricks what the last process had answered and not brought there.
 func (b *Bridge) sendUnsent() {
 	until := time.Now().Add(sendPatience)
-	failed := map[fop.GFID]error{}
+	failed, decided := map[fop.GFID]error{}, map[fop.GFID]bool{}
 	readable := b.memory.unsent(func(c *unsentChange, data []byte) {
+		for _, dir := range []fop.GFID{c.Parent, c.NewParent} {
+			if !dir.IsZero() && !decided[dir] {
+				decided[dir] = true
+				b.decideNames(dir)
+			}
+		}
 		before := failed[c.GFID]
 		if before != nil && !c.Kind.always() {
 			b.lose(c, before)
@@ -245,7 +250,7 @@ func (b *Bridge) sendUnsent() {
 
 // unlessMade is the error of making what c makes; nil: the last process has made it.
 func (b *Bridge) unlessMade(q fop.Req, c *unsentChange, name string, err error) error {
-	if fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) { // distribution says the latter if it finds its own inode
+	if mayBeMade(err) {
 		l, e := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: name})
 		if e == nil && l.Iatt.GFID == c.GFID {
 			return nil
@@ -286,11 +291,6 @@ func (b *Bridge) send(c *unsentChange, data []byte, damaged bool) error {
 		return err
 	case unsentRename:
 		from, to, _ := strings.Cut(string(data), "/")
-		// Most replicas may have made the rename, and the lookup say so. A listing of another one would show the old
-		// name until it is healed. If that is not possible now, the lookup decides.
-		for _, dir := range slices.Compact([]fop.GFID{c.Parent, c.NewParent}) {
-			b.top.State(background, &fop.StateReq{Req: q, GFID: dir, Ask: fop.TellDecideNames})
-		}
 		l, err := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: from})
 		if err != nil || l.Iatt.GFID != c.GFID {
 			return err // it was renamed before

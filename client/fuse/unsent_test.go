@@ -154,14 +154,41 @@ func (d *decisions) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 	return d.Xlator.State(ctx, q)
 }
 
-// A rename that looks done may have come to most replicas only. They are asked to agree on both directories.
+// A rename that looks done may have come to most replicas only. They are asked to agree on both directories, once.
 func TestUnsentRenameIsDecided(t *testing.T) {
 	s := newSite(t)
 	file, top := s.file(s.z, "new"), &decisions{Xlator: s.b.top}
+	f, err := NewMemory()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if s.b.memory, err = OpenMemory(f); err != nil {
+		t.Fatal(err)
+	}
 	s.b.top = top
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
-	s.b.send(c, []byte("old/new"), false)
+	s.b.memory.noteUnsent(c, []byte("oldest/old"))
+	s.b.memory.noteUnsent(c, []byte("old/new"))
+	s.b.sendUnsent()
 	if want := []fop.GFID{s.a.gfid, s.z.gfid}; !slices.Equal(top.dirs, want) {
 		t.Errorf("names were decided in %v, want %v", top.dirs, want)
+	}
+}
+
+// In a distributed volume the last process may have died in a rename, when the file had both names.
+func TestResentRenameCutShort(t *testing.T) {
+	s := newSite(t)
+	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
+	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.z.id}
+	in.Unique |= resentBit
+	s.ok(s.b.Rename(nil, in, "old", "new"))
+	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
+	if err != nil || r.Iatt.Nlink != 1 {
+		t.Errorf("the new name is not the only one: %+v, %v", r, err)
 	}
 }

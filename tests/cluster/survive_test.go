@@ -18,7 +18,17 @@ import (
 // Files stay open and locked, and what was under way is done once.
 func TestMountSurvives(t *testing.T) {
 	t.Parallel()
-	c := start(t, arbiter)
+	t.Run("one replica set", func(t *testing.T) { mountSurvives(t, arbiter) })
+	t.Run("two replica sets", func(t *testing.T) { mountSurvives(t, twoArbiters) })
+	t.Run("distributed", func(t *testing.T) { mountSurvives(t, plain3) })
+}
+
+// busyPrograms is how many programs work while the process is killed. With three, few requests were cut short between
+// two bricks, and faults showed in one run of hundreds.
+const busyPrograms = 40
+
+func mountSurvives(t *testing.T, lay layout) {
+	c := start(t, lay)
 	m, other := c.mount(""), c.mount("")
 	c.sh("cd %s && mkdir dir && for i in $(seq 100); do echo $i >dir/$i; done && echo locked >locked && echo text "+
 		">gone", m.dir)
@@ -42,7 +52,7 @@ func TestMountSurvives(t *testing.T) {
 
 	var end atomic.Bool
 	var programs sync.WaitGroup
-	for p := range 3 { // each makes, writes, renames and removes, and hears no error
+	for p := range busyPrograms { // each makes, writes, renames and removes, and hears no error
 		programs.Go(func() {
 			dir := m.path(fmt.Sprint("p", p))
 			must := func(what string, err error) {
@@ -72,12 +82,8 @@ func TestMountSurvives(t *testing.T) {
 				must("unlink", os.Remove(name+".new"))
 				must("unlink", os.Remove(name+".d/l"))
 				must("rmdir", os.Remove(name+".d"))
-				must("exchange", unix.Renameat2(unix.AT_FDCWD, dir+"/a", unix.AT_FDCWD, dir+"/b", unix.RENAME_EXCHANGE))
-				data, err = os.ReadFile(dir + "/a")
-				must("read", err)
-				if want := byte(n+1) % 2; len(data) != 1 || data[0] != want {
-					t.Errorf("a is %v after %d exchanges with b, want %d", data, n+1, want)
-					end.Store(true)
+				if lay.bricks == lay.set { // distribution refuses it for files on different subvolumes
+					must("exchange", exchange(dir, n+1))
 				}
 				_, err = fmt.Fprintf(log, "%08d\n", n)
 				must("log", err)
@@ -137,12 +143,24 @@ func TestMountSurvives(t *testing.T) {
 	}
 	locked.Close()
 	c.sh("flock -w 5 %s/locked true", other.dir)
-	c.sh("cd %s && rm -r p0 p1 p2 && ls dir | wc -l", other.dir)
+	c.sh("cd %s && rm -r p* && ls dir | wc -l", other.dir)
 	// Both processes are gone: the mount point is dead until it is mounted again.
 	m.kill()
 	c.waitFor(5*time.Second, func() error { return alive(m.pid) })
 	m.attach("")
 	c.sh("cat %s/dir/1", m.dir)
+}
+
+// exchange exchanges the files a and b of dir for the nth time, and checks a. At first it had the byte 0, and b had 1.
+func exchange(dir string, n int) error {
+	if err := unix.Renameat2(unix.AT_FDCWD, dir+"/a", unix.AT_FDCWD, dir+"/b", unix.RENAME_EXCHANGE); err != nil {
+		return err
+	}
+	data, err := os.ReadFile(dir + "/a")
+	if want := []byte{byte(n % 2)}; err == nil && !bytes.Equal(data, want) {
+		err = fmt.Errorf("a is %v after %d exchanges with b, want %v", data, n, want)
+	}
+	return err
 }
 
 // TestMountSurvivesTrouble: the process of a mount dies while a brick is away, and again after the volume's graph was
