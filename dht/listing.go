@@ -34,8 +34,12 @@ type dir struct {
 	seed   maphash.Seed
 	// misplaced are the files listed that are not on their hashed subvolume. Guarded by mu.
 	misplaced map[string]struct{}
-	// linktos are the names of the linkto files seen. Guarded by mu.
-	linktos map[string]struct{}
+	// linktos are the names of the linkto files seen, with their GFIDs. Guarded by mu.
+	linktos map[string]fop.GFID
+	// begun: Readdirp was called. unseen: so many subvolumes were listed before that, wholly or in part, through another
+	// handle. Example: the mount's process has died meanwhile. Both are guarded by mu.
+	begun  bool
+	unseen int
 	// losses is distribute.losses when the listing began; 0: a program went to an offset right away. Guarded by mu.
 	losses uint64
 	// resumed: a replica set has gone on with another copy since then (fop.ReaddirpReply.Resumed). Guarded by mu.
@@ -73,7 +77,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		return nil, err
 	}
 	x := &dir{d: d, gfid: q.GFID, lay: lay, dirs: make([]xlator.Dir, len(d.subs)), listed: map[uint64]uint64{},
-		seed: maphash.MakeSeed(), misplaced: map[string]struct{}{}, linktos: map[string]struct{}{},
+		seed: maphash.MakeSeed(), misplaced: map[string]struct{}{}, linktos: map[string]fop.GFID{},
 		absent: make([]bool, len(d.subs)), away: make([]bool, len(d.subs)), ledTo: make([]bool, len(d.subs))}
 	var iatt *fop.Iatt
 	down := false
@@ -160,16 +164,21 @@ func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		clear(x.misplaced)
 		clear(x.linktos)
 		clear(x.away)
-		x.late, x.losses, x.resumed = nil, x.d.losses(), false
+		x.late, x.losses, x.resumed, x.unseen = nil, x.d.losses(), false, 0
 	} else if q.Off == afterMissing {
 		return &fop.ReaddirpReply{EOF: true}, nil
-	} else if k := q.Off - beforeLate; q.Off >= beforeLate && k <= uint64(len(x.late)) {
+	} else if q.Off >= beforeLate && q.Off < afterMissing {
+		k := min(q.Off-beforeLate, uint64(len(x.late))) // another handle may have given the offset
 		return x.endWith(q, x.late[k:], &fop.ReaddirpReply{}), nil
 	} else {
 		if off, i = decodeOff(q.Off, n); i >= n {
 			return nil, syscall.EINVAL
 		}
+		if !x.begun {
+			x.unseen = i + 1
+		}
 	}
+	x.begun = true
 	out := &fop.ReaddirpReply{}
 	rest := *q
 	for ; i < n; i, off = i+1, 0 {
@@ -247,7 +256,7 @@ func (x *dir) listAgain(ctx context.Context, q *fop.Req) (all bool) {
 			if es[i].Name == missingNames {
 				all = false
 			} else if _, ok := x.listed[maphash.String(x.seed, es[i].Name)]; !ok && !es[i].Iatt.IsDir() {
-				x.linktos[es[i].Name] = struct{}{} // findLate looks it up
+				x.linktos[es[i].Name] = es[i].Iatt.GFID // findLate looks it up
 			}
 		}
 		return nil
@@ -269,12 +278,20 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 		case fop.IsGone(err):
 		case err != nil:
 			return false
-		case !r.Iatt.IsDir():
+		case !r.Iatt.IsDir() && !x.listedElsewhere(name, r.Iatt.GFID):
 			x.late = append(x.late, fop.Dirent{Name: name, Off: beforeLate + uint64(len(x.late)) + 1,
 				Iatt: fop.Iatt{GFID: r.Iatt.GFID, Type: r.Iatt.Type}})
 		}
 	}
 	return true
+}
+
+// listedElsewhere reports whether another handle has listed file g, which was just looked up. Listed again, each file
+// with a linkto file on a later subvolume would come twice. Exception: a migration has left a linkto file with a GFID of
+// its own (leaveName), so the file was there until then.
+func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
+	c := x.d.inodes.get(g)
+	return c != nil && c.cached < x.unseen && x.linktos[name] == g
 }
 
 // incomplete reports whether names may be missing from what was listed. A subvolume that was away from the start has
@@ -329,7 +346,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 			if to, _ := x.d.linktoTarget(e.Xattrs); to >= 0 && isLinkto(&e) {
 				x.ledTo[to] = true
 				if !hidden(e.Name) {
-					x.linktos[e.Name] = struct{}{}
+					x.linktos[e.Name] = e.Iatt.GFID
 				}
 			}
 			if !x.comesFrom(i, &e) {

@@ -115,3 +115,32 @@ func TestListedAnew(t *testing.T) {
 		}
 	}
 }
+
+// A listing goes on at an offset in a directory that was opened anew, as after the death of a mount's process. Files
+// that were listed before do not come again because of their linkto files.
+func TestListingGoesOnInAnotherHandle(t *testing.T) {
+	d := newDHT(t, newSubs(t, 2))
+	dir := dirs(t, d, fop.RootGFID, "dir")
+	first, name := nameOn(d, dir, 0, "a"), nameOn(d, dir, 1, "b")
+	make1(t, d, dir, first, fop.NewGFID(), false)
+	if err := move1(d, dir, first, name); err != nil {
+		t.Fatal(err)
+	}
+	listFrom := func(off uint64) []fop.Dirent {
+		o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer o.Dir.Close()
+		r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Off: off, Size: 4096})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r.Entries
+	}
+	for _, off := range []uint64{listFrom(0)[0].Off, beforeLate + 1} {
+		if rest := listFrom(off); len(rest) != 0 {
+			t.Errorf("after offset %x comes %s", off, rest[0].Name)
+		}
+	}
+}
