@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -21,14 +20,19 @@ func TestMountSurvives(t *testing.T) {
 	t.Run("one replica set", func(t *testing.T) { mountSurvives(t, arbiter) })
 	t.Run("two replica sets", func(t *testing.T) { mountSurvives(t, twoArbiters) })
 	t.Run("distributed", func(t *testing.T) { mountSurvives(t, plain3) })
+	t.Run("without a brick", func(t *testing.T) { mountSurvives(t, replica3, 1) })
 }
 
 // busyPrograms is how many programs work while the process is killed. With three, few requests were cut short between
 // two bricks, and faults showed in one run of hundreds.
 const busyPrograms = 40
 
-func mountSurvives(t *testing.T, lay layout) {
+// mountSurvives is one case of TestMountSurvives. away are the bricks that do not run.
+func mountSurvives(t *testing.T, lay layout, away ...int) {
 	c := start(t, lay)
+	for _, i := range away {
+		c.must("volume", "reset-brick", c.vol, c.brickNames()[i], "start")
+	}
 	m, other := c.mount(""), c.mount("")
 	c.sh("cd %s && mkdir dir && for i in $(seq 100); do echo $i >dir/$i; done && echo locked >locked && echo text "+
 		">gone", m.dir)
@@ -52,46 +56,11 @@ func mountSurvives(t *testing.T, lay layout) {
 
 	var end atomic.Bool
 	var programs sync.WaitGroup
-	for p := range busyPrograms { // each makes, writes, renames and removes, and hears no error
+	for p := range busyPrograms {
 		programs.Go(func() {
-			dir := m.path(fmt.Sprint("p", p))
-			must := func(what string, err error) {
-				if err != nil {
-					t.Errorf("%s: %v", what, err)
-					end.Store(true)
-				}
-			}
-			must("mkdir", os.Mkdir(dir, 0o755))
-			log, err := os.OpenFile(dir+"/log", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-			must("create the log", err)
-			defer log.Close()
-			must("write", os.WriteFile(dir+"/a", []byte{0}, 0o644))
-			must("write", os.WriteFile(dir+"/b", []byte{1}, 0o644))
-			n := 0
-			for ; !end.Load(); n++ {
-				name := fmt.Sprint(dir, "/", n)
-				must("mkdir", os.Mkdir(name+".d", 0o755))
-				must("write", os.WriteFile(name, bytes.Repeat([]byte{byte(n)}, 5000), 0o644))
-				must("rename", os.Rename(name, name+".new"))
-				data, err := os.ReadFile(name + ".new")
-				must("read", err)
-				if len(data) != 5000 || data[4999] != byte(n) {
-					t.Errorf("%s has %d bytes", name, len(data))
-				}
-				must("link", os.Link(name+".new", name+".d/l"))
-				must("unlink", os.Remove(name+".new"))
-				must("unlink", os.Remove(name+".d/l"))
-				must("rmdir", os.Remove(name+".d"))
-				if lay.bricks == lay.set { // distribution refuses it for files on different subvolumes
-					must("exchange", exchange(dir, n+1))
-				}
-				_, err = fmt.Fprintf(log, "%08d\n", n)
-				must("log", err)
-			}
-			data, err := os.ReadFile(dir + "/log")
-			must("read the log", err)
-			if len(data) != 9*n {
-				t.Errorf("the log has %d bytes after %d lines", len(data), n)
+			b := busyProgram{dir: m.path(fmt.Sprint("p", p)), exchanges: lay.bricks == lay.set}
+			if err := b.run(&end); err != nil {
+				t.Error(err)
 			}
 		})
 	}
@@ -149,18 +118,6 @@ func mountSurvives(t *testing.T, lay layout) {
 	c.waitFor(5*time.Second, func() error { return alive(m.pid) })
 	m.attach("")
 	c.sh("cat %s/dir/1", m.dir)
-}
-
-// exchange exchanges the files a and b of dir for the nth time, and checks a. At first it had the byte 0, and b had 1.
-func exchange(dir string, n int) error {
-	if err := unix.Renameat2(unix.AT_FDCWD, dir+"/a", unix.AT_FDCWD, dir+"/b", unix.RENAME_EXCHANGE); err != nil {
-		return err
-	}
-	data, err := os.ReadFile(dir + "/a")
-	if want := []byte{byte(n % 2)}; err == nil && !bytes.Equal(data, want) {
-		err = fmt.Errorf("a is %v after %d exchanges with b, want %v", data, n, want)
-	}
-	return err
 }
 
 // TestMountSurvivesTrouble: the process of a mount dies while a brick is away, and again after the volume's graph was
