@@ -36,8 +36,8 @@ type dir struct {
 	misplaced map[string]struct{}
 	// linktos are the names of the linkto files seen, with their GFIDs. Guarded by mu.
 	linktos map[string]fop.GFID
-	// begun: Readdirp was called. unseen: so many subvolumes were listed before that, wholly or in part, through another
-	// handle. Example: the mount's process has died meanwhile. Both are guarded by mu.
+	// begun: Readdirp was called. unseen: so many subvolumes were listed before that, wholly or in part, through
+	// another handle. Example: the mount's process has died meanwhile. Both are guarded by mu.
 	begun  bool
 	unseen int
 	// losses is distribute.losses when the listing began; 0: a program went to an offset right away. Guarded by mu.
@@ -287,8 +287,8 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 }
 
 // listedElsewhere reports whether another handle has listed file g, which was just looked up. Listed again, each file
-// with a linkto file on a later subvolume would come twice. Exception: a migration has left a linkto file with a GFID of
-// its own (leaveName), so the file was there until then.
+// with a linkto file on a later subvolume would come twice. Exception: a migration has left a linkto file with a GFID
+// of its own (leaveName), so the file was there until then.
 func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
 	c := x.d.inodes.get(g)
 	return c != nil && c.cached < x.unseen && x.linktos[name] == g
