@@ -10,7 +10,7 @@ var (
 	JobList = Method[NameReq, []Job]{"job list", Root}
 	// MemberParts asks a node how far its parts of a job are, by their numbers.
 	MemberParts = Method[PartsReq, map[int]*RebalanceProgress]{"peer parts", Members}
-	// MemberLeft asks a node for names of files that its bricks still hold.
+	// MemberLeft asks a node for names of files that its bricks still hold, and of directories that get new ones there.
 	MemberLeft = Method[LeftReq, []string]{"peer left", Members}
 	// MemberDirectory asks a node whether a path of a volume is a directory.
 	MemberDirectory = Method[DirectoryReq, bool]{"peer directory", Members}

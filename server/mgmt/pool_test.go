@@ -76,7 +76,7 @@ func (b *memBricks) State(_ context.Context, path string) brickproc.State {
 	time.Sleep(slow)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return brickproc.State{Online: b.on[path], PID: 1, Port: 49152}
+	return brickproc.State{Online: b.on[path] && filepath.Base(path) != neverServes, PID: 1, Port: 49152}
 }
 
 func (b *memBricks) Started(ctx context.Context, path string) error {

@@ -2,6 +2,7 @@ package bricks
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
@@ -20,20 +21,33 @@ import (
 // LookTime is how long a node may look at all that its bricks hold.
 const LookTime = 100 * time.Second
 
-// linktoAttr marks a linkto file. It is a name only: the file is on another subvolume.
-const linktoAttr = "trusted.glusterfs.dht.linkto"
+// What distribution keeps on bricks (dht/layout).
+const (
+	// linktoAttr marks a linkto file. It is a name only: the file is on another subvolume.
+	linktoAttr = "trusted.glusterfs.dht.linkto"
+	// layoutAttr is a directory's range of hashes: 16 bytes, of which the last 8 are zero if it has none.
+	layoutAttr = "trusted.glusterfs.dht"
+	// hiddenPrefix begins names that programs do not see.
+	hiddenPrefix = ".gofs-dht-"
+)
 
 // fewNames is how many files are named of those that are left.
 const fewNames = 10
 
-// left answers mgmt.MemberLeft: it names some files that bricks still hold. Directories and linkto files are none.
+// left answers mgmt.MemberLeft: it names some files that bricks still hold; linkto files are none. A new file would be
+// lost, too, if it came before clients have forgotten the brick. So directories count that still have a range here.
 func (b *Bricks) left(ctx context.Context, q *mgmt.LeftReq) ([]string, error) {
 	out := []string{}
-	err := b.eachFile(ctx, q, func(brick *store.Brick, path string, d fs.DirEntry) error {
-		if isLinkto(brick.Path, path, d) {
-			return nil
+	err := b.eachEntry(ctx, q, func(brick *store.Brick, path string, d fs.DirEntry) error {
+		name := brick.Host + ":" + filepath.Join(brick.Path, path)
+		switch {
+		case d.IsDir() && strings.HasPrefix(d.Name(), hiddenPrefix):
+		case d.IsDir() && hasRange(brick.Path, path):
+			out = append(out, "new ones in "+name)
+		case !d.IsDir() && !isLinkto(brick.Path, path, d):
+			out = append(out, name)
 		}
-		if out = append(out, brick.Host+":"+filepath.Join(brick.Path, path)); len(out) >= fewNames {
+		if len(out) >= fewNames {
 			return fs.SkipAll
 		}
 		return nil
@@ -42,7 +56,8 @@ func (b *Bricks) left(ctx context.Context, q *mgmt.LeftReq) ([]string, error) {
 }
 
 // errManyFiles is the error of a look that took too long.
-var errManyFiles = mgmt.Errorf("the bricks have more files than can be looked at within %v", LookTime)
+var errManyFiles = mgmt.Errorf("the bricks have more files than can be looked at within %v; try again, as "+
+	"the next look finds many in memory", LookTime)
 
 // size answers mgmt.MemberSize. A file with several names is counted once for each brick. What takes too long is not
 // counted.
@@ -53,7 +68,10 @@ func (b *Bricks) size(ctx context.Context, q *mgmt.LeftReq) (map[string]uint64, 
 		ino   uint64
 	}
 	seen := map[inode]bool{}
-	err := b.eachFile(ctx, q, func(brick *store.Brick, _ string, d fs.DirEntry) error {
+	err := b.eachEntry(ctx, q, func(brick *store.Brick, _ string, d fs.DirEntry) error {
+		if d.IsDir() {
+			return nil
+		}
 		info, err := d.Info()
 		if err != nil {
 			return nil // removed just now
@@ -97,8 +115,8 @@ func (b *Bricks) directory(_ context.Context, q *mgmt.DirectoryReq) (bool, error
 	return false, nil
 }
 
-// eachFile calls f for everything but directories on this node's bricks that q names. The path is below the brick.
-func (b *Bricks) eachFile(
+// eachEntry calls f for all files and directories on this node's bricks that q names. The path is below the brick.
+func (b *Bricks) eachEntry(
 	ctx context.Context, q *mgmt.LeftReq, f func(brick *store.Brick, path string, d fs.DirEntry) error) error {
 
 	ctx, cancel := context.WithTimeout(ctx, LookTime*9/10)
@@ -123,10 +141,8 @@ func (b *Bricks) eachFile(
 				return nil
 			case err != nil:
 				return mgmt.Errorf("Cannot look into %s, reason: %s", filepath.Join(brick.Path, path), reason(err))
-			case path == ".glusterfs" || path == "lost+found":
+			case path == ".glusterfs":
 				return fs.SkipDir
-			case d.IsDir():
-				return nil
 			}
 			return f(brick, path, d)
 		})
@@ -135,6 +151,12 @@ func (b *Bricks) eachFile(
 		}
 	}
 	return nil
+}
+
+// hasRange tells whether clients make files in this copy of a directory.
+func hasRange(root, path string) bool {
+	v, err := xattr.LGet(filepath.Join(root, path), layoutAttr)
+	return err == nil && len(v) == 16 && binary.BigEndian.Uint64(v[8:]) != 0
 }
 
 // isLinkto tells whether a name on a brick is a linkto file: one with mode 01000 and the attribute.

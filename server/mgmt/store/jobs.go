@@ -79,6 +79,16 @@ const (
 // Active tells whether the job is still to do something.
 func (j *Job) Active() bool { return j.State == JobWaits || j.State == JobRuns }
 
+// Failure says why a part has failed; "": none has.
+func (j *Job) Failure() string {
+	for _, p := range j.Parts {
+		if !p.Passed && p.Progress.Error != "" {
+			return p.Progress.Error
+		}
+	}
+	return ""
+}
+
 // A Part is what one node does of a job.
 type Part struct {
 	Node       string   `json:"node"`       // UUID
@@ -212,7 +222,23 @@ func (s *State) startJob(v *Volume, j *Job) (*State, error) {
 				"and try again", v.Name)
 		}
 	}
+	if len(j.Leaving) > 0 {
+		if err := v.CheckSomeStay(j.Leaving); err != nil {
+			return nil, err
+		}
+	}
 	return s.withStage(v, j.Leaving, Leaving).withJob(v, j), nil
+}
+
+// CheckSomeStay refuses that the bricks with these IDs leave, if clients would have no subvolume to put files on. Those
+// that are still being added, or are going, take none.
+func (v *Volume) CheckSomeStay(leaving []string) error {
+	stays := func(b Brick) bool { return b.Stage == Settled && !slices.Contains(leaving, b.ID) }
+	if slices.ContainsFunc(v.Bricks, stays) {
+		return nil
+	}
+	return refuse("The other bricks of volume %s are still being added or removed, so that none would take files; "+
+		"wait until that has ended", v.Name)
 }
 
 // mayStart refuses a job of this kind for as long as another one has something to do, or to be committed.

@@ -50,12 +50,18 @@ func (vs *Volumes) removeSubvolumes(
 		if j.State != store.JobEnded {
 			return nil, mgmt.Errorf("use 'force' option as migration is in progress")
 		}
+		if why := j.Failure(); why != "" {
+			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. Stop and start it again to "+
+				"lose nothing", why)
+		}
 		if err = vs.checkDrained(ctx, v, ids); err == nil {
 			r.Warning, err = vs.letGo(ctx, v, j, false)
 		}
 	case "force":
-		if v.Status != store.Started {
-			return r, vs.dropStopped(ctx, v, ids)
+		if v.Status != store.Started || !slices.ContainsFunc(leaving, func(i int) bool {
+			return v.Bricks[i].Stage != store.Starting
+		}) {
+			return r, vs.dropUnused(ctx, v, ids)
 		}
 		if j == nil {
 			if _, err = vs.startJob(ctx, v, &store.Job{Kind: store.JobDrain, Leaving: ids}); err != nil {
@@ -92,16 +98,12 @@ func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, j *store.Job, for
 	return warning, nil
 }
 
-// dropStopped removes bricks of a volume that has no clients.
-func (vs *Volumes) dropStopped(ctx context.Context, v *store.Volume, ids []string) error {
-	going := *v
-	going.Bricks = slices.Clone(v.Bricks)
-	for i := range going.Bricks {
-		if slices.Contains(ids, going.Bricks[i].ID) {
-			going.Bricks[i].Stage = store.Going
-		}
+// dropUnused removes bricks that no client uses: those of a stopped volume, or new ones that have never served.
+func (vs *Volumes) dropUnused(ctx context.Context, v *store.Volume, ids []string) error {
+	if err := v.CheckSomeStay(ids); err != nil {
+		return mgmt.Errorf("%v", err)
 	}
-	after, numbers := withoutGoing(&going)
+	after, numbers := without(v, func(b *store.Brick) bool { return slices.Contains(ids, b.ID) })
 	c := &brickChange{vs: vs, v: v}
 	_, err := c.commit(ctx, after, func(q *store.ChangeBricks) { q.Sets, q.Graph = numbers, q.Graph+1 })
 	return err
@@ -215,7 +217,7 @@ func roomFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (ro
 		for i := first; i < first+v.Replica; i++ {
 			b := &v.Bricks[i]
 			d := disks[b.ID]
-			if d == nil || v.IsArbiter(i) || slices.Contains(leaving, b.ID) {
+			if d == nil || v.IsArbiter(i) || b.Stage == store.Going || slices.Contains(leaving, b.ID) {
 				continue
 			}
 			f := filesystemOf(b, disks)

@@ -104,7 +104,7 @@ func (vs *Volumes) settle(ctx context.Context, v *store.Volume) (why string) {
 	}
 	after, numbers := slices.Clone(v.Bricks), []int(nil)
 	if stage == store.Going {
-		after, numbers = withoutGoing(v)
+		after, numbers = without(v, func(b *store.Brick) bool { return b.Stage == store.Going })
 	}
 	for i := range after {
 		if after[i].Stage == stage {
@@ -123,10 +123,10 @@ func (vs *Volumes) settle(ctx context.Context, v *store.Volume) (why string) {
 	return ""
 }
 
-// withoutGoing is what stays of the bricks, with the numbers of their replica sets.
-func withoutGoing(v *store.Volume) (after []store.Brick, numbers []int) {
+// without is what stays of the bricks when whole subvolumes go, with the numbers of their replica sets.
+func without(v *store.Volume, goes func(*store.Brick) bool) (after []store.Brick, numbers []int) {
 	for i, b := range v.Bricks {
-		if b.Stage == store.Going {
+		if goes(&b) {
 			continue
 		}
 		if after = append(after, b); v.Replica > 1 && i%v.Replica == 0 {
@@ -156,8 +156,8 @@ func (vs *Volumes) notServing(ctx context.Context, v *store.Volume) string {
 	serving := vs.serving(ctx, v)
 	for _, b := range v.Bricks {
 		if b.Stage == store.Starting && !serving[b.ID] {
-			return fmt.Sprintf("Brick %s does not serve yet; clients are told of the new bricks when all of them do",
-				b.Name())
+			return fmt.Sprintf("Brick %s does not serve yet; clients are told of the new bricks when all of them do. "+
+				"If it is lost, remove it with 'force'", b.Name())
 		}
 	}
 	return ""

@@ -1,0 +1,108 @@
+package mgmt
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/pkg/xattr"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// drained drains b's brick y, and waits until the job has ended as state.
+func drained(t *testing.T, m *movers, a, b *testNode, state mgmt.RebalanceState) {
+	t.Helper()
+	m.set(func() { m.state[b.host] = state })
+	if _, err := a.removal("start", b.brick("y")); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() string {
+		if r, err := a.removal("status", b.brick("y")); err != nil || r.Job.State != state {
+			return "it has not ended"
+		}
+		return ""
+	})
+}
+
+// addForced adds a brick to the volume.
+func (n *testNode) addForced(brick string) (r *mgmt.VolumeReply, err error) {
+	err = n.do(func(ctx context.Context, c *mgmt.Client) error {
+		r, err = mgmt.VolumeAddBrick.Call(ctx, c, &mgmt.AddReq{Name: "v", Bricks: []string{brick}, Force: true})
+		return err
+	})
+	return r, err
+}
+
+// TestCommitLosesNothing: commit is refused while the brick has a file, whatever its name, or may get one.
+func TestCommitLosesNothing(t *testing.T) {
+	a, b := twoNodes(t, 141)
+	drained(t, newMovers(a, b), a, b, mgmt.RebalanceCompleted)
+	dir := filepath.Join(b.dir, "y", "lost+found")
+	refused := func(err error, part string) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = a.removal("commit", b.brick("y"))
+		wantRefusal(t, err, part)
+		os.RemoveAll(dir)
+	}
+	refused(os.WriteFile(dir, []byte("x"), 0o644), "/y/lost+found;")
+	os.Mkdir(dir, 0o755)
+	refused(os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o644), "/y/lost+found/file;")
+	os.Mkdir(dir, 0o755)
+	refused(xattr.Set(dir, "trusted.glusterfs.dht", []byte{15: 1}), "new ones in ")
+}
+
+// TestCommitAfterFailure: a drain that has failed has not seen all directories.
+func TestCommitAfterFailure(t *testing.T) {
+	a, b := twoNodes(t, 143)
+	drained(t, newMovers(a, b), a, b, mgmt.RebalanceFailed)
+	_, err := a.removal("commit", b.brick("y"))
+	wantRefusal(t, err, "migration has failed")
+}
+
+// TestLastBrickWhileOtherGoes: a brick that only waits for old clients does not count as one that stays.
+func TestLastBrickWhileOtherGoes(t *testing.T) {
+	a, b := twoNodes(t, 145)
+	m := newMovers(a, b)
+	drained(t, m, a, b, mgmt.RebalanceCompleted)
+	m.set(func() { m.older = []string{"old-client"} })
+	if _, err := a.removal("commit", b.brick("y")); err != nil {
+		t.Fatal(err)
+	}
+	for _, what := range []string{"start", "force"} {
+		_, err := a.removal(what, a.brick("x"))
+		wantRefusal(t, err, "none would take files")
+	}
+}
+
+// TestDrainAllWhileNewOneArrives: nor does a new brick that an old client does not know yet.
+func TestDrainAllWhileNewOneArrives(t *testing.T) {
+	a, b := twoNodes(t, 147)
+	m := newMovers(a, b)
+	m.set(func() { m.older = []string{"old-client"} })
+	if _, err := a.addForced(b.brick("new")); err != nil {
+		t.Fatal(err)
+	}
+	_, err := a.removal("start", a.brick("x"), b.brick("y"))
+	wantRefusal(t, err, "none would take files")
+}
+
+// neverServes is the name of a brick whose process never serves.
+const neverServes = "broken"
+
+// TestAddedBrickNeverServes: such a brick can be removed again.
+func TestAddedBrickNeverServes(t *testing.T) {
+	a, b := twoNodes(t, 148)
+	newMovers(a, b)
+	if _, err := a.addForced(b.brick(neverServes)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := a.removal("force", b.brick(neverServes)); err != nil {
+		t.Fatal(err)
+	}
+	a.want(t, "x v-client-0, y v-client-1", "x")
+}
