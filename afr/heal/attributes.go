@@ -149,7 +149,8 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 		return false, nil
 	}
 	x, a, b := j.h.children[to], &s.c.iatt[from], &s.c.iatt[to]
-	if a.UID != b.UID || a.GID != b.GID { // first: it clears bits of the mode, and capabilities
+	chown := a.UID != b.UID || a.GID != b.GID
+	if chown { // first: it clears bits of the mode, and capabilities
 		if _, err := x.Setattr(ctx, &fop.SetattrReq{Req: l.req(to), GFID: j.gfid, Valid: fop.SetUID | fop.SetGID,
 			UID: a.UID, GID: a.GID}); err != nil {
 			return true, err
@@ -169,8 +170,8 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	}
 	var set []fop.Xattr
 	for _, y := range s.xattrs[from] {
-		if v, ok := fop.XattrOf(s.xattrs[to], y.Name); !ok || !bytes.Equal(v, y.Value) || a.UID != b.UID &&
-			strings.HasPrefix(y.Name, "security.") {
+		if v, ok := fop.XattrOf(s.xattrs[to], y.Name); !ok || !bytes.Equal(v, y.Value) ||
+			chown && strings.HasPrefix(y.Name, "security.") {
 			set = append(set, y)
 		}
 	}
@@ -240,7 +241,7 @@ func replicated(xs []fop.Xattr) []fop.Xattr {
 func bricksOwn(name string) bool {
 	rest, ok := strings.CutPrefix(name, "trusted.")
 	if !ok {
-		return strings.HasPrefix(name, "glusterfs.") || name == "security.selinux"
+		return strings.HasPrefix(name, "glusterfs.") || name == fop.Label
 	}
 	for _, p := range [...]string{"afr.", "gfid", "pgfid.", "bit-rot.", "SGI_ACL_", "glusterfs.mdata",
 		"glusterfs.volume-id",

@@ -10,14 +10,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// label is SELinux's.
-const label = "security.selinux"
-
 // off reports whether the mount has no xattrs of this name because an option for them is not set. The answer is that
 // the mount does not support them, which spares a request for each file that ls -l shows. GlusterFS answers, for each
 // file, that it has no label.
 func (b *Bridge) off(name string) bool {
-	return !b.opts.ACL && (name == fop.ACLAccess || name == fop.ACLDefault) || !b.opts.SELinux && name == label
+	return !b.opts.ACL && (name == fop.ACLAccess || name == fop.ACLDefault) || !b.opts.SELinux && name == fop.Label
 }
 
 // GetXAttr reads an xattr.
@@ -95,7 +92,7 @@ func (b *Bridge) ListXAttr(_ <-chan struct{}, h *gofuse.InHeader, dest []byte) (
 	}
 	var names []byte
 	for i := range r.Xattrs {
-		if r.Xattrs[i].Name == label && b.off(label) {
+		if r.Xattrs[i].Name == fop.Label && b.off(fop.Label) {
 			continue
 		}
 		names = append(append(names, r.Xattrs[i].Name...), 0)

@@ -50,12 +50,12 @@ func TestLabelsOff(t *testing.T) {
 		get, set gofuse.Status
 		list     string
 	}{{false, gofuse.Status(syscall.EOPNOTSUPP), gofuse.Status(syscall.EOPNOTSUPP), ""}, {true, gofuse.ENODATA,
-		gofuse.OK, label + "\x00"}} {
+		gofuse.OK, fop.Label + "\x00"}} {
 		s.b.opts.SELinux = c.on
-		if _, st := s.b.GetXAttr(nil, &h, label, make([]byte, 100)); st != c.get {
+		if _, st := s.b.GetXAttr(nil, &h, fop.Label, make([]byte, 100)); st != c.get {
 			t.Errorf("on %v: getting a label: %v, want %v", c.on, st, c.get)
 		}
-		if st := s.b.SetXAttr(nil, &gofuse.SetXAttrIn{InHeader: h}, label, []byte("a")); st != c.set {
+		if st := s.b.SetXAttr(nil, &gofuse.SetXAttrIn{InHeader: h}, fop.Label, []byte("a")); st != c.set {
 			t.Errorf("on %v: setting a label: %v, want %v", c.on, st, c.set)
 		}
 		list := make([]byte, 100)

@@ -11,6 +11,13 @@ const (
 	ACLDefault = "system.posix_acl_default"
 )
 
+// A file's SELinux label is the xattr Label for programs. Bricks keep it as StoredLabel, like GlusterFS
+// (features/selinux). What a disk has as Label was given to the file by the brick's kernel; programs never see that.
+const (
+	Label       = "security.selinux"
+	StoredLabel = "trusted.glusterfs.selinux"
+)
+
 // ACL is a POSIX ACL. In an xattr it is a version (2, LE32), and then for each entry its tag and permissions (LE16
 // each) and an id (LE32).
 type ACL []ACLEntry

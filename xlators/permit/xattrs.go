@@ -18,7 +18,7 @@ func isMark(name string) bool {
 // isBricksOwn reports whether an xattr says what an inode or a brick is. A wrong one would damage the brick.
 func isBricksOwn(name string) bool {
 	return strings.HasPrefix(name, "trusted.gfid") || strings.HasPrefix(name, "trusted.glusterfs.") && !isMark(name) &&
-		name != "trusted.glusterfs.mdata" && name != "trusted.glusterfs.selinux"
+		name != "trusted.glusterfs.mdata" && name != fop.StoredLabel
 }
 
 func isACL(name string) bool { return name == fop.ACLAccess || name == fop.ACLDefault }
@@ -55,7 +55,7 @@ func (c *check) counts(g fop.GFID, deltas []fop.Xattr) {
 // gives: the request makes an inode with this xattr.
 func (c *check) gives(name string) {
 	c.require(c.terms.Server || !isBricksOwn(name), syscall.EPERM)
-	if !isMark(name) && !isACL(name) && !strings.HasPrefix(name, "user.") && name != "security.selinux" {
+	if !isMark(name) && !isACL(name) && !strings.HasPrefix(name, "user.") && name != fop.Label {
 		c.privileged()
 	}
 }

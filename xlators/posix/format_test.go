@@ -302,11 +302,11 @@ func TestLabel(t *testing.T) {
 	b := serve(t, dir)
 	path := filepath.Join(dir, "f")
 	g := mkfile(t, b, fop.RootGFID, "f", "")
-	if err := unix.Setxattr(path, clientLabel, []byte("brick_t"), 0); err != nil {
+	if err := unix.Setxattr(path, fop.Label, []byte("brick_t"), 0); err != nil {
 		t.Fatal(err)
 	}
 	get := func() (string, error) {
-		r, err := b.Getxattr(ctx, &fop.GetxattrReq{Req: at(300), GFID: g, Name: clientLabel})
+		r, err := b.Getxattr(ctx, &fop.GetxattrReq{Req: at(300), GFID: g, Name: fop.Label})
 		if err != nil {
 			return "", err
 		}
@@ -319,13 +319,13 @@ func TestLabel(t *testing.T) {
 		t.Errorf("a file with the brick's own label: %+v, %v", a, err)
 	}
 	if _, err := b.Setxattr(ctx, &fop.SetxattrReq{Req: at(300), GFID: g,
-		Xattrs: []fop.Xattr{{Name: clientLabel, Value: []byte("user_t")}}}); err != nil {
+		Xattrs: []fop.Xattr{{Name: fop.Label, Value: []byte("user_t")}}}); err != nil {
 		t.Fatal(err)
 	}
 	if v, err := get(); err != nil || v != "user_t" {
 		t.Errorf("the label is %q, %v", v, err)
 	}
-	for name, want := range map[string]string{clientLabel: "brick_t", storedLabel: "user_t"} {
+	for name, want := range map[string]string{fop.Label: "brick_t", fop.StoredLabel: "user_t"} {
 		v := make([]byte, 100)
 		if n, err := unix.Getxattr(path, name, v); err != nil || string(v[:n]) != want {
 			t.Errorf("%s on the disk is %q, %v; want %q", name, v[:max(n, 0)], err, want)

@@ -3,22 +3,17 @@ package posix
 import (
 	"strings"
 	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Which xattrs a client may see and set, as in GlusterFS. An internal name is one in which a translator keeps its
 // state.
 
-// A file's SELinux label, as clients know it, is kept under a name of GlusterFS's own (features/selinux). What the disk
-// has under clientLabel was given to the file by the brick's kernel. Clients never see it.
-const (
-	clientLabel = "security.selinux"
-	storedLabel = "trusted.glusterfs.selinux"
-)
-
 // onDisk is the name under which an xattr is stored that a client, or (internal) a translator, calls name.
 func onDisk(name string, internal bool) string {
-	if name == clientLabel && !internal {
-		return storedLabel
+	if name == fop.Label && !internal {
+		return fop.StoredLabel
 	}
 	return name
 }
@@ -27,7 +22,7 @@ func onDisk(name string, internal bool) string {
 func internalName(name string) bool {
 	rest, ok := strings.CutPrefix(name, "trusted.")
 	if !ok {
-		return strings.HasPrefix(name, "glusterfs.") || name == clientLabel
+		return strings.HasPrefix(name, "glusterfs.") || name == fop.Label
 	}
 	switch {
 	case rest == "gfid":
@@ -44,11 +39,11 @@ func internalName(name string) bool {
 }
 
 // forClients reports whether a stored xattr is seen by clients, be it under another name.
-func forClients(name string) bool { return !internalName(name) || name == storedLabel }
+func forClients(name string) bool { return !internalName(name) || name == fop.StoredLabel }
 
 // clientName reports whether name may be on an inode, for clients to see.
 func clientName(name string) bool {
-	if name == clientLabel {
+	if name == fop.Label {
 		return true
 	}
 	for _, p := range [...]string{"user.", "security.", "trusted.", "system.posix_acl_"} {

@@ -34,7 +34,7 @@ func (b *brick) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrRe
 		return one(q.Name, []byte(strings.Join(paths, ":"))), nil
 	case strings.HasPrefix(q.Name, "glusterfs."):
 		return nil, syscall.ENODATA
-	case !q.Internal && internalName(q.Name) && q.Name != clientLabel:
+	case !q.Internal && internalName(q.Name) && q.Name != fop.Label:
 		return nil, getErr(q.Name)
 	case len(q.Name) > 255:
 		return nil, syscall.ERANGE
@@ -104,8 +104,8 @@ func (b *brick) allXattrs(in *inode, internal bool) (*fop.GetxattrReply, error) 
 		if err != nil {
 			return nil, err
 		}
-		if n == storedLabel && !internal {
-			n = clientLabel
+		if n == fop.StoredLabel && !internal {
+			n = fop.Label
 		}
 		r.Xattrs = append(r.Xattrs, fop.Xattr{Name: n, Value: v})
 	}
@@ -158,7 +158,7 @@ func maySet(name string, internal bool) error {
 		return syscall.ERANGE
 	case name == xattrGFID:
 		return syscall.EPERM
-	case !internal && internalName(name) && name != clientLabel:
+	case !internal && internalName(name) && name != fop.Label:
 		return setErr(name)
 	}
 	return nil
