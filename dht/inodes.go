@@ -97,7 +97,7 @@ var attrsChanged, xattrsChanged = []string{layout.ChangedXattr}, []string{layout
 func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, timeIn []string,
 	do func(i int) (R, error)) (R, error) {
 	if d.single() {
-		return do(0)
+		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, do)
 	}
 	c, err := d.where(ctx, q, g)
 	if err != nil {
@@ -123,7 +123,7 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 // read does a reading fop on a file's subvolume or on one copy of a directory.
 func read[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, do func(i int) (R, error)) (R, error) {
 	if d.single() {
-		return do(0)
+		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, do)
 	}
 	c, err := d.where(ctx, q, g)
 	if err != nil {
@@ -154,7 +154,7 @@ func onCopy[R any](d *distribute, c *knownInode, do func(i int) (R, error)) (r R
 
 func (d *distribute) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
 	if d.single() {
-		r, err := d.subs[0].Stat(ctx, q)
+		r, err := read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StatReply, error) { return d.subs[i].Stat(ctx, q) })
 		if err == nil && r.Iatt.IsDir() {
 			showDir(&r.Iatt)
 		}

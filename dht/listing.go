@@ -68,7 +68,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		r, err := d.subs[0].Opendir(ctx, q)
 		if err == nil {
 			showDir(&r.Iatt)
-			r.Dir = &singleDir{r.Dir}
+			r.Dir = &singleDir{r.Dir, d, q.GFID}
 		}
 		return r, err
 	}
@@ -115,21 +115,6 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 	showDir(iatt)
 	iatt.Flags &^= fop.IattKept // the bricks of one copy only say so
 	return &xlator.OpendirReply{Dir: x, Iatt: *iatt}, nil
-}
-
-// singleDir lists the only copy.
-type singleDir struct{ xlator.Dir }
-
-func (x *singleDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
-	r, err := x.Dir.Readdirp(ctx, q)
-	if err == nil {
-		for i := range r.Entries {
-			if a := &r.Entries[i].Iatt; a.IsDir() && a.Nlink != 0 {
-				showDir(a)
-			}
-		}
-	}
-	return r, err
 }
 
 // An offset tells the subvolume, too. Offset x on subvolume id of n is x*n + id, if that fits below the top bit. Some

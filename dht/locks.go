@@ -35,6 +35,41 @@ type programLocks struct {
 	mu       sync.Mutex
 	files    map[fop.GFID][]*openFile // guarded by mu; through which locks were taken, or asked for
 	bringing map[fop.GFID]bool        // guarded by mu
+	// changing has a channel for each request under way that changes an inode's locks without waiting for others. It is
+	// closed when held has the change. Guarded by mu.
+	changing map[fop.GFID][]chan struct{}
+}
+
+// beginChange is called before such a request is sent, and end after its answer was recorded.
+func (p *programLocks) beginChange(g fop.GFID) (end func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.changing == nil {
+		p.changing = map[fop.GFID][]chan struct{}{}
+	}
+	recorded := make(chan struct{})
+	p.changing[g] = append(p.changing[g], recorded)
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		close(recorded)
+		p.changing[g] = slices.DeleteFunc(p.changing[g], func(c chan struct{}) bool { return c == recorded })
+		if len(p.changing[g]) == 0 {
+			delete(p.changing, g)
+		}
+	}
+}
+
+// heldThrough returns the locks that programs have through f. A lock that a brick has just given up would be taken
+// again at the file's new place, and stay. So answers that are on their way are waited for.
+func (p *programLocks) heldThrough(f *openFile) []fop.LkReq {
+	p.mu.Lock()
+	changing := slices.Clone(p.changing[f.gfid])
+	p.mu.Unlock()
+	for _, recorded := range changing {
+		<-recorded
+	}
+	return p.held.Of(f.gfid, f.number)
 }
 
 // note is called before a program may get a lock through f.
@@ -128,10 +163,10 @@ func (f *openFile) bringLocks(ctx context.Context) {
 		return
 	}
 	now := &openAt{File: o.File, sub: to, uses: 1}
-	held := d.locks.held.Of(f.gfid, f.number)
+	held := d.locks.heldThrough(f)
 	err = takeLocks(ctx, now, held)
-	if err == nil {
-		err = d.awaitMigration(ctx, &own, &migrating{old.sub, f.gfid})
+	if err == nil && d.awaitMigration(ctx, &own, &migrating{old.sub, f.gfid}) != nil {
+		d.awaitArrival(ctx, to, f.gfid)
 	}
 	left := now
 	if err == nil && d.hasFile(ctx, to, f.gfid) {
@@ -141,6 +176,14 @@ func (f *openFile) bringLocks(ctx context.Context) {
 		dropLocks(ctx, old, held) // programs may wait for them there
 	}
 	f.release(left)
+}
+
+// awaitArrival returns when no mover is about to make the inode on subvolume i the file. It is for a client that has
+// lost the old subvolume. The mover may still reach that, and relies on the locks that were brought.
+func (d *distribute) awaitArrival(ctx context.Context, i int, g fop.GFID) {
+	if l, err := d.lockInode(ctx, i, unnoticed().Caller, g, arrivalDomain, fop.LockWait, fop.LkWrite); err == nil {
+		l.unlock(ctx)
+	}
 }
 
 // hasFile reports whether subvolume i has file g, and not only a linkto file. The file may be about to leave it again.
@@ -177,29 +220,62 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Cmd == fop.LkGet {
 		return onOpen(ctx, f, xlator.File.Lk, q)
 	}
+	// A brick takes a program's flock away while it waits for another kind. The old one would be brought to the file's
+	// new place all the same. So it is given up here, where that is recorded.
+	if q.Flock && q.Cmd == fop.LkWait && len(f.d.locks.held.Of(f.gfid, f.number)) > 0 {
+		now := *q
+		now.Cmd = fop.LkSet
+		if r, err := f.setLock(ctx, &now); fop.Errno(err) != syscall.EAGAIN {
+			return r, err
+		}
+		now.Type = fop.LkUnlock
+		if _, err := f.setLock(context.WithoutCancel(ctx), &now); err != nil {
+			return nil, err
+		}
+	}
+	return f.setLock(ctx, q)
+}
+
+// setLock takes or gives up a lock, and records that.
+func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	locks := &f.d.locks
 	if q.Type != fop.LkUnlock {
-		f.d.locks.note(f)
+		locks.note(f)
 		f.mu.Lock()
 		f.locked = true
 		f.mu.Unlock()
 	}
-	r, err := onOpen(ctx, f, xlator.File.Lk, q)
-	switch {
-	case err == nil || fop.IsDown(err) && q.Type == fop.LkUnlock:
-		f.d.locks.held.Record(f.gfid, f.number, q)
-	case q.Flock && q.Cmd == fop.LkWait: // it gave up what it had while it waited
-		none := *q
-		none.Type = fop.LkUnlock
-		f.d.locks.held.Record(f.gfid, f.number, &none)
+	r, err := onOpen(ctx, f, func(at xlator.File, ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+		if q.Cmd != fop.LkWait || q.Type == fop.LkUnlock {
+			defer locks.beginChange(f.gfid)()
+		}
+		r, err := at.Lk(ctx, q)
+		if err == nil {
+			locks.held.Record(f.gfid, f.number, q)
+		}
+		return r, err
+	}, q)
+	if fop.IsDown(err) && q.Type == fop.LkUnlock {
+		locks.held.Record(f.gfid, f.number, q)
 	}
 	return r, err
 }
 
 // Flush drops the locks of a process that has closed the file. If it has none, it need not wait for a migration.
 func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
-	if len(f.d.locks.of(f.gfid)) > 0 {
-		f.d.locks.held.Flush(f.gfid, q.Owner)
-		return onOpen(ctx, f, xlator.File.Flush, q)
+	if locks := &f.d.locks; len(locks.of(f.gfid)) > 0 {
+		r, err := onOpen(ctx, f, func(at xlator.File, ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+			defer locks.beginChange(f.gfid)()
+			r, err := at.Flush(ctx, q)
+			if !fop.IsMoved(err) { // else the brick still has the locks, and the mover waits until they are brought
+				locks.held.Flush(f.gfid, q.Owner)
+			}
+			return r, err
+		}, q)
+		if err != nil {
+			locks.held.Flush(f.gfid, q.Owner)
+		}
+		return r, err
 	}
 	at := f.use()
 	defer f.release(at)

@@ -55,7 +55,7 @@ func TestLocksMigrate(t *testing.T) {
 	waited := make(chan error)
 	go func() { waited <- lk(files[2], 2, fop.LkWait, fop.LkWrite, 0, math.MaxInt64) }()
 
-	if moved, _, err := mover.Migrate(ctx, dir, name); !moved || err != nil {
+	if moved, _, err := mover.Migrate(ctx, dir, name, nil); !moved || err != nil {
 		t.Fatalf("migrating: %v, %v", moved, err)
 	}
 	if at := holder(t, subs, g); !slices.Equal(at, []int{1}) {
@@ -99,7 +99,7 @@ func TestLockNotBrought(t *testing.T) {
 	if err := lk(silent, 1, fop.LkSet, fop.LkWrite, 0, 9); err != nil {
 		t.Fatal(err)
 	}
-	if moved, _, err := d.Migrate(ctx, dir, name); moved || err != ErrInUse {
+	if moved, _, err := d.Migrate(ctx, dir, name, nil); moved || err != ErrInUse {
 		t.Errorf("migrating: %v, %v", moved, err)
 	}
 	f := open(t, d, g)
@@ -153,7 +153,7 @@ func TestMigrateWhileLocked(t *testing.T) {
 		})
 	}
 	for moves := 0; moves < 50 && !t.Failed(); {
-		if moved, _, err := mover.Migrate(ctx, dir, name); err != nil && err != ErrInUse {
+		if moved, _, err := mover.Migrate(ctx, dir, name, nil); err != nil && err != ErrInUse {
 			t.Errorf("migrating: %v", err)
 		} else if !moved {
 			time.Sleep(time.Millisecond)

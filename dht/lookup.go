@@ -42,14 +42,7 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		}
 	}
 	if d.single() {
-		r, err := d.subs[0].Lookup(ctx, q)
-		if err == nil && r.Iatt.IsDir() {
-			showDir(&r.Iatt)
-			if q.Name != "" && d.inodes.get(r.Iatt.GFID) == nil {
-				d.inodes.set(r.Iatt.GFID, &knownInode{parent: q.Parent, name: q.Name})
-			}
-		}
-		return r, err
+		return d.lookupSingle(ctx, q)
 	}
 	if hidden(q.Name) {
 		return nil, syscall.ENOENT

@@ -98,7 +98,7 @@ func migrateAs(how string, d *distribute, dir fop.GFID, name string) {
 	if how == "small" {
 		d.MigrateSmall(ctx, dir, Group{From: 0, To: 1, Names: []string{name}})
 	} else {
-		d.Migrate(ctx, dir, name)
+		d.Migrate(ctx, dir, name, nil)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
@@ -31,6 +30,9 @@ import (
 // errStays: another name of the file belongs where the file is, or it has none any more.
 var errStays = errors.New("the file stays")
 
+// errNamesUnknown: the file has more names than its brick has noted. It is an EAGAIN, as they may just be changing.
+var errNamesUnknown = fmt.Errorf("not all names of the file are known: %w", syscall.EAGAIN)
+
 // migration is one file's change of its subvolume.
 type migration struct {
 	d        *distribute
@@ -39,6 +41,8 @@ type migration struct {
 	from, to int
 	file     fop.Iatt // as programs see it
 	links    []fop.Link
+	foundAs  []fop.Link // the name under which a mover has found it, if one has
+	rest     Rest       // nil: it goes as fast as it can
 	// outgrown: there is no room where the file belongs. It goes where room is, whatever its names say.
 	outgrown bool
 	// locked: its names are locked. So their layouts do not change.
@@ -52,7 +56,9 @@ type migration struct {
 	unlocks []func(context.Context)
 }
 
-func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) (moved bool, size uint64, err error) {
+// Migrate implements Migrator.
+func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64,
+	err error) {
 	if d.single() {
 		return false, 0, nil
 	}
@@ -71,7 +77,8 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) 
 	if err != nil || from == to {
 		return false, 0, err
 	}
-	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID, from: from, to: to, file: r.Iatt}
+	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID, from: from, to: to, file: r.Iatt, rest: rest,
+		foundAs: []fop.Link{{Parent: parent, Name: name}}}
 	if stats := d.room(ctx, &own); to < len(stats) && d.fullWith(stats[to], occupied(&r.Iatt)) {
 		if m.outgrown = !d.stays[from]; m.outgrown { // else the subvolume could not be removed
 			m.to = d.roomiest(d.askRoom(ctx, &own), from, occupied(&r.Iatt))
@@ -86,6 +93,9 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string) 
 	}
 	if errors.Is(err, errLocked) {
 		return false, 0, ErrInUse
+	}
+	if errors.Is(err, errNamesUnknown) {
+		return false, 0, ErrNames
 	}
 	switch fop.Errno(err) {
 	case 0:
@@ -138,6 +148,7 @@ func (m *migration) run(ctx context.Context) error {
 	}
 	if m.file.Size >= m.d.copiedAhead {
 		if err := c.copyAhead(ctx); err != nil {
+			c.discard(ctx, err)
 			return err
 		}
 	}
@@ -175,6 +186,7 @@ func (m *migration) run(ctx context.Context) error {
 		if e := m.undo(ctx); e != nil {
 			m.warnMarked(e)
 		}
+		c.discard(ctx, err)
 		return err
 	}
 	if err := m.decide(ctx); err != nil {
@@ -278,14 +290,11 @@ func (m *migration) complete(ctx context.Context, c *fileCopy) error {
 	if err := m.checkData(ctx); err != nil {
 		return err
 	}
-	if err := m.copyXattrs(ctx); err != nil {
+	if err := m.copyAttributes(ctx); err != nil {
 		return err
 	}
 	if _, err := m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Internal: true,
 		Xattrs: []fop.Xattr{m.d.arrivedXattr(m.from)}}); err != nil {
-		return err
-	}
-	if err := m.copyAttributes(ctx); err != nil {
 		return err
 	}
 	return c.sync(ctx)
@@ -299,51 +308,6 @@ func (m *migration) checkData(ctx context.Context) error {
 	if err == nil && (r.Iatt.Size != m.file.Size || r.Iatt.Mtime != m.file.Mtime) {
 		err = syscall.EAGAIN
 	}
-	return err
-}
-
-// copyAttributes gives the new inode the file's owner and times.
-func (m *migration) copyAttributes(ctx context.Context) error {
-	a := &m.file
-	_, err := m.d.subs[m.to].Setattr(ctx, &fop.SetattrReq{Req: m.on(m.to), GFID: m.gfid,
-		Valid: fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime | fop.SetCtime, UID: a.UID, GID: a.GID,
-		Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime})
-	return err
-}
-
-// copyXattrs gives the new inode the programs' xattrs, and takes away what an earlier try has left.
-func (m *migration) copyXattrs(ctx context.Context) error {
-	have := func(i int) ([]fop.Xattr, error) {
-		r, err := m.d.subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: m.own, GFID: m.gfid, Internal: true})
-		if err != nil {
-			return nil, err
-		}
-		return slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return !isProgramXattr(x.Name) }), nil
-	}
-	want, err := have(m.from)
-	if err != nil {
-		return err
-	}
-	there, err := have(m.to)
-	if err != nil {
-		return err
-	}
-	var left []string
-	for _, x := range there {
-		if _, keep := fop.XattrOf(want, x.Name); !keep {
-			left = append(left, x.Name)
-		}
-	}
-	if len(left) > 0 {
-		if err := m.removeXattrs(ctx, m.to, left...); err != nil {
-			return err
-		}
-	}
-	if len(want) == 0 {
-		return nil
-	}
-	_, err = m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Xattrs: want,
-		Internal: true})
 	return err
 }
 
@@ -429,9 +393,12 @@ func (m *migration) settle(ctx context.Context) error {
 		return err
 	}
 	m.to, _ = d.linktoTarget(old.Xattrs)
+	_, emptied := d.linkto(old)
 	switch {
 	case m.file.Type != fop.TypeReg && (m.to < 0 || m.to == m.from):
 		return m.removeXattrs(ctx, m.from, layout.MigratingXattr, layout.LinktoXattr)
+	case m.to < 0 && emptied: // it had migrated, and went with its new subvolume
+		return m.removeXattrs(ctx, m.from, layout.MigratingXattr)
 	case m.to < 0 || m.to == m.from:
 		return m.undo(ctx)
 	}
@@ -446,7 +413,7 @@ func (m *migration) settle(ctx context.Context) error {
 	if err != nil && !gone {
 		return fmt.Errorf("a file was about to migrate to %s: %w", d.names[m.to], err)
 	}
-	if _, link := d.linkto(old); link && gone { // it had migrated, and was removed since
+	if emptied && gone { // it had migrated, and was removed since
 		return m.removeXattrs(ctx, m.from, layout.MigratingXattr)
 	}
 	if gone {

@@ -103,7 +103,7 @@ func TestProgramsWaitForLittle(t *testing.T) {
 		}
 		return a
 	}
-	if moved, _, err := w.Migrate(ctx, dir, name); !moved || err != nil {
+	if moved, _, err := w.Migrate(ctx, dir, name, nil); !moved || err != nil {
 		t.Errorf("moved %v, %v", moved, err)
 	}
 	if got := make([]byte, len(want)); true {
@@ -167,7 +167,7 @@ func TestMigrateWhileChanged(t *testing.T) {
 			}
 			return a
 		}
-		if moved, size, err := w.Migrate(ctx, dir, name); !moved || err != nil || size != uint64(len(model)) {
+		if moved, size, err := w.Migrate(ctx, dir, name, nil); !moved || err != nil || size != uint64(len(model)) {
 			t.Errorf("seed %d: moved %v, %d bytes of %d, %v", seed, moved, size, len(model), err)
 		}
 		got := make([]byte, len(model)+1)

@@ -32,7 +32,7 @@ func TestMigrateToAndFro(t *testing.T) {
 			t.Fatal(err)
 		}
 		name = next
-		if moved, _, err := a.Migrate(ctx, dir, name); !moved || err != nil {
+		if moved, _, err := a.Migrate(ctx, dir, name, nil); !moved || err != nil {
 			t.Fatal(moved, err)
 		}
 		if at := holder(t, subs, g); len(at) != 1 || at[0] != i {
@@ -70,7 +70,7 @@ func TestRemovedAfterMigration(t *testing.T) {
 			if err := errors.Join(write(f, 0, "content"), move1(d, dir, old, name)); err != nil {
 				t.Fatal(err)
 			}
-			if moved, _, err := d.Migrate(ctx, dir, name); !moved || err != nil {
+			if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved || err != nil {
 				t.Fatal(moved, err)
 			}
 			if err := remove(d, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name, GFID: g}); err != nil {
@@ -108,7 +108,7 @@ func TestLinkWhileMigratedToAndFro(t *testing.T) {
 			next := nameOn(d, here, i, "g")
 			renamed := move1(d, here, name, next)
 			name = next
-			if moved, _, err := d.Migrate(ctx, here, name); !moved {
+			if moved, _, err := d.Migrate(ctx, here, name, nil); !moved {
 				t.Error(renamed, err)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -71,6 +72,22 @@ func (c *fileCopy) close() {
 	c.dst.Close()
 }
 
+// discard empties the new inode when the migration is called off because of why. Else a disk that the copy has filled
+// would stay full. After other errors the inode may be the file, or out of reach; the next try empties it.
+func (c *fileCopy) discard(ctx context.Context, why error) {
+	if !fop.IsFull(why) && !errors.Is(why, errLocked) && ctx.Err() == nil {
+		return
+	}
+	ctx = context.WithoutCancel(ctx)
+	r, err := c.m.lookupDecided(ctx, c.m.to)
+	if err != nil {
+		return
+	}
+	if _, link := c.m.d.linkto(r); link {
+		c.resize(ctx, 0)
+	}
+}
+
 // copyAhead copies a file while programs go on. Then it copies what they have changed meanwhile, and so on, until
 // little is left. For that little they will have to wait.
 func (c *fileCopy) copyAhead(ctx context.Context) error {
@@ -99,7 +116,7 @@ func (c *fileCopy) tryAhead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.copyAll(ctx, size); err != nil {
+	if err := c.copyAll(ctx, size, c.m.rest); err != nil {
 		return err
 	}
 	return c.catchUp(ctx)
@@ -161,8 +178,8 @@ func (c *fileCopy) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// copyAll copies all data, and leaves holes out.
-func (c *fileCopy) copyAll(ctx context.Context, size int64) error {
+// copyAll copies all data, and leaves holes out. rest may be nil.
+func (c *fileCopy) copyAll(ctx context.Context, size int64, rest Rest) error {
 	if err := c.resize(ctx, 0); err != nil { // an earlier try may have left data
 		return err
 	}
@@ -170,10 +187,26 @@ func (c *fileCopy) copyAll(ctx context.Context, size int64) error {
 	if err != nil {
 		return err
 	}
-	if err := c.copy(ctx, data); err != nil {
+	if err := c.reserve(ctx, size, data); err != nil {
+		return err
+	}
+	if err := c.copy(ctx, data, rest); err != nil {
 		return err
 	}
 	return c.resize(ctx, size)
+}
+
+// reserve gives the new inode all its room, if the file has that. What a program has reserved by fallocate looks like a
+// hole, and the program relies on writing there without ENOSPC.
+func (c *fileCopy) reserve(ctx context.Context, size int64, data []fop.Span) error {
+	if size == 0 || int64(c.m.file.Blocks)*512 < size || slices.Equal(data, []fop.Span{{End: size}}) {
+		return nil
+	}
+	_, err := c.dst.Fallocate(ctx, &fop.FallocateReq{Req: c.m.on(c.m.to), Len: size})
+	if fop.Errno(err) == syscall.EOPNOTSUPP {
+		return nil
+	}
+	return err
 }
 
 // copyRest copies what has changed since copyAhead, or everything. Nothing changes any more.
@@ -185,7 +218,7 @@ func (c *fileCopy) copyRest(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.copyAll(ctx, size)
+	return c.copyAll(ctx, size, nil)
 }
 
 // copyChanged copies what is within some spans of the file, which was copied before. It tells how much work that was,
@@ -217,7 +250,7 @@ func (c *fileCopy) copyChanged(ctx context.Context, spans []fop.Span, size int64
 			work += max(s.End-s.Off, leastWork)
 		}
 	}
-	return work, c.copy(ctx, todo)
+	return work, c.copy(ctx, todo, nil)
 }
 
 func (c *fileCopy) resize(ctx context.Context, size int64) error {
@@ -267,8 +300,8 @@ func (c *fileCopy) punch(ctx context.Context, s fop.Span, data []fop.Span) (zero
 	return zeros, nil
 }
 
-// copy copies some spans, as far as the file goes.
-func (c *fileCopy) copy(ctx context.Context, spans []fop.Span) error {
+// copy copies some spans, as far as the file goes. rest may be nil.
+func (c *fileCopy) copy(ctx context.Context, spans []fop.Span, rest Rest) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	longest := int64(0)
@@ -282,9 +315,13 @@ func (c *fileCopy) copy(ctx context.Context, spans []fop.Span) error {
 			if buf == nil {
 				buf = make([]byte, min(copyPiece, longest))
 			}
+			begin := time.Now()
 			if err := c.copyOne(ctx, s, buf); err != nil {
 				stop()
 				return struct{}{}, err
+			}
+			if rest != nil {
+				rest(time.Since(begin), uint64(s.End-s.Off))
 			}
 		}
 		return struct{}{}, ctx.Err()

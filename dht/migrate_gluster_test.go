@@ -79,7 +79,7 @@ func TestGlusterFSMigrationCutShort(t *testing.T) {
 					t.Errorf("%s it migrates it has %q", when, got)
 				}
 				f.Close()
-				if _, _, err := after.Migrate(ctx, dir, name); err != nil {
+				if _, _, err := after.Migrate(ctx, dir, name, nil); err != nil {
 					t.Errorf("it cannot migrate: %v", err)
 				}
 			}

@@ -44,8 +44,11 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 	}
 	// A rename is under way, or was cut short, if there is a hidden name.
 	underWay := slices.ContainsFunc(links, func(l fop.Link) bool { return hidden(l.Name) })
-	if underWay || len(links) != int(r.Iatt.Nlink) {
+	if underWay || len(links) > int(r.Iatt.Nlink) {
 		return nil, syscall.EAGAIN
+	}
+	if len(links) < int(r.Iatt.Nlink) {
+		return nil, errNamesUnknown
 	}
 	if len(links) == 0 { // it lives only as long as a program has it open
 		return nil, errStays
@@ -62,7 +65,11 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 // the replica that is read. So it is waited for (seed 23132).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
 	sub := m.d.subs[m.from]
-	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {
+	noted := xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid)
+	if len(noted) == 0 { // storage.gfid2path may be off
+		noted = m.foundAs
+	}
+	for _, l := range noted {
 		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
 		r, err := sub.Lookup(ctx, look)
 		if fop.IsGone(err) { // an undecided name is, too

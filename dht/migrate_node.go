@@ -129,9 +129,6 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 
 // completeNode gives the new inode the file's xattrs and attributes.
 func (m *migration) completeNode(ctx context.Context) error {
-	if err := m.copyXattrs(ctx); err != nil {
-		return err
-	}
 	if err := m.copyAttributes(ctx); err != nil || m.file.Type == fop.TypeLink {
 		return err
 	}

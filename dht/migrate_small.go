@@ -266,7 +266,7 @@ func (m *smallMigration) read(ctx context.Context) {
 			uint64(len(r.Content)) != now.Size || had.Flags&^now.Flags&fop.IattNoXattrs != 0
 		f.file, f.content = now, r.Content
 		if len(got) > 3 {
-			f.setXattrs(got[3].Reply.(*fop.GetxattrReply).Xattrs)
+			f.xattrs = migratingXattrs(got[3].Reply.(*fop.GetxattrReply).Xattrs)
 		}
 	})
 	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
@@ -283,16 +283,6 @@ func (m *smallMigration) markModes(ctx context.Context) {
 	}, leaveFailed)
 	for _, f := range m.files {
 		f.left = f.left || f.held.check(ctx) != nil
-	}
-}
-
-// setXattrs notes the programs' xattrs.
-func (f *smallFileMigration) setXattrs(xs []fop.Xattr) {
-	for _, x := range xs {
-		if isProgramXattr(x.Name) {
-			f.xattrs = append(f.xattrs, x)
-			f.left = f.left || x.Name == fop.ACLAccess // it would change the mode of a linkto file
-		}
 	}
 }
 

@@ -32,7 +32,7 @@ func grow(t *testing.T, subs []xlator.Xlator, dir fop.GFID, n int) {
 func migrateAll(t *testing.T, d *distribute, dir fop.GFID) (moved int) {
 	t.Helper()
 	for name := range list(t, d, dir) {
-		did, _, err := d.Migrate(ctx, dir, name)
+		did, _, err := d.Migrate(ctx, dir, name, nil)
 		if err != nil {
 			t.Errorf("migrating %s: %v", name, err)
 		}
@@ -181,7 +181,7 @@ func TestMigrateWhileWritten(t *testing.T) {
 			copy(want[off:], piece)
 		}
 	})
-	moved, size, err := mover.Migrate(ctx, dir, name)
+	moved, size, err := mover.Migrate(ctx, dir, name, nil)
 	over.Store(true)
 	writer.Wait()
 	if !moved || size != uint64(len(want)) || err != nil {
@@ -224,7 +224,7 @@ func TestMigrateCutShort(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := newMortal(t, subs, 7, left)
-			moved, _, err := m.Migrate(ctx, dir, name)
+			moved, _, err := m.Migrate(ctx, dir, name, nil)
 			dead := m.die()
 			if !dead && (!moved || err != nil) {
 				t.Errorf("mode %o: moved %v, %v", mode, moved, err)
@@ -375,7 +375,7 @@ func TestMigrateNodeCutShort(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := newMortal(t, subs, 7, left)
-			moved, _, err := m.Migrate(ctx, dir, name)
+			moved, _, err := m.Migrate(ctx, dir, name, nil)
 			dead := m.die()
 			if !dead && (!moved || err != nil) {
 				t.Errorf("type %v: moved %v, %v", kind, moved, err)
@@ -581,7 +581,7 @@ func TestTwinOfMigratingNode(t *testing.T) {
 	if err := mover.FixLayout(ctx, fop.RootGFID); err != nil {
 		t.Fatal(err)
 	}
-	mover.Migrate(ctx, fop.RootGFID, names[0]) // it may stay
+	mover.Migrate(ctx, fop.RootGFID, names[0], nil) // it may stay
 	if seen := look(t, mover, fop.RootGFID, names...); len(seen) != len(names) {
 		t.Errorf("of %v there is %v", names, seen)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -15,8 +16,8 @@ import (
 type Migrator interface {
 	// Migrate moves the file with a name to the name's hashed subvolume, while programs use it. If that is full, and
 	// the file's own is being removed, the file goes where room is. The size is 0 and moved false if it is there
-	// already, or is a directory. Errors: ErrInUse, ErrFull; others tell of bricks.
-	Migrate(ctx context.Context, parent fop.GFID, name string) (moved bool, size uint64, err error)
+	// already, or is a directory. Errors: ErrInUse, ErrFull, ErrNames; others tell of bricks. rest may be nil.
+	Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64, err error)
 	// BeginMoves keeps clients from arranging directory dir until end is called: they would make linkto files for what
 	// is about to move. Several movers may be at work there.
 	BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error)
@@ -45,10 +46,16 @@ type Migrator interface {
 	Inodes(ctx context.Context, subvolumes []string) uint64
 }
 
+// A Rest is called after each piece of a large file's first copy, with how long that took and how large it was. It may
+// slow the copy: no program waits for that. Several goroutines call it at once.
+type Rest func(took time.Duration, bytes uint64)
+
 // Reasons why a file stays where it is.
 var (
 	ErrInUse = errors.New("a program has locked the file, or another client is moving it")
 	ErrFull  = errors.New("the subvolume where the file belongs has no room")
+	ErrNames = errors.New("its names are changing, or it has more hard links than its brick has noted; if this " +
+		"lasts, replace it by a copy")
 )
 
 // ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
@@ -114,7 +121,7 @@ func (d *distribute) Plan(ctx context.Context, dir fop.GFID, subvolumes []string
 	if err != nil {
 		return nil, false, err
 	}
-	relayout := changes(m.layout, want)
+	relayout := d.changes(m.layout, want)
 	if !relayout {
 		want = m.layout
 	}

@@ -113,7 +113,7 @@ func TestAbsenceEndsWithRename(t *testing.T) {
 		_, renamed := d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: "old", NewParent: dir,
 			NewName: "f"})
 		end()
-		moved, _, err := drain("v-dht-client-0").Migrate(ctx, dir, "f")
+		moved, _, err := drain("v-dht-client-0").Migrate(ctx, dir, "f", nil)
 		_, dropped := subs[0].Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: dir, Name: "f", OnlyLinkto: true})
 		if err := errors.Join(renamed, err, dropped); err != nil || !moved {
 			t.Fatalf("the file has moved: %v, %v", moved, err)

@@ -95,7 +95,7 @@ func (f *openFile) release(at *openAt) {
 	}
 }
 
-// wasLocked reports whether a program has taken a lock through the file. If that is lost, the program must notice.
+// wasLocked reports whether a program has ever asked for a lock through the file.
 func (f *openFile) wasLocked() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,7 +154,7 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 		return err
 	}
 	now := &openAt{File: r.File, sub: sub, uses: 1}
-	if err := takeLocks(ctx, now, f.d.locks.held.Of(f.gfid, f.number)); err != nil {
+	if err := takeLocks(ctx, now, f.d.locks.heldThrough(f)); err != nil {
 		f.release(now)
 		if fop.Errno(err) == syscall.EAGAIN {
 			err = syscall.EBADFD
@@ -180,7 +180,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		switch {
 		case fop.IsHalfDone(err) && !fop.IsFull(err) && f.appends(q):
 			return r, syscall.ENOTCONN // as if the connection had been lost: it may be there, or not
-		case isLost(err) && !f.wasLocked() && try < copyTries:
+		case isLost(err) && try < copyTries && len(f.d.locks.heldThrough(f)) == 0: // a lost lock must be noticed
 			// The connection was lost, and the file could not be opened again, since it was migrating. Or some replicas
 			// have forgotten it since it migrated.
 		case !fop.IsMoved(err):

@@ -101,7 +101,7 @@ func TestOutgrow(t *testing.T) {
 	if seen := list(t, fresh, dir); len(seen) != 2 {
 		t.Errorf("%v is listed", seen)
 	}
-	if moved, _, err := fresh.Migrate(ctx, dir, name); moved || err != ErrFull {
+	if moved, _, err := fresh.Migrate(ctx, dir, name, nil); moved || err != ErrFull {
 		t.Errorf("a rebalance has moved the file back: %v, %v", moved, err)
 	}
 

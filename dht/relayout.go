@@ -41,10 +41,10 @@ func (d *distribute) FixLayout(ctx context.Context, dir fop.GFID) error {
 	}
 	if known := d.inodes.get(dir); known != nil {
 		want, err := d.wantedLayout(ctx, &own, dir, known)
-		if err == nil && known.layout.Fixed() && !known.layout.SameRanges(want) {
+		if err == nil && d.isFixed(known.layout) && !known.layout.SameRanges(want) {
 			err = ErrFixed
 		}
-		if err != nil || !changes(known.layout, want) {
+		if err != nil || !d.changes(known.layout, want) {
 			return err
 		}
 	}
@@ -74,9 +74,20 @@ func (d *distribute) wantedLayout(ctx context.Context, own *fop.Req, dir fop.GFI
 	return known.layout.Moved(d.shares(stats, nil), d.rotation(dir, known.parent, known.name), d.spread), nil
 }
 
-// changes reports whether a layout has to be changed. One that an administrator has made stays.
-func changes(now, want layout.Layout) bool {
-	return !now.SameRanges(want) && !now.Fixed()
+// changes reports whether a layout has to be changed.
+func (d *distribute) changes(now, want layout.Layout) bool {
+	return !now.SameRanges(want) && !d.isFixed(now)
+}
+
+// isFixed reports whether a layout stays, since an administrator has made it. Exception: it has a range on a subvolume
+// that is being removed. New files would go there, and be lost with it.
+func (d *distribute) isFixed(l layout.Layout) bool {
+	for i, e := range l {
+		if e.InUse() && !d.stays[i] {
+			return false
+		}
+	}
+	return l.Fixed()
 }
 
 // healDirectories has all copies of the directories in dir under their names. If subvolumes have different directories
@@ -183,7 +194,7 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 	now := *known
 	now.layout = m.layout
 	want, err := d.wantedLayout(ctx, &own, dir, &now)
-	if err != nil || !changes(m.layout, want) {
+	if err != nil || !d.changes(m.layout, want) {
 		return err
 	}
 	for _, step := range []layout.Layout{m.layout.Common(want), want} {

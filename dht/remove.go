@@ -14,7 +14,8 @@ import (
 // between the two would take it for one that a rename left half made.
 func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	if d.single() {
-		return d.removeReply(d.subs[0].Unlink(ctx, q))
+		return d.removeReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
+			func(i int) (*fop.RemoveReply, error) { return d.subs[i].Unlink(ctx, q) }))
 	}
 	u := &unlinking{d: d, q: *q, begunOn: -1}
 	return u.run(ctx)

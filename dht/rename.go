@@ -18,7 +18,8 @@ const renameTries = 64
 // Rename renames a file (move) or a directory (renameDir).
 func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if d.single() {
-		r, err := d.subs[0].Rename(ctx, q)
+		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName},
+			func(i int) (*fop.RenameReply, error) { return d.subs[i].Rename(ctx, q) })
 		if err != nil {
 			return nil, err
 		}

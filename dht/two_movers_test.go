@@ -36,7 +36,7 @@ func TestSmallMoverBesideAnother(t *testing.T) {
 					return faults.Action{}
 				})
 			}
-			mover.Migrate(ctx, dir, name)
+			mover.Migrate(ctx, dir, name, nil)
 			others.Wait()
 			if came = sent.Load() > int64(at); came {
 				c.check(t, subs, dir, name, g)

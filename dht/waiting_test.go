@@ -69,7 +69,7 @@ func TestDrainAfterCutRename(t *testing.T) {
 			}
 			for _, g := range in.Misplaced {
 				for _, file := range g.Names {
-					if _, _, err := mover.Migrate(ctx, fop.RootGFID, file); err != nil {
+					if _, _, err := mover.Migrate(ctx, fop.RootGFID, file, nil); err != nil {
 						t.Errorf("migrating %s: %v", file, err)
 					}
 				}

@@ -58,7 +58,7 @@ func (p *pace) mode() mode {
 // askEvery is how old the knowledge may be whether programs are at work.
 const askEvery = 250 * time.Millisecond
 
-// rest waits after a file that took so long and had so many bytes. atWork finds out whether programs are at work.
+// rest waits after work that took so long and moved so many bytes. atWork finds out whether programs are at work.
 func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork func(context.Context) bool) {
 	p.mu.Lock()
 	ask := time.Since(p.asked) >= askEvery
@@ -74,7 +74,7 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	}
 
 	p.mu.Lock()
-	paused, wait := p.goOn, time.Duration(0)
+	wait := time.Duration(0)
 	if p.beside {
 		wait = took * time.Duration(modes[p.how.Mode].rest)
 	}
@@ -88,13 +88,15 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	p.mu.Unlock()
 
 	if wait > 0 {
-		t := time.NewTimer(wait)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-		}
+		sleep(ctx, wait)
 	}
+}
+
+// awaitResume returns when the work is not paused, or ctx has ended.
+func (p *pace) awaitResume(ctx context.Context) {
+	p.mu.Lock()
+	paused := p.goOn
+	p.mu.Unlock()
 	if paused != nil {
 		select {
 		case <-paused:

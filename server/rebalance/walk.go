@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -134,6 +135,7 @@ var own = fop.Req{Caller: &fop.Caller{PID: -3}}
 // directory rebalances a directory and all below it. names lead there from the root. resume leads from here to where an
 // earlier process was: directories before that are done, and so are the files of those on the way.
 func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
+	w.pace.awaitResume(ctx)
 	var in *dht.Contents
 	relayout := false
 	err := w.untilThere(ctx, dir, names, func() (err error) {
@@ -314,12 +316,17 @@ func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g dht.Group) (othe
 		p.Bytes += size
 	})
 	w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
+	w.pace.awaitResume(ctx)
 	return others
 }
 
 func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string) {
 	begin := time.Now()
-	moved, size, err := w.volume.Migrate(ctx, dir, name)
+	var rested atomic.Bool // between the pieces of a large file
+	moved, size, err := w.volume.Migrate(ctx, dir, name, func(took time.Duration, bytes uint64) {
+		rested.Store(true)
+		w.pace.rest(ctx, took, bytes, w.volume.AtWork)
+	})
 	if ctx.Err() != nil {
 		return
 	}
@@ -333,7 +340,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 		case moved:
 			p.Files++
 			p.Bytes += size
-		case errors.Is(err, dht.ErrInUse) || errors.Is(err, dht.ErrFull):
+		case errors.Is(err, dht.ErrInUse), errors.Is(err, dht.ErrFull), errors.Is(err, dht.ErrNames):
 			p.Skipped++
 		case err != nil:
 			p.Failed++
@@ -342,5 +349,8 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if err != nil {
 		w.state.problem("/"+path.Join(append(slices.Clone(names), name)...), err)
 	}
-	w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
+	if !rested.Load() {
+		w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
+	}
+	w.pace.awaitResume(ctx) // not between pieces: the file's locks would be kept
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/guard"
@@ -367,4 +369,69 @@ func TestAnotherJob(t *testing.T) {
 	if _, err := loadState(filepath.Join(file, "x"), "one"); fop.Errno(err) != syscall.ENOTDIR {
 		t.Errorf("a path that is no directory: %v", err)
 	}
+}
+
+// TestDrainOfLayoutByHand: a range that was set by hand does not stay on a subvolume that leaves.
+func TestDrainOfLayoutByHand(t *testing.T) {
+	subs := subvolumes(t, 2)
+	volume(t, subs, nil)
+	for i, e := range []layout.Entry{{}, {Type: layout.TypeDMUser, Stop: 1<<32 - 1}} {
+		if _, err := subs[i].Setxattr(t.Context(), &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{}}, Internal: true,
+			GFID: fop.RootGFID, Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: e.Bytes()}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	files := fill(t, volume(t, subs, nil), fop.RootGFID, 0)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-1")
+	err := walk(t, t.Context(), p, volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-1"}))
+	if moved := p.state.progress().Files; err != nil || moved != uint64(files) {
+		t.Errorf("%d of %d files have moved: %v", moved, files, err)
+	}
+}
+
+// TestPauseWithoutFiles: a job that moves no files pauses, too.
+func TestPauseWithoutFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 3)
+		fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, "v-dht-client-0", "v-dht-client-1")
+		p.throttle(mgmt.Throttle{Paused: true})
+		x, ended := volume(t, subs, nil), make(chan error, 1)
+		go func() { ended <- walk(t, t.Context(), p, x) }()
+		time.Sleep(time.Minute)
+		if n := p.state.progress().Scanned; n > 0 {
+			t.Errorf("it has looked at %d files while it was paused", n)
+		}
+		p.throttle(mgmt.Throttle{})
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestLimitWithinFile: the limit holds while a large file is copied, and not only after it.
+func TestLimitWithinFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 32 << 20
+		subs, g := subvolumes(t, 2), fop.NewGFID()
+		made, err := volume(t, subs[:1], nil).Create(t.Context(), &fop.CreateReq{Req: program, Parent: fop.RootGFID,
+			Name: "image", GFID: g, Mode: 0o644, Flags: syscall.O_WRONLY})
+		if err != nil {
+			t.Fatal(err)
+		}
+		made.File.Writev(t.Context(), &fop.WritevReq{Req: program, Data: slices.Repeat([]byte{1}, size)})
+		made.File.Close()
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0")
+		p.throttle(mgmt.Throttle{Mode: "aggressive", BytesPerSecond: 1 << 20})
+		x, ended := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-0"}), make(chan error, 1)
+		go func() { ended <- walk(t, t.Context(), p, x) }()
+		time.Sleep(5 * time.Second)
+		r, err := subs[1].Stat(t.Context(), &fop.StatReq{Req: own, GFID: g})
+		if err != nil || r.Iatt.Size == 0 || r.Iatt.Size > size/2 {
+			t.Errorf("after 5 s at 1 MiB/s the copy is %+v, %v", r, err)
+		}
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
 }

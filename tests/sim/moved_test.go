@@ -159,7 +159,7 @@ func TestStaleNameOfMigratingNode(t *testing.T) {
 			return err
 		}
 		made := errors.Join(linkto(3, "earlier"), linkto(4, "earlier"), linkto(5, name))
-		moved, _, err := m.Migrate(ctx, fop.RootGFID, fifoName)
+		moved, _, err := m.Migrate(ctx, fop.RootGFID, fifoName, nil)
 		if err := errors.Join(made, fixed, err); err != nil || !moved {
 			t.Fatalf("the FIFO has moved: %v, %v", moved, err)
 		}
@@ -224,7 +224,7 @@ func TestFailedWriteBeforeMigration(t *testing.T) {
 			}
 			m, _ := dht.MigratorOf(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
-			moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+			moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 			<-failed
 			text, e := s.read(c, g)
 			// Where the write cannot be read, the replicas cannot agree, and the file stays.
@@ -267,7 +267,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 			})
 			m, _ := dht.MigratorOf(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
-			if moved, _, err := m.Migrate(ctx, fop.RootGFID, q.Name); !moved || s.copyOf(keeps, q.GFID) == nil {
+			if moved, _, err := m.Migrate(ctx, fop.RootGFID, q.Name, nil); !moved || s.copyOf(keeps, q.GFID) == nil {
 				t.Fatalf("moved: %v; %v; or replica %d has no old copy", moved, errors.Join(fixed, err), keeps)
 			}
 			time.Sleep(time.Second)
@@ -299,7 +299,7 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
 			m, _ := dht.MigratorOf(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
-			moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+			moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 			if mover.Close(); !moved || s.copyOf(1, g) == nil || s.copyOf(2, g) != nil {
 				t.Fatalf("moved: %v; %v; or the old copy is not on two replicas", moved, errors.Join(fixed, err))
 			}
@@ -346,7 +346,7 @@ func TestOldCopiesBlameEachOther(t *testing.T) {
 		})
 		m, _ := dht.MigratorOf(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
-		moved, _, err := m.Migrate(ctx, fop.RootGFID, name)
+		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 		if mover.Close(); !moved {
 			t.Fatal(errors.Join(fixed, err))
 		}
@@ -433,7 +433,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 			}
 			entriesOf(t, mover, root) // it asks for the promises, and then reads from one replica
 			time.Sleep(100 * time.Millisecond)
-			m.Migrate(ctx, root, name) // it may stay
+			m.Migrate(ctx, root, name, nil) // it may stay
 			mover.Close()
 
 			s.healAll()
@@ -563,7 +563,7 @@ func TestLinkUnderWayWhileMarked(t *testing.T) {
 					return a
 				})
 			}
-			m.Migrate(ctx, fop.RootGFID, q.Name) // it may stay
+			m.Migrate(ctx, fop.RootGFID, q.Name, nil) // it may stay
 			linking.Wait()
 			for _, p := range []place{{dir.GFID, "l"}, {fop.RootGFID, q.Name}} {
 				r, e := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})

@@ -123,7 +123,7 @@ func (s *sim) rebalance(c *client, stop <-chan struct{}) (moved int, first error
 				todo = append(todo, r.Iatt.GFID)
 				continue
 			}
-			did, _, err := m.Migrate(ctx, d, name)
+			did, _, err := m.Migrate(ctx, d, name, nil)
 			note(err)
 			if did {
 				moved++

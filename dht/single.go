@@ -1,0 +1,99 @@
+package dht
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// With one subvolume there is nothing to distribute. But the volume may have had more, and no rebalance clears what
+// these have left. Programs would take a linkto file for its file, emptied, and a backup would replace the last good
+// copy. A file that was about to migrate would refuse them for ever. So both are cleared when they are seen.
+
+// lookupSingle is Lookup with one subvolume.
+func (d *distribute) lookupSingle(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	r, err := d.subs[0].Lookup(ctx, q)
+	if fop.IsMoved(err) || err == nil && mayBeLeftOver(&r.Iatt) {
+		if err := d.clearLeftOver(ctx, q); err != nil {
+			return nil, err
+		}
+		r, err = d.subs[0].Lookup(ctx, q)
+	}
+	if err == nil && r.Iatt.IsDir() {
+		showDir(&r.Iatt)
+		if q.Name != "" && d.inodes.get(r.Iatt.GFID) == nil {
+			d.inodes.set(r.Iatt.GFID, &knownInode{parent: q.Parent, name: q.Name})
+		}
+	}
+	return r, err
+}
+
+// mayBeLeftOver reports whether attributes may be those of a linkto file, or of a file that was about to migrate.
+func mayBeLeftOver(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Mode&syscall.S_ISVTX != 0 }
+
+// clearLeftOver ends the migration of what q looks up. If that is a linkto file, its name is removed: the error is
+// ENOENT then, or ESTALE if q has no name.
+func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error {
+	own := &fop.LookupReq{Req: ownRequest(&q.Req), GFID: q.GFID, Parent: q.Parent, Name: q.Name, Want: lookupWant}
+	r, err := untilSettled(ctx, d, &own.Req, nil, func(int) (*fop.LookupReply, error) {
+		return d.lookupAt(ctx, 0, own)
+	})
+	if err != nil {
+		return err
+	}
+	if _, link := d.linkto(r); !link {
+		return nil
+	}
+	if q.Name == "" {
+		return syscall.ESTALE
+	}
+	d.dropLinkto(ctx, &q.Req, 0, q.Parent, q.Name, r.Iatt.GFID) // if it stays, the next lookup tries again
+	return syscall.ENOENT
+}
+
+// onSingle does a fop on what q looks up, with one subvolume. A file may refuse it before its mode shows the mark.
+func onSingle[R any](ctx context.Context, d *distribute, q fop.LookupReq, do func(i int) (R, error)) (R, error) {
+	r, err := do(0)
+	if !fop.IsMoved(err) {
+		return r, err
+	}
+	refused := q // q itself stays off the heap
+	if err := d.clearLeftOver(ctx, &refused); err != nil {
+		return r, err
+	}
+	return do(0)
+}
+
+// singleDir lists the only copy.
+type singleDir struct {
+	xlator.Dir
+	d    *distribute
+	gfid fop.GFID
+}
+
+func (x *singleDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	for rest := *q; ; {
+		r, err := x.Dir.Readdirp(ctx, &rest)
+		if err != nil || len(r.Entries) == 0 {
+			return r, err
+		}
+		rest.Off = r.Entries[len(r.Entries)-1].Off
+		r.Entries = slices.DeleteFunc(r.Entries, func(e fop.Dirent) bool {
+			return mayBeLeftOver(&e.Iatt) &&
+				fop.IsGone(x.d.clearLeftOver(ctx, &fop.LookupReq{Req: q.Req, Parent: x.gfid, Name: e.Name}))
+		})
+		for i := range r.Entries {
+			if a := &r.Entries[i].Iatt; a.IsDir() && a.Nlink != 0 {
+				showDir(a)
+			} else if mayBeLeftOver(a) { // its mode may have been a mark: a client that needs it looks it up
+				*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
+			}
+		}
+		if len(r.Entries) > 0 || r.EOF { // an empty reply would end the listing
+			return r, nil
+		}
+	}
+}
