@@ -189,10 +189,15 @@ func (m *memory) learnName(t question, parent fop.GFID, name string, g fop.GFID)
 		return
 	}
 	m.setName(dir, name, g)
+	m.limitNames(dir)
 }
 
 // setName is called with mu held.
 func (m *memory) setName(dir *inode, name string, g fop.GFID) {
+	if g.IsZero() && dir.whole {
+		delete(dir.names, name)
+		return
+	}
 	if dir.names == nil {
 		dir.names = map[string]fop.GFID{}
 	}
@@ -200,6 +205,16 @@ func (m *memory) setName(dir *inode, name string, g fop.GFID) {
 		m.grow(1)
 	}
 	dir.names[name] = g
+}
+
+// limitNames forgets a directory with too many names, as if it were called back. One that is used all the time would
+// never be forgotten otherwise, and would crowd out all else. mu is held.
+func (m *memory) limitNames(dir *inode) {
+	if len(dir.names) > m.most/4 {
+		m.clock++
+		dir.forget()
+		dir.recalled = m.clock
+	}
 }
 
 // recollect answers a lookup from memory. No reply and no error: it cannot.
@@ -394,6 +409,7 @@ func (m *memory) endNames(ch change, to ...fop.GFID) {
 			continue
 		}
 		m.setName(dir, at.Name, to[i])
+		m.limitNames(dir)
 	}
 }
 
