@@ -96,7 +96,7 @@ type Bridge struct {
 	memory   *Memory // nil: none
 	unopened unopenedTable
 	locks    fop.LockTable // of programs, for memory
-	lostSome atomic.Bool   // a change was lost after it was answered
+	losses   losses
 
 	prefetches prefetchSet
 	accesses   accessSet

@@ -41,6 +41,7 @@ type site struct {
 	b    *Bridge
 	top  *statCounter
 	a, z *node
+	made uint64 // how many files
 }
 
 func newSite(t *testing.T) *site {
@@ -75,7 +76,10 @@ func (s *site) mkdir(in *node, name string) *node {
 func (s *site) mknod(in *node, name string) {
 	s.t.Helper()
 	var out gofuse.EntryOut
-	s.ok(s.b.Mknod(nil, &gofuse.MknodIn{InHeader: header(in), Mode: 0o100644}, name, &out))
+	h := header(in)
+	s.made++
+	h.Unique = s.made << 8 // the GFID follows from it
+	s.ok(s.b.Mknod(nil, &gofuse.MknodIn{InHeader: h, Mode: 0o100644}, name, &out))
 }
 
 // file makes a file that the kernel has looked up.

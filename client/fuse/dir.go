@@ -221,7 +221,7 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 		return gofuse.EBADF
 	}
 	_, err := h.dir.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
-	if e := h.node.lostBefore(); e != 0 {
+	if e := b.losses.tell(h.node.gfid); e != 0 {
 		return gofuse.Status(e)
 	}
 	return status(err)

@@ -302,16 +302,17 @@ func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName
 	} else if b.hasBothNames(&in.InHeader, names[0], names[1]) {
 		return b.Unlink(nil, &in.InHeader, oldName)
 	}
-	if e := b.lostSource(&in.InHeader, names[0]); e != 0 {
-		return gofuse.Status(e)
+	err := b.lostSource(&in.InHeader, names[0])
+	if err != nil {
+		return status(err)
 	}
-	var err error
 	b.changeNames(names, func() namesChanged {
 		var r *fop.RenameReply
 		q := &fop.RenameReq{Req: b.req(&in.InHeader), OldParent: from.gfid, OldName: oldName, NewParent: to.gfid,
 			NewName: newName, Flags: in.Flags}
 		q.Later = b.later(&unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.gfid, NewParent: to.gfid},
 			[]byte(oldName+"/"+newName))
+		q.CheckSource = func() error { return b.lostSource(&in.InHeader, names[0]) }
 		r, err = b.top.Rename(background, q)
 		if err != nil {
 			return namesChanged{fileLinks: true, dirLinks: true}

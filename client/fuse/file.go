@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"math"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,13 +20,15 @@ const (
 	copyAtOnce = 64 << 20
 )
 
-// fileHandle is an open file. It is not changed once the kernel knows it.
+// fileHandle is an open file. Only its atomic fields change once the kernel knows it.
 type fileHandle struct {
 	node  *node
 	file  xlator.File
 	flags uint32 // open(2)'s
 	// uncached: writes go past the kernel's cache although the program did not ask for that.
 	uncached bool
+	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
+	knownLoss, closedWithLoss atomic.Uint64
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
 	// node.changes is still changes, and while the kernel was last told the same version. The kernel keeps what it
@@ -104,6 +107,7 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	mixed := h.node.mixed.Swap(false)
 	h.uncached = b.goesPast(h.flags)
 	h.node.mapsWith(h.flags)
+	b.losses.opened(h)
 	switch {
 	case h.uncached:
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO
@@ -149,10 +153,11 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if h == nil {
 		return 0, gofuse.EBADF
 	}
-	if e := h.node.lostBefore(); e != 0 {
+	if e := b.losses.tellThrough(h); e != 0 {
 		return 0, gofuse.Status(e)
 	}
-	if known := h.node.newest(); b.killsPrivileges(in, &known) {
+	known := h.node.newest()
+	if b.killsPrivileges(in, &known) {
 		if err := b.killPrivileges(h.node, &known); err != nil {
 			return 0, status(err)
 		}
@@ -169,7 +174,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		if h.flags&syscall.O_APPEND != 0 {
 			kind = unsentAppend
 		}
-		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off}, data)
+		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off, Mtime: known.Mtime}, data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
 	if !past {
@@ -231,14 +236,17 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	if e := h.node.lostBefore(); e != 0 || !h.node.locked.Load() {
+	var err error
+	if h.node.locked.Load() {
+		h.node.mu.Lock()
+		delete(h.node.holders, lockHolder{in.LockOwner, false}) // the kernel has written all before
+		h.node.mu.Unlock()
+		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
+		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
+	}
+	if e := b.losses.tellAtClose(h); e != 0 {
 		return gofuse.Status(e)
 	}
-	h.node.mu.Lock()
-	delete(h.node.holders, lockHolder{in.LockOwner, false}) // the kernel has written all before
-	h.node.mu.Unlock()
-	b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
-	_, err := h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
 	return status(err)
 }
 
@@ -254,6 +262,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	if !ok {
 		return
 	}
+	b.losses.released(h)
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: fop.LkOwner(in.LockOwner),
@@ -271,7 +280,7 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 		return gofuse.EBADF
 	}
 	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
-	if e := h.node.lostBefore(); e != 0 {
+	if e := b.losses.tellThrough(h); e != 0 {
 		return gofuse.Status(e)
 	}
 	return status(err)

@@ -48,9 +48,6 @@ type node struct {
 	clock   *atomic.Uint64 // nodeTable.clock
 
 	prefetch prefetch // of a directory
-	// lost is the errno of a change that a program believes to be done, and that the bricks never got; 0: there is
-	// none.
-	lost atomic.Int32
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
@@ -61,13 +58,15 @@ type node struct {
 	mappable atomic.Bool
 	// cached is set once the kernel asked for data to keep, or wrote through its cache.
 	cached atomic.Bool
-	// renewing is held while the kernel is made to forget what Bridge.renew found to be old.
+	// renewing is held while the kernel is made to forget what is old, by Bridge.renew or Bridge.notify.
 	renewing sync.Mutex
 
 	mu      sync.Mutex
 	data    dataVersion              // what the kernel's cached data is of
 	told    time.Time                // when what the kernel was told last was true
 	size    uint64                   // how long the kernel takes it to be; see dropLastPage
+	sizeDue bool                     // it has another size, and the kernel was made to ask for it; see Bridge.notify
+	resized time.Time                // when the kernel was last told another size than it had
 	pending int                      // changes being made
 	holders map[lockHolder]heldRange // programs with locks
 	// iatt is the newest that is known of it. What the last change left answers the getattr that the kernel makes of
@@ -159,7 +158,7 @@ func (b *Bridge) latest(n *node) (fop.Iatt, time.Duration) {
 func (n *node) renewed(iatt *fop.Iatt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.data = versionOf(iatt)
+	n.data, n.sizeDue = versionOf(iatt), !iatt.Known() || iatt.Size != n.size
 	if iatt.Known() && n.data != versionOf(&n.iatt) {
 		n.iatt, n.until = *iatt, time.Time{}
 	}
@@ -183,6 +182,9 @@ func (n *node) learn(a *fop.Iatt, age, keep time.Duration) {
 		// got a lock. If only ctime changed, the kernel sees no difference, but mtime may have been put back after a
 		// write.
 		n.mixed.Store(true)
+	}
+	if a.Size != n.size && !n.told.IsZero() || n.sizeDue {
+		n.resized, n.sizeDue = time.Now(), false
 	}
 	n.data, n.told, n.size = versionOf(a), then, a.Size
 	if n.data != versionOf(&n.iatt) {

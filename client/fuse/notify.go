@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"maps"
 	"sync"
 	"syscall"
 	"time"
@@ -97,6 +98,7 @@ func (b *Bridge) event(e xlator.Event) {
 	if e.Kind == xlator.Invalidate {
 		if n := b.nodes.find(e.GFID); n != nil {
 			n.stale()
+			n.mixed.Store(true) // an open, or a lock, does not wait for the notice
 			b.notices.addInvalid(e.GFID)
 		}
 	}
@@ -106,12 +108,14 @@ func (b *Bridge) event(e xlator.Event) {
 func (b *Bridge) sendNotices() {
 	tick := time.NewTicker(forgetDelay)
 	defer tick.Stop()
+	waiting := map[fop.GFID]struct{}{} // for notify
 	for open := true; open; {
 		select {
 		case _, open = <-b.notices.wake:
 		case now := <-tick.C:
 			b.prefetches.expire(now.Add(-b.prefetchAge()))
 			b.writeAccesses()
+			maps.DeleteFunc(waiting, func(gfid fop.GFID, _ struct{}) bool { return b.notify(gfid) })
 		}
 		forgets, invalid := b.notices.take()
 		for len(forgets) > 0 {
@@ -121,9 +125,33 @@ func (b *Bridge) sendNotices() {
 			forgets = forgets[n:]
 		}
 		for gfid := range invalid {
-			if n := b.nodes.find(gfid); n != nil && open {
-				b.invalidateAll(n.id)
+			if open && !b.notify(gfid) {
+				waiting[gfid] = struct{}{}
 			}
 		}
 	}
+}
+
+// sizeSettles is how long the kernel may take to note a size that it was told: the program that asked has to run.
+const sizeSettles = time.Second
+
+// notify has the kernel forget an inode. false: that has to be tried later.
+//
+// The kernel drops attributes that a notice overtakes, and goes on with the size that it had. A program that has just
+// got a lock would read a file that is too short. So the notice waits while the kernel learns a new size. That is safe:
+// with a new size the kernel drops its pages anyway.
+func (b *Bridge) notify(gfid fop.GFID) bool {
+	n := b.nodes.find(gfid)
+	if n == nil {
+		return true
+	}
+	n.renewing.Lock()
+	defer n.renewing.Unlock()
+	n.mu.Lock()
+	learns := n.sizeDue || time.Since(n.resized) < sizeSettles
+	n.mu.Unlock()
+	if !learns {
+		b.invalidateAll(n.id)
+	}
+	return !learns
 }

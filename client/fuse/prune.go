@@ -35,9 +35,7 @@ func (t *nodeTable) oldest() (ids []uint64) {
 	t.mu.RLock()
 	all := make([]use, 0, len(t.byID))
 	for _, n := range t.byID {
-		if n.lost.Load() == 0 { // else a program still has to be told
-			all = append(all, use{n.used, n})
-		}
+		all = append(all, use{n.used, n})
 	}
 	t.mu.RUnlock()
 	slices.SortFunc(all, func(a, b use) int { return cmp.Compare(a.at, b.at) })

@@ -49,8 +49,9 @@ type unopened struct {
 
 // unopenedTable has them by number.
 type unopenedTable struct {
-	mu   sync.Mutex
-	left map[uint64]*unopened // guarded by mu
+	mu      sync.Mutex
+	left    map[uint64]*unopened  // guarded by mu
+	numbers map[fop.GFID][]uint64 // guarded by mu: of all that the last process had open
 }
 
 func (l *unopenedTable) get(number uint64) *unopened {
@@ -68,8 +69,9 @@ func (l *unopenedTable) drop(number uint64) {
 // takeOver reads what the last process left.
 func (b *Bridge) takeOver() {
 	open, locks := b.memory.left()
-	b.unopened.left = map[uint64]*unopened{}
+	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
+		b.unopened.numbers[r.gfid] = append(b.unopened.numbers[r.gfid], r.number)
 		b.unopened.left[r.number] = &unopened{record: r}
 	}
 	for _, r := range locks {
@@ -123,6 +125,17 @@ func (b *Bridge) reopenAll() {
 			return
 		case <-time.After(reopenPause):
 		}
+	}
+}
+
+// reopenOf opens what the last process had open of an inode, before that loses a name. Without one it could not be
+// opened any more.
+func (b *Bridge) reopenOf(g fop.GFID) {
+	b.unopened.mu.Lock()
+	numbers := b.unopened.numbers[g]
+	b.unopened.mu.Unlock()
+	for _, number := range numbers {
+		b.reopen(number)
 	}
 }
 

@@ -2,11 +2,7 @@ package fuse
 
 import (
 	"encoding/binary"
-	"strings"
-	"syscall"
 	"time"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -43,7 +39,7 @@ type unsentChange struct {
 
 	Valid          fop.SetattrValid
 	Mode, UID, GID uint32
-	Atime, Mtime   fop.Time
+	Atime, Mtime   fop.Time // but for unsentSetattr, Mtime is the latest that earlier changes may have left
 
 	Parent    fop.GFID // of a name
 	NewParent fop.GFID // of a rename
@@ -125,9 +121,20 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte)) (ok bool) {
 	if len(m.data) < unsentRing+ringSize {
 		return true
 	}
+	defer clear(m.data[unsentAt : unsentAt+16]) // the ring is empty
+	return m.eachUnsent(func(c *unsentChange, data []byte, at int) {
+		f(c, data)
+		m.noteSent(at)
+	})
+}
+
+// eachUnsent is unsent, and takes nothing back. at is the change's place.
+func (m *Memory) eachUnsent(f func(c *unsentChange, data []byte, at int)) (ok bool) {
+	if len(m.data) < unsentRing+ringSize {
+		return true
+	}
 	ring, order := m.data[unsentRing:unsentRing+ringSize], binary.NativeEndian
 	taken, put := order.Uint64(m.data[unsentAt:]), order.Uint64(m.data[unsentAt+8:])
-	defer clear(m.data[unsentAt : unsentAt+16]) // the ring is empty
 	if taken%unsentAlign != 0 {
 		return false
 	}
@@ -146,22 +153,26 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte)) (ok bool) {
 		if _, err := binary.Decode(entry, order, &c); err != nil || int(c.Length) > len(entry)-unsentSize {
 			return false
 		}
-		f(&c, entry[unsentSize:unsentSize+int(c.Length)])
-		m.noteSent(int(at))
+		f(&c, entry[unsentSize:unsentSize+int(c.Length)], int(at))
 	}
 	return true
 }
 
-// later lets a change be answered before the bricks have it. If they never get it, the next write, fsync, close or
-// rename of the file says so, once.
+// later lets a change be answered before the bricks have it. If they never get it, programs are told (losses.go).
 func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 	if b.opts.Sync || b.opts.DirSync && !c.Parent.IsZero() {
 		return nil
 	}
 	return func(g fop.GFID) func(error) {
 		c.GFID = g
+		if c.Kind == unsentRename && b.losses.isUntold(g) { // the rename is to fail
+			return nil
+		}
 		at := 0
 		if b.memory != nil {
+			if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
+				c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
+			}
 			var ok bool
 			if at, ok = b.memory.noteUnsent(c, data); !ok {
 				return nil
@@ -176,150 +187,4 @@ func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 			}
 		}
 	}
-}
-
-// lose notes that a change, which a program believes to be done, will never come to the bricks. The next call that
-// relies on it fails: of a name, that is fsync of the directory.
-func (b *Bridge) lose(c *unsentChange, err error) {
-	b.log.Error("a change that was answered did not come to the bricks", "gfid", c.GFID.String(), "reason", err)
-	b.lostSome.Store(true)
-	for _, g := range []fop.GFID{c.GFID, c.Parent, c.NewParent} {
-		if !g.IsZero() {
-			b.nodes.ensure(g).lost.Store(int32(fop.Errno(err)))
-		}
-	}
-}
-
-// lostSource is the error of a change that was lost, of the file with this name. With it, the file must not take
-// another one's place.
-func (b *Bridge) lostSource(h *gofuse.InHeader, at entry) syscall.Errno {
-	if !b.lostSome.Load() {
-		return 0
-	}
-	a, err := b.lookup(h, at)
-	if err != nil {
-		return 0 // the rename says why
-	}
-	if n := b.nodes.find(a.GFID); n != nil && !a.IsDir() { // of a directory, a name was lost
-		return n.lostBefore()
-	}
-	return 0
-}
-
-// lostBefore is the error of a change that was answered, and lost; 0: there is none.
-func (n *node) lostBefore() syscall.Errno {
-	if n.lost.Load() == 0 {
-		return 0
-	}
-	return syscall.Errno(n.lost.Swap(0))
-}
-
-// sendPatience is how long the changes of the last process wait for bricks. Programs wait meanwhile.
-const sendPatience = 20 * time.Second
-
-// sendUnsent brings to the bricks what the last process had answered and not brought there.
-func (b *Bridge) sendUnsent() {
-	until := time.Now().Add(sendPatience)
-	failed, decided := map[fop.GFID]error{}, map[fop.GFID]bool{}
-	readable := b.memory.unsent(func(c *unsentChange, data []byte) {
-		for _, dir := range []fop.GFID{c.Parent, c.NewParent} {
-			if !dir.IsZero() && !decided[dir] {
-				decided[dir] = true
-				b.decideNames(dir)
-			}
-		}
-		before := failed[c.GFID]
-		if before != nil && !c.Kind.always() {
-			b.lose(c, before)
-			return
-		}
-		err := b.send(c, data, before != nil)
-		for fop.IsDown(err) && time.Now().Before(until) {
-			time.Sleep(reopenPause)
-			err = b.send(c, data, before != nil)
-		}
-		if err != nil && !fop.IsGone(err) {
-			failed[c.GFID] = err
-			b.lose(c, err)
-		}
-	})
-	if !readable {
-		b.log.Error("changes that the last process had answered may be lost: its memory cannot be read")
-	}
-}
-
-// unlessMade is the error of making what c makes; nil: the last process has made it.
-func (b *Bridge) unlessMade(q fop.Req, c *unsentChange, name string, err error) error {
-	if mayBeMade(err) {
-		l, e := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: name})
-		if e == nil && l.Iatt.GFID == c.GFID {
-			return nil
-		}
-	}
-	return err
-}
-
-// send makes one such change. The last process may have made it already. damaged: the file lacks an earlier change, and
-// must not replace another one.
-func (b *Bridge) send(c *unsentChange, data []byte, damaged bool) error {
-	// The program was allowed to. Bricks would not tell one of gofs's own callers that the file has migrated.
-	q := fop.Req{Caller: &fop.Caller{Time: c.Time}}
-	flags := uint32(syscall.O_WRONLY)
-	switch c.Kind {
-	case unsentSetattr:
-		_, err := b.top.Setattr(background, &fop.SetattrReq{Req: q, GFID: c.GFID, Valid: c.Valid, Mode: c.Mode,
-			UID: c.UID, GID: c.GID, Atime: c.Atime, Mtime: c.Mtime})
-		return err
-	case unsentCreate:
-		q.Caller.UID, q.Caller.GID = c.UID, c.GID
-		r, err := b.top.Create(background, &fop.CreateReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID,
-			Mode: c.Mode, Flags: syscall.O_RDWR})
-		if err != nil {
-			return b.unlessMade(q, c, string(data), err)
-		}
-		return r.File.Close()
-	case unsentMkdir:
-		q.Caller.UID, q.Caller.GID = c.UID, c.GID
-		_, err := b.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID,
-			Mode: c.Mode})
-		return b.unlessMade(q, c, string(data), err)
-	case unsentUnlink:
-		_, err := b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID})
-		return err
-	case unsentRmdir:
-		_, err := b.top.Rmdir(background, &fop.RmdirReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID})
-		return err
-	case unsentRename:
-		from, to, _ := strings.Cut(string(data), "/")
-		l, err := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: from})
-		if err != nil || l.Iatt.GFID != c.GFID {
-			return err // it was renamed before
-		}
-		l, err = b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.NewParent, Name: to})
-		if err == nil && l.Iatt.GFID == c.GFID { // distribution has left both names, and so would a rename
-			_, err = b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: from, GFID: c.GFID})
-			return err
-		}
-		r := &fop.RenameReq{Req: q, OldParent: c.Parent, OldName: from, NewParent: c.NewParent, NewName: to}
-		if damaged {
-			r.Flags = fop.RenameNoReplace
-		}
-		_, err = b.top.Rename(background, r)
-		return err
-	case unsentAppend:
-		if b.appendedBefore(b.nodes.ensure(c.GFID), uint64(c.Off), data) {
-			return nil
-		}
-		flags |= syscall.O_APPEND
-	}
-	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: c.GFID, Flags: flags})
-	if err != nil {
-		return err
-	}
-	defer r.File.Close()
-	w, err := r.File.Writev(background, &fop.WritevReq{Req: q, Off: c.Off, Data: data})
-	if err == nil && w.N < len(data) {
-		return syscall.ENOSPC
-	}
-	return err
 }

@@ -132,7 +132,7 @@ func TestUnsentRenameCutShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
-	if err := s.b.send(c, []byte("old/new"), false); err != nil {
+	if err := newReplay(s.b).send(c, []byte("old/new")); err != nil {
 		t.Fatal(err)
 	}
 	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})

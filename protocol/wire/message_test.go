@@ -69,7 +69,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
-	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree"},
+	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree", "CheckSource"},
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},
 	reflect.TypeFor[fop.LockReply]():     {"Session", "Ticket"},
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},

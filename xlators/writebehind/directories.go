@@ -27,7 +27,8 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent)
-	if d == nil || b.likeDir == nil || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil || !b.room.take(b, blockSize) {
+	if d == nil || b.likeDir == nil || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
+		!b.room.take(b, blockSize, 1) {
 		return nil
 	}
 	done := q.Later(q.GFID)

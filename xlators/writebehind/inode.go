@@ -255,7 +255,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			continue
 		}
 		pre, post = in.iatt, in.iatt
-		if !say(&post) || !b.room.take(b, max(bytes, int(post.Blocks-pre.Blocks)*512)) {
+		if !say(&post) || !b.room.take(b, max(bytes, int(post.Blocks-pre.Blocks)*512), 0) {
 			b.mu.Unlock()
 			return pre, post, false
 		}
@@ -319,11 +319,11 @@ func (b *writeBehind) makeAll(in *inode) {
 		if err == nil || c.always {
 			post, err = c.make(xlator.Answered())
 		}
+		if err != nil {
+			b.lose(in, made, err)
+		}
 		b.mu.Lock()
 		in.begun = false
-		if err != nil {
-			in.failed = err
-		}
 		lost := in.failed
 		if in.queue = slices.Delete(in.queue, 0, len(made)); len(in.queue) == 0 {
 			in.failed = nil
@@ -336,7 +336,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed
 		switch {
-		case err != nil || !in.early || post != nil && post.Flags&fop.IattEarly == 0:
+		case !in.early || post != nil && post.Flags&fop.IattEarly == 0:
 			// Without a new touched, shows would believe a lookup that has overtaken this change.
 			b.clock++
 			in.early, in.touched = false, b.clock
@@ -344,17 +344,36 @@ func (b *writeBehind) makeAll(in *inode) {
 			in.iatt.Blocks = post.Blocks
 		}
 		b.mu.Unlock()
-		if err != nil || guessed || c.kept && post.Flags&fop.IattKept == 0 { // what programs were told is not so
+		if err == nil && (guessed || c.kept && post.Flags&fop.IattKept == 0) { // what programs were told is not so
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
 		for _, c := range made {
-			for _, f := range c.dones {
-				f(err)
-			}
+			c.tell(nil)
 			c.err = lost
 			close(c.done)
 		}
 	}
+}
+
+// lose tells that the bricks will never have the first changes of a queue. These are still in it then. Else a rename
+// could come in between, which neither the queue nor the mount would keep from replacing another file.
+func (b *writeBehind) lose(in *inode, first []*change, err error) {
+	b.mu.Lock()
+	b.clock++
+	in.early, in.touched, in.failed = false, b.clock, err
+	b.mu.Unlock()
+	b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid}) // what programs were told is not so
+	for _, c := range first {
+		c.tell(err)
+	}
+}
+
+// tell calls the change's dones, unless that was done before.
+func (c *change) tell(err error) {
+	for _, f := range c.dones {
+		f(err)
+	}
+	c.dones = nil
 }
 
 // await returns when the bricks have all changes of g that were answered until now.
@@ -400,6 +419,7 @@ func (b *writeBehind) attributes(g fop.GFID) (a fop.Iatt, ok bool) {
 func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.addUnsentNames(a)
 	in := b.inodes[a.GFID]
 	switch {
 	case in == nil:

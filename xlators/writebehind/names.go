@@ -178,7 +178,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent)
-	if d == nil || b.like == nil || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize) {
+	if d == nil || b.like == nil || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize, 1) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -217,7 +217,9 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
-	b.awaitContent()
+	if err := b.awaitContent(q.Was.GFID); err != nil {
+		return nil, err
+	}
 	at := b.now()
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {
@@ -247,6 +249,9 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	later.GFID = q.Was.GFID // if a change before failed, another file may have the name
 	c := &change{dones: []func(error){done}, always: true, before: slices.Clone(b.content)}
 	c.make = func(context.Context) (*fop.Iatt, error) {
+		if err := checkContent(c.before, later.GFID); err != nil {
+			return nil, err
+		}
 		return b.together(c.in, &pending{remove: &later})
 	}
 	in := b.get(q.Was.GFID)
@@ -293,12 +298,17 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 }
 
 // finishFor is finish, before a file takes another one's place. The error is that of a change of the file that was lost
-// meanwhile: without its data it must not.
+// meanwhile: without its data it must not. Or it is as for checkContent.
 func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	b.mu.Lock()
-	unsent := b.allUnsent()
+	unsent, content := b.allUnsent(), slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
+	if q.CheckSource != nil { // the mount knows what was lost before
+		if err := q.CheckSource(); err != nil {
+			return err
+		}
+	}
 	lost := slices.DeleteFunc(unsent, func(c *change) bool { return c.err == nil })
 	file := q.Was.GFID
 	if len(lost) > 0 && !q.Was.Known() {
@@ -313,7 +323,10 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 			return c.err
 		}
 	}
-	return nil
+	if q.NameFree || q.Flags != 0 {
+		return nil
+	}
+	return checkContent(content, q.Over.GFID)
 }
 
 // renameEarly is createEarly for a Rename of a file with one name, in one directory or between two.
@@ -337,13 +350,8 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	later := *q
 	// With a free name nothing is lost. Without the rename, the next file that gets the old name would replace this
 	// one.
-	c := &change{dones: []func(error){done}, always: q.NameFree, make: func(ctx context.Context) (*fop.Iatt, error) {
-		r, err := b.Child.Rename(ctx, &later)
-		if err != nil {
-			return nil, err
-		}
-		return &r.Iatt, nil
-	}}
+	c := &change{dones: []func(error){done}, always: q.NameFree}
+	c.make = func(ctx context.Context) (*fop.Iatt, error) { return b.renameAfter(ctx, &later, c.before) }
 	c.before = slices.Clone(b.content)
 	b.clock++
 	in := b.get(q.Was.GFID)
@@ -367,6 +375,24 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 		r.Replaced = withoutName(q.Over, q.Caller)
 	}
 	return r
+}
+
+// renameAfter makes a rename that was answered early, after the changes that it had to wait for.
+func (b *writeBehind) renameAfter(ctx context.Context, q *fop.RenameReq, before []*change) (*fop.Iatt, error) {
+	if !q.NameFree {
+		if err := checkContent(before, q.Over.GFID); err != nil {
+			return nil, err
+		}
+	}
+	// A lost change may have left another file under the new name. Example: the first of "mv f f~; mv new f".
+	if slices.ContainsFunc(before, func(c *change) bool { return c.err != nil && !c.hasContent() }) {
+		q.Flags = fop.RenameNoReplace
+	}
+	r, err := b.Child.Rename(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return &r.Iatt, nil
 }
 
 // after returns a change of in that does nothing but wait for another one, which belongs to two inodes. It does not
@@ -452,6 +478,14 @@ func (d *directory) changed(by *fop.Caller) (pre, post fop.Iatt) {
 	pre.Flags &^= fop.IattKept
 	post.Flags &^= fop.IattKept
 	return pre, post
+}
+
+// addUnsentNames makes a directory's attributes, as a brick has told them, what programs know. The brick may lack
+// changes of names in it. mu is held.
+func (b *writeBehind) addUnsentNames(a *fop.Iatt) {
+	if d := b.dirs[a.GFID]; d != nil && a.Known() && a.Nlink != 0 && a.Ctime.Before(d.iatt.Ctime) {
+		a.Mtime, a.Ctime, a.Nlink = d.iatt.Mtime, d.iatt.Ctime, d.iatt.Nlink
+	}
 }
 
 // awaitName returns when the bricks have all changes of a name, and its directory.

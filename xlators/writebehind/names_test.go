@@ -196,7 +196,7 @@ func newNamer(t *testing.T, brick xlator.Xlator, seed uint64) (*namer, *replicas
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.room = room{left: 1 << 40, until: time.Now().Add(time.Hour)}
+	b.room = room{left: 1 << 40, inodes: 1 << 40, until: time.Now().Add(time.Hour)}
 	return &namer{user: user{t: t, b: b}, rng: rand.New(rand.NewPCG(seed, 1)), has: map[string]*named{}}, r
 }
 
@@ -293,4 +293,26 @@ func (p *namer) known(f *named) fop.Iatt {
 	a := f.iatt
 	a.Nlink = f.link
 	return a
+}
+
+// TestLookupOfBusyDirectory: a lookup tells of a directory as programs know it, with the names that are on their way.
+func TestLookupOfBusyDirectory(t *testing.T) {
+	brick := newBrick(t)
+	synctest.Test(t, func(t *testing.T) {
+		p, r := newNamer(t, brick, 0)
+		p.clock = 1 << 31
+		p.create("first")
+		p.b.finish()
+		r.delay = time.Second
+		p.create("early")
+		want := p.has["early"].iatt.Mtime
+		l, err := p.b.Lookup(ctx, &fop.LookupReq{Req: p.req(), Parent: fop.RootGFID, Name: "first"})
+		if err != nil || l.Parent.Known() && l.Parent.Mtime != want {
+			t.Errorf("the directory's mtime is %v, programs were told %v: %v", l.Parent.Mtime, want, err)
+		}
+		for _, f := range p.files {
+			f.file.Close()
+		}
+		p.b.finish()
+	})
 }

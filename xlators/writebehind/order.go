@@ -1,12 +1,19 @@
 package writebehind
 
 import (
+	"fmt"
 	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Queues of different inodes go to the bricks side by side. After "cp a b; rm a" the removal could come there first,
 // and a client that dies then would leave neither file. So an unlink, a rename and a truncation wait for all content
-// that was answered before them.
+// that was answered before them. If some of that is lost, they are not made.
+
+// errContentLost is the error of such a change.
+var errContentLost = fmt.Errorf("what was written to another file before is lost: %w", syscall.EIO)
 
 // hasContent reports whether the change makes a file, or writes to one.
 func (c *change) hasContent() bool { return c.create != nil || c.write != nil }
@@ -26,10 +33,21 @@ func (b *writeBehind) contentSent(c *change) {
 	}
 }
 
-// awaitContent returns when the bricks have all content that was answered until now, or never will.
-func (b *writeBehind) awaitContent() {
+// awaitContent returns when the bricks have all content that was answered until now, or never will. The error is as for
+// checkContent.
+func (b *writeBehind) awaitContent(goes fop.GFID) error {
 	b.mu.Lock()
 	unsent := slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
+	return checkContent(unsent, goes)
+}
+
+// checkContent returns errContentLost if one of some changes, which are done, has lost content. That of the file which
+// goes does not count.
+func checkContent(cs []*change, goes fop.GFID) error {
+	if slices.ContainsFunc(cs, func(c *change) bool { return c.err != nil && c.hasContent() && c.in.gfid != goes }) {
+		return errContentLost
+	}
+	return nil
 }

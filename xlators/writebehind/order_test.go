@@ -13,9 +13,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A program copies file a to b, and gets rid of a. Whenever its machine dies, the brick has one of them.
-func TestCopyComesFirst(t *testing.T) {
-	for name, drop := range map[string]func(p *namer, a fop.GFID) error{
+// drops are the ways in which a program gets rid of file a.
+func drops() map[string]func(p *namer, a fop.GFID) error {
+	return map[string]func(p *namer, a fop.GFID) error{
 		"unlink": func(p *namer, _ fop.GFID) error { return p.unlink("a") },
 		"rename": func(p *namer, _ fop.GFID) error { return p.rename("other", "a") },
 		"unlink that waits": func(p *namer, _ fop.GFID) error {
@@ -33,7 +33,12 @@ func TestCopyComesFirst(t *testing.T) {
 			}
 			return r.File.Close()
 		},
-	} {
+	}
+}
+
+// A program copies file a to b, and gets rid of a. Whenever its machine dies, the brick has one of them.
+func TestCopyComesFirst(t *testing.T) {
+	for name, drop := range drops() {
 		t.Run(name, func(t *testing.T) {
 			brick := newBrick(t)
 			synctest.Test(t, func(t *testing.T) { copyAndDrop(t, brick, drop) })

@@ -200,7 +200,9 @@ func onInode[Q any](ctx context.Context, b *writeBehind, q Q, g fop.GFID, do fun
 }
 
 func (b *writeBehind) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-	b.awaitContent()
+	if err := b.awaitContent(q.GFID); err != nil {
+		return nil, err
+	}
 	return onInode(ctx, b, q, q.GFID, b.Child.Truncate)
 }
 
@@ -221,8 +223,14 @@ func (b *writeBehind) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.Lookup
 		b.await(q.GFID)
 		b.awaitName(q.Parent, q.Name)
 		r, err := b.Child.Lookup(ctx, q)
-		if err != nil || b.shows(at, &r.Iatt, len(q.Want) > 0 || q.Content > 0) || r.Iatt.GFID == awaited {
-			return r, err
+		if err != nil {
+			return nil, err
+		}
+		if b.shows(at, &r.Iatt, len(q.Want) > 0 || q.Content > 0) || r.Iatt.GFID == awaited {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.addUnsentNames(&r.Parent)
+			return r, nil
 		}
 		awaited = r.Iatt.GFID
 		b.await(awaited)
@@ -253,7 +261,9 @@ func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 // Open implements xlator.Xlator.
 func (b *writeBehind) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
-		b.awaitContent()
+		if err := b.awaitContent(q.GFID); err != nil {
+			return nil, err
+		}
 	}
 	b.await(q.GFID)
 	r, err := b.Child.Open(ctx, q)

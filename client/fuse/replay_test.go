@@ -1,0 +1,101 @@
+package fuse
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// newSiteWithMemory is newSite for tests of what a process leaves to the next one.
+func newSiteWithMemory(t *testing.T) *site {
+	s := newSite(t)
+	f, err := NewMemory()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	if s.b.memory, err = OpenMemory(f); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// leave has a change of g answered, and left unsent.
+func (s *site) leave(c unsentChange, g fop.GFID, data string) {
+	c.Time = fop.TimeOf(time.Now())
+	s.b.later(&c, []byte(data))(g)
+}
+
+// contentOf returns what the brick has under a name; "none": there is no such name.
+func (s *site) contentOf(in *node, name string) string {
+	q := fop.Req{Caller: &fop.Caller{}}
+	l, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: in.gfid, Name: name})
+	if err != nil {
+		return "none"
+	}
+	o, err := s.top.Open(background, &fop.OpenReq{Req: q, GFID: l.Iatt.GFID})
+	s.ok(status(err))
+	defer o.File.Close()
+	buf := make([]byte, 100)
+	r, err := o.File.Readv(background, &fop.ReadvReq{Req: q, Buf: buf})
+	s.ok(status(err))
+	return string(buf[:r.N])
+}
+
+// TestReplayAfterOthers: a write, and a rename over a file, are made by the next process. But if another client has
+// written that file meanwhile, its data stays, and programs are told of the loss.
+func TestReplayAfterOthers(t *testing.T) {
+	for _, renames := range []bool{false, true} {
+		for _, overtaken := range []bool{false, true} {
+			s := newSiteWithMemory(t)
+			f, other := s.file(s.a, "f"), s.file(s.a, "other")
+			s.another(other, "mine")
+			changed := f
+			if renames {
+				changed = other
+				s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, other.gfid, "other/f")
+			} else {
+				s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "mine")
+			}
+			want := "mine"
+			if overtaken {
+				want = "theirs"
+				s.another(f, want)
+			}
+			s.b.sendUnsent()
+			if got, lost := s.contentOf(s.a, "f"), s.b.losses.isUntold(changed.gfid); got != want || lost != overtaken {
+				t.Errorf("renames %v, overtaken %v: it has %q; lost: %v", renames, overtaken, got, lost)
+			}
+		}
+	}
+}
+
+// TestReplayKeepsOriginal: after "cp a b; rm a" the data of b is lost. So a stays.
+func TestReplayKeepsOriginal(t *testing.T) {
+	s := newSiteWithMemory(t)
+	a, b := s.file(s.a, "a"), s.file(s.a, "b")
+	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "copy")
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
+	s.another(b, "theirs")
+	s.b.sendUnsent()
+	if s.contentOf(s.a, "a") == "none" {
+		t.Error("neither the file nor its copy is there")
+	}
+}
+
+// TestReplayedTempFile: a file was made and unlinked, both unsent. The program that has it open goes on.
+func TestReplayedTempFile(t *testing.T) {
+	s := newSiteWithMemory(t)
+	g := fop.NewGFID()
+	s.leave(unsentChange{Kind: unsentCreate, Parent: s.a.gfid, Mode: 0o600}, g, "tmp")
+	s.b.memory.remember(record{kind: recordFile, flags: syscall.O_RDWR, number: 2, gfid: g})
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, g, "tmp")
+	s.b.takeOver()
+	s.b.sendUnsent()
+	_, st := s.b.Write(nil, &gofuse.WriteIn{Fh: 2}, []byte("data"))
+	s.ok(st)
+}
