@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -52,10 +53,8 @@ type generation struct {
 	top  xlator.Xlator
 	refs atomic.Int64 // fops, open files and directories, and 1 for being the newest
 
-	newest   context.Context // ends when another one is the newest
-	replaced context.CancelFunc
-
 	closed sync.Once
+	unused chan struct{} // closed when refs has come to 0
 }
 
 var _ xlator.Xlator = (*graphSwitch)(nil)
@@ -71,9 +70,11 @@ func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 func (s *graphSwitch) install(top xlator.Xlator) {
 	s.swapMu.Lock()
 	defer s.swapMu.Unlock()
-	g := &generation{s: s, top: top}
+	g := &generation{s: s, top: top, unused: make(chan struct{})}
 	g.refs.Store(1)
-	g.newest, g.replaced = context.WithCancel(s.ctx)
+	if old := s.cur.Load(); old != nil {
+		old.endEarly()
+	}
 	old := s.cur.Swap(g)
 	top.Watch(func(e xlator.Event) {
 		if s.cur.Load() == g && (e.Kind == xlator.ChildUp || e.Kind == xlator.ChildDown) {
@@ -83,8 +84,38 @@ func (s *graphSwitch) install(top xlator.Xlator) {
 	})
 	if old != nil {
 		old.drop()
-		old.replaced()
-		s.moving.Go(s.moveFiles)
+		s.moving.Go(func() { s.empty(old) })
+	}
+}
+
+const (
+	// sendPatience is how long a new graph waits for the changes that the old one has answered early. The old one may
+	// lack bricks that only the new one has.
+	sendPatience = 10 * time.Second
+	// The pause between two tries to empty an old generation doubles from the first to the second.
+	shortestPause, longestPause = 10 * time.Millisecond, 30 * time.Second
+)
+
+// endEarly returns when the bricks have all that the generation has answered, and it answers nothing early any more.
+// Else the next generation would not find a file that was just made.
+func (g *generation) endEarly() {
+	ctx, cancel := context.WithTimeout(g.s.ctx, sendPatience)
+	defer cancel()
+	// It is refused by a graph that gives no early answers.
+	g.top.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &reopener}, GFID: fop.RootGFID, Ask: fop.TellEndEarly})
+}
+
+// empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
+func (s *graphSwitch) empty(old *generation) {
+	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
+		s.moveFiles()
+		select {
+		case <-time.After(pause):
+		case <-old.unused:
+			return
+		case <-s.ctx.Done():
+			return
+		}
 	}
 }
 
@@ -122,7 +153,10 @@ func (s *graphSwitch) use() *generation {
 
 func (g *generation) drop() {
 	if g.refs.Add(-1) == 0 {
-		g.closed.Do(func() { g.s.closing.Go(func() { g.top.Close() }) })
+		g.closed.Do(func() {
+			g.s.closing.Go(func() { g.top.Close() })
+			close(g.unused)
+		})
 	}
 }
 

@@ -72,18 +72,16 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	})
 }
 
-// awaitLock waits for a lock. If the graph is replaced meanwhile, it waits on the new one. Else the old one would stay
+// awaitLock waits for a lock. If the file moves meanwhile, it waits on the new graph. Else the old one would stay
 // as long as another program keeps the lock, and bricks could not join or leave.
 func (f *openFile) awaitLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	for {
 		p := f.use(ctx)
 		wait, stop := context.WithCancel(ctx)
-		unwatch := func() bool { return true }
-		if p.g.newest.Err() == nil { // else the file cannot move
-			unwatch = context.AfterFunc(p.g.newest, stop)
-		}
+		unwatch, unwatchEnd := context.AfterFunc(p.current, stop), context.AfterFunc(f.s.ctx, stop)
 		r, err := p.file.Lk(wait, q)
 		replaced := !unwatch()
+		unwatchEnd()
 		stop()
 		err = f.endWait(context.WithoutCancel(ctx), p, q, err)
 		f.release(p)

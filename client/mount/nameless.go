@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -35,11 +36,20 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 		}
 	}
 	for _, same := range byInode {
-		if err := s.copyInode(s.ctx, same); err != nil && s.ctx.Err() == nil {
+		if err := s.copyInode(s.ctx, same); err != nil && s.ctx.Err() == nil && same[0].firstWarning() {
 			s.log.Warn("a file that was removed while a program had it open is lost when its bricks end", "gfid",
 				same[0].gfid, "reason", err)
 		}
 	}
+}
+
+// firstWarning is true once for a file: its copy is tried again and again.
+func (f *openFile) firstWarning() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	was := f.warned
+	f.warned = true
+	return !was
 }
 
 // isLeft reports whether the file is open, and could not be opened on the newest generation.
@@ -85,6 +95,10 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile) error {
 			return err
 		}
 	}
+	// A file may have been closed before it was paused, and its generation with it.
+	if files = slices.DeleteFunc(slices.Clone(files), func(f *openFile) bool { return !f.isLeft() }); len(files) == 0 {
+		return nil
+	}
 	now, gfid := s.use(), files[0].gfid
 	defer now.drop()
 	old := files[0].at.g.top
@@ -98,6 +112,11 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile) error {
 		return err
 	}
 	defer source.File.Close()
+	// The file may have a name after all, which the old generation has just brought to the bricks. Moved to a copy, it
+	// would lose all that is written from now on.
+	if err := moveAll(ctx, files, now); !fop.IsGone(err) {
+		return err
+	}
 	name := ".gofs-removed-" + gfid.String()
 	c, err := now.top.Create(ctx, &fop.CreateReq{Req: req, Parent: fop.RootGFID, Name: name, GFID: gfid, Mode: 0o600,
 		Flags: syscall.O_RDWR})
@@ -118,12 +137,18 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile) error {
 	if err := copyAttributes(ctx, old, now.top, &was.Iatt); err != nil {
 		return err
 	}
+	return moveAll(ctx, files, now)
+}
+
+// moveAll moves files that are paused to a generation, to which the caller has a reference.
+func moveAll(ctx context.Context, files []*openFile, to *generation) error {
 	for _, f := range files {
-		file, err := f.reopen(ctx, now.top)
+		file, err := f.reopen(ctx, to.top)
 		if err != nil {
 			return err
 		}
-		f.release(f.moveTo(ctx, &handle{g: s.use(), file: file, refs: 1}))
+		to.refs.Add(1)
+		f.release(f.moveTo(ctx, newHandle(to, file)))
 	}
 	return nil
 }
@@ -168,14 +193,15 @@ func copyAttributes(ctx context.Context, from, to xlator.Xlator, was *fop.Iatt) 
 	if _, err := to.Truncate(ctx, &fop.TruncateReq{Req: req, GFID: was.GFID, Size: was.Size}); err != nil {
 		return err
 	}
+	// The owner comes before the xattrs: its change would take capabilities away.
+	if _, err := to.Setattr(ctx, &fop.SetattrReq{Req: req, GFID: was.GFID, UID: was.UID, GID: was.GID, Mode: was.Mode,
+		Atime: was.Atime, Mtime: was.Mtime,
+		Valid: fop.SetUID | fop.SetGID | fop.SetMode | fop.SetAtime | fop.SetMtime}); err != nil {
+		return err
+	}
 	x, err := from.Getxattr(ctx, &fop.GetxattrReq{Req: req, GFID: was.GFID})
 	if err == nil && len(x.Xattrs) > 0 {
 		_, err = to.Setxattr(ctx, &fop.SetxattrReq{Req: req, GFID: was.GFID, Xattrs: x.Xattrs})
 	}
-	if err != nil {
-		return err
-	}
-	_, err = to.Setattr(ctx, &fop.SetattrReq{Req: req, GFID: was.GFID, UID: was.UID, GID: was.GID, Mode: was.Mode,
-		Atime: was.Atime, Mtime: was.Mtime, Valid: fop.SetUID | fop.SetGID | fop.SetMode | fop.SetAtime | fop.SetMtime})
 	return err
 }

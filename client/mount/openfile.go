@@ -25,6 +25,7 @@ type openFile struct {
 	paused chan struct{} // not nil: it is being copied, and fops wait until the channel is closed
 	moving bool          // it is being opened on another generation
 	closed bool
+	warned bool // the log says that it could not be copied
 }
 
 // handle is a file open on one generation. It closes when the last fop on it is done.
@@ -32,6 +33,17 @@ type handle struct {
 	g    *generation // with a reference
 	file xlator.File
 	refs int // guarded by openFile.mu; 1 for being openFile.at
+
+	current context.Context // ends when the file has moved on, or the handle is closed
+	leave   context.CancelFunc
+	closed  sync.Once // a move may take a reference again after the program has closed the file
+}
+
+// newHandle takes over a reference to g.
+func newHandle(g *generation, file xlator.File) *handle {
+	p := &handle{g: g, file: file, refs: 1}
+	p.current, p.leave = context.WithCancel(context.Background())
+	return p
 }
 
 var _ xlator.File = (*openFile)(nil)
@@ -40,7 +52,7 @@ var _ xlator.File = (*openFile)(nil)
 // the file is moved, as the files were that had been open before.
 func newOpenFile(ctx context.Context, g *generation, file xlator.File, gfid fop.GFID, flags uint32) *openFile {
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
-	f := &openFile{s: g.s, gfid: gfid, flags: flags, number: g.s.number.Add(1), at: &handle{g: g, file: file, refs: 1}}
+	f := &openFile{s: g.s, gfid: gfid, flags: flags, number: g.s.number.Add(1), at: newHandle(g, file)}
 	g.s.filesMu.Lock()
 	g.s.files[f] = true
 	g.s.filesMu.Unlock()
@@ -53,22 +65,11 @@ func newOpenFile(ctx context.Context, g *generation, file xlator.File, gfid fop.
 // move moves the file to the newest generation if it is still open.
 func (f *openFile) move(ctx context.Context) {
 	f.mu.Lock()
-	if f.closed {
-		f.mu.Unlock()
-		return
-	}
-	f.at.refs++ // Close must not close it before this is done
-	before := f.at
+	closed := f.closed
 	f.mu.Unlock()
-	for range 3 { // graphs may be replaced one after the other
-		p := f.use(ctx)
-		there := p.g == f.s.cur.Load()
-		f.release(p)
-		if there {
-			break
-		}
+	if !closed {
+		f.release(f.use(ctx))
 	}
-	f.release(before)
 }
 
 // use returns where the file is open, after moving it to the newest generation.
@@ -98,7 +99,7 @@ func (f *openFile) use(ctx context.Context) *handle {
 		f.at.refs++
 		return f.at
 	}
-	left := f.moveTo(ctx, &handle{g: g, file: file, refs: 1})
+	left := f.moveTo(ctx, newHandle(g, file))
 	f.mu.Lock()
 	f.moving = false
 	f.at.refs++
@@ -124,6 +125,7 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 		return now
 	}
 	left, f.at, f.stays = f.at, now, false
+	left.leave()
 	return left
 }
 
@@ -171,8 +173,11 @@ func (f *openFile) release(p *handle) {
 	last := p.refs == 0
 	f.mu.Unlock()
 	if last {
-		p.file.Close()
-		p.g.drop()
+		p.closed.Do(func() {
+			p.leave()
+			p.file.Close()
+			p.g.drop()
+		})
 	}
 }
 

@@ -68,6 +68,9 @@ const (
 	AskOthersEarly
 	// TellOthersYield ends that. It is answered when the brick has all that these clients have answered.
 	TellOthersYield
+	// TellEndEarly ends this graph's own early answers for good. It is answered when the bricks have all that was
+	// answered so. Bricks are not told this.
+	TellEndEarly
 )
 
 // MigratingLocks is the domain of the contention that TellLocksMigrate tells of.

@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"context"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -66,7 +67,7 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.dirs[q.GFID]
-	if d == nil || d.top == nil {
+	if d == nil || d.top == nil || b.retired {
 		return pre, post, false
 	}
 	pre, post = d.iatt, d.iatt
@@ -149,11 +150,37 @@ func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	return r, err
 }
 
-// State implements xlator.Xlator. The layer above may ask for early answers in a directory ahead of the changes.
+// State implements xlator.Xlator.
 func (b *writeBehind) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask != fop.AskEarly {
-		return b.Child.State(ctx, q)
+	switch q.Ask {
+	case fop.AskEarly:
+		return b.askEarly(ctx, q)
+	case fop.TellEndEarly:
+		return b.retire(ctx)
 	}
+	return b.Child.State(ctx, q)
+}
+
+// retire answers fop.TellEndEarly. EINTR: ctx has ended before the bricks had everything.
+func (b *writeBehind) retire(ctx context.Context) (*fop.StateReply, error) {
+	b.mu.Lock()
+	b.retired = true
+	b.mu.Unlock()
+	sent := make(chan struct{})
+	b.makers.Go(func() {
+		defer close(sent)
+		b.finish()
+	})
+	select {
+	case <-sent:
+		return &fop.StateReply{}, nil
+	case <-ctx.Done():
+		return nil, syscall.EINTR
+	}
+}
+
+// askEarly answers fop.AskEarly. The layer above may ask for early answers in a directory ahead of the changes.
+func (b *writeBehind) askEarly(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	at := b.now()
 	if early, err := b.Child.State(ctx, q); err != nil || !early.Yes {
 		return early, err

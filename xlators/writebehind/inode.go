@@ -63,6 +63,7 @@ type change struct {
 	closes *file                                    // that it closes
 	iatt   fop.Iatt                                 // with closes: the file as it is left
 	whole  *fop.MknodReq                            // with create: makes the file as the whole queue leaves it
+	ofName bool                                     // it changes a name
 	kept   bool                                     // the answer had IattKept
 	before []*change                                // in other queues, that have to be made before
 	always bool                                     // it is made even if one before it in the queue failed
@@ -244,7 +245,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 	for {
 		b.mu.Lock()
 		in := b.inodes[g]
-		if in == nil || !in.early {
+		if in == nil || !in.early || b.retired {
 			b.mu.Unlock()
 			return pre, post, false
 		}

@@ -145,7 +145,8 @@ func newInode(dir, like *fop.Iatt, g fop.GFID, mode uint32, by *fop.Caller) fop.
 // mayDelay returns the directory if a change of a name may be answered early. mu is held.
 func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID) *directory {
 	d := b.dirs[parent]
-	if q.Later == nil || d == nil || !d.early() || len(d.unsent) >= mostNames || d.iatt.Flags&fop.IattNoXattrs == 0 {
+	if b.retired || q.Later == nil || d == nil || !d.early() || len(d.unsent) >= mostNames ||
+		d.iatt.Flags&fop.IattNoXattrs == 0 {
 		return nil
 	}
 	return d
@@ -385,7 +386,7 @@ func (b *writeBehind) renameAfter(ctx context.Context, q *fop.RenameReq, before 
 		}
 	}
 	// A lost change may have left another file under the new name. Example: the first of "mv f f~; mv new f".
-	if slices.ContainsFunc(before, func(c *change) bool { return c.err != nil && !c.hasContent() }) {
+	if slices.ContainsFunc(before, func(c *change) bool { return c.err != nil && c.ofName }) {
 		q.Flags = fop.RenameNoReplace
 	}
 	r, err := b.Child.Rename(ctx, q)
@@ -428,7 +429,7 @@ type place struct {
 
 // delayNames puts a change of names into the queue of the inode that it is about. mu is held.
 func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
-	c.done = make(chan struct{})
+	c.done, c.ofName = make(chan struct{}), true
 	for _, p := range at {
 		if o := p.in.unsent[p.name]; o != nil {
 			c.before, c.turn = append(c.before, o), max(c.turn, o.turn+1)

@@ -58,6 +58,7 @@ type writeBehind struct {
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
 	uncovered   map[fop.GFID][]*change
+	retired     bool // guarded by mu: fop.TellEndEarly has come
 	distributed bool // guarded by mu: the child has said yes to fop.AskEarly
 	// like is a file that the bricks made as newInode said, and likeDir a directory. nil: they do it otherwise, or that
 	// is not known. Guarded by mu.
