@@ -27,8 +27,9 @@ type file struct {
 	mu     sync.Mutex
 	files  [changelog.MaxReplicas]xlator.File // guarded by mu once the file is handed out
 	closed bool                               // guarded by mu
-	locked bool                               // guarded by mu: a program took a lock through it
-	lost   set                                // guarded by mu: children that have lost that lock
+	// locks are those that programs took through it. In place of a handle each has the set of children that hold it.
+	// Guarded by mu.
+	locks fop.LockTable
 }
 
 // Open opens on all live bricks, so that each keeps the data while a program has it open, and learns which copies are

@@ -24,30 +24,34 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		qq.Type = fop.LkUnlock
 		f.lk(context.WithoutCancel(ctx), &qq)
 	}
-	return f.lk(ctx, q)
+	// A program may wait for days. Children that went meanwhile may be back, so that a quorum was there all the time.
+	for {
+		before := f.r.group.View().Version
+		reply, err := f.lk(ctx, q)
+		if now := f.r.group.View(); !fop.IsDown(err) || now.Version == before || !f.r.group.Usable(now.Up) {
+			return reply, err
+		}
+	}
 }
 
 func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	r := f.r
 	v := r.group.View()
-	if !r.group.Usable(v.Up) {
+	to, unlocks := v.Up, q.Cmd != fop.LkGet && q.Type == fop.LkUnlock
+	if unlocks { // children that are away would get the lock again when they are back
+		to = r.group.All()
+		defer f.noteLock(q, 0)
+	} else if !r.group.Usable(v.Up) {
 		return nil, replicas.ErrDown
 	}
 	var have set
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
-	to := v.Up
-	if q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
-		to = r.group.All() // children that are away would get the lock again when they are back
-	}
 	for i := range to.Each {
-		c, err := f.on(ctx, i)
+		a, err := onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
 		if err == nil {
-			var a *fop.LkReply
-			if a, err = c.Lk(ctx, q); err == nil {
-				have, replies[i], reply = have|changelog.Of(i), a, a
-			}
+			have, replies[i], reply = have|changelog.Of(i), a, a
 		}
 		switch fop.Errno(err) {
 		case 0:
@@ -62,7 +66,10 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		}
 	}
 	if r.group.Quorum.Met(have) {
-		f.noteLock(q)
+		if q.Cmd != fop.LkGet && !unlocks {
+			f.dropOlder(ctx, q, r.group.All()&^have)
+			f.noteLock(q, have)
+		}
 		return reply, nil
 	}
 	f.takeBack(ctx, q, &replies)
@@ -76,9 +83,9 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 // asked before a change is made on any.
 func (f *file) lostLock(ctx context.Context) bool {
 	f.mu.Lock()
-	files, locked := f.files, f.locked
+	files := f.files
 	f.mu.Unlock()
-	if !locked {
+	if !f.hasLock() {
 		return false
 	}
 	q := &fop.LkReq{Req: fop.Req{Caller: replicas.Internal}, Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64}
@@ -93,28 +100,45 @@ func (f *file) lostLock(ctx context.Context) bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lost |= lost
-	return !f.r.group.Quorum.Met(f.r.group.All() &^ f.lost)
+	short := false
+	for _, l := range f.locks.On(f.in.GFID()) {
+		holders := set(l.Handle) &^ lost
+		f.locks.Record(f.in.GFID(), uint64(holders), &l.LkReq)
+		short = short || !f.r.group.Quorum.Met(holders)
+	}
+	return short
 }
 
-// noteLock notes that the file has a lock, or none any more.
-func (f *file) noteLock(q *fop.LkReq) {
+// noteLock notes a lock that some children have granted, or an unlock.
+func (f *file) noteLock(q *fop.LkReq, holders set) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case q.Cmd == fop.LkGet:
-	case q.Type != fop.LkUnlock:
-		f.locked = true
-	case q.Start == 0 && q.End >= math.MaxInt64:
-		f.locked, f.lost = false, 0
-	}
+	f.locks.Record(f.in.GFID(), uint64(holders), q)
 }
 
 // hasLock reports whether a program may hold a lock that it took through the file.
 func (f *file) hasLock() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.locked
+	return len(f.locks.On(f.in.GFID())) > 0
+}
+
+// dropOlder is for children that have missed a read lock. It may replace a write lock, which they would get again when
+// they are back. Other readers would be kept out.
+func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
+	if q.Type != fop.LkRead || missed == 0 {
+		return
+	}
+	f.mu.Lock()
+	files := f.files
+	f.mu.Unlock()
+	unlock := *q
+	unlock.Cmd, unlock.Type = fop.LkSet, fop.LkUnlock
+	for i := range missed.Each {
+		if files[i] != nil {
+			files[i].Lk(context.WithoutCancel(ctx), &unlock) // a child that is away notes it
+		}
+	}
 }
 
 // takeBack undoes a lock that not enough children granted, on those that did, with replies: its owner has what it had
@@ -150,6 +174,9 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 // Flush drops an owner's locks on all bricks. They may have been taken through another file, so that this one
 // is opened where it is not (single_copy.go).
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	f.mu.Lock()
+	f.locks.Flush(f.in.GFID(), q.Owner)
+	f.mu.Unlock()
 	var on []xlator.File
 	for i := range f.r.group.All().Each {
 		if c, err := f.on(ctx, i); err == nil {

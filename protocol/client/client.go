@@ -237,9 +237,10 @@ type client struct {
 	lastHandle atomic.Uint64
 	lastID     uint64 // of a session; only run uses it
 
-	mu      sync.Mutex
-	sess    *session          // the session that handles belong to, perhaps still being set up
-	handles map[uint64]handle // all open files and directories
+	mu        sync.Mutex
+	restoring chan struct{}     // closed when sess has been set up, or could not be; nil: there was none yet
+	sess      *session          // the session that handles belong to, perhaps still being set up
+	handles   map[uint64]handle // all open files and directories
 
 	locks fop.LockTable
 

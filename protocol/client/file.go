@@ -117,7 +117,10 @@ func (f *file) reopen(ctx context.Context, s *session) {
 		l.Caller, l.Cmd = &reopener, fop.LkSet
 		_, err = do(ctx, s, &wire.Lk, &l, transfer{handle: f.id})
 	}
-	f.restored(ctx, err)
+	if f.restored(ctx, err); f.broken.Load() != 0 { // locks that were taken again could never be given up
+		f.c.locks.Close(f.gfid, f.id)
+		s.closeHandle(f.id)
+	}
 }
 
 // Readv reads past a brick on this machine where it may (borrow.go).
@@ -199,7 +202,11 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 // Flush drops the POSIX locks of an owner.
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.c.locks.Flush(f.gfid, q.Owner)
-	return on(ctx, &f.opened, &wire.Flush, q, transfer{})
+	r, err := on(ctx, &f.opened, &wire.Flush, q, transfer{})
+	if fop.IsDown(err) && f.c.awaitRestore() {
+		return on(ctx, &f.opened, &wire.Flush, q, transfer{})
+	}
+	return r, err
 }
 
 func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
@@ -219,9 +226,10 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true})
 	}
 	if fop.IsDown(err) && q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
-		f.c.locks.Record(f.gfid, f.id, q)
-		// it gave up what it had while it waited
-	} else if err != nil && !fop.IsDown(err) && q.Flock && q.Cmd == fop.LkWait {
+		if f.c.locks.Record(f.gfid, f.id, q); f.c.awaitRestore() {
+			r, err = on(ctx, &f.opened, &wire.Lk, q, transfer{keep: true})
+		}
+	} else if err != nil && !fop.IsDown(err) && q.Flock && q.Cmd == fop.LkWait { // it gave up what it had meanwhile
 		none := *q
 		none.Type = fop.LkUnlock
 		f.c.locks.Record(f.gfid, f.id, &none)

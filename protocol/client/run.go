@@ -142,7 +142,6 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	if unfit != nil {
 		s.conn.Close()
 	} else if c.restore(ctx, s) {
-		c.cur.Store(s)
 		c.tell(s.id, xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)})
 		c.env.Log.Info("connected to the brick", "host", c.host, "brick", c.hello.Brick)
 		<-s.dead
@@ -173,11 +172,12 @@ func (c *client) tell(up uint64, e xlator.Event) {
 	c.watchers.Tell(e)
 }
 
-// restore opens everything again that was open when the last session ended. False: s
+// restore opens everything again that was open when the last session ended. Then fops go to s. False: s
 // was lost over it, and what is not restored is left for the next session.
 func (c *client) restore(ctx context.Context, s *session) bool {
 	c.mu.Lock()
-	c.sess = s
+	c.sess, c.restoring = s, make(chan struct{})
+	defer close(c.restoring)
 	open := make(map[uint64]handle, len(c.handles))
 	for id, h := range c.handles {
 		open[id] = h
@@ -212,7 +212,22 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 	lost := ctx.Err() != nil
 	cancel()
 	watch.Wait()
+	if !lost {
+		c.cur.Store(s)
+	}
 	return !lost
+}
+
+// awaitRestore waits for a session that is being set up, and reports whether there is one then. That may have taken a
+// lock again which a program has just given up, and has to be told.
+func (c *client) awaitRestore() bool {
+	c.mu.Lock()
+	restoring := c.restoring
+	c.mu.Unlock()
+	if restoring != nil {
+		<-restoring
+	}
+	return c.cur.Load() != nil
 }
 
 // closeHandle tells the server that a handle is no longer used.
