@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -101,7 +103,12 @@ func changeCopies[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.G
 	if len(did) == len(d.subs) {
 		return r, nil
 	}
+	return r, d.noteMissed(ctx, q, g, did, timeIn)
+}
 
+// noteMissed notes on the copies in did that the others have missed a change. timeIn is as for changeCopies. An error
+// means that no client could tell which copy is right.
+func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did []int, timeIn []string) (err error) {
 	now := q.Caller.Time
 	if now == (fop.Time{}) {
 		now = fop.TimeOf(time.Now())
@@ -130,9 +137,9 @@ func changeCopies[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.G
 		d.log.Error("a directory's copies differ and that could not be noted", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	if known {
-		return r, nil
+		return nil
 	}
-	return r, err // no client could tell which copy is right
+	return err
 }
 
 // changeOthers makes a change on all copies but the first, and returns those that have it now, the first included.
@@ -176,7 +183,8 @@ func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID)
 	return unlock, nil
 }
 
-// evenOut makes owner, mode and programs' xattrs of a directory's copies equal.
+// evenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
+// then an empty range. So if that is cut short, the next lookup does it again.
 func (d *distribute) evenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
 	err := d.tryEvenOut(ctx, q, g)
 	if err != nil {
@@ -221,11 +229,34 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 		if now.right(got, now.marks.attrs) == attrs && now.right(got, now.marks.xattrs) == xattrs && unchanged(attrs) &&
 			unchanged(xattrs) || try == copyTries {
 			d.takeMarksBack(ctx, q, g, m)
-			return nil
+			return d.endBare(ctx, q, g, m.bare)
 		}
 		m = now
 	}
 	return err
+}
+
+// endBare gives copies an empty range, unless another client has given them one meanwhile.
+func (d *distribute) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare []int) error {
+	own := ownRequest(q)
+	own.Caller.Time = fop.Unnoticed
+	empty := layout.Entry{Commit: layout.NoCommit}
+	for _, i := range bare {
+		_, err := d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true, Flags: unix.XATTR_CREATE,
+			Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: empty.Bytes()}}, Frozen: []fop.Link{{Parent: g}}})
+		if err != nil && fop.Errno(err) != syscall.EEXIST {
+			return err
+		}
+	}
+	return nil
+}
+
+// evenOutReturned has a directory looked up if a subvolume has come back since that was done last. Its copy may be
+// behind. A change would make it the newest, and a new file would inherit from it.
+func (d *distribute) evenOutReturned(ctx context.Context, q *fop.Req, g fop.GFID) {
+	if c := d.inodes.get(g); c != nil && c.isDir() && c.ups != d.ups.Load() {
+		d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: lookupWant})
+	}
 }
 
 // copyAttributes gives the copies that are there the owner and mode of copy from, which are in m.
@@ -235,8 +266,12 @@ func (d *distribute) copyAttributes(ctx context.Context, q *fop.Req, g fop.GFID,
 	own.Caller.Time = a.Ctime // nothing has changed now
 	for _, r := range xlator.EachOf(len(d.subs), d.except(slices.Concat(m.down, m.missing, []int{from})...),
 		func(i int) (*fop.InodeReply, error) {
-			return d.subs[i].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g,
-				Valid: fop.SetMode | fop.SetUID | fop.SetGID, Mode: a.Mode, UID: a.UID, GID: a.GID})
+			set := &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode | fop.SetUID | fop.SetGID, Mode: a.Mode,
+				UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
+			if slices.Contains(m.bare, i) {
+				set.Valid |= fop.SetAtime | fop.SetMtime
+			}
+			return d.subs[i].Setattr(ctx, set)
 		}) {
 		if r.Err != nil {
 			return r.Err

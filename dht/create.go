@@ -258,6 +258,7 @@ func (n *newName) checkFree(ctx context.Context) error {
 	if hidden(n.name) || n.name == missingNames {
 		return syscall.EPERM
 	}
+	n.d.evenOutReturned(ctx, n.q, n.parent)
 	lay, err := n.d.layoutOf(ctx, n.q, n.parent)
 	if err != nil {
 		return err

@@ -17,9 +17,12 @@ type merged struct {
 	missing []int // subvolumes without a copy
 	foreign []int // those that have another directory under the name
 	down    []int
-	uneven  bool  // owner or mode differ
-	differ  error // why the copies could not be made equal, if that was tried
-	marks   marks
+	// bare are copies without a layout beside one that has it. They are new, and have not got the directory's
+	// attributes yet: see evenOut. Example: the root of a brick that was just added.
+	bare   []int
+	uneven bool  // owner or mode differ, or a copy is bare
+	differ error // why the copies could not be made equal, if that was tried
+	marks  marks
 }
 
 // merge reads the copies. If they are different directories, that of the hashed subvolume counts.
@@ -43,6 +46,10 @@ func (d *distribute) merge(got lookups, hashed int) *merged {
 			m.add(d, i, a.Reply)
 		}
 	}
+	if len(m.bare)+len(m.missing)+len(m.foreign)+len(m.down) == len(got) { // none has a layout
+		m.bare = nil
+	}
+	m.uneven = m.uneven || len(m.bare) > 0
 	if m.reply != nil {
 		right := &got[m.right(got, m.marks.attrs)].Reply.Iatt
 		m.reply.Iatt.Mode, m.reply.Iatt.UID, m.reply.Iatt.GID = right.Mode, right.UID, right.GID
@@ -58,6 +65,8 @@ func (m *merged) add(d *distribute, i int, r *fop.LookupReply) {
 		} else {
 			m.layout[i] = e
 		}
+	} else {
+		m.bare = append(m.bare, i)
 	}
 	m.marks.add(i, r.Xattrs)
 	if m.reply == nil {
@@ -74,11 +83,11 @@ func (m *merged) add(d *distribute, i int, r *fop.LookupReply) {
 }
 
 // right returns the copy that is right by its marks. If no copy that is there has any, it is the one that was changed
-// last.
+// last, and is not bare.
 func (m *merged) right(got lookups, marked newest) int {
 	right := marked.copy
 	for i, a := range got {
-		if marked.copy < 0 && a.Err == nil && !slices.Contains(m.foreign, i) &&
+		if marked.copy < 0 && a.Err == nil && !slices.Contains(m.foreign, i) && !slices.Contains(m.bare, i) &&
 			(right < 0 || got[right].Reply.Iatt.Ctime.Before(a.Reply.Iatt.Ctime)) {
 			right = i
 		}

@@ -205,8 +205,7 @@ func (d *distribute) makeCopies(ctx context.Context, q *fop.LookupReq, op operat
 func (d *distribute) makeCopy(ctx context.Context, q *fop.LookupReq, op operation, i int, a *fop.Iatt) error {
 	own := ownRequest(&q.Req)
 	own.Caller.UID, own.Caller.GID = a.UID, a.GID
-	// or the directory, and its parent, would seem to be changed now
-	own.Caller.Time = earliest(a.Atime, a.Mtime, a.Ctime)
+	own.Caller.Time = fop.Unnoticed // or its parent would seem to be changed; it gets its own times by evenOut
 	mk := &fop.MkdirReq{Req: own, Parent: q.Parent, Name: q.Name, GFID: a.GFID, Mode: a.Mode}
 	_, err := d.subs[i].Mkdir(ctx, mk)
 	if fop.IsGone(err) { // its parent is missing, too
@@ -363,7 +362,7 @@ func (d *distribute) makeReplaced(ctx context.Context, q, there *fop.LookupReq, 
 		}
 		r := &a.Reply.Iatt
 		own := ownRequest(&q.Req)
-		own.Caller.UID, own.Caller.GID, own.Caller.Time = r.UID, r.GID, earliest(r.Atime, r.Mtime, r.Ctime)
+		own.Caller.UID, own.Caller.GID, own.Caller.Time = r.UID, r.GID, fop.Unnoticed
 		name = q.Name
 		if hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name); err == nil && hashed != i {
 			name = hiddenName(fop.NewGFID())
@@ -394,13 +393,4 @@ func (d *distribute) refillPlace(ctx context.Context, there *fop.LookupReq, op o
 	if others > 0 {
 		d.findEverywhere(ctx, there, op, hashed, nil)
 	}
-}
-
-func earliest(first fop.Time, others ...fop.Time) fop.Time {
-	for _, t := range others {
-		if t.Before(first) {
-			first = t
-		}
-	}
-	return first
 }

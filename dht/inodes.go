@@ -105,15 +105,9 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 		return zero, err
 	}
 	if c.isDir() {
-		if c.ups != d.ups.Load() {
-			// A subvolume came back since. Its copy may be behind, and would be the newest with this change. A lookup
-			// evens the copies out first.
-			if _, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g,
-				Want: lookupWant}); err == nil {
-				if now := d.inodes.get(g); now != nil {
-					c = now
-				}
-			}
+		d.evenOutReturned(ctx, q, g)
+		if now := d.inodes.get(g); now != nil {
+			c = now
 		}
 		return changeCopies(ctx, d, q, g, c, timeIn, do)
 	}

@@ -29,6 +29,8 @@ const (
 	// vainRounds is how many rounds may have as much to do as one before. Then programs change the file faster than it
 	// can be copied, and have to wait.
 	vainRounds = 3
+	// littleRoom is below how many free bytes a subvolume is about to be full.
+	littleRoom = 64 << 20
 	// leastWork is what the copying of a small piece counts as: its messages take as long as so many bytes.
 	leastWork = 64 << 10
 )
@@ -116,10 +118,25 @@ func (c *fileCopy) tryAhead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.copyAll(ctx, size, c.m.rest); err != nil {
+	if err := c.copyAll(ctx, size, c.restWhileRoom(ctx)); err != nil {
 		return err
 	}
 	return c.catchUp(ctx)
+}
+
+// restWhileRoom is the mover's Rest, but for when the old subvolume is about to be full. Then a program that makes the
+// file larger waits for this copy (outgrow.go).
+func (c *fileCopy) restWhileRoom(ctx context.Context) Rest {
+	m := c.m
+	if m.rest == nil {
+		return nil
+	}
+	return func(took time.Duration, bytes uint64) {
+		stats := m.d.room(ctx, &m.own)
+		if m.from >= len(stats) || stats[m.from] == nil || available(stats[m.from]) >= littleRoom {
+			m.rest(took, bytes)
+		}
+	}
 }
 
 // follow has the bricks note what changes from now on.

@@ -47,7 +47,7 @@ type Migrator interface {
 }
 
 // A Rest is called after each piece of a large file's first copy, with how long that took and how large it was. It may
-// slow the copy: no program waits for that. Several goroutines call it at once.
+// slow the copy, as programs go on meanwhile. Several goroutines call it at once.
 type Rest func(took time.Duration, bytes uint64)
 
 // Reasons why a file stays where it is.

@@ -184,8 +184,8 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 	if err != nil {
 		return err
 	}
-	if len(m.missing)+len(m.down)+len(m.foreign) > 0 {
-		return syscall.ENOTCONN // a lookup makes missing copies
+	if len(m.missing)+len(m.down)+len(m.foreign)+len(m.bare) > 0 {
+		return syscall.ENOTCONN // a lookup makes missing copies, and gives bare ones their attributes
 	}
 	known := d.inodes.get(dir)
 	if known == nil {
@@ -205,7 +205,27 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 	}
 	now.layout, now.outdated, now.ups = want, false, d.ups.Load()
 	d.inodes.set(dir, &now)
-	return nil
+	return d.keepTimes(ctx, own, dir)
+}
+
+// keepTimes gives a directory's times to a copy that stays, if some subvolume leaves. Its copy may be the only one that
+// has seen the last change of a name.
+func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
+	if !slices.Contains(d.stays, false) {
+		return nil
+	}
+	got, stays := d.lookupOn(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}), slices.Index(d.stays, true)
+	if got[stays].Err != nil {
+		return got[stays].Err
+	}
+	a := &d.merge(got, stays).reply.Iatt
+	if a.Mtime == got[stays].Reply.Iatt.Mtime {
+		return nil
+	}
+	own = ownRequest(&own)
+	own.Caller.Time = a.Ctime
+	_, err := d.subs[stays].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: dir, Valid: fop.SetMtime, Mtime: a.Mtime})
+	return err
 }
 
 // inLockOrder lists the subvolumes in the order in which several names are locked.

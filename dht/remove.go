@@ -225,6 +225,12 @@ func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, parent fop.GF
 	subs []int) {
 	own := ownRequest(q)
 	own.Caller.UID, own.Caller.GID = a.UID, a.GID
+	if len(subs) == 0 {
+		return
+	}
+	// The new copies lack ACLs and other xattrs, and would be taken for the newest.
+	d.noteMissed(ctx, q, a.GFID, slices.Collect(d.except(subs...)), slices.Concat(attrsChanged, xattrsChanged))
+	defer d.evenOut(ctx, q, a.GFID)
 	lay := d.layoutBeforeRemoval(ctx, q, a.GFID)
 	for i, r := range xlator.EachOf(len(d.subs), slices.Values(subs), func(i int) (*fop.EntryReply, error) {
 		mk := &fop.MkdirReq{Req: own, Parent: parent, Name: name, GFID: a.GFID, Mode: a.Mode}
