@@ -173,6 +173,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	if err := r.checkNameFree(ctx, &q.Req, held[0]); err != nil {
 		return nil, err
 	}
+	wrong := r.inheritWrongly(ctx, held[0])
 	in := r.leases.Get(q.GFID)
 	l := r.leases.ForNewFile(in, held[0].lease)
 	f := &file{r: r, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
@@ -203,6 +204,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	if r.leases.BlameNew(ctx, held[0].lease, q.GFID, missedByNew(fop.TypeReg), t.failed(), t.done) {
 		blamed |= t.failed()
 	}
+	r.blameInherited(ctx, t, q.GFID, wrong)
 	in.Opened(version)
 	r.leases.Adopt(l, blamed)
 	r.allowEarly(l, &q.Req, &reply.Iatt)
@@ -261,8 +263,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		t.makes = made
 	}
 	var before earlier
+	var wrong set
 	if mark != nil {
-		before = r.earlierInode(ctx, g, mknod)
+		before, wrong = r.earlierInode(ctx, g, mknod), r.inheritWrongly(ctx, held[0])
 	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
@@ -298,6 +301,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		blamers = t.done
 	}
 	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, blamers)
+	r.blameInherited(ctx, t, g, wrong)
 	r.allowEarly(held[0].lease, q.Header(), &reply.PostDir)
 	return reply, nil
 }

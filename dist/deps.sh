@@ -15,6 +15,7 @@ if [ $# -gt 0 ]; then
 	done
 else
 	need mkfs.xfs xfsprogs
+	need mkfs.ext4 e2fsprogs
 	need fusermount3 fuse3
 	need getfattr attr
 	need setfacl acl

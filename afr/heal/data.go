@@ -446,9 +446,51 @@ func (t *transfer) finish(ctx context.Context, l *lock) set {
 			t.lose(i, "truncating", err)
 		}
 	}
+	t.reserve(ctx, l, &r.Iatt)
+	t.restoreCapabilities(ctx, l, &r.Iatt)
 	ok := t.j.times(ctx, l, t.to, &r.Iatt)
 	t.to = ok
 	return ok
+}
+
+// reserve gives the sinks all the file's room, if the source has that. What a program has reserved by fallocate looks
+// like a hole. A sink without room for it is healed all the same.
+func (t *transfer) reserve(ctx context.Context, l *lock, source *fop.Iatt) {
+	if source.Size == 0 || source.Blocks*512 < source.Size {
+		return
+	}
+	for i := range t.to.Each {
+		r, err := t.j.h.children[i].Stat(ctx, &fop.StatReq{Req: l.req(i), GFID: t.j.gfid})
+		if err == nil && r.Iatt.Blocks*512 < source.Size && t.files[i] != nil {
+			t.files[i].Fallocate(ctx, &fop.FallocateReq{Req: l.req(i), Len: int64(source.Size)})
+		}
+	}
+}
+
+// capability is the xattr that a write, or a truncation, takes from a file.
+const capability = "security.capability"
+
+// restoreCapabilities gives the sinks back what healing their data has taken. The source's attributes were healed
+// before.
+func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop.Iatt) {
+	if source.Flags&fop.IattNoXattrs != 0 {
+		return
+	}
+	r, err := t.j.h.children[t.from].Getxattr(ctx, &fop.GetxattrReq{Req: l.req(t.from), GFID: t.j.gfid,
+		Name: capability})
+	if fop.Errno(err) == syscall.ENODATA {
+		return
+	}
+	for i := range t.to.Each {
+		failed := err
+		if err == nil {
+			_, failed = t.j.h.children[i].Setxattr(ctx, &fop.SetxattrReq{Req: l.req(i), GFID: t.j.gfid,
+				Xattrs: r.Xattrs, Internal: true})
+		}
+		if failed != nil {
+			t.lose(i, "restoring capabilities", failed)
+		}
+	}
 }
 
 // resize makes sink i as long as the source is.

@@ -279,6 +279,14 @@ func readx(buf []byte, get func([]byte) (int, error)) ([]byte, error) {
 }
 
 func (b *brick) setx(in *inode, name string, v []byte, flags int) error {
+	err := b.setxOnce(in, name, v, flags)
+	for err == syscall.ENOSPC && !strings.HasPrefix(name, prefixPath) && b.dropPathForRoom(in) {
+		err = b.setxOnce(in, name, v, flags)
+	}
+	return err
+}
+
+func (b *brick) setxOnce(in *inode, name string, v []byte, flags int) error {
 	if in.fd >= 0 {
 		return unix.Fsetxattr(in.fd, name, v, flags)
 	}

@@ -2,6 +2,8 @@ package posix
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -83,6 +85,21 @@ func (b *brick) addPath(in *inode, parent fop.GFID, name string) {
 	if err := b.setx(in, k, v, 0); err != nil {
 		b.log.Warn("a name is not recorded in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
 	}
+}
+
+// fewPaths is how many recorded names of an inode are never given up for room.
+const fewPaths = 4
+
+// dropPathForRoom forgets one of many names of in, and reports whether it has. On ext4 all xattrs of an inode share one
+// block. Filled by names, it would have no room for marks, and the file could be neither changed nor healed.
+func (b *brick) dropPathForRoom(in *inode) bool {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(b.dot, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
+		return false
+	}
+	names, _ := b.listx(in)
+	paths := slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefixPath) })
+	return len(paths) > fewPaths && b.removex(in, paths[0]) == nil
 }
 
 // delPath forgets a name of in.

@@ -175,6 +175,9 @@ func (b *brick) skeleton(root int) (err error) {
 	if err := unix.Flock(b.dot, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return fmt.Errorf("another process serves this brick already: %w", err)
 	}
+	if err := endInheritance(filepath.Join(b.dir, dotName)); err != nil {
+		return fmt.Errorf("take the default ACL and the set-group-id bit from %s: %w", dotName, err)
+	}
 	const hex = "0123456789abcdef"
 	for i := range 256 {
 		if err := mkdirAt(b.dot, string([]byte{hex[i>>4], hex[i&15]}), 0700); err != nil {
@@ -205,6 +208,37 @@ func (b *brick) skeleton(root int) (err error) {
 		return fmt.Errorf("empty staging: %w", err)
 	}
 	return nil
+}
+
+// endInheritance keeps a directory of the brick's own, and those in it, from passing on an ACL or a group. They get
+// that from the brick's root, if it has any when they are made. All inodes are born there, and would inherit it.
+func endInheritance(dir string) error {
+	var st unix.Stat_t
+	if err := unix.Lstat(dir, &st); err != nil {
+		return err
+	}
+	_, err := unix.Lgetxattr(dir, fop.ACLDefault, nil)
+	hasACL := err == nil
+	if !hasACL && st.Mode&unix.S_ISGID == 0 {
+		return nil
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries { // first: after a crash it begins anew
+		if e.IsDir() {
+			if err := endInheritance(filepath.Join(dir, e.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	if hasACL {
+		if err := unix.Lremovexattr(dir, fop.ACLDefault); err != nil {
+			return err
+		}
+	}
+	return unix.Chmod(dir, st.Mode&0o7777&^unix.S_ISGID)
 }
 
 func mkdirAt(fd int, name string, mode uint32) error {

@@ -1,0 +1,57 @@
+package afr
+
+import (
+	"bytes"
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// On each brick a new inode inherits its ACL and its group from that brick's copy of the directory. If that copy has
+// missed a change of these, the inode's copies would differ for good. So such a brick is blamed for the new inode's
+// attributes.
+
+// inheritWrongly returns the children whose copy of a held directory passes on something else than a good one.
+func (r *replicate) inheritWrongly(ctx context.Context, h heldPlace) (wrong set) {
+	members := h.lease.Members(r.group.View())
+	good := (members & h.lease.Good(changelog.Metadata)).First()
+	stale := members &^ h.lease.Good(changelog.Metadata)
+	if good == 0 || stale == 0 {
+		return 0
+	}
+	got := replicas.AskFop(ctx, r.group, good|stale, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: h.dir, Want: []string{fop.ACLDefault}}
+	})
+	var replies [changelog.MaxReplicas]*fop.LookupReply
+	for i, a := range got.Each {
+		if a.Err == nil {
+			replies[i] = a.Reply
+		}
+	}
+	right := replies[good.Lowest()]
+	for i := range stale.Each {
+		if right != nil && replies[i] != nil && !passOnSame(right, replies[i]) {
+			wrong |= changelog.Of(i)
+		}
+	}
+	return wrong
+}
+
+// passOnSame reports whether new inodes inherit the same from two copies of a directory.
+func passOnSame(a, b *fop.LookupReply) bool {
+	aclA, _ := fop.XattrOf(a.Xattrs, fop.ACLDefault)
+	aclB, _ := fop.XattrOf(b.Xattrs, fop.ACLDefault)
+	groupA, groupB := a.Iatt.Mode&syscall.S_ISGID != 0, b.Iatt.Mode&syscall.S_ISGID != 0
+	return bytes.Equal(aclA, aclB) && groupA == groupB && (!groupA || a.Iatt.GID == b.Iatt.GID)
+}
+
+// blameInherited blames those of the children in wrong that have made the new inode g.
+func (r *replicate) blameInherited(ctx context.Context, t *transaction, g fop.GFID, wrong set) {
+	if wrong &= t.done; wrong != 0 {
+		r.leases.BlameNew(ctx, t.leases[0], g, changelog.One(changelog.Metadata), wrong, t.done&^wrong)
+	}
+}
