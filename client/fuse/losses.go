@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
@@ -131,7 +132,9 @@ func (b *Bridge) lose(c *unsentChange, err error) {
 		if g.IsZero() {
 			continue
 		}
-		b.losses.add(g, fop.Errno(err))
+		if g != c.GFID || c.Kind != unsentUnlink && c.Kind != unsentRmdir { // what was not removed lacks nothing
+			b.losses.add(g, fop.Errno(err))
+		}
 		if n := b.nodes.find(g); n != nil {
 			n.forgetAttributes()
 			b.notices.addInvalid(g)
@@ -143,7 +146,7 @@ func (b *Bridge) lose(c *unsentChange, err error) {
 // bricks' own, and would be preferred for ever (notOlder).
 func (n *node) forgetAttributes() {
 	n.mu.Lock()
-	n.iatt = fop.Iatt{}
+	n.iatt, n.until = fop.Iatt{}, time.Time{}
 	n.mu.Unlock()
 	n.stale()
 }

@@ -66,7 +66,7 @@ type node struct {
 	told    time.Time                // when what the kernel was told last was true
 	size    uint64                   // how long the kernel takes it to be; see dropLastPage
 	sizeDue bool                     // it has another size, and the kernel was made to ask for it; see Bridge.notify
-	resized time.Time                // when the kernel was last told another size than it had
+	resized time.Time                // when that began last, or the kernel was told another size than it had
 	pending int                      // changes being made
 	holders map[lockHolder]heldRange // programs with locks
 	// iatt is the newest that is known of it. What the last change left answers the getattr that the kernel makes of
@@ -159,6 +159,9 @@ func (n *node) renewed(iatt *fop.Iatt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.data, n.sizeDue = versionOf(iatt), !iatt.Known() || iatt.Size != n.size
+	if n.sizeDue {
+		n.resized = time.Now()
+	}
 	if iatt.Known() && n.data != versionOf(&n.iatt) {
 		n.iatt, n.until = *iatt, time.Time{}
 	}

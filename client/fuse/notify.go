@@ -148,7 +148,7 @@ func (b *Bridge) notify(gfid fop.GFID) bool {
 	n.renewing.Lock()
 	defer n.renewing.Unlock()
 	n.mu.Lock()
-	learns := n.sizeDue || time.Since(n.resized) < sizeSettles
+	learns := time.Since(n.resized) < sizeSettles
 	n.mu.Unlock()
 	if !learns {
 		b.invalidateAll(n.id)

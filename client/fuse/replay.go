@@ -20,7 +20,7 @@ type replay struct {
 	lostContent map[fop.GFID]bool     // those of them that lack data, or were not made
 	decided     map[fop.GFID]bool     // directories on whose names the replicas have agreed
 	newest      map[fop.GFID]fop.Time // the latest mtime that the last process knew of an inode, or has given it
-	looked      map[fop.GFID]bool     // files for which checkAlone has succeeded
+	looked      map[fop.GFID]error    // what checkAlone has found out about files
 }
 
 var (
@@ -45,7 +45,7 @@ func (b *Bridge) sendUnsent() {
 func newReplay(b *Bridge) *replay {
 	return &replay{b: b, until: time.Now().Add(sendPatience), failed: map[fop.GFID]error{},
 		lostContent: map[fop.GFID]bool{}, decided: map[fop.GFID]bool{}, newest: map[fop.GFID]fop.Time{},
-		looked: map[fop.GFID]bool{}}
+		looked: map[fop.GFID]error{}}
 }
 
 // next makes the next change, or loses it.
@@ -80,18 +80,17 @@ func isWrittenAfter(a *fop.Iatt, t fop.Time) bool { return t.Before(a.Mtime) && 
 // checkAlone returns errOvertaken if another client has written a file since the last process did. It goes by times,
 // and misses a client whose clock is behind.
 func (r *replay) checkAlone(q fop.Req, g fop.GFID) error {
-	if r.looked[g] {
-		return nil
+	if err, ok := r.looked[g]; ok {
+		return err
 	}
 	s, err := r.b.top.Stat(background, &fop.StatReq{Req: q, GFID: g})
 	if err != nil {
 		return err
 	}
-	if isWrittenAfter(&s.Iatt, r.newest[g]) {
-		return errOvertaken
+	if r.looked[g] = nil; isWrittenAfter(&s.Iatt, r.newest[g]) {
+		r.looked[g] = errOvertaken
 	}
-	r.looked[g] = true
-	return nil
+	return r.looked[g]
 }
 
 // unlessMade is the error of making what c makes; nil: the last process has made it.
@@ -112,6 +111,9 @@ func (r *replay) send(c *unsentChange, data []byte) error {
 	q := fop.Req{Caller: &fop.Caller{Time: c.Time}}
 	switch c.Kind {
 	case unsentSetattr:
+		if c.Valid&fop.SetMtime != 0 { // afterwards another client's write would not show
+			r.checkAlone(q, c.GFID)
+		}
 		_, err := b.top.Setattr(background, &fop.SetattrReq{Req: q, GFID: c.GFID, Valid: c.Valid, Mode: c.Mode,
 			UID: c.UID, GID: c.GID, Atime: c.Atime, Mtime: c.Mtime})
 		return err
@@ -162,20 +164,21 @@ func (r *replay) rename(q fop.Req, c *unsentChange, data []byte) error {
 	}
 	over, err := top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.NewParent, Name: to})
 	switch {
+	case fop.IsGone(err):
 	case err != nil:
+		return err
 	case over.Iatt.GFID == c.GFID: // distribution has left both names, and so would a rename
 		_, err = top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: from, GFID: c.GFID})
 		return err
-	case isWrittenAfter(&over.Iatt, r.newest[c.GFID].Later(r.newest[over.Iatt.GFID])):
+	case r.looked[over.Iatt.GFID] != nil, isWrittenAfter(&over.Iatt, r.newest[c.GFID].Later(r.newest[over.Iatt.GFID])):
 		return errOvertaken
+	case r.failed[c.GFID] != nil || r.failed[over.Iatt.GFID] != nil || len(r.lostContent) > 0:
+		return errContentLost // the file may lack data, or the other one may not have been saved
 	default:
 		r.b.reopenOf(over.Iatt.GFID)
 	}
-	rename := &fop.RenameReq{Req: q, OldParent: c.Parent, OldName: from, NewParent: c.NewParent, NewName: to}
-	if len(r.failed) > 0 { // the file may lack data, or the other one may not have been saved
-		rename.Flags = fop.RenameNoReplace
-	}
-	_, err = top.Rename(background, rename)
+	_, err = top.Rename(background, &fop.RenameReq{Req: q, OldParent: c.Parent, OldName: from, NewParent: c.NewParent,
+		NewName: to})
 	return err
 }
 

@@ -99,3 +99,50 @@ func TestReplayedTempFile(t *testing.T) {
 	_, st := s.b.Write(nil, &gofuse.WriteIn{Fh: 2}, []byte("data"))
 	s.ok(st)
 }
+
+// TestReplayedTimesHideNothing: a change of mtime comes before the write. It does not hide another client's write.
+func TestReplayedTimesHideNothing(t *testing.T) {
+	s := newSiteWithMemory(t)
+	f := s.file(s.a, "f")
+	s.leave(unsentChange{Kind: unsentSetattr, Valid: fop.SetMtime, Mtime: fop.TimeOf(time.Now())}, f.gfid, "")
+	s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "mine")
+	s.another(f, "theirs")
+	s.b.sendUnsent()
+	if got := s.contentOf(s.a, "f"); got != "theirs" {
+		t.Errorf("it has %q", got)
+	}
+}
+
+// TestReplayAfterFailedRmdir: that has lost no data, and keeps no other file from being replaced.
+func TestReplayAfterFailedRmdir(t *testing.T) {
+	s := newSiteWithMemory(t)
+	s.file(s.a, "f")
+	tmp := s.file(s.a, "tmp")
+	s.another(tmp, "new")
+	g, q := fop.NewGFID(), fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
+	_, err := s.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: s.a.gfid, Name: "d", GFID: g, Mode: 0o755})
+	s.ok(status(err))
+	s.leave(unsentChange{Kind: unsentRmdir, Parent: s.a.gfid}, g, "d")
+	s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, tmp.gfid, "tmp/f")
+	_, err = s.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: g, Name: "theirs", GFID: fop.NewGFID(), Mode: 0o755})
+	s.ok(status(err))
+	s.b.sendUnsent()
+	if got := s.contentOf(s.a, "f"); got != "new" {
+		t.Errorf("f has %q", got)
+	}
+}
+
+// TestLostUnlinkSparesWriters: a file that was not removed lacks nothing, and its next writer gets no error.
+func TestLostUnlinkSparesWriters(t *testing.T) {
+	s := newSiteWithMemory(t)
+	a, b := s.file(s.a, "a"), s.file(s.a, "b")
+	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "x")
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
+	s.another(b, "theirs")
+	s.b.sendUnsent()
+	h := &fileHandle{node: a, flags: syscall.O_WRONLY}
+	s.b.losses.opened(h)
+	if e := s.b.losses.tellThrough(h); e != 0 {
+		t.Errorf("a file that lacks nothing, opened afterwards: write fails with %v", e)
+	}
+}
