@@ -280,8 +280,8 @@ func readx(buf []byte, get func([]byte) (int, error)) ([]byte, error) {
 
 func (b *brick) setx(in *inode, name string, v []byte, flags int) error {
 	err := b.setxOnce(in, name, v, flags)
-	for err == syscall.ENOSPC && !strings.HasPrefix(name, prefixPath) && b.dropPathForRoom(in) {
-		err = b.setxOnce(in, name, v, flags)
+	if err == syscall.ENOSPC && !strings.HasPrefix(name, prefixPath) {
+		return b.setxInPlaceOfPaths(in, name, v, flags)
 	}
 	return err
 }

@@ -90,16 +90,30 @@ func (b *brick) addPath(in *inode, parent fop.GFID, name string) {
 // fewPaths is how many recorded names of an inode are never given up for room.
 const fewPaths = 4
 
-// dropPathForRoom forgets one of many names of in, and reports whether it has. On ext4 all xattrs of an inode share one
-// block. Filled by names, it would have no room for marks, and the file could be neither changed nor healed.
-func (b *brick) dropPathForRoom(in *inode) bool {
+// setxInPlaceOfPaths sets an xattr that has found no room, and gives up records of names for it. On ext4 all xattrs of
+// an inode share one block. Filled by names, it would have no room for marks, and the file could be neither changed nor
+// healed. If that does not help, the records stay.
+func (b *brick) setxInPlaceOfPaths(in *inode, name string, v []byte, flags int) error {
+	var err error = syscall.ENOSPC
 	var fs unix.Statfs_t
 	if unix.Fstatfs(b.dot, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
-		return false
+		return err
 	}
 	names, _ := b.listx(in)
 	paths := slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefixPath) })
-	return len(paths) > fewPaths && b.removex(in, paths[0]) == nil
+	var dropped []fop.Xattr
+	for ; len(paths) > fewPaths && err == syscall.ENOSPC; paths = paths[1:] {
+		if was, e := b.getx(in, paths[0], make([]byte, 512)); e == nil && b.removex(in, paths[0]) == nil {
+			dropped = append(dropped, fop.Xattr{Name: paths[0], Value: was})
+			err = b.setxOnce(in, name, v, flags)
+		}
+	}
+	if err != nil {
+		for _, x := range dropped {
+			b.setxOnce(in, x.Name, x.Value, 0)
+		}
+	}
+	return err
 }
 
 // delPath forgets a name of in.

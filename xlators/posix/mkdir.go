@@ -61,6 +61,11 @@ func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.T
 	if b.exists(p, q.Name) {
 		return nil, syscall.EEXIST
 	}
+	// The new directory would take the place of one with this GFID in the inode table, and get its new files.
+	var rb [relLen]byte
+	if statAt(b.dot, string(appendRel(rb[:0], q.GFID)), new(unix.Statx_t)) == nil {
+		return nil, errExists
+	}
 	tmp := q.GFID.String()
 	if err := unix.Mkdirat(b.staging, tmp, o.mode); err != nil {
 		return nil, err

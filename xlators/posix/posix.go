@@ -27,6 +27,7 @@ type brick struct {
 	staging   int    // .glusterfs/staging, open
 	parkDir   int    // .glusterfs/unlink, open
 	gfid2path bool
+	syncs     syncs
 	reserve   reserve
 	left      atomic.Int64 // bytes that clients may add before the disk is asked for its room again
 	full      atomic.Int64 // when it had none for clients, in Unix seconds

@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Xattrop implements xlator.Cluster. It is atomic against every other change of the inode's xattrs. EntryCreate and
@@ -127,11 +126,7 @@ func (b *brick) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 		return nil, syscall.ENOTCONN
 	}
 	if q.Sync {
-		sync := b.syncItems
-		if q.Alone {
-			sync = b.syncEach
-		}
-		if err := sync(q.Items); err != nil {
+		if err := b.sync(q); err != nil {
 			return nil, err
 		}
 	}
@@ -145,69 +140,4 @@ func (b *brick) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 		r.Errnos[i] = uint32(fop.Errno(err))
 	}
 	return r, nil
-}
-
-// syncEach makes the items' inodes durable, all at the same time: the filesystem then writes its log once for many.
-func (b *brick) syncEach(items []fop.ReleaseItem) error {
-	for _, r := range xlator.Each(len(items), func(i int) (struct{}, error) {
-		return struct{}{}, b.syncFile(items[i].GFID, unix.Fsync)
-	}) {
-		if r.Err != nil && !fop.IsGone(r.Err) {
-			return r.Err
-		}
-	}
-	return nil
-}
-
-// syncItems makes the items' inodes durable. Without items: everything.
-func (b *brick) syncItems(items []fop.ReleaseItem) error {
-	if n := len(items); n > 0 && n <= smallBatch && !hasEntry(items) {
-		for i := range items {
-			if err := b.syncFile(items[i].GFID, unix.Fdatasync); err != nil && !fop.IsGone(err) {
-				return err
-			}
-		}
-		return nil
-	}
-	b.dirty.all()
-	// The root's descriptor was open all the time, so that no error of a write-back since
-	// then is missed.
-	_, _, e := unix.Syscall(unix.SYS_SYNCFS, uintptr(b.root.fd), 0, 0)
-	if e != 0 {
-		return e
-	}
-	return nil
-}
-
-func hasEntry(items []fop.ReleaseItem) bool {
-	for i := range items {
-		if items[i].Entry {
-			return true
-		}
-	}
-	return false
-}
-
-// syncFile makes one inode durable.
-func (b *brick) syncFile(g fop.GFID, sync func(fd int) error) error {
-	in, err := b.get(g)
-	if err != nil {
-		return err
-	}
-	defer b.put(in)
-	b.writeMdata(in)
-	if in.fd >= 0 {
-		return unix.Fsync(in.fd)
-	}
-	if in.typ != fop.TypeReg {
-		return unix.Fsync(b.root.fd)
-	}
-	return b.atHandle(in, func(rel string) error {
-		fd, err := unix.Openat(b.dot, rel, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NOATIME, 0)
-		if err != nil {
-			return err
-		}
-		defer unix.Close(fd)
-		return sync(fd)
-	})
 }

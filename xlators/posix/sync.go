@@ -1,0 +1,149 @@
+package posix
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The kernel tells of a failed write-back once, and not to the client whose data it was. That one would be told that
+// all is durable, and leave a damaged copy without a mark. So after a failure every Release with Sync fails for a
+// while, and each client blames this brick for what it has changed.
+
+// failedSyncFor is how long. It is more than a lease lasts without a sync.
+const failedSyncFor = 2 * time.Minute
+
+// syncs is what a brick knows of its syncs. The zero value is ready.
+type syncs struct {
+	all    sync.Mutex // held during syncfs(2) until its error is noted: else another one could succeed in between
+	failed atomic.Pointer[failedSync]
+}
+
+type failedSync struct {
+	err error
+	at  time.Time
+}
+
+// note notes the result of a sync, and returns it.
+func (s *syncs) note(err error) error {
+	if err != nil {
+		s.failed.Store(&failedSync{err, time.Now()})
+	}
+	return err
+}
+
+// recentError is the error of a sync that has failed within failedSyncFor.
+func (s *syncs) recentError() error {
+	if f := s.failed.Load(); f != nil && time.Since(f.at) < failedSyncFor {
+		return f.err
+	}
+	return nil
+}
+
+// sync makes durable what a Release asks for.
+func (b *brick) sync(q *fop.ReleaseReq) error {
+	sync := b.syncItems
+	if q.Alone {
+		sync = b.syncEach
+	}
+	err := sync(q.Items)
+	if err == nil {
+		err = b.syncs.recentError()
+	}
+	if err != nil {
+		for i := range q.Items {
+			b.dropPages(q.Items[i].GFID)
+		}
+	}
+	return err
+}
+
+// dropPages has the kernel forget a file's data. It may keep what the disk has refused, and the healer would find that
+// equal to the good copy.
+func (b *brick) dropPages(g fop.GFID) {
+	in, err := b.get(g)
+	if err != nil {
+		return
+	}
+	defer b.put(in)
+	if in.typ == fop.TypeReg {
+		b.withFile(in, func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
+	}
+}
+
+// syncEach makes the items' inodes durable, all at the same time: the filesystem then writes its log once for many.
+func (b *brick) syncEach(items []fop.ReleaseItem) error {
+	for _, r := range xlator.Each(len(items), func(i int) (struct{}, error) {
+		return struct{}{}, b.syncFile(items[i].GFID)
+	}) {
+		if r.Err != nil && !fop.IsGone(r.Err) {
+			return r.Err
+		}
+	}
+	return nil
+}
+
+// syncItems makes the items' inodes durable. Without items: everything.
+func (b *brick) syncItems(items []fop.ReleaseItem) error {
+	if n := len(items); n > 0 && n <= smallBatch && !hasEntry(items) {
+		for i := range items {
+			if err := b.syncFile(items[i].GFID); err != nil && !fop.IsGone(err) {
+				return err
+			}
+		}
+		return nil
+	}
+	b.dirty.all()
+	return b.syncAll()
+}
+
+// syncAll makes the whole filesystem durable. The root's descriptor was open all the time, so that no error of a
+// write-back since then is missed.
+func (b *brick) syncAll() error {
+	b.syncs.all.Lock()
+	defer b.syncs.all.Unlock()
+	return b.syncs.note(unix.Syncfs(b.root.fd))
+}
+
+func hasEntry(items []fop.ReleaseItem) bool {
+	for i := range items {
+		if items[i].Entry {
+			return true
+		}
+	}
+	return false
+}
+
+// syncFile makes one inode durable. With fdatasync(2) ext4 would leave out its owner and its marks.
+func (b *brick) syncFile(g fop.GFID) error {
+	in, err := b.get(g)
+	if err != nil {
+		return err
+	}
+	defer b.put(in)
+	b.writeMdata(in)
+	if in.fd >= 0 {
+		return b.syncs.note(unix.Fsync(in.fd))
+	}
+	if in.typ != fop.TypeReg { // it cannot be opened
+		return b.syncAll()
+	}
+	return b.withFile(in, func(fd int) error { return b.syncs.note(unix.Fsync(fd)) })
+}
+
+// withFile calls f with a descriptor of a regular file.
+func (b *brick) withFile(in *inode, f func(fd int) error) error {
+	return b.atHandle(in, func(rel string) error {
+		fd, err := unix.Openat(b.dot, rel, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NOATIME, 0)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(fd)
+		return f(fd)
+	})
+}

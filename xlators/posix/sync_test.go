@@ -1,0 +1,158 @@
+package posix
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+func asRoot() fop.Req { return fop.Req{Caller: &fop.Caller{}} }
+
+func command(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v %s", args, err, out)
+	}
+}
+
+func sure[R any](r R, err error) R {
+	if err != nil {
+		panic(err)
+	}
+	return r
+}
+
+// loopDisk mounts a filesystem whose image lies in a tmpfs of its own.
+func loopDisk(t *testing.T, fs string) (img, mnt string) {
+	dir := t.TempDir()
+	back, mnt := dir+"/back", dir+"/mnt"
+	img = back + "/img"
+	command(t, "mkdir", back, mnt)
+	command(t, "mount", "-t", "tmpfs", "-o", "size=310M", "none", back)
+	t.Cleanup(func() { exec.Command("umount", "-l", back).Run() })
+	command(t, "truncate", "-s", "304M", img)
+	if fs == "ext4" {
+		command(t, "mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0", img)
+	} else {
+		command(t, "mkfs.xfs", "-q", img)
+	}
+	command(t, "mount", "-o", "loop", img, mnt)
+	t.Cleanup(func() { exec.Command("umount", "-l", mnt).Run() })
+	return img, mnt
+}
+
+// powerLoss stops the filesystem without writing its log, and mounts it again.
+func powerLoss(t *testing.T, b *brick, img, mnt string) *brick {
+	const shutdown, noLogFlush = 0x8004587d, 2
+	if err := unix.IoctlSetPointerInt(b.dot, shutdown, noLogFlush); err != nil {
+		t.Fatal(err)
+	}
+	b.Close()
+	command(t, "umount", mnt)
+	command(t, "mount", "-o", "loop", img, mnt)
+	return serve(t, b.dir)
+}
+
+func syncOf(t *testing.T, b *brick, gs ...fop.GFID) error {
+	q := &fop.ReleaseReq{Req: asRoot(), Sync: true}
+	for _, g := range gs {
+		q.Items = append(q.Items, fop.ReleaseItem{GFID: g, NoUnlock: true}) // as lease.makeDurable, heal's lock.sync
+	}
+	_, err := b.Release(t.Context(), q)
+	return err
+}
+
+// TestReleaseSyncsAttributes: a new owner survives a loss of power after a Release with Sync.
+func TestReleaseSyncsAttributes(t *testing.T) {
+	ctx := t.Context()
+	for _, fs := range []string{"ext4", "xfs"} {
+		for _, kind := range []string{"file", "symlink"} {
+			t.Run(fs+"-"+kind, func(t *testing.T) {
+				img, mnt := loopDisk(t, fs)
+				b, g := serve(t, mnt+"/b"), fop.NewGFID()
+				if kind == "file" {
+					sure(b.Mknod(ctx, &fop.MknodReq{Req: asRoot(), Parent: fop.RootGFID, Name: "f", GFID: g,
+						Type: fop.TypeReg, Mode: 0o644}))
+				} else {
+					sure(b.Symlink(ctx, &fop.SymlinkReq{Req: asRoot(), Parent: fop.RootGFID, Name: "f",
+						GFID: g, Target: "x"}))
+				}
+				sure(0, syncOf(t, b))
+				sure(b.Xattrop(ctx, &fop.XattropReq{Req: asRoot(), GFID: g, Op: fop.XattropAdd32,
+					Deltas: []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{7: 1, 11: 0}}}}))
+				sure(b.Setattr(ctx, &fop.SetattrReq{Req: asRoot(), GFID: g, Valid: fop.SetUID, UID: 42}))
+				sure(0, syncOf(t, b, g))
+				b = powerLoss(t, b, img, mnt)
+				r := sure(b.Lookup(ctx, &fop.LookupReq{Req: asRoot(), GFID: g}))
+				if r.Iatt.UID != 42 {
+					t.Errorf("after Release with Sync and a loss of power: uid %d, want 42", r.Iatt.UID)
+				}
+			})
+		}
+	}
+}
+
+// TestFailedSyncIsToldToItsOwner: a block cannot be written, and another client's sync hears of that first. The
+// writer's sync fails, too, and the healer would read what the disk has.
+func TestFailedSyncIsToldToItsOwner(t *testing.T) {
+	ctx := t.Context()
+	for _, fs := range []string{"ext4", "xfs"} {
+		t.Run(fs, func(t *testing.T) {
+			img, mnt := loopDisk(t, fs)
+			b, g := serve(t, mnt+"/b"), fop.NewGFID()
+			f := sure(b.Create(ctx, &fop.CreateReq{Req: asRoot(), Parent: fop.RootGFID, Name: "f", GFID: g,
+				Mode: 0o644, Flags: syscall.O_RDWR})).File
+			sure(f.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: bytes.Repeat([]byte("o"), 4096)}))
+			sure(0, syncOf(t, b))
+			// The file's block cannot be written for a moment.
+			command(t, "fallocate", "-l", "304M", img)
+			const fibmap = 1
+			at := int64(sure(unix.IoctlGetUint32(f.(*file).fd, fibmap))) * 4096
+			command(t, "fallocate", "-p", "-o", fmt.Sprint(at), "-l", "4096", img)
+			filler := filepath.Dir(img) + "/filler"
+			exec.Command("dd", "if=/dev/zero", "of="+filler, "bs=4096").Run()
+
+			data := bytes.Repeat([]byte("n"), 4096)
+			sure(f.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: data})) // client A
+			f.Close()
+			other := syncOf(t, b) // client B, or a healer
+			os.Remove(filler)
+			if other == nil {
+				t.Fatal("the write did not fail")
+			}
+			own := syncOf(t, b, g, fop.RootGFID, fop.NewGFID()) // client A gives three leases up
+			if own == nil {
+				t.Errorf("another client was told %v, and the writer that all is durable", other)
+			}
+			if bytes.Equal(sure(os.ReadFile(b.dir+"/f")), data) {
+				t.Error("the brick reads what its disk does not have")
+			}
+		})
+	}
+}
+
+// TestRefusedMkdir: a Mkdir with the GFID of a directory that is there leaves that as it is.
+func TestRefusedMkdir(t *testing.T) {
+	ctx := t.Context()
+	b, d := serve(t, t.TempDir()), fop.NewGFID()
+	at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{Time: fop.Time{Sec: sec}}} }
+	sure(b.Mkdir(ctx, &fop.MkdirReq{Req: at(1000), Parent: fop.RootGFID, Name: "a", GFID: d, Mode: 0o755}))
+	sure(b.Mknod(ctx, &fop.MknodReq{Req: at(2000), Parent: d, Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg}))
+	_, err := b.Mkdir(ctx, &fop.MkdirReq{Req: asRoot(), Parent: fop.RootGFID, Name: "b", GFID: d})
+	if err != syscall.EEXIST {
+		t.Fatal(err)
+	}
+	sure(b.Stat(ctx, &fop.StatReq{Req: asRoot(), GFID: d}))
+	b.flush()
+	if got := sure(b.Stat(ctx, &fop.StatReq{Req: asRoot(), GFID: d})).Iatt.Mtime.Sec; got != 2000 {
+		t.Errorf("mtime %d, want 2000", got)
+	}
+}
