@@ -54,6 +54,10 @@ func TestCommitLosesNothing(t *testing.T) {
 	refused(os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o644), "/y/lost+found/file;")
 	os.Mkdir(dir, 0o755)
 	refused(xattr.Set(dir, "trusted.glusterfs.dht", []byte{15: 1}), "new ones in ")
+	os.MkdirAll(filepath.Join(b.dir, "y", "B\xe4r", "empty"), 0o755)
+	if _, err := a.removal("commit", b.brick("y")); err != nil {
+		t.Errorf("with a directory whose name is not UTF-8: %v", err)
+	}
 }
 
 // TestCommitAfterFailure: a drain that has failed has not seen all directories.

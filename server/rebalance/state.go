@@ -33,8 +33,8 @@ type state struct {
 type saved struct {
 	mgmt.RebalanceProgress
 	// At is the directory in which the walk is, as names from the root on. All before it is done: directories are
-	// walked in the order of their names.
-	At []string `json:"at"`
+	// walked in the order of their names. They are bytes, as JSON would spoil a name that is not UTF-8.
+	At [][]byte `json:"atBytes"`
 	// Pass counts the walks through the whole volume. Another one looks at what was in use.
 	Pass int `json:"pass"`
 	// Before is how many files had been moved when this pass began.
@@ -107,7 +107,10 @@ const saveEvery = 5 * time.Second
 func (s *state) arrive(at []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved.At = slices.Clone(at)
+	s.saved.At = nil
+	for _, name := range at {
+		s.saved.At = append(s.saved.At, []byte(name))
+	}
 	if time.Since(s.stale) < saveEvery {
 		return nil
 	}
@@ -118,7 +121,10 @@ func (s *state) arrive(at []string) error {
 func (s *state) position() (at []string, pass int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.saved.At, s.saved.Pass
+	for _, name := range s.saved.At {
+		at = append(at, string(name))
+	}
+	return at, s.saved.Pass
 }
 
 // count changes the counters.

@@ -138,7 +138,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 	w.pace.awaitResume(ctx)
 	var in *dht.Contents
 	relayout := false
-	err := w.untilThere(ctx, dir, names, func() (err error) {
+	err := w.whileThere(ctx, dir, names, func() (err error) {
 		if w.cfg.DryRun {
 			if len(resume) == 0 {
 				err = w.state.arrive(names)
@@ -153,9 +153,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		}
 		return err
 	})
-	if fop.IsGone(err) {
-		return nil // a program has removed it
-	} else if err != nil {
+	if err != nil || in == nil {
 		return err
 	}
 	if len(resume) == 0 {
@@ -173,6 +171,9 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 			if d.Name == resume[0] {
 				below = resume[1:]
 			}
+		}
+		if !w.cfg.DryRun { // a layout follows from the directory's path, which dht learns so; an error comes again
+			w.top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: d.Name})
 		}
 		if err := w.directory(ctx, d.GFID, append(slices.Clone(names), d.Name), below); err != nil {
 			return err
@@ -226,6 +227,29 @@ func (w *walker) note(in *dht.Contents, relayout bool) {
 			p.Bytes += in.Bytes
 		}
 	})
+}
+
+// goneTries is how often a step is tried that misses a name in a directory which is there.
+const goneTries = 3
+
+// whileThere is untilThere, and no error if a program has removed the directory. A step fails in the same way if just
+// one name in it goes, or cannot get its linkto file. All below the directory would be left out. So the step is tried
+// again, and in the end a person is told, and the walk goes on.
+func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
+	for try := 1; ; try++ {
+		err := w.untilThere(ctx, dir, names, do)
+		if !fop.IsGone(err) {
+			return err
+		}
+		if _, err := w.top.Stat(ctx, &fop.StatReq{Req: own, GFID: dir}); fop.IsGone(err) {
+			return nil
+		}
+		if try == goneTries {
+			w.state.remark("/"+path.Join(names...), fmt.Errorf("not all of its names could be put in place; a "+
+				"brick may be full: %w", err))
+			return nil
+		}
+	}
 }
 
 // untilThere does a step for a directory, again and again while a subvolume is away.

@@ -133,7 +133,9 @@ func (b *Bricks) eachEntry(
 		if err := checkRoot(v, brick.Host, brick.Path); err != nil {
 			return err
 		}
-		err := fs.WalkDir(os.DirFS(brick.Path), ".", func(path string, d fs.DirEntry, err error) error {
+		// os.DirFS would refuse a name that is not UTF-8. The slash follows a root that is a symbolic link.
+		err := filepath.WalkDir(brick.Path+"/", func(whole string, d fs.DirEntry, err error) error {
+			path, _ := filepath.Rel(brick.Path, whole)
 			switch {
 			case ctx.Err() != nil:
 				return errManyFiles

@@ -1,0 +1,196 @@
+package rebalance
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+func three() []string { return []string{"v-dht-client-0", "v-dht-client-1", "v-dht-client-2"} }
+
+// noInodes is a subvolume whose inodes are used up. Each unlink frees one.
+type noInodes struct {
+	xlator.Pass
+	free atomic.Int64
+}
+
+func (x *noInodes) take() bool {
+	if x.free.Add(-1) >= 0 {
+		return true
+	}
+	x.free.Add(1)
+	return false
+}
+
+func (x *noInodes) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	if !x.take() {
+		return nil, syscall.ENOSPC
+	}
+	return x.Child.Mknod(ctx, q)
+}
+
+func (x *noInodes) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	if !x.take() {
+		return nil, syscall.ENOSPC
+	}
+	return x.Child.Mkdir(ctx, q)
+}
+
+func (x *noInodes) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	r, err := x.Child.Unlink(ctx, q)
+	if err == nil {
+		x.free.Add(1)
+	}
+	return r, err
+}
+
+func (x *noInodes) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
+	r, err := x.Child.Statfs(ctx, q)
+	if err == nil {
+		r.Files, r.Ffree, r.Favail = 1e6, uint64(max(x.free.Load(), 0)), uint64(max(x.free.Load(), 0))
+	}
+	return r, err
+}
+
+// TestInodesUsedUp: a subvolume has no inode for the copy of a directory. The job waits, and says why.
+func TestInodesUsedUp(t *testing.T) {
+	for _, kind := range []mgmt.RebalanceKind{mgmt.Rebalance, mgmt.Drain} {
+		inBubble(t, string(kind), func(t *testing.T) {
+			subs := subvolumes(t, 3)
+			fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
+			subs[0] = &noInodes{Pass: xlator.Pass{Child: subs[0]}}
+			x := volume(t, subs[:2], nil)
+			for i := 0; ; i++ {
+				if _, err := x.Mkdir(t.Context(), &fop.MkdirReq{Req: program, Parent: fop.RootGFID,
+					Name: fmt.Sprint("new", i), GFID: fop.NewGFID(), Mode: 0o755}); err == nil {
+					break
+				}
+			}
+			names, opts := three(), xlator.Options(nil)
+			if kind == mgmt.Drain {
+				names, opts = three()[:1], xlator.Options{"decommissioned-bricks": three()[0]}
+			}
+			p := newProcess(t, filepath.Join(t.TempDir(), "state"), kind, names...)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			walk(t, ctx, p, volume(t, subs, opts))
+			if why := p.state.progress().Waiting; !strings.Contains(why, "v-dht-client-0 has no room or no inodes") {
+				t.Errorf("it waits for: %s", why)
+			}
+		})
+	}
+}
+
+// TestDrainBesideFullSubvolume: a subvolume that stays has no inodes, and another one has room. All files go.
+func TestDrainBesideFullSubvolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 3)
+		x := volume(t, subs, nil)
+		fill(t, x, fop.RootGFID, 2)
+		for i := range 100 {
+			x.Mknod(t.Context(), &fop.MknodReq{Req: program, Parent: fop.RootGFID, Name: fmt.Sprint("g", i),
+				GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644})
+		}
+		subs[0] = &noInodes{Pass: xlator.Pass{Child: subs[0]}}
+		x = volume(t, subs, xlator.Options{"decommissioned-bricks": three()[1]})
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[1])
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		err := walk(t, ctx, p, x)
+		m, _ := dht.MigratorOf(x)
+		if n := filesOn(t, m, fop.RootGFID, three()[1:2]); n != 0 {
+			t.Errorf("walk: %v, %d files are left; %+v", err, n, p.state.progress())
+		}
+	})
+}
+
+// removing has a program remove a name just after a linkto file was made for it.
+type removing struct {
+	xlator.Pass
+	once *atomic.Bool
+	do   func(q *fop.MknodReq)
+}
+
+func (x *removing) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	r, err := x.Child.Mknod(ctx, q)
+	if err == nil && x.once.CompareAndSwap(false, true) {
+		x.do(q)
+	}
+	return r, err
+}
+
+// TestUnlinkWhileArranged: a program removes a file while its directory is arranged. All below is done, too.
+func TestUnlinkWhileArranged(t *testing.T) {
+	subs := subvolumes(t, 3)
+	files := fill(t, volume(t, subs[:2], nil), fop.RootGFID, 2)
+	x := volume(t, subs, xlator.Options{"lookup-optimize": "off"})
+	watched, once := slices.Clone(subs), &atomic.Bool{}
+	once.Store(true)
+	for i := range watched {
+		watched[i] = &removing{xlator.Pass{Child: subs[i]}, once, func(q *fop.MknodReq) {
+			_, err := x.Unlink(t.Context(), &fop.UnlinkReq{Req: program, Parent: q.Parent, Name: q.Name})
+			if err != nil {
+				t.Error(err)
+			}
+		}}
+	}
+	mover := volume(t, watched, nil)
+	once.Store(false)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, three()...)
+	err := walk(t, t.Context(), p, mover)
+	if got := p.state.progress(); err != nil || int(got.Scanned) < files-1 {
+		t.Errorf("walk: %v; looked at %d of %d files; problems %q", err, got.Scanned, files, got.Problems)
+	}
+}
+
+// TestResumeLatin1: the mover is started again while it is in a directory whose name is not UTF-8.
+func TestResumeLatin1(t *testing.T) {
+	subs := subvolumes(t, 3)
+	old := volume(t, subs[:2], nil)
+	files := 0
+	for _, name := range []string{"B\xe4r", "B\xe9b\xe9"} {
+		g := fop.NewGFID()
+		if _, err := old.Mkdir(t.Context(), &fop.MkdirReq{Req: program, Parent: fop.RootGFID, Name: name, GFID: g,
+			Mode: 0o755}); err != nil {
+			t.Fatal(err)
+		}
+		files += fill(t, old, g, 1)
+	}
+	file := filepath.Join(t.TempDir(), "state")
+	first := newProcess(t, file, mgmt.Rebalance, three()...)
+	first.state.arrive([]string{"B\xe4r"})
+	if err := first.state.save(); err != nil {
+		t.Fatal(err)
+	}
+	p := newProcess(t, file, mgmt.Rebalance, three()...)
+	err := walk(t, t.Context(), p, volume(t, subs, nil))
+	if got := p.state.progress(); err != nil || int(got.Scanned) < files {
+		t.Errorf("walk: %v; looked at %d of %d files, moved %d", err, got.Scanned, files, got.Files)
+	}
+}
+
+func inBubble(t *testing.T, name string, f func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
+}
+
+// TestSpread: with subvols-per-directory a volume whose bricks have not changed has nothing to move.
+func TestSpread(t *testing.T) {
+	subs, opts := subvolumes(t, 3), xlator.Options{"directory-layout-spread": "1"}
+	files := fill(t, volume(t, subs, opts), fop.RootGFID, 2)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+	if err := walk(t, t.Context(), p, volume(t, subs, opts)); err != nil || p.state.progress().Files > 0 {
+		t.Errorf("%v: moved %d of %d files", err, p.state.progress().Files, files)
+	}
+}
