@@ -173,3 +173,62 @@ func TestMoveAfterClose(t *testing.T) {
 		t.Error("the newest graph was closed")
 	}
 }
+
+// TestNamelessWaiter: a removed file is open twice. One program holds a lock and writes, and the other waits
+// for it. Its bricks leave, and it is copied.
+func TestNamelessWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, next := on(newBrick(t)), on(newBrick(t))
+		s := newGraphSwitch(old, quiet())
+		defer s.Close()
+		f, g := create(t, s, "f")
+		o, err := s.Open(t.Context(), &fop.OpenReq{Req: asRoot, GFID: g, Flags: syscall.O_RDWR})
+		must(t, err)
+		_, err = s.Unlink(t.Context(), &fop.UnlinkReq{Req: asRoot, Parent: fop.RootGFID, Name: "f"})
+		must(t, err)
+		must(t, lk(t, f, 1, fop.LkSet, fop.LkWrite, 0, 10))
+		var waiter sync.WaitGroup
+		waiter.Go(func() { lk(t, o.File, 2, fop.LkWait, fop.LkWrite, 0, 10) })
+		synctest.Wait()
+		s.install(next)
+		var stalled time.Duration
+		for end := time.Now().Add(time.Hour); time.Now().Before(end); time.Sleep(time.Second) {
+			at := time.Now()
+			write(t, f, "x")
+			stalled += time.Since(at)
+		}
+		if stalled > time.Minute || !old.closed.Load() {
+			t.Errorf("in an hour, writes stalled for %v; old graph closed: %v", stalled, old.closed.Load())
+		}
+		f.Close()
+		waiter.Wait()
+		o.File.Close()
+	})
+}
+
+// refusing is a graph on which the copy of a file fails at its end.
+type refusing struct {
+	*hooked
+	tries atomic.Int32
+}
+
+func (g *refusing) Truncate(context.Context, *fop.TruncateReq) (*fop.InodeReply, error) {
+	g.tries.Add(1)
+	return nil, syscall.ENOSPC
+}
+
+// TestFailedCopyBacksOff: programs wait for each try, so there are few.
+func TestFailedCopyBacksOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		next := &refusing{hooked: on(newBrick(t))}
+		s := newGraphSwitch(on(newBrick(t)), quiet())
+		defer s.Close()
+		f := nameless(t, s)
+		defer f.Close()
+		s.install(next)
+		time.Sleep(time.Hour)
+		if n := next.tries.Load(); n > 20 {
+			t.Errorf("copied %d times in an hour", n)
+		}
+	})
+}

@@ -78,7 +78,9 @@ func (f *openFile) awaitLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, e
 	for {
 		p := f.use(ctx)
 		wait, stop := context.WithCancel(ctx)
+		f.mu.Lock()
 		unwatch, unwatchEnd := context.AfterFunc(p.current, stop), context.AfterFunc(f.s.ctx, stop)
+		f.mu.Unlock()
 		r, err := p.file.Lk(wait, q)
 		replaced := !unwatch()
 		unwatchEnd()

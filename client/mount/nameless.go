@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,20 +37,30 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 		}
 	}
 	for _, same := range byInode {
-		if err := s.copyInode(s.ctx, same); err != nil && s.ctx.Err() == nil && same[0].firstWarning() {
+		slices.SortFunc(same, func(a, b *openFile) int { return cmp.Compare(a.number, b.number) })
+		if !same[0].mayCopy() {
+			continue
+		}
+		if err := s.copyInode(s.ctx, same); err != nil && s.ctx.Err() == nil && same[0].copyFailed() {
 			s.log.Warn("a file that was removed while a program had it open is lost when its bricks end", "gfid",
 				same[0].gfid, "reason", err)
 		}
 	}
 }
 
-// firstWarning is true once for a file: its copy is tried again and again.
-func (f *openFile) firstWarning() bool {
+// copyFailed puts the next try off, twice as long as the last, and reports whether this was the first failure.
+func (f *openFile) copyFailed() (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	was := f.warned
-	f.warned = true
-	return !was
+	f.nextCopy = time.Now().Add(time.Second << min(f.failedCopies, 20))
+	f.failedCopies++
+	return f.failedCopies == 1
+}
+
+func (f *openFile) mayCopy() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !time.Now().Before(f.nextCopy)
 }
 
 // isLeft reports whether the file is open, and could not be opened on the newest generation.
@@ -67,9 +78,13 @@ func (f *openFile) pause(ctx context.Context) (resume func(), err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.paused = over
+	at := f.at
+	at.leave() // a program that waits for a lock asks again afterwards
 	resume = func() {
 		f.mu.Lock()
-		f.paused = nil
+		if f.paused = nil; f.at == at {
+			at.current, at.leave = context.WithCancel(context.Background())
+		}
 		f.mu.Unlock()
 		close(over)
 	}

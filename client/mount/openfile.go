@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -25,7 +26,9 @@ type openFile struct {
 	paused chan struct{} // not nil: it is being copied, and fops wait until the channel is closed
 	moving bool          // it is being opened on another generation
 	closed bool
-	warned bool // the log says that it could not be copied
+	// A copy has failed so often, and is not tried before nextCopy: programs wait for each.
+	failedCopies int
+	nextCopy     time.Time
 }
 
 // handle is a file open on one generation. It closes when the last fop on it is done.
@@ -34,7 +37,8 @@ type handle struct {
 	file xlator.File
 	refs int // guarded by openFile.mu; 1 for being openFile.at
 
-	current context.Context // ends when the file has moved on, or the handle is closed
+	// current ends when the file has moved on, is paused, or the handle is closed. Both are guarded by openFile.mu.
+	current context.Context
 	leave   context.CancelFunc
 	closed  sync.Once // a move may take a reference again after the program has closed the file
 }
@@ -171,10 +175,12 @@ func (f *openFile) release(p *handle) {
 	f.mu.Lock()
 	p.refs--
 	last := p.refs == 0
+	if last {
+		p.leave()
+	}
 	f.mu.Unlock()
 	if last {
 		p.closed.Do(func() {
-			p.leave()
 			p.file.Close()
 			p.g.drop()
 		})
