@@ -206,7 +206,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	}
 	r.blameInherited(ctx, t, q.GFID, wrong)
 	in.Opened(version)
-	r.leases.Adopt(l, blamed)
+	r.leases.Adopt(l, blamed, wrong)
 	r.allowEarly(l, &q.Req, &reply.Iatt)
 	r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 	reply.File = f

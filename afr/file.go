@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +31,9 @@ type file struct {
 	// locks are those that programs took through it. In place of a handle each has the set of children that hold it.
 	// Guarded by mu.
 	locks fop.LockTable
+
+	lockLost     atomic.Bool   // too few children hold one of locks; written with mu held
+	locksChecked atomic.Uint64 // the View.Version at which the children were last asked for that
 }
 
 // Open opens on all live bricks, so that each keeps the data while a program has it open, and learns which copies are
@@ -216,6 +220,10 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 // changeData makes a change of the file's data on the bricks that keep data: do does it on one of them.
 func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transaction, q P, touches lease.Footprint,
 	do func(c xlator.File, q P) (R, error)) (R, error) {
+	if err := f.checkLocks(ctx); err != nil {
+		var none R
+		return none, err
+	}
 	t.r, t.class, t.dataOnly = f.r, changelog.Data, true
 	return changeInode(ctx, t, q.Header(), f.in.GFID(), touches, func(ctx context.Context, to set,
 		header func(i int) fop.Req) replicas.Answers[R] {
@@ -274,6 +282,9 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	d, ok := dst.(*file)
 	if !ok || d.r != f.r || d.in == f.in || q.Len <= 0 {
 		return nil, syscall.EXDEV
+	}
+	if err := d.checkLocks(ctx); err != nil {
+		return nil, err
 	}
 	r := f.r
 	reads, writes := lease.Range(q.Off, q.Off+q.Len-1), lease.Range(q.DstOff, q.DstOff+q.Len-1)

@@ -3,6 +3,7 @@ package afr
 import (
 	"context"
 	"math"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
@@ -100,13 +101,33 @@ func (f *file) lostLock(ctx context.Context) bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	short := false
 	for _, l := range f.locks.On(f.in.GFID()) {
-		holders := set(l.Handle) &^ lost
-		f.locks.Record(f.in.GFID(), uint64(holders), &l.LkReq)
-		short = short || !f.r.group.Quorum.Met(holders)
+		f.locks.Record(f.in.GFID(), l.Handle&^uint64(lost), &l.LkReq)
 	}
-	return short
+	return f.countHolders()
+}
+
+// countHolders sets lockLost by the locks as they are, and returns it. mu is held.
+func (f *file) countHolders() bool {
+	lost := slices.ContainsFunc(f.locks.On(f.in.GFID()), func(l fop.HeldLock) bool {
+		return !f.r.group.Quorum.Met(set(l.Handle))
+	})
+	f.lockLost.Store(lost)
+	return lost
+}
+
+// checkLocks returns EBADFD if a lock is lost that was taken through the file. A change would succeed on the children
+// that have not noticed, beside those of the lock's new holder. Locks are lost in reconnects only, so children are
+// asked once after each.
+func (f *file) checkLocks(ctx context.Context) error {
+	if version := f.r.group.View().Version; f.locksChecked.Load() != version {
+		f.lostLock(ctx)
+		f.locksChecked.Store(version)
+	}
+	if f.lockLost.Load() {
+		return syscall.EBADFD
+	}
+	return nil
 }
 
 // noteLock notes a lock that some children have granted, or an unlock.
@@ -114,6 +135,7 @@ func (f *file) noteLock(q *fop.LkReq, holders set) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.locks.Record(f.in.GFID(), uint64(holders), q)
+	f.countHolders()
 }
 
 // hasLock reports whether a program may hold a lock that it took through the file.
@@ -176,6 +198,7 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.mu.Lock()
 	f.locks.Flush(f.in.GFID(), q.Owner)
+	f.countHolders()
 	f.mu.Unlock()
 	var on []xlator.File
 	for i := range f.r.group.All().Each {

@@ -1,12 +1,14 @@
 package afr
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
@@ -54,7 +56,8 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 		if err == nil {
 			err = r.reader.CheckLease(l, class)
 			// Size and times are attributes, and follow the data.
-			if err == nil && (l.Undecided(class) || class == changelog.Metadata && l.Undecided(changelog.Data)) {
+			if err == nil && (l.Undecided(class) || class == changelog.Metadata && l.Undecided(changelog.Data)) &&
+				!(q.Number == fop.ButSizeAndTimes && r.agreeOnAttributes(ctx, l)) {
 				err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: replicas.ErrDown}
 			}
 			r.leases.End(l, lease.Attributes())
@@ -77,6 +80,33 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 			return nil, err
 		}
 	}
+}
+
+// agreeOnAttributes reports whether all bricks have granted a lease, and the good copies have the same owner, mode and
+// xattrs. Healing cannot decide otherwise then, whatever was cut short.
+func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool {
+	good := l.Good(changelog.Metadata)
+	if l.Members(r.group.View()) != r.group.All() || !r.group.Quorum.Met(good) {
+		return false
+	}
+	own := fop.Req{Caller: replicas.Internal}
+	var first *fop.LookupReply
+	for _, a := range replicas.Ask(good, func(i int) (*fop.LookupReply, error) {
+		look, err := r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: own, GFID: l.GFID()})
+		if err != nil {
+			return nil, err
+		}
+		all, err := r.group.Children[i].Getxattr(ctx, &fop.GetxattrReq{Req: own, GFID: l.GFID(), Internal: true})
+		if err != nil {
+			return nil, err
+		}
+		return &fop.LookupReply{Iatt: look.Iatt, Xattrs: all.Xattrs}, nil
+	}).Each {
+		if first = cmp.Or(first, a.Reply); a.Err != nil || !heal.SameAttributes(first, a.Reply) {
+			return false
+		}
+	}
+	return true
 }
 
 // decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether they did for

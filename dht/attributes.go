@@ -268,7 +268,7 @@ func (d *distribute) copyAttributes(ctx context.Context, q *fop.Req, g fop.GFID,
 		func(i int) (*fop.InodeReply, error) {
 			set := &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode | fop.SetUID | fop.SetGID, Mode: a.Mode,
 				UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
-			if slices.Contains(m.bare, i) {
+			if slices.Contains(m.bare, i) || slices.Contains(m.timeless, i) {
 				set.Valid |= fop.SetAtime | fop.SetMtime
 			}
 			return d.subs[i].Setattr(ctx, set)

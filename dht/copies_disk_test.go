@@ -3,6 +3,7 @@ package dht
 import (
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -194,4 +195,70 @@ func TestCreateOnReturned(t *testing.T) {
 	make1(t, d, dir, name, g, false)
 	attributesOf(t, d, dir)
 	wantXattrs(t, subs[1:], g, fop.ACLAccess)
+}
+
+// TestRootTimeAfterAddBrick: the new brick's root does not make the volume's seem changed.
+func TestRootTimeAfterAddBrick(t *testing.T) {
+	subs := []xlator.Xlator{tmpfsBrick(t), tmpfsBrick(t)}
+	d := newDHT(t, subs)
+	_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: fop.RootGFID, Valid: fop.SetMtime,
+		Mtime: fop.Time{Sec: 1000}})
+	must(t, err)
+	d = newDHT(t, append(subs, tmpfsBrick(t)))
+	if a := attributesOf(t, d, fop.RootGFID); a.Mtime.Sec != 1000 {
+		t.Errorf("mtime %d, was 1000", a.Mtime.Sec)
+	}
+}
+
+// TestOnlyBareCopyIsThere: a client reaches only a new brick. Its chmod does not take the others' xattrs away.
+func TestOnlyBareCopyIsThere(t *testing.T) {
+	subs := []xlator.Xlator{tmpfsBrick(t), tmpfsBrick(t)}
+	d := newDHT(t, subs)
+	setXattr(t, d, fop.RootGFID, "user.a", []byte("b"))
+	subs = append(subs, tmpfsBrick(t))
+	var links []*faults.Faults
+	var above []xlator.Xlator
+	for _, s := range subs {
+		x, err := faults.New(xlator.Env{}, nil, []xlator.Xlator{s})
+		must(t, err)
+		links, above = append(links, x.(*faults.Faults)), append(above, x)
+	}
+	links[0].SetDown(true)
+	links[1].SetDown(true)
+	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{}, above)
+	must(t, err)
+	defer x.Close()
+	x.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: fop.RootGFID, Valid: fop.SetMode, Mode: 0o775})
+	attributesOf(t, newDHT(t, subs), fop.RootGFID)
+	wantXattrs(t, subs, fop.RootGFID, "user.a")
+}
+
+// TestCopyOfOldDirectory: a directory was on a brick before the volume was. Its new copy gets its times.
+func TestCopyOfOldDirectory(t *testing.T) {
+	subs, dir := []xlator.Xlator{tmpfsBrick(t), tmpfsBrick(t)}, fop.NewGFID()
+	_, err := subs[0].Mkdir(ctx, &fop.MkdirReq{Req: reqAt(5000), Parent: fop.RootGFID, Name: "dir", GFID: dir})
+	must(t, err)
+	attributesOf(t, newDHT(t, subs), dir)
+	if a := attributesOf(t, subs[1], dir); a.Mtime.Sec != 5000 {
+		t.Errorf("the new copy has the mtime %v", a.Mtime)
+	}
+}
+
+// TestXattrRefused: a new brick cannot store an xattr. A rebalance says so, and the directory can be removed.
+func TestXattrRefused(t *testing.T) {
+	subs := []xlator.Xlator{tmpfsBrick(t), tmpfsBrick(t)}
+	d := newDHT(t, subs)
+	dir := dirs(t, d, fop.RootGFID, "dir")
+	setXattr(t, d, dir, "user.big", make([]byte, 8000))
+	d = ruled(t, append(subs, tmpfsBrick(t)), 1, func(i int, _ fop.Fop, q any) (a faults.Action) {
+		if s, ok := q.(*fop.SetxattrReq); ok && i == 2 && len(s.Xattrs[0].Value) > 4000 { // as ext4
+			a.Err = syscall.ENOSPC
+		}
+		return a
+	})
+	if err := d.FixLayout(ctx, dir); !strings.Contains(fmt.Sprint(err), "too large") {
+		t.Errorf("FixLayout: %v", err)
+	}
+	_, err := d.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "dir"})
+	must(t, err)
 }

@@ -22,7 +22,10 @@ type merged struct {
 	bare   []int
 	uneven bool  // owner or mode differ, or a copy is bare
 	differ error // why the copies could not be made equal, if that was tried
-	marks  marks
+
+	noLayout bool  // no copy that is there has one
+	timeless []int // copies that have just been made, and still have the time fop.Unnoticed
+	marks    marks
 }
 
 // merge reads the copies. If they are different directories, that of the hashed subvolume counts.
@@ -46,10 +49,13 @@ func (d *distribute) merge(got lookups, hashed int) *merged {
 			m.add(d, i, a.Reply)
 		}
 	}
-	if len(m.bare)+len(m.missing)+len(m.foreign)+len(m.down) == len(got) { // none has a layout
+	if m.noLayout = len(m.bare)+len(m.missing)+len(m.foreign)+len(m.down) == len(got); m.noLayout {
 		m.bare = nil
 	}
-	m.uneven = m.uneven || len(m.bare) > 0
+	if len(m.bare) > 0 {
+		m.uneven = true
+		m.leaveOutBareTimes(got)
+	}
 	if m.reply != nil {
 		right := &got[m.right(got, m.marks.attrs)].Reply.Iatt
 		m.reply.Iatt.Mode, m.reply.Iatt.UID, m.reply.Iatt.GID = right.Mode, right.UID, right.GID
@@ -68,6 +74,9 @@ func (m *merged) add(d *distribute, i int, r *fop.LookupReply) {
 	} else {
 		m.bare = append(m.bare, i)
 	}
+	if r.Iatt.Mtime == fop.Unnoticed {
+		m.timeless = append(m.timeless, i)
+	}
 	m.marks.add(i, r.Xattrs)
 	if m.reply == nil {
 		c := *r
@@ -80,6 +89,21 @@ func (m *merged) add(d *distribute, i int, r *fop.LookupReply) {
 	a.MergeTimes(b)
 	a.Nlink = max(a.Nlink, b.Nlink)
 	a.Flags &= b.Flags
+}
+
+// leaveOutBareTimes merges the times anew, of the copies that are not bare. A new brick's root has those of its making.
+func (m *merged) leaveOutBareTimes(got lookups) {
+	a := &m.reply.Iatt
+	first := true
+	for i, c := range got {
+		switch {
+		case c.Err != nil || slices.Contains(m.foreign, i) || slices.Contains(m.bare, i):
+		case first:
+			a.Atime, a.Mtime, a.Ctime, first = c.Reply.Iatt.Atime, c.Reply.Iatt.Mtime, c.Reply.Iatt.Ctime, false
+		default:
+			a.MergeTimes(&c.Reply.Iatt)
+		}
+	}
 }
 
 // right returns the copy that is right by its marks. If no copy that is there has any, it is the one that was changed
@@ -137,7 +161,7 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 	}
 
 	c := &knownInode{layout: m.layout, ups: ups, mds: m.marks.attrs.copy, why: why, differ: m.differ,
-		parent: q.Parent, name: q.Name}
+		parent: q.Parent, name: q.Name, maybeBare: m.noLayout && len(m.down) > 0}
 	if old := d.inodes.get(g); old != nil {
 		c.tried = old.tried
 		if q.Name == "" {

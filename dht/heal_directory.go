@@ -48,7 +48,10 @@ func (d *distribute) healDirectory(ctx context.Context, q *fop.LookupReq, op ope
 	}
 	var differ, err error
 	if m.uneven || m.marks.behind {
-		differ = d.evenOut(ctx, &q.Req, g)
+		// A new brick may have no room for an xattr. That must not keep the directory from being removed.
+		if differ = d.evenOut(ctx, &q.Req, g); fop.IsFull(differ) && len(m.bare) > 0 && !m.marks.behind {
+			differ = nil
+		}
 	}
 	if !m.layout.Whole() {
 		if m, err = d.healLayout(ctx, q, hashed, g); err != nil {

@@ -109,6 +109,10 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 		if now := d.inodes.get(g); now != nil {
 			c = now
 		}
+		if c.maybeBare { // with the change they would count as right, and the others would lose their attributes
+			var zero R
+			return zero, syscall.ENOTCONN
+		}
 		return changeCopies(ctx, d, q, g, c, timeIn, do)
 	}
 	return onFile(ctx, d, q, g, do)

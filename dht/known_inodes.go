@@ -17,11 +17,13 @@ type knownInode struct {
 	mds    int           // directories: the subvolume whose attributes count
 	// outdated: a brick has said that the directory's layout is another one now
 	outdated bool
-	why      error     // directories: why it could not be healed, if so
-	differ   error     // directories: why its copies could not be made equal, if so
-	tried    time.Time // directories: when they were last arranged, or could not be
-	parent   fop.GFID  // directories: to find the path
-	name     string
+	why      error // directories: why it could not be healed, if so
+	differ   error // directories: why its copies could not be made equal, if so
+	// maybeBare: the copies that could be reached have no layout. They may lack the directory's attributes.
+	maybeBare bool
+	tried     time.Time // directories: when they were last arranged, or could not be
+	parent    fop.GFID  // directories: to find the path
+	name      string
 }
 
 func (c *knownInode) isDir() bool { return c.layout != nil }

@@ -231,7 +231,7 @@ func (m *migration) begin(ctx context.Context) error {
 	}
 	// A program may have changed it just before the mark. If a write failed, the size could come from a replica that
 	// has it, and the data from one that has not (rebalanced replica 3, seed 17000292).
-	r, err := m.lookupDecided(ctx, m.from)
+	r, err := m.lookupAfter(ctx, m.from, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellDecideAttributes})
 	if err != nil {
 		return err
 	}
@@ -431,9 +431,17 @@ func (m *migration) settle(ctx context.Context) error {
 // lookupDecided looks the file up on subvolume i after the replicas there have agreed on it. If the client that
 // migrated it has died, some may say that the new inode is the file, and others not. One client would then remove the
 // old file, and another the new one (seed 1295 of rebalanced replica sets).
+//
+// Size and times may still differ. Programs wait for this, and would get errors while a large copy is healed.
 func (m *migration) lookupDecided(ctx context.Context, i int) (*fop.LookupReply, error) {
+	return m.lookupAfter(ctx, i, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellDecideAttributes,
+		Number: fop.ButSizeAndTimes})
+}
+
+// lookupAfter looks the file up on subvolume i after the replicas there were told to decide.
+func (m *migration) lookupAfter(ctx context.Context, i int, decide *fop.StateReq) (*fop.LookupReply, error) {
 	sub := m.d.subs[i]
-	_, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellDecideAttributes})
+	_, err := sub.State(ctx, decide)
 	if err != nil && fop.Errno(err) != syscall.ENODATA {
 		return nil, err
 	}

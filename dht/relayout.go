@@ -127,7 +127,11 @@ func (d *distribute) healDirectories(ctx context.Context, own *fop.Req, dir fop.
 		if !r.Iatt.IsDir() {
 			continue
 		}
-		for _, a := range d.lookupOn(ctx, q) {
+		for i, a := range d.lookupOn(ctx, q) {
+			if c := d.inodes.get(r.Iatt.GFID); fop.IsGone(a.Err) && c != nil && fop.IsFull(c.why) {
+				return fmt.Errorf("%s has no room or no inodes for a copy of %q; delete some of its files: %w",
+					d.names[i], name, syscall.EAGAIN)
+			}
 			if a.Err != nil || a.Reply.Iatt.GFID != r.Iatt.GFID {
 				return fmt.Errorf("%q is not the same directory on all subvolumes: %w", name, syscall.EAGAIN)
 			}
@@ -184,8 +188,12 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 	if err != nil {
 		return err
 	}
-	if len(m.missing)+len(m.down)+len(m.foreign)+len(m.bare) > 0 {
-		return syscall.ENOTCONN // a lookup makes missing copies, and gives bare ones their attributes
+	if len(m.missing)+len(m.down)+len(m.foreign) > 0 {
+		return syscall.ENOTCONN // a lookup makes missing copies
+	}
+	if len(m.bare) > 0 { // with a range it would pass for whole
+		return fmt.Errorf("its copy on %s has not got its attributes; an xattr may be too large for that disk: %w",
+			d.names[m.bare[0]], syscall.EAGAIN)
 	}
 	known := d.inodes.get(dir)
 	if known == nil {

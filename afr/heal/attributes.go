@@ -85,9 +85,20 @@ type attrSet struct {
 
 // same reports whether two copies have the same attributes, times aside.
 func (s *attrSet) same(i, k int) bool {
-	a, b := &s.c.iatt[i], &s.c.iatt[k]
+	return sameAttributes(&s.c.iatt[i], &s.c.iatt[k], s.xattrs[i], s.xattrs[k])
+}
+
+// SameAttributes reports whether healing would find the attributes of two copies equal, times aside. The replies have
+// all xattrs that the bricks store, and are not changed.
+func SameAttributes(a, b *fop.LookupReply) bool {
+	return a.Iatt.Type == b.Iatt.Type &&
+		sameAttributes(&a.Iatt, &b.Iatt, replicated(slices.Clone(a.Xattrs)), replicated(slices.Clone(b.Xattrs)))
+}
+
+// sameAttributes is SameAttributes for xattrs as replicated returns them.
+func sameAttributes(a, b *fop.Iatt, ofA, ofB []fop.Xattr) bool {
 	return a.UID == b.UID && a.GID == b.GID && (a.Mode == b.Mode || a.Type == fop.TypeLink) &&
-		slices.EqualFunc(s.xattrs[i], s.xattrs[k], func(x, y fop.Xattr) bool {
+		slices.EqualFunc(ofA, ofB, func(x, y fop.Xattr) bool {
 			return x.Name == y.Name && bytes.Equal(x.Value, y.Value)
 		})
 }

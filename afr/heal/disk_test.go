@@ -194,6 +194,13 @@ func TestManyLinks(t *testing.T) {
 		ok[*fop.EntryReply](t)(r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID,
 			Name: fmt.Sprint("link", k)}))
 	}
+	names := func() int { n, _ := unix.Listxattr(r.dirs[0]+"/f", nil); return n }
+	before := names()
+	r.client.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g,
+		Xattrs: []fop.Xattr{{Name: "user.big", Value: make([]byte, 8000)}}})
+	if now := names(); now < before/2 {
+		t.Errorf("an xattr that never fits has left %d bytes of %d in the list of xattrs", now, before)
+	}
 	r.setXattr(g, "user.a", make([]byte, 100))
 	for i := range 3 {
 		r.without(i, func() {
@@ -208,5 +215,24 @@ func TestManyLinks(t *testing.T) {
 	r.healAll()
 	if _, err := os.Stat(r.dirs[0] + "/f"); err != nil {
 		t.Error("on the new disk:", err)
+	}
+}
+
+// TestWrongCopyIsNotGood: a new file's copy has inherited wrongly. A chmod counts on it only when it is healed, also
+// under the file's first lease.
+func TestWrongCopyIsNotGood(t *testing.T) {
+	r := newRig(t, 3, false, xlator.Options{"post-op-delay-secs": "1"})
+	dir, g := mkdir(t, r.client, fop.RootGFID, "d"), fop.NewGFID()
+	r.without(2, func() { r.setXattr(dir, fop.ACLDefault, someACL()) })
+	made, err := r.client.Create(ctx, &fop.CreateReq{Req: req(), Parent: dir, Name: "f", GFID: g,
+		Mode: 0o644, Flags: syscall.O_RDWR})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer made.File.Close()
+	r.links[0].SetDown(true)
+	ok[*fop.InodeReply](t)(r.client.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
+	if _, err := unix.Getxattr(r.dirs[2]+"/d/f", fop.ACLAccess, nil); err != nil {
+		t.Errorf("the ACL of the copy that made the quorum: %v", err)
 	}
 }

@@ -44,9 +44,11 @@ func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 }
 
 // Adopt puts the lease of a new file into its slot. blamed are the children that lack the file, as a quorum has noted.
-func (t *Table) Adopt(l *Lease, blamed set) {
-	l.complete, l.alike = l.granted, l.granted == t.group.All()
+// Those in wrong have it with other attributes, and are blamed for these.
+func (t *Table) Adopt(l *Lease, blamed, wrong set) {
+	l.complete, l.alike = l.granted, l.granted == t.group.All() && wrong == 0
 	l.good = [3]set{l.granted, l.granted, l.granted}
+	l.good[changelog.Metadata] &^= wrong
 	l.blamed = [3]set{blamed, blamed, 0}
 	t.noteEarly(l, l.grantedEarly)
 	s := &l.in.contents

@@ -201,9 +201,10 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 
 // Flush drops the POSIX locks of an owner.
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	locked := len(f.c.locks.On(f.gfid)) > 0
 	f.c.locks.Flush(f.gfid, q.Owner)
 	r, err := on(ctx, &f.opened, &wire.Flush, q, transfer{})
-	if fop.IsDown(err) && f.c.awaitRestore() {
+	if fop.IsDown(err) && locked && f.c.awaitRestore() {
 		return on(ctx, &f.opened, &wire.Flush, q, transfer{})
 	}
 	return r, err
@@ -226,7 +227,8 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true})
 	}
 	if fop.IsDown(err) && q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
-		if f.c.locks.Record(f.gfid, f.id, q); f.c.awaitRestore() {
+		locked := len(f.c.locks.On(f.gfid)) > 0
+		if f.c.locks.Record(f.gfid, f.id, q); locked && f.c.awaitRestore() {
 			r, err = on(ctx, &f.opened, &wire.Lk, q, transfer{keep: true})
 		}
 	} else if err != nil && !fop.IsDown(err) && q.Flock && q.Cmd == fop.LkWait { // it gave up what it had meanwhile

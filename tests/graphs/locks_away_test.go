@@ -47,6 +47,12 @@ func TestNoTwoHolders(t *testing.T) {
 	if ea, eb := a.write(), b.write(); ea == nil && eb == nil {
 		t.Error("both have the lock, and write")
 	}
+	a.ways[1].set(false) // now a reaches a quorum that has not noticed
+	b.ways[1].set(false)
+	settle()
+	if err := a.write(); fop.Errno(err) != syscall.EBADFD {
+		t.Errorf("a write without the lock: %v", err)
+	}
 }
 
 // TestUnlockWithoutQuorum: a lock that was given up while all bricks were away does not come back.

@@ -811,3 +811,42 @@ func TestNewFileLeftOnOneReplica(t *testing.T) {
 		})
 	}
 }
+
+// A mover dies while programs wait for the file, before or after it has decided. Its copy has dirty marks, and is being
+// healed for long, as a large one is. Programs go on all the same (TestEndurance).
+func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
+	for syncs := range int32(2) {
+		script(t, configs[len(configs)-1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			name, g := s.createOnFirstSet(c, "text")
+			time.Sleep(time.Minute) // the leases end
+			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+			defer mover.Close()
+			for _, l := range mover.links[3:] {
+				var seen atomic.Int32
+				l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+					if op == fop.OpFsync && seen.Add(1) > syncs {
+						time.AfterFunc(100*time.Millisecond, mover.crash)
+						a.Wait = make(chan struct{})
+					}
+					return a
+				})
+			}
+			m, _ := dht.MigratorOf(mover.volume)
+			if err := m.FixLayout(ctx, fop.RootGFID); err != nil {
+				t.Fatal(err)
+			}
+			m.Migrate(ctx, fop.RootGFID, name, nil)
+			for _, l := range c.links[3:] {
+				if _, err := l.Inodelk(ctx, &fop.InodelkReq{Req: req(), GFID: g, Owner: 1 << 40, Cmd: fop.LockTry,
+					Domain: "v-replicate-1:self-heal", Type: fop.LkWrite}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 2}); err != nil {
+				t.Errorf("the mover died after %d syncs: %v", syncs, err)
+			}
+		})
+	}
+}

@@ -55,6 +55,7 @@ const (
 	// Until then a listing may show a name that a lookup denies. ENODATA: there is one copy only.
 	TellDecideNames
 	// TellDecideAttributes is the same for the inode's attributes: what one client reads others may deny until then.
+	// With StateReq.Number ButSizeAndTimes a file's data need not be healed, which may take minutes.
 	TellDecideAttributes
 	// TellLocksMigrate tells the clients whose programs have locks of the file that it migrates (MigratingLocks). They
 	// take the locks on its new subvolume, too. → as for AskProgramLocks
@@ -73,6 +74,9 @@ const (
 	TellEndEarly
 )
 
+// ButSizeAndTimes has TellDecideAttributes leave out what follows a file's data.
+const ButSizeAndTimes = 1
+
 // MigratingLocks is the domain of the contention that TellLocksMigrate tells of.
 const MigratingLocks = "gofs.locks.migrate"
 
@@ -84,7 +88,7 @@ type StateReq struct {
 	Req
 	GFID   GFID // the root for questions about the brick
 	Ask    Question
-	Number uint64 // for TellAck, AskChanged, TakeChanged and AskHeld
+	Number uint64 // for TellAck, AskChanged, TakeChanged, AskHeld and TellDecideAttributes
 	Domain string // for AskLocked
 }
 
