@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -63,6 +64,9 @@ type preparations struct {
 
 	mu      sync.Mutex
 	byOrder map[string]preparation // guarded by mu
+	// withdrawn has when commands were taken back. Their own request may come after that, if this node is slow, and
+	// would keep the directories from the next try. Guarded by working.
+	withdrawn map[string]time.Time
 }
 
 // A preparation is what was done for one command.
@@ -86,6 +90,15 @@ func (m *preparations) takenBy(path string) string {
 		}
 	}
 	return ""
+}
+
+// withdraw notes that a command was taken back. working is held.
+func (m *preparations) withdraw(order string) {
+	if m.withdrawn == nil {
+		m.withdrawn = map[string]time.Time{}
+	}
+	maps.DeleteFunc(m.withdrawn, func(_ string, at time.Time) bool { return time.Since(at) > abandoned })
+	m.withdrawn[order] = time.Now()
 }
 
 // forgetUsed forgets the preparations whose bricks are all in the configuration.
@@ -137,6 +150,9 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	defer b.pool.Stay()()
 	b.prepared.working.Lock()
 	defer b.prepared.working.Unlock()
+	if _, late := b.prepared.withdrawn[q.Order]; late {
+		return "", mgmt.Errorf("the command has been given up meanwhile")
+	}
 	s, self := b.pool.State(), b.pool.Self()
 	own := slices.DeleteFunc(slices.Clone(v.Bricks), func(brick store.Brick) bool { return brick.Node != self })
 	for _, brick := range own {
@@ -190,6 +206,7 @@ func (b *Bricks) unprepare(_ context.Context, order *mgmt.NameReq) error {
 	defer b.pool.Stay()()
 	b.prepared.working.Lock()
 	defer b.prepared.working.Unlock()
+	b.prepared.withdraw(order.Name)
 	b.prepared.mu.Lock()
 	done := b.prepared.byOrder[order.Name].bricks
 	delete(b.prepared.byOrder, order.Name)

@@ -52,7 +52,16 @@ func TestPreparationsThatMeet(t *testing.T) {
 	if err := <-waited; err != nil {
 		t.Errorf("the smallest got %v", err)
 	}
-	if err := prepare(ctx, large); err == nil {
+	if err := prepare(ctx, volume("21000000-0000-4000-8000-000000000000")); err == nil {
 		t.Error("a directory that is the smaller's is prepared for the larger, too")
+	}
+
+	// A slow node hears that a command was given up before it hears the command.
+	late := volume("40000000-0000-4000-8000-000000000000")
+	b.unprepare(ctx, &mgmt.NameReq{Name: small.ID})
+	b.unprepare(ctx, &mgmt.NameReq{Name: late.ID})
+	prepare(ctx, late)
+	if err := prepare(ctx, volume("50000000-0000-4000-8000-000000000000")); err != nil {
+		t.Errorf("the next try of a command that was given up: %v", err)
 	}
 }
