@@ -36,7 +36,8 @@ type Migrator interface {
 	AtWork(ctx context.Context) bool
 	// Plan tells what a rebalance of directory dir would do, and changes nothing. In the Contents files are misplaced
 	// that are to move from these subvolumes. relayout: subvolumes are to get other ranges.
-	Plan(ctx context.Context, dir fop.GFID, subvolumes []string) (in *Contents, relayout bool, err error)
+	// path leads there from the root, without a slash at its beginning.
+	Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (in *Contents, relayout bool, err error)
 	// Away lists the subvolumes that are not connected. Without them no layout is changed.
 	Away() []string
 	// FilesNamed lists the subvolumes that have a file with a name. Programs see one of them only. More than one comes
@@ -109,7 +110,8 @@ func (d *distribute) Inodes(ctx context.Context, subvolumes []string) (sum uint6
 }
 
 // Plan implements Migrator. It does not look the directory up as programs do, for that would heal it.
-func (d *distribute) Plan(ctx context.Context, dir fop.GFID, subvolumes []string) (*Contents, bool, error) {
+func (d *distribute) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*Contents, bool,
+	error) {
 	own := ownRequest(&fop.Req{})
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
 	if err != nil {
@@ -117,7 +119,7 @@ func (d *distribute) Plan(ctx context.Context, dir fop.GFID, subvolumes []string
 	} else if len(m.down) > 0 {
 		return nil, false, syscall.ENOTCONN
 	}
-	want, err := d.wantedLayout(ctx, &own, dir, &knownInode{layout: m.layout})
+	want, err := d.wantedLayout(ctx, &own, dir, &knownInode{layout: m.layout, parent: fop.RootGFID, name: path})
 	if err != nil {
 		return nil, false, err
 	}

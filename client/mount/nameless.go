@@ -48,11 +48,12 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 	}
 }
 
-// copyFailed puts the next try off, twice as long as the last, and reports whether this was the first failure.
+// copyFailed puts the next try off, twice as long as the last and 512 s at most. It reports whether this was the
+// first failure.
 func (f *openFile) copyFailed() (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.nextCopy = time.Now().Add(time.Second << min(f.failedCopies, 20))
+	f.nextCopy = time.Now().Add(time.Second << min(f.failedCopies, 9))
 	f.failedCopies++
 	return f.failedCopies == 1
 }

@@ -144,7 +144,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 				err = w.state.arrive(names)
 			}
 			if err == nil {
-				in, relayout, err = w.volume.Plan(ctx, dir, w.cfg.Subvolumes)
+				in, relayout, err = w.volume.Plan(ctx, dir, path.Join(names...), w.cfg.Subvolumes)
 			}
 		} else if len(resume) > 0 {
 			in, err = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
@@ -153,6 +153,14 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		}
 		return err
 	})
+	if errors.Is(err, errUnarranged) {
+		w.state.remark("/"+path.Join(names...), err)
+		err = nil
+		if in == nil { // its own files have not moved; those below it still can
+			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ })
+			in, _ = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+		}
+	}
 	if err != nil || in == nil {
 		return err
 	}
@@ -229,12 +237,14 @@ func (w *walker) note(in *dht.Contents, relayout bool) {
 	})
 }
 
+var errUnarranged = errors.New("not all of its names could be put in place; a brick may be full")
+
 // goneTries is how often a step is tried that misses a name in a directory which is there.
 const goneTries = 3
 
 // whileThere is untilThere, and no error if a program has removed the directory. A step fails in the same way if just
 // one name in it goes, or cannot get its linkto file. All below the directory would be left out. So the step is tried
-// again, and in the end a person is told, and the walk goes on.
+// again, and in the end the error is errUnarranged.
 func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
 	for try := 1; ; try++ {
 		err := w.untilThere(ctx, dir, names, do)
@@ -245,9 +255,7 @@ func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, d
 			return nil
 		}
 		if try == goneTries {
-			w.state.remark("/"+path.Join(names...), fmt.Errorf("not all of its names could be put in place; a "+
-				"brick may be full: %w", err))
-			return nil
+			return fmt.Errorf("%w: %v", errUnarranged, err)
 		}
 	}
 }

@@ -189,8 +189,36 @@ func inBubble(t *testing.T, name string, f func(*testing.T)) {
 func TestSpread(t *testing.T) {
 	subs, opts := subvolumes(t, 3), xlator.Options{"directory-layout-spread": "1"}
 	files := fill(t, volume(t, subs, opts), fop.RootGFID, 2)
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
-	if err := walk(t, t.Context(), p, volume(t, subs, opts)); err != nil || p.state.progress().Files > 0 {
-		t.Errorf("%v: moved %d of %d files", err, p.state.progress().Files, files)
+	for _, dry := range []bool{true, false} {
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		p.cfg.DryRun = dry
+		if err := walk(t, t.Context(), p, volume(t, subs, opts)); err != nil || p.state.progress().Files > 0 {
+			t.Errorf("dry run %v: %d of %d files: %v", dry, p.state.progress().Files, files, err)
+		}
 	}
+}
+
+// staleRoot is a volume in which the root's layout cannot be changed.
+type staleRoot struct{ dht.Migrator }
+
+func (v staleRoot) FixLayout(ctx context.Context, dir fop.GFID) error {
+	if dir == fop.RootGFID {
+		return syscall.ESTALE
+	}
+	return v.Migrator.FixLayout(ctx, dir)
+}
+
+// TestDirectoryFails: that counts as a failure, and what is below it is done.
+func TestDirectoryFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 3)
+		fill(t, volume(t, subs[:2], nil), fop.RootGFID, 2)
+		x := volume(t, subs, nil)
+		m, _ := dht.MigratorOf(x)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
+		if got := p.state.progress(); err != nil || got.Failed != 1 || got.Files == 0 {
+			t.Errorf("%v: %+v", err, got)
+		}
+	})
 }

@@ -384,6 +384,7 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	if q.Off < 0 || q.Len < 0 || q.Block < 0 || q.Block > 0 && q.Len/q.Block > fop.MaxChecksums {
 		return nil, syscall.EINVAL
 	}
+	f.distrustPages()
 	block := q.Block
 	if block == 0 {
 		block = q.Len

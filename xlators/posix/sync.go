@@ -20,7 +20,8 @@ const failedSyncFor = 2 * time.Minute
 
 // syncs is what a brick knows of its syncs. The zero value is ready.
 type syncs struct {
-	all    sync.Mutex // held during syncfs(2) until its error is noted: else another one could succeed in between
+	all    sync.Mutex    // held during syncfs(2) until its error is noted: else another one could succeed in between
+	begun  atomic.Uint64 // how many of these have begun; written with all held
 	failed atomic.Pointer[failedSync]
 }
 
@@ -51,28 +52,17 @@ func (b *brick) sync(q *fop.ReleaseReq) error {
 	if q.Alone {
 		sync = b.syncEach
 	}
-	err := sync(q.Items)
-	if err == nil {
-		err = b.syncs.recentError()
+	if err := sync(q.Items); err != nil {
+		return err
 	}
-	if err != nil {
-		for i := range q.Items {
-			b.dropPages(q.Items[i].GFID)
-		}
-	}
-	return err
+	return b.syncs.recentError()
 }
 
-// dropPages has the kernel forget a file's data. It may keep what the disk has refused, and the healer would find that
-// equal to the good copy.
-func (b *brick) dropPages(g fop.GFID) {
-	in, err := b.get(g)
-	if err != nil {
-		return
-	}
-	defer b.put(in)
-	if in.typ == fop.TypeReg {
-		b.withFile(in, func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
+// distrustPages has the kernel forget a file's data, if a sync has ever failed. It may keep what the disk has
+// refused, and the healer would find that equal to the good copy.
+func (f *file) distrustPages() {
+	if f.b.syncs.failed.Load() != nil {
+		unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED)
 	}
 }
 
@@ -105,8 +95,13 @@ func (b *brick) syncItems(items []fop.ReleaseItem) error {
 // syncAll makes the whole filesystem durable. The root's descriptor was open all the time, so that no error of a
 // write-back since then is missed.
 func (b *brick) syncAll() error {
+	before := b.syncs.begun.Load()
 	b.syncs.all.Lock()
 	defer b.syncs.all.Unlock()
+	if b.syncs.begun.Load() != before { // one that began after this call serves it, too
+		return b.syncs.recentError()
+	}
+	b.syncs.begun.Add(1)
 	return b.syncs.note(unix.Syncfs(b.root.fd))
 }
 
@@ -133,17 +128,12 @@ func (b *brick) syncFile(g fop.GFID) error {
 	if in.typ != fop.TypeReg { // it cannot be opened
 		return b.syncAll()
 	}
-	return b.withFile(in, func(fd int) error { return b.syncs.note(unix.Fsync(fd)) })
-}
-
-// withFile calls f with a descriptor of a regular file.
-func (b *brick) withFile(in *inode, f func(fd int) error) error {
 	return b.atHandle(in, func(rel string) error {
 		fd, err := unix.Openat(b.dot, rel, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NOATIME, 0)
 		if err != nil {
 			return err
 		}
 		defer unix.Close(fd)
-		return f(fd)
+		return b.syncs.note(unix.Fsync(fd))
 	})
 }

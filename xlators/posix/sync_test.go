@@ -2,6 +2,7 @@ package posix
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
@@ -132,7 +133,9 @@ func TestFailedSyncIsToldToItsOwner(t *testing.T) {
 			if own == nil {
 				t.Errorf("another client was told %v, and the writer that all is durable", other)
 			}
-			if bytes.Equal(sure(os.ReadFile(b.dir+"/f")), data) {
+			healed := sure(b.Open(ctx, &fop.OpenReq{Req: asRoot(), GFID: g})).File
+			defer healed.Close()
+			if sure(healed.Rchecksum(ctx, &fop.RchecksumReq{Req: asRoot(), Len: 4096})).SHA256 == sha256.Sum256(data) {
 				t.Error("the brick reads what its disk does not have")
 			}
 		})
