@@ -690,18 +690,8 @@ func hundredNodes(t testing.TB, net int) []*testNode {
 		}
 	}
 	mustProbe(t, n[0], n[1:]...)
-	// A node that takes a second to answer counts as not connected. That was seen on a busy machine, probably in the
-	// first 99 handshakes. The refusal changes nothing, so the command is given again.
-	const tries = 5
-	for try := 1; ; try++ {
-		err := n[1].create("big", 3, bricks...)
-		if err == nil {
-			break
-		}
-		if try == tries || !strings.HasSuffix(err.Error(), " not connected") {
-			t.Fatal(err)
-		}
-		t.Log(err)
+	if err := n[1].create("big", 3, bricks...); err != nil {
+		t.Fatal(err)
 	}
 	if _, err := n[hundred-1].startVolume("big"); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ func Each[Q, R any](
 			if id == p.uuid {
 				answers[i], errs[i] = m.Here(ctx, p.cfg.Routes, q)
 			} else {
-				answers[i], errs[i] = callWithin(ctx, p, id, limit, m, q)
+				answers[i], errs[i] = callWithin(ctx, p, id, limit, slackFor(len(nodes)), m, q)
 			}
 		})
 	}
@@ -40,6 +40,13 @@ func Each[Q, R any](
 		}
 	}
 	return out, failed
+}
+
+// slackFor is how much later each of so many nodes may answer. All calls, and the handshakes before them, share this
+// node's processors. In a large pool a node that is well would otherwise count as not connected.
+func slackFor(nodes int) time.Duration {
+	const few, each = 10, 100 * time.Millisecond
+	return time.Duration(max(0, nodes-few)) * each
 }
 
 // call calls a method on another node, through the connection that all calls share.
@@ -56,18 +63,18 @@ var errNotConnected = errors.Join(errors.New("not connected"), mgmt.ErrConnectio
 // pingedFrom is from which limit on a call is long: the node is pinged meanwhile.
 const pingedFrom = 2500 * time.Millisecond
 
-// callWithin is call with a limit. It remembers a node that does not answer.
+// callWithin is call with a limit, to which slack is added. It remembers a node that does not answer.
 func callWithin[Q, R any](
-	ctx context.Context, p *Pool, node string, limit time.Duration, m mgmt.Method[Q, R], q *Q) (r R, err error) {
+	ctx context.Context, p *Pool, node string, limit, slack time.Duration, m mgmt.Method[Q, R], q *Q) (r R, err error) {
 
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit+slack)
 	defer cancel()
-	if err = p.checkSilent(ctx, node); err == nil {
+	if err = p.checkSilent(ctx, node, slack); err == nil {
 		err = p.peers.conns.use(ctx, node, func(c *mgmt.Client) (err error) {
 			ctx := ctx
 			if limit >= pingedFrom {
 				var stop func()
-				ctx, stop = whileAnswering(ctx, c)
+				ctx, stop = whileAnswering(ctx, c, slack)
 				defer stop()
 			}
 			r, err = m.Call(ctx, c, q)
@@ -87,20 +94,23 @@ func callWithin[Q, R any](
 
 // checkSilent pings a node that did not answer a moment ago. A command of several steps would otherwise wait for a
 // frozen node at each of them.
-func (p *Pool) checkSilent(ctx context.Context, node string) error {
+func (p *Pool) checkSilent(ctx context.Context, node string, slack time.Duration) error {
 	if !p.peers.wasSilent(node) {
 		return nil
 	}
 	const limit = 200 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit+slack)
 	defer cancel()
 	_, err := call(ctx, p, node, mgmt.MemberPing, nil)
+	if err != nil && ctx.Err() != nil {
+		return errNotConnected
+	}
 	return err
 }
 
 // whileAnswering returns a context that ends, with errNotConnected as its cause, when the daemon behind c no longer
 // answers pings. stop must be called.
-func whileAnswering(ctx context.Context, c *mgmt.Client) (_ context.Context, stop func()) {
+func whileAnswering(ctx context.Context, c *mgmt.Client, slack time.Duration) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -110,7 +120,7 @@ func whileAnswering(ctx context.Context, c *mgmt.Client) (_ context.Context, sto
 				return
 			case <-time.After(Attempt / 4):
 			}
-			ping, done := context.WithTimeout(ctx, Attempt)
+			ping, done := context.WithTimeout(ctx, Attempt+slack)
 			err := mgmt.MemberPing.Do(ping, c, nil)
 			done()
 			if err != nil && ctx.Err() == nil {

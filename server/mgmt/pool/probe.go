@@ -346,7 +346,7 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
 	return until(ctx, patience, func() error {
 		if p.store.Leader() == n.UUID {
-			_, err := callWithin(ctx, p, n.UUID, patience, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
+			_, err := callWithin(ctx, p, n.UUID, patience, 0, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
 			if err != nil {
 				return mgmt.Errorf("%s leads the pool and does not hand that over (%v); it was not detached. Try again",
 					n.Name(), err)
