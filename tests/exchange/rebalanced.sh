@@ -92,9 +92,13 @@ crash() {
 
 completed() { "$@" volume rebalance v status | tee $W/status | grep -q ' completed '; }
 
+no_movers() { [ -z "$(movers)" ]; }
+
 finish() { # finish COMMAND...: a whole rebalance
 	"$@" volume rebalance v start force
-	eventually completed "$@" || fail "the rebalance does not end"
+	# GlusterFS, asked for the status just as its rebalance ended, never said completed. So it is asked afterwards.
+	[ $other = gofs ] || eventually no_movers || fail "the rebalance does not end"
+	eventually completed "$@" || { cat $W/status; fail "the rebalance does not end"; }
 	awk '$NF ~ /^[0-9]+:/ && $5 > 0 { exit 1 }' $W/status || { cat $W/status; fail "files could not be moved"; }
 	[ -z "$(moving)" ] || fail "files are still on the move"
 }

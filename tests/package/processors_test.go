@@ -142,8 +142,8 @@ var on32 = []struct{ packages, run string }{
 	{"./server/brick ./server/mgmt", "TestServes|TestAccess|TestLost|TestOrdersAtOnce"},
 }
 
-// lacking are tests of what qemu's emulation of Linux has not: pwritev2(2).
-const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)"
+// lacking are tests of what qemu's emulation of Linux has not: pwritev2(2), and the ioctl that stops a filesystem.
+const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)|TestReleaseSyncsAttributes"
 
 // gofs works on ARM boards of 32 bits.
 func TestARM32(t *testing.T) {
