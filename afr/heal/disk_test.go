@@ -167,28 +167,18 @@ func TestResetInherits(t *testing.T) {
 
 // TestManyLinks: on ext4 all xattrs of an inode share one block, which its names fill. Marks find room all the same.
 func TestManyLinks(t *testing.T) {
-	r := &rig{t: t, opts: xlator.Options{"post-op-delay-secs": "0"}, bricks: make([]xlator.Xlator, 3)}
 	disk := t.TempDir()
 	if out, err := exec.Command("sh", "-c", `mkfs.ext4 -q "$0/image" 256M && mount -o loop "$0/image" "$0"`,
 		disk).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	t.Cleanup(func() { unix.Unmount(disk, unix.MNT_DETACH) })
+	var dirs []string
 	for i := range 3 {
-		r.dirs = append(r.dirs, filepath.Join(disk, fmt.Sprint(i)))
-		os.Mkdir(r.dirs[i], 0o755)
+		dirs = append(dirs, filepath.Join(disk, fmt.Sprint(i)))
+		os.Mkdir(dirs[i], 0o755)
 	}
-	for i := range 3 {
-		r.start(i)
-	}
-	r.mount()
-	r.connectHealer(heal.PolicyNone)
-	t.Cleanup(func() {
-		r.unmount()
-		for _, b := range r.bricks {
-			b.Close()
-		}
-	})
+	r := newRigOn(t, dirs, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "text")
 	for k := range 100 {
 		ok[*fop.EntryReply](t)(r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID,

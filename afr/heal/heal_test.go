@@ -47,15 +47,21 @@ type rig struct {
 
 func newRig(t *testing.T, n int, isArbiter bool, opts xlator.Options) *rig {
 	t.Helper()
-	r := &rig{t: t, arbiter: isArbiter, opts: xlator.Options{"post-op-delay-secs": "0"}}
-	for range n {
-		r.dirs = append(r.dirs, diskInMemory(t))
-		if err := os.Chmod(r.dirs[len(r.dirs)-1], 0o755); err != nil {
+	var dirs []string
+	for i := range n {
+		dirs = append(dirs, diskInMemory(t))
+		if err := os.Chmod(dirs[i], 0o755); err != nil {
 			t.Fatal(err)
 		}
-		r.bricks = append(r.bricks, nil)
 	}
-	for i := range n {
+	return newRigOn(t, dirs, isArbiter, opts)
+}
+
+// newRigOn is newRig with a brick in each of these directories.
+func newRigOn(t *testing.T, dirs []string, isArbiter bool, opts xlator.Options) *rig {
+	r := &rig{t: t, arbiter: isArbiter, opts: xlator.Options{"post-op-delay-secs": "0"}, dirs: dirs,
+		bricks: make([]xlator.Xlator, len(dirs))}
+	for i := range dirs {
 		r.start(i)
 	}
 	for k, v := range opts {

@@ -74,14 +74,20 @@ func TestReplayAfterOthers(t *testing.T) {
 	}
 }
 
-// TestReplayKeepsOriginal: after "cp a b; rm a" the data of b is lost. So a stays.
-func TestReplayKeepsOriginal(t *testing.T) {
-	s := newSiteWithMemory(t)
+// replayLostCopy replays "cp a b; rm a" after another client has written b, so that the copy is lost. It returns a.
+func (s *site) replayLostCopy() *node {
 	a, b := s.file(s.a, "a"), s.file(s.a, "b")
 	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "copy")
 	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
 	s.another(b, "theirs")
 	s.b.sendUnsent()
+	return a
+}
+
+// TestReplayKeepsOriginal: after "cp a b; rm a" the data of b is lost. So a stays.
+func TestReplayKeepsOriginal(t *testing.T) {
+	s := newSiteWithMemory(t)
+	s.replayLostCopy()
 	if s.contentOf(s.a, "a") == "none" {
 		t.Error("neither the file nor its copy is there")
 	}
@@ -135,11 +141,7 @@ func TestReplayAfterFailedRmdir(t *testing.T) {
 // TestLostUnlinkSparesWriters: a file that was not removed lacks nothing, and its next writer gets no error.
 func TestLostUnlinkSparesWriters(t *testing.T) {
 	s := newSiteWithMemory(t)
-	a, b := s.file(s.a, "a"), s.file(s.a, "b")
-	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "x")
-	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
-	s.another(b, "theirs")
-	s.b.sendUnsent()
+	a := s.replayLostCopy()
 	h := &fileHandle{node: a, flags: syscall.O_WRONLY}
 	s.b.losses.opened(h)
 	if e := s.b.losses.tellThrough(h); e != 0 {
