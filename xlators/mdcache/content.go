@@ -51,7 +51,7 @@ func (m *memory) setContent(in *inode, content []byte) {
 func (m *memory) learnContent(t question, a *fop.Iatt, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if in := m.peek(a.GFID); in.current(t) && in.recalled <= t.at && in.changed <= t.at && in.iatt.Size == a.Size {
+	if in := m.peek(a.GFID); in.current(t) && in.covers(t) && in.changed <= t.at && in.iatt.Size == a.Size {
 		m.setContent(in, slices.Clone(content)) // the rest of the answer can go
 	}
 }

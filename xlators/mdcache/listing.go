@@ -194,7 +194,7 @@ func (m *memory) learnList(t question, g fop.GFID, list []entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(g)
-	if !dir.holds(t) || dir.recalled > t.at || dir.changed > t.at || len(dir.busy) > 0 {
+	if !dir.covers(t) || dir.changed > t.at || len(dir.busy) > 0 {
 		return
 	}
 	dir.list, dir.whole, dir.names, dir.below, dir.fetched = list, true, make(map[string]fop.GFID, len(list)), nil, 0

@@ -91,6 +91,7 @@ func (c *cache) event(e xlator.Event) {
 // A question is the moment at which a brick is asked. Its answer holds as of that moment.
 type question struct {
 	at    uint64 // on memory.clock
+	gains uint64 // memory.gains then
 	epoch uint64 // of the promises
 	keeps bool   // bricks call this client back
 }
@@ -101,7 +102,8 @@ func (c *cache) ask(q *fop.Req) question {
 		return question{}
 	}
 	epoch, now := c.source.Promised()
-	return question{c.now(), epoch, now}
+	at, gains := c.now()
+	return question{at, gains, epoch, now}
 }
 
 // keeping returns the header of a request with Keep, if what it answers can be kept.
@@ -135,6 +137,9 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 	case err == nil:
 		c.learn(t, &r.Parent)
 		c.learn(t, &r.Iatt)
+		if r.Parent.Flags&fop.IattKept != 0 { // this very answer says that the directory is kept
+			_, t.gains = c.now()
+		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
 	case fop.Errno(err) == syscall.ENOENT && !fop.IsUndecided(err):
 		c.learnName(t, q.Parent, q.Name, fop.GFID{})

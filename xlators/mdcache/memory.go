@@ -28,6 +28,8 @@ type memory struct {
 	clock uint64
 	// lost is when, on clock, that happened last to an inode that is not remembered. Guarded by mu.
 	lost uint64
+	// gains counts how often an inode has come to be kept. Guarded by mu.
+	gains uint64
 	// young has the inodes that were used since old was young. When it is full, old is forgotten. Guarded by mu.
 	young, old map[fop.GFID]*inode
 	weight     int // guarded by mu: of young
@@ -42,6 +44,7 @@ type inode struct {
 	// kept: the bricks call back before another client changes it. It counts in this epoch of their promises only.
 	kept     bool
 	epoch    uint64
+	gained   uint64 // memory.gains when it came to be kept
 	recalled uint64 // when, on memory.clock, it was called back last
 	changed  uint64 // when this client began or ended a change of it last
 	changing int    // changes of this client that are under way
@@ -73,10 +76,10 @@ type inode struct {
 
 func (m *memory) init() { m.young, m.old = map[fop.GFID]*inode{}, map[fop.GFID]*inode{} }
 
-func (m *memory) now() uint64 {
+func (m *memory) now() (clock, gains uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.clock
+	return m.clock, m.gains
 }
 
 // peek returns what is remembered of g, nil if nothing is. mu is held.
@@ -126,6 +129,12 @@ func (in *inode) holds(t question) bool {
 	return t.keeps && in != nil && in.kept && in.epoch == t.epoch
 }
 
+// covers reports whether the inode was kept all the time since t was asked. Else another client may have changed it
+// after the answer, without a callback. mu is held.
+func (in *inode) covers(t question) bool {
+	return in.holds(t) && in.gained <= t.gains && in.recalled <= t.at
+}
+
 // current is holds for the attributes.
 func (in *inode) current(t question) bool { return in.holds(t) && in.changing == 0 && in.iatt.Known() }
 
@@ -171,6 +180,10 @@ func (m *memory) learn(t question, a *fop.Iatt) {
 	if in.epoch != t.epoch {
 		in.forget()
 	}
+	if !in.kept {
+		m.gains++
+		in.gained = m.gains
+	}
 	in.kept, in.epoch = true, t.epoch
 	if in.changing == 0 && in.changed <= t.at {
 		in.iatt = *a
@@ -185,7 +198,7 @@ func (m *memory) learnName(t question, parent fop.GFID, name string, g fop.GFID)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(parent)
-	if !dir.holds(t) || dir.recalled > t.at || dir.changed > t.at || len(dir.busy) > 0 {
+	if !dir.covers(t) || dir.changed > t.at || len(dir.busy) > 0 {
 		return
 	}
 	m.setName(dir, name, g)
@@ -362,7 +375,7 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 		}
 		if in.iatt = (fop.Iatt{}); a.Nlink == 0 {
 			in.forget()
-		} else if alone && in.holds(ch.question) {
+		} else if alone && in.covers(ch.question) {
 			in.iatt = *a
 		}
 		in.changed = m.clock
@@ -403,7 +416,7 @@ func (m *memory) endNames(ch change, to ...fop.GFID) {
 			delete(dir.busy, at.Name)
 		}
 		dir.list = nil
-		if to == nil || overlap || !dir.holds(ch.question) || dir.recalled > ch.at {
+		if to == nil || overlap || !dir.covers(ch.question) {
 			delete(dir.names, at.Name)
 			dir.whole = false
 			continue

@@ -1,0 +1,49 @@
+package mdcache
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// must returns a reply; the setup of a test cannot fail.
+func must[R any](r R, err error) R {
+	if err != nil {
+		panic(err)
+	}
+	return r
+}
+
+// mknod makes an empty file in the root.
+func mknod(t *testing.T, x xlator.Xlator, name string) fop.GFID {
+	return must(x.Mknod(t.Context(), &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: 0o644})).Iatt.GFID
+}
+
+// A listing begins while another client has the directory's lease, and ends when the directory is kept. No brick has
+// called back for what was removed in between.
+func TestListingFromBeforeKeeping(t *testing.T) {
+	brick, ctx := newBrick(t), t.Context()
+	c, _ := connect(t, brick, 1)
+	other, _ := connect(t, brick, 2)
+	for i := range 5 {
+		mknod(t, other, fmt.Sprint("f", i))
+	}
+	mark := []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, 1}}}
+	must(other.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32, Deltas: mark}))
+	d := must(c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})).Dir
+	defer d.Close()
+	first := must(d.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1, Plus: true})).Entries[0]
+	must(other.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: first.Name}))
+	mark[0].Value = []byte{0xff, 0xff, 0xff, 0xff}
+	must(other.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32, Deltas: mark}))
+	must(c.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}))
+	must(d.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Off: first.Off, Size: 1 << 16, Plus: true}))
+	got, want := seen(ctx, c, fop.GFID{}, fop.RootGFID, ""), seen(ctx, brick, fop.GFID{}, fop.RootGFID, "")
+	if !slices.Equal(got, want) {
+		t.Errorf("the next listing is\n%v, want\n%v", got, want)
+	}
+}
