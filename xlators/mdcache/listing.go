@@ -130,7 +130,8 @@ func (d *dir) opened(ctx context.Context) (xlator.Dir, error) {
 	return d.child, nil
 }
 
-// fromMemory lists what follows q.Off. d.turn is held.
+// fromMemory lists what follows q.Off. The kernel takes an entry with attributes for a lookup, and names may have
+// changed since offset 0. So only names that still lead to their inodes have attributes. d.turn is held.
 func (d *dir) fromMemory(t question, q *fop.ReaddirpReq) *fop.ReaddirpReply {
 	if q.Off == 0 {
 		d.next = 0
@@ -143,12 +144,13 @@ func (d *dir) fromMemory(t question, q *fop.ReaddirpReq) *fop.ReaddirpReply {
 	m := &d.c.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := &fop.ReaddirpReply{}
+	r, dir := &fop.ReaddirpReply{}, m.peek(d.gfid)
 	for size := 0; d.next < len(d.list) && (size == 0 || size < q.Size); d.next++ {
 		e := &d.list[d.next]
 		size += len(e.name) + 128
 		a := fop.Iatt{GFID: e.gfid, Type: e.typ}
-		if in := m.peek(e.gfid); q.Plus && t.keeps && in.current(t) {
+		still := dir.holds(t) && dir.busy[e.name] == 0 && dir.names[e.name] == e.gfid
+		if in := m.peek(e.gfid); q.Plus && still && in.current(t) {
 			a = in.iatt
 		}
 		r.Entries = append(r.Entries, fop.Dirent{Name: e.name, Off: e.off, Iatt: a})

@@ -47,3 +47,24 @@ func TestListingFromBeforeKeeping(t *testing.T) {
 		t.Errorf("the next listing is\n%v, want\n%v", got, want)
 	}
 }
+
+// A listing goes on from memory after a name has gone. With attributes, the kernel would take the name for looked up.
+func TestListingAfterRename(t *testing.T) {
+	c, _ := connect(t, newBrick(t), 1)
+	ctx := t.Context()
+	mknod(t, c, "a")
+	mknod(t, c, "b")
+	seen(ctx, c, fop.GFID{}, fop.RootGFID, "")
+	d := must(c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})).Dir
+	defer d.Close()
+	first := must(d.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1, Plus: true})).Entries[0]
+	next := map[string]string{"a": "b", "b": "a"}[first.Name]
+	must(c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: next, NewParent: fop.RootGFID,
+		NewName: "c"}))
+	rest := must(d.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Off: first.Off, Size: 1 << 16, Plus: true}))
+	for _, e := range rest.Entries {
+		if e.Name == next && e.Iatt.Nlink > 0 {
+			t.Errorf("%s is gone, and listed with attributes", next)
+		}
+	}
+}
