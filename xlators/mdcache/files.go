@@ -63,7 +63,7 @@ func (m *memory) openLater(t question, f *file) (fop.Iatt, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	in := m.peek(f.gfid)
-	if !in.current(t) || in.iatt.Type != fop.TypeReg {
+	if !in.current(t) || in.iatt.Type != fop.TypeReg || m.losing[f.gfid] > 0 || m.losing[fop.GFID{}] > 0 {
 		return fop.Iatt{}, false
 	}
 	if in.files == nil {
@@ -72,6 +72,21 @@ func (m *memory) openLater(t question, f *file) (fop.Iatt, bool) {
 	in.files[f] = struct{}{}
 	m.waiting++
 	return in.iatt, true
+}
+
+// loseName notes that this client is about to take a name from g, until done is called. A file that is opened meanwhile
+// would be gone when it is first read. So it is opened on the bricks at once. Zero: it may be any inode.
+func (m *memory) loseName(g fop.GFID) (done func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.losing[g]++
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.losing[g]--; m.losing[g] == 0 {
+			delete(m.losing, g)
+		}
+	}
 }
 
 // openNow notes that f is open on the bricks, or closed.

@@ -272,6 +272,7 @@ func (c *cache) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, erro
 // removes does a fop that takes a name away.
 func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Link,
 	do func(xlator.Xlator, context.Context, P) (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
+	defer c.loseName(c.known(c.ask(q.Header()), at))()
 	if err := c.openNamed(ctx, q.Header(), at); err != nil {
 		return nil, err
 	}
@@ -321,6 +322,9 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 // several names: if both are of the same file, nothing has happened.
 func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
+	if t := c.ask(&q.Req); !c.isFree(t, to) {
+		defer c.loseName(c.known(t, to))()
+	}
 	if err := c.openNamed(ctx, &q.Req, to); err != nil {
 		return nil, err
 	}

@@ -34,6 +34,9 @@ type memory struct {
 	young, old map[fop.GFID]*inode
 	weight     int // guarded by mu: of young
 	waiting    int // guarded by mu: how many files are not open on the bricks yet
+	// losing counts, by inode, this client's fops that are taking a name from it. Zero: from one that is not known.
+	// Guarded by mu.
+	losing map[fop.GFID]int
 
 	opening sync.WaitGroup // of such files, and errands
 }
@@ -74,7 +77,9 @@ type inode struct {
 	fetched   int        // how far in the listing the content of files was asked for ahead
 }
 
-func (m *memory) init() { m.young, m.old = map[fop.GFID]*inode{}, map[fop.GFID]*inode{} }
+func (m *memory) init() {
+	m.young, m.old, m.losing = map[fop.GFID]*inode{}, map[fop.GFID]*inode{}, map[fop.GFID]int{}
+}
 
 func (m *memory) now() (clock, gains uint64) {
 	m.mu.Lock()

@@ -3,8 +3,10 @@ package mdcache
 import (
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -66,5 +68,25 @@ func TestListingAfterRename(t *testing.T) {
 		if e.Name == next && e.Iatt.Nlink > 0 {
 			t.Errorf("%s is gone, and listed with attributes", next)
 		}
+	}
+}
+
+// A program opens a file while this client is about to remove it. If that succeeds, the file can be read.
+func TestOpenDuringRemoval(t *testing.T) {
+	c, l := connect(t, newBrick(t), 1)
+	ctx, g := t.Context(), mknod(t, c, "f")
+	must(c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 1 << 20}))
+	var opened *xlator.OpenReply
+	l.SetRule(func(f fop.Fop, _ any) faults.Action {
+		if f == fop.OpUnlink {
+			l.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{} })
+			opened = must(c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY}))
+		}
+		return faults.Action{}
+	})
+	must(c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}))
+	defer opened.File.Close()
+	if _, err := opened.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)}); err != nil {
+		t.Errorf("the open file cannot be read: %v", err)
 	}
 }
