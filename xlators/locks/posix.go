@@ -125,7 +125,16 @@ func (t *posixTable) set(k plock) (was []fop.LkRange) {
 // shownEnd is the end of a lock as requests say it.
 func shownEnd(end uint64) uint64 { return min(end, math.MaxInt64) }
 
+// grant gives waiters what has become free. A read lock that is granted may replace its owner's write lock, and so free
+// an earlier waiter. So it goes on until nothing more is granted.
 func (t *posixTable) grant() {
+	for before := 0; before != len(t.waiting); {
+		before = len(t.waiting)
+		t.grantOnce()
+	}
+}
+
+func (t *posixTable) grantOnce() {
 	kept := t.waiting[:0]
 	for _, w := range t.waiting {
 		if t.conflict(&w.lock) == nil {
