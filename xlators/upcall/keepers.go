@@ -2,6 +2,7 @@ package upcall
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,7 +28,7 @@ import (
 //     (fop.PromiseTime). After that Upcall.breaks tells it that it has missed something.
 type keepers struct {
 	mu sync.Mutex
-	of map[fop.GFID][]uint64 // guarded by mu; the keepers of inodes
+	of map[fop.GFID][]keeper // guarded by mu; the keepers of inodes
 	// changing are the clients that change an inode, or have its lock for that; as often as they began. Guarded by mu.
 	changing map[fop.GFID][]uint64
 	// kept counts the inodes of which each client is a keeper. Guarded by mu.
@@ -37,6 +38,15 @@ type keepers struct {
 	called map[fop.GFID]time.Time
 	// changes counts beginnings and ends of changes.
 	changes atomic.Uint64
+}
+
+// A keeper is called back for the changes that begin after keepers.changes was since. What was read earlier may have
+// been changed without a callback.
+type keeper struct{ client, since uint64 }
+
+// find returns where a client is among keepers, or -1.
+func find(of []keeper, client uint64) int {
+	return slices.IndexFunc(of, func(o keeper) bool { return o.client == client })
 }
 
 const (
@@ -49,32 +59,33 @@ const (
 )
 
 func (k *keepers) init() {
-	k.of, k.changing = map[fop.GFID][]uint64{}, map[fop.GFID][]uint64{}
+	k.of, k.changing = map[fop.GFID][]keeper{}, map[fop.GFID][]uint64{}
 	k.kept, k.called = map[uint64]int{}, map[fop.GFID]time.Time{}
 }
 
-// add makes client a keeper of g, unless another client changes g. fresh: it was none before.
-func (k *keepers) add(g fop.GFID, client uint64) (is, fresh bool) {
+// add makes client a keeper of g, unless another client changes g.
+func (k *keepers) add(g fop.GFID, client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if slices.Contains(k.of[g], client) {
-		return true, false
+	if find(k.of[g], client) >= 0 {
+		return
 	}
 	if slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client }) || len(k.of) >= mostKept {
-		return false, false
+		return
 	}
 	if at, called := k.called[g]; called && time.Since(at) < calledFor {
-		return false, false
+		return
 	}
-	k.of[g] = append(k.of[g], client)
+	k.of[g] = append(k.of[g], keeper{client, k.changes.Load()})
 	k.kept[client]++
-	return true, true
 }
 
-func (k *keepers) has(g fop.GFID, client uint64) bool {
+// has reports whether client is a keeper of g, and was one when keepers.changes was before.
+func (k *keepers) has(g fop.GFID, client, before uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return slices.Contains(k.of[g], client)
+	i := find(k.of[g], client)
+	return i >= 0 && k.of[g][i].since <= before
 }
 
 // others reports whether a client besides this one keeps anything.
@@ -84,8 +95,15 @@ func (k *keepers) others(client uint64) bool {
 	return len(k.kept) > 1 || len(k.kept) == 1 && k.kept[client] == 0
 }
 
-// lose is called when client is no keeper of an inode any more. mu is held.
-func (k *keepers) lose(client uint64) {
+// remove takes client from the keepers of g, if it is one. mu is held.
+func (k *keepers) remove(g fop.GFID, client uint64) {
+	i := find(k.of[g], client)
+	if i < 0 {
+		return
+	}
+	if k.of[g] = slices.Delete(k.of[g], i, i+1); len(k.of[g]) == 0 {
+		delete(k.of, g)
+	}
 	if k.kept[client]--; k.kept[client] == 0 {
 		delete(k.kept, client)
 	}
@@ -99,17 +117,16 @@ func (k *keepers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	k.changes.Add(1)
 	k.changing[g] = append(k.changing[g], client)
 	of := k.of[g]
-	if len(of) == 0 || len(of) == 1 && of[0] == client {
+	if len(of) == 0 || len(of) == 1 && of[0].client == client {
 		return nil
 	}
-	callees = slices.DeleteFunc(slices.Clone(of), func(c uint64) bool { return c == client })
-	for _, c := range callees {
-		k.lose(c)
+	for _, o := range of {
+		if o.client != client {
+			callees = append(callees, o.client)
+		}
 	}
-	if len(callees) < len(of) {
-		k.of[g] = []uint64{client}
-	} else {
-		delete(k.of, g)
+	for _, c := range callees {
+		k.remove(g, c)
 	}
 	k.call(g)
 	return callees
@@ -156,8 +173,9 @@ func (k *keepers) disconnect(client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.changes.Add(1)
-	delete(k.kept, client)
-	forgetClient(k.of, client)
+	for g := range k.of {
+		k.remove(g, client)
+	}
 	forgetClient(k.changing, client)
 }
 
@@ -183,11 +201,12 @@ func clientOf(q *fop.Req) uint64 {
 	return q.Caller.Client
 }
 
-// keep makes the client of a request a keeper of g, if it asks for that.
-func (x *Upcall) keep(q *fop.Req, g fop.GFID) {
+// keep makes the client of a request a keeper of g, if it asks for that. It returns keepers.changes afterwards.
+func (x *Upcall) keep(q *fop.Req, g fop.GFID) (before uint64) {
 	if q.Keep && !g.IsZero() {
 		x.keepers.add(g, clientOf(q))
 	}
+	return x.keepers.changes.Load()
 }
 
 // keepFound is keep for an inode that was found with others, since keepers.changes was before, and is a. If it was
@@ -196,18 +215,21 @@ func (x *Upcall) keepFound(q *fop.Req, a *fop.Iatt, before uint64) {
 	if !q.Keep || !a.Known() || a.Nlink == 0 {
 		return
 	}
-	if is, fresh := x.keepers.add(a.GFID, clientOf(q)); is && (!fresh || x.keepers.changes.Load() == before) {
-		a.Flags |= fop.IattKept
-	}
+	x.keepers.add(a.GFID, clientOf(q))
+	x.toldSince(q, before, a)
 }
 
-// told flags what a reply says of inodes that the client keeps.
-func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) {
+// told flags what the reply to a change says of inodes that the client keeps.
+func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) { x.toldSince(q, math.MaxUint64, as...) }
+
+// toldSince is told for what was read after keepers.changes was before. Another request may have made the client a
+// keeper since: that does not count.
+func (x *Upcall) toldSince(q *fop.Req, before uint64, as ...*fop.Iatt) {
 	if !q.Keep {
 		return
 	}
 	for _, a := range as {
-		if a.Known() && x.keepers.has(a.GFID, clientOf(q)) {
+		if a.Known() && x.keepers.has(a.GFID, clientOf(q), before) {
 			a.Flags |= fop.IattKept
 		}
 	}
@@ -268,10 +290,10 @@ func (x *Upcall) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
 	}
-	x.keep(&q.Req, q.GFID)
+	before := x.keep(&q.Req, q.GFID)
 	r, err := x.Child.Stat(ctx, q)
 	if err == nil {
-		x.told(&q.Req, &r.Iatt)
+		x.toldSince(&q.Req, before, &r.Iatt)
 	}
 	return r, err
 }
@@ -300,10 +322,10 @@ func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRe
 // makes does a fop that makes the inode g, or gives it one more name.
 func (x *Upcall) makes(ctx context.Context, q *fop.Req, parent, g fop.GFID,
 	do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
-	x.keep(q, g)
+	before := x.keep(q, g)
 	r, err := changed(ctx, x, q, do, parent, g)
 	if err == nil {
-		x.told(q, &r.Iatt, &r.PostDir)
+		x.toldSince(q, before, &r.Iatt, &r.PostDir)
 	}
 	return r, err
 }
@@ -401,10 +423,10 @@ func (x *Upcall) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opendi
 	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
 	}
-	x.keep(&q.Req, q.GFID)
+	before := x.keep(&q.Req, q.GFID)
 	r, err := x.Child.Opendir(ctx, q)
 	if err == nil {
-		x.told(&q.Req, &r.Iatt)
+		x.toldSince(&q.Req, before, &r.Iatt)
 		r.Dir = &dir{r.Dir, x, q.GFID}
 	}
 	return r, err

@@ -87,9 +87,8 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	if err := x.see(ctx, &q.Req, q.GFID, q.Parent); err != nil {
 		return nil, err
 	}
-	before := x.keepers.changes.Load()
 	x.keep(&q.Req, q.Parent)
-	x.keep(&q.Req, q.GFID)
+	before := x.keep(&q.Req, q.GFID)
 	r, err := x.lookupPromised(ctx, q)
 	for err == nil && len(x.early.others(r.Iatt.GFID, clientOf(&q.Req))) > 0 { // it may be old
 		if err = x.see(ctx, &q.Req, r.Iatt.GFID); err == nil {
@@ -98,7 +97,7 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	}
 	if err == nil {
 		x.keepFound(&q.Req, &r.Iatt, before)
-		x.told(&q.Req, &r.Parent)
+		x.toldSince(&q.Req, before, &r.Parent)
 	}
 	return r, err
 }
@@ -132,10 +131,10 @@ func (x *Upcall) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, e
 	if q.Promise {
 		x.promise(q.Caller.Client, q.GFID)
 	}
-	x.keep(&q.Req, q.GFID)
+	before := x.keep(&q.Req, q.GFID)
 	r, err := x.Child.Open(ctx, q)
 	if err == nil {
-		x.told(&q.Req, &r.Iatt)
+		x.toldSince(&q.Req, before, &r.Iatt)
 		r.File = &file{xlator.PassFile{Child: r.File}, x, q.GFID}
 	}
 	return r, err

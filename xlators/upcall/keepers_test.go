@@ -1,0 +1,53 @@
+package upcall
+
+import (
+	"context"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// must returns a reply; the setup of a test cannot fail.
+func must[R any](r R, err error) R {
+	if err != nil {
+		panic(err)
+	}
+	return r
+}
+
+func keeping(client uint64) fop.Req {
+	q := by(client)
+	q.Keep = true
+	return q
+}
+
+// chmod has a client change the world's inode.
+func (w *world) chmod(client uint64) {
+	must(w.x.Setattr(w.t.Context(), &fop.SetattrReq{Req: by(client), GFID: w.gfid, Valid: fop.SetMode, Mode: 0o700}))
+}
+
+// slow is a disk whose next lookup is answered after meanwhile.
+type slow struct {
+	xlator.Xlator
+	meanwhile func()
+}
+
+func (s *slow) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	r, err := s.Xlator.Lookup(ctx, q)
+	s.meanwhile()
+	return r, err
+}
+
+// An inode is read, then changed, and then another request makes the client its keeper. No callback will come for that.
+func TestReadBeforeKeeping(t *testing.T) {
+	w := newWorld(t)
+	w.x.Child = &slow{w.x.Child, func() {
+		w.chmod(1)
+		must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid}))
+	}}
+	r := must(w.x.Lookup(t.Context(), &fop.LookupReq{Req: keeping(2), Parent: fop.RootGFID, Name: "d"}))
+	if r.Iatt.Flags&fop.IattKept != 0 {
+		t.Errorf("the client may keep the old mode %o", r.Iatt.Mode)
+	}
+}
