@@ -44,6 +44,10 @@ type keepers struct {
 // been changed without a callback.
 type keeper struct{ client, since uint64 }
 
+// recalled is keeper.since of one that is called back, and has not acknowledged that. It may still use what it has
+// read, so further changes call it back, too.
+const recalled = math.MaxUint64
+
 // find returns where a client is among keepers, or -1.
 func find(of []keeper, client uint64) int {
 	return slices.IndexFunc(of, func(o keeper) bool { return o.client == client })
@@ -67,7 +71,7 @@ func (k *keepers) init() {
 func (k *keepers) add(g fop.GFID, client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if find(k.of[g], client) >= 0 {
+	if i := find(k.of[g], client); i >= 0 && k.of[g][i].since != recalled {
 		return
 	}
 	if slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client }) || len(k.of) >= mostKept {
@@ -76,6 +80,7 @@ func (k *keepers) add(g fop.GFID, client uint64) {
 	if at, called := k.called[g]; called && time.Since(at) < calledFor {
 		return
 	}
+	k.remove(g, client) // the change that called it back was given up
 	k.of[g] = append(k.of[g], keeper{client, k.changes.Load()})
 	k.kept[client]++
 }
@@ -109,8 +114,8 @@ func (k *keepers) remove(g fop.GFID, client uint64) {
 	}
 }
 
-// begin notes that client is about to change g, and returns the others that keep something of it. They are no keepers
-// any more.
+// begin notes that client is about to change g, and returns the others that keep something of it. Nothing is flagged
+// for them any more.
 func (k *keepers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -120,16 +125,22 @@ func (k *keepers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	if len(of) == 0 || len(of) == 1 && of[0].client == client {
 		return nil
 	}
-	for _, o := range of {
-		if o.client != client {
-			callees = append(callees, o.client)
+	for i := range of {
+		if o := &of[i]; o.client != client {
+			callees, o.since = append(callees, o.client), recalled
 		}
-	}
-	for _, c := range callees {
-		k.remove(g, c)
 	}
 	k.call(g)
 	return callees
+}
+
+// dismiss removes keepers of g that begin returned: they have acknowledged, or were waited for long enough.
+func (k *keepers) dismiss(g fop.GFID, clients []uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, c := range clients {
+		k.remove(g, c)
+	}
 }
 
 // call notes that clients are called back about g now. mu is held.
@@ -161,11 +172,19 @@ func (k *keepers) end(g fop.GFID, client uint64) {
 	}
 }
 
-// announced reports whether client has announced its changes of g with a mark: nothing is left to be done.
+// announced reports whether client has announced its changes of g with a mark.
 func (k *keepers) announced(g fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Contains(k.changing[g], client)
+}
+
+// prepared is announced, and no keeper is waited for any more: nothing is left to be done before a change.
+func (k *keepers) prepared(g fop.GFID, client uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Contains(k.changing[g], client) &&
+		!slices.ContainsFunc(k.of[g], func(o keeper) bool { return o.client != client })
 }
 
 // disconnect forgets a client.
@@ -220,7 +239,7 @@ func (x *Upcall) keepFound(q *fop.Req, a *fop.Iatt, before uint64) {
 }
 
 // told flags what the reply to a change says of inodes that the client keeps.
-func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) { x.toldSince(q, math.MaxUint64, as...) }
+func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) { x.toldSince(q, recalled-1, as...) }
 
 // toldSince is told for what was read after keepers.changes was before. Another request may have made the client a
 // keeper since: that does not count.
@@ -252,6 +271,7 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 		x.keepers.end(g, client)
 		return syscall.EINTR
 	}
+	x.keepers.dismiss(g, callees)
 	for _, c := range callees {
 		x.early.end(g, c, true)
 	}
@@ -262,7 +282,7 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), gs ...fop.GFID) (R, error) {
 	client := clientOf(q)
 	for _, g := range gs {
-		if g.IsZero() || x.keepers.announced(g, client) {
+		if g.IsZero() || x.keepers.prepared(g, client) {
 			continue
 		}
 		if err := x.announce(ctx, client, g); err != nil {

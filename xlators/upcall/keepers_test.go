@@ -3,6 +3,8 @@ package upcall
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -49,5 +51,26 @@ func TestReadBeforeKeeping(t *testing.T) {
 	r := must(w.x.Lookup(t.Context(), &fop.LookupReq{Req: keeping(2), Parent: fop.RootGFID, Name: "d"}))
 	if r.Iatt.Flags&fop.IattKept != 0 {
 		t.Errorf("the client may keep the old mode %o", r.Iatt.Mode)
+	}
+}
+
+// A keeper has not acknowledged the callback for one change. It may not have heard of it, so a second one waits, too.
+func TestSecondChangeWaits(t *testing.T) {
+	for _, second := range []uint64{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid}))
+			go w.chmod(1)
+			synctest.Wait()
+			begin := time.Now()
+			if w.chmod(second); time.Since(begin) == 0 {
+				t.Errorf("client %d does not wait for the keeper", second)
+			}
+			time.Sleep(fop.PromiseTime)
+			begin = time.Now()
+			if w.chmod(second); time.Since(begin) != 0 {
+				t.Errorf("client %d waits for a keeper that was given up", second)
+			}
+		})
 	}
 }
