@@ -134,7 +134,7 @@ func (k *keepers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	return callees
 }
 
-// dismiss removes keepers of g that begin returned: they have acknowledged, or were waited for long enough.
+// dismiss removes keepers of g that rely on nothing of it any more.
 func (k *keepers) dismiss(g fop.GFID, clients []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -366,12 +366,22 @@ func (x *Upcall) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, err
 	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Link(ctx, q) })
 }
 
+// unnamed ends the keeping of a file that has lost its last name. Else files that a client makes and removes would
+// add up to mostKept. A request without Keep may be a translator's own, of which the client's cache hears nothing.
+// Directories stay: distribution makes a copy again if another one cannot be removed, and the client keeps its names.
+func (x *Upcall) unnamed(q *fop.Req, a *fop.Iatt) {
+	if q.Keep && a.Known() && !a.IsDir() && a.Nlink == 0 {
+		x.keepers.dismiss(a.GFID, []uint64{clientOf(q)})
+	}
+}
+
 // removes does a fop that takes a name away.
 func (x *Upcall) removes(ctx context.Context, q *fop.Req, parent fop.GFID, name string,
 	do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
 	r, err := changed(ctx, x, q, do, parent, x.named(ctx, q, parent, name))
 	if err == nil {
 		x.told(q, &r.Iatt, &r.PostDir)
+		x.unnamed(q, &r.Iatt)
 	}
 	return r, err
 }
@@ -389,6 +399,7 @@ func (x *Upcall) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply
 		q.NewParent, x.named(ctx, &q.Req, q.OldParent, q.OldName), x.named(ctx, &q.Req, q.NewParent, q.NewName))
 	if err == nil {
 		x.told(&q.Req, &r.Iatt, &r.PostOldDir, &r.PostNewDir, &r.Replaced)
+		x.unnamed(&q.Req, &r.Replaced)
 	}
 	return r, err
 }

@@ -74,3 +74,17 @@ func TestSecondChangeWaits(t *testing.T) {
 		})
 	}
 }
+
+// Files that a client makes and removes itself would fill the table up to mostKept.
+func TestRemovedFilesHaveNoKeepers(t *testing.T) {
+	w, ctx, root := newWorld(t), t.Context(), fop.RootGFID
+	for _, name := range []string{"a", "b"} {
+		must(w.x.Mknod(ctx, &fop.MknodReq{Req: keeping(1), Parent: root, Name: name, GFID: fop.NewGFID(),
+			Type: fop.TypeReg}))
+	}
+	must(w.x.Rename(ctx, &fop.RenameReq{Req: keeping(1), OldParent: root, OldName: "a", NewParent: root, NewName: "b"}))
+	must(w.x.Unlink(ctx, &fop.UnlinkReq{Req: keeping(1), Parent: root, Name: "b"}))
+	if n := len(w.x.keepers.of); n != 0 {
+		t.Errorf("%d files that are gone have keepers", n)
+	}
+}
