@@ -29,8 +29,10 @@ type early struct {
 	mu   sync.Mutex
 	// of has a client as often as it has locks: a directory has one for its names, and one for its attributes. Guarded
 	// by mu.
-	of   map[fop.GFID][]uint64
-	held atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
+	of map[fop.GFID][]uint64
+	// calling counts the callbacks about each inode that are waited for. Guarded by mu.
+	calling map[fop.GFID]int
+	held    atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
 	// warnedUntil is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed
 	// this brick for yet.
 	warnedUntil atomic.Int64
@@ -40,14 +42,30 @@ type early struct {
 // s it has given up a brick that does not answer, after 7 s the brick disconnects it (protocol/server).
 const earlyPatience = 12 * time.Second
 
-func (e *early) init() { e.of = map[fop.GFID][]uint64{} }
+func (e *early) init() { e.of, e.calling = map[fop.GFID][]uint64{}, map[fop.GFID]int{} }
 
-// begin lets client answer early about g.
-func (e *early) begin(g fop.GFID, client uint64) {
+// begin lets client answer early about g. It does not while a callback about g is waited for: the acknowledgement
+// would end the new permission, too, and the client would not know.
+func (e *early) begin(g fop.GFID, client uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if e.calling[g] > 0 {
+		return false
+	}
 	e.of[g] = append(e.of[g], client)
 	e.some.Store(int64(len(e.of)))
+	return true
+}
+
+// count adds n to calling for each callback.
+func (e *early) count(cs []*callback, n int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range cs {
+		if e.calling[c.gfid] += n; e.calling[c.gfid] == 0 {
+			delete(e.calling, c.gfid)
+		}
+	}
 }
 
 // end ends that for one lock, or for all (yielded).
@@ -122,8 +140,7 @@ func (x *Upcall) grantEarly(q *fop.Req, g fop.GFID) bool {
 	if client == 0 || time.Now().UnixNano() < x.early.held.Load() || x.keepers.wasCalled(g) {
 		return false
 	}
-	x.early.begin(g, client)
-	return true
+	return x.early.begin(g, client)
 }
 
 // HoldEarly has all clients wait for this brick for so long; 0: they may answer early again. It returns when the brick
@@ -153,13 +170,23 @@ func (x *Upcall) see(ctx context.Context, q *fop.Req, gs ...fop.GFID) error {
 			cs = append(cs, x.callbacksTo(clients, xlator.Yield, g)...)
 		}
 	}
-	if !x.call(ctx, cs, true) {
+	if len(cs) > 0 && !x.callToYield(ctx, cs, true) {
 		return syscall.EINTR
+	}
+	return nil
+}
+
+// callToYield is call for callbacks after which their clients answer early no more.
+func (x *Upcall) callToYield(ctx context.Context, cs []*callback, early bool) bool {
+	x.early.count(cs, 1)
+	defer x.early.count(cs, -1)
+	if !x.call(ctx, cs, early) {
+		return false
 	}
 	for _, c := range cs {
 		x.early.end(c.gfid, c.client, true)
 	}
-	return nil
+	return true
 }
 
 // wasCalled reports whether clients were called back about g lately.

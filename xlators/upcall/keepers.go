@@ -267,14 +267,11 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 		return nil
 	}
 	cs := x.callbacksTo(callees, xlator.Recall, g)
-	if !x.call(ctx, cs, len(early) > 0) {
+	if !x.callToYield(ctx, cs, len(early) > 0) {
 		x.keepers.end(g, client)
 		return syscall.EINTR
 	}
 	x.keepers.dismiss(g, callees)
-	for _, c := range callees {
-		x.early.end(g, c, true)
-	}
 	return nil
 }
 

@@ -88,3 +88,34 @@ func TestRemovedFilesHaveNoKeepers(t *testing.T) {
 		t.Errorf("%d files that are gone have keepers", n)
 	}
 }
+
+// A client takes long to yield, and asks to answer early again before its acknowledgement is here. If it may, the brick
+// must not take the acknowledgement for the end of that, too.
+func TestEarlyAgainBeforeAck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		yields := make(chan xlator.Event, 1)
+		w.x.Watch(func(e xlator.Event) {
+			if e.Kind == xlator.Yield {
+				yields <- e
+			}
+		})
+		ask := func(marks byte) bool {
+			return must(w.x.Xattrop(ctx, &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, Early: true,
+				Deltas: []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, marks}}}})).Early
+		}
+		ask(1)
+		go w.x.Stat(ctx, &fop.StatReq{Req: by(2), GFID: w.gfid})
+		e := <-yields
+		time.Sleep(2 * calledFor)
+		granted := ask(0)
+		must(w.x.State(ctx, &fop.StateReq{Req: by(1), GFID: fop.RootGFID, Ask: fop.TellAck, Number: e.Callback}))
+		synctest.Wait()
+		if granted && !w.x.early.has(1) {
+			t.Error("the client answers early, and others do not wait for it")
+		}
+		if !ask(0) {
+			t.Error("the client may not answer early after the callback is over")
+		}
+	})
+}
