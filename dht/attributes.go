@@ -236,7 +236,8 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 	return err
 }
 
-// endBare gives copies an empty range, unless another client has given them one meanwhile.
+// endBare gives copies an empty range, unless another client has given them one meanwhile. Without a range they would
+// count as new for ever, and changes of attributes that only they have would be undone.
 func (d *distribute) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare []int) error {
 	own := ownRequest(q)
 	own.Caller.Time = fop.Unnoticed

@@ -42,6 +42,7 @@ type loss struct {
 	told   bool
 }
 
+// add notes a loss under a new number. So open files that have told an earlier one tell this one, too.
 func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -65,6 +66,7 @@ func (t *losses) last(g fop.GFID) loss {
 	return t.byGFID[g]
 }
 
+// isUntold reports whether g has a loss of which no program has heard. Unlike tell, it does not use the error up.
 func (t *losses) isUntold(g fop.GFID) bool {
 	l := t.last(g)
 	return l.number != 0 && !l.told

@@ -58,6 +58,8 @@ func (f *openFile) copyFailed() (first bool) {
 	return f.failedCopies == 1
 }
 
+// mayCopy reports whether the pause after a failed copy is over. Without one, a full disk would be filled again and
+// again.
 func (f *openFile) mayCopy() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -286,6 +286,7 @@ func (b *brick) setx(in *inode, name string, v []byte, flags int) error {
 	return err
 }
 
+// setxOnce is the system call alone. Unlike setx it makes no room, so what makes room can call it without a loop.
 func (b *brick) setxOnce(in *inode, name string, v []byte, flags int) error {
 	if in.fd >= 0 {
 		return unix.Fsetxattr(in.fd, name, v, flags)
