@@ -274,14 +274,16 @@ func (r *replicate) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsRe
 		error) {
 		return r.group.Children[i].Statfs(ctx, q)
 	})
-	var least *fop.StatfsReply
+	var copies []*fop.StatfsReply
 	for _, a := range answers.Each {
-		if a.Err == nil && (least == nil || a.Reply.Bavail*a.Reply.Frsize < least.Bavail*least.Frsize) {
-			least = a.Reply
+		if a.Err == nil {
+			copies = append(copies, a.Reply)
 		}
 	}
-	if least == nil {
+	if len(copies) == 0 {
 		return nil, answers.Worst()
 	}
-	return least, nil
+	least := *fop.LeastRoom(copies)
+	least.Copies = copies
+	return &least, nil
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/dht/layout"
@@ -278,42 +277,4 @@ func (d *distribute) askRoom(ctx context.Context, q *fop.Req) []*fop.StatfsReply
 // Find asks all subvolumes.
 func (d *distribute) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
 	return xlator.FindAll(ctx, d.subs, q)
-}
-
-// Statfs adds up what the subvolumes have.
-func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
-	if d.single() {
-		return d.subs[0].Statfs(ctx, q)
-	}
-	qq := *q
-	qq.GFID = fop.RootGFID
-	var sum *fop.StatfsReply
-	err := error(syscall.ENOTCONN)
-	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.StatfsReply, error) {
-		return d.subs[i].Statfs(ctx, &qq)
-	}) {
-		switch {
-		case a.Err != nil:
-			err = a.Err
-		case sum == nil:
-			sum = a.Reply
-		default:
-			addStatfs(sum, a.Reply)
-		}
-	}
-	if sum == nil {
-		return nil, err
-	}
-	return sum, nil
-}
-
-// addStatfs adds b to a, in units of the larger Frsize.
-func addStatfs(a, b *fop.StatfsReply) {
-	frsize := max(a.Frsize, b.Frsize, 1)
-	scale := func(blocks, size uint64) uint64 { return blocks * max(size, 1) / frsize }
-	a.Blocks = scale(a.Blocks, a.Frsize) + scale(b.Blocks, b.Frsize)
-	a.Bfree = scale(a.Bfree, a.Frsize) + scale(b.Bfree, b.Frsize)
-	a.Bavail = scale(a.Bavail, a.Frsize) + scale(b.Bavail, b.Frsize)
-	a.Files, a.Ffree, a.Favail = a.Files+b.Files, a.Ffree+b.Ffree, a.Favail+b.Favail
-	a.Frsize, a.Bsize, a.Namemax = frsize, max(a.Bsize, b.Bsize), min(a.Namemax, b.Namemax)
 }

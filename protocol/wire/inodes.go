@@ -41,6 +41,7 @@ func statfsReply(m *message, a *fop.StatfsReply) {
 	number(m, 7, &a.Ffree)
 	number(m, 8, &a.Favail)
 	number(m, 9, &a.Namemax)
+	m.fixed64(10, &a.Disk)
 }
 
 func findReq(m *message, q *fop.FindReq) {

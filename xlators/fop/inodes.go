@@ -1,5 +1,10 @@
 package fop
 
+import (
+	"cmp"
+	"slices"
+)
+
 // StatReq asks for the attributes of an inode, open-but-unlinked ones included.
 type StatReq struct {
 	Req
@@ -104,6 +109,18 @@ type StatfsReply struct {
 	Blocks, Bfree, Bavail uint64
 	Files, Ffree, Favail  uint64
 	Namemax               uint64
+	// Disk is the same number for all bricks that take from the same room. 0: the brick's room is its own, or it is not
+	// known.
+	Disk uint64
+	// Copies are, from a replica set, the replies of its bricks that store data. They are not sent.
+	Copies []*StatfsReply
+}
+
+// LeastRoom returns the first of those with the fewest bytes available. There has to be one.
+func LeastRoom(stats []*StatfsReply) *StatfsReply {
+	return slices.MinFunc(stats, func(a, b *StatfsReply) int {
+		return cmp.Compare(a.Bavail*a.Frsize, b.Bavail*b.Frsize)
+	})
 }
 
 // GetxattrReq reads one xattr, or all with their values (Name == "").

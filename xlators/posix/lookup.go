@@ -199,5 +199,5 @@ func (b *brick) Statfs(_ context.Context, q *fop.StatfsReq) (*fop.StatfsReply, e
 	}
 	return b.usage.limited(&fop.StatfsReply{Bsize: uint64(s.Bsize), Frsize: uint64(s.Frsize), Blocks: s.Blocks,
 		Bfree: s.Bfree, Bavail: free, Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
-		Namemax: uint64(s.Namelen)}), nil
+		Namemax: uint64(s.Namelen), Disk: b.disk}), nil
 }

@@ -33,6 +33,7 @@ type brick struct {
 	full      atomic.Int64 // when it had none for clients, in Unix seconds
 	removed   atomic.Int64 // when a file went with its data, in Unix nanoseconds
 	usage     *usage       // nil: the brick has no limit
+	disk      uint64       // fop.StatfsReply.Disk
 	fileModes modes
 	dirModes  modes
 	root      *inode     // pinned until Close
@@ -112,6 +113,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
+	b.disk = diskOf(b.dir)
 	if limit > 0 {
 		b.beginCounting(limit)
 	}

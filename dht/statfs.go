@@ -1,0 +1,85 @@
+package dht
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Statfs adds up what the subvolumes have that are there.
+func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
+	if d.single() {
+		return d.subs[0].Statfs(ctx, q)
+	}
+	qq := *q
+	qq.GFID = fop.RootGFID
+	var stats []*fop.StatfsReply
+	err := error(syscall.ENOTCONN)
+	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.StatfsReply, error) {
+		return d.subs[i].Statfs(ctx, &qq)
+	}) {
+		if a.Err != nil {
+			err = a.Err
+		} else {
+			stats = append(stats, a.Reply)
+		}
+	}
+	if len(stats) == 0 {
+		return nil, err
+	}
+	return sumStatfs(stats), nil
+}
+
+// sumStatfs adds up the room of some subvolumes. A disk with two bricks would count twice. So each brick has an equal
+// part of its disk, and a replica set has the least part among its copies.
+func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
+	bricksOn := map[uint64]uint64{}
+	for _, s := range stats {
+		for _, brick := range bricksOf(s) {
+			if brick.Disk != 0 {
+				bricksOn[brick.Disk]++
+			}
+		}
+	}
+	var sum *fop.StatfsReply
+	for _, s := range stats {
+		var parts []*fop.StatfsReply
+		for _, brick := range bricksOf(s) {
+			parts = append(parts, partOf(brick, max(bricksOn[brick.Disk], 1)))
+		}
+		if least := fop.LeastRoom(parts); sum == nil {
+			sum = least
+		} else {
+			addStatfs(sum, least)
+		}
+	}
+	return sum
+}
+
+// bricksOf returns what the bricks of a subvolume have told.
+func bricksOf(s *fop.StatfsReply) []*fop.StatfsReply {
+	if len(s.Copies) > 0 {
+		return s.Copies
+	}
+	return []*fop.StatfsReply{s}
+}
+
+// partOf returns one of n equal parts of a disk.
+func partOf(s *fop.StatfsReply, n uint64) *fop.StatfsReply {
+	return &fop.StatfsReply{Bsize: s.Bsize, Frsize: s.Frsize, Namemax: s.Namemax,
+		Blocks: s.Blocks / n, Bfree: s.Bfree / n, Bavail: s.Bavail / n,
+		Files: s.Files / n, Ffree: s.Ffree / n, Favail: s.Favail / n}
+}
+
+// addStatfs adds b to a, in units of the larger Frsize.
+func addStatfs(a, b *fop.StatfsReply) {
+	frsize := max(a.Frsize, b.Frsize, 1)
+	scale := func(blocks, size uint64) uint64 { return blocks * max(size, 1) / frsize }
+	a.Blocks = scale(a.Blocks, a.Frsize) + scale(b.Blocks, b.Frsize)
+	a.Bfree = scale(a.Bfree, a.Frsize) + scale(b.Bfree, b.Frsize)
+	a.Bavail = scale(a.Bavail, a.Frsize) + scale(b.Bavail, b.Frsize)
+	a.Files, a.Ffree, a.Favail = a.Files+b.Files, a.Ffree+b.Ffree, a.Favail+b.Favail
+	a.Frsize, a.Bsize, a.Namemax = frsize, max(a.Bsize, b.Bsize), min(a.Namemax, b.Namemax)
+}
