@@ -2,6 +2,7 @@ package upcall
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -26,6 +27,7 @@ import (
 //     changed. Else one client could see a change, and another one not yet.
 //  4. A keeper that does not acknowledge is waited for as long as it may rely on a brick that it does not hear of
 //     (fop.PromiseTime). After that Upcall.breaks tells it that it has missed something.
+//  5. Clients do not say what they have forgotten. So a table that is full is emptied, after all were told (makeRoom).
 type keepers struct {
 	mu sync.Mutex
 	of map[fop.GFID][]keeper // guarded by mu; the keepers of inodes
@@ -36,6 +38,10 @@ type keepers struct {
 	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
 	// would otherwise call each other back each time.
 	called map[fop.GFID]time.Time
+	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
+	// back, but nothing is flagged for them. Guarded by mu.
+	emptyAt time.Time
+	most    int // mostKept; tests have less
 	// changes counts beginnings and ends of changes.
 	changes atomic.Uint64
 }
@@ -54,8 +60,10 @@ func find(of []keeper, client uint64) int {
 }
 
 const (
-	// mostKept bounds the inodes that have keepers. There are no new ones beyond it.
+	// mostKept bounds the inodes that have keepers.
 	mostKept = 1 << 19
+	// emptyAfter is how long keepers may rely on a table that is full. They need fop.PromiseTime to hear of a break.
+	emptyAfter = 2 * fop.PromiseTime
 	// calledFor is how long an inode has no keepers after they were called back.
 	calledFor = 2 * time.Second
 	// mostCalled bounds keepers.called, which is then cleared of what is over.
@@ -65,6 +73,24 @@ const (
 func (k *keepers) init() {
 	k.of, k.changing = map[fop.GFID][]keeper{}, map[fop.GFID][]uint64{}
 	k.kept, k.called = map[uint64]int{}, map[fop.GFID]time.Time{}
+	k.most = mostKept
+}
+
+// makeRoom empties a table that is full, in two steps. Else one search of a large tree would end all keeping for good.
+// The first step returns the keepers, which have to be told that all their promises end. A call after emptyAfter does
+// the second.
+func (k *keepers) makeRoom() (toTell []uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch {
+	case k.emptyAt.IsZero() && len(k.of) >= k.most:
+		k.emptyAt = time.Now().Add(emptyAfter)
+		return slices.Sorted(maps.Keys(k.kept))
+	case !k.emptyAt.IsZero() && time.Now().After(k.emptyAt):
+		k.changes.Add(1)
+		k.of, k.kept, k.emptyAt = map[fop.GFID][]keeper{}, map[uint64]int{}, time.Time{}
+	}
+	return nil
 }
 
 // add makes client a keeper of g, unless another client changes g.
@@ -74,7 +100,7 @@ func (k *keepers) add(g fop.GFID, client uint64) {
 	if i := find(k.of[g], client); i >= 0 && k.of[g][i].since != recalled {
 		return
 	}
-	if slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client }) || len(k.of) >= mostKept {
+	if slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client }) || !k.emptyAt.IsZero() {
 		return
 	}
 	if at, called := k.called[g]; called && time.Since(at) < calledFor {
@@ -90,7 +116,7 @@ func (k *keepers) has(g fop.GFID, client, before uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	i := find(k.of[g], client)
-	return i >= 0 && k.of[g][i].since <= before
+	return i >= 0 && k.of[g][i].since <= before && k.emptyAt.IsZero()
 }
 
 // others reports whether a client besides this one keeps anything.
@@ -223,9 +249,24 @@ func clientOf(q *fop.Req) uint64 {
 // keep makes the client of a request a keeper of g, if it asks for that. It returns keepers.changes afterwards.
 func (x *Upcall) keep(q *fop.Req, g fop.GFID) (before uint64) {
 	if q.Keep && !g.IsZero() {
+		x.endPromises(x.keepers.makeRoom())
 		x.keepers.add(g, clientOf(q))
 	}
 	return x.keepers.changes.Load()
+}
+
+// endPromises has clients forget all that they keep: they hear of the break when they next ask for promises. A client
+// that is idle does not ask, but may have files open that the brick does not know. The event has it open these here.
+func (x *Upcall) endPromises(clients []uint64) {
+	if len(clients) == 0 {
+		return
+	}
+	x.mu.Lock()
+	x.breaks++
+	x.mu.Unlock()
+	for _, c := range clients {
+		x.w.Tell(xlator.Event{Kind: xlator.Recall, Client: c})
+	}
 }
 
 // keepFound is keep for an inode that was found with others, since keepers.changes was before, and is a. If it was
@@ -234,7 +275,7 @@ func (x *Upcall) keepFound(q *fop.Req, a *fop.Iatt, before uint64) {
 	if !q.Keep || !a.Known() || a.Nlink == 0 {
 		return
 	}
-	x.keepers.add(a.GFID, clientOf(q))
+	x.keep(q, a.GFID)
 	x.toldSince(q, before, a)
 }
 

@@ -2,6 +2,7 @@ package upcall
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -118,4 +119,40 @@ func TestEarlyAgainBeforeAck(t *testing.T) {
 			t.Error("the client may not answer early after the callback is over")
 		}
 	})
+}
+
+// A client has read more inodes than the brick can note. Keeping goes on after that, and no old promise is relied on.
+func TestFullTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.x.Child, w.x.keepers.most = healed{w.x.Child}, 1
+		var told []fop.GFID
+		w.x.Watch(func(e xlator.Event) {
+			if e.Kind == xlator.Recall {
+				told = append(told, e.GFID)
+			}
+		})
+		keeps := func(g fop.GFID) bool {
+			return must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: g})).Iatt.Flags&fop.IattKept != 0
+		}
+		if !keeps(w.gfid) || keeps(fop.RootGFID) || keeps(w.gfid) {
+			t.Error("only the first answer may be kept")
+		}
+		if must(w.x.State(t.Context(), &fop.StateReq{Req: by(2), Ask: fop.AskPendingPromised})).Breaks == 0 {
+			t.Error("the client does not hear that its promises end")
+		}
+		if w.chmod(1); !slices.Equal(told, []fop.GFID{{}, w.gfid}) {
+			t.Errorf("the client is called back for %v, want all, and the inode that it may still rely on", told)
+		}
+		if time.Sleep(emptyAfter); !keeps(fop.RootGFID) {
+			t.Error("nothing can be kept any more")
+		}
+	})
+}
+
+// healed is a disk on which nothing is pending.
+type healed struct{ xlator.Xlator }
+
+func (healed) State(context.Context, *fop.StateReq) (*fop.StateReply, error) {
+	return &fop.StateReply{}, nil
 }

@@ -142,7 +142,8 @@ const (
 	// a change. From a brick, without a GFID: it has lost a client that answers early, and any answer may be old.
 	Invalidate
 	// Recall: another client is about to change GFID. What is kept of it (fop.Req.Keep) is to be forgotten. The brick
-	// waits for the acknowledgement of Callback, and with it for all that is added to Before.
+	// waits for the acknowledgement of Callback, and with it for all that is added to Before. Without a GFID: all
+	// promises end (Promiser).
 	Recall
 	// Yield: another client is about to see GFID, or this client is about to give up its lock. Programs get no more
 	// early answers about it (fop.IattEarly). What they were told early has to come to the bricks first: that is added
