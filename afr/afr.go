@@ -124,7 +124,9 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 // Promised implements xlator.Promiser. It holds while all bricks are up, and no copy has missed anything. Then each
 // change comes to the brick that has answered, and that one calls back.
 func (r *replicate) Promised() (epoch uint64, now bool) {
-	return r.group.Clean.Epoch(), r.group.Clean.Now()
+	c := &r.group.Clean
+	epoch = c.Epoch()
+	return epoch, c.Now() && c.Epoch() == epoch // else the promise may be that of the next epoch
 }
 
 // invalidated handles child i's news that another client blamed a brick for a missed change of an inode. That
