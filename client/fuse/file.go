@@ -1,7 +1,6 @@
 package fuse
 
 import (
-	"math"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -265,10 +264,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	b.losses.released(h)
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
-		q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: fop.LkOwner(in.LockOwner),
-			End: math.MaxInt64, Flock: true}
-		b.writeBack(h.node, lockHolder{in.LockOwner, true}, q)
-		h.file.Lk(background, q)
+		b.releaseFlock(h, in)
 	}
 	h.file.Close()
 }

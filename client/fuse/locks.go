@@ -52,7 +52,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		// not later: the next process would take it again, and others may have it by then
 		b.rememberLock(h.node, in.Fh, q)
 	}
-	r, err := h.file.Lk(ctx, q)
+	r, err := h.lk(ctx, in.Fh, q)
 	switch {
 	case err == nil && q.Type != fop.LkUnlock:
 		h.node.holds(holder, q)

@@ -48,6 +48,7 @@ type node struct {
 	clock   *atomic.Uint64 // nodeTable.clock
 
 	prefetch prefetch // of a directory
+	flocks   flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
