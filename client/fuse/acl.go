@@ -57,6 +57,26 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 	return gofuse.Status(syscall.EACCES)
 }
 
+// surelyPermits reports whether the ids of a user let it do what it wants with the inode a. Capabilities do not count.
+func (b *Bridge) surelyPermits(a *fop.Iatt, user *fop.Caller, want uint16) bool {
+	mode := uint16(a.Mode)
+	if user.UID == 0 || user.UID == a.UID {
+		return user.UID == 0 || mode>>6&want == want
+	}
+	acl := fop.ACL{{Tag: fop.ACLGroupObj, Perm: mode >> 3 & 7}, {Tag: fop.ACLOther, Perm: mode & 7}}
+	if !acl.Permits(user, a.GID, want) {
+		return false
+	}
+	r, err := b.top.Getxattr(background,
+		&fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: a.GFID, Name: fop.ACLAccess})
+	if err != nil {
+		return fop.Errno(err) == syscall.ENODATA || fop.Errno(err) == syscall.EOPNOTSUPP
+	}
+	value, _ := fop.XattrOf(r.Xattrs, fop.ACLAccess)
+	acl, ok := fop.ParseACL(value)
+	return !ok || acl.Permits(user, a.GID, want)
+}
+
 // userOf reads in /proc the user and the groups that count when a process uses files; false: the process is gone, or
 // not of this machine's.
 func userOf(pid uint32) (*fop.Caller, bool) {

@@ -408,6 +408,10 @@ func (b *Bridge) openExisting(h *gofuse.InHeader, q *fop.CreateReq, flags uint32
 		// Not for us to follow: ESTALE makes the kernel look the name up again.
 		return gofuse.Status(syscall.ESTALE)
 	}
+	if l.Iatt.GFID != q.GFID && !b.surelyPermits(&l.Iatt, q.Caller, openWants(flags)) {
+		// The kernel checks no rights on a file that it takes for new. After the next lookup it does.
+		return gofuse.Status(syscall.ESTALE)
+	}
 	r, err := b.top.Open(background, &fop.OpenReq{Req: q.Req, GFID: l.Iatt.GFID, Flags: b.openFlags(flags)})
 	if err != nil {
 		return status(err)
