@@ -168,9 +168,13 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	}
 	c := b.begin(h.node)
 	q := &fop.WritevReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Data: data}
+	appends := h.flags&in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
+	if !appends && h.flags&syscall.O_APPEND != 0 {
+		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
+	}
 	if in.Flags&syscall.O_DIRECT == 0 {
 		kind := unsentWrite
-		if h.flags&syscall.O_APPEND != 0 {
+		if appends {
 			kind = unsentAppend
 		}
 		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off, Mtime: known.Mtime}, data)
@@ -186,7 +190,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		q.Flags |= fop.WriteInPlace
 		h.node.mapped.Store(true)
-	} else if resent(&in.InHeader) && h.flags&syscall.O_APPEND != 0 && b.appendedBefore(h.node, in.Offset, data) {
+	} else if resent(&in.InHeader) && appends && b.appendedBefore(h.node, in.Offset, data) {
 		b.end(h.node, c, nil)
 		return uint32(len(data)), gofuse.OK
 	}
@@ -208,13 +212,12 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if past && h.node.cached.Load() {
 		// The kernel drops the pages that it had when the write began, but not those read meanwhile.
 		off, length := int64(in.Offset), int64(r.N)
-		if h.flags&syscall.O_APPEND != 0 { // the brick chose the place
+		if appends { // the brick chose the place
 			off, length = max(min(off, int64(r.Post.Size)-length), 0), 0
 		}
 		b.invalidate(h.node.id, off, length)
 	}
-	if h.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0 && r.Post.Known() &&
-		r.Post.Size != in.Offset+uint64(r.N) {
+	if appends && r.Post.Known() && r.Post.Size != in.Offset+uint64(r.N) {
 		// Others append too: the data is not where the kernel cached it.
 		b.notices.addInvalid(h.node.gfid)
 	}

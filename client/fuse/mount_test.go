@@ -540,3 +540,21 @@ func TestACL(t *testing.T) {
 		t.Errorf("mode %o, want 660", st.Mode())
 	}
 }
+
+// TestAppendTurnedOff: fcntl(2) takes O_APPEND from an open file, and writes go where the program says.
+func TestAppendTurnedOff(t *testing.T) {
+	v := newVolume(t, fuse.DefaultOptions())
+	for _, access := range []int{unix.O_WRONLY, unix.O_RDWR} {
+		name := fmt.Sprint(v.dir, "/", access)
+		fd := must(unix.Open(name, access|unix.O_CREAT|unix.O_APPEND, 0o644))
+		must(unix.Write(fd, []byte("old text")))
+		must(unix.FcntlInt(uintptr(fd), unix.F_SETFL, 0))
+		must(unix.Pwrite(fd, []byte("new"), 0))
+		must(unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_APPEND))
+		must(unix.Write(fd, []byte("!")))
+		check(t, "close", unix.Close(fd))
+		if got := must(os.ReadFile(name)); string(got) != "new text!" {
+			t.Errorf("access mode %d: the file has %q", access, got)
+		}
+	}
+}

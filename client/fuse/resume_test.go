@@ -115,7 +115,8 @@ func (s *survivor) create(name string, flags uint32) (node, fh uint64) {
 // TestResent: a request that one process did, and the next one gets again since it was not answered, is done once.
 func TestResent(t *testing.T) {
 	write := func(s *survivor, h gofuse.InHeader, fh, off uint64, data string) gofuse.Status {
-		n, st := s.Write(nil, &gofuse.WriteIn{InHeader: h, Fh: fh, Offset: off, Size: uint32(len(data))}, []byte(data))
+		n, st := s.Write(nil, &gofuse.WriteIn{InHeader: h, Fh: fh, Offset: off, Size: uint32(len(data)),
+			Flags: syscall.O_WRONLY | syscall.O_APPEND}, []byte(data))
 		if st.Ok() && int(n) != len(data) {
 			return gofuse.EIO
 		}
