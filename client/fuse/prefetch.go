@@ -18,6 +18,7 @@ import (
 //   - What this mount changed since the listing is not answered. forget keeps track of names,
 //     node.changes of attributes.
 //   - What the kernel was told more recently is not answered either.
+//   - Nor is a name that the kernel may still keep. It asks then because it doubts the name, as after ESTALE.
 //   - Only names that exist are answered, and only of files with one name. Directories, and
 //     files with several names, change through others.
 
@@ -168,8 +169,18 @@ func (b *Bridge) lookupPrefetched(dir *node, name string, out *gofuse.EntryOut) 
 	if age > b.prefetchAge() || !b.nodes.unchanged(f.iatt.GFID, f.clock, f.asked) {
 		return false
 	}
+	if n := b.nodes.find(f.iatt.GFID); n != nil && n.toldWithin(b.opts.EntryTimeout) {
+		return false
+	}
 	b.entryOut(&f.iatt, age, out)
 	return true
+}
+
+// toldWithin reports whether what the kernel was told of n last is younger than d.
+func (n *node) toldWithin(d time.Duration) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return time.Since(n.told) < d
 }
 
 // prefetch is called when a lookup in dir was not answered from a listing, and found a file.

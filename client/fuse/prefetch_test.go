@@ -267,3 +267,17 @@ func TestPrefetchInVain(t *testing.T) {
 		t.Errorf("%d listings for 10000 lookups in vain", lists)
 	}
 }
+
+// TestPrefetchAskedAgain: another client replaces a file, and the kernel gets ESTALE for the name that it has. It looks
+// the name up again, once. With the same answer the program would get ESTALE.
+func TestPrefetchAskedAgain(t *testing.T) {
+	a := newPrefetchTest(t)
+	a.list()
+	if _, err := a.top.Rename(background, &fop.RenameReq{Req: anyone(), OldParent: fop.RootGFID, OldName: "f9",
+		NewParent: fop.RootGFID, NewName: "f0"}); err != nil {
+		t.Fatal(err)
+	}
+	if out, st, _ := a.lookup("f0"); st != gofuse.OK || out.Ino != a.b.ino(fop.GFID{15: 11}) {
+		t.Errorf("the name leads to inode %d, which is gone; %v", out.Ino, st)
+	}
+}
