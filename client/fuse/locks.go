@@ -132,14 +132,15 @@ func (b *Bridge) lockGranted(n *node) {
 // renew is called when n was found to be iatt. If the kernel's cache is of another version, the kernel drops it, and
 // asks for the attributes when it needs them.
 func (b *Bridge) renew(n *node, iatt *fop.Iatt) {
-	if b.device.Load() == nil || n.cachedIs(iatt) {
+	if b.device.Load() == nil {
 		return
 	}
+	cached := n.cachedIs(iatt) // maybe only when another program's notice has come through
 	// One at a time, and only once: a notice for a second program could overtake the answer that the first one waits
 	// for.
 	n.renewing.Lock()
 	defer n.renewing.Unlock()
-	if n.cachedIs(iatt) {
+	if cached || n.cachedIs(iatt) {
 		return
 	}
 	n.mixed.Store(false)
