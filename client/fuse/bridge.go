@@ -105,6 +105,9 @@ type Bridge struct {
 	noReaddirplus bool // set by Mount
 	lastPageLost  bool // the kernel has the fault that dropLastPage is for; set by Mount
 
+	places   int64        // MountOptions.MaxBackground; set by Mount
+	dropping atomic.Int64 // writes in dropWritten
+
 	device atomic.Pointer[device] // nil until mounted
 	// mounted ends when the mount does, and with it what programs wait for.
 	mounted   context.Context

@@ -1,15 +1,20 @@
 package fuse_test
 
 import (
+	"bytes"
+	"context"
 	"encoding/binary"
 	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 	"unsafe"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 	"golang.org/x/sys/unix"
 )
 
@@ -111,4 +116,72 @@ func (ctx aio) write(f *os.File, b []byte, off int64) error {
 		return syscall.Errno(-e.res)
 	}
 	return nil
+}
+
+// heldWrites is a brick whose writes wait until open is closed.
+type heldWrites struct {
+	xlator.Xlator
+	waiting atomic.Int32
+	open    chan struct{}
+}
+
+func (b *heldWrites) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	r, err := b.Xlator.Open(ctx, q)
+	if err == nil {
+		r.File = heldFile{r.File, b}
+	}
+	return r, err
+}
+
+type heldFile struct {
+	xlator.File
+	b *heldWrites
+}
+
+func (f heldFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	f.b.waiting.Add(1)
+	<-f.b.open
+	return f.File.Writev(ctx, q)
+}
+
+// TestReadBehindDirectWrites: asynchronous writes have all places that the kernel has for such requests. A reader locks
+// their pages, and waits for a place. If the writes all waited for the pages, the mount would hang for ever.
+func TestReadBehindDirectWrites(t *testing.T) {
+	const places, page = 64, 4096
+	brick := &heldWrites{open: make(chan struct{})}
+	v := newVolumeOn(t, fuse.DefaultOptions(), func(t testing.TB, env xlator.Env) xlator.Xlator {
+		brick.Xlator = memBrick(t, env)
+		return brick
+	})
+	name := v.dir + "/f"
+	check(t, "write", os.WriteFile(name, make([]byte, 16*places*page), 0o644))
+	r, w := must(os.Open(name)), must(os.OpenFile(name, os.O_WRONLY|unix.O_DIRECT, 0))
+	defer r.Close()
+	defer w.Close()
+	must(r.ReadAt(make([]byte, 1), 0))
+	check(t, "fadvise", unix.Fadvise(int(r.Fd()), 0, 0, unix.FADV_DONTNEED))
+	var programs sync.WaitGroup
+	for i := range int64(places) {
+		ctx := newAIO(t)
+		programs.Go(func() {
+			if err := ctx.write(w, bytes.Repeat([]byte{1}, page), i*page); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	for end := time.Now().Add(10 * time.Second); brick.waiting.Load() < places && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+	got := make([]byte, places*page)
+	programs.Go(func() { r.ReadAt(got, 0) })
+	time.Sleep(200 * time.Millisecond) // nothing tells that the reader waits
+	close(brick.open)
+	abort := time.AfterFunc(20*time.Second, func() { unix.Unmount(v.dir, unix.MNT_FORCE) })
+	programs.Wait()
+	if !abort.Stop() {
+		t.Fatal("the mount hung")
+	}
+	if _, err := r.ReadAt(got, 0); err != nil || bytes.IndexByte(got, 0) >= 0 {
+		t.Errorf("old data at %d, or %v", bytes.IndexByte(got, 0), err)
+	}
 }

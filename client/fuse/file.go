@@ -215,7 +215,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		if appends { // the brick chose the place
 			off, length = max(min(off, int64(r.Post.Size)-length), 0), 0
 		}
-		b.invalidate(h.node.id, off, length)
+		b.dropWritten(h.node, off, length)
 	}
 	if appends && r.Post.Known() && r.Post.Size != in.Offset+uint64(r.N) {
 		// Others append too: the data is not where the kernel cached it.

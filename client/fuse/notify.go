@@ -20,6 +20,31 @@ func (b *Bridge) invalidateAttrs(id uint64) bool { return b.invalidate(id, -1, 0
 // attributes. It waits for reads and writes of the node that the kernel is waiting for.
 func (b *Bridge) invalidateAll(id uint64) { b.invalidate(id, 0, 0) }
 
+// placeWait is how long a write may wait for pages while most of the kernel's places are taken by such writes.
+const placeWait = time.Second
+
+// dropWritten has the kernel forget a range of n before a write that went past its cache is answered.
+//
+// Asynchronous writes and readahead share the places of MountOptions.MaxBackground. A reader locks its pages and then
+// waits for a place. If writes that wait for these pages had all places, the mount would hang. So half of them give
+// their places up after a while, and their notices go on.
+func (b *Bridge) dropWritten(n *node, off, length int64) {
+	defer b.dropping.Add(-1)
+	if b.dropping.Add(1) <= b.places/2 {
+		b.invalidate(n.id, off, length)
+		return
+	}
+	done := make(chan struct{})
+	b.wg.Go(func() {
+		defer close(done)
+		b.invalidate(n.id, off, length)
+	})
+	select {
+	case <-done:
+	case <-time.After(placeWait):
+	}
+}
+
 // invalidate is device.invalidate, or nothing before there is a device.
 func (b *Bridge) invalidate(id uint64, off, length int64) error {
 	if d := b.device.Load(); d != nil {

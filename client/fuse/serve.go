@@ -69,6 +69,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 	if o.MaxBackground == 0 {
 		opts.MaxBackground = 64
 	}
+	b.places = int64(opts.MaxBackground)
 	return opts, options
 }
 
