@@ -185,3 +185,26 @@ func TestReadBehindDirectWrites(t *testing.T) {
 		t.Errorf("old data at %d, or %v", bytes.IndexByte(got, 0), err)
 	}
 }
+
+// TestMappingAfterClosedLock: a lock of an open file description has ended with its file. It does not count as another
+// program's when the next lock is given up, and what was written in a mapping is on the brick then.
+func TestMappingAfterClosedLock(t *testing.T) {
+	v := newVolume(t, fuse.DefaultOptions())
+	name := v.dir + "/f"
+	check(t, "write", os.WriteFile(name, []byte("old"), 0o644))
+	f, closed := must(os.OpenFile(name, os.O_RDWR, 0)), must(os.OpenFile(name, os.O_RDWR, 0))
+	defer f.Close()
+	check(t, "lock", unix.FcntlFlock(closed.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	closed.Close()
+	check(t, "lock", unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLKW, &unix.Flock_t{Type: unix.F_WRLCK}))
+	newMapping(t, f, 3).store(0, "new")
+	check(t, "unlock", unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK}))
+	q := fop.Req{Caller: &fop.Caller{}}
+	g := must(v.brick.Lookup(t.Context(), &fop.LookupReq{Req: q, Parent: fop.RootGFID, Name: "f"})).Iatt.GFID
+	other := must(v.brick.Open(t.Context(), &fop.OpenReq{Req: q, GFID: g})).File
+	defer other.Close()
+	got := make([]byte, 3)
+	if must(other.Readv(t.Context(), &fop.ReadvReq{Req: q, Buf: got})); string(got) != "new" {
+		t.Errorf("the next holder of the lock reads %q", got)
+	}
+}

@@ -269,6 +269,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		b.releaseFlock(h, in)
 	}
+	h.node.released(in.Fh)
 	h.file.Close()
 }
 

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"context"
+	"maps"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -21,6 +22,7 @@ type lockHolder struct {
 type heldRange struct {
 	start, end uint64 // inclusive
 	exclusive  bool   // one of them is, or was
+	through    uint64 // the number of the file that all were taken through; 0: of several
 }
 
 // lock performs a lock request of a program, POSIX or flock.
@@ -55,7 +57,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	r, err := h.lk(ctx, in.Fh, q)
 	switch {
 	case err == nil && q.Type != fop.LkUnlock:
-		h.node.holds(holder, q)
+		h.node.holds(holder, in.Fh, q)
 		b.lockGranted(h.node)
 		b.rememberLock(h.node, in.Fh, q)
 	case err != nil && q.Flock && cmd == fop.LkWait: // it gave up what it had while it waited
@@ -84,8 +86,8 @@ func (b *Bridge) forgetLocks(n *node, drop func()) {
 	b.memory.setLocks(n.gfid, &b.locks)
 }
 
-// holds is called when a program got the lock q.
-func (n *node) holds(holder lockHolder, q *fop.LkReq) {
+// holds is called when a program got the lock q through the file fh.
+func (n *node) holds(holder lockHolder, fh uint64, q *fop.LkReq) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.holders == nil {
@@ -94,8 +96,18 @@ func (n *node) holds(holder lockHolder, q *fop.LkReq) {
 	h, more := n.holders[holder]
 	if !more {
 		h.start, h.end = q.Start, q.End
+	} else if h.through != fh {
+		fh = 0
 	}
-	n.holders[holder] = heldRange{min(h.start, q.Start), max(h.end, q.End), h.exclusive || q.Type == fop.LkWrite}
+	n.holders[holder] = heldRange{min(h.start, q.Start), max(h.end, q.End), h.exclusive || q.Type == fop.LkWrite, fh}
+}
+
+// released is called when the file fh is closed for good. Locks of an open file description end so, and the kernel
+// sends no unlock for them. Their holder would count for ever in writeBack.
+func (n *node) released(fh uint64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	maps.DeleteFunc(n.holders, func(_ lockHolder, h heldRange) bool { return h.through == fh })
 }
 
 // writeBack is called before a program gives up an exclusive lock, or a part of it. What the program wrote into a

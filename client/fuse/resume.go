@@ -200,7 +200,7 @@ func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error
 			}
 			return nil, fmt.Errorf("a lock is lost that was taken through it (%v): %w", err, syscall.EBADFD)
 		}
-		n.holds(lockHolder{uint64(k.Owner), k.Flock}, &k)
+		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.number, &k)
 		if !k.Flock {
 			n.locked.Store(true)
 		}
