@@ -241,7 +241,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if len(q.More) > 0 {
 		touches = lease.Range(0, math.MaxInt64)
 	}
-	if f.flags&syscall.O_APPEND != 0 {
+	if f.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0 {
 		touches = lease.Range(0, math.MaxInt64)
 		t.span, t.brickDecides, t.appends = fop.Span{}, true, true
 	}

@@ -111,6 +111,25 @@ func TestStaleAppend(t *testing.T) {
 	r.wantEqual()
 }
 
+// A page of a mapping goes to its own place, also through a file that appends. That place is what a brick has missed.
+func TestMissedInPlace(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "")
+	write(t, r.client, g, 0, random(4<<20, 1))
+	r.remount()
+	r.without(1, func() {
+		o, err := r.client.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR | syscall.O_APPEND})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer o.File.Close()
+		ok[*fop.WritevReply](t)(o.File.Writev(ctx,
+			&fop.WritevReq{Req: req(), Data: random(4096, 2), Flags: fop.WriteInPlace}))
+	})
+	r.healAll()
+	r.wantEqual()
+}
+
 // A client died while it wrote, and one brick cannot be healed at first. The others forget that a change was under way
 // when they agree. So what is known of the bytes that this brick missed does not tell all that may be wrong there.
 func TestMissedRangesOfFailingBrick(t *testing.T) {
