@@ -117,10 +117,10 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 	return &xlator.OpendirReply{Dir: x, Iatt: *iatt}, nil
 }
 
-// An offset tells the subvolume, too. Offset x on subvolume id of n is x*n + id, if that fits below the top bit. Some
-// filesystems have offsets that are hashes of 63 bits: then the top bit is set, x is halved, and its low bits are
-// replaced by id. GlusterFS does the same.
-const topBit = 1 << 63
+// An offset tells the subvolume, too. Offset x on subvolume id of n is x*n + id, if that fits below topBit. On ext4
+// offsets are hashes of 63 bits: then topBit is set, x is divided by four, and its low bits are replaced by id. The
+// highest bit stays free, since the kernel refuses to seek to a negative offset.
+const topBit = 1 << 62
 
 func encodeOff(x uint64, id, n int) uint64 {
 	hi, lo := bits.Mul64(x, uint64(n))
@@ -128,7 +128,7 @@ func encodeOff(x uint64, id, n int) uint64 {
 		return lo + uint64(id)
 	}
 	mask := uint64(1)<<bits.Len(uint(n-1)) - 1
-	return topBit | x>>1&^mask | uint64(id)
+	return topBit | x>>2&^mask | uint64(id)
 }
 
 func decodeOff(y uint64, n int) (x uint64, id int) {
@@ -136,7 +136,7 @@ func decodeOff(y uint64, n int) (x uint64, id int) {
 		return y / uint64(n), int(y % uint64(n))
 	}
 	mask := uint64(1)<<bits.Len(uint(n-1)) - 1
-	return (y &^ topBit &^ mask) << 1, int(y & mask)
+	return (y &^ topBit &^ mask) << 2, int(y & mask)
 }
 
 func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
