@@ -167,7 +167,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		}
 	}
 	c := b.begin(h.node)
-	q := &fop.WritevReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Data: data}
+	q := &fop.WritevReq{Req: b.reqForData(&in.InHeader, h.node), Off: int64(in.Offset), Data: data}
 	appends := h.flags&in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
 	if !appends && h.flags&syscall.O_APPEND != 0 {
 		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
@@ -273,6 +273,19 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	h.file.Close()
 }
 
+// reqForData is req for a change of n's data. Bricks move no time back. So a machine whose clock is behind would leave
+// the file's times as they are, and other mounts would keep their old pages (dataVersion). Such a change gets the first
+// time that shows.
+func (b *Bridge) reqForData(h *gofuse.InHeader, n *node) fop.Req {
+	q, known := b.req(h), n.newest()
+	last := known.Mtime
+	if known.Ctime.Before(last) { // a program has set mtime into the future
+		last = known.Ctime
+	}
+	q.Caller.Time = q.Caller.Time.Later(fop.TimeOf(time.Unix(last.Sec, int64(last.Nsec)+1)))
+	return q
+}
+
 // Fsync makes a file durable.
 func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	h := b.file(in.Fh)
@@ -296,8 +309,8 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
-	_, err := h.file.Fallocate(background,
-		&fop.FallocateReq{Req: b.req(&in.InHeader), Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
+	_, err := h.file.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
+		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
 		h.node.grew(in.Offset + in.Length)
 	}
@@ -334,7 +347,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	}
 	defer b.end(dst.node, b.begin(dst.node), nil)
 	r, err := src.file.CopyFileRange(background,
-		&fop.CopyRangeReq{Req: b.req(&in.InHeader), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
+		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
 			Len: int64(min(in.Len, copyAtOnce))}, dst.file)
 	if err != nil {
 		return 0, status(err)

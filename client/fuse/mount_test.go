@@ -558,3 +558,22 @@ func TestAppendTurnedOff(t *testing.T) {
 		}
 	}
 }
+
+// Another machine has written last, and its clock is ahead. Each change here shows in the times all the same: by these
+// that machine knows that its pages are old.
+func TestClockBehind(t *testing.T) {
+	v := newVolume(t, fuse.DefaultOptions())
+	ahead := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now().Add(time.Minute))}}
+	last := must(v.brick.Mknod(t.Context(), &fop.MknodReq{Req: ahead, Parent: fop.RootGFID, Name: "f",
+		GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644})).Iatt
+	for _, text := range []string{"one", "two"} {
+		f := must(os.OpenFile(v.dir+"/f", os.O_WRONLY, 0))
+		must(f.WriteString(text))
+		check(t, "close", f.Close())
+		now := must(v.brick.Stat(t.Context(), &fop.StatReq{Req: ahead, GFID: last.GFID})).Iatt
+		if !last.Mtime.Before(now.Mtime) {
+			t.Errorf("after writing %q mtime is %v, and was %v", text, now.Mtime, last.Mtime)
+		}
+		last = now
+	}
+}
