@@ -256,3 +256,16 @@ func TestPartOfLostNode(t *testing.T) {
 		return ""
 	})
 }
+
+// A job that is stopped while it waits has no parts. It has not completed for that.
+func TestStopBeforeBegin(t *testing.T) {
+	a, b := twoNodes(t, 49)
+	m := newMovers(a, b)
+	m.set(func() { m.older = []string{"old-client"} })
+	for _, what := range []string{mgmt.OrderStart, mgmt.OrderStop} {
+		if _, err := a.rebalance(what); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantJob(t, a, "stopped, stopped 0, stopped 0")
+}

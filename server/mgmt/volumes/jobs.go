@@ -180,6 +180,8 @@ func (vs *Volumes) summary(
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
 		switch {
+		case j.State == store.JobStopped && len(j.Parts) == 0: // it had not begun
+			n.State = mgmt.JobStopped
 		case j.State == store.JobStopped:
 			n.State = stopped(n.State)
 		case j.Paused && !hasEnded(&n.RebalanceProgress), j.Paused && j.State == store.JobWaits:
