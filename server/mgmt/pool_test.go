@@ -809,3 +809,21 @@ func TestDetachAgainAndAgain(t *testing.T) {
 		wantPool(t, n[0], "2 voter; 3 voter; 1 voter")
 	}
 }
+
+// One of three voters is dead. Without a second one the pool could change nothing, and not detach the dead one either.
+func TestDetachBesideDeadVoter(t *testing.T) {
+	n := testNodes(t, 79, 3)
+	mustProbe(t, n[0], n[1], n[2])
+	wantPool(t, n[0], "2 voter; 3 voter; 1 voter")
+	n[2].kill()
+	wantPool(t, n[0], "2 voter; 3 down voter; 1 voter")
+	if err := n[0].detach(n[1].host, true); err == nil || !strings.Contains(err.Error(), "cannot decide without") {
+		t.Errorf("detach of the other voter that is alive: %v", err)
+	}
+	for _, other := range []*testNode{n[2], n[1]} {
+		if err := n[0].detach(other.host, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantPool(t, n[0], "1 voter")
+}

@@ -342,8 +342,9 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 }
 
 // takeLeadFrom makes this node the leader, if n is. A pool of two has one voter, and could elect no leader after that
-// one has left. So it returns when n does not lead, and the other voters are a majority without it.
+// one has left. So it returns when n does not lead, and the other voters that are alive are a majority without it.
 func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
+	alive := func(id string) bool { up, _ := p.Alive(id); return up }
 	return until(ctx, patience, func() error {
 		if p.store.Leader() == n.UUID {
 			_, err := callWithin(ctx, p, n.UUID, patience, 0, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
@@ -352,9 +353,10 @@ func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
 					n.Name(), err)
 			}
 		}
-		if leader := p.store.Leader(); leader == "" || leader == n.UUID || p.store.Needs(n.UUID) {
+		if leader := p.store.Leader(); leader == "" || leader == n.UUID || p.store.Needs(n.UUID, alive) {
 			p.wake() // the next round takes the second vote away
-			return mgmt.Errorf("the pool cannot decide without %s yet; it was not detached. Try again", n.Name())
+			return mgmt.Errorf("the pool cannot decide without %s yet; it was not detached. Try again. If "+
+				"peers are down, start or detach those first", n.Name())
 		}
 		return nil
 	})

@@ -197,17 +197,19 @@ func members(servers []raft.Server) map[string]Membership {
 	return out
 }
 
-// Needs tells whether the other voters are no majority without a node, as far as this node knows. If such a node
-// left, the pool could elect no leader any more.
-func (s *Store) Needs(node string) bool { return needs(s.Members(), node) }
+// Needs tells whether the other voters that are alive are no majority without a node, as far as this node knows. If
+// such a node left, the pool could elect no leader any more.
+func (s *Store) Needs(node string, alive func(node string) bool) bool {
+	return needs(s.Members(), node, alive)
+}
 
-func needs(members map[string]Membership, node string) bool {
+func needs(members map[string]Membership, node string, alive func(string) bool) bool {
 	all, others := 0, 0
 	for id, m := range members {
 		if m.Voter {
 			all++
 		}
-		if m.Voter && id != node {
+		if m.Voter && id != node && alive(id) {
 			others++
 		}
 	}

@@ -128,11 +128,14 @@ func TestNeeds(t *testing.T) {
 		{"a0* b0*", true},
 		{"a0* b0* c0", true},
 		{"a0* b0* c0*", false},
+		{"a0* b0* x0*", true}, // x is dead
+		{"a0 b0* c0* x0*", false},
+		{"a0* b0* c0* d0* x0*", false},
 		{"b0*", false},
 		{"", true}, // nothing is known
 	} {
 		servers, _, _, _ := parsePlan(c.servers, "")
-		if got := needs(members(servers), "a"); got != c.want {
+		if got := needs(members(servers), "a", func(id string) bool { return id != "x" }); got != c.want {
 			t.Errorf("%q needs a: %v, want %v", c.servers, got, c.want)
 		}
 	}
