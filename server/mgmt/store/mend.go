@@ -23,7 +23,7 @@ func (s *Store) mendLog() error {
 	path := filepath.Join(s.cfg.Dir, LogName)
 	st, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // the administrator took it away on purpose
+		return s.withoutLog(path)
 	}
 	if err != nil {
 		return err
@@ -48,6 +48,23 @@ func (s *Store) mendLog() error {
 		return err
 	}
 	return s.seed(path, now)
+}
+
+// withoutLog prepares a start after the log was taken away. A new log counts from 1, and its changes would stay hidden
+// behind the saved state until it has outgrown that. So a node's own configuration begins the new log, and that of a
+// pool or of another node is set aside. A member gets the pool's log again, to which the saved state belongs.
+func (s *Store) withoutLog(path string) error {
+	now := s.shown.Load()
+	if s.cfg.Member || now.index == 0 {
+		return nil
+	}
+	if _, own := now.state.Nodes[s.cfg.Node]; own && len(now.state.Nodes) == 1 {
+		s.cfg.Log.Warn("the configuration's log is missing; it is made anew from state.json", "file", path)
+		return s.seed(path, now)
+	}
+	s.cfg.Log.Warn("the configuration's log is missing; this node begins with nothing. What it had is in "+
+		"state.json.old", "file", path)
+	return s.setFilesAside("snapshots", "state.json")
 }
 
 // seed makes a log at path that begins with the state of v.

@@ -178,8 +178,11 @@ func (s *Store) restart(member bool, change func() error) error {
 }
 
 // setAside renames what belongs to the present pool, one generation of it.
-func (s *Store) setAside() error {
-	for _, name := range []string{LogName, "snapshots", "state.json"} {
+func (s *Store) setAside() error { return s.setFilesAside(LogName, "snapshots", "state.json") }
+
+// setFilesAside renames files of the directory, and empties the state.
+func (s *Store) setFilesAside(names ...string) error {
+	for _, name := range names {
 		path := filepath.Join(s.cfg.Dir, name)
 		if err := os.RemoveAll(path + ".old"); err != nil {
 			return err

@@ -315,3 +315,41 @@ func TestDamagedLog(t *testing.T) {
 		})
 	}
 }
+
+// TestLogMovedAway: error messages advise that. A new log must not stay hidden behind the state of the old one.
+func TestLogMovedAway(t *testing.T) {
+	for name, c := range map[string]struct {
+		more *Command
+		want []string
+	}{
+		"a node that is alone keeps its volumes": {&Command{SetGlobals: []Option{{"k", "v"}}}, []string{"v", "w"}},
+		"a node of a pool can be probed again":   {&Command{AddNode: &Node{UUID: "node-2"}}, []string{"w"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			do := func(s *Store, commands ...*Command) {
+				t.Helper()
+				for _, c := range commands {
+					if _, err := s.Do(c); err != nil {
+						t.Error(err)
+					}
+				}
+			}
+			s := open(t, dir)
+			do(s, node, volume("v", 1, 0, "/a"), c.more)
+			path := filepath.Join(dir, LogName)
+			if err := errors.Join(s.Close(), os.Rename(path, path+".old")); err != nil {
+				t.Fatal(err)
+			}
+			s = open(t, dir)
+			defer s.Close()
+			do(s, node, volume("w", 1, 0, "/b"))
+			if got := s.State().Names(); !reflect.DeepEqual(got, c.want) {
+				t.Errorf("volumes %v, want %v", got, c.want)
+			}
+			if _, err := os.Stat(path + ".old"); err != nil {
+				t.Errorf("what the administrator has kept: %v", err)
+			}
+		})
+	}
+}
