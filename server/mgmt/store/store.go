@@ -155,8 +155,10 @@ func (s *Store) Leads() bool { return s.running().State() == raft.Leader }
 
 // Sync returns how far the state is, at the node that leads; ErrNotLeader at others. A new
 // leader has everything that an earlier one acknowledged.
-func (s *Store) Sync() (uint64, error) {
-	r := s.running()
+func (s *Store) Sync() (uint64, error) { return s.syncWith(s.running()) }
+
+// syncWith is Sync with the Raft that runs.
+func (s *Store) syncWith(r *raft.Raft) (uint64, error) {
 	if r.State() != raft.Leader {
 		return 0, ErrNotLeader
 	}

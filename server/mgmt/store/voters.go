@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -103,8 +104,11 @@ func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error
 	defer s.governing.Unlock()
 	s.restarting.RLock()
 	defer s.restarting.RUnlock()
-	if s.raft.State() != raft.Leader {
+	// A new leader's state may lack nodes that its log has. They would be taken out of Raft.
+	if _, err := s.syncWith(s.raft); errors.Is(err, ErrNotLeader) {
 		return false, nil
+	} else if err != nil {
+		return false, err
 	}
 	f := s.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
