@@ -321,6 +321,8 @@ func (vs *Volumes) liveParts(ctx context.Context, v *store.Volume, j *store.Job)
 	for _, a := range answers {
 		maps.Copy(out, a)
 	}
+	// A node may know of a part that was passed to it since j.
+	maps.DeleteFunc(out, func(i int, _ *mgmt.RebalanceProgress) bool { return i >= len(j.Parts) })
 	for _, p := range out {
 		if hasEnded(p) { // this is not recorded yet: who took it for the end would be refused the next job
 			p.State = mgmt.RebalanceRuns

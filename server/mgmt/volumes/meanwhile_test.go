@@ -1,0 +1,78 @@
+package volumes
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// A stand is a pool of one daemon with a started volume v of three replica sets. The test answers for the node, and so
+// can give other orders in the middle of a command.
+type stand struct {
+	*Volumes
+	t      *testing.T
+	routes mgmt.Routes
+}
+
+func newStand(t *testing.T) *stand {
+	routes, log := mgmt.Routes{}, slog.New(slog.DiscardHandler)
+	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: routes, Log: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { p.Close() })
+	mgmt.MemberAwait.Handle(routes, mgmt.Done(func(context.Context, *mgmt.AwaitReq) error { return nil }))
+	s := &stand{&Volumes{pool: p, log: log, missed: map[string]time.Time{}}, t, routes}
+	v := &store.Volume{Name: "v", ID: "id", Replica: 2, Status: store.Started}
+	for i := range 6 {
+		v.Bricks = append(v.Bricks,
+			store.Brick{Node: p.Self(), Host: "h", Path: fmt.Sprint("/", i), ID: fmt.Sprint("v-client-", i)})
+	}
+	s.must(&store.Command{SetNode: &store.Node{UUID: p.Self()}})
+	s.must(&store.Command{CreateVolume: v})
+	return s
+}
+
+func (s *stand) must(c *store.Command) {
+	if _, err := s.pool.Commit(s.t.Context(), c); err != nil {
+		s.t.Error(err)
+	}
+}
+
+func (s *stand) volume() *store.Volume { return s.pool.State().Volumes["v"] }
+
+func (s *stand) job() *store.Job { return s.pool.State().Jobs["v"] }
+
+// order changes the present job.
+func (s *stand) order(c store.ChangeJob) {
+	if c.Volume = "v"; s.job() != nil {
+		c.Job = s.job().ID
+	}
+	s.must(&store.Command{ChangeJob: &c})
+}
+
+// drain starts to drain the first replica set.
+func (s *stand) drain() {
+	s.order(store.ChangeJob{Do: store.StartJob, New: &store.Job{ID: "drain", Kind: store.JobDrain,
+		State: store.JobWaits, Leaving: []string{"v-client-0", "v-client-1"}}})
+}
+
+// A lost node's part is given to another one while stop asks that one how far it is.
+func TestStopWhilePartIsPassed(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	s.order(store.ChangeJob{Do: store.BeginJob, Parts: []store.Part{{Node: s.pool.Self()}, {Node: "lost"}}})
+	mgmt.MemberParts.Handle(s.routes, func(context.Context, *mgmt.PartsReq) (map[int]*mgmt.RebalanceProgress, error) {
+		s.order(store.ChangeJob{Do: store.PassPart, Part: 1, Parts: []store.Part{{Node: s.pool.Self()}}})
+		return map[int]*mgmt.RebalanceProgress{0: {}, 2: {}}, nil
+	})
+	if _, err := s.stopJob(t.Context(), s.volume(), s.job()); err != nil || s.job().State != store.JobStopped {
+		t.Errorf("the job is %+v, %v", s.job(), err)
+	}
+}
