@@ -64,10 +64,11 @@ func (vs *Volumes) removeSubvolumes(
 			return r, vs.dropUnused(ctx, v, ids)
 		}
 		if j == nil {
-			if _, err = vs.startJob(ctx, v, &store.Job{Kind: store.JobDrain, Leaving: ids}); err != nil {
+			// The volume's job may be another administrator's by the time startJob returns. So this one is kept.
+			j = &store.Job{Kind: store.JobDrain, Leaving: ids}
+			if _, err = vs.startJob(ctx, v, j); err != nil {
 				return nil, err
 			}
-			j = vs.pool.State().Jobs[v.Name]
 		}
 		r.Warning, err = vs.letGo(ctx, v, j, true)
 	}
@@ -79,11 +80,6 @@ func (vs *Volumes) removeSubvolumes(
 
 // letGo removes the bricks of a drain. First clients are told to forget them, so that no program meets their end.
 func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, j *store.Job, force bool) (warning string, err error) {
-	if j == nil {
-		return "",
-			mgmt.Errorf("The bricks of volume %s were changed by another order meanwhile; look at volume info and "+
-				"try again", v.Name)
-	}
 	index, err := vs.pool.Commit(ctx, &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID,
 		Do: store.CommitJob, Force: force}})
 	if err != nil {

@@ -89,7 +89,7 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 	return "", mgmt.Errorf("%s is no directory of volume %s", clean, v.Name)
 }
 
-// startJob begins a job. It moves nothing before all clients know what it is about.
+// startJob gives a job its ID and begins it. It moves nothing before all clients know what it is about.
 func (vs *Volumes) startJob(ctx context.Context, v *store.Volume, j *store.Job) (*mgmt.Job, error) {
 	j.ID, j.Began, j.State = fop.NewGFID().String(), time.Now().UTC().Truncate(time.Second), store.JobWaits
 	j.Rate = vs.pool.State().Jobs[v.Name].Measured()

@@ -76,3 +76,19 @@ func TestStopWhilePartIsPassed(t *testing.T) {
 		t.Errorf("the job is %+v, %v", s.job(), err)
 	}
 }
+
+// One administrator gives up the last replica set. Another one stops that, and drains the first.
+func TestForceMeetsAnotherDrain(t *testing.T) {
+	s := newStand(t)
+	mgmt.MemberAskBricks.Handle(s.routes, func(context.Context, *mgmt.BrickAsk) ([]mgmt.BrickAnswer, error) {
+		if j := s.job(); j != nil && j.ID != "drain" {
+			s.order(store.ChangeJob{Do: store.StopJob})
+			s.drain()
+		}
+		return nil, nil
+	})
+	_, err := s.removeSubvolumes(t.Context(), s.volume(), &mgmt.RemoveReq{What: "force"}, []int{4, 5})
+	if first := s.volume().Bricks[0]; err == nil || first.ID != "v-client-0" || first.Stage != store.Leaving {
+		t.Errorf("force: %v; the first brick is %+v", err, first)
+	}
+}
