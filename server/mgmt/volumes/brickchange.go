@@ -115,6 +115,11 @@ func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err e
 	if err != nil {
 		return false, err
 	}
+	// c.v may have later changes, too. If subvolumes have come or gone, the indexes would mean other bricks.
+	if !slices.EqualFunc(c.v.Bricks, after, func(a, b store.Brick) bool { return a.ID == b.ID }) {
+		return false, mgmt.Errorf("The bricks of volume %s were changed by another order meanwhile; look at volume "+
+			"info and try again", c.v.Name)
+	}
 	slices.Sort(nodes)
 	q := &mgmt.AwaitReq{Volume: c.v.Name, Index: index, Gone: true, Paths: paths}
 	warning, err := c.vs.await(ctx, slices.Compact(nodes), q)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -90,5 +91,31 @@ func TestForceMeetsAnotherDrain(t *testing.T) {
 	_, err := s.removeSubvolumes(t.Context(), s.volume(), &mgmt.RemoveReq{What: "force"}, []int{4, 5})
 	if first := s.volume().Bricks[0]; err == nil || first.ID != "v-client-0" || first.Stage != store.Leaving {
 		t.Errorf("force: %v; the first brick is %+v", err, first)
+	}
+}
+
+// The leader removes a replica set that is going, just after a command has stopped a brick behind it.
+func TestBricksShiftWithinChange(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	s.order(store.ChangeJob{Do: store.CommitJob, Force: true})
+	mgmt.MemberAwait.Handle(s.routes, mgmt.Done(func(context.Context, *mgmt.AwaitReq) error {
+		if v := s.volume(); len(v.Bricks) == 6 {
+			s.must(&store.Command{ChangeBricks: &store.ChangeBricks{Name: "v", ID: "id", Before: v.Bricks,
+				After: v.Bricks[2:], Replica: 2, Graph: v.Graph}})
+		}
+		return nil
+	}))
+	mgmt.MemberAskBricks.Handle(s.routes, func(context.Context, *mgmt.BrickAsk) (all []mgmt.BrickAnswer, _ error) {
+		for i := range s.volume().Bricks {
+			all = append(all, mgmt.BrickAnswer{Brick: bricks.Describe(s.volume(), i), Online: true, Body: []byte("{}")})
+		}
+		return all, nil
+	})
+	_, err := s.replaceBrick(t.Context(), &mgmt.ReplaceReq{Name: "v", What: "start", Brick: "h:/2"})
+	for _, b := range s.volume().Bricks {
+		if stopped := b.Held != ""; stopped != (err == nil && b.Path == "/2") {
+			t.Errorf("reset-brick start of h:/2: %v; %s is stopped: %v", err, b.Name(), stopped)
+		}
 	}
 }
