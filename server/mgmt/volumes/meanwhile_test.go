@@ -119,3 +119,18 @@ func TestBricksShiftWithinChange(t *testing.T) {
 		}
 	}
 }
+
+// A new process moves files until it is told of the pause. So a lost node's part stays where it is meanwhile.
+func TestPausedPartIsNotPassed(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	s.order(store.ChangeJob{Do: store.BeginJob,
+		Parts: []store.Part{{Node: "lost", Subvolumes: []string{"v-replicate-0"}}}})
+	s.missed["lost"] = time.Now().Add(-lostFor)
+	for i, do := range []string{store.PauseJob, store.ResumeJob} {
+		s.order(store.ChangeJob{Do: do})
+		if s.lead(t.Context(), s.volume(), s.job()); len(s.job().Parts) != i+1 {
+			t.Errorf("after %s the parts are %+v", do, s.job().Parts)
+		}
+	}
+}

@@ -64,9 +64,12 @@ func (vs *Volumes) driveJobs(ctx context.Context) {
 
 // lead begins a job when it may, and gives the parts of nodes that are lost to others.
 func (vs *Volumes) lead(ctx context.Context, v *store.Volume, j *store.Job) {
+	if j.Paused { // a new process would move files until it is told of the pause
+		return
+	}
 	c := &store.ChangeJob{Volume: v.Name, Job: j.ID}
 	if j.State == store.JobWaits {
-		if j.Paused || vs.whyNotBegun(ctx, v, j) != "" {
+		if vs.whyNotBegun(ctx, v, j) != "" {
 			return
 		}
 		c.Do, c.Parts = store.BeginJob, divide(v, j, subvolumesOf(v, j), vs.here)
