@@ -163,9 +163,12 @@ func (p *Pool) Volume(name string) (*store.Volume, error) {
 	return nil, mgmt.Errorf("Volume %s does not exist", name)
 }
 
-// NameOf is what a node is called in messages.
+// NameOf is what a node is called in messages. One that was detached is called by its UUID: a job may still name it.
 func (p *Pool) NameOf(node string) string {
-	n := p.State().Nodes[node]
+	n, member := p.State().Nodes[node]
+	if !member && node != p.uuid {
+		return node
+	}
 	return n.Name()
 }
 

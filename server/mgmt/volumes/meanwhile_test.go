@@ -134,3 +134,14 @@ func TestPausedPartIsNotPassed(t *testing.T) {
 		}
 	}
 }
+
+// A node whose bricks were replaced can be detached while it has a part.
+func TestPartOfDetachedNode(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	s.order(store.ChangeJob{Do: store.BeginJob, Parts: []store.Part{{Node: "its-uuid"}}})
+	j := s.summary(s.volume(), s.job(), nil, "")
+	if j.Nodes[0].Host != "its-uuid" || j.Waiting != "Node its-uuid is not connected" {
+		t.Errorf("the node is called %s, and the job waits: %s", j.Nodes[0].Host, j.Waiting)
+	}
+}
