@@ -9,6 +9,7 @@
 package rebalance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return fmt.Errorf("cannot listen for the daemon: %w", err)
 	}
 	p := &process{cfg: cfg, state: s}
-	p.throttle(cfg.Throttle)
+	p.throttle(*cmp.Or(s.told(), &cfg.Throttle))
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer func() { cancel(); wg.Wait() }()
@@ -167,7 +168,7 @@ func (p *process) routes() mgmt.Routes {
 	})
 	mgmt.AskThrottle.Handle(r, mgmt.Done(func(_ context.Context, t *mgmt.Throttle) error {
 		p.throttle(*t)
-		return nil
+		return p.state.keep(*t)
 	}))
 	return r
 }

@@ -43,6 +43,8 @@ type saved struct {
 	Lasting uint64 `json:"lasting"`
 	// Last is the last file that could not be moved, with the reason.
 	Last string `json:"last"`
+	// Told is the daemon's last throttle. Without it a process that follows would move files in a pause.
+	Told *mgmt.Throttle `json:"told,omitempty"`
 }
 
 // loadState reads the state of a job; a file of another job, or none, is a new beginning.
@@ -98,6 +100,21 @@ func (s *state) pause(paused bool) {
 	defer s.mu.Unlock()
 	s.countTimeLocked()
 	s.paused = paused
+}
+
+// keep saves the throttle that the daemon has told.
+func (s *state) keep(how mgmt.Throttle) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.saved.Told = &how
+	return s.saveLocked()
+}
+
+// told is the throttle that the daemon has last told; nil: none.
+func (s *state) told() *mgmt.Throttle {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.saved.Told
 }
 
 // saveEvery is how much work a process that dies repeats at most. Repeating it costs a look at each directory.
