@@ -38,3 +38,19 @@ func TestGovernWhileStateLags(t *testing.T) {
 		t.Error("a node of the pool was taken out of Raft")
 	}
 }
+
+// The terms of another log count from 1 again. That this node has applied its old log in a term says nothing of the new
+// log in the term of the same number.
+func TestSyncOfNewLog(t *testing.T) {
+	s := open(t, t.TempDir())
+	defer s.Close()
+	if _, err := s.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Join(); err != nil {
+		t.Fatal(err)
+	}
+	if term := s.synced.Load(); term != 0 {
+		t.Errorf("as the pool's leader in term %d, the node would not wait until it has applied the pool's log", term)
+	}
+}

@@ -170,6 +170,7 @@ func (s *Store) restart(member bool, change func() error) error {
 	if err := s.stop(); err != nil {
 		s.cfg.Log.Warn("stopping the log", "error", err)
 	}
+	s.synced.Store(0) // another log has other terms of the same numbers
 	changing := change()
 	if changing == nil {
 		s.cfg.Member = member
