@@ -199,7 +199,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 		return nil, err
 	}
 	at := q.Off
-	if f.append || q.Flags&syscall.O_APPEND != 0 {
+	if (f.append || q.Flags&syscall.O_APPEND != 0) && q.Flags&fop.WriteInPlace == 0 {
 		at = int64(pre.Size)
 	}
 	if at+int64(len(q.Data)) > int64(pre.Size) {

@@ -90,3 +90,25 @@ func TestCountDoesNotDrift(t *testing.T) {
 		t.Errorf("%d bytes used, %d claimed", used, claimed)
 	}
 }
+
+// A write in place through an appending file needs no room, as after fcntl(2) took O_APPEND away.
+func TestInPlaceWhenFull(t *testing.T) {
+	b := serve(t, xfs(t)+"/b", "size-limit", fmt.Sprint(10*block))
+	ctx, program := t.Context(), fop.Req{Caller: &fop.Caller{}}
+	r, err := b.Create(ctx, &fop.CreateReq{Req: program, Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+		Flags: unix.O_RDWR | unix.O_APPEND})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.File.Close()
+	for i, c := range []struct {
+		flags uint32
+		n     int64 // blocks
+		want  syscall.Errno
+	}{{0, 9, 0}, {0, 1, syscall.EDQUOT}, {fop.WriteInPlace, 1, 0}} {
+		_, err := r.File.Writev(ctx, &fop.WritevReq{Req: program, Flags: c.flags, Data: make([]byte, c.n*block)})
+		if fop.Errno(err) != c.want {
+			t.Errorf("write %d: %v, want %v", i, err, c.want)
+		}
+	}
+}
