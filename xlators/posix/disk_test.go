@@ -2,11 +2,9 @@ package posix
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 func TestDiskOf(t *testing.T) {
@@ -16,26 +14,17 @@ func TestDiskOf(t *testing.T) {
 	}
 }
 
-// The kernel's answers are played: not every kernel has quotas.
-func TestProjectOf(t *testing.T) {
-	disk := t.TempDir()
+// The kernel tells a project's quota as the size of its disk. That is not shared with other projects.
+func TestDiskOfProject(t *testing.T) {
+	disk := xfs(t)
 	project := filepath.Join(disk, "project")
-	statfs := func(dir string, s *unix.Statfs_t) error {
-		switch *s = (unix.Statfs_t{Blocks: 1000}); {
-		case strings.HasPrefix(dir, project):
-			s.Blocks = 10
-		case !strings.HasPrefix(dir, disk):
-			s.Blocks, s.Fsid.Val[0] = 77, 1
-		}
-		return nil
+	if err := os.Mkdir(project, 0o755); err != nil {
+		t.Fatal(err)
 	}
-	for dir, want := range map[string]string{"project": project, "project/brick": project, "beside/brick": ""} {
-		dir = filepath.Join(disk, dir)
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if got := projectOf(dir, statfs); got != want {
-			t.Errorf("%s is in the project %q, want %q", dir, got, want)
-		}
+	if out, err := exec.Command("xfs_io", "-c", "chproj 7", project).CombinedOutput(); err != nil {
+		t.Fatalf("xfs_io: %v: %s", err, out)
+	}
+	if diskOf(project) == diskOf(disk) {
+		t.Error("the project shares the room of its filesystem")
 	}
 }
