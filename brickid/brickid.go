@@ -24,6 +24,9 @@ import (
 // File is its name in .glusterfs.
 const File = "gofs-brick"
 
+// ServesFile is beside it while the brick serves, and stays if the brick does not stop in order.
+const ServesFile = File + "-serves"
+
 // maxLen is more than any ID has.
 const maxLen = 512
 

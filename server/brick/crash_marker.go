@@ -30,7 +30,7 @@ type crashMarker struct {
 
 // servesFile is the file's name in .glusterfs. GlusterFS ignores names there that it does not know. The daemon does not
 // take a directory for used because of names that begin with brickid.File (server/mgmt/bricks).
-const servesFile = brickid.File + "-serves"
+const servesFile = brickid.ServesFile
 
 // bootIDFile has another content after each start of the kernel.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"

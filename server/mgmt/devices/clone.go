@@ -30,6 +30,7 @@ const (
 type cloning struct {
 	from, to     string // the bricks' directories
 	source, name string // of the two volumes
+	stopped      bool   // the source does not run
 	*progress
 }
 
@@ -94,15 +95,20 @@ func (c *cloning) finish() error {
 }
 
 // ofProcess tells whether a path below a brick says which brick it is, or what its process does. A clone has its own.
-func ofProcess(rel string) bool {
+//
+// A stopped brick may have lost power before, and forgotten changes. Its crash marker says so for the clone too.
+func (c *cloning) ofProcess(rel string) bool {
 	name, ok := strings.CutPrefix(rel, "/"+dotName+"/")
+	if c.stopped && name == brickid.ServesFile {
+		return false
+	}
 	return ok && (strings.HasPrefix(name, brickid.File) || name == "health_check" || name == "unlink" ||
 		name == servedDir)
 }
 
 // copyAny copies what is at from. rel is its path below the brick.
 func (c *cloning) copyAny(ctx context.Context, from, to, rel string) error {
-	if ofProcess(rel) || ctx.Err() != nil {
+	if c.ofProcess(rel) || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	var st unix.Stat_t

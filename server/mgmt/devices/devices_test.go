@@ -80,3 +80,16 @@ func TestCloning(t *testing.T) {
 		getfattr -n trusted.afr.w-client-1 rests; getfattr -d -m linkto rests | grep w-replicate-1
 		getfattr -e hex -n `+volumeIDAttr+" . | grep 2222; "+deep+"[ -e deep ]")
 }
+
+// A brick that runs has the crash marker too. Only that of a stopped one tells that something may be forgotten.
+func TestCloneKeepsCrashMarker(t *testing.T) {
+	const marker = ".glusterfs/gofs-brick-serves"
+	for stopped, check := range map[bool]string{true: "grep boot " + marker, false: "[ ! -e " + marker + " ]"} {
+		c := &cloning{source: "v", name: "w", progress: &progress{}, stopped: stopped,
+			to: newBrick(t, theirs, ""), from: newBrick(t, ours, "mkdir .glusterfs; echo boot 1 >"+marker)}
+		if err := errors.Join(c.draft(t.Context()), c.copy(t.Context()), c.finish()); err != nil {
+			t.Fatal(err)
+		}
+		sh(t, c.to, check)
+	}
+}

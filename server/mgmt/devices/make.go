@@ -66,7 +66,7 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 		return fmt.Errorf("volume %s was changed meanwhile", q.Source)
 	}
 	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume,
-		progress: ds.progressOf(r)}
+		stopped: source.Status != store.Started, progress: ds.progressOf(r)}
 	switch q.Step {
 	case mgmt.MakeDraft:
 		return c.draft(ctx)
