@@ -90,15 +90,19 @@ func (c *controller) createDirectory(ctx context.Context, q *csi.CreateVolumeReq
 
 // createWhole makes the volume unless it exists, and checks that it is what was asked for.
 func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
-	name := cl.name(q.Name)
+	name, required := cl.name(q.Name), q.CapacityRange.GetRequiredBytes()
+	source, _ := sourceOf(q)
 	v, err := c.get(ctx, name)
-	if isNotFound(err) {
+	switch {
+	case isNotFound(err):
 		v, err = c.provision(ctx, name, q, cl)
+	case err == nil && source != "" && v.Source == source && c.is(v, claimed) && int64(v.Size) < required:
+		// A clone exists before it has grown. The pool finishes it, or refuses if it was asked for with another size.
+		v, err = c.post(ctx, "/"+source+"/clone", &mgmt.CloneReq{Name: name, Size: uint64(required)})
 	}
 	if err != nil {
 		return nil, err
 	}
-	source, _ := sourceOf(q)
 	sameCopies := source != "" || v.Replica == cmp.Or(cl.Replica, 3) && v.Arbiter == cl.Arbiter
 	if !c.is(v, claimed) || v.Source != source || !sameCopies || !fits(int64(v.Size), q.CapacityRange) {
 		return nil, status.Errorf(codes.AlreadyExists,
