@@ -360,6 +360,19 @@ func TestRawDisk(t *testing.T) {
 	p.sh("! findmnt %s", disk)
 }
 
+// A device that cannot be mounted is added again under another name. Its empty mount point must not pass for the disk.
+func TestAbsentDiskAddedAgain(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	disk := n.loopDisk("1G")
+	n.must("device", "add", n.addr+":"+disk)
+	n.end()
+	p.sh("umount %s && mount -o ro %[1]s %s && ln -s %[1]s %[3]s", disk, n.path("bricks"), n.path("alias"))
+	n.start()
+	n.refuses("already", "device add "+n.addr+":"+n.path("alias"))
+	n.refuses("No space", "volume create v size 1M none")
+}
+
 // TestLostStateKeepsBricks: a node that knows nothing any more shows its bricks as strays, and removes none.
 func TestLostStateKeepsBricks(t *testing.T) {
 	p := newPool(t, 1)

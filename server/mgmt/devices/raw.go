@@ -92,8 +92,12 @@ func (ds *Devices) claimDisk(ctx context.Context, disk string, thin, wipe bool) 
 	if err != nil {
 		return nil, err
 	}
-	if r := ds.rawClaim(id, wasThin); !id.IsZero() && ds.isTaken(r) {
-		return r, nil
+	if r := ds.rawClaim(id, wasThin); !id.IsZero() && isMounted(r.Dir) {
+		return r, nil // it was claimed before, and not released
+	}
+	// A claim would put the mark into the empty mount point, which would then pass for the disk.
+	if d := ds.pool.State().Devices[id.String()]; d != nil {
+		return nil, &mgmt.Error{Code: mgmt.CodeExists, Message: "it is device " + d.Name() + " already"}
 	}
 	if !id.IsZero() && wasThin && activate(ctx, id.String(), "n") == nil {
 		found.inUse = false // only its own group had it open
@@ -119,11 +123,6 @@ func (ds *Devices) claimDisk(ctx context.Context, disk string, thin, wipe bool) 
 
 func (ds *Devices) rawClaim(id fop.GFID, thin bool) *mgmt.Claim {
 	return &mgmt.Claim{ID: id.String(), Dir: filepath.Join(ds.mounts, id.String()), Raw: true, Thin: thin}
-}
-
-// isTaken reports whether a raw disk was claimed before, and not released.
-func (ds *Devices) isTaken(r *mgmt.Claim) bool {
-	return isMounted(r.Dir) || ds.pool.State().Devices[r.ID] != nil
 }
 
 func format(ctx context.Context, disk string, id fop.GFID) error {
