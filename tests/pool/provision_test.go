@@ -373,6 +373,30 @@ func TestAbsentDiskAddedAgain(t *testing.T) {
 	n.refuses("No space", "volume create v size 1M none")
 }
 
+// TestExpandWhileSetLeaves: room that a leaving set got would go with it.
+func TestExpandWhileSetLeaves(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.addDevice("d1", "size", "32M")
+	n.must("volume", "create", "v", "size", "16M", "none")
+	n.must("volume", "create", "filler", "size", "16M", "none")
+	n.addDevice("d2", "size", "32M")
+	v, err := call(n, mgmt.VolumeExpand, &mgmt.ExpandReq{Name: "v", By: 16 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.must("volume", "stop", "filler")
+	n.must("volume", "delete", "filler")
+	p.eventually(time.Minute, p.drift)
+	first := v.Bricks[0].Host + ":" + v.Bricks[0].Path
+	n.must("volume", "remove-brick", "v", first, "start")
+	n.must("volume", "expand", "v", "by", "8M")
+	devices, err := call(n, mgmt.DeviceList, nil)
+	if err != nil || devices[0].Promised != 16<<20 || devices[1].Promised != 24<<20 {
+		t.Errorf("%v: %+v", err, devices)
+	}
+}
+
 // TestLostStateKeepsBricks: a node that knows nothing any more shows its bricks as strays, and removes none.
 func TestLostStateKeepsBricks(t *testing.T) {
 	p := newPool(t, 1)

@@ -78,7 +78,8 @@ func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error 
 			d.Free -= b.Size
 		}
 	}
-	_, _, err := placement.Grow(devices, ruleOf(source), roomOf(source), max(size, source.Size())-source.Size())
+	more := max(size, source.Size()) - source.Size()
+	_, _, err := placement.Grow(devices, ruleOf(source), roomOf(source.Bricks), more)
 	return err
 }
 
@@ -93,7 +94,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 	}
 	v.Provision.GID, v.Provision.Source = source.Provision.GID, source.Name
 	v.Provision.CloneSize = max(q.Size, source.Size())
-	v.Sets, v.LastSet, v.Bricks = source.Sets, source.LastSet, newBricks(s, v.Name, roomOf(source)...)
+	v.Sets, v.LastSet, v.Bricks = source.Sets, source.LastSet, newBricks(s, v.Name, roomOf(source.Bricks)...)
 	for i, b := range source.Bricks {
 		v.Bricks[i].ID = v.Name + strings.TrimPrefix(b.ID, source.Name)
 	}

@@ -181,10 +181,11 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 		if v, err = provisioned(s, q.Name); err != nil || q.By == 0 && q.Size <= v.Size() {
 			return nil, err
 		}
-		gains, added, err := placement.Grow(devices, ruleOf(v), roomOf(v), cmp.Or(q.By, q.Size-v.Size()))
+		staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
+		gains, added, err := placement.Grow(devices, ruleOf(v), roomOf(staying), cmp.Or(q.By, q.Size-v.Size()))
 		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
 		for i, gain := range gains {
-			if b := v.Bricks[i]; gain > 0 {
+			if b := staying[i]; gain > 0 {
 				b.Size = gain
 				r.Growth = append(r.Growth, b)
 			}
@@ -209,9 +210,12 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 	return p.describe(ctx, q.Name)
 }
 
-// roomOf is what the bricks of v take.
-func roomOf(v *store.Volume) (out []placement.Brick) {
-	for _, b := range v.Bricks {
+// leaves tells whether the set of b is being removed. Room that it gained would go with it.
+func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
+
+// roomOf is what bricks take.
+func roomOf(bricks []store.Brick) (out []placement.Brick) {
+	for _, b := range bricks {
 		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})
 	}
 	return out
