@@ -65,7 +65,8 @@ func completeGroup(ctx context.Context, id fop.GFID) error {
 		// The rest is for repairs of the pool's metadata, and for its growth.
 		_, err = tool(ctx, "lvm", "lvcreate", "--yes", "--extents", "98%FREE", "--thinpool", thinPool, group)
 	}
-	if err == nil && !slices.Contains(strings.Fields(names), thinVolume) {
+	hadVolume := slices.Contains(strings.Fields(names), thinVolume)
+	if err == nil && !hadVolume {
 		err = makeThinVolume(ctx, group+"/"+thinPool)
 	}
 	if err == nil {
@@ -77,6 +78,10 @@ func completeGroup(ctx context.Context, id fop.GFID) error {
 	found, err := examine(ctx, thinDisk(id.String()))
 	if err != nil || len(found.signature) > 0 {
 		return err
+	}
+	if hadVolume { // a filesystem with a damaged superblock looks like none
+		return mgmt.BadRequest("%s shows no filesystem, but may have data; repair it with xfs_repair, or destroy the "+
+			"data with 'wipe'", thinDisk(id.String()))
 	}
 	return format(ctx, found.path, id)
 }

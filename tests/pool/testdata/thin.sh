@@ -70,6 +70,13 @@ lvremove -y -S lv_name=bricks
 g device add $host:/dev/ubda thin
 g device remove $host:/dev/ubda
 
+# The filesystem's superblock is damaged.
+vgchange -ay
+dd if=/dev/zero of="$(lvs --noheadings -o lv_dm_path -S lv_name=bricks | xargs)" bs=512 count=1 conv=fsync
+g device add $host:/dev/ubda thin 2>&1 | grep 'may have data'
+g device add $host:/dev/ubda thin wipe
+g device remove $host:/dev/ubda
+
 # A directory on a disk that the administrator has mounted with quota.
 mkfs.ext4 -q -O quota,project /dev/ubdb
 mount -o prjquota /dev/ubdb /run/ext4
