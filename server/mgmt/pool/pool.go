@@ -85,7 +85,7 @@ func Open(ctx context.Context, cfg Config) (*Pool, error) {
 	p := &Pool{cfg: cfg, uuid: uuid, key: key, saved: saved, woken: make(chan struct{}, 1)}
 	p.peers = newPeers(p)
 	p.store, err = store.Open(ctx, store.Config{Dir: cfg.Dir, Node: uuid, Member: saved.joined(),
-		Streams: p.peers.newStreams, Log: cfg.Log})
+		OldLog: saved.now().OldLog, SetAside: saved.logSetAside, Streams: p.peers.newStreams, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"errors"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -81,5 +82,49 @@ func TestNoExpulsionWhileJoining(t *testing.T) {
 	defer p.staying.Unlock()
 	if err := p.peers.admit(other.UUID, 1); err == nil || err == mgmt.ErrNotMember {
 		t.Errorf("the same while this one changes pools: %v", err)
+	}
+}
+
+// A daemon dies when pool.json has changed and the log has not. The next one does not go on with that log.
+func TestCrashWhileChangingPools(t *testing.T) {
+	join := &mgmt.JoinReq{Pool: "other", Key: make([]byte, keySize)}
+	for name, change := range map[string]func(*saved) error{
+		"join":  func(s *saved) error { return s.enter(join) },
+		"leave": (*saved).leave,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			run := func(f func(*Pool) error) {
+				t.Helper()
+				p, err := Open(t.Context(), Config{Dir: dir, Routes: mgmt.Routes{}, Log: slog.New(slog.DiscardHandler)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := errors.Join(f(p), p.Close()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			run(func(p *Pool) error { return errors.Join(p.announce(t.Context()), change(p.saved)) })
+			// It had begun to set the files aside.
+			old := filepath.Join(dir, "snapshots.old")
+			if err := os.Rename(filepath.Join(dir, "snapshots"), old); err != nil {
+				t.Fatal(err)
+			}
+			run(func(p *Pool) error {
+				if _, votes := p.store.Members()[p.uuid]; len(p.State().Nodes) > 0 || votes == p.saved.joined() {
+					t.Errorf("the nodes are %v, and the members %v", p.State().Nodes, p.store.Members())
+				}
+				if _, err := os.Stat(old); err != nil {
+					t.Errorf("what was set aside is lost: %v", err)
+				}
+				return os.Remove(filepath.Join(dir, store.LogName+".old"))
+			})
+			run(func(*Pool) error {
+				if _, err := os.Stat(filepath.Join(dir, store.LogName+".old")); err == nil {
+					t.Error("the new log was set aside, too")
+				}
+				return nil
+			})
+		})
 	}
 }

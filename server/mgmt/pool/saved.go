@@ -42,6 +42,8 @@ type savedFile struct {
 	// Seen is the highest boot number that each other node has shown. A node that shows a lower one runs on an old copy
 	// of its state. It has forgotten votes, and could make the pool lose changes.
 	Seen map[string]uint64 `json:"seen"`
+	// OldLog is store.Config.OldLog. It is written with the change of pools, and cleared when the log is set aside.
+	OldLog bool `json:"oldLog,omitempty"`
 }
 
 const keySize = 32
@@ -170,7 +172,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.f = savedFile{Pool: q.Pool, Key: q.Key, Later: q.Later, Life: q.Life, Boot: 1, Seeds: q.Seeds,
-		Seen: map[string]uint64{}}
+		Seen: map[string]uint64{}, OldLog: true}
 	return p.write()
 }
 
@@ -178,8 +180,21 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 func (p *saved) leave() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.f = savedFile{Seen: map[string]uint64{}}
+	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true}
 	return p.write()
+}
+
+// logSetAside notes that the log of the pool before is gone.
+func (p *saved) logSetAside() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.f.OldLog {
+		return nil
+	}
+	p.f.OldLog = false
+	err := p.write()
+	p.f.OldLog = err != nil
+	return err
 }
 
 // meet notes the boot number that a node has shown. ErrOutdated: it has shown a higher one before.

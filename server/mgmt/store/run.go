@@ -179,16 +179,25 @@ func (s *Store) restart(member bool, change func() error) error {
 }
 
 // setAside renames what belongs to the present pool, one generation of it.
-func (s *Store) setAside() error { return s.setFilesAside(LogName, "snapshots", "state.json") }
+func (s *Store) setAside() error {
+	err := s.setFilesAside(LogName, "snapshots", "state.json")
+	if err != nil || s.cfg.SetAside == nil {
+		return err
+	}
+	return s.cfg.SetAside()
+}
 
 // setFilesAside renames files of the directory, and empties the state.
 func (s *Store) setFilesAside(names ...string) error {
 	for _, name := range names {
 		path := filepath.Join(s.cfg.Dir, name)
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+			continue // a daemon that died may have renamed it already
+		}
 		if err := os.RemoveAll(path + ".old"); err != nil {
 			return err
 		}
-		if err := durable.Rename(path, path+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := durable.Rename(path, path+".old"); err != nil {
 			return err
 		}
 	}

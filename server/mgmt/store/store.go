@@ -23,6 +23,11 @@ type Config struct {
 	// Member tells that the node belongs to a pool of others. Without a log it then waits to
 	// be given the pool's instead of making one of its own.
 	Member bool
+	// OldLog tells that a daemon died while the node changed pools. The log is of the pool before; Open sets it aside.
+	OldLog bool
+	// SetAside, if not nil, is called when a log was set aside. A crash could cost the new log its votes, so that one
+	// begins only afterwards.
+	SetAside func() error
 	// Streams makes the connections to other nodes' Stores, anew for each start of Raft. nil:
 	// there are none.
 	Streams func() raft.StreamLayer
@@ -65,7 +70,11 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, changed: make(chan struct{})}
 	s.saved.dir, s.saved.node = cfg.Dir, cfg.Node
 	s.shown.Store(s.saved.load(cfg.Log))
-	err := s.mendLog()
+	prepare := s.mendLog
+	if cfg.OldLog {
+		prepare = s.setAside
+	}
+	err := prepare()
 	if err == nil {
 		err = s.start()
 	}
