@@ -2,15 +2,18 @@ package mgmt
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/gofs/gofs/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -128,4 +131,40 @@ func TestStatePowerLoss(t *testing.T) {
 		}
 	}
 	n.checkKept("after the loss of power", uuid)
+}
+
+// A member whose log is damaged comes back by what the error says. It has forgotten its votes, so it needs a new life.
+func TestDamagedLogOfMember(t *testing.T) {
+	n := testNodes(t, 29, 3)
+	a, c := n[0], n[2]
+	mustProbe(t, a, n[1], c)
+	if err := a.create("v", 1, c.brick("v")); err != nil {
+		t.Fatal(err)
+	}
+	wantPool(t, a, "2 voter; 3 voter; 1 voter")
+	c.kill()
+	if err := os.Truncate(filepath.Join(c.dir, store.LogName), 1); err != nil {
+		t.Fatal(err)
+	}
+	_, advice := pool.Open(t.Context(), pool.Config{Dir: c.dir, Log: slog.New(slog.DiscardHandler)})
+	wantRefusal(t, advice, "probe this node")
+	_, todo, _ := strings.Cut(advice.Error(), "If this node has peers")
+	for _, name := range append([]string{"snapshots"}, stateFiles...) {
+		if name == store.LogName || strings.Contains(todo, name) {
+			if err := os.RemoveAll(filepath.Join(c.dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	c.start()
+	mustProbe(t, a, c)
+	wantPool(t, c, "1 voter; 2 voter; 3 voter")
+	if v := c.volumes(); !reflect.DeepEqual(v, []string{"v"}) {
+		t.Errorf("volumes of the node that was taken in anew: %v", v)
+	}
+	var saved struct{ Life int }
+	text, err := os.ReadFile(filepath.Join(c.dir, "pool.json"))
+	if err != nil || json.Unmarshal(text, &saved) != nil || saved.Life == 0 {
+		t.Errorf("the node votes in its old life with a new log (%v), after: %v", err, advice)
+	}
 }

@@ -29,10 +29,11 @@ var (
 // errDamaged is of a log that cannot be read.
 var errDamaged = errors.New("the configuration's log cannot be used")
 
-// damaged says why a log cannot be read, and what to do.
+// damaged says why a log cannot be read, and what to do. A member that kept pool.json would vote with an empty log.
+// Without that file it is alone, and a probe gives it a new life.
 func damaged(path string, why error) error {
-	return fmt.Errorf("%w: %s: %w. If this node has peers, move the file away, start the daemon and probe this node "+
-		"from one of them", errDamaged, path, why)
+	return fmt.Errorf("%w: %s: %w. If this node has peers, move the file away with pool.json and snapshots, start "+
+		"the daemon and probe this node from one of them", errDamaged, path, why)
 }
 
 // openLog opens or makes the file. Another process that has it open is an error after a
