@@ -268,9 +268,16 @@ func (vs *Volumes) nodeOf(j *mgmt.Job, id string) *mgmt.JobNode {
 	return &j.Nodes[i]
 }
 
-// lastKnown is what was reported of part i.
+// lastKnown is what was reported of part i. Another node meets all files again that a passed part has not moved, so
+// they do not count here.
 func lastKnown(j *store.Job, i int) *mgmt.RebalanceProgress {
-	p := &j.Parts[i].Progress
+	p := j.Parts[i].Progress
+	if j.Parts[i].Passed {
+		p.Failed, p.Skipped, p.Problems = 0, 0, nil
+		if j.DryRun {
+			p.Files, p.Bytes, p.Scanned = 0, 0, 0
+		}
+	}
 	r := &mgmt.RebalanceProgress{Job: j.ID, State: mgmt.RebalanceRuns, Files: p.Files, Bytes: p.Bytes,
 		Scanned: p.Scanned, Failed: p.Failed, Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Error: p.Error,
 		Problems: p.Problems}

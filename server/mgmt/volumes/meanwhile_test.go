@@ -145,3 +145,18 @@ func TestPartOfDetachedNode(t *testing.T) {
 		t.Errorf("the node is called %s, and the job waits: %s", j.Nodes[0].Host, j.Waiting)
 	}
 }
+
+// The node that gets a lost one's part looks at all its files again. Only what the lost one has moved still counts.
+func TestPassedPartIsNotCountedTwice(t *testing.T) {
+	s := newStand(t)
+	lost := store.Progress{Files: 3, Bytes: 30, Failed: 1, Skipped: 1, Problems: []string{"/f: no room"}}
+	j := &store.Job{State: store.JobEnded, Parts: []store.Part{{Node: "lost", Passed: true, Progress: lost},
+		{Node: s.pool.Self(), Progress: store.Progress{Ended: true, Files: 5, Bytes: 50}}}}
+	for dry, files := range map[bool]uint64{false: 8, true: 5} {
+		j.DryRun = dry
+		got := s.summary(s.volume(), j, nil, "").Total
+		if got.Files != files || got.Bytes != 10*files || got.Failed+got.Skipped > 0 || len(got.Problems) > 0 {
+			t.Errorf("dry run: %v; the sum is %+v, want %d files and no failures", dry, got, files)
+		}
+	}
+}
