@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pkg/xattr"
@@ -109,4 +110,25 @@ func TestAddedBrickNeverServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.want(t, "x v-client-0, y v-client-1", "x")
+}
+
+// A job waits for a new brick that never serves. What its status advises can be done.
+func TestJobWaitsForBrickThatNeverServes(t *testing.T) {
+	a, b := twoNodes(t, 149)
+	newMovers(a, b)
+	if _, err := a.addForced(b.brick(neverServes)); err != nil {
+		t.Fatal(err)
+	}
+	j, err := a.rebalance(mgmt.OrderStart)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(j.Waiting, "stop the task") {
+		if _, err := a.rebalance(mgmt.OrderStop); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := a.removal("force", b.brick(neverServes)); err != nil {
+		t.Errorf("%s: %v", j.Waiting, err)
+	}
 }

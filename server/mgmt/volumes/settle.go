@@ -154,10 +154,14 @@ func (vs *Volumes) serving(ctx context.Context, v *store.Volume) map[string]bool
 // notServing says which starting brick does not serve yet; "": all do.
 func (vs *Volumes) notServing(ctx context.Context, v *store.Volume) string {
 	serving := vs.serving(ctx, v)
+	advice := "remove it with 'force'"
+	if j := vs.pool.State().Jobs[v.Name]; j != nil && j.Active() {
+		advice = "stop the task that waits for it, and " + advice
+	}
 	for _, b := range v.Bricks {
 		if b.Stage == store.Starting && !serving[b.ID] {
 			return fmt.Sprintf("Brick %s does not serve yet; clients are told of the new bricks when all of them do. "+
-				"If it is lost, remove it with 'force'", b.Name())
+				"If it is lost, %s", b.Name(), advice)
 		}
 	}
 	return ""
