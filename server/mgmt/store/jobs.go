@@ -265,10 +265,18 @@ func (s *State) mayStart(v *Volume, kind string) error {
 // keepsSubvolumes refuses another number of subvolumes while a job relies on those that there are. A job does not rely
 // on those that are going.
 func (s *State) keepsSubvolumes(v *Volume, c *ChangeBricks) error {
-	j := s.Jobs[v.Name]
 	gone := func(b Brick) bool { return b.Stage == Going }
-	if j == nil || c.Replica == v.Replica && (len(c.After) == len(v.Bricks) ||
+	if c.Replica == v.Replica && (len(c.After) == len(v.Bricks) ||
 		slices.Equal(c.After, slices.DeleteFunc(slices.Clone(v.Bricks), gone))) {
+		return nil
+	}
+	return s.CheckNoJob(v)
+}
+
+// CheckNoJob refuses while a job relies on the subvolumes of v as they are.
+func (s *State) CheckNoJob(v *Volume) error {
+	j := s.Jobs[v.Name]
+	if j == nil {
 		return nil
 	}
 	if j.Kind == JobDrain && j.State != JobStopped {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -158,5 +159,23 @@ func TestPassedPartIsNotCountedTwice(t *testing.T) {
 		if got.Files != files || got.Bytes != 10*files || got.Failed+got.Skipped > 0 || len(got.Problems) > 0 {
 			t.Errorf("dry run: %v; the sum is %+v, want %d files and no failures", dry, got, files)
 		}
+	}
+}
+
+// The replica count cannot change beside a job. No brick is stopped to find that out.
+func TestLowerBesideJob(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	mgmt.MemberAskBricks.Handle(s.routes, func(context.Context, *mgmt.BrickAsk) (all []mgmt.BrickAnswer, _ error) {
+		for i := range s.volume().Bricks {
+			all = append(all, mgmt.BrickAnswer{Brick: bricks.Describe(s.volume(), i), Online: true, Body: []byte("{}")})
+		}
+		return all, nil
+	})
+	before := s.volume()
+	_, err := s.removeBricks(t.Context(), &mgmt.RemoveReq{Name: "v", What: "force", Replica: 1,
+		Bricks: []string{"h:/1", "h:/3", "h:/5"}})
+	if changed := s.volume() != before; changed || err == nil || !strings.Contains(err.Error(), "task exists") {
+		t.Errorf("remove-brick: %v; the volume was changed meanwhile: %v", err, changed)
 	}
 }

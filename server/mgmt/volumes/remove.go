@@ -115,6 +115,10 @@ func checkOptions(v *store.Volume, replica int) error {
 
 // lower takes bricks out of the sets.
 func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (warning string, err error) {
+	// The commit refuses this, too, but then the bricks have been stopped, and have missed changes.
+	if err := c.vs.pool.State().CheckNoJob(c.v); err != nil {
+		return "", mgmt.Errorf("%v", err)
+	}
 	if err := c.vs.checkCopies(ctx, c.v, leaving); err != nil {
 		return "", err
 	}
