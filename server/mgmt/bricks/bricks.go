@@ -91,8 +91,8 @@ func (b *Bricks) Run(ctx context.Context, notify func(volfiles []string)) {
 	var before *store.State
 	for {
 		changed := b.pool.Changed()
-		now := b.pool.State()
-		b.Drive()
+		// By an older state, a process that Drive no longer wants would not be a stray either, and would run on.
+		now := b.Drive()
 		if before == nil {
 			b.stopStrays(now)
 		} else {
@@ -111,9 +111,9 @@ func (b *Bricks) Run(ctx context.Context, notify func(volfiles []string)) {
 	}
 }
 
-// Drive tells the supervisor which bricks the present configuration wants. A command that waits for bricks calls it, to
-// be sure that Run is not still behind.
-func (b *Bricks) Drive() {
+// Drive tells the supervisor which bricks the present configuration wants, and returns that configuration. A command
+// that waits for bricks calls it, to be sure that Run is not still behind.
+func (b *Bricks) Drive() *store.State {
 	b.driving.Lock()
 	defer b.driving.Unlock()
 	s := b.pool.State()
@@ -135,6 +135,7 @@ func (b *Bricks) Drive() {
 		wanted = append(wanted, healer)
 	}
 	b.procs.Want(wanted)
+	return s
 }
 
 // specs lists those of a volume's bricks on this node that which chooses.

@@ -1,0 +1,70 @@
+package bricks
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"runtime/pprof"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// strays are Processes that note which bricks are stopped as strays.
+type strays struct {
+	Processes
+	stopped []string
+}
+
+func (*strays) Want([]brickproc.Spec)                {}
+func (*strays) StopUnknown(string, []brickproc.Spec) {}
+func (*strays) KeepJobs([]string)                    {}
+func (s *strays) StopStray(spec brickproc.Spec)      { s.stopped = append(s.stopped, spec.Path) }
+
+// A volume is stopped just when a daemon starts. The brick that the daemon before has left is stopped, too.
+func TestStrayOfVolumeStoppedAtStart(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	must := func(c *store.Command) {
+		if _, err := p.Commit(t.Context(), c); err != nil {
+			t.Error(err)
+		}
+	}
+	must(&store.Command{SetNode: &store.Node{UUID: p.Self()}})
+	must(&store.Command{CreateVolume: &store.Volume{Name: "v", ID: "id", Replica: 1, Status: store.Started,
+		Bricks: []store.Brick{{Node: p.Self(), Host: "h", Path: "/b", ID: "v-client-0"}}}})
+	procs := &strays{}
+	b := New(p, procs, nil, mgmt.Routes{}, log)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Run ends after its first round
+	var wg sync.WaitGroup
+	b.driving.Lock()
+	wg.Go(func() { b.Run(ctx, func([]string) {}) })
+	awaitCall(t, "Drive")
+	must(&store.Command{StopVolume: &store.VolumeChange{Name: "v"}})
+	b.driving.Unlock()
+	if wg.Wait(); len(procs.stopped) != 1 {
+		t.Errorf("the strays that were stopped: %v", procs.stopped)
+	}
+}
+
+// awaitCall waits until a goroutine is within a method of Bricks.
+func awaitCall(t *testing.T, method string) {
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		var stacks bytes.Buffer
+		pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+		if bytes.Contains(stacks.Bytes(), []byte("(*Bricks)."+method)) {
+			return
+		}
+	}
+	t.Errorf("%s is not called", method)
+}
