@@ -58,17 +58,17 @@ func (vs *Volumes) rebalance(ctx context.Context, q *mgmt.RebalanceReq) (*mgmt.J
 		c.Do = store.ResumeJob
 	case mgmt.OrderThrottle:
 		c.Do, c.Limit = store.LimitJob, q.BytesPerSecond
-		if q.Mode != "" {
-			set := &mgmt.SetReq{Name: v.Name, Options: []mgmt.Option{{Key: "cluster.rebal-throttle", Value: q.Mode}}}
-			if _, err := vs.set(ctx, set); err != nil {
-				return nil, err
-			}
-		}
 	default:
 		return nil, mgmt.Errorf("rebalance %s is not known", q.What)
 	}
 	if !j.Active() {
 		return nil, mgmt.Errorf("Rebalance on %s has ended already", v.Name)
+	}
+	if q.What == mgmt.OrderThrottle && q.Mode != "" {
+		set := &mgmt.SetReq{Name: v.Name, Options: []mgmt.Option{{Key: "cluster.rebal-throttle", Value: q.Mode}}}
+		if _, err := vs.set(ctx, set); err != nil {
+			return nil, err
+		}
 	}
 	return vs.changeJob(ctx, v, c)
 }

@@ -179,3 +179,14 @@ func TestLowerBesideJob(t *testing.T) {
 		t.Errorf("remove-brick: %v; the volume was changed meanwhile: %v", err, changed)
 	}
 }
+
+// An order that is refused sets no option.
+func TestThrottleOfEndedJob(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	s.order(store.ChangeJob{Do: store.StopJob})
+	_, err := s.rebalance(t.Context(), &mgmt.RebalanceReq{Name: "v", What: mgmt.OrderThrottle, Mode: "lazy"})
+	if mode, set := s.volume().Option("cluster.rebal-throttle"); err == nil || set {
+		t.Errorf("throttle: %v; the option is %q", err, mode)
+	}
+}
