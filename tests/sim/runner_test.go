@@ -25,7 +25,7 @@ var (
 	fromFlag     = flag.Int64("from", 0, "the first seed")
 	progressFlag = flag.Duration("progress", 0, "tell how far it is that often")
 	requestsFlag = flag.Bool("requests", false, "show each request to a brick, too, of -seed that fails")
-	allFlag      = flag.Bool("all", false, "run as many seeds as -runs says also of what is slow")
+	allFlag      = flag.Bool("all", false, "run as many seeds as -runs says also of the scripts")
 	workerFlag   = flag.Bool("worker", false, "run the seeds that come on the standard input")
 )
 
@@ -109,10 +109,8 @@ func newCampaign(t *testing.T, c config) *campaign {
 	if c.slow && testing.Short() {
 		n.seeds = nil
 	}
-	if !c.slow || *allFlag {
-		for i := range *runsFlag {
-			n.seeds = append(n.seeds, *fromFlag+i)
-		}
+	for i := range *runsFlag {
+		n.seeds = append(n.seeds, *fromFlag+i)
 	}
 	n.total = len(n.seeds)
 	return n

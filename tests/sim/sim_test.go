@@ -87,7 +87,7 @@ type config struct {
 	arbiter bool
 	sets    int  // 0: one
 	moves   bool // files migrate, and layouts change
-	// slow: 2,000 seeds take ten minutes on two cores. Without -all only its regressions run.
+	// slow: 2,000 seeds take ten minutes on two cores. With -short its regressions are left out.
 	slow bool
 }
 
