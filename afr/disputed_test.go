@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // missName makes a name in dir that one brick misses, and removes it again. That brick is blamed from then on.
@@ -91,6 +92,80 @@ func TestNameMadeAgainIsOnAllCopies(t *testing.T) {
 			t.Errorf("mkdir: %v, want EEXIST; brick 0 has the name: %v", err, bs.has(0, fop.RootGFID, "x"))
 		}
 	})
+}
+
+// Brick 1 is away, and a mount's process died when its change had come to one of the other two. These agree before the
+// next process makes the change again, although an inode that one of them lacks cannot be made there now.
+func TestRepeatedWhileBrickAway(t *testing.T) {
+	root := fop.RootGFID
+	cuts := map[string]func(b xlator.Xlator) error{ // by the name that is changed
+		"made": func(b xlator.Xlator) error {
+			_, err := b.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: root, Name: "made", GFID: fop.NewGFID()})
+			return err
+		},
+		"removed": func(b xlator.Xlator) error {
+			_, err := b.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: root, Name: "removed"})
+			return err
+		},
+		"replaced": func(b xlator.Xlator) error {
+			_, err := b.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: "new", NewParent: root,
+				NewName: "replaced"})
+			return err
+		},
+	}
+	for name, cut := range cuts {
+		for _, reached := range []int{0, 2} {
+			synctest.Test(t, func(t *testing.T) {
+				bs := newBricks(t, 3)
+				c := bs.client(t, 1, nil)
+				defer c.Close()
+				mkdir(t, c, "removed")
+				createIn(t, c, root, "replaced")
+				kept := createIn(t, c, root, "new")
+				time.Sleep(3 * time.Second) // the leases end
+				c.links[1].SetDown(true)
+				if err := cut(bs[reached]); err != nil {
+					t.Fatal(err)
+				}
+				bs.cutMkdir(t, &fop.MkdirReq{Parent: root}) // only the marks
+				_, err := c.State(ctx, &fop.StateReq{Req: req(), GFID: root, Ask: fop.TellDecideNames, Again: name})
+				if a, b := bs.under(0, root, name), bs.under(2, root, name); err != nil || a != b {
+					t.Errorf("%s on brick %d: %v; the name leads to %v and %v", name, reached, err, a, b)
+				}
+				if bs.under(0, root, "new") != kept && bs.under(0, root, "replaced") != kept {
+					t.Errorf("%s on brick %d: the file that is renamed is lost", name, reached)
+				}
+			})
+		}
+	}
+}
+
+// A name that was cut short on two bricks stays if a client has changed its file there.
+func TestRepeatedKeepsChangesOfOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		q := &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "x", GFID: fop.NewGFID(), Mode: 0o755}
+		bs.cutMkdir(t, q, 0, 1)
+		if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: q.GFID, Valid: fop.SetMode}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second) // the leases end
+		c.links[1].SetDown(true)
+		c.State(ctx, &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.TellDecideNames, Again: "x"})
+		if !bs.has(0, fop.RootGFID, "x") {
+			t.Error("the directory is lost, with its acknowledged change")
+		}
+	})
+}
+
+// under returns what a name leads to on brick i; zero: nothing.
+func (bs bricks) under(i int, dir fop.GFID, name string) (g fop.GFID) {
+	if r, err := bs[i].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name}); err == nil {
+		g = r.Iatt.GFID
+	}
+	return g
 }
 
 // cutMkdir leaves what a client leaves that dies when its mkdir has come to some bricks.

@@ -47,7 +47,20 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	})
 }
 
-// decide answers fop.TellDecideNames and fop.TellDecideAttributes: it has the inode healed if a change was cut short.
+// decideNames answers fop.TellDecideNames.
+func (r *replicate) decideNames(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	reply, err := r.decide(ctx, q, changelog.Entry)
+	if !fop.IsDown(err) || q.Again == "" {
+		return reply, err
+	}
+	if err := r.reader.Healer.BeforeRepeat(ctx, fop.Link{Parent: q.GFID, Name: q.Again}); err != nil {
+		return nil, err
+	}
+	return r.decide(ctx, q, changelog.Entry)
+}
+
+// decide answers fop.TellDecideAttributes, and does most for decideNames: it has the inode healed if a change
+// was cut short.
 func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog.Class) (*fop.StateReply, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
@@ -153,7 +166,7 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 	case fop.AskHeld:
 		return &fop.StateReply{Yes: r.holds(q.Number)}, nil
 	case fop.TellDecideNames:
-		return r.decide(ctx, q, changelog.Entry)
+		return r.decideNames(ctx, q)
 	case fop.TellDecideAttributes:
 		return r.decide(ctx, q, changelog.Metadata)
 	case fop.AskAtWork:

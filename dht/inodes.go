@@ -219,8 +219,10 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
 	case fop.TellDecideNames:
-		if err := d.decideNames(ctx, &q.Req, q.GFID); err != nil {
-			return nil, err
+		for _, a := range xlator.Wind(ctx, d.subs, xlator.Xlator.State, q) {
+			if a.Err != nil && fop.Errno(a.Err) != syscall.ENODATA { // there is one copy only
+				return nil, a.Err
+			}
 		}
 		return &fop.StateReply{}, nil
 	}

@@ -30,6 +30,8 @@ type job struct {
 	source int  // the child that is right in a split-brain, as the user says, or -1
 	turn   *turn
 	out    Outcome
+
+	repeated bool // the job is BeforeRepeat
 }
 
 // inode heals one inode. The package comment has the same steps. full and source: see job.

@@ -32,6 +32,25 @@ func (n *nameHealing) vote(ctx context.Context) {
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
 	n.keepStranded(ctx)
+	n.giveUpSingleCopy(ctx)
+}
+
+// giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll). Else
+// the two voters would disagree until the third brick is back, and programs would get ENOTCONN.
+//
+// The inode is being made, removed or replaced. Only the client that repeats the change knows that it is not missed:
+// it is made again then, or was to go. Exception: a copy that blames the voter has changes of others, and stays.
+func (n *nameHealing) giveUpSingleCopy(ctx context.Context) {
+	if !n.dir.job.repeated || n.decision.GFID.IsZero() || n.h.Quorum.Divides() {
+		return
+	}
+	c := n.copiesOf(ctx, n.decision.GFID)
+	lacking := n.dir.voters & c.missing
+	if lacking == 0 || c.broken != "" || n.h.knowAll(c) || c.blamesAny(lacking) {
+		return
+	}
+	n.decision = changelog.Decision{Seen: n.seen[lacking.Lowest()], From: lacking.Lowest()}
+	n.removes = n.decision.GFID.IsZero()
 }
 
 // chooseType picks the child to go by if the copies of the inode under the name have different types (hasOtherType). It

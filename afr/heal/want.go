@@ -95,10 +95,22 @@ func (h *Healer) exist(ctx context.Context, g fop.GFID, o *Outcome, depth int) e
 // oneName heals one name of a directory. The directory's marks stay, since other names may have been missed. Another
 // healer may be at work on the directory: the lock of its names keeps the two apart, as it does clients.
 func (h *Healer) oneName(ctx context.Context, at fop.Link, o *Outcome) error {
-	turn := h.turn(ctx)
-	defer turn.end()
-	j := &job{h: h, gfid: at.Parent, source: -1, turn: turn}
+	j := &job{h: h, gfid: at.Parent, source: -1}
 	defer func() { o.add(j.out) }()
+	return j.oneName(ctx, at.Name)
+}
+
+// BeforeRepeat heals a name whose change was cut short, and is about to be made again. It can do so while a brick is
+// away, which other healing may have to wait for: see giveUpSingleCopy.
+func (h *Healer) BeforeRepeat(ctx context.Context, at fop.Link) error {
+	j := &job{h: h, gfid: at.Parent, source: -1, repeated: true}
+	return j.oneName(ctx, at.Name)
+}
+
+// oneName is Healer.oneName in the job's directory.
+func (j *job) oneName(ctx context.Context, name string) error {
+	j.turn = j.h.turn(ctx)
+	defer j.turn.end()
 	d := j.directory()
 	if err := d.lockNames(ctx); err != nil {
 		return err
@@ -108,6 +120,6 @@ func (h *Healer) oneName(ctx context.Context, at fop.Link, o *Outcome) error {
 		return nil // all names have to be looked at
 	}
 	d.first = d.copies
-	_, err := d.healNames(ctx, []string{at.Name})
+	_, err := d.healNames(ctx, []string{name})
 	return err
 }

@@ -77,14 +77,14 @@ func (b *Bridge) parent(h *gofuse.InHeader, g fop.GFID) (*fop.LookupReply, error
 	return nil, syscall.ESTALE
 }
 
-// changing returns a directory in which a process wants to change names.
-func (b *Bridge) changing(h *gofuse.InHeader, id uint64) (*node, gofuse.Status) {
+// changing returns a directory in which a process wants to change a name.
+func (b *Bridge) changing(h *gofuse.InHeader, id uint64, name string) (*node, gofuse.Status) {
 	dir, st := b.nodeOf(h, id)
 	if st.Ok() {
 		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
 	}
 	if st.Ok() && resent(h) {
-		b.decideNames(dir.gfid)
+		b.decideNames(dir.gfid, name)
 	}
 	return dir, st
 }
@@ -156,7 +156,7 @@ func (b *Bridge) makeName(h *gofuse.InHeader, at entry, g fop.GFID, out *gofuse.
 
 // Mknod makes a file without opening it, a fifo, a socket or a device.
 func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.changing(&in.InHeader, in.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -173,7 +173,7 @@ func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *
 
 // Mkdir makes a directory.
 func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.changing(&in.InHeader, in.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -190,7 +190,7 @@ func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *
 // Symlink makes a symbolic link.
 func (b *Bridge) Symlink(_ <-chan struct{}, h *gofuse.InHeader, target, name string,
 	out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId)
+	dir, st := b.changing(h, h.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -203,7 +203,7 @@ func (b *Bridge) Symlink(_ <-chan struct{}, h *gofuse.InHeader, target, name str
 
 // Link gives an inode another name.
 func (b *Bridge) Link(_ <-chan struct{}, in *gofuse.LinkIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.changing(&in.InHeader, in.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -222,7 +222,7 @@ func (b *Bridge) Link(_ <-chan struct{}, in *gofuse.LinkIn, name string, out *go
 
 // Unlink removes a name.
 func (b *Bridge) Unlink(_ <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId)
+	dir, st := b.changing(h, h.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -235,7 +235,7 @@ func (b *Bridge) Unlink(_ <-chan struct{}, h *gofuse.InHeader, name string) gofu
 
 // Rmdir removes an empty directory.
 func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId)
+	dir, st := b.changing(h, h.NodeId, name)
 	if !st.Ok() {
 		return st
 	}
@@ -278,11 +278,11 @@ func (b *Bridge) lostName(iatt *fop.Iatt) {
 
 // Rename is renameat2(2).
 func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName string) gofuse.Status {
-	from, st := b.changing(&in.InHeader, in.NodeId)
+	from, st := b.changing(&in.InHeader, in.NodeId, oldName)
 	if !st.Ok() {
 		return st
 	}
-	to, st := b.changing(&in.InHeader, in.Newdir)
+	to, st := b.changing(&in.InHeader, in.Newdir, newName)
 	if !st.Ok() {
 		return st
 	}
@@ -365,7 +365,7 @@ func (b *Bridge) renameWhiteout(in *gofuse.RenameIn, from *node, oldName, newNam
 // Create makes and opens a file. The kernel asks for it when it does not know the name.
 // Another client may have made the file since, which is then opened instead.
 func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out *gofuse.CreateOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.changing(&in.InHeader, in.NodeId, name)
 	if !st.Ok() {
 		return st
 	}

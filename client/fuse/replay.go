@@ -53,7 +53,7 @@ func (r *replay) next(c *unsentChange, data []byte) {
 	for _, dir := range []fop.GFID{c.Parent, c.NewParent} {
 		if !dir.IsZero() && !r.decided[dir] {
 			r.decided[dir] = true
-			r.b.decideNames(dir)
+			r.b.decideNames(dir, "")
 		}
 	}
 	err := r.failed[c.GFID]

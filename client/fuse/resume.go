@@ -278,9 +278,10 @@ func (b *Bridge) refersTo(h *gofuse.InHeader, at entry, g fop.GFID) bool {
 
 // decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
 // made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
-func (b *Bridge) decideNames(dir fop.GFID) {
+// again is fop.StateReq.Again.
+func (b *Bridge) decideNames(dir fop.GFID, again string) {
 	b.top.State(background, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
-		Ask: fop.TellDecideNames})
+		Ask: fop.TellDecideNames, Again: again})
 }
 
 // mayBeMade reports whether err may mean that an earlier process has made the name. Distribution answers ENOTCONN when

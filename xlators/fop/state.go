@@ -90,6 +90,8 @@ type StateReq struct {
 	Ask    Question
 	Number uint64 // for TellAck, AskChanged, TakeChanged, AskHeld and TellDecideAttributes
 	Domain string // for AskLocked
+	// Again is, for TellDecideNames, a name whose change was cut short, and is about to be made again. It is not sent.
+	Again string
 }
 
 // StateReply has the answer in the field that the question names.
