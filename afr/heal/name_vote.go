@@ -35,8 +35,8 @@ func (n *nameHealing) vote(ctx context.Context) {
 	n.giveUpSingleCopy(ctx)
 }
 
-// giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll). Else
-// the two voters would disagree until the third brick is back, and programs would get ENOTCONN.
+// giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).
+// Else the two voters would disagree until the third brick is back, and programs would get ENOTCONN.
 //
 // The inode is being made, removed or replaced. Only the client that repeats the change knows that it is not missed:
 // it is made again then, or was to go. Exception: a copy that blames the voter has changes of others, and stays.
