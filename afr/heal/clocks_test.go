@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -74,6 +76,42 @@ func TestLatestByClients(t *testing.T) {
 			if got, _ := os.ReadFile(filepath.Join(dir, "f")); string(got) != want {
 				t.Errorf("second's clock off by %v: %q, want %q", off, got, want)
 			}
+		}
+	}
+}
+
+// A program sets a directory's mtime just when the healer gives its copies the same times. The program's time stays
+// (rebalanced replica 3, seed 12466).
+func TestTimeSetWhileNamesAreHealed(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	r.without(1, func() {
+		create(t, r.client, fop.RootGFID, "f", "")
+		ok[*fop.RemoveReply](t)(r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}))
+	})
+	want, done := fop.Time{Sec: 77}, make(chan struct{})
+	var once sync.Once
+	r.hlinks[1].SetRule(func(_ fop.Fop, q any) faults.Action {
+		if q, is := q.(*fop.SetattrReq); is && q.GFID == fop.RootGFID {
+			once.Do(func() {
+				go func() {
+					defer close(done)
+					r.client.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: q.GFID, Valid: fop.SetMtime, Mtime: want})
+				}()
+				select {
+				case <-done:
+				case <-time.After(300 * time.Millisecond): // it waits for the healer
+				}
+			})
+		}
+		return faults.Action{}
+	})
+	ok[heal.Outcome](t)(r.healer.Inode(ctx, fop.RootGFID))
+	once.Do(func() { t.Fatal("the healer sets no times") })
+	<-done
+	r.healAll()
+	for i, b := range r.bricks {
+		if a, err := b.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}); err != nil || a.Iatt.Mtime != want {
+			t.Errorf("brick %d: %+v, %v, want mtime %v", i, a, err, want)
 		}
 	}
 }

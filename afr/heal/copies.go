@@ -107,6 +107,16 @@ func (c *copies) blamesAny(s set) bool {
 	return c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)&s != 0
 }
 
+// oneTime reports whether all copies have the same times.
+func (c *copies) oneTime() bool {
+	for i := range c.m.Replied.Each {
+		if !sameTimes(&c.iatt[i], &c.iatt[c.m.Replied.Lowest()]) {
+			return false
+		}
+	}
+	return true
+}
+
 // unfinished reports whether some copy in s says that a change of class k was under way.
 func (c *copies) unfinished(s set, k changelog.Class) bool {
 	for i := range (s & c.m.Replied).Each {

@@ -100,8 +100,7 @@ func (j *job) names(ctx context.Context) error {
 	}
 
 	// 3. Subtract the marks that were seen first, unless a name has to wait.
-	d.conclude(ctx, recorded)
-	return nil
+	return d.conclude(ctx, recorded)
 }
 
 // dropRecord forgets names that were once recorded in a directory without marks.
@@ -291,10 +290,20 @@ func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 // whileUnlocked does f while clients may have the directory. What they change meanwhile is the same on all copies, or
 // they blame a copy for it anew. false: as for giveWay.
 func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) {
+	return d.relock(ctx, func() error {
+		f()
+		d.job.turn.next(ctx)
+		return nil
+	})
+}
+
+// relock gives the lock of the names up, does f, and takes it again. false: as for giveWay.
+func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 	voters, replied, session := d.voters, d.copies.m.Replied, d.held.session
 	d.held.release(ctx)
-	f()
-	d.job.turn.next(ctx)
+	if err := f(); err != nil {
+		return false, err
+	}
 	if err := d.lockNames(ctx); err != nil {
 		return false, err
 	}
@@ -314,20 +323,30 @@ func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) 
 
 // conclude subtracts the marks that were seen first, unless some name has to wait. recorded are names that copies had
 // recorded as missed. The lock may be given up.
-func (d *dirHealing) conclude(ctx context.Context, recorded []string) {
+func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	if d.conflict {
 		d.job.out.note(SplitBrain, "copies have different inodes under one name, and no majority")
 	}
 	if d.later || d.conflict {
-		return
+		return nil
 	}
 
-	// Making and removing names has changed the directory's times: all copies get those of one.
+	// Making and removing names has changed the directory's times: all copies get those of one. A client could set them
+	// meanwhile, and that would be undone on some copies. So the inode's lock is needed, too, and it comes first
+	// (rebalanced replica 3, seed 12466).
 	now := d.h.look(ctx, d.held, d.gfid)
+	if !now.oneTime() {
+		inode := d.h.newLock(d.gfid)
+		defer inode.release(ctx)
+		if ok, err := d.relock(ctx, func() error { return d.job.turn.wait(ctx, inode) }); !ok {
+			return err
+		}
+		now = d.h.look(ctx, d.held, d.gfid)
+	}
 	equal := d.first.m.Replied & now.m.Replied &^ d.failed
 	from := d.rightTimes(now, equal)
 	if from < 0 {
-		return
+		return nil
 	}
 	to := set(0)
 	for i := range (equal &^ changelog.Of(from)).Each {
@@ -344,6 +363,7 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) {
 		done.names = slices.Concat(recorded, d.recorded)
 	}
 	d.job.recordAndUnlock(ctx, d.held, done)
+	return nil
 }
 
 // rightTimes returns the child in equal whose copy of the directory has the right times; -1: there is none. An
