@@ -333,7 +333,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 	if r.group.Clean.Now() {
 		return earlier{} // all copies have the same inodes, and are good
 	}
-	var have, lack, links set
+	var have, lack, links, unknown set
 	for i, a := range replicas.AskFop(ctx, r.group, r.group.View().Up, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
 		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}
 	}).Each {
@@ -345,10 +345,15 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 			if mknod != nil && a.Reply.Iatt.Type == mknod.Type && a.Reply.Iatt.Nlink > 0 {
 				links |= changelog.Of(i)
 			}
+		default:
+			unknown |= changelog.Of(i)
 		}
 	}
 	n := r.group.All().Len()
 	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n}
+	if 2*lack.Len() > n { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
+		e.differing |= unknown
+	}
 	if mknod != nil {
 		e.holding = e.differing & have
 	}

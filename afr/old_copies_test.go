@@ -75,6 +75,40 @@ func TestDirectoryIsMadeAgain(t *testing.T) {
 	})
 }
 
+// The same, and the brick's disk fails just when it is asked for the old file (rebalanced replica 3, seed 12751).
+func TestFileComesBackUnseen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		f, g := create(t, c, "f")
+		f.Close()
+		time.Sleep(3 * time.Second)
+		c.links[0].SetDown(true)
+		if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		c.links[0].SetDown(false)
+		c.refuseMarks(g)
+		c.links[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+			if l, is := q.(*fop.LookupReq); is && l.GFID == g {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		if _, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g,
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX}); err != nil {
+			t.Fatal(err)
+		}
+		for i := 1; i < 3; i++ {
+			if got := bs.marks(t, i, g); got != "client-0=1,1,0" {
+				t.Errorf("brick %d has the marks %q, want blame of brick 0", i, got)
+			}
+		}
+	})
+}
+
 // refuseMarks keeps the client from changing marks of an inode, as if it had died.
 func (c *client) refuseMarks(g fop.GFID) {
 	for _, l := range c.links {
