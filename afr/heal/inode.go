@@ -156,13 +156,14 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 
 // attributesAndData heals what the lock of a whole inode guards: its attributes, and the data of a file.
 func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
-	// Under the lock that clients take, too, nothing changes. So the copies are looked at again.
+	// Under the lock that clients take, too, nothing changes. So the copies are looked at again. A brick that has
+	// come meanwhile may have an inode of another type, which would count as healed (rebalanced replica 3, seed 20435).
 	l := j.h.newLock(j.gfid)
 	if err := j.turn.wait(ctx, l); err != nil {
 		return err
 	}
 	c := j.h.look(ctx, l, j.gfid)
-	if !j.h.Quorum.Met(c.m.Replied) || c.broken != "" {
+	if !j.h.Quorum.Met(c.m.Replied) || c.broken != "" || !c.oneType() {
 		l.release(ctx)
 		j.out.note(Partly, "bricks came or went")
 		return nil
