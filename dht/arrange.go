@@ -142,7 +142,7 @@ func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout)
 	defer alone.unlock(ctx)
 	held := heldLocks{&alone.heldLock}
 	commit := d.commit.Load()
-	if err := d.decideNames(ctx, &q, g); err != nil {
+	if err := d.decideNames(ctx, &q, g, ""); err != nil {
 		return err
 	}
 	names, needless, err := d.misplaced(ctx, &q, g, lay)
@@ -187,9 +187,10 @@ func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout)
 }
 
 // decideNames has the replicas of each subvolume agree on the names in directory g: what they list is believed.
-func (d *distribute) decideNames(ctx context.Context, q *fop.Req, g fop.GFID) error {
+// again is fop.StateReq.Again.
+func (d *distribute) decideNames(ctx context.Context, q *fop.Req, g fop.GFID, again string) error {
 	for _, a := range xlator.Each(len(d.subs), func(i int) (struct{}, error) {
-		return struct{}{}, d.decideNamesOn(ctx, q, i, g)
+		return struct{}{}, d.decideNamesOn(ctx, q, i, g, again)
 	}) {
 		if a.Err != nil {
 			return a.Err
@@ -199,8 +200,8 @@ func (d *distribute) decideNames(ctx context.Context, q *fop.Req, g fop.GFID) er
 }
 
 // decideNamesOn is decideNames for one subvolume.
-func (d *distribute) decideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFID) error {
-	_, err := d.subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.TellDecideNames})
+func (d *distribute) decideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFID, again string) error {
+	_, err := d.subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.TellDecideNames, Again: again})
 	if fop.Errno(err) == syscall.ENODATA { // there is one copy only
 		return nil
 	}

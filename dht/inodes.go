@@ -219,10 +219,8 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
 	case fop.TellDecideNames:
-		for _, a := range xlator.Wind(ctx, d.subs, xlator.Xlator.State, q) {
-			if a.Err != nil && fop.Errno(a.Err) != syscall.ENODATA { // there is one copy only
-				return nil, a.Err
-			}
+		if err := d.decideNames(ctx, &q.Req, q.GFID, q.Again); err != nil {
+			return nil, err
 		}
 		return &fop.StateReply{}, nil
 	}

@@ -264,7 +264,7 @@ func (d *distribute) endLeftMoving(ctx context.Context, q *fop.LookupReq, op ope
 		return
 	}
 	own := unnoticed()
-	if d.decideNamesOn(ctx, &own, data, q.Parent) != nil {
+	if d.decideNamesOn(ctx, &own, data, q.Parent, "") != nil {
 		return
 	}
 	r, err := d.subs[data].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.Parent, Name: q.Name})

@@ -215,7 +215,7 @@ func (d *distribute) decideElsewhere(ctx context.Context, q *fop.LookupReq, op o
 			continue
 		}
 		own := unnoticed()
-		err := d.decideNamesOn(ctx, &own, i, q.Parent)
+		err := d.decideNamesOn(ctx, &own, i, q.Parent, "")
 		if err == nil {
 			return false, syscall.EREMCHG
 		} else if op.making {

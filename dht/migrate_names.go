@@ -73,7 +73,7 @@ func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error
 		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
 		r, err := sub.Lookup(ctx, look)
 		if fop.IsGone(err) { // an undecided name is, too
-			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent); err == nil {
+			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent, ""); err == nil {
 				r, err = sub.Lookup(ctx, look)
 			}
 		}
@@ -95,7 +95,7 @@ func (m *migration) decideLinks(ctx context.Context, sub int) error {
 		if i > 0 && l.Parent == m.links[i-1].Parent {
 			continue
 		}
-		if err := m.d.decideNamesOn(ctx, &m.own, sub, l.Parent); err != nil && !fop.IsGone(err) {
+		if err := m.d.decideNamesOn(ctx, &m.own, sub, l.Parent, ""); err != nil && !fop.IsGone(err) {
 			return err
 		}
 	}

@@ -79,7 +79,7 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 
 	ctx = context.WithoutCancel(ctx)
 	m.mark(ctx)
-	err := d.decideNamesOn(ctx, &m.own, m.from, dir) // see decideLinks
+	err := d.decideNamesOn(ctx, &m.own, m.from, dir, "") // see decideLinks
 	if err == nil {
 		m.read(ctx)
 		err = m.make(ctx)

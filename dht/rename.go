@@ -93,7 +93,7 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 	if !before.begun.IsZero() { // replicas may differ about both names
 		own := ownRequest(&q.Req)
 		for _, g := range slices.Compact([]fop.GFID{q.OldParent, q.NewParent}) {
-			if err := d.decideNames(ctx, &own, g); err != nil {
+			if err := d.decideNames(ctx, &own, g, ""); err != nil {
 				return nil, err
 			}
 		}
