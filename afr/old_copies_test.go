@@ -29,13 +29,7 @@ func TestFileComesBack(t *testing.T) {
 					GFID: dir}); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(3 * time.Second)
-				c.links[0].SetDown(true)
-				if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
-					t.Fatal(err)
-				}
-				time.Sleep(3 * time.Second)
-				c.links[0].SetDown(false)
+				missUnlink(t, c, "f")
 				c.refuseMarks(g)
 				if _, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: to.Parent, Name: to.Name, GFID: g,
 					Type: fop.TypeReg, Mode: syscall.S_ISVTX}); err != nil {
@@ -83,13 +77,7 @@ func TestFileComesBackUnseen(t *testing.T) {
 		defer c.Close()
 		f, g := create(t, c, "f")
 		f.Close()
-		time.Sleep(3 * time.Second)
-		c.links[0].SetDown(true)
-		if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(3 * time.Second)
-		c.links[0].SetDown(false)
+		missUnlink(t, c, "f")
 		c.refuseMarks(g)
 		c.links[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
 			if l, is := q.(*fop.LookupReq); is && l.GFID == g {
@@ -107,6 +95,18 @@ func TestFileComesBackUnseen(t *testing.T) {
 			}
 		}
 	})
+}
+
+// missUnlink removes a name in the root while brick 0 is away. The leases end before and afterwards.
+func missUnlink(t *testing.T, c *client, name string) {
+	t.Helper()
+	time.Sleep(3 * time.Second)
+	c.links[0].SetDown(true)
+	if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(3 * time.Second)
+	c.links[0].SetDown(false)
 }
 
 // refuseMarks keeps the client from changing marks of an inode, as if it had died.

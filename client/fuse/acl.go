@@ -58,6 +58,7 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 }
 
 // surelyPermits reports whether the ids of a user let it do what it wants with the inode a. Capabilities do not count.
+// Without it, O_CREAT would open another user's new file unchecked (openExisting).
 func (b *Bridge) surelyPermits(a *fop.Iatt, user *fop.Caller, want uint16) bool {
 	mode := uint16(a.Mode)
 	if user.UID == 0 || user.UID == a.UID {

@@ -134,6 +134,7 @@ func (t *posixTable) grant() {
 	}
 }
 
+// grantOnce looks at each waiter once, in order.
 func (t *posixTable) grantOnce() {
 	kept := t.waiting[:0]
 	for _, w := range t.waiting {

@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A waiter is granted a read lock over its own write lock. That frees one who has waited for longer.
+// A waiter is granted a read lock over its own write lock. That frees an earlier waiter.
 func TestGrantThatDowngrades(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, g := newTable(t)
