@@ -165,6 +165,19 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	return nil
 }
 
+// followIfAway is follow for a file whose subvolume is away, and which is known to be on another one by now. The old
+// subvolume cannot say that the file has left, so fops would fail until it is back.
+func (f *openFile) followIfAway(ctx context.Context) {
+	at := f.use()
+	defer f.release(at)
+	if f.d.isUp(at.sub) || len(f.d.locks.heldThrough(f)) > 0 { // a lost lock must be noticed
+		return
+	}
+	if c := f.d.inodes.get(f.gfid); c != nil && c.cached != at.sub {
+		f.follow(ctx, at) // where that fails, the fop says that the subvolume is away
+	}
+}
+
 // isLost reports whether a brick does not have a file open any more, or not at all.
 func isLost(err error) bool {
 	return fop.Errno(err) == syscall.EBADFD || fop.Errno(err) == syscall.ESTALE
@@ -173,6 +186,7 @@ func isLost(err error) bool {
 // onOpen does a fop on the open file where it is.
 func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, context.Context, Q) (R, error),
 	q Q) (R, error) {
+	f.followIfAway(ctx)
 	for try := 0; ; try++ {
 		at := f.use()
 		r, err := do(at.File, ctx, q)

@@ -850,3 +850,36 @@ func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
 		})
 	}
 }
+
+// A file has migrated while a program has it open, and then its old subvolume goes away. The client has found the file
+// by its name since. The program goes on writing (rebalanced replica 3, seed 23035).
+func TestOpenFileLeftLostSubvolume(t *testing.T) {
+	script(t, configs[len(configs)-1], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		name, g := s.createOnFirstSet(c, "old")
+		open, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer open.File.Close()
+		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+		m, _ := dht.MigratorOf(mover.volume)
+		fixed := m.FixLayout(ctx, fop.RootGFID)
+		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
+		if mover.Close(); !moved {
+			t.Fatal(errors.Join(fixed, err))
+		}
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 {
+			c.links[i].hold()
+		}
+
+		_, err = open.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("new")})
+		if text, e := s.read(c, g); err != nil || text != "new" {
+			t.Errorf("the write: %v; the file has %q, %v", err, text, e)
+		}
+	})
+}
