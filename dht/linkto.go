@@ -230,7 +230,7 @@ func (d *distribute) followLinkto(ctx context.Context, q *fop.LookupReq, op oper
 	}
 	r, err := d.lookupAt(ctx, target, q)
 	if isMoving(link.Xattrs, q.Parent, q.Name) && fop.IsGone(err) {
-		if link.Iatt.GFID == op.renaming {
+		if op.isRepeating(q, link) {
 			return nil, syscall.ENOENT
 		}
 		if r, err = d.finishRename(ctx, q, op, hashed, target, link.Iatt.GFID); err == nil && r == nil {
@@ -354,7 +354,7 @@ func (d *distribute) clearDangling(ctx context.Context, q *fop.LookupReq, op ope
 	link *fop.LookupReply) (*fop.LookupReply, error) {
 	g, own := link.Iatt.GFID, unnoticed()
 	if target, _ := d.linkto(link); target >= 0 && target != i {
-		if isMoving(link.Xattrs, q.Parent, q.Name) && g != op.renaming {
+		if isMoving(link.Xattrs, q.Parent, q.Name) {
 			if r, err := d.finishRename(ctx, q, op.with(q), i, target, g); err != nil || r != nil {
 				return r, err
 			}

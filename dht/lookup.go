@@ -183,8 +183,11 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 		defer lock.unlock(ctx)
 		return d.findEverywhere(ctx, q, op.with(q), hashed, nil)
 	}
+	renamed := false
 	for _, i := range linktos {
-		if r, err := d.clearDangling(ctx, q, op, i, linktos, got[i].Reply); err != nil || r != nil {
+		if op.isRepeating(q, got[i].Reply) {
+			renamed = true
+		} else if r, err := d.clearDangling(ctx, q, op, i, linktos, got[i].Reply); err != nil || r != nil {
 			return r, err
 		}
 	}
@@ -197,7 +200,7 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 			return nil, err
 		}
 	}
-	if decided {
+	if decided && !renamed {
 		d.absent.remember(fop.Link{Parent: q.Parent, Name: q.Name}, hashed)
 	}
 	return nil, syscall.ENOENT

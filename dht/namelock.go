@@ -136,6 +136,13 @@ type operation struct {
 	refused  bool       // the hashed subvolume cannot say whether names belong there
 }
 
+// isRepeating reports whether the operation is a rename, and link the linkto file that an earlier rename of that file
+// to that name has left. The name counts as free then, but the linkto file stays. It may have replaced another file:
+// without it the name would have neither, if this rename fails too (rebalanced replica 3, seed 25728).
+func (o operation) isRepeating(q *fop.LookupReq, link *fop.LookupReply) bool {
+	return link.Iatt.GFID == o.renaming && isMoving(link.Xattrs, q.Parent, q.Name)
+}
+
 func (o operation) hasLocked(q *fop.LookupReq) bool {
 	return slices.Contains(o.locked, fop.Link{Parent: q.Parent, Name: q.Name})
 }

@@ -295,3 +295,24 @@ func TestCutRenameOnOneReplica(t *testing.T) {
 		t.Errorf("there is %v", seen)
 	}
 }
+
+// A rename over another file was cut short, and is tried again, in vain. The subvolume with the data has a stale linkto
+// file under the new name. That name keeps a file (rebalanced replica 3, seed 25728).
+func TestCutRenameFailsAgain(t *testing.T) {
+	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+		m := newMortal(t, subs, 8, 1000)
+		data := holder(t, subs, src)[0]
+		subs[data].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "new", GFID: fop.NewGFID(),
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.linktoXattr((data + 1) % 3)}}) // or EEXIST
+		m.links[data].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpRename {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		move1(m, fop.RootGFID, "old", "new")
+		if seen := look(t, newDHT(t, subs), fop.RootGFID, "old", "new"); seen["new"].IsZero() {
+			t.Errorf("there is %v", seen)
+		}
+	})
+}
