@@ -52,11 +52,16 @@ func (s *Store) mendLog() error {
 
 // withoutLog prepares a start after the log was taken away. A new log counts from 1, and its changes would stay hidden
 // behind the saved state until it has outgrown that. So a node's own configuration begins the new log, and that of a
-// pool or of another node is set aside. A member gets the pool's log again, to which the saved state belongs.
+// pool or of another node is set aside. A member does not start: it has forgotten what it voted for.
 func (s *Store) withoutLog(path string) error {
 	now := s.shown.Load()
-	if s.cfg.Member || now.index == 0 {
+	if now.index == 0 {
 		return nil
+	}
+	if s.cfg.Member {
+		return fmt.Errorf("%w: %s is missing, and with a new one this node could make the pool lose changes. Put it "+
+			"back; or move pool.json and snapshots away, start the daemon and probe this node from one of its peers",
+			errDamaged, path)
 	}
 	if _, own := now.state.Nodes[s.cfg.Node]; own && len(now.state.Nodes) == 1 {
 		s.cfg.Log.Warn("the configuration's log is missing; it is made anew from state.json", "file", path)

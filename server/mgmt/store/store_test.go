@@ -353,3 +353,24 @@ func TestLogMovedAway(t *testing.T) {
 		})
 	}
 }
+
+// A member of a pool has lost its log, and nothing else. With an empty one it could vote a second time in a term, or
+// for a node that lacks changes.
+func TestMemberWithoutLog(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, dir)
+	_, err := s.Do(node)
+	if err := errors.Join(err, s.Close(), os.Remove(filepath.Join(dir, LogName))); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 { // a start that is refused makes no log
+		s, err := Open(t.Context(), Config{Dir: dir, Node: "node-1", Member: true, Log: slog.New(slog.DiscardHandler)})
+		if err == nil {
+			s.Close()
+			t.Fatal("the member has started")
+		}
+		if !strings.Contains(err.Error(), "probe this node") {
+			t.Errorf("the error does not say what to do: %v", err)
+		}
+	}
+}
