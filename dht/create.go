@@ -184,6 +184,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			if r, err = d.subs[cached].Link(ctx, &there); err == nil {
 				err = link.restore(ctx)
 			}
+			n.halfMade = n.halfMade || fop.IsHalfDone(err)
 			link.finish(ctx, err)
 		}
 		if err == nil && !r.Iatt.Known() { // it migrates
@@ -202,9 +203,10 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 }
 
 // linkedBefore answers a link that failed with err. If it was tried before, its own linkto file may be the name: the
-// file has migrated to the subvolume where that was, and is one inode with it.
+// file has migrated to the subvolume where that was, and is one inode with it. Or some replicas have made the link,
+// and healing has kept it (rebalanced replica 3, seed 44791).
 func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (*fop.EntryReply, error) {
-	if fop.Errno(err) == syscall.EEXIST && n.led {
+	if fop.Errno(err) == syscall.EEXIST && (n.led || n.halfMade) {
 		if there, e := n.lookup(ctx); e == nil && there.Iatt.GFID == g {
 			return n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
 		}
@@ -245,6 +247,8 @@ type newName struct {
 	taken  int          // how often it was there already, and a lookup did not find it
 	full   bool         // the subvolume where it was tried had no room
 	led    bool         // a linkto file was made for it
+	// halfMade: some replicas may have made the link in a try that failed.
+	halfMade bool
 }
 
 func (n *newName) lookup(ctx context.Context) (*fop.LookupReply, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -315,4 +316,33 @@ func TestCutRenameFailsAgain(t *testing.T) {
 			t.Errorf("there is %v", seen)
 		}
 	})
+}
+
+// halfLinks is a subvolume that makes its first link, and says that only some replicas have.
+type halfLinks struct {
+	xlator.Pass
+	once sync.Once
+}
+
+func (h *halfLinks) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	r, err := h.Child.Link(ctx, q)
+	h.once.Do(func() { r, err = nil, &fop.HalfDone{Why: syscall.EREMCHG} })
+	return r, err
+}
+
+// A replica set refuses a link, as one replica says that the file has moved. Another one has made it, and healing keeps
+// it. The next try meets its own name, which is not EEXIST (rebalanced replica 3, seed 44791).
+func TestLinkMeetsItsOwnName(t *testing.T) {
+	for k := range 6 { // the name belongs where the file is, or elsewhere
+		subs := newSubs(t, 3)
+		for i := range subs {
+			subs[i] = &halfLinks{Pass: xlator.Pass{Child: subs[i]}}
+		}
+		d, g, name := newDHT(t, subs), fop.NewGFID(), fmt.Sprint("new", k)
+		make1(t, d, fop.RootGFID, "old", g, false)
+		_, err := d.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: name})
+		if seen := look(t, d, fop.RootGFID, name); err != nil || seen[name] != g {
+			t.Errorf("the link as %s: %v; there is %v", name, err, seen)
+		}
+	}
 }
