@@ -154,7 +154,7 @@ func (n *nameHealing) changedAfterRemoval(ctx context.Context, i int) bool {
 // left have missed changes, or store no data. While copies of the directory are merged, stale content counts, too.
 func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	if s.Type != fop.TypeReg {
-		return false
+		return n.hasNoPossibleSource(ctx, s.GFID)
 	}
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
@@ -162,6 +162,18 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 		has &^= c.m.Blamed(changelog.Data)
 	}
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0
+}
+
+// hasNoPossibleSource is contentLost for an inode that is no regular file: one copy is left, and it blames itself.
+// Copies made from it would be in split-brain for good. Example: a mkdir was taken back on all bricks but one, whose
+// disk failed (tests/sim, TestOnlyCopyBlamesItself).
+func (n *nameHealing) hasNoPossibleSource(ctx context.Context, g fop.GFID) bool {
+	if n.dir.direction.Doubt == changelog.Split {
+		return false
+	}
+	c := n.copiesOf(ctx, g)
+	i := c.m.Replied.Lowest()
+	return i >= 0 && c.missing != 0 && c.missing == n.h.all()&^only(i) && c.m.Pending[i][i][changelog.Metadata] != 0
 }
 
 // neverFinished reports whether the creation of a file may never have ended. A client marks the file as dirty until it

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -208,4 +210,32 @@ func (s *sim) differ(a, b *copied, arbiter bool) string {
 		}
 	}
 	return ""
+}
+
+// A brick is stale, and the disk of another one fails. That cannot say whether it has an earlier inode, so the new
+// directory blames it. Then it alone keeps the directory. Copies of that one would be in split-brain for good
+// (rebalanced replica 3, seed 44489).
+func TestOnlyCopyBlamesItself(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		c.links[1].hold()
+		s.create(c, "missed", "") // so brick 1 has no vote
+		c.links[1].release()
+		c.links[2].misbehave(func(op fop.Fop, q any) (a faults.Action) {
+			if l, is := q.(*fop.LookupReq); is && l.GFID == g || op == fop.OpMkdir {
+				a.Err, a.After = syscall.EIO, true
+			}
+			return a
+		})
+		_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: g, Mode: 0o755,
+			Xattrs: []fop.Xattr{{Name: "user.x", Value: []byte("x")}}})
+		if c.Close(); err == nil || s.copyOf(0, g) != nil || s.copyOf(2, g) == nil {
+			t.Fatalf("the mkdir: %v; or the directory is not on brick 2 alone", err)
+		}
+
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		if o, err := s.confirmer.Inode(ctx, g); err != nil || o.Kind == heal.SplitBrain {
+			t.Errorf("healing the directory: %+v, %v", o, err)
+		}
+	})
 }
