@@ -232,7 +232,9 @@ func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) e
 	}
 	own = ownRequest(&own)
 	own.Caller.Time = a.Ctime
-	_, err := d.subs[stays].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: dir, Valid: fop.SetMtime, Mtime: a.Mtime})
+	// A program may change a name meanwhile. Its time would be lost, on some replicas or on all.
+	_, err := d.subs[stays].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: dir, Valid: fop.SetMtime | fop.OnlyLater,
+		Mtime: a.Mtime})
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -115,4 +116,37 @@ func times(t *testing.T, x xlator.Xlator, all []fop.GFID) (out [][]fop.Time) {
 		out = append(out, []fop.Time{r.Iatt.Mtime, r.Iatt.Ctime})
 	}
 	return out
+}
+
+// A program makes a name just when a mover gives the directory's time to the copy that stays. The directory has the
+// time of that change, or backups would miss the name (rebalanced replica 3, seed 47863).
+func TestMoverKeepsLaterTime(t *testing.T) {
+	subs := newSubs(t, 2)
+	at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{PID: 9, Time: fop.Time{Sec: sec}}} }
+	d, dir := newDHT(t, subs), fop.NewGFID()
+	mknod := func(sub int, sec int64) {
+		if _, err := subs[sub].Mknod(ctx, &fop.MknodReq{Req: at(sec), Parent: dir, Name: fmt.Sprint("f", sec),
+			GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644}); err != nil {
+			t.Error(err)
+		}
+	}
+	if _, err := d.Mkdir(ctx, &fop.MkdirReq{Req: at(100), Parent: fop.RootGFID, Name: "dir", GFID: dir,
+		Mode: 0o755}); err != nil {
+		t.Fatal(err)
+	}
+	mknod(0, 200)
+	mover := connect(t, subs, 7)
+	mover.stays[0] = false
+	mover.links[1].SetRule(func(op fop.Fop, _ any) faults.Action {
+		if op == fop.OpSetattr {
+			mknod(1, 300)
+		}
+		return faults.Action{}
+	})
+	if err := mover.keepTimes(ctx, unnoticed(), dir); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := d.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}); err != nil || r.Iatt.Mtime.Sec != 300 {
+		t.Errorf("the directory: %+v, %v; want the mtime 300", r, err)
+	}
 }

@@ -26,6 +26,8 @@ const (
 	SetCtime // heal only
 	// Accessed comes with SetAtime: the inode was read, which is no change, so that its ctime stays.
 	Accessed
+	// OnlyLater comes with SetMtime: an mtime that is later stays. A brick of an older version sets it all the same.
+	OnlyLater
 )
 
 // SetattrReq changes mode, owner or times. Atime and Mtime are explicit values; "now"
@@ -56,9 +58,18 @@ func (q *SetattrReq) Apply(a *Iatt) {
 	if q.Valid&SetAtime != 0 {
 		a.Atime = q.Atime
 	}
-	if q.Valid&SetMtime != 0 {
-		a.Mtime = q.Mtime
+	a.Mtime = q.NewMtime(a.Mtime)
+}
+
+// NewMtime returns the mtime that the request leaves an inode with, whose mtime is was.
+func (q *SetattrReq) NewMtime(was Time) Time {
+	switch {
+	case q.Valid&SetMtime == 0:
+		return was
+	case q.Valid&OnlyLater != 0:
+		return was.Later(q.Mtime)
 	}
+	return q.Mtime
 }
 
 // TruncateReq sets the size of a regular file.

@@ -115,9 +115,7 @@ func (b *brick) utimes(in *inode, q *fop.SetattrReq) error {
 		if q.Valid&fop.SetAtime != 0 {
 			in.md.atime = q.Atime
 		}
-		if q.Valid&fop.SetMtime != 0 {
-			in.md.mtime = q.Mtime
-		}
+		in.md.mtime = q.NewMtime(in.md.mtime)
 		in.dirty = true
 	}
 	dirty := in.dirty

@@ -64,6 +64,14 @@ func (s *fs) testSetTimes() {
 	if a := s.stat(g); a.Atime != at || a.Mtime != (fop.Time{Sec: 7}) {
 		s.Errorf("times %v %v", a.Atime, a.Mtime)
 	}
+	for _, c := range []struct{ set, want int64 }{{5, 7}, {9, 9}} {
+		_, err = s.x.Setattr(s.ctx(), &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetMtime | fop.OnlyLater,
+			Mtime: fop.Time{Sec: c.set}})
+		s.ok(err, "Setattr(later mtime)")
+		if a := s.stat(g); a.Mtime.Sec != c.want {
+			s.Errorf("mtime %v after %d was set only if later, want %d", a.Mtime, c.set, c.want)
+		}
+	}
 	was, now := s.stat(g).Ctime, s.now()
 	_, err = s.x.Setattr(s.ctx(), &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetAtime | fop.Accessed,
 		Atime: now})
