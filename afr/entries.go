@@ -274,7 +274,8 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
 		if mark != nil {
-			mark(q, r.group.Blame(missedByNew(made), before.lacking(t.absent())|before.differing))
+			blamed := before.lacking(t.absent()) | before.differing
+			mark(q, append(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed)...))
 		}
 	}))
 	if err != nil {
@@ -317,6 +318,21 @@ type earlier struct {
 	holding set
 	// linked: most replicas have the inode under another name, so that mknod only links it.
 	linked bool
+	// marks are those of the copies that there are.
+	marks changelog.Matrix
+}
+
+// blameTakenOver returns the blame that the copies of a linked inode have of the replicas, those in except aside. A
+// replica that lacks the inode begins its copy with that. Else it could confirm a stale copy (rebalanced replica 3,
+// seed 162).
+func (r *replicate) blameTakenOver(e earlier, except set) (marks []fop.Xattr) {
+	if !e.linked {
+		return nil
+	}
+	for j := range (r.group.All() &^ except).Each {
+		marks = append(marks, r.group.Blame(e.marks.BlameBySources(j), changelog.Of(j))...)
+	}
+	return marks
 }
 
 // lacking returns which of the replicas that miss the new name are to be blamed for the inode. A replica that misses
@@ -334,14 +350,16 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		return earlier{} // all copies have the same inodes, and are good
 	}
 	var have, lack, links, unknown set
+	marks := r.group.Matrix()
 	for i, a := range replicas.AskFop(ctx, r.group, r.group.View().Up, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}
+		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Want: r.group.Marks}
 	}).Each {
 		switch {
 		case fop.IsGone(a.Err) || a.Err == nil && givesWay(&a.Reply.Iatt, mknod):
 			lack |= changelog.Of(i)
 		case a.Err == nil:
 			have |= changelog.Of(i)
+			r.group.EnterMarks(&marks, i, a.Reply.Xattrs)
 			if mknod != nil && a.Reply.Iatt.Type == mknod.Type && a.Reply.Iatt.Nlink > 0 {
 				links |= changelog.Of(i)
 			}
@@ -350,7 +368,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		}
 	}
 	n := r.group.All().Len()
-	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n}
+	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, marks: marks}
 	if 2*lack.Len() > n { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
 		e.differing |= unknown
 	}

@@ -120,3 +120,31 @@ func (c *client) refuseMarks(g fop.GFID) {
 		})
 	}
 }
+
+// Brick 0 has lost a file, and with it its blame of brick 1. Mknod makes the file there again. Without that blame
+// the two would be a quorum that serves the old data of brick 1 (rebalanced replica 3, seed 162).
+func TestNewCopyTakesOverBlame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		f, g := create(t, c, "f")
+		write(t, f, 0, "old")
+		time.Sleep(3 * time.Second) // the leases end
+		c.links[1].SetDown(true)
+		write(t, f, 0, "new")
+		f.Close()
+		time.Sleep(3 * time.Second)
+		if _, err := bs[0].Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		c.links[1].SetDown(false)
+		if _, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "g", GFID: g,
+			Type: fop.TypeReg}); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := bs.marks(t, 0, g), "client-0=1,1,0 client-1=1,0,0"; got != want {
+			t.Errorf("the new copy has the marks %q, want %q", got, want)
+		}
+	})
+}

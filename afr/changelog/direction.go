@@ -84,6 +84,17 @@ func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 // while a blamed child is away. The removal may come to one copy only, and take that copy's blame along.
 const SharedByQuorum = 1 << 24
 
+// BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with
+// this blame. Else it and child j would be a quorum that takes j's stale copy for a good one.
+func (m *Matrix) BlameBySources(j int) (c Counters) {
+	for k := range Class(classes) {
+		if s := m.Direct(k).Sources; !s.Has(j) && m.blamers(j, k)&s != 0 {
+			c[k] = 1
+		}
+	}
+	return c
+}
+
 // LostBlame returns the children that a copy which is lost may have blamed, where that decides which is right. A new
 // copy has to blame them, or Direct would take the blame that is left for that of changes which failed.
 //

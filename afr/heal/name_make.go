@@ -211,11 +211,11 @@ func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	xs := []fop.Xattr{{Name: h.Keys[i], Value: h.blameOfNew(i, c.typ()).Bytes()}}
 	for j, key := range h.Keys {
-		var d changelog.Counters
-		for k := changelog.Data; k <= changelog.Entry && j != i; k++ {
-			if s := c.m.Direct(k).Sources; !s.Has(j) && c.blamedBy(j, s, k) {
-				d[k] = 1
-			}
+		if j == i {
+			continue
+		}
+		d := c.m.BlameBySources(j)
+		for k := changelog.Data; k <= changelog.Entry; k++ {
 			if c.typ() == fop.TypeReg && c.m.LostBlame(k).Has(j) {
 				d[k] = 1
 			}
