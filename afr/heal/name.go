@@ -46,20 +46,39 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 		return
 	}
 
-	// 3. Put the name right where it is wrong. If it goes, it goes from the arbiter last. That may be the only child
-	// which knows that a copy of the inode is stale, and it forgets that with the inode.
-	wrong, last := n.wrong(), set(0)
-	if n.removes {
-		last = wrong &^ n.h.stores()
-	}
+	// 3. Put the name right where it is wrong. Some children have to wait for the others.
+	wrong := n.wrong()
+	last := n.fixedLast(wrong)
 	n.fixAll(ctx, wrong&^last)
 	if n.kept != 0 {
 		n.restoreDirectory(ctx, n.kept.Lowest())
 		return
 	}
-	if last != 0 && n.gone(ctx, wrong&^last) {
-		n.fixAll(ctx, last)
+	if last == 0 {
+		return
 	}
+	if !n.isFixedOn(ctx, wrong&^last) {
+		n.dir.postpone("a name waits for another brick, on which it is not healed")
+		return
+	}
+	n.fixAll(ctx, last)
+}
+
+// fixedLast returns the children in wrong that have to wait until the name is right on the others.
+//
+// If the name goes, that is the arbiter. It may be the only child which knows that a copy of the inode is stale, and it
+// forgets that with the inode.
+//
+// If the name stays, they are those without a vote. Else a quorum could have the inode, and programs use it, while a
+// voter without it may still decide alone (tests/sim, TestUndecidedDirectoryGoesToVotersFirst).
+func (n *nameHealing) fixedLast(wrong set) set {
+	switch {
+	case n.removes:
+		return wrong &^ n.h.stores()
+	case wrong&n.dir.voters != 0 && !n.decision.GFID.IsZero():
+		return wrong &^ n.dir.voters
+	}
+	return 0
 }
 
 // wrong returns the children on which the name does not refer to what it is to.
@@ -135,11 +154,12 @@ func (n *nameHealing) fixAll(ctx context.Context, s set) {
 	})
 }
 
-// gone reports whether no child in s has the name.
-func (n *nameHealing) gone(ctx context.Context, s set) bool {
+// isFixedOn reports whether the name refers to what was decided on all children in s.
+func (n *nameHealing) isFixedOn(ctx context.Context, s set) bool {
 	for i := range s.Each {
-		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name})
-		if fop.Errno(err) != syscall.ENOENT {
+		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name})
+		gone := fop.Errno(err) == syscall.ENOENT
+		if !(gone && n.removes || err == nil && a.Iatt.GFID == n.decision.GFID) {
 			return false
 		}
 	}
@@ -269,24 +289,34 @@ func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool 
 	m := &n.copiesOf(ctx, at.Parent).m
 	sources := m.Direct(changelog.Entry).Sources
 	believed := m.PossibleSources(changelog.Entry).Has(i) // also if a stale copy blames it (arbiter, seed 1000000707)
-	if !believed || Parked(at.Name) || !n.hasOther(ctx, sources&^only(i), at, n.decision.GFID) {
+	if !believed || Parked(at.Name) {
 		return true
+	}
+	other, known := n.hasOther(ctx, sources&^only(i), at, n.decision.GFID)
+	if !other {
+		if !known { // a failing disk may have one (distributed replica 3, seed 33814)
+			n.dir.postpone("a brick cannot say what belongs where a directory is moved from")
+		}
+		return known
 	}
 	free, ok := n.blameForNames(ctx, i, []fop.Link{at})
 	free()
 	return ok
 }
 
-// hasOther reports whether a child in s has another inode than g under a name.
-func (n *nameHealing) hasOther(ctx context.Context, s set, l fop.Link, g fop.GFID) bool {
+// hasOther reports whether a child in s has another inode than g under a name. known: no child's answer is missing
+// for that.
+func (n *nameHealing) hasOther(ctx context.Context, s set, l fop.Link, g fop.GFID) (other, known bool) {
+	known = true
 	for i := range s.Each {
 		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
 			Name: l.Name})
 		if err == nil && a.Iatt.GFID != g {
-			return true
+			return true, true
 		}
+		known = known && (err == nil || fop.IsGone(err))
 	}
-	return false
+	return false, known
 }
 
 // blameNameless has the good copies blame that on child i, which has no name, and gets one. It was there only since a

@@ -135,5 +135,9 @@ func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dir
 // isFreeFor reports whether a directory is on a quorum, and none of its sources has another inode than g under a name.
 func (n *nameHealing) isFreeFor(ctx context.Context, l fop.Link, g fop.GFID) bool {
 	m := &n.copiesOf(ctx, l.Parent).m
-	return n.h.Quorum.Met(m.Replied) && !n.hasOther(ctx, m.Direct(changelog.Entry).Sources, l, g)
+	if !n.h.Quorum.Met(m.Replied) {
+		return false
+	}
+	other, _ := n.hasOther(ctx, m.Direct(changelog.Entry).Sources, l, g) // a name too many is better than a lost file
+	return !other
 }

@@ -208,3 +208,25 @@ func TestDisputedNameWithBrickAway(t *testing.T) {
 		}
 	})
 }
+
+// A rename over an empty directory has come to brick 1 only, and is taken back. Brick 0 cannot say just then what it
+// has under the new name. That name does not vanish (distributed replica 3, seed 33814).
+func TestGapBesideFailingDisk(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir a/x", "mkdir b/y")
+		a, b := s.path(m, "a"), s.path(m, "b")
+		s.cutRename(m, 2, 0, nil)
+		s.clinks[0].misbehave(func(_ fop.Fop, q any) (act faults.Action) {
+			if l, is := q.(*fop.LookupReq); is && l.Parent == b {
+				act.Err = syscall.EIO
+			}
+			return act
+		})
+		s.confirmer.Inode(ctx, a)
+		if _, err := m.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: b, Name: "y"}); fop.IsGone(err) {
+			t.Errorf("the name that was to be replaced: %v", err)
+		}
+	})
+}

@@ -239,3 +239,49 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 		}
 	})
 }
+
+// A mkdir has come to brick 2 only, and brick 1 is stale. Healing fails to make the directory on brick 0. If brick 1
+// got it, programs could use it. Brick 0 would remove their files then, while brick 2 is away (distributed replica 3,
+// seed 2409).
+func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		c.links[1].hold()
+		s.do(c, "touch missed") // so brick 1 has no vote
+		time.Sleep(3 * time.Second)
+		c.links[1].release()
+		if _, err := s.clinks[2].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: g,
+			Mode: 0o755}); err != nil {
+			t.Fatal(err)
+		}
+		s.leaveDirty(fop.RootGFID)
+		s.clinks[0].misbehave(refuse(fop.OpMkdir))
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		if s.copyOf(0, g) == nil && s.copyOf(1, g) != nil {
+			t.Error("a quorum has the directory, and brick 0 may still decide that it is to go")
+		}
+	})
+}
+
+// leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
+func (s *sim) leaveDirty(g fop.GFID) {
+	s.t.Helper()
+	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+	for _, b := range s.bricks {
+		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+			Op: fop.XattropAdd32, Deltas: dirty}); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// refuse is a rule for a link whose brick answers one fop with EIO.
+func refuse(refused fop.Fop) faults.Rule {
+	return func(op fop.Fop, _ any) (a faults.Action) {
+		if op == refused {
+			a.Err = syscall.EIO
+		}
+		return a
+	}
+}
