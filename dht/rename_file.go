@@ -50,8 +50,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 			if m.resumed {
 				return m.dropOldName(ctx)
 			}
-			// two names of one file: rename does nothing
-			return &fop.RenameReply{Iatt: src.Iatt, PostOldDir: src.Parent, PostNewDir: dst.Parent}, nil
+			return m.keepBothNames(ctx)
 		}
 		if m.replaced, err = d.dataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 			return nil, err
@@ -107,6 +106,23 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 		}
 	}
 	return r, nil
+}
+
+// keepBothNames is the rename between two names of one file, which changes nothing. The new name may be left by a
+// rename that was cut short on one replica, and would vanish later. So the replicas agree on it first (rebalanced
+// replica 3, seed 3385). EAGAIN: it has gone.
+func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
+	own := ownRequest(&m.q.Req)
+	if err := m.d.decideNamesOn(ctx, &own, m.data, m.q.NewParent, ""); err != nil {
+		return nil, err
+	}
+	r, err := m.d.subs[m.data].Lookup(ctx, &fop.LookupReq{Req: own, Parent: m.q.NewParent, Name: m.q.NewName})
+	if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.src.Iatt.GFID {
+		return nil, syscall.EAGAIN
+	} else if err != nil {
+		return nil, err
+	}
+	return &fop.RenameReply{Iatt: m.src.Iatt, PostOldDir: m.src.Parent, PostNewDir: m.dst.Parent}, nil
 }
 
 // dropOldName ends a rename that an earlier try has left with both names. To a new one they look like two names of one

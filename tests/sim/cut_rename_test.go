@@ -230,3 +230,33 @@ func TestGapBesideFailingDisk(t *testing.T) {
 		}
 	})
 }
+
+// A file has a second name on one replica only, where a rename was cut short. A lookup finds that name while another
+// replica cannot say. The rename that is tried again does not succeed for that alone (rebalanced replica 3, seed 3385).
+func TestRenameOntoOwnUndecidedName(t *testing.T) {
+	script(t, configs[4], func(s *sim) {
+		c, root := s.connect(0), fop.RootGFID
+		defer c.Close()
+		free, _ := s.createOnFirstSet(c, "")
+		s.do(c, "mv "+free+" old")
+		g := s.path(c, "old")
+		time.Sleep(time.Minute) // the leases end
+		if _, err := s.clinks[2].Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: free}); err != nil {
+			t.Fatal(err)
+		}
+		s.leaveDirty(root)
+		s.blameFor(root, 1, 0, changelog.Entry)
+		s.blameFor(root, 2, 0, changelog.Entry)
+		c.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if l, is := q.(*fop.LookupReq); is && l.Name == free {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		_, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: "old", NewParent: root,
+			NewName: free})
+		if err == nil && s.copyOf(0, root).names[free] != g && s.copyOf(1, root).names[free] != g {
+			t.Error("the rename has succeeded, and only one replica has the new name")
+		}
+	})
+}
