@@ -178,7 +178,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	l := r.leases.ForNewFile(in, held[0].lease)
 	f := &file{r: r, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
 	t := r.changeNames(held[0])
-	send := sending(r, q, xlator.Xlator.Create, func(q *fop.CreateReq) {
+	send := sending(r, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
 		q.Flags &^= syscall.O_TRUNC
 		q.Lock = l.Lock(r.group.Name, q.Later != nil)
 		q.Mark = append(r.group.Blame(missedByNew(fop.TypeReg), t.absent()), l.Dirty())
@@ -272,9 +272,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	for i := range before.holding.Each {
 		r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), changelog.Of(i), changelog.Of(i))
 	}
-	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(q P) {
+	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(i int, q P) {
 		if mark != nil {
-			blamed := before.lacking(t.absent()) | before.differing
+			blamed := before.lacking(t.absent()) | before.blamedBy(i)
 			mark(q, append(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed)...))
 		}
 	}))
@@ -318,8 +318,21 @@ type earlier struct {
 	holding set
 	// linked: most replicas have the inode under another name, so that mknod only links it.
 	linked bool
+	// anew: most replicas lack the inode, so that a copy which is made now has missed nothing.
+	anew bool
 	// marks are those of the copies that there are.
 	marks changelog.Matrix
+}
+
+// blamedBy returns which of the differing replicas a new copy on replica i blames.
+//
+// If the change fails, one copy may stay alone. If that blamed itself, no copy made from it would ever be good (replica
+// 3, seed 31895). So a copy that has missed nothing does not. An earlier inode never gets these marks.
+func (e earlier) blamedBy(i int) set {
+	if e.anew {
+		return e.differing &^ changelog.Of(i)
+	}
+	return e.differing
 }
 
 // blameTakenOver returns the blame that the copies of a linked inode have of the replicas, those in except aside. A
@@ -368,8 +381,8 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		}
 	}
 	n := r.group.All().Len()
-	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, marks: marks}
-	if 2*lack.Len() > n { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
+	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks}
+	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
 		e.differing |= unknown
 	}
 	if mknod != nil {

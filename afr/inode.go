@@ -116,7 +116,7 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 	}
 	t := &transaction{r: r, class: changelog.Metadata, frozen: placesOf(q.Frozen)}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), sending(r, q, xlator.Xlator.Setxattr,
-		func(q *fop.SetxattrReq) { q.Frozen = nil }))
+		func(_ int, q *fop.SetxattrReq) { q.Frozen = nil }))
 }
 
 func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {

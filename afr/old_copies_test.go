@@ -148,3 +148,39 @@ func TestNewCopyTakesOverBlame(t *testing.T) {
 		}
 	})
 }
+
+// Brick 2 cannot say whether it has an earlier inode, and has none. The new one is taken back from the others, and
+// stays there. If it blamed itself, no copy made from it would ever be good (replica 3, seed 31895).
+func TestNewCopyDoesNotBlameItself(t *testing.T) {
+	for _, op := range []fop.Fop{fop.OpMkdir, fop.OpMknod} {
+		t.Run(op.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				bs := newBricks(t, 3)
+				c, g := bs.client(t, 1, nil), fop.NewGFID()
+				defer c.Close()
+				f, _ := create(t, c, "f")
+				f.Close()
+				missUnlink(t, c, "f") // so brick 0 is stale, and the bricks are asked
+				c.links[2].SetRule(func(o fop.Fop, q any) (a faults.Action) {
+					if l, is := q.(*fop.LookupReq); is && l.GFID == g || o == op {
+						a.Err, a.After = syscall.EIO, true
+					}
+					return a
+				})
+				var err error
+				if op == fop.OpMkdir {
+					_, err = c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "new", GFID: g})
+				} else {
+					_, err = c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "new", GFID: g,
+						Type: fop.TypeFifo})
+				}
+				if err == nil {
+					t.Fatal("one good copy of three has acknowledged a name")
+				}
+				if got := bs.marks(t, 2, g); got != "" {
+					t.Errorf("the only copy has the marks %q", got)
+				}
+			})
+		})
+	}
+}

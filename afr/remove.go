@@ -60,7 +60,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
 			return nil, err
 		}
-		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(q *fop.UnlinkReq) {
+		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		}))
 		again := target.notLast && fop.Errno(err) == syscall.EBUSY || // its other names went meanwhile
@@ -127,7 +127,8 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	}
 	t := r.changeNames(held[0])
 	t.removesNames, t.excluded = true, target.excluded|r.staleCopies(held[1])
-	reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rmdir, func(q *fop.RmdirReq) { q.GFID = dir }))
+	reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rmdir,
+		func(_ int, q *fop.RmdirReq) { q.GFID = dir }))
 	if err == nil {
 		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 	}

@@ -452,12 +452,12 @@ type request[Q any] interface {
 
 // sending sends copies of q, for fop f. edit, if it is there, changes each child's copy.
 func sending[Q, R any, P request[Q]](r *replicate, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
-	edit func(q P)) sender[R] {
+	edit func(i int, q P)) sender[R] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
 		return replicas.AskFop(ctx, r.group, to, f, func(i int) *Q {
 			c := fop.With(q, header(i))
 			if edit != nil {
-				edit(c)
+				edit(i, c)
 			}
 			return c
 		})

@@ -212,9 +212,9 @@ func (s *sim) differ(a, b *copied, arbiter bool) string {
 	return ""
 }
 
-// A brick is stale, and the disk of another one fails. That cannot say whether it has an earlier inode, so the new
-// directory blames it. Then it alone keeps the directory. Copies of that one would be in split-brain for good
-// (rebalanced replica 3, seed 44489).
+// A brick is stale, and the disk of another one fails. That alone keeps a new directory. If this copy blames itself,
+// copies of it would be in split-brain for good (rebalanced replica 3, seed 44489). The test adds that blame: a mkdir
+// leaves none (afr: TestNewCopyDoesNotBlameItself).
 func TestOnlyCopyBlamesItself(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
@@ -232,6 +232,7 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 		if c.Close(); err == nil || s.copyOf(0, g) != nil || s.copyOf(2, g) == nil {
 			t.Fatalf("the mkdir: %v; or the directory is not on brick 2 alone", err)
 		}
+		s.blameFor(g, 2, 2, changelog.Data, changelog.Metadata, changelog.Entry)
 
 		s.confirmer.Inode(ctx, fop.RootGFID)
 		if o, err := s.confirmer.Inode(ctx, g); err != nil || o.Kind == heal.SplitBrain {
