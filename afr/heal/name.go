@@ -234,7 +234,7 @@ func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
 // the directory is healed again.
 func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) bool {
 	zero := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.Counters{}.Bytes()}}
-	if n.dir.held.addMarks(ctx, n.dir.gfid, ref, zero, name) != nil {
+	if n.dir.held.addMarks(ctx, n.dir.gfid, ref, zero, name) != nil || n.dir.aside && !n.markAgain(ctx, i, ref) {
 		n.dir.postpone("a name could not be recorded")
 		return false
 	}
@@ -242,6 +242,26 @@ func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) b
 	n.dir.recorded = append(n.dir.recorded, name)
 	n.dir.mu.Unlock()
 	return true
+}
+
+// markAgain adds a mark to the directory before child i gets a name of the healer's. Another healer may have listed
+// that child already. It subtracts the marks that it saw, and the name would stay without any (replica 3, seed 23915).
+//
+// New blame could leave no copy that is right. So only copies in ref that blame i do so once more. If none does, they
+// are marked dirty. false: the mark was not stored.
+func (n *nameHealing) markAgain(ctx context.Context, i int, ref set) bool {
+	var blamers set
+	for j := range ref.Each {
+		if n.dir.copies.blamedBy(i, only(j), changelog.Entry) {
+			blamers |= only(j)
+		}
+	}
+	key, holders := n.h.Keys[i], blamers
+	if blamers == 0 {
+		key, holders = changelog.DirtyKey, ref
+	}
+	one := []fop.Xattr{{Name: key, Value: changelog.One(changelog.Entry).Bytes()}}
+	return n.dir.held.addMarks(ctx, n.dir.gfid, holders, one) == nil
 }
 
 // linkOrMove gives an inode that child i has already the name: a file gets one more name, and a directory is moved.

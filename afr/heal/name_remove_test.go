@@ -143,3 +143,47 @@ func TestLastGoodCopyUnderAStaleName(t *testing.T) {
 	r.wantEqual()
 	r.wantContent(f, "new")
 }
+
+// A healer has listed brick 0, and lets others have the directory. A client heals one name, and what that led to stays
+// parked there. The healer has not seen it, and must leave a mark (replica 3, seed 23915).
+func TestParkedBehindAHealer(t *testing.T) {
+	for name, differ := range map[string]func(*testing.T, *rig){
+		"blamed": func(t *testing.T, r *rig) {
+			r.without(0, func() { rename(t, r.client, fop.RootGFID, "a", fop.RootGFID, "b") })
+		},
+		"dirty": func(t *testing.T, r *rig) {
+			r.links[1].SetRule(cut(fop.OpRename, syscall.EIO, false))
+			r.links[2].SetRule(cut(fop.OpRename, syscall.EIO, false))
+			if _, err := r.client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "a",
+				NewParent: fop.RootGFID, NewName: "b"}); err == nil {
+				t.Fatal("one brick of three has acknowledged a rename")
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, 3, false, nil)
+			create(t, r.client, fop.RootGFID, "a", "one")
+			create(t, r.client, fop.RootGFID, "b", "two")
+			r.remount()
+			differ(t, r)
+			r.unmount()
+			other, links := r.newHealer(3, heal.PolicyNone)
+			links[0].SetRule(cut(fop.OpUnlink, syscall.EIO, false))
+			var came atomic.Bool
+			r.hlinks[1].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+				if o, is := q.(*fop.OpendirReq); is && o.GFID == fop.RootGFID && !came.Swap(true) {
+					if err := other.BeforeRepeat(ctx, fop.Link{Parent: fop.RootGFID, Name: "b"}); err != nil {
+						t.Error(err)
+					}
+				}
+				return a
+			})
+			r.healer.Short = 1 // the directory is listed without its lock
+			if _, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || !came.Load() {
+				t.Fatalf("healing the directory: %v; or it was not listed", err)
+			}
+			r.healAll()
+			r.wantEqual()
+		})
+	}
+}

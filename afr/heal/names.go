@@ -33,6 +33,8 @@ type dirHealing struct {
 	h    *Healer
 	gfid fop.GFID // the directory's
 	job  *job     // that this is a part of
+	// aside: single names are healed without the healers' lock. Another healer may be halfway through the directory.
+	aside bool
 
 	// What is seen under the lock of the directory's names. Clients may have the directory between two portions. Then
 	// these are set anew (lockNames).

@@ -112,6 +112,7 @@ func (j *job) oneName(ctx context.Context, name string) error {
 	j.turn = j.h.turn(ctx)
 	defer j.turn.end()
 	d := j.directory()
+	d.aside = true
 	if err := d.lockNames(ctx); err != nil {
 		return err
 	}
