@@ -52,6 +52,38 @@ func TestLostCopyKeepsOriginal(t *testing.T) {
 	}
 }
 
+// TestLostCopyTellsOfQuorum: the data of b is lost, and a stays. EIO would send people to the disks, so a program is
+// told if bricks are away. Other errors of b would mislead: after ENOENT "rm -f a" succeeds (arbiter, seed 47347).
+func TestLostCopyTellsOfQuorum(t *testing.T) {
+	for why, want := range map[syscall.Errno]syscall.Errno{syscall.ENOTCONN: syscall.ENOTCONN,
+		syscall.ENOSPC: syscall.EIO, syscall.ENOENT: syscall.EIO} {
+		for name, drop := range drops() {
+			t.Run(fmt.Sprint(name, ", ", why), func(t *testing.T) {
+				brick := newBrick(t)
+				synctest.Test(t, func(t *testing.T) {
+					p, r := newNamer(t, brick, 0)
+					for _, name := range []string{"a", "other", "b"} {
+						p.create(name)
+						defer p.has[name].file.Close()
+					}
+					p.b.finish()
+					r.delay, r.fails = time.Second, why
+					p.write(p.has["b"].file, 0, "text")
+					a := p.has["a"].iatt.GFID
+					err := drop(p, a)
+					p.b.finish()
+					if err == nil { // it was answered early, and is the last that was lost
+						err = p.lost
+					}
+					if fop.Errno(err) != want || there(p, brick, "a").GFID != a {
+						t.Errorf("the program is told %v, want %v, and that the file stays", err, want)
+					}
+				})
+			})
+		}
+	}
+}
+
 // firstRenameFails is a brick that is away for the first rename.
 type firstRenameFails struct {
 	xlator.Xlator

@@ -12,8 +12,15 @@ import (
 // and a client that dies then would leave neither file. So an unlink, a rename and a truncation wait for all content
 // that was answered before them. If some of that is lost, they are not made.
 
-// errContentLost is the error of such a change.
-var errContentLost = fmt.Errorf("what was written to another file before is lost: %w", syscall.EIO)
+// contentLost returns the error of such a change; why is that of the content. EIO would send people to the disks, so
+// bricks that are away are told as such. Other errors would pass for the change's own: "rm -f" ignores ENOENT.
+func contentLost(why error) error {
+	errno := syscall.EIO
+	if fop.IsDown(why) {
+		errno = syscall.ENOTCONN
+	}
+	return fmt.Errorf("what was written to another file before is lost: %w", errno)
+}
 
 // hasContent reports whether the change makes a file, or writes to one.
 func (c *change) hasContent() bool { return c.create != nil || c.write != nil }
@@ -43,11 +50,13 @@ func (b *writeBehind) awaitContent(goes fop.GFID) error {
 	return checkContent(unsent, goes)
 }
 
-// checkContent returns errContentLost if one of some changes, which are done, has lost content. That of the file which
+// checkContent returns contentLost if one of some changes, which are done, has lost content. That of the file which
 // goes does not count.
 func checkContent(cs []*change, goes fop.GFID) error {
-	if slices.ContainsFunc(cs, func(c *change) bool { return c.err != nil && c.hasContent() && c.in.gfid != goes }) {
-		return errContentLost
+	for _, c := range cs {
+		if c.err != nil && c.hasContent() && c.in.gfid != goes {
+			return contentLost(c.err)
+		}
 	}
 	return nil
 }
