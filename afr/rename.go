@@ -80,6 +80,9 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
 			return nil, found, err
 		}
+		if t.deferred != 0 && r.lackOldName(ctx, q, t.deferred) {
+			t.deferred = 0
+		}
 	}
 	reply, err = run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rename, nil))
 	if err == nil {
@@ -88,6 +91,21 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 	}
 	r.afterRemoval(err)
 	return reply, found, err
+}
+
+// lackOldName reports whether all children in s say that the old name of a rename does not exist. A deferred child is
+// not asked once another has failed, and its ENOENT would be missing for a majority (arbiter, seed 23177). Without the
+// old name it replaces nothing, so it need not be deferred.
+func (r *replicate) lackOldName(ctx context.Context, q *fop.RenameReq, s set) bool {
+	for _, a := range replicas.Ask(s, func(i int) (*fop.LookupReply, error) {
+		return r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+			Parent: q.OldParent, Name: q.OldName})
+	}).Each {
+		if fop.Errno(a.Err) != syscall.ENOENT {
+			return false
+		}
+	}
+	return true
 }
 
 // lookupLeased returns what a name leads to, zero if it does not exist. l is the lease on the name, so that any good

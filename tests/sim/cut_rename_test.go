@@ -260,3 +260,31 @@ func TestRenameOntoOwnUndecidedName(t *testing.T) {
 		}
 	})
 }
+
+// Brick 0's disk fails, so that brick 1 alone has the data of a file, and gets a rename over it last. The old name does
+// not exist. Two bricks know that, and so the program is told (arbiter, seed 23177).
+func TestMissingNameRenamedOverOnlyCopy(t *testing.T) {
+	script(t, configs[2], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.create(c, "f", "text")
+		c.links[0].hold()
+		s.create(c, "other", "") // the set is not clean from now on
+		c.links[0].release()
+		time.Sleep(5 * time.Second) // the leases end
+		if _, err := s.confirmer.Inode(ctx, fop.RootGFID); err != nil {
+			t.Fatal(err)
+		}
+		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpLookup || op == fop.OpRename {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		_, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "missing",
+			NewParent: fop.RootGFID, NewName: "f"})
+		if fop.Errno(err) != syscall.ENOENT {
+			t.Errorf("rename: %v, want ENOENT", err)
+		}
+	})
+}
