@@ -288,3 +288,45 @@ func TestMissingNameRenamedOverOnlyCopy(t *testing.T) {
 		}
 	})
 }
+
+// A rename came to one brick. The healer cannot read the old name on the other good copy, and keeps the new one, too.
+// A rename between these two names changes nothing, as in POSIX. The sharers' model knows that (arbiter, seed 37414).
+func TestRenameBetweenNamesOfCutRename(t *testing.T) {
+	script(t, configs[2], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		sh := &sharer{owner: &owner{s: s, c: c}}
+		c0, c2 := place{fop.RootGFID, "c0"}, place{fop.RootGFID, "c2"}
+		v := short(s.create(c, c0.name, "text")).String()
+		s.record.note(c, c0.name, instant(), touch{made, v})
+		time.Sleep(5 * time.Second) // the leases end
+
+		failing := func(op fop.Fop, q any) (a faults.Action) {
+			if l, ok := q.(*fop.LookupReq); op == fop.OpRename || ok && l.Name == c0.name && l.Caller.PID < 0 {
+				a.Err = syscall.EIO
+			}
+			return a
+		}
+		c.links[0].hold()
+		c.links[1].misbehave(failing)
+		if _, err := sh.renameName(c0, c2, instant()); err == nil {
+			t.Fatal("one brick of three has acknowledged a rename")
+		}
+		time.Sleep(5 * time.Second)
+		s.clinks[1].misbehave(failing)
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		s.clinks[1].misbehave(nil)
+		c.links[1].misbehave(nil)
+		c.links[0].release()
+		s.healAll()
+
+		if _, err := sh.renameName(c2, c0, instant()); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := s.tree(c), "c0=text c2=text"; got != want {
+			t.Fatalf("there are %s, want %s", got, want)
+		}
+		s.record.note(c, c2.name, instant(), touch{saw, v})
+		s.record.check(t)
+	})
+}

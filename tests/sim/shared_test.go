@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -95,6 +96,8 @@ type record struct {
 	mu   sync.Mutex
 	ops  map[string][]porcupine.Operation // guarded by mu; by register
 	logs []appended                       // guarded by mu
+
+	openRenames atomic.Int64 // sharers' renames that were begun, and neither acknowledged nor refused
 }
 
 // appended is text that was appended to the shared log.
@@ -298,7 +301,8 @@ func (s *sharer) name() (say, error) {
 		return says("unlink %v", p), s.outcomeLater(&unsent, register, call, err, t, touch{tried, absent},
 			map[syscall.Errno]touch{syscall.ENOENT: {saw, absent}})
 	case 3:
-		return s.renameName(p, register, call)
+		to, _ := s.at("c", sharedNames)
+		return s.renameName(p, to, call)
 	case 4:
 		return s.linkName(p, call)
 	}
@@ -321,21 +325,25 @@ func (s *sharer) name() (say, error) {
 	return what, violation("%v", err)
 }
 
-func (s *sharer) renameName(from place, register string, call int64) (say, error) {
-	to, target := s.at("c", sharedNames)
+func (s *sharer) renameName(from, to place, call int64) (say, error) {
+	register, target := from.name, to.name
 	what := says("rename %v to %v", from, to)
 	if to == from {
 		return what, nil
 	}
+	s.s.record.openRenames.Add(1)
 	r, err := s.c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: from.dir, OldName: from.name, NewParent: to.dir,
 		NewName: to.name})
+	if err == nil || fop.Errno(err) == syscall.ENOENT {
+		s.s.record.openRenames.Add(-1)
+	}
 	v := anything
 	if err == nil {
 		v = short(r.Iatt.GFID).String()
 	}
 	done := touch{took, v}
 	// if both are names of one file, as a rename that was not acknowledged may leave them, nothing happens
-	if s.s.conf.distributed() {
+	if s.s.conf.distributed() || err == nil && s.s.record.mayBeIdle(r) {
 		done.kind = gave
 	}
 	err2 := s.outcome(register, call, err, done, touch{tried, absent},
@@ -344,6 +352,12 @@ func (s *sharer) renameName(from place, register string, call int64) (say, error
 		s.outcome(target, call, err, touch{set, v}, touch{tried, v}, nil)
 	}
 	return what, err2
+}
+
+// mayBeIdle reports whether a sharer's rename may have found one file under both names. Then it has replaced nothing,
+// the file has several names, and another rename was not acknowledged: sharers link to other names only.
+func (r *record) mayBeIdle(reply *fop.RenameReply) bool {
+	return !reply.Replaced.Known() && reply.Iatt.Nlink > 1 && r.openRenames.Load() > 0
 }
 
 // linkName makes a link of what is found under a name, or removes one.
