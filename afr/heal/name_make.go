@@ -156,14 +156,14 @@ func (h *Healer) knowAll(c *copies) bool {
 	if c.typ() == fop.TypeLink || others&^c.missing == 0 {
 		return true
 	}
-	return !h.Quorum.Met(others &^ h.neverHad(c))
+	return !h.Quorum.Met(others &^ h.neverHad(c, c.missing))
 }
 
-// neverHad returns the children without a copy that good copies blame for all of an inode, as if they had missed that
-// it was made. A child that is away does not count: it may have been healed since, and the copy that blames it be the
-// stale one (replica 3, seed 17017373).
-func (h *Healer) neverHad(c *copies) (s set) {
-	for j := range c.missing.Each {
+// neverHad returns the children in lacking that good copies blame for all of an inode, as if they had missed that it
+// was made. A child that is away must not be in lacking: it may have been healed since, and the copy that blames it be
+// the stale one (replica 3, seed 17017373).
+func (h *Healer) neverHad(c *copies, lacking set) (s set) {
+	for j := range lacking.Each {
 		never := true
 		for k, n := range h.blameOfNew(h.stores().Lowest(), c.typ()) {
 			never = never && (n == 0 || c.blamedBy(j, c.m.Replied&^c.m.Blamed(changelog.Class(k)),

@@ -66,8 +66,11 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 }
 
 // isLostNowhere reports whether several children have an inode, and none has lost it. Else it is not stranded.
+//
+// A removed file would come back if a copy counted that is only open. So such a copy is lost (replica 3, seed 49109).
 func (n *nameHealing) isLostNowhere(c *copies) bool {
-	return !n.h.Quorum.Divides() && c.m.Replied.Len() >= 2 && c.missing&^n.h.neverHad(c) == 0
+	lost := c.missing | c.nameless()
+	return !n.h.Quorum.Divides() && (c.m.Replied&^lost).Len() >= 2 && lost&^n.h.neverHad(c, lost) == 0
 }
 
 // A dirtyLink is a name that a child has in its dirty copy of a directory.

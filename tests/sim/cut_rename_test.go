@@ -145,6 +145,43 @@ func TestRemovedFileStaysAway(t *testing.T) {
 	})
 }
 
+// Brick 1 has missed a rename of a file, and brick 2 its removal. Brick 0 still has it, since it is open. The file does
+// not come back, though brick 1 cannot say which names it has recorded (replica 3, seed 49109).
+func TestRemovedOpenFileStaysAway(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "touch a/x")
+		b := s.path(m, "b")
+		open, err := m.Open(ctx, &fop.OpenReq{Req: req(), GFID: s.path(m, "a/x")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer open.File.Close()
+		for i, step := range [][]string{{"touch a/f", "mv a/x b/x"}, {"touch b/f", "rm b/x"}} {
+			s.do(m, step[0]) // the brick's copy of this directory stays dirty
+			m.links[1+i].hold()
+			s.do(m, step[1])
+			time.Sleep(3 * time.Second)
+			m.links[1+i].release()
+			if i == 1 {
+				s.clinks[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+					if o, is := q.(*fop.OpendirReq); is && o.GFID == fop.IndexNames(b) {
+						a.Err = syscall.EIO
+					}
+					return a
+				})
+			}
+			s.confirmer.Inode(ctx, b)
+		}
+		s.clinks[1].misbehave(nil)
+		s.healAll()
+		if got, want := s.tree(m), "a a/f b b/f"; got != want {
+			t.Errorf("after healing there are %s, want %s", got, want)
+		}
+	})
+}
+
 // cutRename runs the commands, and renames a/x to b/y, while one brick is away. Another brick fails to rename.
 func (s *sim) cutRename(m *client, away, failing int, commands []string) {
 	time.Sleep(3 * time.Second)
