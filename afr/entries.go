@@ -322,6 +322,8 @@ type earlier struct {
 	anew bool
 	// marks are those of the copies that there are.
 	marks changelog.Matrix
+	// alike are the replicas whose inode has the mode that mknod asks for.
+	alike set
 }
 
 // blamedBy returns which of the differing replicas a new copy on replica i blames.
@@ -343,9 +345,24 @@ func (r *replicate) blameTakenOver(e earlier, except set) (marks []fop.Xattr) {
 		return nil
 	}
 	for j := range (r.group.All() &^ except).Each {
-		marks = append(marks, r.group.Blame(e.marks.BlameBySources(j), changelog.Of(j))...)
+		marks = append(marks, r.group.Blame(e.blameOf(j), changelog.Of(j))...)
 	}
 	return marks
+}
+
+// blameOf returns for what a new copy of a linked inode blames replica j: for all that a source does.
+//
+// Copies may blame each other, where the one that was lost had decided. Then the mode that mknod asks for tells which
+// is right. Example: a linkto file is made, and one copy is still the file that has migrated away.
+func (e earlier) blameOf(j int) changelog.Counters {
+	c := e.marks.BlameBySources(j)
+	for _, k := range []changelog.Class{changelog.Data, changelog.Metadata} {
+		rivals := e.marks.PossibleSources(k)
+		if e.marks.Direct(k).Sources == 0 && rivals&e.alike != 0 && (rivals &^ e.alike).Has(j) {
+			c[k] = 1
+		}
+	}
+	return c
 }
 
 // lacking returns which of the replicas that miss the new name are to be blamed for the inode. A replica that misses
@@ -362,7 +379,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 	if r.group.Clean.Now() {
 		return earlier{} // all copies have the same inodes, and are good
 	}
-	var have, lack, links, unknown set
+	var have, lack, links, alike, unknown set
 	marks := r.group.Matrix()
 	for i, a := range replicas.AskFop(ctx, r.group, r.group.View().Up, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
 		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Want: r.group.Marks}
@@ -376,12 +393,16 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 			if mknod != nil && a.Reply.Iatt.Type == mknod.Type && a.Reply.Iatt.Nlink > 0 {
 				links |= changelog.Of(i)
 			}
+			if mknod != nil && a.Reply.Iatt.Mode&07777 == mknod.Mode&07777 {
+				alike |= changelog.Of(i)
+			}
 		default:
 			unknown |= changelog.Of(i)
 		}
 	}
 	n := r.group.All().Len()
-	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks}
+	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks,
+		alike: alike}
 	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
 		e.differing |= unknown
 	}

@@ -1,6 +1,7 @@
 package afr
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -183,4 +184,28 @@ func TestNewCopyDoesNotBlameItself(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Brick 0 has lost a file that migrated away. Brick 1 has missed the migration, and still blames brick 2 for something
+// long healed. The marks do not tell which of the two is right, but the mode of the linkto file does (seed 162).
+func TestNewLinktoDecidesBetweenRivals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs, g := newBricks(t, 3), fop.NewGFID()
+		for i, mode := range map[int]uint32{1: 0o644, 2: syscall.S_ISVTX} {
+			blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", 3-i), Value: missedByNew(fop.TypeReg).Bytes()}
+			if _, err := bs[i].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g,
+				Type: fop.TypeReg, Mode: mode, Mark: []fop.Xattr{blame}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		if _, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "g", GFID: g,
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX}); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := bs.marks(t, 0, g), "client-0=1,1,0 client-1=1,1,0"; got != want {
+			t.Errorf("the new copy has the marks %q, want %q", got, want)
+		}
+	})
 }
