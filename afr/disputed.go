@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -22,7 +23,7 @@ func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
 			continue
 		}
 		for _, name := range h.names {
-			if r.isDisputed(ctx, h, name) {
+			if len(r.holdersOf(ctx, h.lease, name)) > 1 {
 				return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}
 			}
 		}
@@ -33,18 +34,20 @@ func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
 // hasSpare reports whether the replicas in s are a quorum without any one of them.
 func (r *replicate) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
 
-// isDisputed reports whether a name leads to different inodes on good copies, or to none on some.
-func (r *replicate) isDisputed(ctx context.Context, h heldPlace, name string) bool {
-	seen := map[fop.GFID]bool{}
-	for _, a := range replicas.Ask(r.goodCopies(h), func(i int) (*fop.LookupReply, error) {
+// holdersOf returns the good copies of a leased directory by the inode that a name leads to there. The zero GFID has
+// those that lack the name. A copy that cannot say is left out.
+func (r *replicate) holdersOf(ctx context.Context, l *lease.Lease, name string) map[fop.GFID]set {
+	holders := map[fop.GFID]set{}
+	good := l.Good(changelog.Entry) & l.Members(r.group.View())
+	for i, a := range replicas.Ask(good, func(i int) (*fop.LookupReply, error) {
 		return r.group.Children[i].Lookup(ctx,
-			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: h.dir, Name: name})
+			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: l.GFID(), Name: name})
 	}).Each {
 		if a.Err == nil {
-			seen[a.Reply.Iatt.GFID] = true
+			holders[a.Reply.Iatt.GFID] |= changelog.Of(i)
 		} else if fop.IsGone(a.Err) {
-			seen[fop.GFID{}] = true
+			holders[fop.GFID{}] |= changelog.Of(i)
 		}
 	}
-	return len(seen) > 1
+	return holders
 }

@@ -70,7 +70,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 			err = r.reader.CheckLease(l, class)
 			// Size and times are attributes, and follow the data.
 			if err == nil && (l.Undecided(class) || class == changelog.Metadata && l.Undecided(changelog.Data)) &&
-				!(q.Number == fop.ButSizeAndTimes && r.agreeOnAttributes(ctx, l)) {
+				!r.agreeEnough(ctx, l, q) {
 				err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: replicas.ErrDown}
 			}
 			r.leases.End(l, lease.Attributes())
@@ -93,6 +93,26 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 			return nil, err
 		}
 	}
+}
+
+// agreeEnough reports whether a request asks about a part of an inode only, and healing could not change that part.
+// Healing all of it takes long with a large file, and may never end beside a failing disk.
+func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.StateReq) bool {
+	if q.Only != "" {
+		return r.mostHaveName(ctx, l, q.Only)
+	}
+	return q.Number == fop.ButSizeAndTimes && r.agreeOnAttributes(ctx, l)
+}
+
+// mostHaveName reports whether a name leads to one inode on more than half of the replicas. Only good copies of the
+// leased directory count.
+func (r *replicate) mostHaveName(ctx context.Context, l *lease.Lease, name string) bool {
+	for g, holders := range r.holdersOf(ctx, l, name) {
+		if !g.IsZero() && 2*holders.Len() > len(r.group.Children) {
+			return true
+		}
+	}
+	return false
 }
 
 // agreeOnAttributes reports whether all bricks have granted a lease, and the good copies have the same owner, mode and

@@ -113,10 +113,12 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 // replica 3, seed 3385). EAGAIN: it has gone.
 func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
 	own := ownRequest(&m.q.Req)
-	if err := m.d.decideNamesOn(ctx, &own, m.data, m.q.NewParent, ""); err != nil {
+	decide := &fop.StateReq{Req: own, GFID: m.q.NewParent, Ask: fop.TellDecideNames, Only: m.q.NewName}
+	look := &fop.LookupReq{Req: own, Parent: m.q.NewParent, Name: m.q.NewName}
+	if _, err := m.d.subs[m.data].State(ctx, decide); err != nil && fop.Errno(err) != syscall.ENODATA {
 		return nil, err
 	}
-	r, err := m.d.subs[m.data].Lookup(ctx, &fop.LookupReq{Req: own, Parent: m.q.NewParent, Name: m.q.NewName})
+	r, err := m.d.subs[m.data].Lookup(ctx, look)
 	if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.src.Iatt.GFID {
 		return nil, syscall.EAGAIN
 	} else if err != nil {

@@ -367,3 +367,23 @@ func TestRenameBetweenNamesOfCutRename(t *testing.T) {
 		s.record.check(t)
 	})
 }
+
+// A directory stays dirty, because one replica's disk refuses to be healed. A rename between two names of one file
+// succeeds all the same, since the other replicas have both (distributed replica 3, seeds 3106 and 26632).
+func TestRenameOntoOwnNameBesideFailingDisk(t *testing.T) {
+	script(t, configs[4], func(s *sim) {
+		c, root := s.connect(0), fop.RootGFID
+		defer c.Close()
+		name, g := s.createOnFirstSet(c, "")
+		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: "second"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // the leases end
+		s.leaveDirty(root)
+		c.links[2].misbehave(refuse(fop.OpOpendir))
+		if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: "second", NewParent: root,
+			NewName: name}); err != nil {
+			t.Error(err)
+		}
+	})
+}

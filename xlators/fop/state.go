@@ -92,6 +92,9 @@ type StateReq struct {
 	Domain string // for AskLocked
 	// Again is, for TellDecideNames, a name whose change was cut short, and is about to be made again. It is not sent.
 	Again string
+	// Only is, for TellDecideNames, the one name that matters. If most replicas have it alike, nothing is healed. It is
+	// not sent.
+	Only string
 }
 
 // StateReply has the answer in the field that the question names.
