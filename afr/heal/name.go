@@ -39,9 +39,6 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 	if !Parked(name) {
 		n.vote(ctx)
 	}
-	if !n.keepUsedDirectory(ctx) {
-		return
-	}
 	if n.decision.Conflict && !n.chooseConflict() {
 		d.mu.Lock()
 		d.conflict = true

@@ -22,7 +22,6 @@ import (
 //     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
 //
 // A directory needs only 1 and 2. It has no second name by which it could outlive its removal on a brick.
-// Its two names may be in one directory, since keepUsedDirectory can take the new one back.
 
 // keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
 // last name.
@@ -124,13 +123,10 @@ func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dir
 	for _, l := range links {
 		holders |= only(l.child)
 	}
-	if holders.Len() < 2 {
+	if holders.Len() < 2 || links[0].Parent == links[len(links)-1].Parent {
 		return fop.Link{}, false
 	}
-	first, last, isDir := links[0].Link, links[len(links)-1].Link, n.copiesOf(ctx, g).typ() == fop.TypeDir
-	if first == last || first.Parent == last.Parent && !isDir {
-		return fop.Link{}, false
-	}
+	isDir := n.copiesOf(ctx, g).typ() == fop.TypeDir
 	for _, l := range links {
 		if !Parked(l.Name) && (isDir || !n.missedChange(ctx, l.child, l.Link)) && n.isFreeFor(ctx, l.Link, g) {
 			return l.Link, true

@@ -3,7 +3,6 @@ package sim
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"syscall"
@@ -285,73 +284,5 @@ func refuse(refused fop.Fop) faults.Rule {
 			a.Err = syscall.EIO
 		}
 		return a
-	}
-}
-
-// An rmdir, or a rename over a directory, has come to brick 0 only. A program makes a file in the directory, which
-// bricks 1 and 2 still have. Then brick 2 is away. No file is lost, also if brick 1 is stale and has no vote. Another
-// name may be healed meanwhile, for which brick 2 loses its vote.
-func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
-	for _, from := range []string{"", "a", "x", "sub/x"} { // what is renamed; "": it is an rmdir
-		for k := range 4 {
-			stale, other := k&1 != 0, k&2 != 0
-			t.Run(fmt.Sprintf("from %q, stale %v, another name %v", from, stale, other), func(t *testing.T) {
-				script(t, configs[1], func(s *sim) { s.useHalfRemoved(from, stale, other) })
-			})
-		}
-	}
-}
-
-// useHalfRemoved is one case of TestFileInDirectoryWhoseRemovalWasCut.
-func (s *sim) useHalfRemoved(from string, stale, other bool) {
-	c, root := s.connect(0), fop.RootGFID
-	defer c.Close()
-	s.do(c, "mkdir d", "mkdir a", "mkdir x", "mkdir sub", "mkdir sub/x", "touch a/f", "touch x/f", "touch sub/x/f")
-	d, sub := s.path(c, "d"), s.path(c, "sub")
-	files := []fop.GFID{fop.NewGFID(), s.path(c, "a/f"), s.path(c, "x/f"), s.path(c, "sub/x/f")}
-	time.Sleep(time.Minute) // the leases end
-	if stale {
-		s.blameFor(root, 0, 1, changelog.Entry)
-		s.blameFor(root, 2, 1, changelog.Entry)
-	}
-	var err error
-	switch from {
-	case "":
-		_, err = s.clinks[0].Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: root, Name: "d"})
-	case "sub/x":
-		_, err = s.clinks[0].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: sub, OldName: "x", NewParent: root,
-			NewName: "d"})
-		s.leaveDirty(sub)
-	default:
-		_, err = s.clinks[0].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: from, NewParent: root,
-			NewName: "d"})
-	}
-	s.leaveDirty(root)
-	if err == nil && other {
-		_, err = s.clinks[1].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: root, Name: "stale", GFID: fop.NewGFID()})
-	}
-	if err == nil {
-		_, err = c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d, Name: "f", GFID: files[0], Type: fop.TypeReg})
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.clinks[2].hold()
-	time.Sleep(time.Minute)
-	s.confirmer.Inode(ctx, root)
-	s.clinks[2].release()
-	time.Sleep(time.Minute)
-	for _, g := range slices.Repeat([]fop.GFID{root, sub, d, files[0]}, 3) {
-		s.confirmer.Inode(ctx, g)
-	}
-	for i := range s.bricks {
-		if names := s.copyOf(i, root).names; names["d"] != d || !maps.Equal(names, s.copyOf(0, root).names) {
-			s.t.Errorf("brick %d has the names %v", i, names)
-		}
-		for k, g := range files {
-			if s.copyOf(i, g) == nil {
-				s.t.Errorf("brick %d lacks file %d", i, k)
-			}
-		}
 	}
 }
