@@ -105,10 +105,11 @@ func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.Stat
 }
 
 // mostHaveName reports whether a name leads to one inode on more than half of the replicas. Only good copies of the
-// leased directory count.
+// leased directory count. One that disagrees could win the vote while another is away, so none may.
 func (r *replicate) mostHaveName(ctx context.Context, l *lease.Lease, name string) bool {
-	for g, holders := range r.holdersOf(ctx, l, name) {
-		if !g.IsZero() && 2*holders.Len() > len(r.group.Children) {
+	holders := r.holdersOf(ctx, l, name)
+	for g, with := range holders {
+		if len(holders) == 1 && !g.IsZero() && 2*with.Len() > len(r.group.Children) {
 			return true
 		}
 	}

@@ -387,3 +387,31 @@ func TestRenameOntoOwnNameBesideFailingDisk(t *testing.T) {
 		}
 	})
 }
+
+// A file's second name is on bricks 1 and 2 only, and brick 0 has a vote. A rename onto that name succeeds. The name
+// stays, also if it is healed while brick 2 is away.
+func TestRenameOntoOwnNameThatVoterLacks(t *testing.T) {
+	script(t, configs[4], func(s *sim) {
+		c, root := s.connect(0), fop.RootGFID
+		defer c.Close()
+		name, g := s.createOnFirstSet(c, "text")
+		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: "second"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // the leases end
+		if _, err := s.clinks[0].Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: root, Name: name}); err != nil {
+			t.Fatal(err)
+		}
+		s.leaveDirty(root)
+		s.do(c, "mv second "+name)
+		time.Sleep(time.Minute)
+		s.clinks[2].hold()
+		s.confirmer.Inode(ctx, root)
+		s.clinks[2].release()
+		time.Sleep(time.Minute)
+		s.healAll()
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: root, Name: name}); err != nil {
+			t.Errorf("the new name of an acknowledged rename: %v", err)
+		}
+	})
+}
