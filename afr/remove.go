@@ -323,7 +323,13 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 	if err := r.checkNamesOnStale(ctx, target, s); err != nil {
 		return 0, err
 	}
-	return cmp.Or(r.onlyKnowledge(s), r.shareBlame(ctx, target.file, &s.Marks)), nil
+	// Where each holder is needed, no order of them helps. Any one may go, and leave two copies that blame each other
+	// (rebalanced replica 3, seed 1511). So the blame of all children is shared then, else that of those which are away.
+	needed, blamed := r.onlyKnowledge(s), r.group.All()&^s.Marks.Replied
+	if target.holders&^needed == 0 {
+		blamed = r.group.All()
+	}
+	return cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, blamed)), nil
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing
@@ -345,15 +351,15 @@ func (r *replicate) checkNamesOnStale(ctx context.Context, target unlinkTarget, 
 	return nil
 }
 
-// shareBlame notes on each copy of a file that a quorum shares its blame of the children that did not reply
+// shareBlame notes on each copy of a file that a quorum shares its blame of the children in blamed
 // (changelog.SharedByQuorum). If only some copies can note it, it returns these.
-func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix) (noted set) {
-	if r.group.Quorum.Divides() || m.Replied == r.group.All() {
+func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix, blamed set) (noted set) {
+	if r.group.Quorum.Divides() || blamed == 0 {
 		return 0
 	}
 	noted = replicas.Ask(m.Replied, func(i int) (*fop.XattropReply, error) {
 		q := &fop.XattropReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Op: fop.XattropAdd32}
-		for j := range (r.group.All() &^ m.Replied).Each {
+		for j := range blamed.Each {
 			q.Deltas = append(q.Deltas, r.group.Blame(m.ToShare(i, j), changelog.Of(j))...)
 		}
 		if q.Deltas == nil {

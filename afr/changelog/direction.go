@@ -81,7 +81,7 @@ func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 }
 
 // SharedByQuorum is added to a counter to say that a quorum blames the child. A client does so before it removes a file
-// while a blamed child is away. The removal may come to one copy only, and take that copy's blame along.
+// whose copies are not all good. The removal may come to one copy only, and take that copy's blame along.
 const SharedByQuorum = 1 << 24
 
 // BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with

@@ -72,3 +72,33 @@ func TestUnlinkBesideMarkedReplica(t *testing.T) {
 		}
 	})
 }
+
+// Brick 2 is stale in the directory, and takes no part in an unlink. Brick 0 has missed a change of the file's
+// attributes, and has old blame of brick 2. The unlink comes to brick 1 only, which alone knew which of the two is
+// right (rebalanced replica 3, seed 1511).
+func TestCutUnlinkLeavesRivals(t *testing.T) {
+	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(time.Minute) // the leases end
+		s.blameFor(g, 0, 2, changelog.Data, changelog.Metadata)
+		for i := 1; i <= 2; i++ {
+			chmod := &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}
+			if _, err := s.clinks[i].Setattr(ctx, chmod); err != nil {
+				t.Fatal(err)
+			}
+			s.blameFor(g, i, 0, changelog.Metadata)
+		}
+		s.blameFor(fop.RootGFID, 0, 2, changelog.Entry)
+		s.blameFor(fop.RootGFID, 1, 2, changelog.Entry)
+		c.links[0].misbehave(refuse(fop.OpUnlink))
+		_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+		if err == nil || s.copyOf(1, g) != nil {
+			t.Fatalf("the unlink: %v; or it has not come to brick 1", err)
+		}
+		c.links[0].misbehave(nil)
+		time.Sleep(time.Minute)
+		s.healAll()
+	})
+}
