@@ -57,7 +57,7 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 	if last == 0 {
 		return
 	}
-	if !n.isFixedOn(ctx, wrong&^last) {
+	if first := wrong &^ last; !n.isFixedOn(ctx, first) && !n.outvote(ctx, first) {
 		n.dir.postpone("a name waits for another brick, on which it is not healed")
 		return
 	}
@@ -79,6 +79,26 @@ func (n *nameHealing) fixedLast(wrong set) set {
 		return wrong &^ n.dir.voters
 	}
 	return 0
+}
+
+// outvote has the other copies blame the voters in s for the name, if their disks have refused it, and reports whether
+// they do. These cannot decide alone then, and the children without a vote need not wait. Else one failing disk beside
+// a stale brick would stop all changes of the directory (tests/sim, TestSinkBesideFailingVoter).
+//
+// A voter that has refused nothing must be left. If two blamed each other for different names, none would be a source.
+func (n *nameHealing) outvote(ctx context.Context, s set) bool {
+	n.dir.mu.Lock()
+	failed := n.dir.failed
+	n.dir.mu.Unlock()
+	others := n.dir.copies.m.Replied &^ s
+	if n.removes || s&^failed != 0 || others&n.dir.voters&^failed == 0 || !n.h.Quorum.Met(others) {
+		return false
+	}
+	var deltas []fop.Xattr
+	for i := range s.Each {
+		deltas = append(deltas, fop.Xattr{Name: n.h.Keys[i], Value: changelog.One(changelog.Entry).Bytes()})
+	}
+	return n.dir.held.addMarks(ctx, n.dir.gfid, others, deltas, n.name) == nil
 }
 
 // wrong returns the children on which the name does not refer to what it is to.

@@ -243,26 +243,55 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 
 // A mkdir has come to brick 2 only, and brick 1 is stale. Healing fails to make the directory on brick 0. If brick 1
 // got it, programs could use it. Brick 0 would remove their files then, while brick 2 is away (distributed replica 3,
-// seed 2409).
+// seed 2409). So brick 0 loses its vote first, or brick 1 waits if the blame cannot be stored.
 func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
-	script(t, configs[1], func(s *sim) {
-		c, g := s.connect(0), fop.NewGFID()
-		defer c.Close()
-		c.links[1].hold()
-		s.do(c, "touch missed") // so brick 1 has no vote
-		time.Sleep(3 * time.Second)
-		c.links[1].release()
-		if _, err := s.clinks[2].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: g,
-			Mode: 0o755}); err != nil {
-			t.Fatal(err)
-		}
-		s.leaveDirty(fop.RootGFID)
-		s.clinks[0].misbehave(refuse(fop.OpMkdir))
-		s.confirmer.Inode(ctx, fop.RootGFID)
-		if s.copyOf(0, g) == nil && s.copyOf(1, g) != nil {
-			t.Error("a quorum has the directory, and brick 0 may still decide that it is to go")
-		}
-	})
+	for _, stored := range []bool{true, false} {
+		script(t, configs[1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			g := s.cutMkdirBesideStale(c)
+			s.clinks[0].misbehave(refuse(fop.OpMkdir))
+			if !stored {
+				s.clinks[1].misbehave(refuse(fop.OpXattrop))
+			}
+			s.confirmer.Inode(ctx, fop.RootGFID)
+			blames := func(i int) bool { return s.copyOf(i, fop.RootGFID).pending[0][changelog.Entry] != 0 }
+			if s.copyOf(0, g) == nil && s.copyOf(1, g) != nil && !(blames(1) && blames(2)) {
+				t.Errorf("stored %v: a quorum has the directory, and brick 0 may still decide that it is to go", stored)
+			}
+		})
+	}
+}
+
+// A mkdir has come to brick 2 only, brick 1 is stale, and the disk of brick 0 takes no new inodes. The two bricks
+// whose disks work become a quorum of good copies, so that programs can make files.
+func TestSinkBesideFailingVoter(t *testing.T) {
+	for _, conf := range configs[1:3] {
+		script(t, conf, func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			s.cutMkdirBesideStale(c)
+			s.clinks[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
+			c.links[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
+			s.confirmer.Inode(ctx, fop.RootGFID)
+			s.do(c, "touch new", "touch d/new")
+		})
+	}
+}
+
+// cutMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
+func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
+	g := fop.NewGFID()
+	c.links[1].hold()
+	s.do(c, "touch missed") // so brick 1 has no vote
+	time.Sleep(3 * time.Second)
+	c.links[1].release()
+	if _, err := s.clinks[2].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: g,
+		Mode: 0o755}); err != nil {
+		s.t.Fatal(err)
+	}
+	s.leaveDirty(fop.RootGFID)
+	return g
 }
 
 // leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
@@ -277,10 +306,10 @@ func (s *sim) leaveDirty(g fop.GFID) {
 	}
 }
 
-// refuse is a rule for a link whose brick answers one fop with EIO.
-func refuse(refused fop.Fop) faults.Rule {
+// refuse is a rule for a link whose brick answers these fops with EIO.
+func refuse(refused ...fop.Fop) faults.Rule {
 	return func(op fop.Fop, _ any) (a faults.Action) {
-		if op == refused {
+		if slices.Contains(refused, op) {
 			a.Err = syscall.EIO
 		}
 		return a
