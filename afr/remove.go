@@ -127,6 +127,7 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	}
 	t := r.changeNames(held[0])
 	t.removesNames, t.excluded = true, target.excluded|r.staleCopies(held[1])
+	t.removedDir = held[1].lease
 	reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rmdir,
 		func(_ int, q *fop.RmdirReq) { q.GFID = dir }))
 	if err == nil {

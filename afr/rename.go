@@ -44,7 +44,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 	if !replaced.IsZero() && replaced != q.OldParent && replaced != q.NewParent {
 		places = append(places, place{dir: replaced})
 	}
-	held, err := r.hold(ctx, &q.Req, places...)
+	held, err := r.holdToName(ctx, &q.Req, places...)
 	if err != nil {
 		return nil, replaced, err
 	}
@@ -62,7 +62,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 		if err := r.checkReplaced(ctx, q, from, held[parents]); err != nil {
 			return nil, found, err
 		}
-		t.excluded |= r.staleCopies(held[parents])
+		t.excluded, t.removedDir = r.staleCopies(held[parents]), held[parents].lease
 	}
 	if q.Flags == 0 {
 		if !from.lease.Alike(r.group) || !to.lease.Alike(r.group) {

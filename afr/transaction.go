@@ -35,6 +35,8 @@ type transaction struct {
 	// removesNames: only good copies take part. A copy that has missed changes of the directory may have
 	// another inode under the name, perhaps the only good copy of that inode.
 	removesNames bool
+	// removedDir is the lease on the names of a directory that the fop removes, or nil.
+	removedDir *lease.Lease
 	// excluded are replicas that take no part: see unlinkTarget.
 	excluded set
 	// deferred are replicas that get the fop only once the others' successes make a quorum with one of them. They
@@ -441,6 +443,9 @@ func (t *transaction) exclude(missed set) {
 func (t *transaction) leaveToHealer() {
 	for _, l := range t.leases {
 		t.r.leases.LeaveToHealer(l)
+	}
+	if t.removedDir != nil { // only a new lease tells which replicas still have it
+		t.r.leases.Renew(t.removedDir)
 	}
 }
 

@@ -147,6 +147,17 @@ func (m *Matrix) blamedInDoubt(k Class) (s Set) {
 	return s
 }
 
+// BlamedByQuorum returns the children that a quorum blames for class k, whether they replied or not. Every other quorum
+// hears of that.
+func (m *Matrix) BlamedByQuorum(k Class) (s Set) {
+	for j := range m.N {
+		if m.Quorum.Met(m.blamers(j, k)) {
+			s |= Of(j)
+		}
+	}
+	return s
+}
+
 // blamers returns the children that blame child j.
 func (m *Matrix) blamers(j int, k Class) (s Set) {
 	for i := range m.Replied.Each {

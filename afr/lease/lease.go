@@ -68,6 +68,8 @@ type Lease struct {
 	early atomic.Pointer[early]
 	// undecided, by class: when the lock was granted, a copy said that a change was cut short.
 	undecided [3]bool
+	// ownNameChecked: see OwnNameChecked. It is set once, at any time.
+	ownNameChecked atomic.Bool
 
 	// The fields below are guarded by in.mu.
 	complete set // of granted: children that took part in every change since
@@ -92,6 +94,15 @@ func (l *Lease) OnSingleNames() bool { return l.names != nil }
 
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
+
+// Granted returns the children that granted the lock. The others were away, or lack the inode, or have a disk that fails.
+func (l *Lease) Granted() set { return l.granted }
+
+// OwnNameChecked reports whether NoteOwnNameChecked was called.
+func (l *Lease) OwnNameChecked() bool { return l.ownNameChecked.Load() }
+
+// NoteOwnNameChecked notes that the name of the leased directory needs no further look in its parent.
+func (l *Lease) NoteOwnNameChecked() { l.ownNameChecked.Store(true) }
 
 // Good returns the children whose copy had missed nothing of a class when the lock was granted.
 func (l *Lease) Good(class changelog.Class) set { return l.good[class] }
@@ -158,6 +169,13 @@ func (t *Table) LeaveToHealer(l *Lease) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	l.keepDirty = true
+	t.afterYield(l, func() { l.contended = true })
+}
+
+// Renew ends the lease after its present users: something may have become of its inode that only a new one sees.
+func (t *Table) Renew(l *Lease) {
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
 	t.afterYield(l, func() { l.contended = true })
 }
 

@@ -100,5 +100,8 @@ func TestCutUnlinkLeavesRivals(t *testing.T) {
 		c.links[0].misbehave(nil)
 		time.Sleep(time.Minute)
 		s.healAll()
+		if mode := s.copyOf(0, g).iatt.Mode & 0o777; mode != 0o600 {
+			t.Errorf("brick 0 has the mode %o, want 600", mode)
+		}
 	})
 }

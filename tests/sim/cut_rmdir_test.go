@@ -1,0 +1,105 @@
+package sim
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A halfRemoval is a case of TestFileInDirectoryWhoseRemovalWasCut.
+type halfRemoval struct {
+	from  string // what is renamed over p/d; "": it is an rmdir
+	stale bool   // brick 1 has missed a name in p before
+	away  bool   // brick 0 is away while the file is made
+	alive bool   // the client that makes the file has tried the removal itself, and two disks failed
+}
+
+// An rmdir, or a rename over a directory, has come to brick 0 only. A program makes a file in the directory, which
+// bricks 1 and 2 still have. Then brick 2 is away, and brick 1 misses a name in the parent. If the program was told
+// that the file is made, it stays.
+func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
+	for _, conf := range configs[1:3] {
+		for _, from := range []string{"", "p/x", "q/x"} {
+			for k := range 8 {
+				h := halfRemoval{from: from, stale: k&1 != 0, away: k&2 != 0, alive: k&4 != 0}
+				t.Run(fmt.Sprintf("%s %+v", conf.name, h), func(t *testing.T) { script(t, conf, h.run) })
+			}
+		}
+	}
+}
+
+func (h halfRemoval) run(s *sim) {
+	c, file := s.connect(0), fop.NewGFID()
+	defer c.Close()
+	s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "mkdir q", "mkdir q/x", "touch p/x/f", "touch q/x/f")
+	p, d, others := s.path(c, "p"), s.path(c, "p/d"), []fop.GFID{s.path(c, "p/x/f"), s.path(c, "q/x/f")}
+	time.Sleep(time.Minute) // the leases end
+	if h.stale {
+		s.blameFor(p, 0, 1, changelog.Entry)
+		s.blameFor(p, 2, 1, changelog.Entry)
+	}
+	h.cut(s, c)
+	if s.copyOf(0, d) != nil || s.copyOf(1, d) == nil || s.copyOf(2, d) == nil {
+		s.t.Fatal("the removal has not come to brick 0 alone")
+	}
+
+	if h.away {
+		c.links[0].hold()
+	}
+	_, made := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d, Name: "f", GFID: file, Type: fop.TypeReg})
+	// The healer may finish a rename first. If disks refuse that, the directory is still to go.
+	finished, refused := h.from != "" && fop.IsGone(made), h.from != "" && h.stale && h.alive && fop.IsDown(made)
+	if made != nil && !finished && !refused {
+		s.t.Fatalf("making the file: %v", made)
+	}
+	time.Sleep(time.Minute)
+
+	s.blameFor(p, 0, 1, changelog.Entry)
+	s.blameFor(p, 2, 1, changelog.Entry)
+	s.clinks[2].hold()
+	s.confirmer.Inode(ctx, p)
+	s.clinks[2].release()
+	time.Sleep(time.Minute)
+	s.healAll()
+	s.checkEqual(0)
+	if made == nil && s.copyOf(0, file) == nil {
+		s.t.Error("the new file is lost")
+	}
+	if s.copyOf(0, others[0]) == nil || s.copyOf(0, others[1]) == nil {
+		s.t.Error("the file of the renamed directory is lost")
+	}
+}
+
+// cut makes the removal on brick 0.
+func (h halfRemoval) cut(s *sim, c *client) {
+	p, oldParent := s.path(c, "p"), s.path(c, "p")
+	if h.from != "" {
+		oldParent, _ = s.split(c, h.from)
+	}
+	rmdir, rename := s.clinks[0].Rmdir, s.clinks[0].Rename
+	if h.alive {
+		rmdir, rename = c.Rmdir, c.Rename
+		for _, l := range c.links[1:] {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpRmdir || op == fop.OpRename {
+					a.Err = syscall.EROFS
+				}
+				return a
+			})
+		}
+	} else {
+		s.leaveDirty(p)
+		s.leaveDirty(oldParent)
+	}
+	// The caller looks at what has come of it.
+	if h.from == "" {
+		rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: p, Name: "d"})
+	} else {
+		rename(ctx, &fop.RenameReq{Req: req(), OldParent: oldParent, OldName: "x", NewParent: p, NewName: "d"})
+	}
+}
