@@ -165,7 +165,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 		return nil, err
 	}
 	version := r.group.View().Version
-	held, err := r.holdToName(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	held, err := r.holdForNewName(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
 	}
@@ -249,7 +249,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if err := checkAllowed(p.names...); err != nil {
 		return nil, err
 	}
-	held, err := r.holdToName(ctx, q.Header(), p)
+	held, err := r.holdForNewName(ctx, q.Header(), p)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package afr
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -20,39 +21,54 @@ import (
 // In step 3 the marks are those of a removal that was acknowledged, so the healer cannot help. In step 2 the client
 // can: before a directory gets names without A, its own name is decided, and A loses its vote on that.
 
-// An openName is the name of a directory in its parent, against which a replica could still vote.
-type openName struct {
+// parentPatience is how long a program waits for its directory's parent on the mere suspicion of a cut removal.
+const parentPatience = time.Second
+
+// An undecidedName is the name of a directory in its parent, against which a replica could still vote.
+type undecidedName struct {
 	fop.Link
-	dir     fop.GFID
-	outside set // the replicas that lack the directory, or do not say
+	dir      fop.GFID
+	suspects set // the replicas that may have removed the directory
 }
 
-// holdToName is hold for a fop that makes a name. The own names of the directories are decided first. ENOTCONN: a good
-// copy of a parent lacks one, and healing cannot change that now.
-func (r *replicate) holdToName(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
+// holdForNewName is hold for a fop that makes a name. The own names of the directories are decided first. ENOTCONN: a
+// good copy of a parent lacks one, and healing cannot change that now.
+func (r *replicate) holdForNewName(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
 	held, err := r.hold(ctx, q, places...)
 	if err != nil || xlator.IsAnswered(ctx) || r.group.Quorum.Divides() { // without a quorum the healer keeps such files
 		return held, err
 	}
-	// A removal needs the directory's lease, and ends it if it is cut short. So one look for each lease is enough.
-	var open []openName
+	var undecided []undecidedName
 	for _, h := range held {
-		if outside := r.group.All() &^ h.lease.Granted(); outside != 0 && !h.lease.OwnNameChecked() {
-			open = r.addOpenNames(ctx, open, h.dir, outside)
-		}
+		undecided = r.addUndecided(ctx, undecided, h.dir, r.mayHaveRemoved(h))
 	}
-	if len(open) == 0 {
+	if len(undecided) == 0 {
 		noteChecked(held)
 		return held, nil
 	}
 	r.letGo(held) // a parent's lease may have to be taken before these
-	for _, n := range slices.Backward(open) {
-		if err := r.decideOwnName(ctx, q, n); err != nil {
-			return nil, err
+	for _, n := range slices.Backward(undecided) {
+		if r.blameSuspects(ctx, q, n) != nil && r.isVotedAgainst(ctx, n) {
+			return nil, replicas.ErrDown
 		}
 	}
 	noteChecked(held)
 	return r.hold(ctx, q, places...)
+}
+
+// mayHaveRemoved returns the replicas on which a held directory may have been removed. They have not granted its lease.
+//
+// A brick that is away must not slow all work. So it counts only if the directory is dirty, as a cut removal leaves it.
+// One look for each lease is enough: a removal needs that lease, and ends it if it is cut short.
+func (r *replicate) mayHaveRemoved(h heldPlace) set {
+	s := r.group.All() &^ h.lease.Granted()
+	switch {
+	case s == 0 || h.lease.OwnNameChecked():
+		return 0
+	case h.lease.Undecided(changelog.Entry):
+		return s
+	}
+	return s & r.group.View().Up
 }
 
 func noteChecked(held []heldPlace) {
@@ -61,25 +77,23 @@ func noteChecked(held []heldPlace) {
 	}
 }
 
-// addOpenNames appends the open names of a directory to open; after a cut rename, copies have different ones. Those
-// of a parent follow if a replica lacks that, too.
-func (r *replicate) addOpenNames(ctx context.Context, open []openName, dir fop.GFID, outside set) []openName {
+// addUndecided appends to list the names of a directory against which the suspects could vote. After a cut rename,
+// copies have different ones. Those of a parent follow if a suspect may lack that, too.
+func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir fop.GFID, suspects set) []undecidedName {
 	// Stale copies can each have one directory in the other, so that the way up is a circle.
-	if dir == fop.RootGFID || slices.ContainsFunc(open, func(n openName) bool { return n.dir == dir }) {
-		return open
+	if suspects == 0 || dir == fop.RootGFID ||
+		slices.ContainsFunc(list, func(n undecidedName) bool { return n.dir == dir }) {
+		return list
 	}
-	for _, link := range r.linksOf(ctx, dir, r.group.View().Up&^outside) {
+	for _, link := range r.linksOf(ctx, dir, r.group.View().Up&^suspects) {
 		parent, err := r.reader.SurveyFrozen(ctx,
 			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: link.Parent})
-		if err != nil || !mayVoteOtherwise(&parent.Marks, outside) {
-			continue
-		}
-		open = append(open, openName{link, dir, outside})
-		if lacking := outside &^ parent.Present; lacking != 0 {
-			open = r.addOpenNames(ctx, open, link.Parent, lacking)
+		if err == nil && mayVoteOtherwise(&parent.Marks, suspects) {
+			list = append(list, undecidedName{link, dir, suspects})
+			list = r.addUndecided(ctx, list, link.Parent, suspects&^parent.Present)
 		}
 	}
-	return open
+	return list
 }
 
 // linksOf returns the names that the children in s have for an inode, each once.
@@ -96,28 +110,21 @@ func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop
 	return links
 }
 
-// mayVoteOtherwise reports whether the directory with the marks m is dirty, and a replica in s still has its vote.
-func mayVoteOtherwise(m *changelog.Matrix, s set) bool {
-	return m.NotDirty(changelog.Entry) != m.Replied && s&^m.BlamedByQuorum(changelog.Entry) != 0
+// mayVoteOtherwise reports whether a good copy of the directory with the marks m is dirty, and a suspect still has its
+// vote. A stale copy is dirty after each reboot of its brick, and tells nothing.
+func mayVoteOtherwise(m *changelog.Matrix, suspects set) bool {
+	dirty := m.Readable(changelog.Entry) &^ m.NotDirty(changelog.Entry)
+	return dirty != 0 && suspects&^m.BlamedByQuorum(changelog.Entry) != 0
 }
 
-// decideOwnName sees to it that no replica can vote against an open name.
-//
-// A parent that cannot be changed would stop all work in the directories below it, although a removal is seldom cut
-// short. So there is an error only if a good copy of the parent is seen to lack the directory.
-func (r *replicate) decideOwnName(ctx context.Context, q *fop.Req, n openName) error {
-	if r.blameLacking(ctx, q, n) == nil {
-		return nil
-	}
-	if lacking, _, _ := r.reader.WithoutName(ctx, n.Link, n.dir); lacking&n.outside != 0 {
-		return replicas.ErrDown
-	}
-	return nil
-}
-
-// blameLacking has the replicas blamed for a directory's name that lack it or are away, as if they had missed its
+// blameSuspects has the replicas blamed for a directory's name that lack it or are away, as if they had missed its
 // mkdir. If good copies disagree, the healer decides first, and the directory may be gone then.
-func (r *replicate) blameLacking(ctx context.Context, q *fop.Req, n openName) error {
+func (r *replicate) blameSuspects(ctx context.Context, q *fop.Req, n undecidedName) error {
+	if n.suspects&r.group.View().Up == 0 { // the parent may be large and stale, or held by a client that hangs
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, parentPatience)
+		defer cancel()
+	}
 	held, err := r.hold(ctx, &fop.Req{Caller: q.Caller}, place{n.Parent, []string{n.Name}})
 	if err != nil {
 		return err
@@ -126,6 +133,7 @@ func (r *replicate) blameLacking(ctx context.Context, q *fop.Req, n openName) er
 	if !held[0].lease.Undecided(changelog.Entry) {
 		return nil // the marks were those of a client at work, or the healer has been there
 	}
+	ctx = context.WithoutCancel(ctx)
 	holders := r.holdersOf(ctx, held[0].lease, n.Name)[n.dir]
 	switch {
 	case holders == 0 || holders == r.group.All():
@@ -135,5 +143,24 @@ func (r *replicate) blameLacking(ctx context.Context, q *fop.Req, n openName) er
 	}
 	t := r.changeNames(held[0])
 	t.excluded = r.group.All() &^ holders
-	return t.prepare(context.WithoutCancel(ctx)) // that stores the blame, and there is nothing to send
+	return t.prepare(ctx) // that stores the blame, and there is nothing to send
+}
+
+// isVotedAgainst reports whether a suspect has a good copy of the parent, and is seen to lack the name there. Only
+// then does a program get an error. Else a parent that cannot be changed would stop all work below it.
+//
+// The parent's lease does not tell which copies are good: a brick whose disk is full grants none, and votes later.
+func (r *replicate) isVotedAgainst(ctx context.Context, n undecidedName) bool {
+	own := fop.Req{Caller: replicas.Internal}
+	parent, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: own, GFID: n.Parent})
+	if err != nil {
+		return false
+	}
+	for i := range (parent.Marks.Readable(changelog.Entry) & n.suspects).Each {
+		a, err := r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: own, Parent: n.Parent, Name: n.Name})
+		if fop.IsGone(err) || err == nil && a.Iatt.GFID != n.dir {
+			return true
+		}
+	}
+	return false
 }

@@ -326,11 +326,11 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 	}
 	// Where each holder is needed, no order of them helps. Any one may go, and leave two copies that blame each other
 	// (rebalanced replica 3, seed 1511). So the blame of all children is shared then, else that of those which are away.
-	needed, blamed := r.onlyKnowledge(s), r.group.All()&^s.Marks.Replied
+	needed, about := r.onlyKnowledge(s), r.group.All()&^s.Marks.Replied
 	if target.holders&^needed == 0 {
-		blamed = r.group.All()
+		about = r.group.All()
 	}
-	return cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, blamed)), nil
+	return cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about)), nil
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing
@@ -352,15 +352,15 @@ func (r *replicate) checkNamesOnStale(ctx context.Context, target unlinkTarget, 
 	return nil
 }
 
-// shareBlame notes on each copy of a file that a quorum shares its blame of the children in blamed
+// shareBlame notes on each copy of a file that a quorum shares its blame of the children in about
 // (changelog.SharedByQuorum). If only some copies can note it, it returns these.
-func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix, blamed set) (noted set) {
-	if r.group.Quorum.Divides() || blamed == 0 {
+func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Matrix, about set) (noted set) {
+	if r.group.Quorum.Divides() || about == 0 {
 		return 0
 	}
 	noted = replicas.Ask(m.Replied, func(i int) (*fop.XattropReply, error) {
 		q := &fop.XattropReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Op: fop.XattropAdd32}
-		for j := range blamed.Each {
+		for j := range about.Each {
 			q.Deltas = append(q.Deltas, r.group.Blame(m.ToShare(i, j), changelog.Of(j))...)
 		}
 		if q.Deltas == nil {

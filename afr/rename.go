@@ -44,7 +44,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 	if !replaced.IsZero() && replaced != q.OldParent && replaced != q.NewParent {
 		places = append(places, place{dir: replaced})
 	}
-	held, err := r.holdToName(ctx, &q.Req, places...)
+	held, err := r.holdForNewName(ctx, &q.Req, places...)
 	if err != nil {
 		return nil, replaced, err
 	}

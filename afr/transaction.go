@@ -444,8 +444,8 @@ func (t *transaction) leaveToHealer() {
 	for _, l := range t.leases {
 		t.r.leases.LeaveToHealer(l)
 	}
-	if t.removedDir != nil { // only a new lease tells which replicas still have it
-		t.r.leases.Renew(t.removedDir)
+	if t.removedDir != nil { // see mayHaveRemoved
+		t.r.leases.LeaveToHealer(t.removedDir)
 	}
 }
 

@@ -57,11 +57,11 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 	if last == 0 {
 		return
 	}
-	if first := wrong &^ last; !n.isFixedOn(ctx, first) && !n.outvote(ctx, first) {
+	if first := wrong &^ last; n.isFixedOn(ctx, first) {
+		n.fixAll(ctx, last)
+	} else if !n.fixPastRefusing(ctx, first, last) {
 		n.dir.postpone("a name waits for another brick, on which it is not healed")
-		return
 	}
-	n.fixAll(ctx, last)
 }
 
 // fixedLast returns the children in wrong that have to wait until the name is right on the others.
@@ -81,24 +81,47 @@ func (n *nameHealing) fixedLast(wrong set) set {
 	return 0
 }
 
-// outvote has the other copies blame the voters in s for the name, if their disks have refused it, and reports whether
-// they do. These cannot decide alone then, and the children without a vote need not wait. Else one failing disk beside
-// a stale brick would stop all changes of the directory (tests/sim, TestSinkBesideFailingVoter).
+// fixPastRefusing makes the name on the children in last, although the voters in refusing lack it. Else one failing
+// disk beside a stale brick would stop all changes of the directory (tests/sim, TestSinkBesideFailingVoter). The other
+// copies blame those voters first, so that these cannot decide alone. false: the name still has to wait.
 //
-// A voter that has refused nothing must be left. If two blamed each other for different names, none would be a source.
-func (n *nameHealing) outvote(ctx context.Context, s set) bool {
+// A voter that has refused nothing must remain. If two blamed each other for different names, none would be a source.
+// If the children in last refuse, too, the blame is taken back: on two full disks programs must be able to remove files.
+func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) bool {
 	n.dir.mu.Lock()
 	failed := n.dir.failed
 	n.dir.mu.Unlock()
-	others := n.dir.copies.m.Replied &^ s
-	if n.removes || s&^failed != 0 || others&n.dir.voters&^failed == 0 || !n.h.Quorum.Met(others) {
+	others := n.dir.copies.m.Replied &^ refusing
+	if n.removes || refusing&^failed != 0 || others&n.dir.voters&^failed == 0 || !n.h.Quorum.Met(others&^failed) {
 		return false
 	}
-	var deltas []fop.Xattr
-	for i := range s.Each {
-		deltas = append(deltas, fop.Xattr{Name: n.h.Keys[i], Value: changelog.One(changelog.Entry).Bytes()})
+	blame := func(c changelog.Counters) error {
+		var deltas []fop.Xattr
+		for i := range refusing.Each {
+			deltas = append(deltas, fop.Xattr{Name: n.h.Keys[i], Value: c.Bytes()})
+		}
+		return n.dir.held.addMarks(ctx, n.dir.gfid, others, deltas, n.name)
 	}
-	return n.dir.held.addMarks(ctx, n.dir.gfid, others, deltas, n.name) == nil
+	if blame(changelog.One(changelog.Entry)) != nil {
+		return false
+	}
+	n.fixAll(ctx, last)
+	if !n.isLackedBy(ctx, last) {
+		return true
+	}
+	blame(changelog.One(changelog.Entry).Negated()) // blame that stays does no harm to any file
+	return false
+}
+
+// isLackedBy reports whether all children in s say that they lack the inode which the name is to refer to.
+func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
+	for i := range s.Each {
+		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), GFID: n.decision.GFID})
+		if !fop.IsGone(err) {
+			return false
+		}
+	}
+	return true
 }
 
 // wrong returns the children on which the name does not refer to what it is to.

@@ -172,13 +172,6 @@ func (t *Table) LeaveToHealer(l *Lease) {
 	t.afterYield(l, func() { l.contended = true })
 }
 
-// Renew ends the lease after its present users: something may have become of its inode that only a new one sees.
-func (t *Table) Renew(l *Lease) {
-	l.in.mu.Lock()
-	defer l.in.mu.Unlock()
-	t.afterYield(l, func() { l.contended = true })
-}
-
 // mustRenew reports whether the lease has to be taken anew before its next use: another client wants it, or a brick is
 // there that did not grant it. in.mu is held.
 func (l *Lease) mustRenew(v *replicas.View) bool {

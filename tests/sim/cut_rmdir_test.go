@@ -34,7 +34,7 @@ func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
 }
 
 func (h halfRemoval) run(s *sim) {
-	c, file := s.connect(0), fop.NewGFID()
+	c := s.connect(0)
 	defer c.Close()
 	s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "mkdir q", "mkdir q/x", "touch p/x/f", "touch q/x/f")
 	p, d, others := s.path(c, "p"), s.path(c, "p/d"), []fop.GFID{s.path(c, "p/x/f"), s.path(c, "q/x/f")}
@@ -51,7 +51,7 @@ func (h halfRemoval) run(s *sim) {
 	if h.away {
 		c.links[0].hold()
 	}
-	_, made := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d, Name: "f", GFID: file, Type: fop.TypeReg})
+	file, made := makeFile(c, d, "f")
 	// The healer may finish a rename first. If disks refuse that, the directory is still to go.
 	finished, refused := h.from != "" && fop.IsGone(made), h.from != "" && h.stale && h.alive && fop.IsDown(made)
 	if made != nil && !finished && !refused {
@@ -95,6 +95,7 @@ func (h halfRemoval) cut(s *sim, c *client) {
 	} else {
 		s.leaveDirty(p)
 		s.leaveDirty(oldParent)
+		s.leaveDirty(s.path(c, "p/d"))
 	}
 	// The caller looks at what has come of it.
 	if h.from == "" {
@@ -102,4 +103,101 @@ func (h halfRemoval) cut(s *sim, c *client) {
 	} else {
 		rename(ctx, &fop.RenameReq{Req: req(), OldParent: oldParent, OldName: "x", NewParent: p, NewName: "d"})
 	}
+}
+
+// noRoom is a rule for a disk that takes no new inodes, and no marks if that is asked for.
+func noRoom(forMarks bool) faults.Rule {
+	return func(op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpMkdir || op == fop.OpMknod || op == fop.OpCreate || op == fop.OpXattrop && forMarks {
+			a.Err = syscall.ENOSPC
+		}
+		return a
+	}
+}
+
+// makeFile makes an empty file in a directory.
+func makeFile(c *client, dir fop.GFID, name string) (fop.GFID, error) {
+	g := fop.NewGFID()
+	_, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: name, GFID: g, Type: fop.TypeReg})
+	return g, err
+}
+
+// A rename over a directory has come to brick 0 only, whose disk is full then, and another brick is stale. Brick 0
+// grants no lease, and votes later. A file that a program is told of stays.
+func TestCutRemovalOnFullBrick(t *testing.T) {
+	for _, conf := range configs[1:3] {
+		for stale := 1; stale <= 2; stale++ {
+			script(t, conf, func(s *sim) {
+				c := s.connect(0)
+				defer c.Close()
+				s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x")
+				p, d := s.path(c, "p"), s.path(c, "p/d")
+				c.links[stale].hold()
+				s.do(c, "touch p/missed")
+				time.Sleep(time.Minute)
+				c.links[stale].release()
+				halfRemoval{from: "q/x"}.cut(s, c)
+				s.bricks[0].disk.SetRule(noRoom(true))
+				g, err := makeFile(c, d, "f")
+				time.Sleep(time.Minute)
+				s.bricks[0].disk.SetRule(nil)
+				s.confirmer.Inode(ctx, p)
+				s.healAll()
+				if err == nil && s.copyOf(0, g) == nil {
+					t.Errorf("%s, brick %d is stale: the new file is lost", conf.name, stale)
+				}
+			})
+		}
+	}
+}
+
+// Bricks are rebooted in turn, and the first one stays dirty and stale in a parent. A program in the directory below
+// does not have that parent healed, even if a client has died in its own.
+func TestRollingRebootLeavesParentAlone(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "touch p/first")
+		p, d := s.path(c, "p"), s.path(c, "p/d")
+		c.links[1].hold()
+		s.do(c, "touch p/missed")
+		time.Sleep(time.Minute)
+		c.links[1].release()
+		s.leaveDirty(d)
+		c.links[0].hold()
+		if _, err := makeFile(c, d, "f"); err != nil {
+			t.Fatal(err)
+		}
+		if _, healed := s.copyOf(1, p).names["missed"]; healed {
+			t.Error("the program has waited for the healing of the parent")
+		}
+	})
+}
+
+// A client hangs with the lease of a parent, and a brick is away. A program in a dirty directory below goes on.
+func TestHungClientInParent(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		c, hung := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer hung.Close()
+		s.do(c, "mkdir d")
+		d := s.path(c, "d")
+		time.Sleep(time.Minute)
+		s.do(hung, "touch x")
+		wakes := after(time.Minute)
+		for _, l := range hung.links {
+			l.misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: wakes} })
+		}
+		s.leaveDirty(d)
+		c.links[0].hold()
+		_, err := makeFile(c, d, "f")
+		select {
+		case <-wakes:
+			t.Error("the program has waited for the client that hung")
+		default:
+			if <-wakes; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }

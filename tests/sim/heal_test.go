@@ -279,6 +279,24 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 	}
 }
 
+// A mkdir has come to brick 2 only, brick 1 is stale, and the disks of bricks 0 and 1 are full. Brick 0 keeps its vote,
+// or no file could be removed to make room.
+func TestRemovalOnTwoFullDisks(t *testing.T) {
+	// With the second rule brick 1 refuses nothing before the undecided name.
+	for _, rule := range []faults.Rule{noRoom(false), refuse(fop.OpMkdir)} {
+		script(t, configs[1], func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "touch big")
+			s.cutMkdirBesideStale(c)
+			s.bricks[0].disk.SetRule(rule)
+			s.bricks[1].disk.SetRule(rule)
+			s.confirmer.Inode(ctx, fop.RootGFID)
+			s.do(c, "rm big")
+		})
+	}
+}
+
 // cutMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
 func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
 	g := fop.NewGFID()
