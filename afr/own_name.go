@@ -35,7 +35,7 @@ type undecidedName struct {
 // good copy of a parent lacks one, and healing cannot change that now.
 func (r *replicate) holdForNewName(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
 	held, err := r.hold(ctx, q, places...)
-	if err != nil || xlator.IsAnswered(ctx) || r.group.Quorum.Divides() { // without a quorum the healer keeps such files
+	if err != nil || xlator.IsAnswered(ctx) || r.group.Quorum.Divides() { // without a quorum: heal.namesToKeep
 		return held, err
 	}
 	var undecided []undecidedName
@@ -79,7 +79,8 @@ func noteChecked(held []heldPlace) {
 
 // addUndecided appends to list the names of a directory against which the suspects could vote. After a cut rename,
 // copies have different ones. Those of a parent follow if a suspect may lack that, too.
-func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir fop.GFID, suspects set) []undecidedName {
+func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir fop.GFID,
+	suspects set) []undecidedName {
 	// Stale copies can each have one directory in the other, so that the way up is a circle.
 	if suspects == 0 || dir == fop.RootGFID ||
 		slices.ContainsFunc(list, func(n undecidedName) bool { return n.dir == dir }) {

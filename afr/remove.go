@@ -325,7 +325,7 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 		return 0, err
 	}
 	// Where each holder is needed, no order of them helps. Any one may go, and leave two copies that blame each other
-	// (rebalanced replica 3, seed 1511). So the blame of all children is shared then, else that of those which are away.
+	// (rebalanced replica 3, seed 1511). So blame of any child is shared then, else only of those that are away.
 	needed, about := r.onlyKnowledge(s), r.group.All()&^s.Marks.Replied
 	if target.holders&^needed == 0 {
 		about = r.group.All()

@@ -86,7 +86,7 @@ func (n *nameHealing) fixedLast(wrong set) set {
 // copies blame those voters first, so that these cannot decide alone. false: the name still has to wait.
 //
 // A voter that has refused nothing must remain. If two blamed each other for different names, none would be a source.
-// If the children in last refuse, too, the blame is taken back: on two full disks programs must be able to remove files.
+// If the children in last refuse, too, the blame is taken back. Else no file could be removed on two full disks.
 func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) bool {
 	n.dir.mu.Lock()
 	failed := n.dir.failed

@@ -95,7 +95,7 @@ func (l *Lease) OnSingleNames() bool { return l.names != nil }
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
 
-// Granted returns the children that granted the lock. The others were away, or lack the inode, or have a disk that fails.
+// Granted returns the children that granted the lock. The others were away, lack the inode, or have a failing disk.
 func (l *Lease) Granted() set { return l.granted }
 
 // OwnNameChecked reports whether NoteOwnNameChecked was called.
