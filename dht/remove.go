@@ -31,9 +31,15 @@ func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 		})
 		switch {
 		case fop.IsHalfDone(err), fop.Errno(err) == syscall.EAGAIN:
-		case u.begunOn >= 0 && fop.IsGone(err): // but a replica may have the name still, and healing bring it back
-			r = &fop.RemoveReply{Iatt: fop.Iatt{GFID: u.q.GFID}}
-			return r, d.ensureAbsent(ctx, &q.Req, u.begunOn, q.Parent, q.Name, u.q.GFID, false)
+		case u.begunOn >= 0 && fop.IsGone(err) && u.absent:
+			return &fop.RemoveReply{Iatt: fop.Iatt{GFID: u.q.GFID}}, nil
+		case u.begunOn >= 0 && fop.IsGone(err):
+			// A replica may have the name still, and healing bring it back. A mover can then take the file away
+			// before it is removed here. So the name is looked for once more (rebalanced replica 3, seed 3289).
+			if err := d.ensureAbsent(ctx, &q.Req, u.begunOn, q.Parent, q.Name, u.q.GFID, false); err != nil {
+				return nil, err
+			}
+			u.absent = true
 		default:
 			return r, err
 		}
@@ -48,6 +54,7 @@ type unlinking struct {
 	// begunOn is the subvolume where some replicas may have removed the name; -1: there is none. From then on q names
 	// the file: another one may get the name meanwhile.
 	begunOn int
+	absent  bool       // no replica of begunOn can bring the name back any more
 	files   []fop.GFID // what had the name when it was last tried
 }
 
@@ -88,7 +95,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	r, err := d.subs[cached].Unlink(ctx, &qq)
 	switch {
 	case fop.IsHalfDone(err):
-		q.GFID, u.begunOn = g, cached
+		q.GFID, u.begunOn, u.absent = g, cached, false
 		return nil, err
 	case fop.IsGone(err): // another file has the name now, or the file has migrated
 		return nil, syscall.EAGAIN
