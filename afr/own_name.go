@@ -20,6 +20,9 @@ import (
 //
 // In step 3 the marks are those of a removal that was acknowledged, so the healer cannot help. In step 2 the client
 // can: before a directory gets names without A, its own name is decided, and A loses its vote on that.
+//
+// A directory's own name is its name in its parent. A suspect is a replica that may be A. changelog.NameVote has the
+// rules of the vote.
 
 // parentPatience is how long a program waits for its directory's parent on the mere suspicion of a cut removal.
 const parentPatience = time.Second
@@ -31,8 +34,9 @@ type undecidedName struct {
 	suspects set // the replicas that may have removed the directory
 }
 
-// holdForNewName is hold for a fop that makes a name. The own names of the directories are decided first. ENOTCONN: a
-// good copy of a parent lacks one, and healing cannot change that now.
+// holdForNewName is hold for a fop that makes a name. The new name would be lost if healing removed its directory. So
+// the own names of the directories are decided first. ENOTCONN: a good copy of a parent lacks one, and healing cannot
+// change that now.
 func (r *replicate) holdForNewName(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
 	held, err := r.hold(ctx, q, places...)
 	if err != nil || xlator.IsAnswered(ctx) || r.group.Quorum.Divides() { // without a quorum: heal.namesToKeep
@@ -71,6 +75,7 @@ func (r *replicate) mayHaveRemoved(h heldPlace) set {
 	return s & r.group.View().Up
 }
 
+// noteChecked keeps later fops under these leases from asking the parents again.
 func noteChecked(held []heldPlace) {
 	for _, h := range held {
 		h.lease.NoteOwnNameChecked()
@@ -86,7 +91,11 @@ func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir 
 		slices.ContainsFunc(list, func(n undecidedName) bool { return n.dir == dir }) {
 		return list
 	}
-	for _, link := range r.linksOf(ctx, dir, r.group.View().Up&^suspects) {
+	links := r.linksOf(ctx, dir, r.group.View().Up&^suspects)
+	for k, link := range links {
+		if slices.Contains(links[:k], link) {
+			continue
+		}
 		parent, err := r.reader.SurveyFrozen(ctx,
 			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: link.Parent})
 		if err == nil && mayVoteOtherwise(&parent.Marks, suspects) {
@@ -97,20 +106,6 @@ func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir 
 	return list
 }
 
-// linksOf returns the names that the children in s have for an inode, each once.
-func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link) {
-	for _, a := range replicas.Ask(s, func(i int) ([]fop.Link, error) {
-		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g), nil
-	}).Each {
-		for _, link := range a.Reply {
-			if !slices.Contains(links, link) {
-				links = append(links, link)
-			}
-		}
-	}
-	return links
-}
-
 // mayVoteOtherwise reports whether a good copy of the directory with the marks m is dirty, and a suspect still has its
 // vote. A stale copy is dirty after each reboot of its brick, and tells nothing.
 func mayVoteOtherwise(m *changelog.Matrix, suspects set) bool {
@@ -118,8 +113,9 @@ func mayVoteOtherwise(m *changelog.Matrix, suspects set) bool {
 	return dirty != 0 && suspects&^m.BlamedByQuorum(changelog.Entry) != 0
 }
 
-// blameSuspects has the replicas blamed for a directory's name that lack it or are away, as if they had missed its
-// mkdir. If good copies disagree, the healer decides first, and the directory may be gone then.
+// blameSuspects takes the vote on a directory's name from the replicas that lack it or are away. Else one of them could
+// have the directory removed later. They are blamed as if they had missed its mkdir. If good copies disagree, the
+// healer decides first, and the directory may be gone then.
 func (r *replicate) blameSuspects(ctx context.Context, q *fop.Req, n undecidedName) error {
 	if n.suspects&r.group.View().Up == 0 { // the parent may be large and stale, or held by a client that hangs
 		var cancel context.CancelFunc

@@ -147,16 +147,22 @@ func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool 
 // any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
 // lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided bool) {
-	links := replicas.Ask(r.group.View().Up, func(i int) ([]fop.Link, error) {
-		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, q.GFID), nil
-	})
-	for _, a := range links.Each {
-		for _, l := range a.Reply {
-			_, err := r.decide(ctx, &fop.StateReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
-			decided = decided || err == nil
-		}
+	for _, l := range r.linksOf(ctx, q.GFID, r.group.View().Up) {
+		_, err := r.decide(ctx, &fop.StateReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
+		decided = decided || err == nil
 	}
 	return decided
+}
+
+// linksOf returns the names of an inode on the children in s, once for each child that has them. One child alone would
+// not tell all: copies differ after a change that was cut short.
+func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link) {
+	for _, a := range replicas.Ask(s, func(i int) ([]fop.Link, error) {
+		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g), nil
+	}).Each {
+		links = append(links, a.Reply...)
+	}
+	return links
 }
 
 // askEarly answers fop.AskEarly.

@@ -197,10 +197,8 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking
 				continue
 			}
 			q := &fop.XattropReq{Req: fop.Req{Caller: caller()}, GFID: at.Parent, Op: fop.XattropAdd32,
-				EntryCreate: []string{at.Name}}
-			for j := range (lacking & p.m.Replied).Each {
-				q.Deltas = append(q.Deltas, fop.Xattr{Name: h.Keys[j], Value: changelog.One(changelog.Entry).Bytes()})
-			}
+				EntryCreate: []string{at.Name},
+				Deltas:      h.blameDeltas(changelog.One(changelog.Entry), lacking&p.m.Replied)}
 			if len(q.Deltas) == 0 {
 				continue
 			}

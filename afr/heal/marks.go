@@ -204,6 +204,14 @@ func (h *Healer) mustBeDurable(r repair) (s set) {
 	return s
 }
 
+// blameDeltas returns what to add to a copy's marks, so that it blames each child in s for c.
+func (h *Healer) blameDeltas(c changelog.Counters, s set) (deltas []fop.Xattr) {
+	for i := range s.Each {
+		deltas = append(deltas, fop.Xattr{Name: h.Keys[i], Value: c.Bytes()})
+	}
+	return deltas
+}
+
 // blameOfNew is what a copy on child i, of an inode of type t, is blamed for while it has nothing yet.
 func (h *Healer) blameOfNew(i int, t fop.FileType) changelog.Counters {
 	switch {

@@ -96,11 +96,7 @@ func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) b
 		return false
 	}
 	blame := func(c changelog.Counters) error {
-		var deltas []fop.Xattr
-		for i := range refusing.Each {
-			deltas = append(deltas, fop.Xattr{Name: n.h.Keys[i], Value: c.Bytes()})
-		}
-		return n.dir.held.addMarks(ctx, n.dir.gfid, others, deltas, n.name)
+		return n.dir.held.addMarks(ctx, n.dir.gfid, others, n.h.blameDeltas(c, refusing), n.name)
 	}
 	if blame(changelog.One(changelog.Entry)) != nil {
 		return false
@@ -113,7 +109,8 @@ func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) b
 	return false
 }
 
-// isLackedBy reports whether all children in s say that they lack the inode which the name is to refer to.
+// isLackedBy reports whether all children in s say that they lack the inode which the name is to refer to. An error
+// is no such answer: a disk that fails may have made the inode, and programs could use it.
 func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
 	for i := range s.Each {
 		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), GFID: n.decision.GFID})

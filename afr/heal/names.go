@@ -423,11 +423,7 @@ func (d *dirHealing) blameAwayIn(ctx context.Context, l *lock) error {
 	if away == 0 || !d.direction.Differ || d.h.Quorum.Divides() {
 		return nil
 	}
-	var deltas []fop.Xattr
-	for i := range away.Each { // data: of any names
-		deltas = append(deltas, fop.Xattr{Name: d.h.Keys[i],
-			Value: changelog.One(changelog.Data, changelog.Entry).Bytes()})
-	}
+	deltas := d.h.blameDeltas(changelog.One(changelog.Data, changelog.Entry), away) // data: of any names
 	return l.addMarks(ctx, l.gfid, d.copies.m.Replied, deltas)
 }
 

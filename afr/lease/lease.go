@@ -68,7 +68,7 @@ type Lease struct {
 	early atomic.Pointer[early]
 	// undecided, by class: when the lock was granted, a copy said that a change was cut short.
 	undecided [3]bool
-	// ownNameChecked: see OwnNameChecked. It is set once, at any time.
+	// ownNameChecked: see OwnNameChecked. Any operation may set it, without a lock; it is never cleared.
 	ownNameChecked atomic.Bool
 
 	// The fields below are guarded by in.mu.
@@ -98,7 +98,8 @@ func (l *Lease) Session(i int) uint64 { return l.session[i] }
 // Granted returns the children that granted the lock. The others were away, lack the inode, or have a failing disk.
 func (l *Lease) Granted() set { return l.granted }
 
-// OwnNameChecked reports whether NoteOwnNameChecked was called.
+// OwnNameChecked reports whether the leased directory's name in its parent was checked under this lease. Else each
+// create without some brick would ask the parent again (afr/own_name.go).
 func (l *Lease) OwnNameChecked() bool { return l.ownNameChecked.Load() }
 
 // NoteOwnNameChecked notes that the name of the leased directory needs no further look in its parent.

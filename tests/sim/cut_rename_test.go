@@ -374,11 +374,7 @@ func TestRenameOntoOwnNameBesideFailingDisk(t *testing.T) {
 	script(t, configs[4], func(s *sim) {
 		c, root := s.connect(0), fop.RootGFID
 		defer c.Close()
-		name, g := s.createOnFirstSet(c, "")
-		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: "second"}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute) // the leases end
+		name := s.createWithSecondName(c, "")
 		s.leaveDirty(root)
 		c.links[2].misbehave(refuse(fop.OpOpendir))
 		if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: "second", NewParent: root,
@@ -394,11 +390,7 @@ func TestRenameOntoOwnNameThatVoterLacks(t *testing.T) {
 	script(t, configs[4], func(s *sim) {
 		c, root := s.connect(0), fop.RootGFID
 		defer c.Close()
-		name, g := s.createOnFirstSet(c, "text")
-		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: "second"}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute) // the leases end
+		name := s.createWithSecondName(c, "text")
 		if _, err := s.clinks[0].Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: root, Name: name}); err != nil {
 			t.Fatal(err)
 		}
@@ -414,4 +406,15 @@ func TestRenameOntoOwnNameThatVoterLacks(t *testing.T) {
 			t.Errorf("the new name of an acknowledged rename: %v", err)
 		}
 	})
+}
+
+// createWithSecondName makes a file on the first set, links it as "second", and returns its first name.
+func (s *sim) createWithSecondName(c *client, content string) string {
+	s.t.Helper()
+	name, g := s.createOnFirstSet(c, content)
+	if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "second"}); err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(time.Minute) // the leases end
+	return name
 }
