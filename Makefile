@@ -50,7 +50,7 @@ TEST = $(GO) test -count=1 -timeout $(TIMEOUT)
 test: deps lint
 	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/)
 	@mkdir -p bin
-	nice -n 19 $(GO) test -count=1 -timeout 60m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
+	nice -n 19 $(GO) test -count=1 -timeout 80m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
 	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \
 	(cd csi && $(TEST) ./...) || others=1; \
 	wait $$sim; sim=$$?; cat bin/sim.log; exit $$((others + sim))

@@ -30,7 +30,7 @@ type transaction struct {
 	brickDecides bool
 	// appends: the fop is an append. Where disks have no room for it, it is taken back from the others.
 	appends bool
-	// dataOnly: the arbiter does not get the fop. Its lock and marks stand for it.
+	// dataOnly: the arbiter's lock and marks stand for the fop. It gets the fop only if needsArbiter says so.
 	dataOnly bool
 	// removesNames: only good copies take part. A copy that has missed changes of the directory may have
 	// another inode under the name, perhaps the only good copy of that inode.
@@ -101,6 +101,12 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		}
 	default: // the good copies refused, or failed: a stale one is not asked
 		t.targets &^= stale
+	}
+	if t.needsArbiter(errs) {
+		arbiter := t.silentArbiter()
+		t.targets |= arbiter
+		answers = answers.And(send(ctx, arbiter, header))
+		errs = answers.Errs()
 	}
 
 	if t.makes != fop.TypeUnknown {
@@ -300,6 +306,34 @@ func (t *transaction) sendLater() (deferred, stale set) {
 	return 0, 0
 }
 
+// silentArbiter returns the arbiter, if it takes part in the change and has not got the fop. Else the set is empty.
+func (t *transaction) silentArbiter() set {
+	if !t.dataOnly {
+		return 0
+	}
+	return t.members &^ t.r.group.Storing() &^ t.targets
+}
+
+// needsArbiter reports whether the arbiter has to answer a change of data itself. errs are the others' answers.
+//
+// A brick refuses changes of a file that has migrated, and knows of that by the file's attributes. If a silent arbiter
+// counted, one brick that has missed the migration could have a write acknowledged, which no program would ever read.
+// So the arbiter is asked if the bricks differ about a migration, or if only copies with stale attributes did the fop.
+func (t *transaction) needsArbiter(errs []error) bool {
+	if t.silentArbiter() == 0 {
+		return false
+	}
+	var done, moved set
+	for i := range t.targets.Each {
+		if errs[i] == nil {
+			done |= changelog.Of(i)
+		} else if fop.IsMoved(errs[i]) {
+			moved |= changelog.Of(i)
+		}
+	}
+	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changelog.Metadata) == 0
+}
+
 // judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good
 // copies did.
 func (t *transaction) judge(errs []error) error {
@@ -323,11 +357,12 @@ func (t *transaction) judge(errs []error) error {
 	if g.Quorum.Met(idle&t.good) && !g.Quorum.Met(t.done&t.good) {
 		t.done = idle // there was nothing to do, and a copy that did something was wrong
 	}
-	t.stand = t.done
-	if t.dataOnly && g.Arbiter >= 0 {
-		t.stand |= changelog.Of(g.Arbiter) & t.good
+	t.stand = t.done | t.silentArbiter()&t.good
+	kept := t.done & t.good
+	if t.dataOnly {
+		kept &= g.Storing()
 	}
-	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) {
+	if kept != 0 && g.Quorum.Met(t.stand&t.good) {
 		return nil
 	}
 	unsure := slices.ContainsFunc(errs, replicas.MayHaveChanged)
@@ -336,7 +371,7 @@ func (t *transaction) judge(errs []error) error {
 			"good", t.good, "members", t.members, "errors", errs)
 		t.leaveToHealer()
 	}
-	if t.dataOnly && g.Arbiter >= 0 && !unsure {
+	if t.dataOnly && g.Arbiter >= 0 && !t.targets.Has(g.Arbiter) && !unsure {
 		errs[g.Arbiter] = replicas.Worst(errs) // the arbiter agrees with any refusal
 	}
 	name := ""

@@ -64,8 +64,8 @@ func earlyScript(t *testing.T, f func(s *sim, writer, reader *client)) {
 }
 
 // earlyScriptOn is earlyScript for a kind of volume.
-func earlyScriptOn(t *testing.T, kind string, f func(s *sim, writer, reader *client)) {
-	c := configs[slices.IndexFunc(configs, func(c config) bool { return c.name == kind })]
+func earlyScriptOn(t *testing.T, kindName string, f func(s *sim, writer, reader *client)) {
+	c := kind(kindName)
 	script(t, c, func(s *sim) {
 		s.early, s.keeps, s.latency = true, true, 2*time.Millisecond
 		writer, reader := s.connect(0), s.connect(1)

@@ -53,7 +53,7 @@ func (s *sim) healerOf(set int, id uint64) *heal.Healer {
 		cfg.Quorum.Type = changelog.QuorumAuto
 	}
 	if s.conf.arbiter {
-		cfg.Arbiter = len(s.bricks) - 1
+		cfg.Arbiter = n - 1
 	}
 	var subs []xlator.Xlator
 	for i := set * n; i < (set+1)*n; i++ {
@@ -161,7 +161,7 @@ func (s *sim) checkEqual(set int) {
 				s.fail("after healing, %s is not on all bricks", short(g))
 				return
 			}
-			if why := s.differ(first, c, s.conf.arbiter && i == len(s.bricks)-1); why != "" {
+			if why := s.differ(first, c, s.conf.isArbiter(i)); why != "" {
 				s.show(g)
 				s.fail("after healing, %s differs on brick %d: %s", short(g), i, why)
 			}
@@ -313,9 +313,12 @@ func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
 }
 
 // leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
-func (s *sim) leaveDirty(g fop.GFID) {
+func (s *sim) leaveDirty(g fop.GFID) { s.leaveDirtyFor(g, changelog.Entry) }
+
+// leaveDirtyFor marks all copies of an inode, as a change of that class does that is cut short.
+func (s *sim) leaveDirtyFor(g fop.GFID, class changelog.Class) {
 	s.t.Helper()
-	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(class).Bytes()}}
 	for _, b := range s.bricks {
 		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
 			Op: fop.XattropAdd32, Deltas: dirty}); err != nil {

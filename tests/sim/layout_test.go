@@ -18,7 +18,7 @@ func TestLayoutOnOneReplica(t *testing.T) {
 	for k := range 16 {
 		leaving, late, step, dir := k&1, 1+k>>1&1, k>>2&1, fop.GFID{0: byte(k >> 3), 15: byte(50 + k>>3)}
 		t.Run(fmt.Sprint(k), func(t *testing.T) {
-			script(t, configs[len(configs)-1], func(s *sim) {
+			script(t, kind("rebalanced replica 3"), func(s *sim) {
 				c := s.connect(0)
 				defer c.Close()
 				c.links[0].hold()

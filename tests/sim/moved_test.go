@@ -126,7 +126,7 @@ func TestLinktoBesideNamelessFile(t *testing.T) {
 // A FIFO migrates to a set in which one replica still has a linkto file for it, under a name that is another file's by
 // now. That file stays.
 func TestStaleNameOfMigratingNode(t *testing.T) {
-	script(t, configs[len(configs)-1], func(s *sim) {
+	script(t, kind("rebalanced replica 3"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
 		onSet := func(set int, make func(name string) fop.GFID) (string, fop.GFID) {
@@ -184,7 +184,7 @@ func (s *sim) createOnFirstSet(c *client, text string) (name string, g fop.GFID)
 func TestFailedWriteBeforeMigration(t *testing.T) {
 	for k := range 9 {
 		written, read := k%3, k/3
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			name, g := s.createOnFirstSet(c, "text")
@@ -242,7 +242,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 	for k := range 12 {
 		typ, keeps := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/6], k%3
 		removal := []fop.Fop{fop.OpUnlink, fop.OpRename}[k/3%2]
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			if removal == fop.OpUnlink { // on bricks that have just started, a stand-in takes the name (dht: leaveName)
 				time.Sleep(time.Minute)
 			}
@@ -284,7 +284,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 func TestBrickLostBesideOldCopy(t *testing.T) {
 	for k := range 6 {
 		lostAt, diskFails := []fop.Fop{fop.OpInodelk, fop.OpXattrop, fop.OpTruncate}[k/2], k%2 == 1
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			name, g := s.createOnFirstSet(c, "text")
@@ -325,7 +325,7 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 // A file has migrated while a program has it open. Two old copies are left, and blame each other. The program reads
 // the file on its new subvolume (rebalanced replica 3, seed 46433).
 func TestOldCopiesBlameEachOther(t *testing.T) {
-	script(t, configs[len(configs)-1], func(s *sim) {
+	script(t, kind("rebalanced replica 3"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
 		name, g := s.createOnFirstSet(c, "old")
@@ -405,7 +405,7 @@ func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changelog.Class) {
 // migrates there, and keeps its name, whichever replica the mover reads (rebalanced replica 3, seed 47214).
 func TestLinktoNamedOnOneReplica(t *testing.T) {
 	for renamed := 3; renamed < 6; renamed++ {
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			name, g := s.createOnFirstSet(c, "text")
@@ -522,7 +522,7 @@ func TestSecondNameOfLinkto(t *testing.T) {
 func TestLinkUnderWayWhileMarked(t *testing.T) {
 	for k := range 6 {
 		typ, late := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/3], k%3
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			// With such GFIDs the directory and the file are read from the same replica.
@@ -816,7 +816,7 @@ func TestNewFileLeftOnOneReplica(t *testing.T) {
 // healed for long, as a large one is. Programs go on all the same (TestEndurance).
 func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
 	for syncs := range int32(2) {
-		script(t, configs[len(configs)-1], func(s *sim) {
+		script(t, kind("rebalanced replica 3"), func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			name, g := s.createOnFirstSet(c, "text")
@@ -854,7 +854,7 @@ func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
 // A file has migrated while a program has it open, and then its old subvolume goes away. The client has found the file
 // by its name since. The program goes on writing (rebalanced replica 3, seed 23035).
 func TestOpenFileLeftLostSubvolume(t *testing.T) {
-	script(t, configs[len(configs)-1], func(s *sim) {
+	script(t, kind("rebalanced replica 3"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
 		name, g := s.createOnFirstSet(c, "old")

@@ -154,9 +154,10 @@ func (v *settled) check(s *sim, c *client) {
 // one brick of each set comes and goes. Nothing is healed but what programs want. All that was done is there, and no
 // copy is wrong without being blamed.
 func TestMoversDie(t *testing.T) {
-	c := configs[slices.IndexFunc(configs, func(c config) bool { return c.name == "rebalanced replica 3" })]
 	eachSeed(t, min(movings, *runsFlag), func(seed uint64) {
-		script(t, c, func(s *sim) { s.moversDie(seed) })
+		for _, name := range []string{"rebalanced replica 3", "rebalanced arbiter"} {
+			script(t, kind(name), func(s *sim) { s.moversDie(seed) })
+		}
 		if t.Failed() {
 			t.Logf("replay: go test ./tests/sim -run TestMoversDie -seed %d", seed)
 		}

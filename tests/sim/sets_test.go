@@ -27,6 +27,9 @@ func (s *sim) checkSets() {
 // of a directory lead to.
 func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
 	m := changelog.NewMatrix(n, changelog.Quorum{N: n, Type: changelog.QuorumAuto})
+	if s.conf.arbiter {
+		m.Stores = changelog.All(n - 1)
+	}
 	copies := make([]*copied, n)
 	for i := range n {
 		c := s.copyOf(from+i, g)
@@ -43,7 +46,7 @@ func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
 	}
 	for i := range m.Replied.Each {
 		for j := range m.Replied.Each {
-			s.checkPair(copies, i, j, &m, m.Replied, func(format string, args ...any) {
+			s.checkPair(copies, i, j, &m, m.Replied&m.Stores, func(format string, args ...any) {
 				s.show(g)
 				s.fail("at the end, %s on the set of brick %d: %s", short(g), from, fmt.Sprintf(format, args...))
 			})

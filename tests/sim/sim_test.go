@@ -73,6 +73,7 @@ var latestRegressions = map[string][]int64{
 	"distributed": {15006748, 17008926, 17014301},
 	"distributed replica 3": {15001713, 15002915, 15004454, 17001161, 17001378, 17002234, 17004369, 17005195,
 		17006089, 17006705, 17007808, 3240, 2409, 14067, 15184, 33814, 3106, 26632},
+	"rebalanced arbiter": {37, 320, 405, 456},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
 		13021358, 13023651, 13023775, 17000292, 17002662, 2715, 11207, 14332, 14824, 15581, 15865,
 		21732, 23132, 23343, 23759, 26576, 33671, 34419, 42660, 43634, 46433, 47214, 3584, 4719, 6833, 14441,
@@ -97,6 +98,9 @@ func (c *config) distributed() bool { return c.sets > 1 }
 // replicas is how many bricks are in a set.
 func (c *config) replicas() int { return c.bricks / max(c.sets, 1) }
 
+// isArbiter reports whether brick i of the volume stores no data.
+func (c *config) isArbiter(i int) bool { return c.arbiter && i%c.replicas() == c.replicas()-1 }
+
 var configs = []config{
 	{name: "replica 2", bricks: 2},
 	{name: "replica 3", bricks: 3},
@@ -104,7 +108,13 @@ var configs = []config{
 	{name: "distributed", bricks: 3, sets: 3},
 	{name: "distributed replica 3", bricks: 6, sets: 2},
 	{name: "rebalanced", bricks: 3, sets: 3, moves: true},
+	{name: "rebalanced arbiter", bricks: 6, sets: 2, arbiter: true, moves: true, slow: true},
 	{name: "rebalanced replica 3", bricks: 6, sets: 2, moves: true, slow: true},
+}
+
+// kind returns the config of that name.
+func kind(name string) config {
+	return configs[slices.IndexFunc(configs, func(c config) bool { return c.name == name })]
 }
 
 // A sim is one run.
@@ -289,7 +299,7 @@ func (s *sim) run() {
 		if s.small && i == 0 {
 			opts = xlator.Options{"size": "12KB"}
 		}
-		s.bricks = append(s.bricks, newBrick(s.t, s.conf.arbiter && i == s.conf.bricks-1, opts))
+		s.bricks = append(s.bricks, newBrick(s.t, s.conf.isArbiter(i), opts))
 		s.bricks[i].journal.steady = s.conf.distributed()
 	}
 	// Hardly two things happen at one instant then, so that the seed decides their order.

@@ -19,7 +19,7 @@ func script(t *testing.T, c config, f func(s *sim)) {
 		s := &sim{t: t, conf: c, seed: 1, start: time.Now(), byGFID: map[fop.GFID]*inode{}, record: newRecord(),
 			latency: 20 * time.Microsecond}
 		for i := range c.bricks {
-			s.bricks = append(s.bricks, newBrick(t, c.arbiter && i == c.bricks-1, nil))
+			s.bricks = append(s.bricks, newBrick(t, c.isArbiter(i), nil))
 		}
 		s.confirmer = s.healer(948)
 		for set := 1; set < c.sets; set++ { // clinks has one for each brick

@@ -1,0 +1,150 @@
+package sim
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The scripts in this file are about sets with an arbiter. Such a brick makes a quorum with one other, although it
+// has no data, and usually gets no writes.
+
+// An openOnFirstSet is a file with the content "text", which a program has open.
+type openOnFirstSet struct {
+	xlator.File
+	name string
+	gfid fop.GFID
+}
+
+func (s *sim) openOnFirstSet(c *client, flags uint32) *openOnFirstSet {
+	name, g := s.createOnFirstSet(c, "text")
+	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: flags})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(time.Minute) // the leases end
+	return &openOnFirstSet{r.File, name, g}
+}
+
+// writeMore makes the content "text and more".
+func (f *openOnFirstSet) writeMore() error {
+	_, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Off: 4, Data: []byte(" and more")})
+	return err
+}
+
+// moverFrom connects a mover that drains a set, and has given the root its new layout.
+func (s *sim) moverFrom(set int) (*client, dht.Migrator) {
+	mover := s.connectWith(910+set, xlator.Options{"decommissioned-bricks": setName(&s.conf, set)})
+	m, _ := dht.MigratorOf(mover.volume)
+	if err := m.FixLayout(ctx, fop.RootGFID); err != nil {
+		s.t.Fatal(err)
+	}
+	return mover, m
+}
+
+// drain has a name of the root migrate from a set to the other one.
+func (s *sim) drain(set int, name string) {
+	mover, m := s.moverFrom(set)
+	defer mover.Close()
+	if moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil); !moved {
+		s.t.Fatalf("%s stays on set %d: %v", name, set, err)
+	}
+}
+
+// A file has migrated without brick 0, and the mover has died before it emptied the old copy. So brick 0 has missed
+// attributes only, and takes writes. The program reaches that brick and the arbiter. Its write is not lost.
+func TestWriteToCopyThatMissedMigration(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR)
+		defer f.Close()
+		mover, m := s.moverFrom(0)
+		defer mover.Close()
+		mover.links[0].hold()
+		handedOver := false
+		mover.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if set, is := q.(*fop.SetattrReq); is && set.Mode == syscall.S_ISVTX {
+				handedOver = true
+				time.AfterFunc(100*time.Millisecond, mover.crash)
+				a.Late = make(chan struct{})
+			}
+			return a
+		})
+		if _, _, err := m.Migrate(ctx, fop.RootGFID, f.name, nil); !handedOver {
+			s.t.Fatalf("the mover did not come so far: %v", err)
+		}
+
+		c.links[1].hold()
+		written := f.writeMore()
+		c.links[1].release()
+		other := s.connect(1)
+		defer other.Close()
+		if text, err := s.read(other, f.gfid); written != nil || text != "text and more" {
+			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
+		}
+	})
+}
+
+// A file has migrated, and the disk of one data brick fails at the next append. That comes to the file all the same
+// (rebalanced arbiter, seed 37).
+func TestDiskFailsBesideOldCopy(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
+		defer f.Close()
+		s.drain(0, f.name)
+		c.links[0].misbehave(refuse(fop.OpWritev))
+		written := f.writeMore()
+		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
+			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
+		}
+	})
+}
+
+// A file has migrated away and back. Brick 0 has opened it anew after a reconnect, and the others have the earlier
+// inode open. The next write must not leave brick 0 with the only good copy (rebalanced arbiter, seed 456).
+func TestFileReopenedOnOneDataBrick(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
+		defer f.Close()
+		c.links[0].hold()
+		s.drain(0, f.name)
+		time.Sleep(time.Minute)
+		s.drain(1, f.name)
+		c.links[0].release()
+		time.Sleep(time.Minute)
+		written := f.writeMore()
+		c.links[0].hold()
+		if text, err := s.read(c, f.gfid); text != "text and more" {
+			s.t.Errorf("the file has %q: %v", text, errors.Join(written, err))
+		}
+	})
+}
+
+// A write was cut short, and the disk of the copy that the healer takes for the source fails. The other copy has missed
+// nothing that was acknowledged, and programs can read it (rebalanced arbiter, seed 405).
+func TestSourceFailsBesideArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(time.Minute) // the leases end
+		s.leaveDirtyFor(g, changelog.Data)
+		s.bricks[0].disk.SetRule(refuse(fop.OpReadv, fop.OpRchecksum))
+		s.confirmer.Inode(ctx, g)
+		if text, err := s.read(c, g); text != "text" {
+			s.t.Errorf("the file has %q, %v", text, err)
+		}
+	})
+}
