@@ -14,6 +14,8 @@ const (
 	busyPause = 20 * time.Millisecond
 	// busyFor is how long that goes on.
 	busyFor = 10 * time.Second
+	// longestPause bounds the pause after a brick's refusal, which doubles each time.
+	longestPause = time.Second
 )
 
 // Want heals what a program waits for. If the inode is missing somewhere, it is made there, with the directories above
@@ -23,7 +25,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 	if o, err = h.existSoon(ctx, g, end); err != nil || !whole {
 		return o, err
 	}
-	for {
+	for wait := busyPause; ; {
 		p, err := h.Inode(ctx, g)
 		if err != nil || p.Kind != Busy && len(p.First) == 0 || p.Kind <= Healed || time.Now().After(end) {
 			o.add(p)
@@ -38,8 +40,11 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 				return o, err
 			}
 		}
-		if err := pause(ctx); err != nil {
+		if err := pause(ctx, wait); err != nil {
 			return o, err
+		}
+		if p.Kind == Failed { // a disk that keeps refusing would get thousands of requests
+			wait = min(2*wait, longestPause)
 		}
 	}
 }
@@ -51,16 +56,16 @@ func (h *Healer) existSoon(ctx context.Context, g fop.GFID, end time.Time) (o Ou
 		if err = h.exist(ctx, g, &o, 0); err != nil || o.Kind != Busy || time.Now().After(end) {
 			return o, err
 		}
-		if err = pause(ctx); err != nil {
+		if err = pause(ctx, busyPause); err != nil {
 			return o, err
 		}
 	}
 }
 
 // pause lets others finish that are at work on what is wanted.
-func pause(ctx context.Context) error {
+func pause(ctx context.Context, d time.Duration) error {
 	select {
-	case <-time.After(busyPause):
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
