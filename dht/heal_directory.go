@@ -297,6 +297,9 @@ func (d *distribute) moveCopy(ctx context.Context, q *fop.LookupReq, op operatio
 				return err
 			}
 			defer lock.unlock(ctx)
+			if !d.leadsTo(ctx, q, g) {
+				return syscall.EAGAIN
+			}
 		}
 	}
 	r, err := d.subs[i].Lookup(ctx, there)
@@ -332,6 +335,17 @@ func (d *distribute) moveCopy(ctx context.Context, q *fop.LookupReq, op operatio
 		d.refillPlace(ctx, there, op.with(q).with(there), hashed, g)
 	}
 	return err
+}
+
+// leadsTo reports whether some subvolume has directory g in the place q.
+//
+// A rename that was acknowledged could be undone by a lookup of its old name. The renaming client may lose its lock of
+// that name, and end its work while the lookup waits for the new name's lock. So the lookup asks once more when it has
+// both locks (rebalanced arbiter, seed 1000000514).
+func (d *distribute) leadsTo(ctx context.Context, q *fop.LookupReq, g fop.GFID) bool {
+	return slices.ContainsFunc(d.lookupOn(ctx, q), func(a xlator.Result[*fop.LookupReply]) bool {
+		return a.Err == nil && a.Reply.Iatt.GFID == g
+	})
 }
 
 // exchangeCopies does the rename q on subvolume i. The copy that makeReplaced has made takes the place that is left.

@@ -312,6 +312,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		}
 		return nil, failed
 	}
+	// With a lost lock, a lookup may have moved the first copy back before the others were renamed.
+	if err := heldOf(locks).checkHeld(ctx); err != nil {
+		return nil, &fop.HalfDone{Why: err}
+	}
 	if dst != nil {
 		r.Replaced = dst.Iatt
 		r.Replaced.Nlink = 0

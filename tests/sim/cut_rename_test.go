@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // cutRenameSeeds returns the seeds of TestRenameDecidedTwice: 200 and those that failed once, or with -all 4,000.
@@ -417,4 +419,94 @@ func (s *sim) createWithSecondName(c *client, content string) string {
 	}
 	time.Sleep(time.Minute) // the leases end
 	return name
+}
+
+// A client is halfway through the rename of a directory, and has lost its lock of the old name. A lookup of that name
+// is about to move the renamed copy back, and waits for the lock of the new one. The rename ends meanwhile, and is
+// acknowledged. It is not undone (rebalanced arbiter, seed 1000000514).
+func TestRenameEndsWhileLookupWaits(t *testing.T) {
+	waited := 0
+	for first := range 3 {
+		script(t, kind("distributed"), func(s *sim) {
+			c, other := s.connect(0), s.connect(1)
+			defer c.Close()
+			defer other.Close()
+			s.do(c, "mkdir old")
+			renameOn := func(i int) {
+				s.bricks[i].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "old",
+					NewParent: fop.RootGFID, NewName: "new"})
+			}
+			renameOn(first)
+			ended := false
+			for _, l := range other.links {
+				l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+					if lock, is := q.(*fop.EntrylkReq); is && lock.Name == "new" && !ended {
+						ended = true
+						renameOn((first + 1) % 3)
+						renameOn((first + 2) % 3)
+					}
+					return a
+				})
+			}
+			other.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "old"})
+			if !ended {
+				return
+			}
+			waited++
+			for i := range s.bricks {
+				if names := s.copyOf(i, fop.RootGFID).names; len(names) != 1 || names["new"].IsZero() {
+					t.Errorf("brick %d was renamed first; brick %d has %v", first, i, sortedNames(names))
+				}
+			}
+		})
+	}
+	if waited == 0 {
+		t.Error("no lookup has asked for the lock of the new name")
+	}
+}
+
+// A client loses both locks of a directory's rename, when one set has done it. A lookup moves that copy back, and then
+// the other set is renamed. If the rename is acknowledged, all copies have the new name.
+func TestRenameUndoneUnderLostLocks(t *testing.T) {
+	for k := range 8 { // names decide which sets have the locks
+		script(t, kind("distributed replica 3"), func(s *sim) {
+			c, other := s.connect(0), s.connectWith(1, xlator.Options{"lookup-optimize": "off"})
+			defer c.Close()
+			defer other.Close()
+			from, to := fmt.Sprint("old", k), fmt.Sprint("new", k)
+			s.do(c, "mkdir "+from)
+			time.Sleep(time.Minute) // the leases end
+			var undo sync.Once
+			var undoing sync.WaitGroup
+			undone := make(chan struct{})
+			for i, l := range c.links {
+				first := (i/3 + 1) % 2 * 3 // brick of the other set
+				l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+					if op != fop.OpRename || s.copyOf(first, fop.RootGFID).names[to].IsZero() {
+						return a
+					}
+					undo.Do(func() {
+						undoing.Go(func() {
+							defer close(undone)
+							for _, lost := range c.links[first : first+3] {
+								lost.hold()
+								lost.release()
+								time.Sleep(time.Millisecond)
+							}
+							other.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: from})
+						})
+					})
+					return faults.Action{Wait: undone}
+				})
+			}
+			_, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: from,
+				NewParent: fop.RootGFID, NewName: to})
+			undoing.Wait()
+			for _, i := range []int{2, 5} {
+				if names := s.copyOf(i, fop.RootGFID).names; err != nil || names[to].IsZero() {
+					t.Errorf("the rename to %s: %v; brick %d has %v", to, err, i, sortedNames(names))
+				}
+			}
+		})
+	}
 }
