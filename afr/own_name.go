@@ -18,8 +18,9 @@ import (
 //  2. B and C are a quorum, and a program makes a file in the directory.
 //  3. A wins the vote on the directory's name, since C is away, and B has missed a name in the parent.
 //
-// In step 3 the marks are those of a removal that was acknowledged, so the healer cannot help. In step 2 the client
-// can: before a directory gets names without A, its own name is decided, and A loses its vote on that.
+// In step 3 the marks are those of a removal that was acknowledged. So the healer has to wait for C
+// (heal/name_used.go), and lookups miss the directory meanwhile. The client prevents that in step 2: before a
+// directory gets names without A, its own name is decided, and A loses its vote on that.
 //
 // A directory's own name is its name in its parent. A suspect is a replica that may be A. changelog.NameVote has the
 // rules of the vote.

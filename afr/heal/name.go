@@ -37,7 +37,9 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 
 	// 2. What is right? The copies vote. In a split-brain the user or the policy may choose. What is parked goes.
 	if !Parked(name) {
-		n.vote(ctx)
+		if n.vote(ctx); !n.keepUsedDirectory(ctx) {
+			return
+		}
 	}
 	if n.decision.Conflict && !n.chooseConflict() {
 		d.mu.Lock()

@@ -21,7 +21,8 @@ import (
 //  3. No acknowledged change has taken one of these names away (missedChange). The other one may have been changed:
 //     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
 //
-// A directory needs only 1 and 2. It has no second name by which it could outlive its removal on a brick.
+// A directory needs only 1 and 2. It has no second name by which it could outlive its removal on a brick. Its two
+// names may be in one directory, too: the vote on the new one may be overruled (keepUsedDirectory).
 
 // keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
 // last name.
@@ -123,10 +124,13 @@ func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dir
 	for _, l := range links {
 		holders |= only(l.child)
 	}
-	if holders.Len() < 2 || links[0].Parent == links[len(links)-1].Parent {
+	if holders.Len() < 2 {
 		return fop.Link{}, false
 	}
-	isDir := n.copiesOf(ctx, g).typ() == fop.TypeDir
+	first, last, isDir := links[0], links[len(links)-1], n.copiesOf(ctx, g).typ() == fop.TypeDir
+	if first.Parent == last.Parent && (!isDir || first.Name == last.Name) {
+		return fop.Link{}, false
+	}
 	for _, l := range links {
 		if !Parked(l.Name) && (isDir || !n.missedChange(ctx, l.child, l.Link)) && n.isFreeFor(ctx, l.Link, g) {
 			return l.Link, true

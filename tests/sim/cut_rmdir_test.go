@@ -201,3 +201,90 @@ func TestHungClientInParent(t *testing.T) {
 		}
 	})
 }
+
+// An unnoticedRemoval is a case of TestFileInDirectoryWhoseRemovalGoesUnnoticed.
+type unnoticedRemoval struct {
+	from     string // as in a halfRemoval
+	stale    int    // the brick that misses a name in the parent, or 0
+	away     int    // the brick that is away when the healer comes first, or 0
+	loseVote bool   // that brick is blamed in the parent meanwhile
+}
+
+// As above, but the client does not decide the directory's name: brick 0 is away, and a healer has taken the
+// directory's dirty marks. Whichever bricks have a vote on that name later, the file stays.
+func TestFileInDirectoryWhoseRemovalGoesUnnoticed(t *testing.T) {
+	for _, conf := range configs[1:3] {
+		for _, from := range []string{"", "p/x", "q/x"} {
+			for k := range 18 {
+				u := unnoticedRemoval{from: from, stale: k % 3, away: k / 3 % 3, loseVote: k >= 9}
+				if !u.loseVote || u.away != 0 {
+					t.Run(fmt.Sprintf("%s %+v", conf.name, u), func(t *testing.T) { script(t, conf, u.run) })
+				}
+			}
+		}
+	}
+}
+
+func (u unnoticedRemoval) run(s *sim) {
+	c := s.connect(0)
+	defer c.Close()
+	s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "mkdir q", "mkdir q/x", "touch p/x/f", "touch q/x/f")
+	p, q, d := s.path(c, "p"), s.path(c, "q"), s.path(c, "p/d")
+	others := []fop.GFID{s.path(c, "p/x/f"), s.path(c, "q/x/f")}
+	time.Sleep(time.Minute) // the leases end
+	halfRemoval{from: u.from}.cut(s, c)
+	c.links[0].hold()
+	s.clinks[0].hold()
+	s.confirmer.Inode(ctx, d)
+	file, err := makeFile(c, d, "f")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(time.Minute)
+	c.links[0].release()
+	s.clinks[0].release()
+
+	outvote := func(i int) {
+		s.blameFor(p, 0, i, changelog.Entry)
+		s.blameFor(p, 3-i, i, changelog.Entry)
+	}
+	if u.stale != 0 {
+		outvote(u.stale)
+	}
+	if u.away != 0 {
+		s.clinks[u.away].hold()
+		s.confirmer.Inode(ctx, q)
+		s.confirmer.Inode(ctx, p)
+		s.clinks[u.away].release()
+	}
+	if u.loseVote {
+		outvote(u.away)
+	}
+	s.healAll()
+	s.checkEqual(0)
+	if s.copyOf(0, file) == nil {
+		s.t.Error("the new file is lost")
+	}
+	if s.copyOf(0, others[0]) == nil || s.copyOf(0, others[1]) == nil {
+		s.t.Error("the file of the renamed directory is lost")
+	}
+}
+
+// Two disks refuse to finish a cut rename while a program waits for that. They are not asked hundreds of times.
+func TestRefusedHealingBacksOff(t *testing.T) {
+	script(t, configs[1], func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x")
+		p, d := s.path(c, "p"), s.path(c, "p/d")
+		time.Sleep(time.Minute) // the leases end
+		s.blameFor(p, 0, 1, changelog.Entry)
+		s.blameFor(p, 2, 1, changelog.Entry)
+		halfRemoval{from: "p/x", alive: true}.cut(s, c)
+		before := c.links[1].sent()
+		makeFile(c, d, "f")                            // it may fail
+		if n := c.links[1].sent() - before; n > 6000 { // about 2,200; 63,000 without the growing pause
+			t.Errorf("%d messages to one brick", n)
+		}
+	})
+}
