@@ -312,9 +312,8 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		}
 		return nil, failed
 	}
-	// With a lost lock, a lookup may have moved the first copy back before the others were renamed.
-	if err := heldOf(locks).checkHeld(ctx); err != nil {
-		return nil, &fop.HalfDone{Why: err}
+	if heldOf(locks).checkHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
+		return nil, syscall.ENOTCONN
 	}
 	if dst != nil {
 		r.Replaced = dst.Iatt
@@ -328,6 +327,17 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	}
 	showDir(&r.Iatt)
 	return r, nil
+}
+
+// mayBeMovedBack reports whether some subvolume has directory g under the old name of q, or cannot say.
+//
+// With a lost lock, a lookup may have moved the first copy back before the others were renamed. The rename must not be
+// acknowledged then. Nor is it repeated: a program on another client may have renamed the directory back.
+func (d *distribute) mayBeMovedBack(ctx context.Context, q *fop.RenameReq, g fop.GFID) bool {
+	old := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.OldParent, Name: q.OldName}
+	return slices.ContainsFunc(d.lookupOn(ctx, old), func(a xlator.Result[*fop.LookupReply]) bool {
+		return !fop.IsGone(a.Err) && (a.Err != nil || a.Reply.Iatt.GFID == g)
+	})
 }
 
 // renameCopy renames the copy of directory a on subvolume i, after the hashed one.

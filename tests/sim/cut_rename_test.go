@@ -503,7 +503,7 @@ func TestRenameUndoneUnderLostLocks(t *testing.T) {
 				NewParent: fop.RootGFID, NewName: to})
 			undoing.Wait()
 			for _, i := range []int{2, 5} {
-				if names := s.copyOf(i, fop.RootGFID).names; err != nil || names[to].IsZero() {
+				if names := s.copyOf(i, fop.RootGFID).names; !fop.IsDown(err) && names[to].IsZero() {
 					t.Errorf("the rename to %s: %v; brick %d has %v", to, err, i, sortedNames(names))
 				}
 			}
