@@ -280,7 +280,7 @@ func (t *transfer) close() {
 // lose takes a child out: its copy stays as wrong as it was, and blamed. If it is the source, all sinks are out.
 //
 // A source that fails and the arbiter would be a quorum, and blame the one copy that can be read (marksAfter). So the
-// arbiter is out then, too (rebalanced arbiter, seed 405).
+// arbiter does not count as equal then (rebalanced arbiter, seed 405).
 func (t *transfer) lose(i int, what string, err error) {
 	if i == t.from {
 		t.to, t.equal = 0, t.equal&t.j.h.stores()

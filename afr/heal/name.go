@@ -37,7 +37,8 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 
 	// 2. What is right? The copies vote. In a split-brain the user or the policy may choose. What is parked goes.
 	if !Parked(name) {
-		if n.vote(ctx); !n.keepUsedDirectory(ctx) {
+		n.vote(ctx)
+		if mustWait := n.keepUsedDirectory(ctx); mustWait {
 			return
 		}
 	}

@@ -14,66 +14,70 @@ import (
 //  2. B and C are a quorum, and a program makes a file in the directory.
 //  3. A wins the vote on the directory's name, since B has missed a name in the parent.
 //
-// Clients usually take A's vote in step 2 (afr/own_name.go), but cannot always. So the healer looks, too. A directory
-// is used if a copy of it has names, and blames a voter that lacks the directory.
+// Clients usually take A's vote in step 2 (afr/own_name.go), but cannot always. So the healer looks, too. A copy of a
+// directory is used if it has names, and blames a voter that lacks the directory.
 
-// keepUsedDirectory overrules the vote if it would remove a used directory, whose removal was never acknowledged. That
-// is so if a voter has the directory under the name, or a quorum has. false: a child that is away has to tell, and
-// the name waits. One stale copy looks the same after a removal that was acknowledged.
-func (n *nameHealing) keepUsedDirectory(ctx context.Context) (decided bool) {
+// keepUsedDirectory overrules the vote if it would remove a directory that is used on a voter, or on a quorum. Its
+// removal was never acknowledged then. mustWait: a child that is away, or fails, has to tell.
+//
+// One stale copy may look the same after a removal that was acknowledged. Waiting for each of these would stop the
+// parent in a rolling reboot. So the name waits only if that copy was changed after the removal.
+func (n *nameHealing) keepUsedDirectory(ctx context.Context) (mustWait bool) {
 	if !n.dir.direction.Differ || n.h.Quorum.Divides() { // without a quorum: namesToKeep
-		return true
+		return false
 	}
 	for i := range n.dir.copies.m.Replied.Each {
 		s := n.seen[i]
 		if s.Type != fop.TypeDir || s.GFID == n.decision.GFID {
 			continue
 		}
-		holders := n.holdersOf(s.GFID)
-		sure := holders&n.dir.voters != 0 || n.h.Quorum.Met(holders)
-		if !sure && !n.h.Quorum.Met(holders|n.dir.away()) {
-			continue
-		}
-		used, err := n.isUsed(ctx, i)
-		switch {
+		switch used, err := n.usedOn(ctx, s.GFID); {
 		case err != nil:
 			n.dir.postpone("a brick cannot say what is in a directory that is to go")
-			return false
-		case used && !sure:
-			n.dir.postpone("a directory has names that a brick missed; one that is away knows whether it was removed")
-			return false
-		case used:
+			return true
+		case used&n.dir.voters != 0 || n.h.Quorum.Met(used):
 			n.h.Log.Warn("healing: a directory stays whose removal was cut short, since it has got names since",
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
+			return false
+		case used.Has(i) && n.h.Quorum.Met(used|n.dir.away()) && n.isNewerThanParent(ctx, i):
+			n.dir.postpone("a directory has got names since its removal on one brick, and another brick is away")
 			return true
 		}
 	}
-	return true
+	return false
 }
 
-// holdersOf returns the children that have g under the name.
-func (n *nameHealing) holdersOf(g fop.GFID) (s set) {
-	for i := range n.dir.copies.m.Replied.Each {
-		if n.seen[i].GFID == g {
-			s |= only(i)
-		}
-	}
-	return s
-}
-
-// isUsed reports whether the directory under the name is used, as child i has it.
-func (n *nameHealing) isUsed(ctx context.Context, i int) (bool, error) {
-	g := n.seen[i].GFID
+// usedOn returns the children that have directory g under the name, and whose copy is used.
+func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err error) {
 	c := n.copiesOf(ctx, g)
-	if !c.m.Replied.Has(i) {
-		return false, errDown
-	}
-	for j := range (n.dir.voters & c.missing).Each {
-		if c.blamedBy(j, only(i), changelog.Entry) {
-			names, err := n.h.begins(ctx, i, n.dir.held.req(i), g)
-			return len(names) > 0, err
+	for i := range c.m.Replied.Each {
+		blames := false
+		for j := range (n.dir.voters & c.missing).Each {
+			blames = blames || c.blamedBy(j, only(i), changelog.Entry)
+		}
+		if !blames || n.seen[i].GFID != g {
+			continue
+		}
+		names, err := n.h.begins(ctx, i, n.dir.held.req(i), g)
+		if err != nil {
+			return 0, err
+		}
+		if len(names) > 0 {
+			used |= only(i)
 		}
 	}
-	return false, nil
+	return used, nil
+}
+
+// isNewerThanParent reports whether child i's directory under the name was changed later than the parent on each voter.
+// The removal has changed the parent there. The times are those of the clients.
+func (n *nameHealing) isNewerThanParent(ctx context.Context, i int) bool {
+	changed := n.copiesOf(ctx, n.seen[i].GFID).iatt[i].Ctime
+	for j := range n.dir.voters.Each {
+		if !n.dir.first.iatt[j].Ctime.Before(changed) {
+			return false
+		}
+	}
+	return true
 }

@@ -31,6 +31,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 			o.add(p)
 			return o, err
 		}
+		removed := o.NamesRemoved
 		for _, at := range p.First {
 			err := h.exist(ctx, at.Parent, &o, 0)
 			if err == nil {
@@ -43,8 +44,11 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 		if err := pause(ctx, wait); err != nil {
 			return o, err
 		}
-		if p.Kind == Failed { // a disk that keeps refusing would get thousands of requests
+		// A disk that keeps refusing would get thousands of requests. Names that have left a wrong place are progress.
+		if p.Kind == Failed && o.NamesRemoved == removed {
 			wait = min(2*wait, longestPause)
+		} else {
+			wait = busyPause
 		}
 	}
 }

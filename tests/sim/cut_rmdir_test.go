@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -285,6 +286,61 @@ func TestRefusedHealingBacksOff(t *testing.T) {
 		makeFile(c, d, "f")                            // it may fail
 		if n := c.links[1].sent() - before; n > 6000 { // about 2,200; 63,000 without the growing pause
 			t.Errorf("%d messages to one brick", n)
+		}
+	})
+}
+
+// removeBehindStale has p/d removed with all that is in it, while brick stale is away. That brick has the directory
+// with a name, and blames brick first for it: just as after a removal that was cut short on brick first.
+func (s *sim) removeBehindStale(c *client, first, stale int) {
+	s.do(c, "mkdir p", "mkdir p/d")
+	time.Sleep(time.Minute) // the leases end
+	c.links[first].hold()
+	s.do(c, "mkdir p/d/f")
+	time.Sleep(time.Minute)
+	c.links[first].release()
+	c.links[stale].hold()
+	s.do(c, "rmdir p/d/f")
+	time.Sleep(time.Minute)
+	s.do(c, "rmdir p/d")
+	c.links[stale].release()
+}
+
+// eachOrder runs a script for sets of three, with their bricks in each order.
+func eachOrder(t *testing.T, f func(s *sim, a, b, c int)) {
+	for _, conf := range configs[1:3] {
+		for k := range 6 {
+			a, b := k/2, (k/2+1+k%2)%3
+			t.Run(fmt.Sprint(conf.name, " ", a, b), func(t *testing.T) {
+				script(t, conf, func(s *sim) { f(s, a, b, 3-a-b) })
+			})
+		}
+	}
+}
+
+// A tree is removed in a rolling reboot, and the third brick goes while the parent is dirty. Programs go on there.
+func TestTreeRemovedInRollingReboot(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, third int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.removeBehindStale(c, first, second)
+		c.links[third].hold()
+		time.Sleep(time.Minute)
+		s.do(c, "touch p/new")
+	})
+}
+
+// A tree is removed while a brick is away. Another brick loses power, and forgets the last rmdir. The tree stays away.
+func TestRemovedTreeAfterLossOfPower(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, third int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.removeBehindStale(c, first, second)
+		s.loses(third, func() {})
+		time.Sleep(time.Minute)
+		s.healAll()
+		if tree := s.tree(c); strings.Contains(tree, "p/d") {
+			s.t.Errorf("the volume has %s", tree)
 		}
 	})
 }
