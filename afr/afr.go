@@ -14,7 +14,7 @@
 //  1. The client takes the lease on each inode that it changes: a lock on all live bricks, which store a dirty mark
 //     with it. The lease of a new file comes with its creation.
 //  2. Replicas that cannot take part are blamed on the others, before the change.
-//  3. The change goes to all replicas at once: one round trip. An arbiter keeps names and attributes, and no data.
+//  3. The change goes to all replicas at once: one round trip. An arbiter keeps names and attributes, and gets no data.
 //  4. Replicas that failed are blamed, before the program hears of success.
 //  5. It is a success if a quorum of good copies did it. Else the program gets an error, and the dirty marks stay for
 //     the healer.

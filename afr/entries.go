@@ -267,6 +267,11 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if mark != nil {
 		before, wrong = r.earlierInode(ctx, g, mknod), r.inheritWrongly(ctx, held[0])
 	}
+	// The replicas that have the directory refuse. The others would be a quorum, and give it a second name (rebalanced
+	// replica 2, seed 634).
+	if before.missed && made == fop.TypeDir {
+		return nil, syscall.EEXIST
+	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
 	for i := range before.holding.Each {
@@ -320,6 +325,8 @@ type earlier struct {
 	linked bool
 	// anew: most replicas lack the inode, so that a copy which is made now has missed nothing.
 	anew bool
+	// missed: half of the replicas have the inode, and blame the others, which lack it.
+	missed bool
 	// marks are those of the copies that there are.
 	marks changelog.Matrix
 	// alike are the replicas whose inode has the mode that mknod asks for.
@@ -403,6 +410,13 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 	n := r.group.All().Len()
 	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks,
 		alike: alike}
+	if 2*have.Len() == n && 2*lack.Len() == n { // no majority tells, as in a set of two
+		if r.reader.Removed(ctx, g, &e.marks, lack) {
+			e.differing, e.anew = have, true
+		} else if e.marks.Blamed(changelog.Metadata)&lack != 0 {
+			e.differing, e.linked, e.missed = lack, links == have, true
+		}
+	}
 	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
 		e.differing |= unknown
 	}

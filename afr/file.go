@@ -79,13 +79,11 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
 	f := &file{r: r, flags: with.Flags}
 	var gone set
-	moved := false // some copy says that the file has moved to another subvolume
 	for i, a := range answers.Each {
 		if a.Err != nil {
 			if fop.IsGone(a.Err) {
 				gone |= changelog.Of(i)
 			}
-			moved = moved || fop.IsMoved(a.Err)
 			continue
 		}
 		f.files[i] = a.Reply.File
@@ -108,8 +106,13 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		f.closeAll()
 		return nil, syscall.ESTALE
 	}
+	moved := saidMoved(answers.Errs())
+	if err := r.checkRefusing(ctx, q.GFID, s.Present, moved); err != nil {
+		f.closeAll()
+		return nil, err
+	}
 	reply, err := r.reader.Answer(ctx, &fop.LookupReq{Req: q.Req, Want: q.Want}, s)
-	if fop.IsDown(err) && moved {
+	if fop.IsDown(err) && moved != 0 {
 		// Most copies say that the file is here, so the other one has missed that. It refuses programs, and may be the
 		// only one with the right data (rebalanced replica 3, seed 76137).
 		err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: err}
@@ -124,6 +127,27 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	out := &xlator.OpenReply{File: f}
 	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
 	return out, nil
+}
+
+// checkRefusing returns an error unless a file may be used on the replicas that have opened it. Those in moved have
+// refused, since it has migrated. EREMCHG: one of them has missed no change of the attributes, and is right.
+//
+// Where one brick is a quorum, only these may know that the others are stale. A program would read the old copy of a
+// brick that has missed the migration (rebalanced replica 2, seed 84).
+func (r *replicate) checkRefusing(ctx context.Context, g fop.GFID, opened, moved set) error {
+	if !r.group.Quorum.Met(moved) {
+		return nil
+	}
+	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
+	switch {
+	case err != nil:
+		return err
+	case s.Marks.Readable(changelog.Metadata)&moved != 0:
+		return syscall.EREMCHG
+	case s.Marks.Readable(changelog.Data)&opened == 0:
+		return &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}
+	}
+	return nil
 }
 
 func (f *file) closeAll() {
@@ -143,23 +167,44 @@ func (f *file) on(ctx context.Context, i int) (xlator.File, error) {
 	if c != nil {
 		return c, nil
 	}
-	rep, err := f.r.group.Children[i].Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: replicas.Internal}, GFID: f.in.GFID(),
-		Flags: f.flags})
+	c, err := f.openOn(ctx, i)
 	if err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed { // a removal wanted to keep it (openAll)
-		rep.File.Close()
+		c.Close()
 		return nil, syscall.EBADF
 	}
 	if f.files[i] != nil {
-		rep.File.Close()
+		c.Close()
 	} else {
-		f.files[i] = rep.File
+		f.files[i] = c
 	}
 	return f.files[i], nil
+}
+
+// openOn opens the inode that child i has now. The caller closes it, or enters it into f.files.
+func (f *file) openOn(ctx context.Context, i int) (xlator.File, error) {
+	rep, err := f.r.group.Children[i].Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: replicas.Internal}, GFID: f.in.GFID(),
+		Flags: f.flags})
+	if err != nil {
+		return nil, err
+	}
+	return rep.File, nil
+}
+
+// replace makes c the file on child i, and closes the one before.
+func (f *file) replace(i int, c xlator.File) {
+	f.mu.Lock()
+	if !f.closed {
+		c, f.files[i] = f.files[i], c
+	}
+	f.mu.Unlock()
+	if c != nil {
+		c.Close()
+	}
 }
 
 // onChild does a fop with the file on child i. EBADFD: the child lost the file in a reconnect, because it did not
@@ -227,10 +272,36 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 	t.r, t.class, t.dataOnly = f.r, changelog.Data, true
 	return changeInode(ctx, t, q.Header(), f.in.GFID(), touches, func(ctx context.Context, to set,
 		header func(i int) fop.Req) replicas.Answers[R] {
-		return replicas.Ask(to, func(i int) (R, error) {
-			return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, fop.With(q, header(i))) })
-		})
+		return onChildren(ctx, f, to, func(i int, c xlator.File) (R, error) { return do(c, fop.With(q, header(i))) })
 	})
+}
+
+// onChildren is onChild for the children in to, at once.
+//
+// A file may have migrated away and back. A child that kept it open all the time has the earlier inode, and says that
+// it has moved. A child that opened it anew after a reconnect does the fop. The first one would be blamed, although it
+// never failed (rebalanced replica 2, seed 82). So it opens the file anew, too, and is asked once more.
+func onChildren[R any](ctx context.Context, f *file, to set,
+	do func(i int, c xlator.File) (R, error)) replicas.Answers[R] {
+	answers := replicas.Ask(to, func(i int) (R, error) {
+		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(i, c) })
+	})
+	for k, i := range answers.Children {
+		a := &answers.Results[k]
+		if !fop.IsMoved(a.Err) || answers.OK() == 0 || f.hasLock() { // a lock would go with the earlier inode
+			continue
+		}
+		c, err := f.openOn(ctx, i)
+		if err != nil {
+			continue
+		}
+		if a.Reply, a.Err = do(i, c); fop.IsMoved(a.Err) {
+			c.Close()
+		} else {
+			f.replace(i, c)
+		}
+	}
+	return answers
 }
 
 // Writev goes to all bricks that keep data. Where bytes go in an O_APPEND file is decided on the bricks, so these
@@ -318,14 +389,12 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	}
 	return run(ctx, t, &q.Req, func(ctx context.Context, on set,
 		header func(i int) fop.Req) replicas.Answers[*fop.CopyRangeReply] {
-		return replicas.Ask(on, func(i int) (*fop.CopyRangeReply, error) {
-			return onChild(ctx, d, i, func(dst xlator.File) (*fop.CopyRangeReply, error) {
-				src, err := f.on(ctx, i)
-				if err != nil {
-					return nil, err
-				}
-				return copyAll(ctx, src, fop.With(q, header(i)), dst)
-			})
+		return onChildren(ctx, d, on, func(i int, dst xlator.File) (*fop.CopyRangeReply, error) {
+			src, err := f.on(ctx, i)
+			if err != nil {
+				return nil, err
+			}
+			return copyAll(ctx, src, fop.With(q, header(i)), dst)
 		})
 	})
 }

@@ -57,7 +57,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		}
 		t := r.changeNames(held[0])
 		t.removesNames, t.excluded = true, target.excluded
-		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
+		if err := t.prepareRemoval(ctx, target); err != nil {
 			return nil, err
 		}
 		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
@@ -307,22 +307,23 @@ func (r *replicate) livesOn(ctx context.Context, holders map[fop.GFID]set, missi
 }
 
 // prepareRemoval prepares the removal of a file, which may come to some copies only. The others must still tell what is
-// in the file then. It returns the children that have to remove it last. Unhealed: a directory has to be healed first.
-func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (last set, err error) {
+// in the file then. It sets which children remove it last, or keep it. Unhealed: a directory has to be healed first.
+func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) error {
+	r := t.r
 	if target.file.IsZero() {
-		return 0, nil
+		return nil
 	}
 	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: target.file})
 	if err != nil {
-		return 0, nil // the bricks say why, if the removal fails, too
+		return nil // the bricks say why, if the removal fails, too
 	}
 	// The removal could come to the good copy alone. The stale one's old blame of it would then pass for a sign that it
 	// never had the file, and healing would spread old content (rebalanced replica 3, seed 1000005028).
 	if err := r.reader.CheckDecided(s); err != nil && !target.notLast {
-		return 0, err
+		return err
 	}
 	if err := r.checkNamesOnStale(ctx, target, s); err != nil {
-		return 0, err
+		return err
 	}
 	// Where each holder is needed, no order of them helps. Any one may go, and leave two copies that blame each other
 	// (rebalanced replica 3, seed 1511). So blame of any child is shared then, else only of those that are away.
@@ -330,7 +331,22 @@ func (r *replicate) prepareRemoval(ctx context.Context, target unlinkTarget) (la
 	if target.holders&^needed == 0 {
 		about = r.group.All()
 	}
-	return cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about)), nil
+	t.deferred = cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about))
+	t.excluded |= r.staleHolders(target, s)
+	return nil
+}
+
+// staleHolders returns the copies of a file that have missed changes, and must keep their name until the healer comes.
+//
+// A program may keep such a copy open, while the good one goes with its blame. Where one brick is a quorum, the stale
+// copy would be believed then. Example: it has missed that the file migrated, and takes writes that no program reads
+// (rebalanced replica 2, seed 925). With its name it is known as removed (read.Removed).
+func (r *replicate) staleHolders(target unlinkTarget, s *read.Survey) set {
+	stale := target.holders & s.Marks.Blamed(changelog.Data, changelog.Metadata)
+	if !r.group.Quorum.Divides() || !r.group.Quorum.Met(target.holders&^stale) {
+		return 0
+	}
+	return stale
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing

@@ -77,7 +77,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 			return nil, found, err
 		}
 		t.excluded |= target.excluded &^ t.noops
-		if t.deferred, err = r.prepareRemoval(ctx, target); err != nil {
+		if err := t.prepareRemoval(ctx, target); err != nil {
 			return nil, found, err
 		}
 		if t.deferred != 0 && r.lackOldName(ctx, q, t.deferred) {

@@ -30,7 +30,7 @@ type transaction struct {
 	brickDecides bool
 	// appends: the fop is an append. Where disks have no room for it, it is taken back from the others.
 	appends bool
-	// dataOnly: the arbiter's lock and marks stand for the fop. It gets the fop only if needsArbiter says so.
+	// dataOnly: the arbiter does not get the fop. Its lock and marks stand for it, unless it objects (askArbiter).
 	dataOnly bool
 	// removesNames: only good copies take part. A copy that has missed changes of the directory may have
 	// another inode under the name, perhaps the only good copy of that inode.
@@ -102,11 +102,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	default: // the good copies refused, or failed: a stale one is not asked
 		t.targets &^= stale
 	}
-	if t.needsArbiter(errs) {
-		arbiter := t.silentArbiter()
-		t.targets |= arbiter
-		answers = answers.And(send(ctx, arbiter, header))
-		errs = answers.Errs()
+	if t.needsArbiter(answers.OK(), saidMoved(errs)) {
+		t.askArbiter(ctx, header(t.r.group.Arbiter), errs)
 	}
 
 	if t.makes != fop.TypeUnknown {
@@ -306,7 +303,7 @@ func (t *transaction) sendLater() (deferred, stale set) {
 	return 0, 0
 }
 
-// silentArbiter returns the arbiter, if it takes part in the change and has not got the fop. Else the set is empty.
+// silentArbiter returns the arbiter, if it stands for a change of data and has not objected. Else the set is empty.
 func (t *transaction) silentArbiter() set {
 	if !t.dataOnly {
 		return 0
@@ -314,24 +311,26 @@ func (t *transaction) silentArbiter() set {
 	return t.members &^ t.r.group.Storing() &^ t.targets
 }
 
-// needsArbiter reports whether the arbiter has to answer a change of data itself. errs are the others' answers.
+// needsArbiter reports whether the arbiter has to be asked about a change of data. Of the data bricks, those in
+// done have made the change, and those in moved say that the file has migrated.
 //
 // A brick refuses changes of a file that has migrated, and knows of that by the file's attributes. If a silent arbiter
 // counted, one brick that has missed the migration could have a write acknowledged, which no program would ever read.
 // So the arbiter is asked if the bricks differ about a migration, or if only copies with stale attributes did the fop.
-func (t *transaction) needsArbiter(errs []error) bool {
+func (t *transaction) needsArbiter(done, moved set) bool {
 	if t.silentArbiter() == 0 {
 		return false
 	}
-	var done, moved set
-	for i := range t.targets.Each {
-		if errs[i] == nil {
-			done |= changelog.Of(i)
-		} else if fop.IsMoved(errs[i]) {
-			moved |= changelog.Of(i)
-		}
-	}
 	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changelog.Metadata) == 0
+}
+
+// askArbiter asks the arbiter whether programs may use the file on this subvolume. If it does not agree, it counts as a
+// target that has failed, and its error is entered into errs.
+func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
+	i := t.r.group.Arbiter
+	if _, errs[i] = t.r.group.Children[i].Stat(ctx, &fop.StatReq{Req: q, GFID: t.leases[0].GFID()}); errs[i] != nil {
+		t.targets |= changelog.Of(i)
+	}
 }
 
 // judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good
@@ -358,11 +357,7 @@ func (t *transaction) judge(errs []error) error {
 		t.done = idle // there was nothing to do, and a copy that did something was wrong
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
-	kept := t.done & t.good
-	if t.dataOnly {
-		kept &= g.Storing()
-	}
-	if kept != 0 && g.Quorum.Met(t.stand&t.good) {
+	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.missedMigration(errs) {
 		return nil
 	}
 	unsure := slices.ContainsFunc(errs, replicas.MayHaveChanged)
@@ -379,6 +374,26 @@ func (t *transaction) judge(errs []error) error {
 		name = names[0]
 	}
 	return g.Explained(g.Verdict(t.good, errs), t.leases[0].GFID(), name, errs)
+}
+
+// missedMigration reports whether only copies with stale attributes did the change, and a quorum of others says that it
+// belongs on another subvolume. Both can be so where one brick is a quorum. No program would ever see that change.
+func (t *transaction) missedMigration(errs []error) bool {
+	current := t.r.group.All()
+	for _, l := range t.leases {
+		current &= l.Good(changelog.Metadata)
+	}
+	return t.done&current == 0 && t.r.group.Quorum.Met(saidMoved(errs)&current)
+}
+
+// saidMoved returns the children whose error says that the inode or the name belongs on another subvolume.
+func saidMoved(errs []error) (s set) {
+	for i, err := range errs {
+		if fop.IsMoved(err) {
+			s |= changelog.Of(i)
+		}
+	}
+	return s
 }
 
 // forAnotherTry prepares that the layer above makes the change again, on another subvolume. It does so after some

@@ -40,7 +40,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case !r.n.dir.voters.Has(r.on) && !r.n.blameOutlived(ctx, r.on, s): // below a directory that has gone
 		return false, nil
 	}
-	if r.n.dir.blameAway(ctx) != nil {
+	if r.n.dir.blameAway(ctx) != nil || r.blameLastCopy(ctx, s.GFID, c) != nil {
 		r.n.dir.postpone("blame could not be stored")
 		return false, nil
 	}
@@ -54,6 +54,21 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 		_, err = x.Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name, GFID: s.GFID})
 	}
 	return r.removed(err)
+}
+
+// blameLastCopy has the child's copy of a file blame itself before it loses its last name, unless another copy shows
+// that it is good. A program may keep it open. Where one brick is a quorum, nothing else would tell then that it is
+// stale (rebalanced replica 2, seed 636).
+func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
+	if !r.h.Quorum.Met(only(r.on)) || !c.m.Replied.Has(r.on) || c.iatt[r.on].Type != fop.TypeReg ||
+		c.iatt[r.on].Nlink != 1 {
+		return nil
+	}
+	if c.m.Replied != only(r.on) && !c.blamesAny(only(r.on)) {
+		return nil
+	}
+	deltas := r.h.blameDeltas(r.h.blameOfNew(r.on, fop.TypeReg), only(r.on))
+	return r.n.dir.held.addMarks(ctx, g, only(r.on), deltas)
 }
 
 // blamesUnheard reports whether the child's copy of a file blames a child that is away, and would go with a stale name.

@@ -105,15 +105,39 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 			return nil
 		}
 		unlinked, named := t.unlinkedCopies(l, answers)
-		if unlinked == 0 || waited || t.group.Enough(l.good[changelog.Data]&^unlinked, l.granted) == nil {
+		staying := unlinked == 0 || t.group.Enough(l.good[changelog.Data]&^unlinked, l.granted) == nil
+		if waited || staying && !t.mayBeMadeNow(m, gone) {
 			for c := range l.good {
 				l.good[c] &^= unlinked
 			}
+			t.spareGone(l, answers, gone)
 			return nil
 		}
-		// Too few copies are sure to stay. Perhaps another client is just removing the file.
+		// Perhaps another client is just removing the file, or making it.
 		t.drop(l)
 		t.removals.AwaitRemovers(ctx, q, l.in.gfid, named)
+	}
+}
+
+// mayBeMadeNow reports whether the children in gone, which lack an inode, are a quorum that is not blamed for that.
+//
+// The inode may be on its way to them, with a GFID that the others still have from before a migration. Under this lease
+// the old copy would blame the new one: split-brain (rebalanced replica 2, seed 818).
+func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
+	return t.group.Quorum.Met(gone &^ m.Blamed(changelog.Data, changelog.Metadata))
+}
+
+// spareGone keeps a file without any name from blaming the children in gone, if these are a quorum. They have lost it
+// for good. But its GFID may come back by a migration, and the old blame would stand against the new copies (rebalanced
+// replica 2, seed 904).
+func (t *Table) spareGone(l *Lease, answers lockAnswers, gone set) {
+	for i := range l.granted.Each {
+		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {
+			return
+		}
+	}
+	if t.group.Quorum.Met(gone) {
+		l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
 	}
 }
 

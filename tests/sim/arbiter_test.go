@@ -14,7 +14,7 @@ import (
 )
 
 // The scripts in this file are about sets with an arbiter. Such a brick makes a quorum with one other, although it
-// has no data, and usually gets no writes.
+// has no data, and gets no writes. Some of them run on sets of two, too, where one brick is a quorum.
 
 // An openOnFirstSet is a file with the content "text", which a program has open.
 type openOnFirstSet struct {
@@ -58,39 +58,46 @@ func (s *sim) drain(set int, name string) {
 	}
 }
 
-// A file has migrated without brick 0, and the mover has died before it emptied the old copy. So brick 0 has missed
-// attributes only, and takes writes. The program reaches that brick and the arbiter. Its write is not lost.
-func TestWriteToCopyThatMissedMigration(t *testing.T) {
-	script(t, kind("rebalanced arbiter"), func(s *sim) {
-		c := s.connect(0)
-		defer c.Close()
-		f := s.openOnFirstSet(c, syscall.O_RDWR)
-		defer f.Close()
-		mover, m := s.moverFrom(0)
-		defer mover.Close()
-		mover.links[0].hold()
-		handedOver := false
-		mover.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-			if set, is := q.(*fop.SetattrReq); is && set.Mode == syscall.S_ISVTX {
-				handedOver = true
-				time.AfterFunc(100*time.Millisecond, mover.crash)
-				a.Late = make(chan struct{})
-			}
-			return a
-		})
-		if _, _, err := m.Migrate(ctx, fop.RootGFID, f.name, nil); !handedOver {
-			s.t.Fatalf("the mover did not come so far: %v", err)
+// migrateWithoutFirst has a name of the root leave the first set while brick 0 is away. The mover dies before it
+// empties the old copy. So brick 0 has missed attributes only, and takes writes.
+func (s *sim) migrateWithoutFirst(name string) {
+	mover, m := s.moverFrom(0)
+	defer mover.Close()
+	mover.links[0].hold()
+	handedOver := false
+	mover.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+		if set, is := q.(*fop.SetattrReq); is && set.Mode == syscall.S_ISVTX {
+			handedOver = true
+			time.AfterFunc(100*time.Millisecond, mover.crash)
+			a.Late = make(chan struct{})
 		}
-
-		c.links[1].hold()
-		written := f.writeMore()
-		c.links[1].release()
-		other := s.connect(1)
-		defer other.Close()
-		if text, err := s.read(other, f.gfid); written != nil || text != "text and more" {
-			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
-		}
+		return a
 	})
+	if _, _, err := m.Migrate(ctx, fop.RootGFID, name, nil); !handedOver {
+		s.t.Fatalf("the mover did not come so far: %v", err)
+	}
+}
+
+// A file has migrated without brick 0. That brick makes a quorum with the arbiter, or alone in a set of two. A write
+// that comes to it is not lost.
+func TestWriteToCopyThatMissedMigration(t *testing.T) {
+	for _, name := range []string{"rebalanced arbiter", "rebalanced replica 2"} {
+		script(t, kind(name), func(s *sim) {
+			c, other := s.connect(0), s.connect(1)
+			defer c.Close()
+			defer other.Close()
+			f := s.openOnFirstSet(c, syscall.O_RDWR)
+			defer f.Close()
+			s.migrateWithoutFirst(f.name)
+			if s.conf.arbiter {
+				c.links[1].hold()
+			}
+			written := f.writeMore()
+			if text, err := s.read(other, f.gfid); written != nil || text != "text and more" {
+				s.t.Errorf("%s: the write: %v; the file has %q, %v", name, written, text, err)
+			}
+		})
+	}
 }
 
 // A file has migrated, and the disk of one data brick fails at the next append. That comes to the file all the same
@@ -113,23 +120,25 @@ func TestDiskFailsBesideOldCopy(t *testing.T) {
 // A file has migrated away and back. Brick 0 has opened it anew after a reconnect, and the others have the earlier
 // inode open. The next write must not leave brick 0 with the only good copy (rebalanced arbiter, seed 456).
 func TestFileReopenedOnOneDataBrick(t *testing.T) {
-	script(t, kind("rebalanced arbiter"), func(s *sim) {
-		c := s.connect(0)
-		defer c.Close()
-		f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
-		defer f.Close()
-		c.links[0].hold()
-		s.drain(0, f.name)
-		time.Sleep(time.Minute)
-		s.drain(1, f.name)
-		c.links[0].release()
-		time.Sleep(time.Minute)
-		written := f.writeMore()
-		c.links[0].hold()
-		if text, err := s.read(c, f.gfid); text != "text and more" {
-			s.t.Errorf("the file has %q: %v", text, errors.Join(written, err))
-		}
-	})
+	for _, name := range []string{"rebalanced arbiter", "rebalanced replica 2"} {
+		script(t, kind(name), func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
+			defer f.Close()
+			c.links[0].hold()
+			s.drain(0, f.name)
+			time.Sleep(time.Minute)
+			s.drain(1, f.name)
+			c.links[0].release()
+			time.Sleep(time.Minute)
+			written := f.writeMore()
+			c.links[0].hold()
+			if text, err := s.read(c, f.gfid); text != "text and more" {
+				s.t.Errorf("%s: the file has %q: %v", name, text, errors.Join(written, err))
+			}
+		})
+	}
 }
 
 // A write was cut short, and the disk of the copy that the healer takes for the source fails. The other copy has missed

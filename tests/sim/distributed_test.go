@@ -39,7 +39,7 @@ func sortedNames(names map[string]fop.GFID) []string { return slices.Sorted(maps
 
 // finishDistributed looks at everything through a new client, and then at what it has left on the bricks.
 func (s *sim) finishDistributed() {
-	if s.quorum() {
+	if s.conf.replicas() > 1 {
 		s.checkSets()
 	}
 	c := s.connect(900)
@@ -50,7 +50,7 @@ func (s *sim) finishDistributed() {
 	time.Sleep(5 * time.Second)
 	c.Close()
 	s.checkLocks()
-	if !s.hasFailed() && s.quorum() {
+	if !s.hasFailed() && s.conf.replicas() > 1 {
 		s.heal()
 	}
 }

@@ -176,6 +176,15 @@ func (s *sim) linksOn(i int, g fop.GFID) uint32 {
 // quorum reports whether this kind of set has one.
 func (s *sim) quorum() bool { return s.conf.replicas() > 2 }
 
+// quorumRule is that of a set of this kind.
+func (s *sim) quorumRule() changelog.Quorum {
+	q := changelog.Quorum{N: s.conf.replicas()}
+	if s.quorum() {
+		q.Type = changelog.QuorumAuto
+	}
+	return q
+}
+
 // isDir reports whether copies are of a directory.
 func isDir(copies []*copied) bool {
 	return slices.ContainsFunc(copies, func(c *copied) bool { return c != nil && c.names != nil })
@@ -196,10 +205,7 @@ func noteDisputed(copies []*copied, good changelog.Set, disputed map[fop.GFID]bo
 
 // checkInode checks all copies of an inode, and returns what a directory leads to.
 func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop.GFID {
-	m := changelog.NewMatrix(len(s.bricks), changelog.Quorum{N: len(s.bricks)})
-	if s.quorum() {
-		m.Quorum.Type = changelog.QuorumAuto
-	}
+	m := changelog.NewMatrix(len(s.bricks), s.quorumRule())
 	if s.conf.arbiter {
 		m.Stores = changelog.All(2)
 	}

@@ -48,10 +48,7 @@ func (s *sim) healer(id uint64) *heal.Healer { return s.healerOf(0, id) }
 func (s *sim) healerOf(set int, id uint64) *heal.Healer {
 	n := s.conf.replicas()
 	cfg := heal.Config{Name: fmt.Sprint("v-replicate-", set), Arbiter: -1, Short: shortFile, Log: s.logger("healer"),
-		Quorum: changelog.Quorum{N: n}}
-	if s.quorum() {
-		cfg.Quorum.Type = changelog.QuorumAuto
-	}
+		Quorum: s.quorumRule()}
 	if s.conf.arbiter {
 		cfg.Arbiter = n - 1
 	}

@@ -26,7 +26,7 @@ func (s *sim) checkSets() {
 // checkSet is checkSets for the copies of an inode on n bricks, the first of which is from. It returns what the copies
 // of a directory lead to.
 func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
-	m := changelog.NewMatrix(n, changelog.Quorum{N: n, Type: changelog.QuorumAuto})
+	m := changelog.NewMatrix(n, s.quorumRule())
 	if s.conf.arbiter {
 		m.Stores = changelog.All(n - 1)
 	}

@@ -73,7 +73,8 @@ var latestRegressions = map[string][]int64{
 	"distributed": {15006748, 17008926, 17014301},
 	"distributed replica 3": {15001713, 15002915, 15004454, 17001161, 17001378, 17002234, 17004369, 17005195,
 		17006089, 17006705, 17007808, 3240, 2409, 14067, 15184, 33814, 3106, 26632},
-	"rebalanced arbiter": {37, 320, 405, 456, 1000000514},
+	"rebalanced replica 2": {82, 84, 143, 176, 634, 636, 818, 904, 925, 944, 1154, 1523},
+	"rebalanced arbiter":   {37, 320, 405, 456, 1000000514},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
 		13021358, 13023651, 13023775, 17000292, 17002662, 2715, 11207, 14332, 14824, 15581, 15865,
 		21732, 23132, 23343, 23759, 26576, 33671, 34419, 42660, 43634, 46433, 47214, 3584, 4719, 6833, 14441,
@@ -108,6 +109,7 @@ var configs = []config{
 	{name: "distributed", bricks: 3, sets: 3},
 	{name: "distributed replica 3", bricks: 6, sets: 2},
 	{name: "rebalanced", bricks: 3, sets: 3, moves: true},
+	{name: "rebalanced replica 2", bricks: 4, sets: 2, moves: true, slow: true},
 	{name: "rebalanced arbiter", bricks: 6, sets: 2, arbiter: true, moves: true, slow: true},
 	{name: "rebalanced replica 3", bricks: 6, sets: 2, moves: true, slow: true},
 }
@@ -320,6 +322,9 @@ func (s *sim) run() {
 	// brick may fail there.
 	if s.conf.bricks > 2 && rng.IntN(3) == 0 {
 		n.prey = []int{0, 1, 2}
+		if s.conf.replicas() == 2 {
+			n.prey = []int{0, 3}
+		}
 	}
 	s.spared = s.quorum() && len(n.prey) == 1
 	var meanwhile []*heal.Healer // by set
@@ -370,7 +375,8 @@ func (s *sim) run() {
 
 // hasHealers reports whether heal daemons may work while clients do.
 func (s *sim) hasHealers() bool {
-	return !s.conf.distributed() || s.quorum() && s.more && !slices.Contains(laterRegressions[s.conf.name], s.seed)
+	return !s.conf.distributed() ||
+		s.conf.replicas() > 1 && s.more && !slices.Contains(laterRegressions[s.conf.name], s.seed)
 }
 
 // prepare makes the shared directories while all is well.

@@ -1,0 +1,132 @@
+package sim
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The scripts in this file are about files that migrate between sets of two bricks. One brick is a quorum there, and
+// no majority outvotes what it has missed. Only brick 0 ever fails.
+
+// Brick 0 has missed that a file migrates, and brick 1 refuses to open it. The program is sent on, and does not read
+// the old copy (rebalanced replica 2, seed 84).
+func TestOpenOfCopyThatMissedMigration(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g := s.create(c, "f", "old")
+		mover.links[0].hold()
+		time.Sleep(time.Minute) // the leases end
+		if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if text, err := s.read(c, g); !fop.IsMoved(err) {
+			t.Errorf("the program reads %q, %v", text, err)
+		}
+	})
+}
+
+// openOnFirstBrick makes the file f, which a program has open on brick 0 only.
+func (s *sim) openOnFirstBrick(c *client) (fop.GFID, xlator.File) {
+	g := s.create(c, "f", "text")
+	time.Sleep(time.Minute) // the leases end
+	c.links[1].hold()
+	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+	if c.links[1].release(); err != nil {
+		s.t.Fatal(err)
+	}
+	return g, r.File
+}
+
+// Brick 0 has missed the marks of a migration, and keeps the old copy open when its name goes. Writes are refused, so
+// that distribution looks for the file elsewhere (rebalanced replica 2, seeds 636 and 925).
+func TestStaleCopyKeptOpen(t *testing.T) {
+	for _, healed := range []bool{false, true} {
+		script(t, kind("replica 2"), func(s *sim) {
+			c, mover := s.connect(0), s.connect(1)
+			defer c.Close()
+			defer mover.Close()
+			g, f := s.openOnFirstBrick(c)
+			defer f.Close()
+			s.blameFor(g, 1, 0, changelog.Metadata)
+			s.do(mover, "rm f")
+			if time.Sleep(time.Minute); healed {
+				s.confirmer.Inode(ctx, fop.RootGFID)
+			}
+			if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
+				t.Errorf("healed %v: the write: %v", healed, err)
+			}
+		})
+	}
+}
+
+// A removed file is open on brick 0 only. Its program goes on writing. That leaves no blame, which would stand against
+// the file if it came back by a migration (rebalanced replica 2, seed 904).
+func TestRemovedOpenFileBlamesNoBrick(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		g, f := s.openOnFirstBrick(c)
+		defer f.Close()
+		s.do(other, "rm f")
+		_, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("more")})
+		time.Sleep(time.Minute)
+		if blame := s.copyOf(0, g).pending[1]; err != nil || !blame.IsZero() {
+			t.Errorf("the write: %v; brick 1 is blamed for %v", err, blame)
+		}
+	})
+}
+
+// Brick 0 has missed that a file migrated away. It comes back under a name in another directory. The old copy is
+// blamed, or programs would read it.
+func TestFileComesBackBesideOldCopy(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d")
+		g := s.create(c, "f", "old")
+		time.Sleep(time.Minute) // the leases end
+		c.links[0].hold()
+		s.do(c, "rm f")
+		c.links[0].release()
+		time.Sleep(time.Minute)
+		_, err := c.Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Parent: s.path(c, "d"),
+			Name: "f", GFID: g, Type: fop.TypeReg, Mode: 0o644})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.copyOf(1, g).pending[0][changelog.Data] == 0 {
+			t.Error("the old copy is not blamed")
+		}
+	})
+}
+
+// Brick 0 has missed a directory. Distribution wants a copy of that in another place, after a rename that was cut
+// short. It is told that there is one, and no brick makes a second (rebalanced replica 2, seed 634).
+func TestDirectoryMadeBesideMissedOne(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir q")
+		time.Sleep(time.Minute) // the leases end
+		c.links[0].hold()
+		s.do(c, "mkdir p/d")
+		g := s.path(c, "p/d")
+		c.links[0].release()
+		time.Sleep(time.Minute)
+		_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: s.path(c, "q"), Name: "d", GFID: g, Mode: 0o755})
+		if fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("the mkdir: %v", err)
+		}
+	})
+}
