@@ -204,7 +204,8 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 // returns the copies of equal that have the right times, and where something was changed.
 func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal, changed set) (right, touched set,
 	err error) {
-	own := from == j.h.Arbiter || c.typ() == fop.TypeReg && c.m.Blamed(changelog.Data).Has(from)
+	own := c.typ() == fop.TypeDir && from == j.h.Arbiter ||
+		c.typ() == fop.TypeReg && (from == j.h.Arbiter || c.m.Blamed(changelog.Data).Has(from))
 	late := changed
 	for i := range (equal &^ only(j.h.Arbiter)).Each {
 		if !own && !sameTimes(&c.iatt[i], &c.iatt[from]) {

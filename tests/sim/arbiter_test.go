@@ -157,3 +157,21 @@ func TestSourceFailsBesideArbiter(t *testing.T) {
 		}
 	})
 }
+
+// A data brick has missed new times of a FIFO, and the other one is away. The arbiter has all that there is of such an
+// inode, so the healer takes its times.
+func TestTimesOfNodeFromArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		_, made := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "p", GFID: g, Type: fop.TypeFifo})
+		c.links[1].hold()
+		_, set := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 77}})
+		time.Sleep(time.Minute) // the lease ends
+		s.clinks[0].hold()
+		_, healed := s.confirmer.Inode(ctx, g)
+		if mtime := s.copyOf(1, g).iatt.Mtime; mtime.Sec != 77 {
+			s.t.Errorf("brick 1 has the mtime %v: %v", mtime, errors.Join(made, set, healed))
+		}
+	})
+}
