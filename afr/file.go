@@ -138,7 +138,7 @@ func (r *replicate) checkRefusing(ctx context.Context, g fop.GFID, opened, moved
 	if !r.group.Quorum.Met(moved) {
 		return nil
 	}
-	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
+	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}, r.group.View())
 	switch {
 	case err != nil:
 		return err

@@ -332,21 +332,27 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 		about = r.group.All()
 	}
 	t.deferred = cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about))
-	t.excluded |= r.staleHolders(target, s)
+	t.excluded |= r.missedMarks(target, s)
 	return nil
 }
 
-// staleHolders returns the copies of a file that have missed changes, and must keep their name until the healer comes.
+// missedMarks returns the copies of a file that have missed its migration, where one brick is a quorum. They must keep
+// their name until the healer comes: with it they are known as removed (read.Removed).
 //
-// A program may keep such a copy open, while the good one goes with its blame. Where one brick is a quorum, the stale
-// copy would be believed then. Example: it has missed that the file migrated, and takes writes that no program reads
-// (rebalanced replica 2, seed 925). With its name it is known as removed (read.Removed).
-func (r *replicate) staleHolders(target unlinkTarget, s *read.Survey) set {
-	stale := target.holders & s.Marks.Blamed(changelog.Data, changelog.Metadata)
-	if !r.group.Quorum.Divides() || !r.group.Quorum.Met(target.holders&^stale) {
+// Else a program could keep such a copy open, while the good one goes with its blame. It would take writes that no
+// program reads (rebalanced replica 2, seed 925). Other stale copies do go: they would make the directory stale, too.
+func (r *replicate) missedMarks(target unlinkTarget, s *read.Survey) set {
+	var marked set
+	for i := range s.Present.Each {
+		if s.Replies[i].Iatt.Mode&syscall.S_ISVTX != 0 {
+			marked |= changelog.Of(i)
+		}
+	}
+	stale := s.Marks.Blamed(changelog.Metadata)
+	if target.notLast || !r.group.Quorum.Divides() || !r.group.Quorum.Met(target.holders&marked&^stale) {
 		return 0
 	}
-	return stale
+	return target.holders & stale &^ marked
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing

@@ -56,19 +56,25 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	return r.removed(err)
 }
 
-// blameLastCopy has the child's copy of a file blame itself before it loses its last name, unless another copy shows
-// that it is good. A program may keep it open. Where one brick is a quorum, nothing else would tell then that it is
-// stale (rebalanced replica 2, seed 636).
+// blameLastCopy has the child's copy of a file blame itself before it loses its last name, where one brick is a quorum.
+// A program may keep it open, and nothing else would tell that it has missed a migration (rebalanced replica 2, seed
+// 636).
+//
+// A copy that blames the others is good, and so is one that the others have and do not blame. A full disk goes without
+// the mark, or it would never get room.
 func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
-	if !r.h.Quorum.Met(only(r.on)) || !c.m.Replied.Has(r.on) || c.iatt[r.on].Type != fop.TypeReg ||
-		c.iatt[r.on].Nlink != 1 {
+	own, a := only(r.on), &c.iatt[r.on]
+	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink != 1 {
 		return nil
 	}
-	if c.m.Replied != only(r.on) && !c.blamesAny(only(r.on)) {
+	if !c.blamesAny(own) && (c.m.Replied != own || c.blamed()) {
 		return nil
 	}
-	deltas := r.h.blameDeltas(r.h.blameOfNew(r.on, fop.TypeReg), only(r.on))
-	return r.n.dir.held.addMarks(ctx, g, only(r.on), deltas)
+	err := r.n.dir.held.addMarks(ctx, g, own, r.h.blameDeltas(r.h.blameOfNew(r.on, fop.TypeReg), own))
+	if fop.IsFull(err) {
+		return nil
+	}
+	return err
 }
 
 // blamesUnheard reports whether the child's copy of a file blames a child that is away, and would go with a stale name.

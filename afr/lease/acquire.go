@@ -106,7 +106,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		}
 		unlinked, named := t.unlinkedCopies(l, answers)
 		staying := unlinked == 0 || t.group.Enough(l.good[changelog.Data]&^unlinked, l.granted) == nil
-		if waited || staying && !t.mayBeMadeNow(m, gone) {
+		if waited || staying && (named == 0 || !t.mayBeMadeNow(m, gone)) {
 			for c := range l.good {
 				l.good[c] &^= unlinked
 			}
@@ -129,7 +129,7 @@ func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
 
 // spareGone keeps a file without any name from blaming the children in gone, if these are a quorum. They have lost it
 // for good. But its GFID may come back by a migration, and the old blame would stand against the new copies (rebalanced
-// replica 2, seed 904).
+// replica 2, seed 904). They are entered as blamed already, so that no change under the lease stores any blame.
 func (t *Table) spareGone(l *Lease, answers lockAnswers, gone set) {
 	for i := range l.granted.Each {
 		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {

@@ -91,7 +91,8 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 // was away. That brick cannot tell: with the inode, the others have lost their blame of it. Its names tell:
 // copies that have missed no change of the directories lack them. If none can be asked, the inode is there.
 //
-// A copy that a program keeps open has no name that could tell. It blames itself if it is stale (heal.blameLastCopy).
+// A copy that a program keeps open has no name that could tell. It blames itself if it may be stale
+// (heal.blameLastCopy).
 //
 // Exception: an inode that was made while the others were away. Its copy blames them.
 func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) bool {
@@ -114,7 +115,7 @@ func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, g
 			named = true
 		}
 	}
-	return named || m.Replied != 0 && m.Readable(changelog.Metadata) == 0
+	return named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0
 }
 
 // AwaitRemovers waits for clients that may be removing an inode, which the children in present have and others lack.

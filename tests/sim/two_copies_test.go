@@ -12,7 +12,7 @@ import (
 )
 
 // The scripts in this file are about files that migrate between sets of two bricks. One brick is a quorum there, and
-// no majority outvotes what it has missed. Only brick 0 ever fails.
+// no majority outvotes what it has missed.
 
 // Brick 0 has missed that a file migrates, and brick 1 refuses to open it. The program is sent on, and does not read
 // the old copy (rebalanced replica 2, seed 84).
@@ -57,7 +57,13 @@ func TestStaleCopyKeptOpen(t *testing.T) {
 			defer mover.Close()
 			g, f := s.openOnFirstBrick(c)
 			defer f.Close()
-			s.blameFor(g, 1, 0, changelog.Metadata)
+			mover.links[0].hold()
+			if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+				Valid: fop.SetMode, Mode: syscall.S_ISVTX}); err != nil {
+				t.Fatal(err)
+			}
+			mover.links[0].release()
+			time.Sleep(time.Minute)
 			s.do(mover, "rm f")
 			if time.Sleep(time.Minute); healed {
 				s.confirmer.Inode(ctx, fop.RootGFID)
@@ -127,6 +133,42 @@ func TestDirectoryMadeBesideMissedOne(t *testing.T) {
 		_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: s.path(c, "q"), Name: "d", GFID: g, Mode: 0o755})
 		if fop.Errno(err) != syscall.EEXIST {
 			t.Errorf("the mkdir: %v", err)
+		}
+	})
+}
+
+// An editor replaces a file that brick 0 has missed a write of. That brick takes part: else its directory would be
+// stale, and the next reboot of brick 1 would end in a split-brain.
+func TestStaleFileIsReplacedOnBoth(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "touch f", "write f v1")
+		c.links[0].hold()
+		s.do(c, "write f v2")
+		c.links[0].release()
+		time.Sleep(time.Minute) // the leases end
+		s.do(c, "touch new", "write new v3", "mv new f")
+		c.links[1].hold()
+		if tree := s.tree(c); tree != "f=v3" {
+			t.Errorf("brick 0 has %s", tree)
+		}
+	})
+}
+
+// Brick 0 has missed the removal of a file, and has no room for a mark. The healer removes the file all the same.
+func TestFullBrickLosesRemovedFile(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(time.Minute) // the leases end
+		c.links[0].hold()
+		s.do(c, "rm f")
+		time.Sleep(time.Minute)
+		s.clinks[0].misbehave(noRoom(true))
+		if s.confirmer.Inode(ctx, fop.RootGFID); s.copyOf(0, g) != nil {
+			t.Error("the full brick keeps the file")
 		}
 	})
 }
