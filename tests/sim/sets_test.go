@@ -27,6 +27,7 @@ func (s *sim) checkSets() {
 // of a directory lead to.
 func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
 	m := changelog.NewMatrix(n, s.quorumRule())
+	m.Stores = changelog.All(n)
 	if s.conf.arbiter {
 		m.Stores = changelog.All(n - 1)
 	}
