@@ -279,16 +279,20 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 // onChildren is onChild for the children in to, at once.
 //
 // A file may have migrated away and back. A child that kept it open all the time has the earlier inode, and says that
-// it has moved. A child that opened it anew after a reconnect does the fop. The first one would be blamed, although it
-// never failed (rebalanced replica 2, seed 82). So it opens the file anew, too, and is asked once more.
+// it has moved. Beside a child that does the fop, it would be blamed although it never failed (rebalanced replica 2,
+// seed 82). Beside one that fails, an append would fail. So unless all say so, it opens the file anew, and is asked
+// once more.
 func onChildren[R any](ctx context.Context, f *file, to set,
 	do func(i int, c xlator.File) (R, error)) replicas.Answers[R] {
 	answers := replicas.Ask(to, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(i, c) })
 	})
+	if answers.OK() == to || saidMoved(answers.Errs()) == to || f.hasLock() { // a lock would go with the earlier inode
+		return answers
+	}
 	for k, i := range answers.Children {
 		a := &answers.Results[k]
-		if !fop.IsMoved(a.Err) || answers.OK() == 0 || f.hasLock() { // a lock would go with the earlier inode
+		if !fop.IsMoved(a.Err) {
 			continue
 		}
 		c, err := f.openOn(ctx, i)

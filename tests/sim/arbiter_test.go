@@ -175,3 +175,23 @@ func TestTimesOfNodeFromArbiter(t *testing.T) {
 		}
 	})
 }
+
+// A file has migrated away and back, so that the bricks have its earlier inode open. The disk of one data brick fails
+// at the next append. That comes to the file all the same (rebalanced arbiter, seeds 1380 and 1728).
+func TestDiskFailsBesideEarlierInode(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
+		defer f.Close()
+		s.drain(0, f.name)
+		time.Sleep(time.Minute)
+		s.drain(1, f.name)
+		time.Sleep(time.Minute)
+		c.links[0].misbehave(refuse(fop.OpWritev))
+		written := f.writeMore()
+		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
+			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
+		}
+	})
+}
