@@ -29,10 +29,30 @@ func (n *nameHealing) vote(ctx context.Context) {
 	}
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
+	n.followRenamed(ctx)
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
 	n.keepStranded(ctx)
 	n.giveUpSingleCopy(ctx)
+}
+
+// followRenamed overrules the vote if it would move a directory back that a quorum has under another name.
+//
+// Its rename was cut short, and healing of the new parent has finished it there. The directory that it replaced is gone
+// then, so moving it back would leave the new name with neither (distributed replica 3, seed 33814).
+func (n *nameHealing) followRenamed(ctx context.Context) {
+	if n.decision.Type != fop.TypeDir || n.h.Quorum.Divides() {
+		return
+	}
+	without := n.wrong()
+	if !n.h.Quorum.Met(without) || without&n.dir.voters == 0 {
+		return
+	}
+	if renamed := without & n.livesOn(ctx, n.decision.GFID); n.h.Quorum.Met(renamed) && renamed&n.dir.voters != 0 {
+		from := (renamed & n.dir.voters).Lowest()
+		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
+		n.removes = n.decision.GFID.IsZero()
+	}
 }
 
 // giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).

@@ -510,3 +510,32 @@ func TestRenameUndoneUnderLostLocks(t *testing.T) {
 		})
 	}
 }
+
+// A rename over a directory has come to brick 1 only. Healing of the new parent has finished it on brick 2, while brick
+// 0 was away. Brick 0 wins the vote in the old parent. The new name keeps a directory (distributed replica 3, seed
+// 33814).
+func TestRenameThatQuorumHasIsNotUndone(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x")
+		p, q := s.path(c, "p"), s.path(c, "q")
+		time.Sleep(time.Minute) // the leases end
+		s.leaveDirty(p)
+		s.leaveDirty(q)
+		for _, i := range []int{1, 2} {
+			if _, err := s.clinks[i].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "x", NewParent: p,
+				NewName: "d"}); err != nil {
+				t.Fatal(err)
+			}
+			s.blameFor(p, i, 0, changelog.Entry)
+			s.blameFor(q, i-1, 2, changelog.Entry)
+		}
+		s.confirmer.Inode(ctx, q)
+		s.healAll()
+		s.checkEqual(0)
+		if s.copyOf(0, p).names["d"].IsZero() {
+			t.Errorf("the volume has %s", s.tree(c))
+		}
+	})
+}
