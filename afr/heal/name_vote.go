@@ -48,11 +48,19 @@ func (n *nameHealing) followRenamed(ctx context.Context) {
 	if !n.h.Quorum.Met(without) || without&n.dir.voters == 0 {
 		return
 	}
-	if renamed := without & n.livesOn(ctx, n.decision.GFID); n.h.Quorum.Met(renamed) && renamed&n.dir.voters != 0 {
-		from := (renamed & n.dir.voters).Lowest()
-		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
-		n.removes = n.decision.GFID.IsZero()
+	renamed := without & n.livesOn(ctx, n.decision.GFID)
+	from := (renamed & n.dir.voters).Lowest()
+	if !n.h.Quorum.Met(renamed) || from < 0 {
+		return
 	}
+	// If a good copy of the new parent lacks the new name, that may go, too. Both names would wait for each other.
+	for _, l := range n.linksOn(ctx, from, n.decision.GFID) {
+		if n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry).Sources&^renamed != 0 {
+			return
+		}
+	}
+	n.decision = changelog.Decision{Seen: n.seen[from], From: from}
+	n.removes = n.decision.GFID.IsZero()
 }
 
 // giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).

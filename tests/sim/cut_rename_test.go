@@ -19,7 +19,7 @@ import (
 // cutRenameSeeds returns the seeds of TestRenameDecidedTwice: 200 and those that failed once, or with -all 4,000.
 func cutRenameSeeds() (seeds []uint64) {
 	failed := []uint64{286, 635, 723, 860, 1301, 1482, 1651, 1978, 2086, 2435, 2478, 3001, 3157, 3640, 3654, 3706, 3935,
-		3954}
+		3954, 1205, 1394, 1688, 2520}
 	for seed := range uint64(4000) {
 		if *allFlag || seed < 200 || slices.Contains(failed, seed) {
 			seeds = append(seeds, seed)
