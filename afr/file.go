@@ -78,11 +78,13 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	})
 	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
 	f := &file{r: r, flags: with.Flags}
-	var gone set
+	var gone, moved set // moved say that the file is on another subvolume
 	for i, a := range answers.Each {
 		if a.Err != nil {
 			if fop.IsGone(a.Err) {
 				gone |= changelog.Of(i)
+			} else if fop.IsMoved(a.Err) {
+				moved |= changelog.Of(i)
 			}
 			continue
 		}
@@ -106,7 +108,6 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		f.closeAll()
 		return nil, syscall.ESTALE
 	}
-	moved := saidMoved(answers.Errs())
 	if err := r.checkRefusing(ctx, q.GFID, s.Present, moved); err != nil {
 		f.closeAll()
 		return nil, err
@@ -195,7 +196,8 @@ func (f *file) openOn(ctx context.Context, i int) (xlator.File, error) {
 	return rep.File, nil
 }
 
-// replace makes c the file on child i, and closes the one before.
+// replace makes c the file on child i, and closes the one before. If f was closed meanwhile, c would stay open for
+// good. So c is closed then.
 func (f *file) replace(i int, c xlator.File) {
 	f.mu.Lock()
 	if !f.closed {

@@ -332,16 +332,16 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 		about = r.group.All()
 	}
 	t.deferred = cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about))
-	t.excluded |= r.missedMarks(target, s)
+	t.excluded |= r.oldCopiesToKeep(target, s)
 	return nil
 }
 
-// missedMarks returns the copies of a file that have missed its migration, where one brick is a quorum. They must keep
-// their name until the healer comes: with it they are known as removed (read.Removed).
+// oldCopiesToKeep returns the copies of a file that have missed its migration, where one brick is a quorum. They must
+// keep their name until the healer comes: with it they are known as removed (read.Removed).
 //
 // Else a program could keep such a copy open, while the good one goes with its blame. It would take writes that no
 // program reads (rebalanced replica 2, seed 925). Other stale copies do go: they would make the directory stale, too.
-func (r *replicate) missedMarks(target unlinkTarget, s *read.Survey) set {
+func (r *replicate) oldCopiesToKeep(target unlinkTarget, s *read.Survey) set {
 	var marked set
 	for i := range s.Present.Each {
 		if s.Replies[i].Iatt.Mode&syscall.S_ISVTX != 0 {

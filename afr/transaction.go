@@ -102,7 +102,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	default: // the good copies refused, or failed: a stale one is not asked
 		t.targets &^= stale
 	}
-	if t.needsArbiter(answers.OK(), saidMoved(errs)) {
+	if t.needsArbiter(answers.OK(), errs) {
 		t.askArbiter(ctx, header(t.r.group.Arbiter), errs)
 	}
 
@@ -311,16 +311,17 @@ func (t *transaction) silentArbiter() set {
 	return t.members &^ t.r.group.Storing() &^ t.targets
 }
 
-// needsArbiter reports whether the arbiter has to be asked about a change of data. Of the data bricks, those in
-// done have made the change, and those in moved say that the file has migrated.
+// needsArbiter reports whether the arbiter has to be asked about a change of data. The data bricks in done have
+// made it, and errs are the errors of the others.
 //
 // A brick refuses changes of a file that has migrated, and knows of that by the file's attributes. If a silent arbiter
 // counted, one brick that has missed the migration could have a write acknowledged, which no program would ever read.
 // So the arbiter is asked if the bricks differ about a migration, or if only copies with stale attributes did the fop.
-func (t *transaction) needsArbiter(done, moved set) bool {
+func (t *transaction) needsArbiter(done set, errs []error) bool {
 	if t.silentArbiter() == 0 {
 		return false
 	}
+	moved := saidMoved(errs)
 	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changelog.Metadata) == 0
 }
 

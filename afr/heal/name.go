@@ -399,7 +399,7 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 	if good == 0 || c.iatt[good.Lowest()].Mode == c.iatt[i].Mode {
 		return true
 	}
-	deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: n.h.blameOfNew(i, c.typ()).Bytes()}}
+	deltas := n.h.blameDeltas(n.h.blameOfNew(i, c.typ()), only(i))
 	if n.dir.held.addMarks(ctx, n.decision.GFID, good, deltas) != nil ||
 		n.dir.held.addMarks(ctx, n.decision.GFID, changelog.Of(i), deltas) != nil { // as in blameForNames
 		n.dir.postpone("a mark could not be stored")

@@ -49,7 +49,7 @@ func (n *nameHealing) blameOutlived(ctx context.Context, i int, s changelog.Seen
 		return false
 	}
 	defer n.lookAgain(s.GFID)
-	deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: n.h.blameOfNew(i, fop.TypeReg).Bytes()}}
+	deltas := n.h.blameDeltas(n.h.blameOfNew(i, fop.TypeReg), only(i))
 	if n.dir.held.addMarks(ctx, s.GFID, only(i), deltas) != nil {
 		n.dir.postpone("a mark could not be stored")
 		return false

@@ -15,7 +15,8 @@ import (
 //  3. A wins the vote on the directory's name, since B has missed a name in the parent.
 //
 // Clients usually take A's vote in step 2 (afr/own_name.go), but cannot always. So the healer looks, too. A copy of a
-// directory is used if it has names, and blames a voter that lacks the directory.
+// directory is used if it has names, and blames a voter that lacks the directory. A voter is a good copy of the parent
+// (changelog.NameVote).
 
 // keepUsedDirectory overrules the vote if it would remove a directory that is used on a voter, or on a quorum. Its
 // removal was never acknowledged then. mustWait: a child that is away, or fails, has to tell.
@@ -71,7 +72,8 @@ func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err err
 }
 
 // isNewerThanParent reports whether child i's directory under the name was changed later than the parent on each voter.
-// The removal has changed the parent there. The times are those of the clients.
+// Without this question, a copy that has merely missed the removal would pass for one that was changed after it. The
+// removal has changed the parent on the voters. The times are those of the clients.
 func (n *nameHealing) isNewerThanParent(ctx context.Context, i int) bool {
 	changed := n.copiesOf(ctx, n.seen[i].GFID).iatt[i].Ctime
 	for j := range n.dir.voters.Each {

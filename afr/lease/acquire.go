@@ -106,7 +106,8 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		}
 		unlinked, named := t.unlinkedCopies(l, answers)
 		staying := unlinked == 0 || t.group.Enough(l.good[changelog.Data]&^unlinked, l.granted) == nil
-		if waited || staying && (named == 0 || !t.mayBeMadeNow(m, gone)) {
+		arriving := named != 0 && t.mayBeMadeNow(m, gone) // without a name there is no lock to wait for
+		if waited || staying && !arriving {
 			for c := range l.good {
 				l.good[c] &^= unlinked
 			}
@@ -131,14 +132,15 @@ func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
 // for good. But its GFID may come back by a migration, and the old blame would stand against the new copies (rebalanced
 // replica 2, seed 904). They are entered as blamed already, so that no change under the lease stores any blame.
 func (t *Table) spareGone(l *Lease, answers lockAnswers, gone set) {
+	if !t.group.Quorum.Met(gone) {
+		return
+	}
 	for i := range l.granted.Each {
 		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {
 			return
 		}
 	}
-	if t.group.Quorum.Met(gone) {
-		l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
-	}
+	l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
 }
 
 // drop gives back what the children granted of a lease that cannot be had whole.

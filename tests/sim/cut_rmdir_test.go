@@ -211,8 +211,9 @@ type unnoticedRemoval struct {
 	loseVote bool   // that brick is blamed in the parent meanwhile
 }
 
-// As above, but the client does not decide the directory's name: brick 0 is away, and a healer has taken the
-// directory's dirty marks. Whichever bricks have a vote on that name later, the file stays.
+// A directory's removal has come to brick 0 only, and a program makes a file in it. Its client does not decide the
+// directory's name: brick 0 is away, and a healer has taken the directory's dirty marks. Whichever bricks have a vote
+// on that name later, the file stays.
 func TestFileInDirectoryWhoseRemovalGoesUnnoticed(t *testing.T) {
 	for _, conf := range configs[1:3] {
 		for _, from := range []string{"", "p/x", "q/x"} {
