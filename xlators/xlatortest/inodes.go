@@ -16,6 +16,15 @@ var inodeTests = []test{
 	{"forget", nil, (*fs).testForget},
 }
 
+// sameInode reports whether two replies say the same of an inode. What a brick promises may differ between them: a
+// client that has just connected gets its first promise at any moment.
+func sameInode(a, b fop.Iatt) bool {
+	const promises = fop.IattKept | fop.IattEarly
+	a.Flags &^= promises
+	b.Flags &^= promises
+	return a == b
+}
+
 func (s *fs) testSetattr() {
 	g := s.file(root, "f", "data")
 	r, err := s.x.Setattr(s.ctx(), &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetMode, Mode: 0400})
@@ -29,8 +38,8 @@ func (s *fs) testSetattr() {
 	r, err = s.x.Setattr(s.ctx(), &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetUID | fop.SetGID | fop.SetMode,
 		UID: 12, GID: 13, Mode: 04755})
 	s.ok(err, "Setattr(owner and mode)")
-	if a := s.stat(g); a.UID != 12 || a.GID != 13 || a.Mode != 04755 || a != r.Post {
-		s.Errorf("owner %d:%d mode %o", a.UID, a.GID, a.Mode)
+	if a := s.stat(g); a.UID != 12 || a.GID != 13 || a.Mode != 04755 || !sameInode(a, r.Post) {
+		s.Errorf("want owner 12:13 and mode 4755; Stat has %+v, and Setattr had %+v", a, r.Post)
 	}
 	_, err = s.x.Setattr(s.ctx(), &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetGID, GID: 14})
 	s.ok(err, "Setattr(group)")
