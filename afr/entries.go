@@ -261,6 +261,11 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	mknod, _ := any(q).(*fop.MknodReq)
 	if mknod != nil {
 		t.makes = made
+		unlock, err := r.lockEarlierInode(ctx, mknod)
+		if err != nil {
+			return nil, err
+		}
+		defer unlock()
 	}
 	var before earlier
 	var wrong set
@@ -297,7 +302,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
 	// copies of the earlier inode were good. So the blame is stored once more (rebalanced replica 3, seed 13006320).
 	missed := before.lacking(t.failed())
-	if by := q.Header().Caller; t.makes != fop.TypeUnknown && by != nil && by.PID < 0 {
+	if t.makes != fop.TypeUnknown && byDistribution(q.Header()) {
 		missed |= before.lacking(t.absent()) | before.differing
 	}
 	// An earlier inode may blame the only new copy, and the two would be in split-brain. So where the new copies are no
@@ -311,6 +316,30 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	r.allowEarly(held[0].lease, q.Header(), &reply.PostDir)
 	return reply, nil
 }
+
+// lockEarlierInode keeps healers off the GFID of a file that a mover makes with its content. EAGAIN: it is locked. The
+// lock is not waited for, as the caller holds the directory.
+//
+// The file may have been here before, and its old copies stay while a program has them open. A healer of these would
+// cut a new copy to the old size (rebalanced arbiter, seed 2162). Other files get their content under a lease, or have
+// a GFID that was never used.
+func (r *replicate) lockEarlierInode(ctx context.Context, q *fop.MknodReq) (unlock func(), err error) {
+	if q.Copy == nil || !byDistribution(&q.Req) {
+		return func() {}, nil
+	}
+	lock := &fop.InodelkReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Domain: r.group.Name,
+		Owner: r.leases.NewOwner(), Cmd: fop.LockTry, Type: fop.LkWrite}
+	if _, err := r.Inodelk(ctx, lock); err != nil {
+		return nil, err
+	}
+	return func() {
+		lock.Cmd = fop.LockUnlock
+		r.Inodelk(ctx, lock) // where that fails, the lock has gone with its connection
+	}, nil
+}
+
+// byDistribution reports whether a request is no program's. Only such a one makes an inode with a GFID that was used.
+func byDistribution(q *fop.Req) bool { return q.Caller != nil && q.Caller.PID < 0 }
 
 // earlier is what the replicas have under the GFID of an inode that is about to be made.
 type earlier struct {

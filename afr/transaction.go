@@ -421,9 +421,13 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 
 // blameMade has the replicas in made blamed for a change that the others lack. It reports whether a quorum of good
 // copies has stored that: then healing takes the change back.
+//
+// Replicas that have lost the file for good count beside one good copy. No quorum can be had without that copy then
+// (rebalanced arbiter, seed 2303).
 func (t *transaction) blameMade(ctx context.Context, made set) bool {
 	lacking := t.targets &^ made
-	if !t.r.group.Quorum.Met(lacking & t.good) {
+	enough := func() bool { return lacking&t.good != 0 && t.r.group.Quorum.Met(lacking&t.good|t.leases[0].Lost()) }
+	if !enough() {
 		return false
 	}
 	t.exclude(made)
@@ -431,7 +435,7 @@ func (t *transaction) blameMade(ctx context.Context, made set) bool {
 		stored, _ := t.r.leases.Blame(ctx, l, t.class, made, t.namesIn(k), lacking)
 		lacking &= stored
 	}
-	return t.r.group.Quorum.Met(lacking & t.good)
+	return enough()
 }
 
 // afterUndo returns the error of a new file that failed with why, and that the replicas in left may still have.

@@ -111,7 +111,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 			for c := range l.good {
 				l.good[c] &^= unlinked
 			}
-			t.spareGone(l, answers, gone)
+			t.noteLost(l, answers, gone)
 			return nil
 		}
 		// Perhaps another client is just removing the file, or making it.
@@ -128,19 +128,20 @@ func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
 	return t.group.Quorum.Met(gone &^ m.Blamed(changelog.Data, changelog.Metadata))
 }
 
-// spareGone keeps a file without any name from blaming the children in gone, if these are a quorum. They have lost it
-// for good. But its GFID may come back by a migration, and the old blame would stand against the new copies (rebalanced
-// replica 2, seed 904). They are entered as blamed already, so that no change under the lease stores any blame.
-func (t *Table) spareGone(l *Lease, answers lockAnswers, gone set) {
-	if !t.group.Quorum.Met(gone) {
-		return
-	}
+// noteLost notes that the children in gone have lost a file for good, if no copy has a name.
+//
+// If they are a quorum, the file does not blame them. Its GFID may come back by a migration, and the old blame would
+// stand against the new copies (rebalanced replica 2, seed 904). They are entered as blamed already, so that no change
+// under the lease stores any blame.
+func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	for i := range l.granted.Each {
 		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {
 			return
 		}
 	}
-	l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
+	if l.lost = gone; t.group.Quorum.Met(gone) {
+		l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
+	}
 }
 
 // drop gives back what the children granted of a lease that cannot be had whole.

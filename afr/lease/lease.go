@@ -62,6 +62,7 @@ type Lease struct {
 	// session is the brick's own number for the connection on which it granted the lock. Changes have to name it.
 	session [changelog.MaxReplicas]uint64
 	good    [3]set // by class: copies that had missed nothing when the lock was granted
+	lost    set    // children that lack a file of which no copy has a name
 	// alike: when the lock was granted, all copies were the same: nothing was marked but by this lease.
 	alike bool
 	// early tells whether programs may be answered before the bricks have their changes; nil: never.
@@ -97,6 +98,9 @@ func (l *Lease) Session(i int) uint64 { return l.session[i] }
 
 // Granted returns the children that granted the lock. The others were away, lack the inode, or have a failing disk.
 func (l *Lease) Granted() set { return l.granted }
+
+// Lost returns the children that lack the file, if no copy of it has a name. Healing never gives it to them.
+func (l *Lease) Lost() set { return l.lost }
 
 // OwnNameChecked reports whether the leased directory's name in its parent was checked under this lease. Else each
 // create without some brick would ask the parent again (afr/own_name.go).

@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -92,7 +93,7 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 // copies that have missed no change of the directories lack them. If none can be asked, the inode is there.
 //
 // A copy that a program keeps open has no name that could tell. It blames itself if it may be stale
-// (heal.blameLastCopy).
+// (heal.blameLastCopy). So does one that a healer has parked for its removal: that name may be undecided.
 //
 // Exception: an inode that was made while the others were away. Its copy blames them.
 func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) bool {
@@ -109,10 +110,11 @@ func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, g
 	named := false
 	for i := range m.Replied.Each {
 		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g) {
-			if lacking, good, _ := r.WithoutName(ctx, link, g); good == 0 || lacking != good {
+			if lacking, good, _ := r.WithoutName(ctx, link, g); good != 0 && lacking == good {
+				named = true
+			} else if !heal.Parked(link.Name) {
 				return false
 			}
-			named = true
 		}
 	}
 	return named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0

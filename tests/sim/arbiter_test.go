@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -189,6 +190,65 @@ func TestDiskFailsBesideEarlierInode(t *testing.T) {
 		s.drain(1, f.name)
 		time.Sleep(time.Minute)
 		c.links[0].misbehave(refuse(fop.OpWritev))
+		written := f.writeMore()
+		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
+			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
+		}
+	})
+}
+
+// A file has migrated away, and its old copies stay since a program has them open. A healer is at work on these when
+// the file comes back with its content. What the healer meant for the old copies does not come to the new ones
+// (rebalanced arbiter, seed 2162).
+func TestFileComesBackWhileOldCopyIsHealed(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR)
+		defer f.Close()
+		s.drain(0, f.name)
+		s.leaveDirtyFor(f.gfid, changelog.Data)
+		mover, m := s.moverFrom(1)
+		defer mover.Close()
+		s.clinks[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpStat {
+				a.Wait = after(time.Second)
+			}
+			return a
+		})
+		var healer sync.WaitGroup
+		healer.Go(func() { s.confirmer.Inode(ctx, f.gfid) })
+		time.Sleep(100 * time.Millisecond)
+		_, _, left := m.MigrateSmall(ctx, fop.RootGFID, dht.Group{From: 1, To: 0, Names: []string{f.name}})
+		if healer.Wait(); len(left) > 0 {
+			s.drain(1, f.name)
+		}
+		for i := range 2 {
+			if text := s.copyOf(i, f.gfid).data; text != "text" {
+				s.t.Errorf("brick %d has %q", i, text)
+			}
+		}
+	})
+}
+
+// A file has migrated away. A program has its old copies open on the data bricks, and the arbiter has none. Brick 0 is
+// lost at the next append. That comes to the file all the same (rebalanced arbiter, seed 2303).
+func TestBrickLostBesideOneOldCopy(t *testing.T) {
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR|syscall.O_APPEND)
+		defer f.Close()
+		c.links[2].hold()
+		s.drain(0, f.name)
+		c.links[2].release()
+		time.Sleep(time.Minute)
+		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpWritev {
+				a.Err = syscall.ENOTCONN
+			}
+			return a
+		})
 		written := f.writeMore()
 		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
 			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 	"time"
@@ -169,6 +170,28 @@ func TestFullBrickLosesRemovedFile(t *testing.T) {
 		s.clinks[0].misbehave(noRoom(true))
 		if s.confirmer.Inode(ctx, fop.RootGFID); s.copyOf(0, g) != nil {
 			t.Error("the full brick keeps the file")
+		}
+	})
+}
+
+// A healer has died between the last two steps of a removal. The old copy has a name of the healer's only, and blames
+// itself. It counts as removed, so that distribution looks for the file elsewhere (rebalanced replica 2, seed 2285).
+func TestParkedCopyThatBlamesItself(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "old")
+		time.Sleep(time.Minute) // the leases end
+		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		_, parked := s.clinks[0].Rename(ctx, &fop.RenameReq{Req: own, OldParent: fop.RootGFID, OldName: "f",
+			NewParent: fop.RootGFID, NewName: ".gofs-heal-" + g.String()})
+		_, removed := s.clinks[1].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
+		if err := errors.Join(parked, removed); err != nil {
+			t.Fatal(err)
+		}
+		s.blameFor(g, 0, 0, changelog.Data, changelog.Metadata)
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g}); !fop.IsGone(err) {
+			t.Errorf("the lookup: %v", err)
 		}
 	})
 }
