@@ -132,10 +132,22 @@ func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	return best
 }
 
-// later reports whether i was changed later than k. The arbiter's clock does not count:
-// changes of data do not go there.
+// later reports whether i was changed later than k. Times of a copy without the data count only among such copies. Else
+// it could be followed, and the others would keep times that differ (TestTimesBesideStaleCopy).
 func (j *job) later(c *copies, i, k int) bool {
+	if without := j.withoutData(c); without.Has(i) != without.Has(k) {
+		return without.Has(k)
+	}
 	return i != j.h.Arbiter && (k == j.h.Arbiter || c.iatt[k].Ctime.Before(c.iatt[i].Ctime))
+}
+
+// withoutData returns the copies of a regular file whose times are not those of its data: the arbiter, and those that
+// have missed changes of it.
+func (j *job) withoutData(c *copies) set {
+	if c.typ() != fop.TypeReg {
+		return 0
+	}
+	return only(j.h.Arbiter) | c.m.Blamed(changelog.Data)
 }
 
 // splitAttrs returns the copies to choose from in a split-brain: all if they are equal, else what the user or the
@@ -199,16 +211,15 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	return true, err
 }
 
-// attrTimes gives the copies in equal the times of copy from, whose attributes they have now. If from has missed data,
-// its times are not those of the data. Then a copy keeps its own mtime, and gets a ctime no older than the source's. It
-// returns the copies of equal that have the right times, and where something was changed.
+// attrTimes gives the copies in equal the times of copy from, whose attributes they have now. If from lacks the data
+// (withoutData), a copy keeps its own mtime, and gets a ctime no older than the source's. It returns the copies of
+// equal that have the right times, and where something was changed.
 func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal, changed set) (right, touched set,
 	err error) {
-	own := c.typ() == fop.TypeDir && from == j.h.Arbiter ||
-		c.typ() == fop.TypeReg && (from == j.h.Arbiter || c.m.Blamed(changelog.Data).Has(from))
+	own := j.withoutData(c).Has(from)
 	late := changed
-	for i := range (equal &^ only(j.h.Arbiter)).Each {
-		if !own && !sameTimes(&c.iatt[i], &c.iatt[from]) {
+	for i := range equal.Each {
+		if !own && (i != j.h.Arbiter || c.typ() != fop.TypeReg) && !sameTimes(&c.iatt[i], &c.iatt[from]) {
 			late |= changelog.Of(i)
 		}
 	}

@@ -255,3 +255,33 @@ func TestBrickLostBesideOneOldCopy(t *testing.T) {
 		}
 	})
 }
+
+// The same for a directory (rebalanced arbiter, seed 1798).
+func TestTimesOfDirectoryFromArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d")
+		g := s.path(c, "d")
+		s.whileAway(c, 1, func() { s.setMtime(c, g, 77) })
+		s.whileAway(c, 0, func() { s.confirmer.Inode(ctx, g) })
+		if mtime := s.copyOf(1, g).iatt.Mtime; mtime.Sec != 77 {
+			s.t.Errorf("brick 1 has the mtime %v", mtime)
+		}
+	})
+}
+
+// The arbiter has missed new times of a directory. It gets them, or it would hand the old ones on as a source.
+func TestTimesOfDirectoryToArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d")
+		g := s.path(c, "d")
+		s.whileAway(c, 2, func() { s.setMtime(c, g, 77) })
+		s.healAll()
+		if mtime := s.copyOf(2, g).iatt.Mtime; mtime.Sec != 77 {
+			s.t.Errorf("the arbiter has the mtime %v", mtime)
+		}
+	})
+}

@@ -333,3 +333,40 @@ func refuse(refused ...fop.Fop) faults.Rule {
 		return a
 	}
 }
+
+// setMtime sets the mtime of an inode, in seconds.
+func (s *sim) setMtime(x xlator.Xlator, g fop.GFID, sec int64) {
+	s.t.Helper()
+	q := &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMtime, Mtime: fop.Time{Sec: sec}}
+	if _, err := x.Setattr(ctx, q); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// whileAway runs f while brick i is away for the client and the healer, and lets the leases end.
+func (s *sim) whileAway(c *client, i int, f func()) {
+	for _, l := range []*link{c.links[i], s.clinks[i]} {
+		l.hold()
+		defer l.release()
+	}
+	f()
+	time.Sleep(time.Minute)
+}
+
+// A client dies while it sets the times of a file, and the last brick to get them has missed a write. The two others
+// differ, and that one cannot tell which is right. They are made equal all the same (rebalanced replica 3, seed 971).
+func TestTimesBesideStaleCopy(t *testing.T) {
+	eachOrder(t, func(s *sim, stale, with, _ int) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, stale, func() { s.do(c, "write f more") })
+		s.leaveDirtyFor(g, changelog.Metadata)
+		s.setMtime(s.clinks[with], g, 77)
+		time.Sleep(time.Second)
+		s.setMtime(s.clinks[stale], g, 77)
+		s.healAll()
+		s.checkEqual(0)
+	})
+}
