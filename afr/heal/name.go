@@ -37,8 +37,7 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 
 	// 2. What is right? The copies vote. In a split-brain the user or the policy may choose. What is parked goes.
 	if !Parked(name) {
-		n.vote(ctx)
-		if mustWait := n.keepUsedDirectory(ctx); mustWait {
+		if mustWait := n.vote(ctx); mustWait {
 			return
 		}
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // vote decides what the name is to refer to: changelog.NameVote has the rules. What follows here are the questions that
-// it asks about the inodes.
-func (n *nameHealing) vote(ctx context.Context) {
+// it asks about the inodes. mustWait: one of them has no answer now, and the name is postponed.
+func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	v := changelog.NameVote{
 		N:           len(n.h.children),
 		Seen:        n.seen,
@@ -30,10 +30,14 @@ func (n *nameHealing) vote(ctx context.Context) {
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
 	n.followRenamed(ctx)
+	if n.keepReplacing(ctx) {
+		return true
+	}
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
 	n.keepStranded(ctx)
 	n.giveUpSingleCopy(ctx)
+	return n.keepUsedDirectory(ctx)
 }
 
 // followRenamed overrules the vote if it would move a directory back that a quorum has under another name.
@@ -45,22 +49,57 @@ func (n *nameHealing) followRenamed(ctx context.Context) {
 		return
 	}
 	without := n.wrong()
-	if !n.h.Quorum.Met(without) || without&n.dir.voters == 0 {
+	if !n.h.Quorum.Met(without) {
 		return
 	}
 	renamed := without & n.livesOn(ctx, n.decision.GFID)
-	from := (renamed & n.dir.voters).Lowest()
-	if !n.h.Quorum.Met(renamed) || from < 0 {
+	if !n.h.Quorum.Met(renamed) {
 		return
 	}
+	from := cmp.Or(renamed&n.dir.voters, renamed).Lowest()
 	// If a good copy of the new parent lacks the new name, that may go, too. Both names would wait for each other.
 	for _, l := range n.linksOn(ctx, from, n.decision.GFID) {
 		if n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry).Sources&^renamed != 0 {
 			return
 		}
 	}
-	n.decision = changelog.Decision{Seen: n.seen[from], From: from}
+	n.decision = changelog.Decision{}
+	if n.dir.voters.Has(from) { // what a stale copy has under the name does not count
+		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
+	}
 	n.removes = n.decision.GFID.IsZero()
+}
+
+// keepReplacing overrules the vote if it would bring a directory back that a quorum has replaced by another one. The
+// old name of that one may be in use again, and its files would be lost (TestOldNameUsedAgain).
+func (n *nameHealing) keepReplacing(ctx context.Context) (mustWait bool) {
+	without := n.wrong()
+	from := (without & n.dir.voters).Lowest()
+	if n.decision.Type != fop.TypeDir || n.h.Quorum.Divides() || from < 0 || n.seen[from].Type != fop.TypeDir {
+		return false
+	}
+	var with set
+	for i := range without.Each {
+		if n.seen[i].GFID == n.seen[from].GFID {
+			with |= only(i)
+		}
+	}
+	if !n.h.Quorum.Met(with) {
+		return false
+	}
+
+	// Only an empty directory is replaced. Else the quorum may be the one that lacks the rename.
+	inOther, err := n.h.begins(ctx, from, n.dir.held.req(from), n.seen[from].GFID)
+	chosen := n.decision.From
+	inChosen, errChosen := n.h.begins(ctx, chosen, n.dir.held.req(chosen), n.decision.GFID)
+	if err != nil || errChosen != nil {
+		n.dir.postpone("two directories have one name, and one of them cannot be listed")
+		return true
+	}
+	if len(inOther) > 0 && len(inChosen) == 0 {
+		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
+	}
+	return false
 }
 
 // giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).
