@@ -132,22 +132,25 @@ func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	return best
 }
 
-// later reports whether i was changed later than k. Times of a copy without the data count only among such copies. Else
-// it could be followed, and the others would keep times that differ (TestTimesBesideStaleCopy).
+// later reports whether i was changed later than k. A copy that lacks content comes after all others. If it were
+// followed, they would keep times that differ (TestTimesBesideStaleCopy).
 func (j *job) later(c *copies, i, k int) bool {
-	if without := j.withoutData(c); without.Has(i) != without.Has(k) {
+	if without := j.withoutContent(c); without.Has(i) != without.Has(k) {
 		return without.Has(k)
 	}
 	return i != j.h.Arbiter && (k == j.h.Arbiter || c.iatt[k].Ctime.Before(c.iatt[i].Ctime))
 }
 
-// withoutData returns the copies of a regular file whose times are not those of its data: the arbiter, and those that
-// have missed changes of it.
-func (j *job) withoutData(c *copies) set {
-	if c.typ() != fop.TypeReg {
-		return 0
+// withoutContent returns the copies that lack data of a file, or names of a directory. Their mtime may be too old, and
+// is never handed on (TestDirectoryTimeNeverGoesBack).
+func (j *job) withoutContent(c *copies) set {
+	switch c.typ() {
+	case fop.TypeReg:
+		return only(j.h.Arbiter) | c.m.Blamed(changelog.Data)
+	case fop.TypeDir:
+		return c.m.Blamed(changelog.Data, changelog.Entry)
 	}
-	return only(j.h.Arbiter) | c.m.Blamed(changelog.Data)
+	return 0
 }
 
 // splitAttrs returns the copies to choose from in a split-brain: all if they are equal, else what the user or the
@@ -211,12 +214,12 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	return true, err
 }
 
-// attrTimes gives the copies in equal the times of copy from, whose attributes they have now. If from lacks the data
-// (withoutData), a copy keeps its own mtime, and gets a ctime no older than the source's. It returns the copies of
+// attrTimes gives the copies in equal the times of copy from, whose attributes they have now. If from lacks content
+// (withoutContent), a copy keeps its own mtime, and gets a ctime no older than the source's. It returns the copies of
 // equal that have the right times, and where something was changed.
 func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal, changed set) (right, touched set,
 	err error) {
-	own := j.withoutData(c).Has(from)
+	own := j.withoutContent(c).Has(from)
 	late := changed
 	for i := range equal.Each {
 		if !own && (i != j.h.Arbiter || c.typ() != fop.TypeReg) && !sameTimes(&c.iatt[i], &c.iatt[from]) {

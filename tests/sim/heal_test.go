@@ -370,3 +370,32 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 		s.checkEqual(0)
 	})
 }
+
+// In a rolling reboot one brick misses a new name in a directory, and then another one a chmod. The directory's mtime
+// stays that of the new name, or backup programs would miss it. That holds while the third brick is away, too.
+func TestDirectoryTimeNeverGoesBack(t *testing.T) {
+	for _, healedByTwo := range []bool{false, true} {
+		eachOrder(t, func(s *sim, noName, noMode, third int) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir d")
+			g := s.path(c, "d")
+			time.Sleep(time.Minute) // the leases end
+			s.whileAway(c, noName, func() { s.do(c, "touch d/f") })
+			want := s.copyOf(third, g).iatt.Mtime
+			s.whileAway(c, noMode, func() {
+				if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode}); err != nil {
+					s.t.Fatal(err)
+				}
+			})
+			if healedByTwo {
+				s.whileAway(c, third, func() { s.confirmer.Inode(ctx, g) })
+			} else {
+				s.healAll()
+			}
+			if got := s.copyOf(noMode, g).iatt.Mtime; got != want {
+				s.t.Errorf("the mtime is %v, want %v", got, want)
+			}
+		})
+	}
+}
