@@ -84,19 +84,25 @@ func (n *nameHealing) keepReplacing(ctx context.Context) (mustWait bool) {
 			with |= only(i)
 		}
 	}
-	if !n.h.Quorum.Met(with) {
+	// If the other name of that directory is right, it goes back there. Else two names would be given to it, and the
+	// chosen one would lose both (TestFileMadeAfterCutExchange, TestCutRenameOverEmptyDirectory).
+	other, chosen := n.seen[from].GFID, n.decision.From
+	if !n.h.Quorum.Met(with) || n.livesOn(ctx, other).Has(chosen) {
 		return false
 	}
 
 	// Only an empty directory is replaced. Else the quorum may be the one that lacks the rename.
-	inOther, err := n.h.begins(ctx, from, n.dir.held.req(from), n.seen[from].GFID)
-	chosen := n.decision.From
+	inOther, err := n.h.begins(ctx, from, n.dir.held.req(from), other)
+	if err == nil && len(inOther) == 0 {
+		return false // nothing would be lost
+	}
 	inChosen, errChosen := n.h.begins(ctx, chosen, n.dir.held.req(chosen), n.decision.GFID)
-	if err != nil || errChosen != nil {
+	switch {
+	case len(inChosen) > 0:
+	case err != nil || errChosen != nil:
 		n.dir.postpone("two directories have one name, and one of them cannot be listed")
 		return true
-	}
-	if len(inOther) > 0 && len(inChosen) == 0 {
+	default:
 		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
 	}
 	return false

@@ -2,10 +2,12 @@ package sim
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -103,30 +105,113 @@ func TestOldNameOnArbiterOnly(t *testing.T) {
 	})
 }
 
-// A client dies when its rename over an empty directory has come to two bricks. One of them misses a name in the new
-// parent. The third one is away while the old name is used again. The renamed directory keeps its file.
+// cutRenameOn does what a client leaves that dies in a rename: the parents are dirty, and only some bricks have it.
+func (s *sim) cutRenameOn(c *client, from, to string, flags uint32, bricks ...int) {
+	s.t.Helper()
+	q := fop.RenameReq{Flags: flags}
+	q.OldParent, q.OldName = s.split(c, from)
+	q.NewParent, q.NewName = s.split(c, to)
+	dirty := []fop.GFID{q.OldParent, q.NewParent}
+	if flags != fop.RenameExchange {
+		dirty = append(dirty, s.path(c, to))
+	}
+	time.Sleep(time.Minute) // the leases end
+	for _, g := range dirty {
+		s.leaveDirty(g)
+	}
+	for _, i := range bricks {
+		q.Req = req()
+		if _, err := s.clinks[i].Rename(ctx, &q); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+// wantInTree heals, and checks that the listing of the volume has all these parts.
+func (s *sim) wantInTree(c *client, parts ...string) {
+	s.t.Helper()
+	s.healAll()
+	got := s.tree(c) + " "
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			s.t.Errorf("after healing, %q is missing: %s", part, got)
+		}
+	}
+}
+
+// A rename over an empty directory has come to two bricks. One of them misses a name in the new parent. The third one
+// is away while the old name is used again. The renamed directory keeps its file.
 func TestOldNameUsedAgain(t *testing.T) {
 	eachOrder(t, func(s *sim, without, with, stale int) {
 		c := s.connect(0)
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x", "touch q/x/f", "write q/x/f text")
-		p, q := s.path(c, "p"), s.path(c, "q")
-		time.Sleep(time.Minute) // the leases end
-		s.leaveDirty(p)
-		s.leaveDirty(q)
-		s.leaveDirty(s.path(c, "p/d"))
-		for _, i := range []int{with, stale} {
-			if _, err := s.clinks[i].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "x", NewParent: p,
-				NewName: "d"}); err != nil {
-				s.t.Fatal(err)
-			}
-		}
+		p := s.path(c, "p")
+		s.cutRenameOn(c, "q/x", "p/d", 0, with, stale)
 		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
 		s.whileAway(c, without, func() { s.do(c, "mkdir q/x") })
 		s.confirmer.Inode(ctx, p)
-		s.healAll()
-		if got := s.tree(c); !strings.Contains(got, "=text") {
-			s.t.Errorf("the text is lost: %s", got)
-		}
+		s.wantInTree(c, "=text")
+	})
+}
+
+// The same within one directory, and the old name stays free. The directory does not get both names.
+func TestCutRenameOverEmptyDirectory(t *testing.T) {
+	eachOrder(t, func(s *sim, _, with, stale int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "touch p/x/f", "write p/x/f text")
+		s.cutRenameOn(c, "p/x", "p/d", 0, with, stale)
+		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.confirmer.Inode(ctx, s.path(c, "p"))
+		s.wantInTree(c, "p/d ", "=text")
+	})
+}
+
+// An exchange of a full and an empty directory has come to one brick or two. Both directories stay.
+func TestCutExchangeOfDirectories(t *testing.T) {
+	for count := 1; count <= 2; count++ {
+		eachOrder(t, func(s *sim, _, second, stale int) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f text", "mkdir p/x")
+			s.cutRenameOn(c, "p/d", "p/x", fop.RenameExchange, []int{second, stale}[:count]...)
+			s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+			s.wantInTree(c, "p/d ", "p/x ", "=text")
+		})
+	}
+}
+
+// Such an exchange has come to one brick. While that is away, the empty directory gets a file. No file is lost.
+func TestFileMadeAfterCutExchange(t *testing.T) {
+	eachOrder(t, func(s *sim, with, _, stale int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f one", "mkdir p/x")
+		p := s.path(c, "p")
+		s.cutRenameOn(c, "p/d", "p/x", fop.RenameExchange, with)
+		s.whileAway(c, with, func() { s.do(c, "touch p/x/g", "write p/x/g two") })
+		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.confirmer.Inode(ctx, p)
+		s.wantInTree(c, "=one", "=two")
+	})
+}
+
+// A rename over an empty directory has come to one brick, whose disk cannot list the renamed directory. Healing ends.
+func TestCutRenameOfUnlistableDirectory(t *testing.T) {
+	eachOrder(t, func(s *sim, with, _, stale int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "touch p/x/f")
+		x := s.path(c, "p/x")
+		s.cutRenameOn(c, "p/x", "p/d", 0, with)
+		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.clinks[with].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if o, is := q.(*fop.OpendirReq); is && o.GFID == x {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		s.wantInTree(c, "p/d")
 	})
 }
