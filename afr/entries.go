@@ -539,6 +539,9 @@ func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryR
 // has begun to migrate since. With an error the layer above would link it again (seed 4203).
 func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	clean := r.group.Clean.Now()
+	if !clean {
+		r.healForLink(ctx, q)
+	}
 	// Like a symbolic link, the inode gets no marks for bricks that miss the name.
 	reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, xlator.Xlator.Link, nil)
 	if err != nil || clean {
@@ -557,4 +560,24 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	}
 	reply.Iatt = a.Iatt
 	return reply, nil
+}
+
+// healForLink has healed what a link needs, if that is possible now: a quorum of replicas with both the inode and a
+// good copy of the directory. In a rolling reboot one brick may miss the file, and the next one a name in the
+// directory. The link would fail then, with all bricks up (TestLinkBetweenStaleCopies).
+func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) {
+	for tries := 0; ; tries++ {
+		good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
+		if err != nil {
+			return
+		}
+		s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},
+			r.group.View())
+		if err == nil && s.Present&^good != 0 && !r.group.Quorum.Met(s.Present&good) {
+			err = &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: replicas.ErrDown}
+		}
+		if !r.reader.Healed(ctx, err, tries) {
+			return
+		}
+	}
 }

@@ -36,7 +36,7 @@ func (s *sim) split(c *client, path string) (fop.GFID, string) {
 	return s.path(c, path[:i]), path[i+1:]
 }
 
-// do runs shell-like commands: mkdir P, touch P, rm P, rmdir P, mv P Q, write P TEXT.
+// do runs shell-like commands: mkdir P, touch P, rm P, rmdir P, mv P Q, ln P Q, write P TEXT.
 func (s *sim) do(c *client, commands ...string) {
 	s.t.Helper()
 	for _, command := range commands {
@@ -57,6 +57,9 @@ func (s *sim) do(c *client, commands ...string) {
 			to, as := s.split(c, words[2])
 			_, err = c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: name, NewParent: to,
 				NewName: as})
+		case "ln":
+			to, as := s.split(c, words[2])
+			_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.path(c, words[1]), Parent: to, Name: as})
 		case "write":
 			s.write(c, s.path(c, words[1]), words[2])
 		default:
