@@ -409,7 +409,7 @@ func (b *brick) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	if err != nil {
 		return nil, err
 	}
-	if err := renameAllowed(q, oe, nd, ne); err != nil {
+	if err := renameAllowed(q, od, oe, nd, ne); err != nil {
 		return nil, err
 	}
 	r := &fop.RenameReply{PreOldDir: od.stat(), PreNewDir: nd.stat()}
@@ -448,17 +448,13 @@ func (in *inode) drop(e *dirent) {
 	}
 }
 
-func renameAllowed(q *fop.RenameReq, oe *dirent, nd *inode, ne *dirent) error {
+func renameAllowed(q *fop.RenameReq, od *inode, oe *dirent, nd *inode, ne *dirent) error {
 	if oe == nil {
 		return syscall.ENOENT
 	}
 	isDir := oe.in.iatt.Type == fop.TypeDir
-	if isDir {
-		for p := nd; p != nil; p = p.parent {
-			if p == oe.in {
-				return syscall.EINVAL
-			}
-		}
+	if nd.isWithin(oe.in) || q.Flags == fop.RenameExchange && ne != nil && od.isWithin(ne.in) {
+		return syscall.EINVAL
 	}
 	switch {
 	case q.Flags == fop.RenameExchange && ne == nil:
@@ -528,3 +524,13 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	return &fop.Empty{}, nil
 }
 func (d *dir) Close() error { return nil }
+
+// isWithin reports whether a directory is other, or somewhere below it.
+func (in *inode) isWithin(other *inode) bool {
+	for p := in; p != nil; p = p.parent {
+		if p == other {
+			return true
+		}
+	}
+	return false
+}

@@ -126,6 +126,8 @@ func (s *fs) testRenameExchange() {
 	if got := s.content(s.lookup(e, "x").GFID); got != "X" {
 		s.Errorf("content %q", got)
 	}
+	_, err = s.rename(d, "e", root, "d", fop.RenameExchange)
+	s.fails(err, syscall.EINVAL, "exchange with the directory above")
 	_, err = s.rename(root, "a", root, "none", fop.RenameExchange)
 	s.fails(err, syscall.ENOENT, "Rename with nothing")
 }
