@@ -277,6 +277,10 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if before.missed && made == fop.TypeDir {
 		return nil, syscall.EEXIST
 	}
+	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
+	if before.linked && !before.missed && !r.group.Quorum.Met(before.marks.Replied&r.goodCopies(held[0])) {
+		return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: replicas.ErrDown}
+	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
 	for i := range before.holding.Each {
@@ -523,8 +527,13 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 		return nil, err
 	}
 	defer r.leases.Forget(q.GFID) // else reads would go to the good copies of an earlier inode with this GFID
-	return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
-		func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
+	for tries := 0; ; tries++ {
+		reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
+			func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
+		if !r.reader.Healed(ctx, err, tries) {
+			return reply, err
+		}
+	}
 }
 
 func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
@@ -566,18 +575,20 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 // good copy of the directory. In a rolling reboot one brick may miss the file, and the next one a name in the
 // directory. The link would fail then, with all bricks up (TestLinkBetweenStaleCopies).
 func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) {
-	for tries := 0; ; tries++ {
-		good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
-		if err != nil {
-			return
-		}
-		s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},
-			r.group.View())
-		if err == nil && s.Present&^good != 0 && !r.group.Quorum.Met(s.Present&good) {
-			err = &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: replicas.ErrDown}
-		}
-		if !r.reader.Healed(ctx, err, tries) {
-			return
-		}
+	for tries := 0; r.reader.Healed(ctx, r.checkLinkable(ctx, q), tries); tries++ {
 	}
+}
+
+// checkLinkable returns Unhealed if healForLink has something to heal.
+func (r *replicate) checkLinkable(ctx context.Context, q *fop.LinkReq) error {
+	good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
+	if err != nil {
+		return err
+	}
+	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},
+		r.group.View())
+	if err == nil && s.Present&^good != 0 && !r.group.Quorum.Met(s.Present&good) {
+		return &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: replicas.ErrDown}
+	}
+	return err
 }

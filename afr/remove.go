@@ -19,8 +19,9 @@ func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 	if q.OnlyLinkto && !xlator.IsAnswered(ctx) {
 		r.healLinkto(ctx, q.GFID)
 	}
+	var once staleNameHealing
 	for tries := 0; ; tries++ {
-		reply, err := r.unlink(ctx, q)
+		reply, err := r.unlink(ctx, q, &once)
 		if err == nil || !r.reader.Healed(ctx, err, tries) {
 			return reply, err
 		}
@@ -43,7 +44,7 @@ func (r *replicate) healLinkto(ctx context.Context, g fop.GFID) {
 }
 
 // unlink is Unlink with the copies as they are.
-func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq, once *staleNameHealing) (*fop.RemoveReply, error) {
 	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
@@ -52,7 +53,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 	r.openNamed(ctx, &q.Req, q.Parent, q.Name, held[0].lease)
 	for tries := 0; ; tries++ {
 		target, err := r.findTarget(ctx, held[0].lease, q.Parent, q.Name)
-		if err != nil {
+		if err = cmp.Or(err, once.ask(ctx, target)); err != nil {
 			return nil, err
 		}
 		t := r.changeNames(held[0])
@@ -196,6 +197,23 @@ type unlinkTarget struct {
 	file    fop.GFID
 	link    fop.Link
 	holders set
+	// staleIn is a directory in which a holder still has a name of the file, although this is its last right one.
+	staleIn fop.GFID
+}
+
+// A staleNameHealing has a stale name of a file healed before the last right name goes, once for each fop.
+//
+// Afterwards the healer could not tell that this removal was acknowledged. It would keep the stale name while a brick
+// is away (heal.blamesUnheard), and programs could not change that directory (TestRemovalOfFileWithStaleName).
+type staleNameHealing struct{ asked bool }
+
+// ask returns Unhealed the first time that a target has a stale name.
+func (s *staleNameHealing) ask(ctx context.Context, target unlinkTarget) error {
+	if s.asked || target.staleIn.IsZero() || xlator.IsAnswered(ctx) {
+		return nil
+	}
+	s.asked = true
+	return &replicas.Unhealed{GFID: target.staleIn, Whole: true, Optional: true, Why: replicas.ErrDown}
 }
 
 // findTarget finds out, before a name under the lease l is taken away, which inode that would take away where.
@@ -255,10 +273,11 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 	// Copies disagree about whether the file has other names. If one of these was acknowledged, the file lives on.
 	other, found, unsure := r.acknowledgedName(ctx, inode.GFID, otherNames, removed)
 	if !found {
+		target.staleIn = other.Parent
 		return target, nil
 	}
-	if unsure != nil && !g.Quorum.Met(otherNames) {
-		return target, unsure // the excluded copies would be needed
+	if !g.Quorum.Met(otherNames) { // the excluded copies are needed, so they get the other name first
+		return target, cmp.Or[error](unsure, &replicas.Unhealed{GFID: other.Parent, Whole: true, Why: replicas.ErrDown})
 	}
 	g.Log.Debug("a copy keeps a name that is removed", "children", lastName, "gfid", inode.GFID, "parent", parent,
 		"name", name, "other", other)
@@ -267,7 +286,7 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 
 // acknowledgedName looks for a name of g, other than removed, that may have been acknowledged: a good copy of its
 // directory has it, and no quorum lacks it. on are the children that know other names. unsure: a directory has to be
-// healed before that is certain.
+// healed before that is certain. If none is found, name is one of the stale names, or zero.
 //
 // Example: a rename over the name was cut short, and came to one brick of three. That brick may have the only good
 // copy of g under the name that is removed (tests/sim: arbiter, seed 1001338).
@@ -288,9 +307,10 @@ func (r *replicate) acknowledgedName(ctx context.Context, g fop.GFID, on set, re
 			case lacking != good && !r.group.Quorum.Met(lacking): // good copies disagree (seed 86371)
 				return link, true, &replicas.Unhealed{GFID: link.Parent, Whole: true, Why: replicas.ErrDown}
 			}
+			name = link
 		}
 	}
-	return fop.Link{}, false, unsure
+	return name, false, unsure
 }
 
 // livesOn returns the children in holders if one of those in missing has the inode under another name.

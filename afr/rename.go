@@ -1,6 +1,7 @@
 package afr
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -19,8 +20,9 @@ func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 		return nil, err
 	}
 	var replaced fop.GFID // the directory that is replaced, as far as known
+	var once staleNameHealing
 	for tries := 0; ; {
-		reply, found, err := r.renameOver(ctx, q, replaced)
+		reply, found, err := r.renameOver(ctx, q, replaced, &once)
 		if err != nil && r.reader.Healed(ctx, err, tries) {
 			tries++
 			continue
@@ -34,8 +36,8 @@ func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 
 // renameOver renames while holding the names in directory replaced. found is the directory that would be replaced; if
 // it is another one, nothing was done.
-func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced fop.GFID) (reply *fop.RenameReply,
-	found fop.GFID, err error) {
+func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced fop.GFID,
+	once *staleNameHealing) (reply *fop.RenameReply, found fop.GFID, err error) {
 	places := []place{{q.OldParent, []string{q.OldName}}, {q.NewParent, []string{q.NewName}}}
 	if q.OldParent == q.NewParent {
 		places = []place{{q.OldParent, slices.Compact([]string{q.OldName, q.NewName})}}
@@ -56,6 +58,9 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 	if found != replaced {
 		return nil, found, nil
 	}
+	if err := r.checkAncestors(ctx, q, from, to); err != nil {
+		return nil, found, err
+	}
 	t := r.changeNames(held[:parents]...)
 	t.removesNames = true
 	if len(held) > parents {
@@ -73,7 +78,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 			t.excluded |= blind
 		}
 		target, err := r.findTarget(ctx, to.lease, q.NewParent, q.NewName)
-		if err != nil {
+		if err = cmp.Or(err, once.ask(ctx, target)); err != nil {
 			return nil, found, err
 		}
 		t.excluded |= target.excluded &^ t.noops
@@ -229,4 +234,61 @@ func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to
 		}
 	}
 	return noops, blind, nil
+}
+
+// checkAncestors returns Unhealed if too many replicas would refuse to move a directory below itself, since they have
+// missed another move. The rename would fail, and be done on the others (TestMoveBelowFormerChild).
+func (r *replicate) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
+	if from.dir == to.dir || r.group.Clean.Now() || xlator.IsAnswered(ctx) {
+		return nil
+	}
+	good := r.goodCopies(from) & r.goodCopies(to)
+	err := r.checkMove(ctx, &q.Req, good, from, to.dir)
+	if err == nil && q.Flags == fop.RenameExchange {
+		err = r.checkMove(ctx, &q.Req, good, to, from.dir)
+	}
+	return err
+}
+
+// checkMove is checkAncestors for the name in from, which goes into directory to on the replicas in good.
+func (r *replicate) checkMove(ctx context.Context, q *fop.Req, good set, from heldPlace, to fop.GFID) error {
+	moved, err := r.lookupLeased(ctx, q, from.lease, from.dir, from.names[0])
+	if err != nil || !moved.IsDir() {
+		return nil // the bricks say why, if the rename fails
+	}
+	above := replicas.Ask(good, func(i int) ([]fop.GFID, error) { return r.ancestorsOn(ctx, i, to), nil })
+	var refusing set
+	for i, a := range above.Each {
+		if slices.Contains(a.Reply, moved.GFID) {
+			refusing |= changelog.Of(i)
+		}
+	}
+	if refusing == 0 || refusing == good || r.group.Quorum.Met(good&^refusing) {
+		return nil
+	}
+	// Where the two ways up part, a refusing replica has a name that the other one has not.
+	wrong, right := above.Of(refusing.Lowest()), above.Of((good &^ refusing).Lowest())
+	for k, g := range wrong {
+		if k == len(right) || g != right[k] {
+			return &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}
+		}
+	}
+	return nil
+}
+
+// deepest bounds the way up from a directory, in case that a brick's links form a circle.
+const deepest = 4096
+
+// ancestorsOn returns a directory and those above it on child i, as far as that child tells.
+func (r *replicate) ancestorsOn(ctx context.Context, i int, dir fop.GFID) []fop.GFID {
+	way := []fop.GFID{dir}
+	for dir != fop.RootGFID && len(way) < deepest {
+		links := xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, dir)
+		if len(links) == 0 {
+			break
+		}
+		dir = links[0].Parent
+		way = append(way, dir)
+	}
+	return way
 }

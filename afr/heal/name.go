@@ -427,7 +427,7 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 	}
 	x := n.h.children[i]
 	r, err := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: from.Parent, Name: from.Name})
-	if err != nil || r.Iatt.GFID != g || old != nil && !n.blameAwayThere(ctx, old) {
+	if err != nil || r.Iatt.GFID != g || old != nil && !n.blameAwayThere(ctx, old, i) {
 		return false, nil
 	}
 	_, err = x.Rename(ctx, &fop.RenameReq{Req: n.dir.held.req(i), OldParent: from.Parent, OldName: from.Name,
@@ -452,25 +452,42 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 
 // blameAwayThere is blameAwayIn for the directory that a directory is moved from. false: it has to stay. Copies of that
 // directory may be stale, and then the blame would leave too few that are right (arbiter, seed 243).
-func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock) bool {
-	m := &n.copiesOf(ctx, old.gfid).m
-	if n.dir.away() != 0 && n.dir.direction.Differ && !n.h.Quorum.Met(m.Replied&^m.Blamed(changelog.Entry)) {
+//
+// Exception: a program waits, and only child i is stale there, or still has that directory. Else the program would wait
+// until the absent brick is back (TestMissedMoveOfDirectory).
+func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool {
+	c := n.copiesOf(ctx, old.gfid)
+	right := c.m.Replied &^ c.m.Blamed(changelog.Entry)
+	if n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied {
+		return true // it was removed, which a rename that was cut short would have prevented
+	}
+	if n.h.Urgent && right != 0 {
+		right |= only(i)
+	}
+	if n.dir.away() != 0 && n.dir.direction.Differ && !n.h.Quorum.Met(right) {
 		n.dir.postpone("a directory has to be moved, and too few copies of where it is are right")
 		return false
 	}
 	return n.dir.blameAwayIn(ctx, old) == nil
 }
 
-// noteTimes gives an inode on child i its ctime back, which linking or renaming changed.
+// noteTimes gives an inode on child i its ctime back, which linking or renaming changed. That is the latest of the good
+// copies, as one may have missed names or data. Distribution takes a directory's mtime from its latest copy.
 func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	c := n.copiesOf(ctx, g)
-	from := (c.m.Replied & n.reference(i) &^ c.m.Blamed(changelog.Metadata)).Lowest()
-	if from < 0 {
+	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changelog.Metadata)
+	if good == 0 {
 		return
 	}
-	a := c.iatt[from]
+	if good&^c.m.Blamed(changelog.Data, changelog.Entry) == 0 { // child i may have what they all missed
+		good |= c.m.Replied & only(i)
+	}
+	var ctime fop.Time
+	for j := range good.Each {
+		ctime = ctime.Later(c.iatt[j].Ctime)
+	}
 	_, err := n.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: n.dir.held.req(i), GFID: g, Valid: fop.SetCtime,
-		Ctime: a.Ctime})
+		Ctime: ctime})
 	if err != nil {
 		n.h.Log.Debug("a ctime could not be put back", "child", n.h.Names[i], "gfid", g, "error", err)
 	}

@@ -52,6 +52,10 @@ func (r *Reader) Healed(ctx context.Context, err error, tries int) bool {
 	if !ok {
 		return false
 	}
+	if u.Optional {
+		r.heal(ctx, u)
+		return true
+	}
 	if ok = tries < wantedTries && r.heal(ctx, u); !ok {
 		if d, is := errors.AsType[*replicas.Disagreement](err); is {
 			r.group.LogDisagreement(d)

@@ -399,20 +399,3 @@ func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 		})
 	}
 }
-
-// One brick has missed a new file, and another one a name in another directory. Before they are healed, the file gets a
-// name in that directory (rebalanced replica 2, seed 5362).
-func TestLinkBetweenStaleCopies(t *testing.T) {
-	scene := func(s *sim, noFile, noName, _ int) {
-		c := s.connect(0)
-		defer c.Close()
-		s.do(c, "mkdir p", "mkdir q")
-		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, noFile, func() { s.do(c, "touch p/f", "write p/f text") })
-		s.whileAway(c, noName, func() { s.do(c, "touch q/x") })
-		s.do(c, "ln p/f q/g")
-		s.wantInTree(c, "p/f=text", "q/g=text")
-	}
-	eachOrder(t, scene)
-	script(t, kind("replica 2"), func(s *sim) { scene(s, 0, 1, -1) })
-}

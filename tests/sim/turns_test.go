@@ -36,7 +36,7 @@ func (s *sim) split(c *client, path string) (fop.GFID, string) {
 	return s.path(c, path[:i]), path[i+1:]
 }
 
-// do runs shell-like commands: mkdir P, touch P, rm P, rmdir P, mv P Q, ln P Q, write P TEXT.
+// do runs shell-like commands: mkdir P, touch P, rm P, rmdir P, mv P Q, swap P Q, ln P Q, write P TEXT.
 func (s *sim) do(c *client, commands ...string) {
 	s.t.Helper()
 	for _, command := range commands {
@@ -53,10 +53,12 @@ func (s *sim) do(c *client, commands ...string) {
 			_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name})
 		case "rmdir":
 			_, err = c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: dir, Name: name})
-		case "mv":
-			to, as := s.split(c, words[2])
-			_, err = c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: name, NewParent: to,
-				NewName: as})
+		case "mv", "swap":
+			q := &fop.RenameReq{Req: req(), OldParent: dir, OldName: name}
+			if q.NewParent, q.NewName = s.split(c, words[2]); words[0] == "swap" {
+				q.Flags = fop.RenameExchange
+			}
+			_, err = c.Rename(ctx, q)
 		case "ln":
 			to, as := s.split(c, words[2])
 			_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.path(c, words[1]), Parent: to, Name: as})

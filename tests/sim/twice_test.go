@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Two losses of power, one soon after the other, with all that matters in between.
@@ -117,8 +118,10 @@ func (s *sim) write(c *client, g fop.GFID, content string) {
 	}
 }
 
-func (s *sim) read(c *client, g fop.GFID) (string, error) {
-	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+func (s *sim) read(c *client, g fop.GFID) (string, error) { return readFile(c, g) }
+
+func readFile(x xlator.Xlator, g fop.GFID) (string, error) {
+	r, err := x.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,117 @@
+package sim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A scene is a rolling reboot in which nothing is healed but what programs want. Each field has commands for sim.do,
+// with commas between them. All of them have to succeed.
+type scene struct {
+	before        string // with all bricks
+	withoutFirst  string
+	between       string // the first brick is back
+	withoutSecond string
+	after         string // the second brick is back
+	want          string // the tree after healing
+}
+
+// play plays the scene on sets of three, with the bricks in each order.
+func (e scene) play(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, _ int) { e.playOn(s, first, second) })
+}
+
+func (e scene) playOn(s *sim, first, second int) {
+	c := s.connect(0)
+	defer c.Close()
+	do := func(commands string) {
+		if commands != "" {
+			s.do(c, strings.Split(commands, ", ")...)
+		}
+	}
+	do(e.before)
+	time.Sleep(time.Minute) // the leases end
+	s.whileAway(c, first, func() { do(e.withoutFirst) })
+	do(e.between)
+	s.whileAway(c, second, func() { do(e.withoutSecond) })
+	do(e.after)
+	time.Sleep(time.Minute)
+	s.healAll()
+	if got := s.tree(c); got != e.want {
+		s.t.Errorf("after healing there are %s, want %s", got, e.want)
+	}
+}
+
+// One brick has missed a file, and the other one a name where it is linked (rebalanced replica 2, seed 5362).
+func TestLinkBetweenStaleCopies(t *testing.T) {
+	e := scene{before: "mkdir p, mkdir q", withoutFirst: "touch p/f, write p/f text", withoutSecond: "touch q/x",
+		after: "ln p/f q/g", want: "p p/f=text q q/g=text q/x"}
+	e.play(t)
+	script(t, kind("replica 2"), func(s *sim) { e.playOn(s, 0, 1) })
+}
+
+// The first brick has missed a file's second name. Its copy would go with the first name, and it is needed for that.
+func TestRemovalBesideMissedLink(t *testing.T) {
+	scene{before: "mkdir p, mkdir q, touch p/f, write p/f text", withoutFirst: "ln p/f q/g", withoutSecond: "rm p/f",
+		want: "p q q/g=text"}.play(t)
+}
+
+// The first brick still has a file under an old name when that is written and removed. The old directory stays usable.
+func TestRemovalOfFileWithStaleName(t *testing.T) {
+	for _, removal := range []string{"rm q/g, rm q/h", "mv q/h q/g, rm q/g"} {
+		scene{before: "mkdir p, mkdir q, touch p/f, ln p/f q/g, touch q/h", withoutFirst: "rm p/f",
+			withoutSecond: "write q/g text, " + removal + ", touch p/new", want: "p p/new q"}.play(t)
+	}
+}
+
+// The first brick still has a directory inside the one that is now moved into it.
+func TestMoveBelowFormerChild(t *testing.T) {
+	for _, e := range []scene{
+		{withoutSecond: "mv a b/c/d/e", want: "b b/c b/c/d b/c/d/e b/c/d/e/x b/c/d/f"},
+		{withoutSecond: "swap b/c/d/f a", want: "a b b/c b/c/d b/c/d/f b/c/d/f/x"},
+	} {
+		e.before = "mkdir a, mkdir a/x, mkdir a/x/c, mkdir a/x/c/d, touch a/x/c/d/f, mkdir b"
+		e.withoutFirst = "mv a/x/c b/c"
+		e.play(t)
+	}
+}
+
+// The first brick has missed the move of a directory, and the second one leaves the new parent dirty as it goes. The
+// directory is moved all the same: also if it was exchanged, or its old parent is gone.
+func TestMissedMoveOfDirectory(t *testing.T) {
+	for _, e := range []scene{
+		{withoutFirst: "mv p/d q/d", want: "p q q/d q/e q/x q/y"},
+		{withoutFirst: "swap p/d q/e", want: "p p/d q q/e q/x q/y"},
+		{withoutFirst: "mv p/d q/d, rmdir p", want: "q q/d q/e q/x q/y"},
+	} {
+		e.before, e.between, e.withoutSecond = "mkdir p, mkdir p/d, mkdir q, mkdir q/e", "touch q/x", "touch q/y"
+		e.play(t)
+	}
+}
+
+// The first brick has missed the move of a directory, and the second one a name in it. Healing of the move leaves the
+// directory's ctime as it is. Else distribution would take the mtime of another subvolume's copy.
+func TestCtimeOfMovedDirectory(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, third int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir q")
+		q, d := s.path(c, "q"), s.path(c, "p/d")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, first, func() { s.do(c, "mv p/d q/d") })
+		s.whileAway(c, second, func() {
+			f := &fop.MknodReq{Req: req(), Parent: d, Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg}
+			if _, err := c.Mknod(ctx, f); err != nil {
+				s.t.Fatal(err)
+			}
+		})
+		want := s.copyOf(third, d).iatt.Ctime
+		s.confirmer.Inode(ctx, q)
+		if got := s.copyOf(first, d).iatt.Ctime; got != want {
+			s.t.Errorf("the ctime is %v, want %v", got, want)
+		}
+	})
+}
