@@ -3,6 +3,8 @@ package afr
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 
@@ -241,6 +243,9 @@ func (r *replicate) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) 
 	return nil
 }
 
+// errTooFewToLink: too few replicas have both the inode that mknod links and a good copy of the directory.
+var errTooFewToLink = fmt.Errorf("too few bricks can link the inode: %w", replicas.ErrDown)
+
 // makeEntry is Mkdir, Mknod, Symlink and Link: fop f with request q. made is the type of the new inode. mark, if
 // there is one, puts into a child's request what is to be stored on the inode.
 func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p place, g fop.GFID, made fop.FileType,
@@ -279,7 +284,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
 	if before.linked && !before.missed && !r.group.Quorum.Met(before.marks.Replied&r.goodCopies(held[0])) {
-		return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: replicas.ErrDown}
+		return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: errTooFewToLink}
 	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
@@ -530,7 +535,7 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	for tries := 0; ; tries++ {
 		reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
 			func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
-		if !r.reader.Healed(ctx, err, tries) {
+		if !errors.Is(err, errTooFewToLink) || !r.reader.Healed(ctx, err, tries) { // hold has waited for all else
 			return reply, err
 		}
 	}
@@ -549,7 +554,9 @@ func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryR
 func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	clean := r.group.Clean.Now()
 	if !clean {
-		r.healForLink(ctx, q)
+		if err := r.healForLink(ctx, q); err != nil {
+			return nil, err
+		}
 	}
 	// Like a symbolic link, the inode gets no marks for bricks that miss the name.
 	reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, xlator.Xlator.Link, nil)
@@ -571,18 +578,25 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	return reply, nil
 }
 
-// healForLink has healed what a link needs, if that is possible now: a quorum of replicas with both the inode and a
-// good copy of the directory. In a rolling reboot one brick may miss the file, and the next one a name in the
-// directory. The link would fail then, with all bricks up (TestLinkBetweenStaleCopies).
-func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) {
-	for tries := 0; r.reader.Healed(ctx, r.checkLinkable(ctx, q), tries); tries++ {
+// healForLink has healed what a link needs: a quorum of replicas with both the inode and a good copy of the directory.
+// In a rolling reboot one brick may miss the file, and the next one a name in the directory. The link would fail then,
+// with all bricks up (TestLinkBetweenStaleCopies). Unhealed: that is not possible now.
+func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) error {
+	for tries := 0; ; tries++ {
+		err := r.checkLinkable(ctx, q)
+		if _, unhealed := errors.AsType[*replicas.Unhealed](err); !unhealed {
+			return nil // the bricks say why, if the link fails
+		}
+		if !r.reader.Healed(ctx, err, tries) {
+			return err
+		}
 	}
 }
 
 // checkLinkable returns Unhealed if healForLink has something to heal.
 func (r *replicate) checkLinkable(ctx context.Context, q *fop.LinkReq) error {
 	good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
-	if err != nil {
+	if err != nil || good == 0 {
 		return err
 	}
 	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},

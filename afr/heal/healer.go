@@ -119,8 +119,7 @@ type Outcome struct {
 	NamesRemoved  int64
 	// Made are directories that healing began on some brick: it goes on in them.
 	Made []fop.GFID
-	// First are names that are to be healed before, if Kind is Partly: what waits belongs there. Not all, if they are
-	// many.
+	// First are names that are to be healed before: what waits belongs there, or below. Not all, if they are many.
 	First []fop.Link
 	// Why says what is missing, if Kind is greater than Healed.
 	Why string

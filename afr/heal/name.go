@@ -2,6 +2,7 @@ package heal
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -444,8 +445,11 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 			n.dir.mu.Unlock()
 		}
 		return true, nil
-	case syscall.EEXIST, syscall.ENOENT, syscall.ESTALE, syscall.EINVAL, syscall.ENOTEMPTY:
-		return false, nil // the place is not there, taken, or below what is moved
+	case syscall.EINVAL: // the place is below what is moved
+		n.noteMisplacedAbove(ctx, i, to.Parent)
+		return false, nil
+	case syscall.EEXIST, syscall.ENOENT, syscall.ESTALE, syscall.ENOTEMPTY:
+		return false, nil // the place is not there, or taken
 	}
 	return false, err
 }
@@ -453,22 +457,69 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 // blameAwayThere is blameAwayIn for the directory that a directory is moved from. false: it has to stay. Copies of that
 // directory may be stale, and then the blame would leave too few that are right (arbiter, seed 243).
 //
-// Exception: a program waits, and only child i is stale there, or still has that directory. Else the program would wait
-// until the absent brick is back (TestMissedMoveOfDirectory).
+// A program must not wait until the absent brick is back (TestMissedMoveOfDirectory). So for it the directory is moved:
+//
+//   - if the old parent is gone;
+//   - if only child i is stale there. The blame is left out where nothing was cut short (TestOldParentInThirdTurn).
 func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool {
+	if n.dir.away() == 0 || !n.dir.direction.Differ {
+		return true
+	}
 	c := n.copiesOf(ctx, old.gfid)
 	right := c.m.Replied &^ c.m.Blamed(changelog.Entry)
-	if n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied {
-		return true // it was removed, which a rename that was cut short would have prevented
+	onlyChildStale := n.h.Urgent && !right.Has(i) && right != 0 && n.h.Quorum.Met(right|only(i))
+	switch {
+	case n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied && n.staysRemoved(ctx, i, old.gfid):
+		return true
+	case onlyChildStale && !c.unfinished(right, changelog.Entry):
+		return true
+	case onlyChildStale || n.h.Quorum.Met(right):
+		return n.dir.blameAwayIn(ctx, old) == nil
 	}
-	if n.h.Urgent && right != 0 {
-		right |= only(i)
-	}
-	if n.dir.away() != 0 && n.dir.direction.Differ && !n.h.Quorum.Met(right) {
-		n.dir.postpone("a directory has to be moved, and too few copies of where it is are right")
+	n.dir.postpone("a directory has to be moved, and too few copies of where it is are right")
+	return false
+}
+
+// staysRemoved reports whether the absent children cannot bring back a directory that only child i has. They could
+// after an rmdir that came to one brick. That leaves the directory a right name, or its parent dirty
+// (TestCutRenameAndCutRmdir). If that parent is the one being healed, they are blamed there.
+func (n *nameHealing) staysRemoved(ctx context.Context, i int, dir fop.GFID) bool {
+	if n.isNeeded(ctx, dir, 0, 0) {
 		return false
 	}
-	return n.dir.blameAwayIn(ctx, old) == nil
+	for _, l := range n.linksOn(ctx, i, dir) {
+		parent := n.copiesOf(ctx, l.Parent)
+		if parent.unfinished(parent.m.Replied&^only(i), changelog.Entry) &&
+			(l.Parent != n.dir.gfid || n.dir.blameAway(ctx) != nil) {
+			return false
+		}
+	}
+	return true
+}
+
+// noteFirst notes a name that is to be healed before this one.
+func (n *nameHealing) noteFirst(at fop.Link) {
+	n.dir.mu.Lock()
+	defer n.dir.mu.Unlock()
+	if len(n.dir.job.out.First) < mostFirst {
+		n.dir.job.out.First = append(n.dir.job.out.First, at)
+	}
+}
+
+// noteMisplacedAbove has the directories from dir upwards healed first that child i has in other places than a copy
+// that knows better. Else two directories that have become each other's parent would wait (TestParentBecomesChild).
+func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFID) {
+	ref := n.reference(i).Lowest()
+	for depth := 0; ref >= 0 && dir != fop.RootGFID && depth < maxDepth; depth++ {
+		right := n.linksOn(ctx, ref, dir)
+		if len(right) == 0 {
+			return
+		}
+		if !slices.Contains(n.linksOn(ctx, i, dir), right[0]) {
+			n.noteFirst(right[0])
+		}
+		dir = right[0].Parent
+	}
 }
 
 // noteTimes gives an inode on child i its ctime back, which linking or renaming changed. That is the latest of the good

@@ -198,7 +198,7 @@ func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (don
 			if to == at {
 				continue
 			}
-			r.noteFirst(to)
+			r.n.noteFirst(to)
 			if !r.placeIsRight(ctx, ref, to, g) {
 				continue
 			}
@@ -208,15 +208,6 @@ func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (don
 		}
 	}
 	return false, nil
-}
-
-// noteFirst notes a name that is to be healed before this one.
-func (r *removal) noteFirst(at fop.Link) {
-	r.n.dir.mu.Lock()
-	defer r.n.dir.mu.Unlock()
-	if len(r.n.dir.job.out.First) < mostFirst {
-		r.n.dir.job.out.First = append(r.n.dir.job.out.First, at)
-	}
 }
 
 // placeIsRight reports whether g can be moved to a place: copy ref has it there, and is right about the names of that

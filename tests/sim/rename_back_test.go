@@ -215,3 +215,30 @@ func TestCutRenameOfUnlistableDirectory(t *testing.T) {
 		s.wantInTree(c, "p/d")
 	})
 }
+
+// A rename over an empty directory has come to one brick, and so has an rmdir of its old parent, which fails. That
+// parent does not count as removed. A later rename of the directory under the new name stays.
+func TestCutRenameAndCutRmdir(t *testing.T) {
+	for _, missed := range [][]string{{"touch q/n"}, {"touch q/n", "touch n"}} {
+		eachOrder(t, func(s *sim, with, stale, away int) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f text", "mkdir q", "mkdir q/d")
+			p, q := s.path(c, "p"), s.path(c, "q")
+			time.Sleep(time.Minute) // the leases end
+			s.whileAway(c, stale, func() { s.do(c, missed...) })
+			s.cutRenameOn(c, "p/d", "q/d", 0, with)
+			c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "p"})
+			time.Sleep(time.Minute)
+			want := "q/d "
+			s.whileAway(c, away, func() {
+				if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "d", NewParent: q,
+					NewName: "e"}); err == nil {
+					want = "q/e "
+				}
+			})
+			s.confirmer.Inode(ctx, p)
+			s.wantInTree(c, want, "=text")
+		})
+	}
+}

@@ -16,6 +16,7 @@ type scene struct {
 	between       string // the first brick is back
 	withoutSecond string
 	after         string // the second brick is back
+	withoutThird  string
 	want          string // the tree after healing
 }
 
@@ -38,6 +39,9 @@ func (e scene) playOn(s *sim, first, second int) {
 	do(e.between)
 	s.whileAway(c, second, func() { do(e.withoutSecond) })
 	do(e.after)
+	if e.withoutThird != "" {
+		s.whileAway(c, 3-first-second, func() { do(e.withoutThird) })
+	}
 	time.Sleep(time.Minute)
 	s.healAll()
 	if got := s.tree(c); got != e.want {
@@ -112,6 +116,54 @@ func TestCtimeOfMovedDirectory(t *testing.T) {
 		s.confirmer.Inode(ctx, q)
 		if got := s.copyOf(first, d).iatt.Ctime; got != want {
 			s.t.Errorf("the ctime is %v, want %v", got, want)
+		}
+	})
+}
+
+// The second brick has missed nothing in the old parent of such a directory. That is usable while the third is away.
+func TestOldParentInThirdTurn(t *testing.T) {
+	scene{before: "mkdir p, mkdir p/d, mkdir q", withoutFirst: "mv p/d q/d", between: "touch q/x",
+		withoutSecond: "touch q/y", withoutThird: "touch p/new", want: "p p/new q q/d q/x q/y"}.play(t)
+}
+
+// The first brick has missed that a directory was moved into its former child. That child is usable.
+func TestParentBecomesChild(t *testing.T) {
+	scene{before: "mkdir p, mkdir p/a, mkdir p/a/b, mkdir q", withoutFirst: "mv p/a/b q/b, mv p/a q/b/a",
+		withoutSecond: "mkdir q/b/new", want: "p q q/b q/b/a q/b/new"}.play(t)
+}
+
+// A directory cannot be healed, since a disk refuses. A program waits for that once, whatever it makes there.
+func TestHealingIsWaitedForOnce(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "touch f")
+		p, f := s.path(c, "p"), s.path(c, "f")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, 0, func() { s.do(c, "mv p/d q/d") })
+		c.links[0].misbehave(refuse(fop.OpRename))
+		c.links[1].hold()
+		begin := time.Now() // of the simulation's clock
+		c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: p, Name: "n", GFID: fop.NewGFID(), Type: fop.TypeReg})
+		c.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: p, Name: "l"})
+		if took := time.Since(begin); took > 25*time.Second {
+			t.Errorf("the two fops took %v", took)
+		}
+	})
+}
+
+// A stale name cannot be healed, since a disk refuses. The file's last right name is removed without a long wait.
+func TestRemovalBesideUnhealableName(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "touch p/f", "ln p/f q/f")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, 0, func() { s.do(c, "rm p/f", "mv p/d d") })
+		c.links[0].misbehave(refuse(fop.OpRename, fop.OpUnlink))
+		begin := time.Now() // of the simulation's clock
+		if s.do(c, "rm q/f"); time.Since(begin) > 2*time.Second {
+			t.Errorf("the unlink took %v", time.Since(begin))
 		}
 	})
 }
