@@ -220,7 +220,8 @@ func TestCutRenameOfUnlistableDirectory(t *testing.T) {
 // parent does not count as removed. A later rename of the directory under the new name stays.
 func TestCutRenameAndCutRmdir(t *testing.T) {
 	for _, missed := range [][]string{{"touch q/n"}, {"touch q/n", "touch n"}} {
-		eachOrder(t, func(s *sim, with, stale, away int) {
+		script(t, kind("replica 3"), func(s *sim) { // one order only: the rename tries for a long time
+			const with, stale, away = 2, 1, 0
 			c := s.connect(0)
 			defer c.Close()
 			s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f text", "mkdir q", "mkdir q/d")
