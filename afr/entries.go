@@ -564,11 +564,13 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 		return reply, err
 	}
 	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
-	if fop.IsGone(err) { // it was linked, and is removed since, or the bricks that have it were lost just now
+	// A file that is gone may have migrated, if distribution has sent the link (rebalanced arbiter, seed 1545).
+	distributed := q.Hash.Known || q.Still != nil
+	if fop.IsMoved(err) || fop.IsGone(err) && distributed {
+		reply.Iatt = fop.Iatt{}
 		return reply, nil
 	}
-	if fop.IsMoved(err) {
-		reply.Iatt = fop.Iatt{}
+	if fop.IsGone(err) { // it was linked, and is removed since, or the bricks that have it were lost just now
 		return reply, nil
 	}
 	if err != nil {
