@@ -459,7 +459,7 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 //
 // A program must not wait until the absent brick is back (TestMissedMoveOfDirectory). So for it the directory is moved:
 //
-//   - if the old parent is gone;
+//   - if the old parent is gone, and cannot come back (staysRemoved);
 //   - if only child i is stale there. The blame is left out where nothing was cut short (TestOldParentInThirdTurn).
 func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool {
 	if n.dir.away() == 0 || !n.dir.direction.Differ {

@@ -34,7 +34,7 @@ func (x *Guard) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 func (x *Guard) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	defer x.share(q.GFID, q.GFID)()
 	moved, err := x.hasMoved(ctx, q.GFID)
-	if err != nil || moved && isProgram(&q.Req) {
+	if err != nil || moved && q.ByProgram() {
 		return nil, refusal(err)
 	}
 	r, err := x.Child.Open(ctx, q)
@@ -100,7 +100,7 @@ func (f *file) checkShared(ctx context.Context, q *fop.Req) error {
 }
 
 func verdict(q *fop.Req, moved bool) error {
-	if moved && isProgram(q) {
+	if moved && q.ByProgram() {
 		return syscall.EREMCHG
 	}
 	return nil

@@ -81,9 +81,6 @@ const healerPID = -6
 // Until then any directory may be open.
 const openAgain = 10 * time.Second
 
-// isProgram reports whether a request is made for a program, and not by a translator for itself.
-func isProgram(q *fop.Req) bool { return q.Caller == nil || q.Caller.PID >= 0 }
-
 // hasMoved reports whether a file migrates or has migrated. An inode that is not there has not.
 func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
 	begun := x.isMigrating(g)
@@ -152,7 +149,7 @@ func (x *Guard) noteMigrating(g fop.GFID, begins bool) {
 // onInode does a fop on inode g, unless a program asks for a file that has moved.
 func onInode[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
-	if isProgram(h) {
+	if h.ByProgram() {
 		defer x.share(g, g)()
 		if moved, err := x.hasMoved(ctx, g); moved || err != nil {
 			var none R
@@ -174,7 +171,7 @@ func refusal(err error) error {
 // directory's range.
 func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
-	if isProgram(h) {
+	if h.ByProgram() {
 		return onInode(ctx, x, h, g, do, q)
 	}
 	unlock, err := x.exclude(ctx, h, g)
@@ -314,7 +311,7 @@ func (x *Guard) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply,
 // Link makes a name of a file that has not moved.
 func (x *Guard) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	defer x.share(q.GFID, q.Parent)()
-	if isProgram(&q.Req) {
+	if q.ByProgram() {
 		if moved, err := x.hasMoved(ctx, q.GFID); moved || err != nil {
 			return nil, refusal(err)
 		}
@@ -340,7 +337,7 @@ func (x *Guard) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 		return x.Child.Unlink(ctx, q)
 	}
 	defer x.share(q.GFID, q.Parent)()
-	if isProgram(&q.Req) {
+	if q.ByProgram() {
 		if moved, err := x.hasMoved(ctx, q.GFID); moved || err != nil {
 			return nil, refusal(err)
 		}
@@ -366,7 +363,7 @@ func (x *Guard) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error
 
 // checkSeen returns EREMCHG if a program would see attributes of a file that has moved.
 func (x *Guard) checkSeen(ctx context.Context, q *fop.Req, a *fop.Iatt) error {
-	if !isProgram(q) || !mayHaveMoved(a) && !x.isMigrating(a.GFID) {
+	if !q.ByProgram() || !mayHaveMoved(a) && !x.isMigrating(a.GFID) {
 		return nil
 	}
 	if moved, err := x.hasMoved(ctx, a.GFID); moved || err != nil {
@@ -414,7 +411,7 @@ func (x *Guard) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 // Truncate notes the change before others may ask for it: a mover would miss it.
 func (x *Guard) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	defer x.share(q.GFID, q.GFID)()
-	if isProgram(&q.Req) {
+	if q.ByProgram() {
 		if moved, err := x.hasMoved(ctx, q.GFID); moved || err != nil {
 			return nil, refusal(err)
 		}

@@ -46,6 +46,10 @@ type Req struct {
 	Still func(context.Context) error
 }
 
+// ByProgram reports whether a request is a program's. Those of movers, healers and distribution have a negative PID.
+// Only these may use a file that has migrated, or make an inode with a GFID that was used.
+func (q *Req) ByProgram() bool { return q.Caller == nil || q.Caller.PID >= 0 }
+
 // Later is called by a translator before it answers a change that the bricks do not have yet, with the inode that is
 // changed. What it returns is called once, perhaps before the answer: when the bricks have the change, with the reason
 // why they never will, or with nil if the bricks answer this one after all. nil: they have to.

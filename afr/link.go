@@ -1,0 +1,72 @@
+package afr
+
+import (
+	"context"
+	"errors"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Link answers with the inode's attributes. A copy that is right about the names need not be right about these. They
+// are asked for when the lease is given up: a look may wait for clients that change names. They are unknown if the file
+// has begun to migrate since. With an error the layer above would link it again (seed 4203).
+func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	clean := r.group.Clean.Now()
+	if !clean {
+		if err := r.healForLink(ctx, q); err != nil {
+			return nil, err
+		}
+	}
+	// Like a symbolic link, the inode gets no marks for bricks that miss the name.
+	reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, xlator.Xlator.Link, nil)
+	if err != nil || clean {
+		return reply, err
+	}
+	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
+	// A file that is gone may have migrated, if distribution has sent the link (rebalanced arbiter, seed 1545).
+	distributed := q.Hash.Known || q.Still != nil
+	if fop.IsMoved(err) || fop.IsGone(err) && distributed {
+		reply.Iatt = fop.Iatt{}
+		return reply, nil
+	}
+	if fop.IsGone(err) { // it was linked, and is removed since, or the bricks that have it were lost just now
+		return reply, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply.Iatt = a.Iatt
+	return reply, nil
+}
+
+// healForLink has healed what a link needs: a quorum of replicas with both the inode and a good copy of the directory.
+// In a rolling reboot one brick may miss the file, and the next one a name in the directory. The link would fail then,
+// with all bricks up (TestLinkBetweenStaleCopies). Unhealed: that is not possible now.
+func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) error {
+	for tries := 0; ; tries++ {
+		err := r.checkLinkable(ctx, q)
+		if _, unhealed := errors.AsType[*replicas.Unhealed](err); !unhealed {
+			return nil // the bricks say why, if the link fails
+		}
+		if !r.reader.Healed(ctx, err, tries) {
+			return err
+		}
+	}
+}
+
+// checkLinkable returns Unhealed if healForLink has something to heal.
+func (r *replicate) checkLinkable(ctx context.Context, q *fop.LinkReq) error {
+	good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
+	if err != nil || good == 0 {
+		return err
+	}
+	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},
+		r.group.View())
+	if err == nil && s.Present&^good != 0 && !r.group.Quorum.Met(s.Present&good) {
+		return &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: replicas.ErrDown}
+	}
+	return err
+}
