@@ -40,6 +40,15 @@ func (f *openOnFirstSet) writeMore() error {
 	return err
 }
 
+// wantAppended checks that writeMore succeeds, and that its text is in the file once.
+func (s *sim) wantAppended(c *client, f *openOnFirstSet) {
+	s.t.Helper()
+	written := f.writeMore()
+	if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
+		s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
+	}
+}
+
 // moverFrom connects a mover that drains a set, and has given the root its new layout.
 func (s *sim) moverFrom(set int) (*client, dht.Migrator) {
 	mover := s.connectWith(910+set, xlator.Options{"decommissioned-bricks": setName(&s.conf, set)})
@@ -111,10 +120,7 @@ func TestDiskFailsBesideOldCopy(t *testing.T) {
 		defer f.Close()
 		s.drain(0, f.name)
 		c.links[0].misbehave(refuse(fop.OpWritev))
-		written := f.writeMore()
-		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
-			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
-		}
+		s.wantAppended(c, f)
 	})
 }
 
@@ -190,10 +196,7 @@ func TestDiskFailsBesideEarlierInode(t *testing.T) {
 		s.drain(1, f.name)
 		time.Sleep(time.Minute)
 		c.links[0].misbehave(refuse(fop.OpWritev))
-		written := f.writeMore()
-		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
-			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
-		}
+		s.wantAppended(c, f)
 	})
 }
 
@@ -249,14 +252,12 @@ func TestBrickLostBesideOneOldCopy(t *testing.T) {
 			}
 			return a
 		})
-		written := f.writeMore()
-		if text, err := s.read(c, f.gfid); written != nil || text != "text and more" {
-			s.t.Errorf("the write: %v; the file has %q, %v", written, text, err)
-		}
+		s.wantAppended(c, f)
 	})
 }
 
-// The same for a directory (rebalanced arbiter, seed 1798).
+// A data brick has missed new times of a directory, and the other one is away. The healer takes the arbiter's times
+// (rebalanced arbiter, seed 1798).
 func TestTimesOfDirectoryFromArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)

@@ -521,13 +521,8 @@ func TestRenameThatQuorumHasIsNotUndone(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x")
 		p, q := s.path(c, "p"), s.path(c, "q")
 		time.Sleep(time.Minute) // the leases end
-		s.leaveDirty(p)
-		s.leaveDirty(q)
+		s.leaveRename(fop.RenameReq{OldParent: q, OldName: "x", NewParent: p, NewName: "d"}, 1, 2)
 		for _, i := range []int{1, 2} {
-			if _, err := s.clinks[i].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "x", NewParent: p,
-				NewName: "d"}); err != nil {
-				t.Fatal(err)
-			}
 			s.blameFor(p, i, 0, changelog.Entry)
 			s.blameFor(q, i-1, 2, changelog.Entry)
 		}

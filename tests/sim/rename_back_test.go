@@ -84,13 +84,8 @@ func TestOldNameOnArbiterOnly(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir q", "mkdir q/x")
 		p, q := s.path(c, "p"), s.path(c, "q")
 		time.Sleep(time.Minute) // the leases end
-		s.leaveDirty(p)
-		s.leaveDirty(q)
+		s.leaveRename(fop.RenameReq{OldParent: q, OldName: "x", NewParent: p, NewName: "d"}, 1, 2)
 		for _, i := range []int{1, 2} {
-			if _, err := s.clinks[i].Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "x", NewParent: p,
-				NewName: "d"}); err != nil {
-				t.Fatal(err)
-			}
 			s.blameFor(p, i, 0, changelog.Entry)
 		}
 		s.blameFor(q, 0, 1, changelog.Entry)
@@ -105,26 +100,31 @@ func TestOldNameOnArbiterOnly(t *testing.T) {
 	})
 }
 
-// cutRenameOn does what a client leaves that dies in a rename: the parents are dirty, and only some bricks have it.
-func (s *sim) cutRenameOn(c *client, from, to string, flags uint32, bricks ...int) {
+// leaveRename leaves what a client does that dies in a rename: the parents are dirty, and only some bricks have it.
+func (s *sim) leaveRename(q fop.RenameReq, bricks ...int) {
 	s.t.Helper()
-	q := fop.RenameReq{Flags: flags}
-	q.OldParent, q.OldName = s.split(c, from)
-	q.NewParent, q.NewName = s.split(c, to)
-	dirty := []fop.GFID{q.OldParent, q.NewParent}
-	if flags != fop.RenameExchange {
-		dirty = append(dirty, s.path(c, to))
-	}
-	time.Sleep(time.Minute) // the leases end
-	for _, g := range dirty {
-		s.leaveDirty(g)
-	}
+	s.leaveDirty(q.OldParent)
+	s.leaveDirty(q.NewParent)
 	for _, i := range bricks {
 		q.Req = req()
 		if _, err := s.clinks[i].Rename(ctx, &q); err != nil {
 			s.t.Fatal(err)
 		}
 	}
+}
+
+// cutRenameOn is leaveRename by paths, onto a directory that exists. That is dirty, too, if it is replaced.
+func (s *sim) cutRenameOn(c *client, from, to string, flags uint32, bricks ...int) {
+	s.t.Helper()
+	q := fop.RenameReq{Flags: flags}
+	q.OldParent, q.OldName = s.split(c, from)
+	q.NewParent, q.NewName = s.split(c, to)
+	target := s.path(c, to)
+	time.Sleep(time.Minute) // the leases end
+	if flags != fop.RenameExchange {
+		s.leaveDirty(target)
+	}
+	s.leaveRename(q, bricks...)
 }
 
 // wantInTree heals, and checks that the listing of the volume has all these parts.
