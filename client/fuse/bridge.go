@@ -103,7 +103,7 @@ type Bridge struct {
 
 	writeback     bool // the kernel collects writes; set by Mount
 	noReaddirplus bool // set by Mount
-	lastPageLost  bool // the kernel has the fault that dropLastPage is for; set by Mount
+	lastPageLost  bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
 
 	places   int64        // MountOptions.MaxBackground; set by Mount
 	dropping atomic.Int64 // writes in dropWritten

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/gofs/gofs/tuning"
 	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
 
-// Linux 6.17 and later lose what a program writes at a file's end, on every FUSE filesystem without a writeback cache:
+// Some kernels from Linux 6.17 on lose what a program writes at a file's end, on every FUSE filesystem without a
+// writeback cache:
 //
 //  1. A program changes the file's last page in a mapping, and then writes more at the end. The kernel copies the new
 //     data into that page, and sends it. Only after the answer does it take the file for longer.
@@ -20,18 +22,31 @@ import (
 // leave the cache before each write. The kernel does not tell of a write before it has copied the data. But it asks for
 // the xattr security.capability, unless the mount has HANDLE_KILLPRIV_V2.
 //
-// What remains: one thread changes the page in a mapping while another one writes at the end. A patch for the kernel is
-// of November 2026: "fuse: update i_size before unlocking the EOF folio in write-through writes". Kernels that have it
-// need none of this.
+// What remains: one thread changes the page in a mapping while another one writes at the end.
+//
+// Kernels without the fault need none of this, and are spared a request for each write: see lastpage_probe.go.
 
 // capability is the xattr that the kernel asks for before a write.
 const capability = "security.capability"
 
-// losesLastPage reports whether a kernel of this release has the fault.
-func losesLastPage(release string) bool {
+// mayLoseLastPage reports whether the kernel may have the fault on such a mount, by its release.
+func mayLoseLastPage(o MountOptions) bool {
 	var major, minor int
-	fmt.Sscanf(release, "%d.%d", &major, &minor)
-	return major > 6 || major == 6 && minor >= 17
+	fmt.Sscanf(kernelRelease(), "%d.%d", &major, &minor)
+	return !o.WritebackCache && (major > 6 || major == 6 && minor >= 17)
+}
+
+// keepsLastPage reports whether the kernel has shown that it does not have the fault.
+func (b *Bridge) keepsLastPage() bool {
+	if !tuning.Probe.On() {
+		return false
+	}
+	kept, err := probeLastPage()
+	if err != nil {
+		b.log.Info("each write takes one more request: it is not known whether the kernel keeps a file's last page",
+			"reason", err)
+	}
+	return kept
 }
 
 // kernelRelease is what uname -r says.

@@ -409,6 +409,7 @@ func (d lostDir) Close() error                                             { ret
 // Resume takes up a mount whose process has died: file is /dev/fuse as that process had it, and Options.Memory its
 // memory.
 func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, error) {
+	b.lastPageLost = mayLoseLastPage(o) // what the first process found out is not known; it does no harm in vain
 	opts, _ := b.protocol(o)
 	b.takeOver()
 	b.sendUnsent()
