@@ -15,7 +15,8 @@ var _ xlator.Batcher = (*client)(nil)
 // A part is one request of a batch: its message, and what its answer means.
 type part struct {
 	req    *fop.Req
-	item   wire.BatchItem
+	op     wire.Op
+	append func([]byte) []byte
 	answer func(session uint64, msg []byte) (any, error)
 }
 
@@ -30,12 +31,18 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 	}
 	parts := make([]part, len(qs))
 	b := &wire.BatchReq{Items: make([]wire.BatchItem, len(qs))}
+	size := sizeOf(qs)
+	messages := c.pool.Get(size)
+	defer messages.Free()
+	messages.B = messages.B[:0]
 	for i, q := range qs {
 		var err error
 		if parts[i], err = partOf(q); err != nil {
 			return fail(err)
 		}
-		b.Items[i] = parts[i].item
+		at := len(messages.B)
+		messages.B = parts[i].append(messages.B)
+		b.Items[i] = wire.BatchItem{Op: parts[i].op, Message: messages.B[at:]}
 		b.Session = max(b.Session, parts[i].req.Session)
 		b.Caller = parts[i].req.Caller // the brick gives programs the precedence over gofs's own work
 	}
@@ -44,7 +51,7 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 		return fail(err)
 	}
 	// Locks may have been granted, so the answer is awaited.
-	r, err := do(ctx, s, &wire.Batch, b, transfer{keep: true})
+	r, err := do(ctx, s, &wire.Batch, b, transfer{keep: true, size: size})
 	if err == nil && len(r.Items) != len(qs) {
 		err = fmt.Errorf("answer of the brick to %d requests has %d: %w", len(qs), len(r.Items), syscall.EIO)
 	}
@@ -59,6 +66,17 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 		}
 	}
 	return out
+}
+
+// sizeOf guesses how many bytes the messages of a batch take.
+func sizeOf(qs []any) int {
+	size := len(qs) * wire.ShortMessage
+	for _, q := range qs {
+		if q, ok := q.(*fop.MknodReq); ok && q.Copy != nil {
+			size += len(q.Copy.Content)
+		}
+	}
+	return size
 }
 
 func partOf(q any) (part, error) {
@@ -91,8 +109,8 @@ func partOf(q any) (part, error) {
 
 // newPart makes the part of one request; seen, if not nil, gets the answer.
 func newPart[Q, R any](f *wire.Fop[Q, R], q *Q, seen func(r *R, session uint64)) part {
-	item := wire.BatchItem{Op: f.Op, Message: f.Req.Append(nil, q)}
-	return part{f.Base(q), item, func(session uint64, msg []byte) (any, error) {
+	message := func(b []byte) []byte { return f.Req.Append(b, q) }
+	return part{f.Base(q), f.Op, message, func(session uint64, msg []byte) (any, error) {
 		r, err := f.Reply.Parse(msg)
 		if err != nil {
 			return nil, fmt.Errorf("answer of the brick: %w: %v", syscall.EIO, err)

@@ -61,6 +61,7 @@ type transfer struct {
 	into    []byte  // where the payload of the reply goes
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
+	size    int     // about how many bytes the request's message takes; 0: few
 }
 
 // do performs one call on s.
@@ -91,7 +92,7 @@ func start[Q, R any](ctx context.Context, s *session, f *wire.Fop[Q, R], q *Q, t
 
 // send sends the request of a call, whose answer p will get.
 func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pendingCall, id uint64, err error) {
-	head := s.c.pool.Get(wire.HeaderSize)
+	head := s.c.pool.Head(t.size, t.send)
 	if head.B = f.Req.Append(head.B, q); len(head.B) > wire.MaxRequest || len(t.send) > wire.MaxPayload {
 		head.Free()
 		return nil, 0, syscall.E2BIG

@@ -65,6 +65,8 @@ type request struct {
 	waits   bool // it gave up its place among the calls in flight; guarded by conn.mu
 	replied bool
 	program bool // it counts in Server.programs
+	// replySize is about how many bytes the reply's message takes; 0: few, or that is not known.
+	replySize int
 
 	since      time.Time
 	caller     atomic.Pointer[fop.Caller] // once the message was parsed

@@ -35,6 +35,21 @@ func (p *Pool) Get(n int) *Buf {
 	return &Buf{B: make([]byte, n, 1<<c), pool: p}
 }
 
+// Head returns a buffer for Writer.Send with HeaderSize bytes in it. A message of so many bytes, and that payload, can
+// be added without a new allocation. A buffer that has to grow is copied, and is not used again for short messages.
+func (p *Pool) Head(message int, payload []byte) *Buf {
+	room := HeaderSize + max(message, ShortMessage)
+	if len(payload) <= copyPayload {
+		room += len(payload)
+	}
+	b := p.Get(room)
+	b.B = b.B[:HeaderSize]
+	return b
+}
+
+// ShortMessage is how many bytes most messages stay below: those without content, listings or xattrs.
+const ShortMessage = 320
+
 // Free gives b back; nothing may use b.B afterwards. A nil b is fine.
 func (b *Buf) Free() {
 	if b == nil || b.pool == nil {
