@@ -65,6 +65,23 @@ func (k unsentKind) always() bool { return k == unsentUnlink || k == unsentRmdir
 
 var unsentSize = binary.Size(unsentChange{})
 
+// appendTo appends what binary.Append would, in the machine's byte order. That uses reflection, which would
+// cost each write of a program a microsecond.
+func (c *unsentChange) appendTo(b []byte) []byte {
+	order := binary.NativeEndian
+	appendTime := func(b []byte, t fop.Time) []byte {
+		return order.AppendUint32(order.AppendUint64(b, uint64(t.Sec)), t.Nsec)
+	}
+	b = append(append(b, byte(c.Kind)), c.GFID[:]...)
+	b = order.AppendUint64(appendTime(b, c.Time), uint64(c.Off))
+	for _, n := range [...]uint32{uint32(c.Valid), c.Mode, c.UID, c.GID} {
+		b = order.AppendUint32(b, n)
+	}
+	b = appendTime(appendTime(b, c.Atime), c.Mtime)
+	b = append(append(b, c.Parent[:]...), c.NewParent[:]...)
+	return order.AppendUint32(b, c.Length)
+}
+
 // noteUnsent records a change, and returns its place. false: there is no room.
 func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 	m.mu.Lock()
@@ -100,7 +117,7 @@ func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 	order.PutUint32(ring[at+4:], uint32(n))
 	entry := *c
 	entry.Length = uint32(len(data))
-	binary.Encode(ring[at+8:], order, &entry)
+	entry.appendTo(ring[at+8 : at+8])
 	copy(ring[at+8+unsentSize:], data)
 	order.PutUint64(m.data[unsentAt+8:], put+n) // last: now it is there
 	return at, true

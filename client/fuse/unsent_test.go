@@ -3,6 +3,7 @@ package fuse
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -190,5 +191,20 @@ func TestResentRenameCutShort(t *testing.T) {
 	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
 	if err != nil || r.Iatt.Nlink != 1 {
 		t.Errorf("the new name is not the only one: %+v, %v", r, err)
+	}
+}
+
+// The next process reads a change with package binary, whichever of its fields are set.
+func TestUnsentLayout(t *testing.T) {
+	want := make([]byte, unsentSize)
+	for i := range want {
+		want[i] = byte(i + 1)
+	}
+	var c unsentChange
+	if _, err := binary.Decode(want, binary.NativeEndian, &c); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.appendTo(nil); !bytes.Equal(got, want) {
+		t.Errorf("a change is written as\n%v, want\n%v", got, want)
 	}
 }

@@ -32,8 +32,8 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 				if end > mostWhole || p.Off > int64(len(content)) { // a hole stays one
 					return nil, 0
 				}
-				content = append(content, make([]byte, max(0, int(end)-len(content)))...)
-				copy(content[p.Off:], p.Data)
+				over := copy(content[p.Off:], p.Data)
+				content = append(content, p.Data[over:]...)
 			}
 		case c.attrs == nil:
 			return nil, 0
