@@ -131,10 +131,36 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	// Answer with what a good copy said.
 	chosen, current := t.answering()
 	reply := answers.Of(chosen)
+	current = current && !(q.ByProgram() && linksDiffer(answers))
 	if r, ok := any(reply).(interface{ ForgetAttrs() }); ok && !current {
 		r.ForgetAttrs()
 	}
 	return reply, nil
+}
+
+// linksDiffer reports whether the replicas have changed a file of which they tell different link counts. Some have
+// missed a link or an unlink, and the file's marks do not say which (read.Reader.linkCount).
+func linksDiffer[R any](answers replicas.Answers[R]) bool {
+	var first uint32
+	for _, a := range answers.Each {
+		if a.Err != nil {
+			continue
+		}
+		var post *fop.Iatt
+		switch r := any(a.Reply).(type) {
+		case *fop.InodeReply:
+			post = &r.Post
+		case *fop.WritevReply:
+			post = &r.Post
+		}
+		if post == nil || post.IsDir() || post.Nlink == 0 {
+			continue
+		}
+		if first = cmp.Or(first, post.Nlink); post.Nlink != first {
+			return true
+		}
+	}
+	return false
 }
 
 // whyNotAsked returns the error that stands for deferred replicas which did not get the fop, from the others' errors.

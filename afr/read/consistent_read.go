@@ -19,6 +19,15 @@ import (
 
 // Answer makes the reply to a lookup from the copies that may be read.
 func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.LookupReply, error) {
+	reply, err := r.fromReadable(ctx, q, s)
+	if err == nil && q.ByProgram() {
+		reply.Iatt.Nlink = r.linkCount(ctx, s, reply.Iatt.Nlink)
+	}
+	return reply, err
+}
+
+// fromReadable is Answer with the link count of the copy that is read.
+func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.LookupReply, error) {
 	data, meta, err := r.readable(s)
 	if err != nil {
 		return nil, err

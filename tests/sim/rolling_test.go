@@ -77,7 +77,6 @@ func (w *twins) reboot() {
 		}
 	}
 	w.compareAll()
-	w.compareLinkCounts()
 }
 
 // pickBricks returns the bricks that go away in turn, all of one set. Of each inode a good copy is always among the
@@ -328,18 +327,6 @@ func (w *twins) compareAll() {
 	}
 }
 
-// compareLinkCounts is for a healed volume. Before that a count may be stale (docs/replication.md).
-func (w *twins) compareLinkCounts() {
-	c := w.s.connect(2)
-	defer c.Close()
-	for _, n := range w.names()[1:] {
-		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: n.Parent, Name: n.Name})
-		if err != nil || !n.iatt.IsDir() && r.Iatt.Nlink != n.iatt.Nlink {
-			w.s.t.Fatalf("%s is %+v (%v), want %d links", n.path, r, err, n.iatt.Nlink)
-		}
-	}
-}
-
 // compare checks that a client sees under a name what the model has.
 func (w *twins) compare(c *client, n treeName) {
 	want, _ := visible(w.model, n)
@@ -371,7 +358,11 @@ func visible(x xlator.Xlator, n treeName) (text string, err error) {
 		names, err := listAll(x, a.GFID, "", func() {})
 		return fmt.Sprint(text, " ", names), err
 	}
-	text += fmt.Sprint(" size ", a.Size)
+	st, err := x.Stat(ctx, &fop.StatReq{Req: req(), GFID: a.GFID})
+	if err != nil {
+		return text, err
+	}
+	text += fmt.Sprint(" size ", a.Size, " links ", a.Nlink, " and by stat ", st.Iatt.Nlink)
 	if a.Type != fop.TypeReg {
 		return text, nil
 	}

@@ -1,0 +1,123 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A brick that misses a link or an unlink is blamed in the directory, and not in the file. So a good copy of a file may
+// have a stale link count. Then tar would store the file twice, and a program that locks by link(2) would be misled.
+// The names in each directory are therefore counted on a copy that has missed no change of that directory.
+
+// nameCounts says, by child, how many names a file has in one directory.
+type nameCounts [changelog.MaxReplicas]uint32
+
+// linkCount returns how many names the file in a survey has. told is what the copy that is read says. That is the
+// result, too, if a brick cannot tell the names. Example: storage.gfid2path is off.
+func (r *Reader) linkCount(ctx context.Context, s *Survey, told uint32) uint32 {
+	if s.Clean || told == 0 || s.Present.Len() < 2 || !s.linked() {
+		return told
+	}
+	byDirectory, complete := r.countNames(ctx, s)
+	if !complete {
+		return told
+	}
+	var count uint32
+	for _, dir := range slices.SortedFunc(maps.Keys(byDirectory), func(a, b fop.GFID) int {
+		return bytes.Compare(a[:], b[:]) // the simulation needs one order
+	}) {
+		count += r.namesIn(ctx, dir, byDirectory[dir], s.Present)
+	}
+	return max(count, 1) // 0 would say that the file is removed, which is not decided here
+}
+
+// isLinked reports whether an inode is a file with more than one name.
+func isLinked(a *fop.Iatt) bool { return !a.IsDir() && a.Nlink > 1 }
+
+// linked reports whether some copy of the file has more than one name.
+func (s *Survey) linked() bool {
+	for i := range s.Present.Each {
+		if isLinked(&s.Replies[i].Iatt) {
+			return true
+		}
+	}
+	return false
+}
+
+// countNames asks the copies in a survey for their names. complete: each has told as many as its link count was.
+func (r *Reader) countNames(ctx context.Context, s *Survey) (byDirectory map[fop.GFID]nameCounts, complete bool) {
+	byDirectory = map[fop.GFID]nameCounts{}
+	for i, a := range replicas.Ask(s.Present, func(i int) ([]fop.Link, error) {
+		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, s.Iatt.GFID), nil
+	}).Each {
+		if len(a.Reply) != int(s.Replies[i].Iatt.Nlink) {
+			return nil, false
+		}
+		for _, link := range a.Reply {
+			if counts := byDirectory[link.Parent]; !heal.Parked(link.Name) {
+				counts[i]++
+				byDirectory[link.Parent] = counts
+			}
+		}
+	}
+	return byDirectory, true
+}
+
+// namesIn returns how many names a file has in dir, from what its copies in present say.
+func (r *Reader) namesIn(ctx context.Context, dir fop.GFID, counts nameCounts, present set) uint32 {
+	if n, agreed := counts.most(present); agreed == present {
+		return n
+	}
+	good, err := r.GoodCopies(ctx, dir, changelog.Entry)
+	switch {
+	case fop.IsGone(err), err == nil && good != 0 && good&present == 0: // the good copies have no such file
+		return 0
+	case err != nil, good == 0:
+		good = present
+	}
+	n, _ := counts.most(good & present)
+	return n
+}
+
+// most returns the count that most of the children in s have, and those that have it. Good copies differ while a change
+// is under way, or after it was cut short. Of two counts the lower child's is taken, in each directory alike. So a file
+// that is being renamed is counted once.
+func (c nameCounts) most(s set) (n uint32, with set) {
+	for i := range s.Each {
+		var same set
+		for k := range s.Each {
+			if c[k] == c[i] {
+				same |= changelog.Of(k)
+			}
+		}
+		if same.Len() > with.Len() {
+			n, with = c[i], same
+		}
+	}
+	return n, with
+}
+
+// statOn asks child i, whose copy of the inode is good. counted is false if its link count may be stale all the same.
+// Unless the set is clean, the others are asked at the same time to find that out.
+func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.StatReply, counted bool, err error) {
+	if !q.ByProgram() || r.group.Clean.Now() {
+		reply, err = r.group.Children[i].Stat(ctx, q)
+		return reply, true, err
+	}
+	answers := replicas.Ask(r.group.View().Up|changelog.Of(i), func(k int) (*fop.StatReply, error) {
+		return r.group.Children[k].Stat(ctx, q)
+	})
+	counted = true
+	for _, a := range answers.Each {
+		counted = counted && (a.Err != nil || !isLinked(&a.Reply.Iatt))
+	}
+	return answers.Of(i), counted, answers.Errs()[i]
+}
