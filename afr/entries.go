@@ -291,14 +291,18 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	for i := range before.holding.Each {
 		r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), changelog.Of(i), changelog.Of(i))
 	}
-	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(i int, q P) {
+	send := sending(r, q, f, func(i int, q P) {
 		if mark != nil {
 			blamed := before.lacking(t.absent()) | before.blamedBy(i)
 			mark(q, append(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed)...))
 		}
-	}))
+	})
+	_, links := any(q).(*fop.LinkReq)
+	if links {
+		send = insisting(r, send)
+	}
+	reply, err := run(ctx, t, q.Header(), send)
 	if err != nil {
-		_, links := any(q).(*fop.LinkReq)
 		if links && r.mayHaveName(ctx, t.doubtful, held[0].place) {
 			return nil, err
 		}

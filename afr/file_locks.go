@@ -170,11 +170,7 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	own := fop.Caller{PID: -1}
-	if q.Caller != nil {
-		own = *q.Caller
-		own.PID = -1 // bricks refuse programs if the file has begun to migrate
-	}
+	own := notProgram(q.Caller) // bricks refuse programs if the file has begun to migrate
 	for i, a := range replies {
 		if a == nil {
 			continue
@@ -184,7 +180,7 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 			continue // the lock went with the connection
 		}
 		for _, qq := range q.Undo(a) {
-			qq.Caller = &own
+			qq.Caller = own
 			if _, err := c.Lk(ctx, &qq); err != nil && !fop.IsDown(err) {
 				f.r.group.Log.Info("a lock could not be given back to its owner", "child", f.r.group.Names[i], "gfid",
 					f.in.GFID(), "op_errno", fop.Errno(err))

@@ -549,3 +549,38 @@ func sending[Q, R any, P request[Q]](r *replicate, q P, f func(xlator.Xlator, co
 		})
 	}
 }
+
+// insisting is sending for a link or an unlink. These do not hold the file's lease, so a mover's marks may have come to
+// one replica and not yet to the other. Where one brick is a quorum, the change is made then, and the other replica
+// would be blamed though nothing is wrong with it. Until it is healed, it would serve old names if the first one goes
+// (rebalanced replica 2, seed 8553). So it gets the change again, as a request that bricks do not refuse.
+func insisting[R any](r *replicate, send sender[R]) sender[R] {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
+		answers := send(ctx, to, header)
+		refusing := saidMoved(answers.Errs())
+		if refusing == 0 || answers.OK() == 0 || !r.group.Quorum.Divides() {
+			return answers
+		}
+		again := send(ctx, refusing, func(i int) fop.Req {
+			h := header(i)
+			h.Caller = notProgram(h.Caller)
+			return h
+		})
+		for k, i := range answers.Children {
+			if refusing.Has(i) {
+				answers.Results[k] = xlator.Result[R]{Reply: again.Of(i), Err: again.Errs()[i]}
+			}
+		}
+		return answers
+	}
+}
+
+// notProgram returns c as the caller of a request that bricks take for one of gofs's own (fop.Req.ByProgram).
+func notProgram(c *fop.Caller) *fop.Caller {
+	var own fop.Caller
+	if c != nil {
+		own = *c
+	}
+	own.PID = -1
+	return &own
+}

@@ -195,3 +195,31 @@ func TestParkedCopyThatBlamesItself(t *testing.T) {
 		}
 	})
 }
+
+// A mover's first mark has come to brick 0, and not yet to brick 1, when a program links the file or removes a name.
+// Both bricks have that change: either may have to serve alone next (rebalanced replica 2, seed 8553).
+func TestNamesBesideMarksOfMigration(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		if _, err := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "new"}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		for i, b := range s.bricks {
+			for name, want := range map[string]syscall.Errno{"new": 0, "f": syscall.ENOENT} {
+				_, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name})
+				if fop.Errno(err) != want {
+					t.Errorf("brick %d says of %s: %v, want %v", i, name, err, want)
+				}
+			}
+		}
+	})
+}
