@@ -12,8 +12,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Lk takes a program's lock on one child after the other, in order, so that two programs never wait for each other.
-// It is held if a quorum has it. A program that cannot have it keeps what it had.
+// Lk takes a program's lock on the children, in the order that nextToLock gives. It is held if a quorum has it. A
+// program that cannot have it keeps what it had.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
@@ -49,21 +49,29 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
-	for i := range to.Each {
-		a, err := onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
-		if err == nil {
-			have, replies[i], reply = have|changelog.Of(i), a, a
-		}
-		switch fop.Errno(err) {
-		case 0:
-			if q.Cmd == fop.LkGet && reply.Type != fop.LkUnlock { // a child that was away when it was taken lacks it
-				return reply, nil
+	for to != 0 {
+		now := nextToLock(q, to, have)
+		to &^= now
+		var refusal error
+		for i, a := range replicas.Ask(now, func(i int) (*fop.LkReply, error) {
+			return onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
+		}).Each {
+			switch fop.Errno(a.Err) {
+			case 0:
+				have, replies[i], reply = have|changelog.Of(i), a.Reply, a.Reply
+			case syscall.EAGAIN, syscall.EINTR, syscall.EINVAL, syscall.EDEADLK:
+				refusal = a.Err
+			default:
+				errs = append(errs, a.Err)
 			}
-		case syscall.EAGAIN, syscall.EINTR, syscall.EINVAL, syscall.EDEADLK:
+		}
+		if refusal != nil {
 			f.takeBack(ctx, q, &replies)
-			return nil, err
-		default:
-			errs = append(errs, err)
+			return nil, refusal
+		}
+		// A child that was away when a lock was taken lacks it.
+		if q.Cmd == fop.LkGet && reply != nil && reply.Type != fop.LkUnlock {
+			return reply, nil
 		}
 	}
 	if r.group.Quorum.Met(have) {
@@ -78,6 +86,18 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, e
 	}
 	return nil, replicas.ErrDown
+}
+
+// nextToLock returns which of the children in rest get q next, at once. Those in have have granted it.
+//
+// Two programs that each had a lock on another child would wait for each other, or both be refused. So the first child
+// decides alone. A program that waits goes on one by one, as that child may be away for the other program's client.
+// One that does not wait asks the rest together, and an unlock goes to all together.
+func nextToLock(q *fop.LkReq, rest, have set) set {
+	if q.Cmd != fop.LkGet && q.Type == fop.LkUnlock || q.Cmd == fop.LkSet && have != 0 {
+		return rest
+	}
+	return rest.First()
 }
 
 // lostLock reports whether a lock that was taken through the file is not held by a quorum any more. All children are

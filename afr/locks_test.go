@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -97,5 +98,57 @@ func TestDurableOnAQuorum(t *testing.T) {
 			}
 		}
 		c.Close()
+	})
+}
+
+// A program's lock waits for as few answers in a row as its kind allows. sqlite takes or gives up nine for a commit.
+func TestRoundTripsOfLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBricks(t, 3).client(t, 1, nil)
+		defer c.Close()
+		f, _ := create(t, c, "f")
+		defer f.Close()
+		const trip = time.Millisecond
+		for _, l := range c.links {
+			l.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Delay: trip} })
+		}
+		for _, step := range []struct {
+			cmd   fop.LkCmd
+			typ   fop.LkType
+			trips time.Duration
+		}{{fop.LkSet, fop.LkWrite, 2}, {fop.LkSet, fop.LkUnlock, 1}, {fop.LkWait, fop.LkWrite, 3}} {
+			began := time.Now() // of the bubble's clock
+			_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: step.cmd, Type: step.typ, Owner: 1, End: math.MaxInt64})
+			if trips := time.Since(began) / trip; err != nil || trips != step.trips {
+				t.Errorf("%+v took %d round trips: %v", step, trips, err)
+			}
+		}
+	})
+}
+
+// Two programs try one lock at the same time, and each is nearer to other bricks. One of them gets it.
+func TestOneOfTwoGetsTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		a, b := bs.client(t, 1, nil), bs.client(t, 2, nil)
+		defer a.Close()
+		defer b.Close()
+		first, g := create(t, a, "f")
+		defer first.Close()
+		second, err := b.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer second.File.Close()
+		for _, far := range []*faults.Faults{a.links[1], b.links[0], b.links[2]} {
+			far.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Delay: time.Millisecond} })
+		}
+		files := []xlator.File{first, second.File}
+		got := xlator.Each(2, func(k int) (*fop.LkReply, error) {
+			return files[k].Lk(ctx, &fop.LkReq{Req: req(), Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1, End: 9})
+		})
+		if got[0].Err != nil || fop.Errno(got[1].Err) != syscall.EAGAIN {
+			t.Errorf("the program near the first brick gets %v, and the other one %v", got[0].Err, got[1].Err)
+		}
 	})
 }

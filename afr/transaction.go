@@ -146,13 +146,7 @@ func linksDiffer[R any](answers replicas.Answers[R]) bool {
 		if a.Err != nil {
 			continue
 		}
-		var post *fop.Iatt
-		switch r := any(a.Reply).(type) {
-		case *fop.InodeReply:
-			post = &r.Post
-		case *fop.WritevReply:
-			post = &r.Post
-		}
+		post := left(a.Reply)
 		if post == nil || post.IsDir() || post.Nlink == 0 {
 			continue
 		}
