@@ -199,10 +199,8 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		b.end(h.node, c, nil)
 		return 0, status(err)
 	}
-	if b.killsPrivileges(in, &r.Post) { // another client may have set them meanwhile
-		if err := b.killPrivileges(h.node, &r.Post); err != nil {
-			b.log.Warn("set-user-id bit left after a write", "gfid", h.node.gfid.String(), "reason", err)
-		}
+	if err := b.afterWrite(h.node, in, &r.Post); err != nil {
+		b.log.Warn("a set-user-id bit may be left after a write", "gfid", h.node.gfid.String(), "reason", err)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
@@ -217,11 +215,27 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		}
 		b.dropWritten(h.node, off, length)
 	}
-	if appends && r.Post.Known() && r.Post.Size != in.Offset+uint64(r.N) {
-		// Others append too: the data is not where the kernel cached it.
+	if appends && (!r.Post.Known() || r.Post.Size != in.Offset+uint64(r.N)) {
+		// Others may append too: then the data is not where the kernel cached it.
 		b.notices.addInvalid(h.node.gfid)
 	}
 	return uint32(r.N), gofuse.OK
+}
+
+// afterWrite takes away set-user-id and set-group-id bits that another client has set before the write came. post is
+// what the write has left. Replicas do not tell that if each has missed something else, and then they are asked.
+func (b *Bridge) afterWrite(n *node, in *gofuse.WriteIn, post *fop.Iatt) error {
+	if !post.Known() && in.WriteFlags&gofuse.WRITE_CACHE == 0 {
+		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
+		if err != nil {
+			return err
+		}
+		post = &r.Iatt
+	}
+	if !b.killsPrivileges(in, post) {
+		return nil
+	}
+	return b.killPrivileges(n, post)
 }
 
 // Writev writes what arrived in several buffers; ENOSYS makes go-fuse join them.

@@ -62,14 +62,25 @@ func (c *groupCache) of(pid, uid, gid uint32) []uint32 {
 }
 
 // keepsPrivileges reports whether a process may change a file without taking its set-user-id bit away: it has
-// CAP_FSETID.
+// CAP_FSETID. Any user gets all capabilities in a new user namespace, so only those in this process's count.
 func keepsPrivileges(pid uint32) bool {
 	status, err := statusOf(pid)
-	if err != nil {
+	if err != nil || !sharesUserNamespace(pid) {
 		return false
 	}
 	caps, err := strconv.ParseUint(statusLine(status, "CapEff"), 16, 64)
 	return err == nil && caps>>unix.CAP_FSETID&1 != 0
+}
+
+// sharesUserNamespace reports whether a process is in the user namespace of this one. A kernel without such namespaces
+// has no file for them.
+func sharesUserNamespace(pid uint32) bool {
+	own, err := os.Readlink("/proc/self/ns/user")
+	if os.IsNotExist(err) {
+		return true
+	}
+	other, otherErr := os.Readlink("/proc/" + strconv.Itoa(int(pid)) + "/ns/user")
+	return err == nil && otherErr == nil && own == other
 }
 
 // statusOf reads /proc/PID/status. It fails if the process is gone.
