@@ -299,7 +299,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	})
 	_, links := any(q).(*fop.LinkReq)
 	if links {
-		send = insisting(r, send)
+		send = insisting(t, g, send)
 	}
 	reply, err := run(ctx, t, q.Header(), send)
 	if err != nil {

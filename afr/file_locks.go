@@ -12,8 +12,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Lk takes a program's lock on the children, in the order that nextToLock gives. It is held if a quorum has it. A
-// program that cannot have it keeps what it had.
+// Lk takes a program's lock on one child after the other, in order. Else two programs could wait for each other, or
+// both be refused. It is held if a quorum has it. A program that cannot have it keeps what it had. An unlock goes to
+// all children at once.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
@@ -50,7 +51,10 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	var reply *fop.LkReply
 	var errs []error
 	for to != 0 {
-		now := nextToLock(q, to, have)
+		now := to.First()
+		if unlocks {
+			now = to
+		}
 		to &^= now
 		var refusal error
 		for i, a := range replicas.Ask(now, func(i int) (*fop.LkReply, error) {
@@ -86,18 +90,6 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, e
 	}
 	return nil, replicas.ErrDown
-}
-
-// nextToLock returns which of the children in rest get q next, at once. Those in have have granted it.
-//
-// Two programs that each had a lock on another child would wait for each other, or both be refused. So the first child
-// decides alone. A program that waits goes on one by one, as that child may be away for the other program's client.
-// One that does not wait asks the rest together, and an unlock goes to all together.
-func nextToLock(q *fop.LkReq, rest, have set) set {
-	if q.Cmd != fop.LkGet && q.Type == fop.LkUnlock || q.Cmd == fop.LkSet && have != 0 {
-		return rest
-	}
-	return rest.First()
 }
 
 // lostLock reports whether a lock that was taken through the file is not held by a quorum any more. All children are

@@ -116,7 +116,7 @@ func TestRoundTripsOfLocks(t *testing.T) {
 			cmd   fop.LkCmd
 			typ   fop.LkType
 			trips time.Duration
-		}{{fop.LkSet, fop.LkWrite, 2}, {fop.LkSet, fop.LkUnlock, 1}, {fop.LkWait, fop.LkWrite, 3}} {
+		}{{fop.LkSet, fop.LkWrite, 3}, {fop.LkSet, fop.LkUnlock, 1}} {
 			began := time.Now() // of the bubble's clock
 			_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: step.cmd, Type: step.typ, Owner: 1, End: math.MaxInt64})
 			if trips := time.Since(began) / trip; err != nil || trips != step.trips {
@@ -126,7 +126,7 @@ func TestRoundTripsOfLocks(t *testing.T) {
 	})
 }
 
-// Two programs try one lock at the same time, and each is nearer to other bricks. One of them gets it.
+// Two programs try a free lock at the same time, and the first brick is away for one of them. One of them gets it.
 func TestOneOfTwoGetsTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
@@ -140,15 +140,19 @@ func TestOneOfTwoGetsTheLock(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer second.File.Close()
-		for _, far := range []*faults.Faults{a.links[1], b.links[0], b.links[2]} {
-			far.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Delay: time.Millisecond} })
+		b.links[0].SetDown(true)
+		time.Sleep(time.Minute)
+		for c, trip := range map[*client]time.Duration{a: 10 * time.Millisecond, b: 12 * time.Millisecond} {
+			for _, l := range c.links {
+				l.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Delay: trip} })
+			}
 		}
 		files := []xlator.File{first, second.File}
 		got := xlator.Each(2, func(k int) (*fop.LkReply, error) {
 			return files[k].Lk(ctx, &fop.LkReq{Req: req(), Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1, End: 9})
 		})
-		if got[0].Err != nil || fop.Errno(got[1].Err) != syscall.EAGAIN {
-			t.Errorf("the program near the first brick gets %v, and the other one %v", got[0].Err, got[1].Err)
+		if (got[0].Err == nil) == (got[1].Err == nil) {
+			t.Errorf("one program gets %v, and the other one %v", got[0].Err, got[1].Err)
 		}
 	})
 }

@@ -64,7 +64,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq, once *staleNam
 		send := sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		})
-		reply, err := run(ctx, t, &q.Req, insisting(r, send))
+		reply, err := run(ctx, t, &q.Req, insisting(t, q.GFID, send))
 		again := target.notLast && fop.Errno(err) == syscall.EBUSY || // its other names went meanwhile
 			target.notLast && t.targets == 0 && fop.IsDown(err) || // it was just getting one (seed 13023775)
 			target.leftover && fop.IsDown(err) // the bricks that had it do not have it now

@@ -544,15 +544,23 @@ func sending[Q, R any, P request[Q]](r *replicate, q P, f func(xlator.Xlator, co
 	}
 }
 
-// insisting is sending for a link or an unlink. These do not hold the file's lease, so a mover's marks may have come to
-// one replica and not yet to the other. Where one brick is a quorum, the change is made then, and the other replica
-// would be blamed though nothing is wrong with it. Until it is healed, it would serve old names if the first one goes
-// (rebalanced replica 2, seed 8553). So it gets the change again, as a request that bricks do not refuse.
-func insisting[R any](r *replicate, send sender[R]) sender[R] {
+// insisting returns a sender for a link or an unlink of a file, which asks a replica that refuses a second time.
+//
+// These changes do not hold the file's lease. So a mover's marks may have come to one replica, and not to the other.
+// Where one brick is a quorum, the change is made then, and the other replica would be blamed without a fault. It would
+// serve old names if the first one goes before healing (rebalanced replica 2, seed 8553). So it gets the change as a
+// request that bricks do not refuse. That is left out if the first one may have missed a migration.
+func insisting[R any](t *transaction, file fop.GFID, send sender[R]) sender[R] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
 		answers := send(ctx, to, header)
-		refusing := saidMoved(answers.Errs())
-		if refusing == 0 || answers.OK() == 0 || !r.group.Quorum.Divides() {
+		if !t.r.group.Quorum.Divides() || file.IsZero() {
+			return answers
+		}
+		refusing, sure := saidMoved(answers.Errs()), answers.OK()&t.leases[0].Good(changelog.Metadata)
+		if refusing == 0 || sure == 0 {
+			return answers
+		}
+		if good, err := t.r.reader.GoodCopies(ctx, file, changelog.Metadata); err != nil || good&sure == 0 {
 			return answers
 		}
 		again := send(ctx, refusing, func(i int) fop.Req {

@@ -288,6 +288,7 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 // removed it and made it anew. true: the file has lost no name. One replica alone had that one, from a client that died
 // in the middle of a change (distributed replica 3, seed 9001675).
 func (m *move) keptAllNames(ctx context.Context) bool {
-	r, err := m.d.subs[m.data].Stat(ctx, &fop.StatReq{Req: ownRequest(&m.q.Req), GFID: m.src.Iatt.GFID})
+	// As the program, like the lookup of src: replicas count links more carefully for programs.
+	r, err := m.d.subs[m.data].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: m.q.Caller}, GFID: m.src.Iatt.GFID})
 	return err == nil && r.Iatt.Nlink > m.src.Iatt.Nlink
 }

@@ -44,7 +44,7 @@ const (
 	Sockets    Workaround = "sockets"    // connections wake fewer threads than package net's
 	Device     Workaround = "device"     // the runtime is not told of reads from /dev/fuse
 	Gather     Workaround = "gather"     // messages to a brick that come at the same time go out in one write
-	Probe      Workaround = "probe"      // a mount tries whether the kernel needs client/fuse/lastpage.go
+	Probe      Workaround = "probe"      // a mount tests its kernel for the fault of client/fuse/lastpage.go
 )
 
 // On reports whether a work-around is used.

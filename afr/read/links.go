@@ -17,13 +17,16 @@ import (
 // have a stale link count. Then tar would store the file twice, and a program that locks by link(2) would be misled.
 // The names in each directory are therefore counted on a copy that has missed no change of that directory.
 
+// mostNames is how many names of a file bricks can tell. GlusterFS records no more, and so does package posix.
+const mostNames = 500
+
 // nameCounts says, by child, how many names a file has in one directory.
 type nameCounts [changelog.MaxReplicas]uint32
 
 // linkCount returns how many names the file in a survey has. told is what the copy that is read says. That is the
 // result, too, if a brick cannot tell the names. Example: storage.gfid2path is off.
 func (r *Reader) linkCount(ctx context.Context, s *Survey, told uint32) uint32 {
-	if s.Clean || told == 0 || s.Present.Len() < 2 || !s.linked() {
+	if s.Clean || told == 0 || told > mostNames || s.Present.Len() < 2 || !s.linked() {
 		return told
 	}
 	byDirectory, complete := r.countNames(ctx, s)
@@ -105,9 +108,9 @@ func (c nameCounts) most(s set) (n uint32, with set) {
 	return n, with
 }
 
-// statOn asks child i, whose copy of the inode is good. counted is false if its link count may be stale all the same.
+// statOn asks child i, whose copy of the inode is good. certain is false if its link count may be stale all the same.
 // Unless the set is clean, the others are asked at the same time to find that out.
-func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.StatReply, counted bool, err error) {
+func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.StatReply, certain bool, err error) {
 	if !q.ByProgram() || r.group.Clean.Now() {
 		reply, err = r.group.Children[i].Stat(ctx, q)
 		return reply, true, err
@@ -115,9 +118,9 @@ func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.
 	answers := replicas.Ask(r.group.View().Up|changelog.Of(i), func(k int) (*fop.StatReply, error) {
 		return r.group.Children[k].Stat(ctx, q)
 	})
-	counted = true
+	certain = true
 	for _, a := range answers.Each {
-		counted = counted && (a.Err != nil || !isLinked(&a.Reply.Iatt))
+		certain = certain && (a.Err != nil || !isLinked(&a.Reply.Iatt))
 	}
-	return answers.Of(i), counted, answers.Errs()[i]
+	return answers.Of(i), certain, answers.Errs()[i]
 }

@@ -181,8 +181,8 @@ func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, g
 func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
 	began := r.group.Clean.Moment()
 	if i := r.knownGood(q.GFID); i >= 0 {
-		reply, counted, err := r.statOn(ctx, q, i)
-		if counted && !began.Outdated() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
+		reply, certain, err := r.statOn(ctx, q, i)
+		if certain && !began.Outdated() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
 			return reply, err
 		}
 	}

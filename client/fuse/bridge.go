@@ -101,9 +101,9 @@ type Bridge struct {
 	prefetches prefetchSet
 	accesses   accessSet
 
-	writeback     bool // the kernel collects writes; set by Mount
-	noReaddirplus bool // set by Mount
-	lastPageLost  bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
+	writeback      bool // the kernel collects writes; set by Mount
+	noReaddirplus  bool // set by Mount
+	lastPageAtRisk bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
 
 	places   int64        // MountOptions.MaxBackground; set by Mount
 	dropping atomic.Int64 // writes in dropWritten

@@ -58,7 +58,7 @@ func kernelRelease() string {
 
 // dropLastPage has the kernel write and forget n's last page before a program writes.
 func (b *Bridge) dropLastPage(n *node) {
-	if !b.lastPageLost || !n.mappable.Load() {
+	if !b.lastPageAtRisk || !n.mappable.Load() {
 		return
 	}
 	page := uint64(os.Getpagesize())
@@ -88,5 +88,5 @@ func (n *node) mapsWith(flags uint32) {
 // Without HANDLE_KILLPRIV_V2 the kernel takes those away that it knows of. Another client may have set them since.
 func (b *Bridge) killsPrivileges(in *gofuse.WriteIn, a *fop.Iatt) bool {
 	return a.Known() && a.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 && (in.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 ||
-		b.lastPageLost && in.WriteFlags&gofuse.WRITE_CACHE == 0 && !keepsPrivileges(in.Pid))
+		b.lastPageAtRisk && in.WriteFlags&gofuse.WRITE_CACHE == 0 && !keepsPrivileges(in.Pid))
 }

@@ -409,7 +409,9 @@ func (d lostDir) Close() error                                             { ret
 // Resume takes up a mount whose process has died: file is /dev/fuse as that process had it, and Options.Memory its
 // memory.
 func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, error) {
-	b.lastPageLost = mayLoseLastPage(o) // what the first process found out is not known; it does no harm in vain
+	// What the first process has found out is not known. Without need, the work-around only costs time, and takes
+	// set-user-id bits away from writers that this process cannot see.
+	b.lastPageAtRisk = mayLoseLastPage(o)
 	opts, _ := b.protocol(o)
 	b.takeOver()
 	b.sendUnsent()

@@ -35,7 +35,8 @@ type Mount struct {
 	dir    string
 }
 
-// protocol returns what go-fuse is to know of a mount, and the kernel's options for it. lastPageLost is set.
+// protocol returns what go-fuse is to know of a mount, and the kernel's options for it. The caller has set
+// lastPageAtRisk.
 func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options string) {
 	opts = &fuse.MountOptions{
 		MaxWrite: maxRequest, MaxReadAhead: maxRequest,
@@ -53,7 +54,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 			return fuse.EIO
 		},
 	}
-	if !b.lastPageLost {
+	if !b.lastPageAtRisk {
 		// The bridge clears set-user-id bits, which spares the kernel a getxattr before each write.
 		opts.ExtraCapabilities |= fuse.CAP_HANDLE_KILLPRIV_V2
 	}
@@ -74,7 +75,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 
 // Mount attaches the bridge to dir and begins to answer the kernel. It takes root.
 func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
-	b.lastPageLost = mayLoseLastPage(o) && !b.keepsLastPage()
+	b.lastPageAtRisk = mayLoseLastPage(o) && !b.keepsLastPage()
 	opts, options := b.protocol(o)
 	file, err := attach(dir, cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags(), options)
 	if err != nil {

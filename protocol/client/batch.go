@@ -16,7 +16,7 @@ var _ xlator.Batcher = (*client)(nil)
 type part struct {
 	req    *fop.Req
 	op     wire.Op
-	append func([]byte) []byte
+	encode func([]byte) []byte
 	answer func(session uint64, msg []byte) (any, error)
 }
 
@@ -41,7 +41,7 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 			return fail(err)
 		}
 		at := len(messages.B)
-		messages.B = parts[i].append(messages.B)
+		messages.B = parts[i].encode(messages.B)
 		b.Items[i] = wire.BatchItem{Op: parts[i].op, Message: messages.B[at:]}
 		b.Session = max(b.Session, parts[i].req.Session)
 		b.Caller = parts[i].req.Caller // the brick gives programs the precedence over gofs's own work

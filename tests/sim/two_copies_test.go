@@ -223,3 +223,27 @@ func TestNamesBesideMarksOfMigration(t *testing.T) {
 		}
 	})
 }
+
+// Brick 0 was away while a mover changed the directory's layout, and marked the file. It makes a link that brick 1
+// refuses. The program is sent on: brick 1 is not made to follow.
+func TestLinkOnCopyThatMissedMigration(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g := s.create(c, "f", "old")
+		mover.links[0].hold()
+		time.Sleep(time.Minute) // the leases end
+		for of, name := range map[fop.GFID]string{fop.RootGFID: "trusted.for-the-layout", g: layout.MigratingXattr} {
+			if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: of,
+				Internal: true, Xattrs: []fop.Xattr{{Name: name, Value: []byte{0}}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(time.Minute)
+		_, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "new"})
+		if !fop.IsMoved(err) {
+			t.Errorf("the link: %v, want EREMCHG", err)
+		}
+	})
+}
