@@ -223,9 +223,11 @@ func (s *session) reply(h wire.Header, msg *wire.Buf) error {
 		case int(h.Payload) <= len(p.buf):
 			p.payload = p.buf[:h.Payload]
 		}
-		err := fmt.Errorf("%w: %d bytes were asked for, %d came", wire.ErrMalformed, len(p.buf), h.Payload)
+		var err error
 		if p.payload != nil {
 			err = s.r.Payload(p.payload)
+		} else {
+			err = fmt.Errorf("%w: %d bytes were asked for, %d came", wire.ErrMalformed, len(p.buf), h.Payload)
 		}
 		if err != nil {
 			s.putBack(h.ID, p)
