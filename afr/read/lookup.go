@@ -69,6 +69,8 @@ type Survey struct {
 	Clean   bool                                    // the whole set was clean when they were asked
 	Marks   changelog.Matrix
 	Iatt    *fop.Iatt // of some child in Present: GFID and type are right
+
+	partlyRemoved bool // some copies have no name, and count as stale for that
 }
 
 // A stage of a lookup tells whether other clients may be changing what is looked up.
@@ -157,7 +159,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 	}
 	if q.Name == "" {
 		s.outvoteTypes(r.group.All().Len())
-		if s.preferNamed(r.group.Quorum) && at == moving {
+		if s.partlyRemoved = s.preferNamed(r.group.Quorum); s.partlyRemoved && at == moving {
 			// Perhaps a client is just removing the last name, and all copies are as good (arbiter, seed 1631).
 			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
 			return r.survey(ctx, q, r.group.View(), frozen)

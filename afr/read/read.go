@@ -9,6 +9,7 @@ package read
 
 import (
 	"context"
+	"errors"
 	"syscall"
 	"time"
 
@@ -66,7 +67,27 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changelog.Cla
 	if err != nil {
 		return 0, err
 	}
-	return r.unlessAway(s.Marks.Readable(class), s.Marks.Replied)
+	good, err := r.unlessAway(s.Marks.Readable(class), s.Marks.Replied)
+	if err != nil && s.partlyRemoved {
+		err = &partlyRemoved{err}
+	}
+	return good, err
+}
+
+// partlyRemoved says that no copy is good while some have lost their last name. These count as stale (preferNamed), but
+// another client's unlink may just be on its way to the rest. Example: only the arbiter lacks it (arbiter, seed 1895).
+type partlyRemoved struct{ error }
+
+func (e *partlyRemoved) Unwrap() error { return e.error }
+
+// goodAfterRemovers is GoodCopies for a caller that may wait for clients that change names.
+func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, class changelog.Class) (set, error) {
+	good, err := r.GoodCopies(ctx, g, class)
+	if _, partly := errors.AsType[*partlyRemoved](err); !partly {
+		return good, err
+	}
+	r.AwaitRemovers(ctx, q, g, r.group.View().Up)
+	return r.GoodCopies(ctx, g, class)
 }
 
 // unlessAway is good, and ErrDown if that is empty while a child was not asked. That one may have the right copy:
@@ -100,7 +121,7 @@ func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class c
 func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
 	do func(i int) (R, error)) (R, error) {
 	var zero R
-	good, err := r.GoodCopies(ctx, g, class)
+	good, err := r.goodAfterRemovers(ctx, q, g, class)
 	for tries := 0; err != nil; tries++ {
 		if !r.Healed(ctx, err, tries) {
 			return zero, err

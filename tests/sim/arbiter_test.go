@@ -286,3 +286,36 @@ func TestTimesOfDirectoryToArbiter(t *testing.T) {
 		}
 	})
 }
+
+// A program reads an open file while another client removes it. The unlink has come to the one data brick that the
+// reader reaches, and not yet to the arbiter. The read succeeds (arbiter, seed 1895).
+func TestReadBesideUnlinkThatArbiterLacks(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		remover, reader := s.connect(0), s.connect(1)
+		defer remover.Close()
+		defer reader.Close()
+		g := s.create(remover, "f", "text")
+		time.Sleep(time.Minute) // the leases end
+		reader.links[1].hold()
+		r, err := reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.File.Close()
+		time.Sleep(time.Minute) // the reader forgets which copies were good
+		remover.links[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink {
+				a.Wait = after(time.Second)
+			}
+			return a
+		})
+		var removing sync.WaitGroup
+		defer removing.Wait()
+		removing.Go(func() { s.do(remover, "rm f") })
+		time.Sleep(time.Second / 2)
+		buf := make([]byte, 10)
+		if a, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf}); err != nil || string(buf[:a.N]) != "text" {
+			t.Errorf("the program reads %q: %v", buf, err)
+		}
+	})
+}
