@@ -139,7 +139,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 }
 
 // linksDiffer reports whether the replicas have changed a file of which they tell different link counts. Some have
-// missed a link or an unlink, and the file's marks do not say which (read.Reader.linkCount).
+// missed a link or an unlink, and the file's marks do not say which (read.Reader.linkCount). The kernel could keep a
+// stale count from the reply, so that goes without attributes then.
 func linksDiffer[R any](answers replicas.Answers[R]) bool {
 	var first uint32
 	for _, a := range answers.Each {

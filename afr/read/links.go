@@ -17,7 +17,7 @@ import (
 // have a stale link count. Then tar would store the file twice, and a program that locks by link(2) would be misled.
 // The names in each directory are therefore counted on a copy that has missed no change of that directory.
 
-// mostNames is how many names of a file bricks can tell. GlusterFS records no more, and so does package posix.
+// mostNames is how many names of a file bricks can tell (maxPaths in package posix). More are not asked for.
 const mostNames = 500
 
 // nameCounts says, by child, how many names a file has in one directory.

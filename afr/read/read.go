@@ -80,7 +80,8 @@ type partlyRemoved struct{ error }
 
 func (e *partlyRemoved) Unwrap() error { return e.error }
 
-// goodAfterRemovers is GoodCopies for a caller that may wait for clients that change names.
+// goodAfterRemovers is GoodCopies, and looks again after an unlink that is under way. Else a program that reads an open
+// file could get ENOTCONN while another client removes it. The caller has to be free to wait for that client.
 func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, class changelog.Class) (set, error) {
 	good, err := r.GoodCopies(ctx, g, class)
 	if _, partly := errors.AsType[*partlyRemoved](err); !partly {

@@ -222,8 +222,9 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	return uint32(r.N), gofuse.OK
 }
 
-// afterWrite takes away set-user-id and set-group-id bits that another client has set before the write came. post is
-// what the write has left. Replicas do not tell that if each has missed something else, and then they are asked.
+// afterWrite takes away set-user-id and set-group-id bits that another client has set just before a write. Else the
+// changed program would run with its owner's rights. post is what the write has left. It is unknown if no replica is
+// right about all attributes, and then they are asked for.
 func (b *Bridge) afterWrite(n *node, in *gofuse.WriteIn, post *fop.Iatt) error {
 	if !post.Known() && in.WriteFlags&gofuse.WRITE_CACHE == 0 {
 		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})

@@ -18,8 +18,8 @@ func asUser(words ...string) *exec.Cmd {
 	return exec.Command("setpriv", append([]string{"--reuid=1000", "--regid=1000", "--clear-groups"}, words...)...)
 }
 
-// A user who may write root's set-user-id program changes it from a user namespace of their own. The capabilities that
-// they have there must not keep the bit.
+// A process with the right to write root's set-user-id program changes it from a new user namespace. Its capabilities
+// there must not keep the bit, or its own code would run as root.
 func TestSetuidFromUserNamespace(t *testing.T) {
 	for _, plain := range []string{"", "probe"} { // the kernel takes the bit away itself on some mounts
 		for name, command := range map[string]string{

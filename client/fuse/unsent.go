@@ -65,8 +65,8 @@ func (k unsentKind) always() bool { return k == unsentUnlink || k == unsentRmdir
 
 var unsentSize = binary.Size(unsentChange{})
 
-// appendTo appends what binary.Append would, in the machine's byte order. That uses reflection, which would
-// cost each write of a program a microsecond.
+// appendTo appends what binary.Append would, in the machine's byte order. binary.Append would make each write
+// of a program pay for reflection.
 func (c *unsentChange) appendTo(b []byte) []byte {
 	order := binary.NativeEndian
 	appendTime := func(b []byte, t fop.Time) []byte {
