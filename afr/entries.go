@@ -1,7 +1,6 @@
 package afr
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +63,7 @@ func (r *replicate) holdOnce(ctx context.Context, q *fop.Req, places []place) ([
 	for i := range places {
 		held[i].place, order[i] = places[i], &held[i]
 	}
-	slices.SortFunc(order, func(a, b *heldPlace) int { return bytes.Compare(a.dir[:], b.dir[:]) })
+	slices.SortFunc(order, func(a, b *heldPlace) int { return a.dir.Compare(b.dir) })
 	for _, h := range order {
 		if err := r.holdOne(ctx, q, h); err != nil {
 			r.letGo(held)

@@ -1,7 +1,6 @@
 package afr
 
 import (
-	"bytes"
 	"context"
 	"math"
 	"slices"
@@ -373,8 +372,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	from, to := &half{in: f.in, touches: reads}, &half{in: d.in, touches: writes}
 	halves := []*half{from, to}
 	slices.SortFunc(halves, func(a, b *half) int { // or two clients could wait for each other
-		ga, gb := a.in.GFID(), b.in.GFID()
-		return bytes.Compare(ga[:], gb[:])
+		return a.in.GFID().Compare(b.in.GFID())
 	})
 	for _, h := range halves {
 		var err error

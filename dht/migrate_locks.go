@@ -1,7 +1,6 @@
 package dht
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -120,8 +119,7 @@ func (m *migration) lockNames(ctx context.Context) error {
 		places = append(places, place{hashed, l})
 	}
 	slices.SortFunc(places, func(a, b place) int {
-		return cmp.Or(cmp.Compare(m.d.names[a.sub], m.d.names[b.sub]), bytes.Compare(a.Parent[:], b.Parent[:]),
-			cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(m.d.names[a.sub], m.d.names[b.sub]), a.Compare(b.Link))
 	})
 	owner := m.d.newOwner()
 	for _, p := range places {

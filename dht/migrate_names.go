@@ -1,7 +1,6 @@
 package dht
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -53,9 +52,7 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 	if len(links) == 0 { // it lives only as long as a program has it open
 		return nil, errStays
 	}
-	slices.SortFunc(links, func(a, b fop.Link) int {
-		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(links, fop.Link.Compare)
 	return links, nil
 }
 

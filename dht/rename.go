@@ -1,7 +1,6 @@
 package dht
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -168,7 +167,7 @@ func (d *distribute) lockBoth(ctx context.Context, q *fop.RenameReq, oldHashed, 
 	}
 	places := []place{{oldHashed, q.OldParent, q.OldName}, {newHashed, q.NewParent, q.NewName}}
 	slices.SortFunc(places, func(a, b place) int {
-		return cmp.Or(cmp.Compare(d.names[a.sub], d.names[b.sub]), bytes.Compare(a.parent[:], b.parent[:]),
+		return cmp.Or(cmp.Compare(d.names[a.sub], d.names[b.sub]), a.parent.Compare(b.parent),
 			cmp.Compare(a.name, b.name))
 	})
 	owner := d.newOwner()

@@ -1,8 +1,6 @@
 package heal
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -117,9 +115,7 @@ func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool 
 // nameThatStays returns the name that an inode without a right name keeps, if it is stranded as far as the children
 // tell that are there. Healers of both directories choose the same one. links are from dirtyLinks.
 func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dirtyLink) (fop.Link, bool) {
-	slices.SortFunc(links, func(a, b dirtyLink) int {
-		return cmp.Or(bytes.Compare(a.Parent[:], b.Parent[:]), cmp.Compare(a.Name, b.Name))
-	})
+	slices.SortFunc(links, func(a, b dirtyLink) int { return a.Compare(b.Link) })
 	var holders set
 	for _, l := range links {
 		holders |= only(l.child)

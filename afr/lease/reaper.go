@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"sync"
@@ -75,7 +74,7 @@ func (k *reaper) slots(due func(*Lease) bool) []*slot {
 	})
 	slices.SortFunc(all, func(a, b *slot) int {
 		if a.in != b.in || a == b {
-			return bytes.Compare(a.in.gfid[:], b.in.gfid[:])
+			return a.in.gfid.Compare(b.in.gfid)
 		} else if a == &a.in.names {
 			return 1
 		}

@@ -1,7 +1,6 @@
 package read
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -17,16 +16,13 @@ import (
 // have a stale link count. Then tar would store the file twice, and a program that locks by link(2) would be misled.
 // The names in each directory are therefore counted on a copy that has missed no change of that directory.
 
-// mostNames is how many names of a file bricks can tell (maxPaths in package posix). More are not asked for.
-const mostNames = 500
-
 // nameCounts says, by child, how many names a file has in one directory.
 type nameCounts [changelog.MaxReplicas]uint32
 
 // linkCount returns how many names the file in a survey has. told is what the copy that is read says. That is the
 // result, too, if a brick cannot tell the names. Example: storage.gfid2path is off.
 func (r *Reader) linkCount(ctx context.Context, s *Survey, told uint32) uint32 {
-	if s.Clean || told == 0 || told > mostNames || s.Present.Len() < 2 || !s.linked() {
+	if s.Clean || told == 0 || told > fop.MostLinks || s.Present.Len() < 2 || !s.linked() {
 		return told
 	}
 	byDirectory, complete := r.countNames(ctx, s)
@@ -34,9 +30,7 @@ func (r *Reader) linkCount(ctx context.Context, s *Survey, told uint32) uint32 {
 		return told
 	}
 	var count uint32
-	for _, dir := range slices.SortedFunc(maps.Keys(byDirectory), func(a, b fop.GFID) int {
-		return bytes.Compare(a[:], b[:]) // the simulation needs one order
-	}) {
+	for _, dir := range slices.SortedFunc(maps.Keys(byDirectory), fop.GFID.Compare) { // the simulation needs one order
 		count += r.namesIn(ctx, dir, byDirectory[dir], s.Present)
 	}
 	return max(count, 1) // 0 would say that the file is removed, which is not decided here

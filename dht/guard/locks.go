@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"bytes"
 	"context"
 	"sync"
 	"syscall"
@@ -54,7 +53,7 @@ func (ls *inodeLocks) put(l *inodeLock) {
 // share locks inodes a and b for reading. If they are one, it is locked once: a second lock could wait for a writer
 // that waits for the first.
 func (x *Guard) share(a, b fop.GFID) (unlock func()) {
-	if bytes.Compare(a[:], b[:]) > 0 {
+	if a.Compare(b) > 0 {
 		a, b = b, a
 	}
 	first := x.locks.get(a)

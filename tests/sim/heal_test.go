@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -84,7 +83,7 @@ func (s *sim) pending(h *heal.Healer) []fop.GFID {
 	for g := range seen {
 		gs = append(gs, g)
 	}
-	slices.SortFunc(gs, func(a, b fop.GFID) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(gs, fop.GFID.Compare)
 	return gs
 }
 

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -121,7 +120,7 @@ func (x *index) listed(pending bool) (gs []fop.GFID) {
 		}
 	}
 	x.mu.Unlock()
-	slices.SortFunc(gs, func(a, b fop.GFID) int { return bytes.Compare(a[:], b[:]) })
+	slices.SortFunc(gs, fop.GFID.Compare)
 	return slices.DeleteFunc(slices.Compact(gs), func(g fop.GFID) bool { return !x.isThere(g) })
 }
 

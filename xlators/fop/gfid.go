@@ -1,6 +1,7 @@
 package fop
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
@@ -52,6 +53,10 @@ func (s *GFIDSource) Next() GFID {
 
 // IsZero reports whether g is the null GFID, which names nothing.
 func (g GFID) IsZero() bool { return g == GFID{} }
+
+// Compare orders GFIDs by their bytes: it is -1 if g comes before h, 1 if after it, and 0 if they are equal. All
+// clients lock several inodes in this order, so that none waits for another one that waits for it.
+func (g GFID) Compare(h GFID) int { return bytes.Compare(g[:], h[:]) }
 
 // Ino is the inode number shown to users: the last 8 bytes, big-endian. It is the
 // same on every brick and every client.

@@ -1,5 +1,7 @@
 package fop
 
+import "cmp"
+
 import "time"
 
 // PromiseTime is for how long, from its beginning, a client may rely on marks that it has read with a promise. It is
@@ -123,6 +125,14 @@ type Link struct {
 	Parent GFID
 	Name   string
 }
+
+// Compare orders links by their directories, and then by their names. The result is as that of GFID.Compare.
+func (l Link) Compare(m Link) int {
+	return cmp.Or(l.Parent.Compare(m.Parent), cmp.Compare(l.Name, m.Name))
+}
+
+// MostLinks is how many names of an inode a brick records, and so can tell (AskLinks).
+const MostLinks = 500
 
 // Regions are the parts of a file's data that other bricks may lack. Covered has, by pending key, how many of the
 // counted changes of data lie within Spans.

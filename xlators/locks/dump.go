@@ -1,7 +1,6 @@
 package locks
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
@@ -41,7 +40,7 @@ func (l *locks) Dump() []InodeLocks {
 		}
 		s.mu.Unlock()
 	}
-	slices.SortFunc(out, func(a, b InodeLocks) int { return bytes.Compare(a.GFID[:], b.GFID[:]) })
+	slices.SortFunc(out, func(a, b InodeLocks) int { return a.GFID.Compare(b.GFID) })
 	return out
 }
 

@@ -1,7 +1,6 @@
 package posix
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -44,6 +43,6 @@ func (t *table) inspect(limit int) InodeTable {
 			r.Open = append(r.Open, OpenInode{GFID: in.gfid, Type: in.typ, Refs: in.refs, Open: int(in.opens.Load())})
 		}
 	}
-	slices.SortFunc(r.Open, func(a, b OpenInode) int { return bytes.Compare(a.GFID[:], b.GFID[:]) })
+	slices.SortFunc(r.Open, func(a, b OpenInode) int { return a.GFID.Compare(b.GFID) })
 	return r
 }

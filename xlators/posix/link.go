@@ -11,9 +11,6 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// maxPaths is how many names of an inode are recorded as gfid2path.
-const maxPaths = 500
-
 // Link implements xlator.Entries. EPERM: the inode is a directory.
 func (b *brick) Link(_ context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	p, err := b.getDir(q.Parent)
@@ -60,7 +57,7 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	if b.exists(p, name) {
 		return syscall.EEXIST
 	}
-	if st.Nlink <= maxPaths+1 {
+	if st.Nlink <= fop.MostLinks+1 {
 		b.addPath(in, p.gfid, name)
 	}
 	if err := unix.Linkat(b.dot, in.rel(), p.fd, name, 0); err != nil {

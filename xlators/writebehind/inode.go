@@ -1,7 +1,6 @@
 package writebehind
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -400,7 +399,7 @@ func (b *writeBehind) allUnsent() (unsent []*change) {
 			unsent = append(unsent, c)
 		}
 	}
-	slices.SortFunc(unsent, func(a, b *change) int { return bytes.Compare(a.in.gfid[:], b.in.gfid[:]) })
+	slices.SortFunc(unsent, func(a, b *change) int { return a.in.gfid.Compare(b.in.gfid) })
 	return unsent
 }
 
