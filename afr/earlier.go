@@ -2,6 +2,7 @@ package afr
 
 import (
 	"context"
+	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -114,6 +115,8 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 			e.differing, e.anew = have, true
 		} else if e.marks.Blamed(changelog.Metadata)&lack != 0 {
 			e.differing, e.linked, e.missed = lack, links == have, true
+		} else if alike == have && mknod.Mode&07777 == syscall.S_ISVTX {
+			e.differing, e.anew = have, true // a linkto file whose making was cut short (seed 11462)
 		}
 	}
 	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)

@@ -277,8 +277,8 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		before, wrong = r.earlierInode(ctx, g, mknod), r.inheritWrongly(ctx, held[0])
 	}
 	// The replicas that have the directory refuse. The others would be a quorum, and give it a second name (rebalanced
-	// replica 2, seed 634).
-	if before.missed && made == fop.TypeDir {
+	// replica 2, seed 634). So it is with a file's content: healing would replace it by the earlier inode's (11533).
+	if before.missed && (made == fop.TypeDir || mknod != nil && mknod.Copy != nil) {
 		return nil, syscall.EEXIST
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.

@@ -247,3 +247,51 @@ func TestLinkOnCopyThatMissedMigration(t *testing.T) {
 		}
 	})
 }
+
+// linktoRequest is a mover's request for a linkto file.
+func linktoRequest(parent fop.GFID, name string, g fop.GFID) *fop.MknodReq {
+	own := fop.Req{Caller: &fop.Caller{PID: -1, Time: fop.TimeOf(time.Now())}}
+	return &fop.MknodReq{Req: own, Parent: parent, Name: name, GFID: g, Type: fop.TypeReg, Mode: syscall.S_ISVTX}
+}
+
+// Brick 0 has missed a file's linkto file. Then the file comes with its content, under a name in another directory.
+// Only brick 0 could make it, and would be healed from the empty linkto file (rebalanced replica 2, seed 11533).
+func TestContentBesideMissedLinkto(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		mover, g := s.connect(0), fop.NewGFID()
+		defer mover.Close()
+		s.do(mover, "mkdir d")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(mover, 0, func() {
+			if _, err := mover.Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		q := linktoRequest(s.path(mover, "d"), "f", g)
+		q.Copy = &fop.Copy{Content: []byte("content")}
+		if _, err := mover.Mknod(ctx, q); fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("making the file: %v", err)
+		}
+	})
+}
+
+// A mover has died while it made a linkto file, which only brick 1 has. Then the file gets a linkto file in another
+// directory. Brick 1 links its inode and brick 0 makes one: they are healed (rebalanced replica 2, seed 11462).
+func TestLinktoBesideCutLinkto(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		s.do(c, "mkdir d")
+		time.Sleep(time.Minute) // the leases end
+		s.leaveDirty(fop.RootGFID)
+		if _, err := s.bricks[1].Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)); err != nil {
+			t.Fatal(err)
+		}
+		s.whileAway(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
+		if _, err := c.Mknod(ctx, linktoRequest(s.path(c, "d"), "f", g)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		s.healSet(0)
+	})
+}
