@@ -202,6 +202,11 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	if (f.append || q.Flags&syscall.O_APPEND != 0) && q.Flags&fop.WriteInPlace == 0 {
 		at = int64(pre.Size)
 	}
+	if at < int64(pre.Size) {
+		if err := f.syncMark(); err != nil {
+			return nil, err
+		}
+	}
 	if at+int64(len(q.Data)) > int64(pre.Size) {
 		if err := f.b.room(q.Caller, len(q.Data)); err != nil {
 			return nil, err

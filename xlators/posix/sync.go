@@ -58,6 +58,27 @@ func (b *brick) sync(q *fop.ReleaseReq) error {
 	return b.syncs.recentError()
 }
 
+// dirtyKey is the xattr with which replication says that a change is under way.
+const dirtyKey = "trusted.afr.dirty"
+
+// countsData reports whether the first of three counters, that of data, is not zero.
+func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(counters[:4]) }
+
+// syncMark makes the file's dirty mark durable, if that is new. It comes before data is written over.
+//
+// Such a write may reach the disk before the journal does. If all bricks lost power then, their copies could differ
+// without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after the mark.
+func (f *file) syncMark() error {
+	if !f.in.markUnsynced.Load() {
+		return nil
+	}
+	if err := f.b.syncs.note(unix.Fsync(f.fd)); err != nil {
+		return err
+	}
+	f.in.markUnsynced.Store(false)
+	return nil
+}
+
 // distrustPages has the kernel forget a file's data, if a sync has ever failed. It may keep what the disk has
 // refused, and the healer would find that equal to the good copy.
 func (f *file) distrustPages() {

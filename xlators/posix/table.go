@@ -37,6 +37,8 @@ type inode struct {
 	// gone: it has no name and no handle.
 	gone atomic.Bool
 	gen  atomic.Uint32 // counts changes; see setLast
+	// markUnsynced: its data was marked dirty, and the disk may not have that mark yet; see syncMark.
+	markUnsynced atomic.Bool
 
 	cost int64 // guarded by the GFID's stripe; what it counts for in brick.usage
 
