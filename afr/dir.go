@@ -238,7 +238,7 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 		return a.Dir.Fsync(ctx, q)
 	})
 	if d.r.group.Quorum.Met(answers.OK()) {
-		return &fop.Empty{}, nil
+		return &fop.Empty{}, d.r.leases.BlameUnsynced(ctx, d.gfid, answers.OK())
 	}
 	return nil, answers.Worst()
 }

@@ -174,10 +174,18 @@ func (r *replicate) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 		error) {
 		return r.group.Children[i].Release(ctx, q)
 	})
-	if ok := answers.OK(); ok != 0 && (!q.Sync || r.group.Quorum.Met(ok)) {
-		return answers.Of(ok.Lowest()), nil
+	ok := answers.OK()
+	if ok == 0 || q.Sync && !r.group.Quorum.Met(ok) {
+		return nil, answers.Worst()
 	}
-	return nil, answers.Worst()
+	if q.Sync {
+		for _, it := range q.Items {
+			if err := r.leases.BlameUnsynced(ctx, it.GFID, ok); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return answers.Of(ok.Lowest()), nil
 }
 
 // Forget needs nothing: the table holds only what is in use.

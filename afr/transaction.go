@@ -30,6 +30,8 @@ type transaction struct {
 	brickDecides bool
 	// appends: the fop is an append. Where disks have no room for it, it is taken back from the others.
 	appends bool
+	// syncs: the change is durable when it is answered, and so must the blame be for replicas that miss it.
+	syncs bool
 	// dataOnly: the arbiter does not get the fop. Its lock and marks stand for it, unless it objects (askArbiter).
 	dataOnly bool
 	// removesNames: only good copies take part. A copy that has missed changes of the directory may have
@@ -126,6 +128,11 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 			err = &fop.HalfDone{Why: err}
 		}
 		return none, err
+	}
+	if t.syncs {
+		if err := t.r.leases.SyncBlame(ctx, t.leases[0], t.stand); err != nil {
+			return none, &fop.HalfDone{Why: err}
+		}
 	}
 
 	// Answer with what a good copy said.

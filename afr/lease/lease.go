@@ -77,7 +77,9 @@ type Lease struct {
 	dirty    changelog.Counters
 	changed  [3]bool // classes in which something was changed under the lease
 	blamed   [3]set  // by class: children that a quorum blames for what they missed under the lease
-	regions  regions
+	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
+	blames, syncedBlames int
+	regions              regions
 	// keepDirty: a change ended without a quorum. Its marks stay, and lead the healer to it.
 	keepDirty bool
 	contended bool // another client wants the lock

@@ -63,6 +63,7 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changelog.Class, miss
 	}
 	ok, err := t.count(ctx, l, on, &fop.XattropReq{EntryCreate: names, Deltas: t.group.Blame(c, missed)})
 	l.in.mu.Lock()
+	l.blames++
 	if class == changelog.Data {
 		l.regions.noteBlame(ok, missed)
 	}

@@ -1,0 +1,69 @@
+package lease
+
+import (
+	"context"
+
+	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Machines may lose power one after the other. A sync then succeeds without the first brick, and the others could
+// forget that they blame it. Its copy would pass for a good one, and might win against what was synced
+// (heal.Healer.Confirm). So a sync is acknowledged only when the blame for bricks that lack it is durable, too.
+
+// SyncBlame makes the blame durable that was stored under the lease, if it is not yet. An error: no quorum of the
+// children in on has done that.
+func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
+	l.in.mu.Lock()
+	blames, synced := l.blames, l.syncedBlames
+	l.in.mu.Unlock()
+	if blames == synced {
+		return nil
+	}
+	answers := replicas.Ask(on, func(i int) (*fop.ReleaseReply, error) {
+		return t.group.Children[i].Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: replicas.Internal}, Sync: true,
+			Alone: true, Items: []fop.ReleaseItem{{GFID: l.in.gfid, NoUnlock: true}}})
+	})
+	if !t.group.Quorum.Met(answers.OK()) {
+		return replicas.Worst([]error{answers.Worst(), replicas.ErrDown})
+	}
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	l.syncedBlames = max(l.syncedBlames, blames)
+	return nil
+}
+
+// BlameUnsynced follows a sync of inode g that was no change under a lease, such as that of a directory. It has
+// succeeded on the children in durable. The others are blamed now for this client's changes, and not only when their
+// lease ends. Errors as of SyncBlame.
+func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) error {
+	in := t.peek(g)
+	if in == nil || durable == t.group.All() {
+		return nil
+	}
+	for _, s := range []*slot{&in.contents, &in.names} {
+		l := s.join()
+		if l == nil {
+			continue
+		}
+		t.blameLost(l, durable)
+		err := t.SyncBlame(ctx, l, durable)
+		t.End(l, Nothing)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// join returns the slot's lease for an operation that changes nothing; nil: none is held. Else End must follow.
+func (s *slot) join() *Lease {
+	s.in.mu.Lock()
+	defer s.in.mu.Unlock()
+	if s.state != held {
+		return nil
+	}
+	s.lease.users++
+	s.running = append(s.running, Nothing)
+	return s.lease
+}
