@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -12,14 +13,19 @@ import (
 // errNotFirst: the child waits for another one that lost power, too.
 var errNotFirst = errors.New("another brick of the set lost power too, and its healer confirms both")
 
+// ErrAlone is an error of Confirm: the children that answer are no quorum. Clients could not use the quarantined one
+// anyway, so it was told to wait on.
+var ErrAlone = fmt.Errorf("too few bricks of the set are there: %w", errDown)
+
 // Confirm lets clients come to child i again after its machine lost power. Until then the brick is quarantined
 // (xlators/quarantine): it may have forgotten changes, and its own marks of them.
 //
-//  1. All other children list what is dirty there. A client subtracts a dirty mark only when the change is durable on
+//  1. The children that have not lost power are the witnesses. If they are no quorum, see blackout.go.
+//  2. All children list what is dirty there. A client subtracts a dirty mark only when the change is durable on
 //     every child that took part, or that child is blamed. So what i has forgotten is of an inode that is dirty on
-//     another child, or for which i is blamed already.
-//  2. All that have such an inode blame i for it. So its copy counts for nothing until it is healed.
-//  3. This blame is made durable, and the quarantine ends.
+//     another child, or for which i is blamed already. What only i has kept is of an inode that is dirty on i.
+//  3. All witnesses that have such an inode blame i for it. So its copy counts for nothing until it is healed.
+//  4. This blame is made durable, and the quarantine ends.
 //
 // All other children are needed: a change that i has forgotten may be known to a single one of them.
 //
@@ -27,22 +33,45 @@ var errNotFirst = errors.New("another brick of the set lost power too, and its h
 // would blame the others, although it has forgotten as much.
 //
 // false: i is not quarantined. After an error it still may be, and Confirm is to be called again. ENOTCONN: not all
-// children could be reached.
+// children could be reached; ErrAlone is such an error.
 func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
-	forgetful, was, err := h.quarantined(ctx, i)
+	return h.confirm(ctx, i, false)
+}
+
+// ConfirmWithoutAway is Confirm for a set that cannot wait any longer for some children. If all others have lost power,
+// and are a quorum, they are confirmed among themselves.
+func (h *Healer) ConfirmWithoutAway(ctx context.Context, i int) (was bool, err error) {
+	return h.confirm(ctx, i, true)
+}
+
+func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool, err error) {
+	present, forgetful, err := h.quarantined(ctx)
 	switch {
-	case err != nil || !was:
-		return was, err
+	case !present.Has(i):
+		return false, err
+	case !forgetful.Has(i):
+		return false, nil
+	case !h.Quorum.Met(present):
+		h.tell(ctx, i, fop.TellWaitOn) // an older brick does not know that, and waits as long as it always did
+		return true, ErrAlone
+	case err != nil && (!withoutAway || forgetful != present):
+		return true, err
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
-	// They do not blame each other: that would be a split-brain of all that was being changed.
-	witnesses := h.all() &^ forgetful
-	seen := map[fop.GFID]bool{}
-	for k := range witnesses.Each {
-		if err := h.blameForDirty(ctx, k, forgetful, witnesses, seen); err != nil {
+	dirty, err := h.dirtyOn(ctx, present)
+	if err != nil {
+		return true, err
+	}
+	witnesses := present &^ forgetful
+	if !h.Quorum.Met(witnesses) {
+		if witnesses, err = h.electWitnesses(ctx, present, witnesses, dirty); err != nil {
 			return true, err
 		}
+	}
+	// The others do not blame each other: that would be a split-brain of all that was being changed.
+	if err := h.blameForAll(ctx, dirty, present&^witnesses, witnesses); err != nil {
+		return true, err
 	}
 	// The witnesses must not forget this blame in turn, nor the changes that only they have.
 	if ok, err := h.syncAll(ctx, witnesses); ok != witnesses {
@@ -53,51 +82,58 @@ func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 		if !forgetful.Has(k) {
 			continue
 		}
-		if _, err := h.children[k].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID,
-			Ask: fop.TellConfirmed}); err != nil {
+		if err := h.tell(ctx, k, fop.TellConfirmed); err != nil {
 			return true, err
 		}
 	}
 	return true, nil
 }
 
-// quarantined asks all children whether they are quarantined; was: child i is. An error: it does not answer, or it is,
-// and another child does not answer.
-func (h *Healer) quarantined(ctx context.Context, i int) (s set, was bool, err error) {
+// tell tells child i something about its quarantine.
+func (h *Healer) tell(ctx context.Context, i int, what fop.Question) error {
+	_, err := h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID, Ask: what})
+	return err
+}
+
+// quarantined asks all children whether they are quarantined. present are those that answer. The error is of one that
+// does not.
+func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err error) {
 	got := on(h.all(), func(k int) (*fop.StateReply, error) {
 		return h.children[k].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID,
 			Ask: fop.AskQuarantined})
 	})
 	for k := range h.all().Each {
-		switch r, e := got[k].Reply, got[k].Err; {
-		case e == nil && r.Yes:
-			s |= changelog.Of(k)
-		case e != nil:
+		if e := got[k].Err; e != nil {
 			err = fmt.Errorf("%s does not say whether it is quarantined: %w", h.Names[k], e)
+			continue
+		}
+		if present |= changelog.Of(k); got[k].Reply.Yes {
+			quarantined |= changelog.Of(k)
 		}
 	}
-	switch {
-	case got[i].Err != nil:
-		return 0, false, got[i].Err
-	case !s.Has(i):
-		return s, false, nil
-	}
-	return s, true, err
+	return present, quarantined, err
 }
 
-// blameForDirty has the witnesses blame the children in forgetful for all that is dirty on child k, and not in seen.
-func (h *Healer) blameForDirty(ctx context.Context, k int, forgetful, witnesses set, seen map[fop.GFID]bool) error {
-	var dirty []fop.GFID
-	if err := h.indexed(ctx, k, fop.IndexDirty, func(e *fop.Dirent) error {
-		if !seen[e.Iatt.GFID] {
-			seen[e.Iatt.GFID] = true
+// dirtyOn returns the inodes that are dirty on some of these children, each once.
+func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, err error) {
+	for k := range children.Each {
+		if err := h.indexed(ctx, k, fop.IndexDirty, func(e *fop.Dirent) error {
 			dirty = append(dirty, e.Iatt.GFID)
+			return nil
+		}); err != nil {
+			return nil, err
 		}
-		return nil
-	}); err != nil {
-		return err
 	}
-	for _, g := range dirty {
+	slices.SortFunc(dirty, fop.GFID.Compare)
+	return slices.Compact(dirty), nil
+}
+
+// blameForAll has the witnesses blame the children in forgetful for these inodes.
+func (h *Healer) blameForAll(ctx context.Context, inodes []fop.GFID, forgetful, witnesses set) error {
+	if witnesses == 0 {
+		return nil
+	}
+	for _, g := range inodes {
 		for i := range forgetful.Each {
 			if err := h.blame(ctx, g, i, witnesses); err != nil {
 				return fmt.Errorf("blaming %s for %v: %w", h.Names[i], g, err)
@@ -107,8 +143,8 @@ func (h *Healer) blameForDirty(ctx context.Context, k int, forgetful, witnesses 
 	return nil
 }
 
-// blame has all witnesses that have an inode blame child i for the classes in which one of them is dirty, if one of
-// them is good. If none is, i's copy may be the best. The witnesses tell which of them are good: i's blame of
+// blame has all witnesses that have an inode blame child i for the classes in which one of these copies is dirty, if a
+// witness is good. If none is, i's copy may be the best. The witnesses tell which of them are good: i's blame of
 // them may be over, and known to i only because it forgot the end. A single witness cannot tell that of itself.
 func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, witnesses set) error {
 	l := h.newLock(g)
@@ -128,7 +164,7 @@ func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, witnesses set) er
 		if changelog.Class(k) == changelog.Data {
 			good &= h.stores()
 		}
-		if good != 0 && (c.m.Unread != 0 || c.unfinished(witnesses, changelog.Class(k))) {
+		if good != 0 && (c.m.Unread != 0 || c.unfinished(l.held, changelog.Class(k))) {
 			lost[k] = 1
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
@@ -50,7 +51,7 @@ func (r *rig) blamed(k int, g fop.GFID) (out []int) {
 }
 
 // Bricks that lost power together are let in together, by the healer of the first. The other bricks blame
-// them, and they do not blame each other.
+// them. If there are none, one of them is elected for that.
 func TestConfirm(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -59,7 +60,7 @@ func TestConfirm(t *testing.T) {
 	}{
 		{"one", []int{1}, [][]int{{1}, nil, {1}}},
 		{"two", []int{0, 2}, [][]int{nil, {0, 2}, nil}},
-		{"all", []int{0, 1, 2}, [][]int{nil, nil, nil}},
+		{"all", []int{0, 1, 2}, [][]int{{1, 2}, nil, nil}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, 3, false, nil)
@@ -124,5 +125,29 @@ func TestConfirmIsDurable(t *testing.T) {
 	if was, err := r.healer.Confirm(ctx, 1); !was || err != nil || quarantines[1].Active() {
 		t.Errorf("where it can: %v, %v; quarantined %v",
 			was, err, quarantines[1].Active())
+	}
+}
+
+// After a blackout a brick that is alone goes on waiting. Two are confirmed among themselves, when the third one is not
+// waited for any longer.
+func TestConfirmAfterBlackout(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	dirty, quarantines := r.lostPower(0, 1, 2)
+	r.hlinks[1].SetDown(true)
+	r.hlinks[2].SetDown(true)
+	asked := time.Now()
+	_, err := r.healer.ConfirmWithoutAway(ctx, 0)
+	if waitsAnew := quarantines[0].Waited() <= time.Since(asked); err != heal.ErrAlone || !waitsAnew {
+		t.Errorf("alone: %v; its wait has begun anew: %v", err, waitsAnew)
+	}
+	r.hlinks[1].SetDown(false)
+	if _, err := r.healer.Confirm(ctx, 0); !errors.Is(err, syscall.ENOTCONN) || err == heal.ErrAlone {
+		t.Errorf("two, which wait for the third: %v", err)
+	}
+	if _, err := r.healer.ConfirmWithoutAway(ctx, 0); err != nil || quarantines[0].Active() || quarantines[1].Active() {
+		t.Errorf("two, without the third: %v", err)
+	}
+	if got := r.blamed(0, dirty); !slices.Equal(got, []int{1}) {
+		t.Errorf("brick 0 blames %v, want the other one that is there", got)
 	}
 }

@@ -61,7 +61,7 @@
 //
 // Want heals what a program waits for, with the directories above it (want.go). Inspect says what is to be healed
 // (inspect.go), Resolve ends a split-brain as the user wants (splitbrain.go), Confirm ends the quarantine of a brick
-// that lost power (confirm.go). Pending lists what bricks know to be unhealed (index.go).
+// that lost power (confirm.go, blackout.go). Pending lists what bricks know to be unhealed (index.go).
 //
 // # Locks
 //

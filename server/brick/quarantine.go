@@ -12,8 +12,12 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// quarantineFor is how long a brick waits for a healer to confirm it.
-const quarantineFor = 30 * time.Second
+const (
+	// quarantineFor is how long a brick waits for a healer to confirm it, from when a quorum of its set is there.
+	quarantineFor = 30 * time.Second
+	// longestQuarantine bounds the wait for that quorum. Clients may reach bricks that the healer does not.
+	longestQuarantine = 15 * time.Minute
+)
 
 // begin puts a translator over top that keeps the brick in quarantine if its machine lost power, and records that the
 // brick serves. A brick without copies has no other bricks that could blame it, and is never in quarantine.
@@ -32,7 +36,7 @@ func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*
 	if active {
 		log.Warn("the machine lost power while the brick served, or its disk was unmounted under it: the other "+
 			"bricks are to blame it for what it may have forgotten, before clients come", "brick", m.dir,
-			"waits at most", quarantineFor)
+			"waits for a healer", quarantineFor)
 	}
 	return quarantine.Over(top, active, write), nil
 }
@@ -61,7 +65,7 @@ func stopInOrder(m *crashMarker, q *quarantine.Quarantine) error {
 func endQuarantine(ctx context.Context, q *quarantine.Quarantine, log *slog.Logger) {
 	wait := time.NewTimer(quarantineFor)
 	defer wait.Stop()
-	said := ""
+	began, said := time.Now(), ""
 	for q.Active() {
 		select {
 		case <-ctx.Done():
@@ -70,6 +74,10 @@ func endQuarantine(ctx context.Context, q *quarantine.Quarantine, log *slog.Logg
 		}
 		if !q.Active() {
 			return
+		}
+		if left := quarantineFor - q.Waited(); left > 0 && time.Since(began) < longestQuarantine {
+			wait.Reset(left)
+			continue
 		}
 		switch err := q.End(); {
 		case err == nil:
@@ -90,5 +98,5 @@ func (b *process) whyQuarantined() string {
 		return ""
 	}
 	return fmt.Sprintf("the brick's machine lost power; clients are let in when the other bricks have blamed it for "+
-		"what it may have forgotten, or %v after its start", quarantineFor)
+		"what it may have forgotten, or %v after most bricks of its set are there", quarantineFor)
 }

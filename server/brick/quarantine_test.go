@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -153,6 +154,30 @@ func TestNotConfirmed(t *testing.T) {
 			t.Errorf("said %q after %v", said.String(), took)
 		}
 	})
+}
+
+// After a blackout servers start minutes apart. The first brick waits while its healer says that it is alone, though
+// not for ever.
+func TestQuarantineWhileAlone(t *testing.T) {
+	for alone, want := range map[time.Duration]time.Duration{
+		3 * time.Minute: 3*time.Minute + quarantineFor,
+		time.Hour:       longestQuarantine,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, began := quarantine.Over(newMem(t), true, func() error { return nil }), time.Now()
+			var healer sync.WaitGroup
+			defer healer.Wait()
+			healer.Go(func() {
+				for ; time.Since(began) <= alone; time.Sleep(time.Second) {
+					s.State(t.Context(), &fop.StateReq{Req: asDaemon, GFID: fop.RootGFID, Ask: fop.TellWaitOn})
+				}
+			})
+			endQuarantine(t.Context(), s, slog.New(slog.DiscardHandler))
+			if took := time.Since(began); s.Active() || took < want || took > want+quarantineFor {
+				t.Errorf("alone for %v: quarantined %v after %v, want its end after %v", alone, s.Active(), took, want)
+			}
+		})
+	}
 }
 
 // A brick in quarantine admits only healers, says why, and admits clients as soon as it is confirmed.

@@ -2,9 +2,11 @@ package heald
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -21,6 +23,10 @@ const confirmEvery = 50 * time.Millisecond
 
 // confirmLimit bounds one try. After that time the brick lets clients in by itself.
 const confirmLimit = 30 * time.Second
+
+// confirmPatience is how long a quorum of bricks waits for the others after a blackout. It ends before the bricks let
+// clients in by themselves.
+const confirmPatience = 20 * time.Second
 
 // A confirmer makes what is needed to confirm bricks of a set.
 type confirmer struct {
@@ -103,7 +109,7 @@ func isQuarantined(ctx context.Context, brick xlator.Xlator) bool {
 }
 
 // confirm tries to confirm the crawler's brick, to which own leads, until that is done, the brick has let the set in,
-// or ctx ends. All bricks of the set are needed, and waited for.
+// or ctx ends. All bricks of the set are waited for; after a blackout only for confirmPatience.
 func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 	log, began := c.s.log.With("brick", c.s.bricks[c.child]), time.Now()
 	log.Info("the brick's machine lost power; the other bricks are told to blame it for what it may have forgotten")
@@ -124,9 +130,12 @@ func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 	if err != nil {
 		return err
 	}
-	said := ""
+	said, quorumSince := "", time.Now()
 	for {
-		err := confirmOnce(ctx, e, c.child)
+		err := confirmOnce(ctx, e, c.child, time.Since(quorumSince) > confirmPatience)
+		if errors.Is(err, heal.ErrAlone) {
+			quorumSince = time.Now()
+		}
 		if err == nil {
 			log.Info("the brick is confirmed: clients may come", "took", time.Since(began))
 			return nil
@@ -141,9 +150,13 @@ func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 	}
 }
 
-func confirmOnce(ctx context.Context, e Engine, child int) error {
+func confirmOnce(ctx context.Context, e Engine, child int, withoutAway bool) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
-	_, err := e.Confirm(ctx, child)
+	confirm := e.Confirm
+	if withoutAway {
+		confirm = e.ConfirmWithoutAway
+	}
+	_, err := confirm(ctx, child)
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -23,6 +24,8 @@ type dark struct {
 	running     bool // guarded by mu
 	quarantined bool // guarded by mu
 	alone       bool // guarded by mu; the other brick is away
+	noQuorum    bool // guarded by mu; so many are away that the rest is no quorum
+	impatient   int  // guarded by mu; attempts without the bricks that are away
 	confirmed   int  // guarded by mu; attempts
 	visits      int  // guarded by mu; open connections of healers that confirm
 	early       bool // guarded by mu; a crawl began before the brick was let in
@@ -48,12 +51,21 @@ func (d *dark) Confirm(_ context.Context, child int) (bool, error) {
 	switch {
 	case child != 0:
 		return false, errors.New("the other brick is not here")
+	case d.noQuorum:
+		return true, heal.ErrAlone
 	case d.alone:
 		return true, syscall.ENOTCONN
 	}
 	d.quarantined = false
 	time.AfterFunc(time.Second, func() { d.set.event(0, xlator.Event{Kind: xlator.ChildUp}) }) // as clients come again
 	return true, nil
+}
+
+func (d *dark) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) {
+	d.mu.Lock()
+	d.impatient++
+	d.mu.Unlock()
+	return d.Confirm(ctx, child)
 }
 
 // Pending is asked by crawls.
@@ -226,6 +238,35 @@ func TestCloseWhileConfirming(t *testing.T) {
 		s.close()
 		if attempts, visits := d.counts(); attempts == 0 || visits != 0 {
 			t.Errorf("%d attempts, %d connections are left", attempts, visits)
+		}
+	})
+}
+
+// After a blackout the last brick is waited for from when a quorum is there, however long that took.
+func TestConfirmWithoutAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &dark{alone: true, noQuorum: true, running: true, quarantined: true}
+		s := newDarkSet(t, d)
+		s.start(t.Context())
+		defer s.close()
+		for _, step := range []struct {
+			noQuorum  bool
+			lasts     time.Duration
+			impatient bool
+		}{
+			{true, 5 * time.Minute, false},
+			{false, confirmPatience - time.Second, false},
+			{false, 2 * time.Second, true},
+		} {
+			d.mu.Lock()
+			d.noQuorum = step.noQuorum
+			d.mu.Unlock()
+			time.Sleep(step.lasts)
+			d.mu.Lock()
+			if (d.impatient > 0) != step.impatient {
+				t.Errorf("after %+v: %d attempts without the brick that is away", step, d.impatient)
+			}
+			d.mu.Unlock()
 		}
 	})
 }

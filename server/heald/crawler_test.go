@@ -99,6 +99,10 @@ func (x *index) Confirm(context.Context, int) (bool, error) {
 	return false, errors.New("no brick should be confirmed")
 }
 
+func (x *index) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) {
+	return x.Confirm(ctx, child)
+}
+
 func (x *index) tries() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()

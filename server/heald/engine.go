@@ -20,6 +20,7 @@ type Engine interface {
 	Inspect(ctx context.Context, g fop.GFID) (heal.State, error)
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	Confirm(ctx context.Context, child int) (was bool, err error)
+	ConfirmWithoutAway(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error
 }
 

@@ -4,8 +4,8 @@
 // The other bricks know, by their dirty marks, in which inodes that may be. A healer has them blame this brick for
 // these, and confirms that (heal.Confirm). Until then only healers are let in.
 //
-// Intercepts: State for fop.AskQuarantined and fop.TellConfirmed. Nothing is refused here: the brick process lets
-// clients in, and asks Active before.
+// Intercepts: State for fop.AskQuarantined, fop.TellWaitOn and fop.TellConfirmed. Nothing is refused here: the brick
+// process lets clients in, and asks Active before.
 //
 // Volfile: none; the brick process puts it on top of its graph.
 package quarantine
@@ -13,6 +13,7 @@ package quarantine
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -24,13 +25,14 @@ type Quarantine struct {
 	ended func() error
 
 	mu     sync.Mutex
-	active bool // guarded by mu, and so are calls of ended
+	active bool      // guarded by mu, and so are calls of ended
+	since  time.Time // guarded by mu; see Waited
 }
 
 // Over makes the translator over child. ended is called, once, when the quarantine ends; if it fails, the quarantine
 // goes on.
 func Over(child xlator.Xlator, active bool, ended func() error) *Quarantine {
-	return &Quarantine{Pass: xlator.Pass{Child: child}, active: active, ended: ended}
+	return &Quarantine{Pass: xlator.Pass{Child: child}, active: active, ended: ended, since: time.Now()}
 }
 
 // Active reports whether the brick is in quarantine.
@@ -38,6 +40,13 @@ func (x *Quarantine) Active() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.active
+}
+
+// Waited is how long ago the quarantine began, or a healer last had it go on (fop.TellWaitOn).
+func (x *Quarantine) Waited() time.Duration {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return time.Since(x.since)
 }
 
 // End ends the quarantine: the other bricks blame this one for all that it may have forgotten.
@@ -58,6 +67,11 @@ func (x *Quarantine) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 	switch q.Ask {
 	case fop.AskQuarantined:
 		return &fop.StateReply{Yes: x.Active()}, nil
+	case fop.TellWaitOn:
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.since = time.Now()
+		return &fop.StateReply{}, nil
 	case fop.TellConfirmed:
 		return &fop.StateReply{}, x.End()
 	}
