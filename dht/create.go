@@ -355,6 +355,9 @@ func (n *newName) leadTo(ctx context.Context, hashed, target int, file *fop.Iatt
 	if _, there := errors.AsType[*named](err); there || err == nil {
 		n.led = true
 	}
+	if err == nil {
+		err = n.d.makeDurable(ctx, n.q, hashed, n.parent, file.GFID)
+	}
 	if err != nil {
 		lock.unlock(ctx)
 		return nil, err

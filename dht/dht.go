@@ -31,6 +31,8 @@ type distribute struct {
 	minFree     float64 // option min-free-disk as a share, 0..1
 	minFreeSize uint64  // … or in bytes
 	minInodes   float64 // option min-free-inodes as a share, 0..1
+	// ensuresDurability: steps on different subvolumes reach the disks in their order (option ensure-durability).
+	ensuresDurability bool
 	// copiedAhead is from which size on a migrating file is copied before programs have to wait (option
 	// copied-ahead-size).
 	copiedAhead uint64
@@ -105,6 +107,9 @@ func (d *distribute) configure(opts xlator.Options) error {
 		return err
 	}
 	if d.weighted, err = opts.Bool("weighted-rebalance", true); err != nil {
+		return err
+	}
+	if d.ensuresDurability, err = opts.Bool("ensure-durability", true); err != nil {
 		return err
 	}
 	if d.byGFID, err = opts.Bool("randomize-hash-range-by-gfid", false); err != nil {

@@ -73,6 +73,8 @@
 //   - rename of a file, after step 3: the old name, or its linkto file, may be left.
 //   - rename of a directory: copies have different names. A lookup of either name moves them to one place.
 //
+// A loss of power leaves nothing else, as steps on different subvolumes are made durable in their order (durable.go).
+//
 // # Locks
 //
 // Between clients: entrylk (directory, name) in domain dht.entry.sync on the name's hashed subvolume. These hold it:

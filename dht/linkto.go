@@ -155,6 +155,16 @@ func (d *distribute) dropLinkto(ctx context.Context, q *fop.Req, sub int, parent
 	return err
 }
 
+// dropLinktoAfter is dropLinkto for a name that subvolume data has just removed. The linkto file stays until that is
+// durable. Else the data could get the name back, and no lookup would find it.
+func (d *distribute) dropLinktoAfter(ctx context.Context, q *fop.Req, sub, data int, parent fop.GFID, name string,
+	g fop.GFID) error {
+	if err := d.makeDurable(ctx, q, data, parent); err != nil {
+		return err
+	}
+	return d.dropLinkto(ctx, q, sub, parent, name, g)
+}
+
 // dropOldLinktos removes the linkto files of a name that is about to go from subvolumes where it belonged before the
 // directory's layout changed. One of them may say that a rename gives the file that name, and would bring it back (seed
 // 521 of the rebalanced simulation). Once the directory is arranged, lookups do not see them.

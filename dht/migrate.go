@@ -177,6 +177,9 @@ func (m *migration) run(ctx context.Context) error {
 		err = m.complete(ctx, c)
 	}
 	if err == nil {
+		err = m.makeOldDurable(ctx)
+	}
+	if err == nil {
 		err = m.awaitLocks(ctx)
 	}
 	if err == nil {
@@ -359,6 +362,24 @@ func (m *migration) finish(ctx context.Context) error {
 		}
 	}
 	if err := m.removeXattrs(ctx, m.from, layout.MigratingXattr); err != nil && !fop.IsGone(err) {
+		return err
+	}
+	return m.endArrival(ctx)
+}
+
+// makeOldDurable makes the old inode durable as it is now, with its marks or without its names. Else it could come back
+// as the file that it was, beside the new one.
+func (m *migration) makeOldDurable(ctx context.Context) error {
+	inodes := []fop.GFID{m.gfid}
+	for _, l := range m.links {
+		inodes = append(inodes, l.Parent)
+	}
+	return m.d.makeDurable(ctx, &m.own, m.from, inodes...)
+}
+
+// endArrival takes the last mark from the new inode, when the old one can never be the file again.
+func (m *migration) endArrival(ctx context.Context) error {
+	if err := m.makeOldDurable(ctx); err != nil {
 		return err
 	}
 	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)

@@ -43,6 +43,9 @@ func (m *migration) migrateNode(ctx context.Context) error {
 		err = m.completeNode(ctx)
 	}
 	if err == nil {
+		err = m.makeOldDurable(ctx)
+	}
+	if err == nil {
 		err = m.held.check(ctx)
 	}
 	if err != nil {
@@ -238,7 +241,7 @@ func (m *migration) finishNode(ctx context.Context) error {
 			return err
 		}
 	}
-	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)
+	return m.endArrival(ctx)
 }
 
 // undoNode removes the new inode, which has no name that programs see, and takes the marks away.

@@ -324,7 +324,21 @@ func (m *smallMigration) make(ctx context.Context) error {
 			return mknod(f)
 		}, leaveFailed)
 	}
+	if err := m.makeOldDurable(ctx); err != nil {
+		return err
+	}
 	return m.sync(ctx)
+}
+
+// makeOldDurable is migration.makeOldDurable for all files.
+func (m *smallMigration) makeOldDurable(ctx context.Context) error {
+	inodes := []fop.GFID{m.dir}
+	for _, f := range m.files {
+		if !f.left {
+			inodes = append(inodes, f.gfid)
+		}
+	}
+	return m.d.makeDurable(ctx, &m.own, m.from, inodes...)
 }
 
 // sync makes the new files durable.
@@ -392,6 +406,9 @@ func (m *smallMigration) finish(ctx context.Context) error {
 				f.marked, err = true, e
 			}
 		}
+	}
+	if err := m.makeOldDurable(ctx); err != nil {
+		return err
 	}
 	m.ask(ctx, m.to, func(f *smallFileMigration) []any {
 		if f.marked { // the old file could be taken for the file, if the new one were removed

@@ -61,6 +61,10 @@ func (d *distribute) mkdirOnce(ctx context.Context, q *fop.MkdirReq, hash fop.Na
 	if err != nil {
 		return nil, err
 	}
+	// Else the hashed copy could be lost, and with it the way to synced files in the others.
+	if err := d.makeDurable(ctx, &q.Req, hashed, q.Parent, q.GFID); err != nil {
+		return nil, err
+	}
 	// The directory is there now. That another copy cannot be made is no error for the caller.
 	others := d.except(hashed)
 	got := xlator.EachOf(len(d.subs), others, func(i int) (*fop.EntryReply, error) {

@@ -206,7 +206,11 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 		return err
 	}
 	for _, step := range []layout.Layout{m.layout.Common(want), want} {
-		if err := d.writeLayout(ctx, own, held, dir, step); err != nil {
+		err := d.writeLayout(ctx, own, held, dir, step)
+		if err == nil { // else a subvolume could get its old range back, and say that files which have left are missing
+			err = d.makeDurableOn(ctx, &own, d.inLockOrder(), dir)
+		}
+		if err != nil {
 			d.outdate(dir)
 			return err
 		}

@@ -100,7 +100,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	case fop.IsGone(err): // another file has the name now, or the file has migrated
 		return nil, syscall.EAGAIN
 	case err == nil && hashed != cached:
-		err = d.dropLinkto(ctx, &q.Req, hashed, q.Parent, q.Name, g)
+		err = d.dropLinktoAfter(ctx, &q.Req, hashed, cached, q.Parent, q.Name, g)
 	}
 	return d.removeReply(r, err)
 }
@@ -190,6 +190,9 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 		} else if !fop.IsGone(err) {
 			failed = err
 		}
+	}
+	if failed == nil { // else a copy could come back with files that were moved out of it, and no name lead to them
+		failed = d.makeDurableOn(ctx, &q.Req, removed, q.Parent)
 	}
 	if failed == nil {
 		var r *fop.RemoveReply

@@ -269,6 +269,12 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	if !d.allUp() {
 		return nil, syscall.ENOTCONN
 	}
+	others := d.except(newHashed)
+	if dst != nil { // else files that were moved out of it could be back, and no name lead to them
+		if err := d.makeDurableOn(ctx, &q.Req, slices.Collect(others), dst.Iatt.GFID); err != nil {
+			return nil, err
+		}
+	}
 	qq := *q
 	qq.Flags = 0
 	first := qq
@@ -282,7 +288,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	} else if err != nil {
 		return nil, err
 	}
-	others := d.except(newHashed)
+	// Else the old name's hashed copy could have the new name, and the new name's the old one. Neither would be found.
+	if err := d.makeDurable(ctx, &q.Req, newHashed, q.OldParent, q.NewParent); err != nil {
+		return nil, err
+	}
 	got := xlator.EachOf(len(d.subs), others, func(i int) (*fop.RenameReply, error) {
 		return nil, d.renameCopy(ctx, &qq, op, i, &src.Iatt, dst == nil)
 	})
@@ -310,6 +319,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 			d.remakeCopies(ctx, &q.Req, q.NewParent, q.NewName, &dst.Iatt, done)
 		}
 		return nil, failed
+	}
+	// Later renames rely on this one. Else copies could end up below each other.
+	if err := d.makeDurableOn(ctx, &q.Req, done[1:], q.OldParent, q.NewParent); err != nil {
+		return nil, err
 	}
 	if heldOf(locks).checkHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
 		return nil, syscall.ENOTCONN

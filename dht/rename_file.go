@@ -73,7 +73,9 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	var r *fop.RenameReply
 	switch {
 	case m.data == m.newHashed || m.replaced == m.data:
-		r, err = m.renameData(ctx)
+		if r, err = m.renameData(ctx); err == nil && aside { // else the name could have neither file in the end
+			err = d.makeDurable(ctx, &q.Req, m.data, q.NewParent)
+		}
 	case dst == nil:
 		r, err = m.renameToFree(ctx)
 	default:
@@ -84,7 +86,8 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	}
 
 	if m.oldHashed != m.data {
-		if err := d.dropLinkto(ctx, &q.Req, m.oldHashed, q.OldParent, q.OldName, src.Iatt.GFID); err != nil {
+		err := d.dropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, src.Iatt.GFID)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +145,7 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	if m.oldHashed != m.data {
-		err = d.dropLinkto(ctx, &q.Req, m.oldHashed, q.OldParent, q.OldName, g)
+		err = d.dropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, g)
 		if err != nil {
 			return nil, err
 		}
@@ -152,6 +155,14 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 
 // checkLocked returns an error if another client may have one of the names: then no further request may be sent.
 func (m *move) checkLocked(ctx context.Context) error { return heldOf(m.locks).checkHeld(ctx) }
+
+// afterDurable is checkLocked, after the step that was made on subvolume sub is durable.
+func (m *move) afterDurable(ctx context.Context, sub int, inodes ...fop.GFID) error {
+	if err := m.d.makeDurable(ctx, &m.q.Req, sub, inodes...); err != nil {
+		return err
+	}
+	return m.checkLocked(ctx)
+}
 
 // setAside renames the replaced file's data to a hidden name. Until the decisive request the new name is still that
 // file: its linkto file is marked first, so that a lookup finds the data by its GFID.
@@ -173,7 +184,7 @@ func (m *move) setAside(ctx context.Context) error {
 		err = d.replaceWithLinkto(ctx, &q.Req, m.newHashed, m.replaced, q.NewParent, q.NewName, &m.dst.Iatt, true)
 	}
 	if err == nil {
-		err = m.checkLocked(ctx)
+		err = m.afterDurable(ctx, m.newHashed, q.NewParent, g)
 	}
 	if err != nil {
 		return err
@@ -183,7 +194,10 @@ func (m *move) setAside(ctx context.Context) error {
 	d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: q.NewParent, Name: aside, GFID: g, NotLast: true})
 	_, err = d.subs[m.replaced].Rename(ctx, &fop.RenameReq{Req: own, OldParent: q.NewParent, OldName: q.NewName,
 		NewParent: q.NewParent, NewName: aside})
-	return err
+	if err != nil {
+		return err
+	}
+	return d.makeDurable(ctx, &q.Req, m.replaced, q.NewParent) // or two subvolumes could have a file of that name
 }
 
 // renameData renames on the subvolume with the data: the decisive request.
@@ -224,7 +238,7 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 	}
 	// While the linkto file is there, a lookup may finish the rename, whatever is answered here (seeds 11446, 85123).
 	m.begun = true
-	if err := m.checkLocked(ctx); err != nil {
+	if err := m.afterDurable(ctx, m.newHashed, q.NewParent, a.GFID); err != nil {
 		m.decided = true
 		return nil, err
 	}
@@ -254,7 +268,7 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 		Name: temp}); err != nil && fop.Errno(err) != syscall.EEXIST {
 		return nil, err
 	}
-	if err := m.checkLocked(ctx); err != nil {
+	if err := m.afterDurable(ctx, m.data, q.NewParent); err != nil {
 		return nil, err
 	}
 	m.begun = true
@@ -262,11 +276,17 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err // the hidden name stays, as the linkto file may be there
 	}
 	m.decided = true
+	if err := d.makeDurable(ctx, &q.Req, m.newHashed, q.NewParent, a.GFID); err != nil {
+		return nil, err
+	}
 	r, err := d.subs[m.data].Rename(ctx, &fop.RenameReq{Req: q.Req, OldParent: q.NewParent, OldName: temp,
 		NewParent: q.NewParent, NewName: q.NewName})
 	if fop.IsGone(err) { // another client has finished the rename, or a mover has removed the hidden name (seed 30041)
 		r = &fop.RenameReply{Iatt: *a}
 		err = d.nameData(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, m.data, a.GFID)
+	}
+	if err == nil {
+		err = d.makeDurable(ctx, &q.Req, m.data, q.NewParent)
 	}
 	if err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ var absent = []struct{ keys, why string }{
 	{"storage.fips-mode-rchecksum", "checksums are made in one way only"},
 	{"network.remote-dio", "O_DIRECT always reaches the bricks"},
 	{"cluster.halo-*", "replication is synchronous to every brick"},
-	{"cluster.*-change-log cluster.full-lock cluster.locking-scheme cluster.eager-lock cluster.ensure-durability " +
+	{"cluster.*-change-log cluster.full-lock cluster.locking-scheme cluster.eager-lock " +
 		"cluster.use-anonymous-inode", "changes are always marked and locked in the way that is safe and fast"},
 	{"cluster.self-heal-window-size cluster.self-heal-readdir-size cluster.heal-wait-queue-length " +
 		"cluster.background-self-heal-count cluster.data-self-heal-algorithm cluster.shd-wait-qlength",

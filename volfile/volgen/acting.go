@@ -53,6 +53,8 @@ var acting = []spec{
 		onBoth, "Which subvolume begins a new directory's layout depends on its GFID and not on its path."},
 	{"cluster.weighted-rebalance", "cluster/distribute", "weighted-rebalance", boolean, 0, 0, none, onBoth,
 		"New directories give larger subvolumes a larger share."},
+	{"cluster.ensure-durability", "cluster/distribute", "ensure-durability", boolean, 0, 0, none, onBoth,
+		"Changes of names on several subvolumes wait for the disks, so that a loss of power loses no synced file."},
 
 	{"cluster.read-subvolume", "cluster/replicate", "read-subvolume", text, 0, 0, none, onBoth,
 		"The brick (VOL-client-N) that reads prefer while it is good."},

@@ -24,7 +24,6 @@ var fixed = []struct {
 	{"cluster.data-self-heal", alwaysOff},
 	{"cluster.entry-self-heal", alwaysOff},
 	{"cluster.eager-lock", alwaysOn},
-	{"cluster.ensure-durability", alwaysOn},
 	{"cluster.granular-entry-heal", alwaysOn},
 	{"cluster.use-anonymous-inode", alwaysOn},
 	{"features.acl", alwaysOn},

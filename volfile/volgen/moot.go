@@ -25,7 +25,7 @@ var moot = strings.Fields(`
 	cluster.metadata-self-heal cluster.data-self-heal cluster.entry-self-heal
 	cluster.self-heal-window-size cluster.self-heal-readdir-size cluster.heal-wait-queue-length
 	cluster.background-self-heal-count cluster.data-self-heal-algorithm cluster.shd-wait-qlength
-	cluster.*-change-log cluster.full-lock cluster.locking-scheme cluster.eager-lock cluster.ensure-durability
+	cluster.*-change-log cluster.full-lock cluster.locking-scheme cluster.eager-lock
 	cluster.use-anonymous-inode cluster.consistent-metadata cluster.quorum-reads
 	cluster.halo-shd-max-latency cluster.halo-nfsd-max-latency cluster.halo-max-latency cluster.halo-max-replicas
 	cluster.halo-min-replicas cluster.rebalance-stats cluster.lock-migration cluster.force-migration rebalance.*
