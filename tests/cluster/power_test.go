@@ -241,3 +241,93 @@ func (c *cluster) reason(i int) string {
 	c.t.Helper()
 	return c.status()[i].Reason
 }
+
+// mountForBlackout mounts the volume so that only a program's fsync, or the test, makes changes durable.
+func (c *cluster) mountForBlackout() *mounted {
+	c.t.Helper()
+	c.must("volume", "set", c.vol, "cluster.post-op-delay-secs", "600")
+	c.must("volume", "set", c.vol, "performance.write-behind", "off")
+	return c.mount("")
+}
+
+// TestBlackoutOfASet: all bricks lose power, and each has kept another one of three renames. A synced file has one name
+// afterwards. A vote on each name would leave it none.
+func TestBlackoutOfASet(t *testing.T) {
+	for name, lay := range map[string]layout{"replica 3": replica3, "arbiter": arbiter} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			lay.heals = true
+			c := start(t, lay)
+			m := c.mountForBlackout()
+			c.sh("cd %s && mkdir d0 d1 d2 d3 && echo synced >d0/f && sync d0/f", m.dir)
+			for i, disk := range c.disks {
+				c.sh("cd %s && mv d%d/f d%d/f && sync -f %s", m.dir, i, i+1, disk)
+			}
+			restore := c.cutPower([]*mounted{m}, 0, 1, 2)
+			for i, brick := range c.bricks {
+				if _, err := os.Stat(fmt.Sprintf("%s/d%d/f", brick, i+1)); err != nil {
+					t.Errorf("brick %d is not at its own moment, so the test shows nothing: %v", i, err)
+				}
+			}
+			restore()
+			c.waitOnline()
+			m = c.mount("")
+			c.waitFor(20*time.Second, func() error {
+				got, err := shell(time.Minute, "cat %s/d?/f", m.dir)
+				if err == nil && strings.TrimSpace(got) != "synced" {
+					t.Fatalf("the names of the file have %q", got)
+				}
+				return err
+			})
+			c.waitFor(30*time.Second, func() error {
+				c.try("volume", "heal", c.vol)
+				return c.unclean()
+			})
+		})
+	}
+}
+
+// TestBlackoutOfSubvolumes: synced files and their directories are renamed, and only the first subvolume keeps all of
+// that. Each file is found by its old name or its new one, without a listing.
+func TestBlackoutOfSubvolumes(t *testing.T) {
+	t.Parallel()
+	const files = 12
+	c := start(t, plain3)
+	m := c.mountForBlackout()
+	c.sh("cd %s && for i in $(seq %d); do echo $i >f$i; mkdir d$i; echo $i >d$i/f; done; sync -f %s", m.dir, files,
+		strings.Join(c.disks, " "))
+	c.sh("cd %s && for i in $(seq %d); do mv d$i e$i; mv f$i g$i; done; sync -f %s", m.dir, files, c.disks[0])
+	c.cutPower([]*mounted{m}, 0, 1, 2)()
+	c.waitOnline()
+	m = c.mount("")
+	for i := 1; i <= files; i++ {
+		for _, forms := range [][2]string{{"f%d", "g%d"}, {"d%d/f", "e%d/f"}} {
+			before, after := fmt.Sprintf(forms[0], i), fmt.Sprintf(forms[1], i)
+			got, err := readAll(m.path(after))
+			if err != nil {
+				got, err = readAll(m.path(before))
+			}
+			if err != nil || string(got) != fmt.Sprintln(i) {
+				t.Errorf("%s or %s: %q, %v", before, after, got, err)
+			}
+		}
+	}
+}
+
+// TestBlackoutAfterOverwrite: data that is written over may be on a disk before anything is synced. The dirty mark is
+// there by then, or copies that differ would never be healed.
+func TestBlackoutAfterOverwrite(t *testing.T) {
+	t.Parallel()
+	c := start(t, replica3)
+	m := c.mountForBlackout()
+	c.sh("dd if=/dev/zero of=%s bs=4k count=1 status=none", m.path("f"))
+	m.remount() // the lease ends, and its mark goes
+	c.sh("sync -f %s", strings.Join(c.disks, " "))
+	c.sh("dd if=/dev/urandom of=%s bs=4k count=1 oflag=direct conv=notrunc status=none", m.path("f"))
+	defer c.cutPower([]*mounted{m}, 0, 1, 2)()
+	for i := range c.bricks {
+		if marks := c.dirty(i, "f"); marks[0] == 0 {
+			t.Errorf("brick %d has the dirty mark %+v", i, marks)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -31,6 +30,9 @@ type journal struct {
 	unsynced map[fop.GFID][]int
 	// steady: the disk never loses power, and its brick never ends. Nothing is noted.
 	steady bool
+	// marksFirst: a write reaches the disk only after the marks that its file got before it, as on real bricks
+	// (xlators/posix: syncMark). Without that more can go wrong, which bricks that keep their power make up for.
+	marksFirst bool
 }
 
 // stored is what is on a disk: inodes, and the names in the index of missed changes.
@@ -60,6 +62,7 @@ type noted struct {
 	again   func(stored)
 	inodes  []fop.GFID // that it is about
 	data    bool       // a write, as opposed to names and attributes
+	marks   bool       // an xattrop
 	durable bool
 }
 
@@ -100,8 +103,12 @@ func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
 		kept = len(j.log)
 	}
 	odds := rng.IntN(3) // of 2, that a write was on its way to the disk
+	unmarked := map[fop.GFID]bool{}
 	for i, c := range j.log {
-		if keepAll || c.durable || !c.data && i < kept || c.data && rng.IntN(2) < odds {
+		if j.marksFirst && c.marks && i >= kept {
+			unmarked[c.inodes[0]] = true
+		}
+		if keepAll || c.durable || !c.data && i < kept || c.data && rng.IntN(2) < odds && !unmarked[c.inodes[0]] {
 			c.again(n.stored)
 			c.durable = c.durable || !keepAll // what was there after the failure is on the disk
 			n.note(c)
@@ -164,7 +171,8 @@ func again[Q, R any](j *journal, do func(xlator.Xlator, context.Context, Q) (R, 
 	dated(h)
 	r, err := do(j.inodes, ctx, q)
 	if err == nil && !j.steady {
-		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: slices.Clone(about)})
+		_, marks := any(q).(*fop.XattropReq)
+		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: slices.Clone(about), marks: marks})
 	}
 	return r, err
 }
@@ -322,7 +330,7 @@ func (j *journal) miss(g fop.GFID, names []string, add bool) {
 func (j *journal) dirs() []fop.GFID {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(j.missed), func(a, b fop.GFID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.SortedFunc(maps.Keys(j.missed), fop.GFID.Compare)
 }
 
 func (j *journal) names(g fop.GFID) []string {
@@ -388,4 +396,24 @@ func (f *journaled) again(do func(xlator.File)) {
 func (f *journaled) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
 	f.j.sync(f.gfid, false)
 	return f.File.Fsync(ctx, q)
+}
+
+func (j *journal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	r, err := j.inodes.Opendir(ctx, q)
+	if err == nil {
+		r.Dir = &journaledDir{Dir: r.Dir, j: j, gfid: q.GFID}
+	}
+	return r, err
+}
+
+// journaledDir is an open directory.
+type journaledDir struct {
+	xlator.Dir
+	j    *journal
+	gfid fop.GFID
+}
+
+func (d *journaledDir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
+	d.j.sync(d.gfid, false)
+	return d.Dir.Fsync(ctx, q)
 }

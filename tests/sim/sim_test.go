@@ -152,6 +152,7 @@ type sim struct {
 	inodes []*inode            // guarded by mu; all that clients tried to make
 	byGFID map[fop.GFID]*inode // guarded by mu; the same
 	trace  []event             // guarded by mu
+	absent *brick              // guarded by mu; new links to it are down. nil: there is none
 	broken bool                // guarded by mu
 }
 

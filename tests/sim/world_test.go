@@ -116,7 +116,13 @@ func (s *sim) newLink(name string, b *brick, client uint64) *link {
 		rng: rand.New(rand.NewPCG(uint64(s.seed), client<<8+uint64(len(s.links))))}
 	l.SetClient(client)
 	l.misbehave(nil)
+	s.mu.Lock()
 	s.links = append(s.links, l)
+	absent := b == s.absent
+	s.mu.Unlock()
+	if absent {
+		l.hold()
+	}
 	return l
 }
 
