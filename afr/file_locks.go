@@ -1,6 +1,7 @@
 package afr
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -36,60 +37,70 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 }
 
+// lk is one try of Lk.
 func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	r := f.r
-	v := r.group.View()
-	to, unlocks := v.Up, q.Cmd != fop.LkGet && q.Type == fop.LkUnlock
-	if unlocks { // children that are away would get the lock again when they are back
-		to = r.group.All()
-		defer f.noteLock(q, 0)
-	} else if !r.group.Usable(v.Up) {
+	if q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
+		return f.unlock(ctx, q)
+	}
+	g := f.r.group
+	v := g.View()
+	if !g.Usable(v.Up) {
 		return nil, replicas.ErrDown
 	}
 	var have set
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
-	for to != 0 {
-		now := to.First()
-		if unlocks {
-			now = to
-		}
-		to &^= now
-		var refusal error
-		for i, a := range replicas.Ask(now, func(i int) (*fop.LkReply, error) {
-			return onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
-		}).Each {
-			switch fop.Errno(a.Err) {
-			case 0:
-				have, replies[i], reply = have|changelog.Of(i), a.Reply, a.Reply
-			case syscall.EAGAIN, syscall.EINTR, syscall.EINVAL, syscall.EDEADLK:
-				refusal = a.Err
-			default:
-				errs = append(errs, a.Err)
-			}
-		}
-		if refusal != nil {
+	for i := range v.Up.Each {
+		a, err := f.lkOn(ctx, i, q)
+		switch {
+		case err == nil:
+			have, replies[i], reply = have|changelog.Of(i), a, a
+		case refusesLock(err):
 			f.takeBack(ctx, q, &replies)
-			return nil, refusal
+			return nil, err
+		default:
+			errs = append(errs, err)
 		}
 		// A child that was away when a lock was taken lacks it.
 		if q.Cmd == fop.LkGet && reply != nil && reply.Type != fop.LkUnlock {
 			return reply, nil
 		}
 	}
-	if r.group.Quorum.Met(have) {
-		if q.Cmd != fop.LkGet && !unlocks {
-			f.dropOlder(ctx, q, r.group.All()&^have)
-			f.noteLock(q, have)
-		}
-		return reply, nil
+	if !g.Quorum.Met(have) {
+		f.takeBack(ctx, q, &replies)
+		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
-	f.takeBack(ctx, q, &replies)
-	if e := replicas.Worst(errs); e != nil {
-		return nil, e
+	if q.Cmd != fop.LkGet {
+		f.dropOlder(ctx, q, g.All()&^have)
+		f.noteLock(q, have)
 	}
-	return nil, replicas.ErrDown
+	return reply, nil
+}
+
+// unlock gives a lock up on all children at once. Those that are away are told, too: else they would get the lock again
+// when they are back.
+func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	defer f.noteLock(q, 0)
+	answers := replicas.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
+	errs := answers.Errs()
+	if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
+		return nil, errs[k]
+	}
+	if !f.r.group.Quorum.Met(answers.OK()) {
+		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
+	}
+	return answers.Of(answers.OK().Lowest()), nil
+}
+
+func (f *file) lkOn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
+	return onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
+}
+
+// refusesLock reports whether an error is a child's answer for the program, and not a fault of that child.
+func refusesLock(err error) bool {
+	e := fop.Errno(err)
+	return e == syscall.EAGAIN || e == syscall.EINTR || e == syscall.EINVAL || e == syscall.EDEADLK
 }
 
 // lostLock reports whether a lock that was taken through the file is not held by a quorum any more. All children are
@@ -178,7 +189,7 @@ func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
 // takeBack undoes a lock that not enough children granted, on those that did, with replies: its owner has what it had
 // before.
 func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.MaxReplicas]*fop.LkReply) {
-	if q.Type == fop.LkUnlock || q.Cmd == fop.LkGet {
+	if q.Cmd == fop.LkGet {
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
