@@ -12,7 +12,8 @@ import (
 // In a blackout most bricks of a set lose power, and each goes back to another moment. Copies then differ by many
 // changes, and none is blamed. A vote on each name would mix these moments: a directory could get two names, and a file
 // none. One brick alone has a tree that was there once, as a local disk has. So one brick is elected, and blames the
-// others for all that was being changed. They are healed as bricks that have missed changes, also if they have more.
+// others for all names and attributes that were being changed. They are healed as bricks that have missed changes, also
+// if they have more. Content stays dirty, and is compared as after a client's death.
 //
 // What was synced is on that brick, unless it is blamed: see lease.Table.SyncBlame.
 

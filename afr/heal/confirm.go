@@ -70,7 +70,8 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		}
 	}
 	// The others do not blame each other: that would be a split-brain of all that was being changed.
-	if err := h.blameForAll(ctx, dirty, present&^witnesses, witnesses); err != nil {
+	t := testimony{witnesses: witnesses, against: present &^ witnesses, elected: witnesses&forgetful != 0}
+	if err := h.blameForAll(ctx, dirty, t); err != nil {
 		return true, err
 	}
 	// The witnesses must not forget this blame in turn, nor the changes that only they have.
@@ -128,14 +129,22 @@ func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, e
 	return slices.Compact(dirty), nil
 }
 
-// blameForAll has the witnesses blame the children in forgetful for these inodes.
-func (h *Healer) blameForAll(ctx context.Context, inodes []fop.GFID, forgetful, witnesses set) error {
-	if witnesses == 0 {
+// A testimony says which children blame which others after a loss of power.
+type testimony struct {
+	witnesses, against set
+	// elected: the witness has lost power, too. It blames no child for a file's content. Else one copy would be good,
+	// and no program could write to a VM's image until all of it was compared. What was synced is in all copies.
+	elected bool
+}
+
+// blameForAll has the witnesses blame the others for these inodes.
+func (h *Healer) blameForAll(ctx context.Context, inodes []fop.GFID, t testimony) error {
+	if t.witnesses == 0 {
 		return nil
 	}
 	for _, g := range inodes {
-		for i := range forgetful.Each {
-			if err := h.blame(ctx, g, i, witnesses); err != nil {
+		for i := range t.against.Each {
+			if err := h.blame(ctx, g, i, t); err != nil {
 				return fmt.Errorf("blaming %s for %v: %w", h.Names[i], g, err)
 			}
 		}
@@ -146,14 +155,14 @@ func (h *Healer) blameForAll(ctx context.Context, inodes []fop.GFID, forgetful, 
 // blame has all witnesses that have an inode blame child i for the classes in which one of these copies is dirty, if a
 // witness is good. If none is, i's copy may be the best. The witnesses tell which of them are good: i's blame of
 // them may be over, and known to i only because it forgot the end. A single witness cannot tell that of itself.
-func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, witnesses set) error {
+func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, t testimony) error {
 	l := h.newLock(g)
-	l.held = witnesses | changelog.Of(i)
+	l.held = t.witnesses | changelog.Of(i)
 	c := h.look(ctx, l, g)
 	if c.m.Replied|c.missing != l.held {
 		return errDown
 	}
-	witnesses &= c.m.Replied
+	witnesses := t.witnesses & c.m.Replied
 	m := c.m
 	if witnesses.Len() > 1 {
 		m.Replied = witnesses
@@ -167,6 +176,9 @@ func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, witnesses set) er
 		if good != 0 && (c.m.Unread != 0 || c.unfinished(l.held, changelog.Class(k))) {
 			lost[k] = 1
 		}
+	}
+	if t.elected {
+		lost[changelog.Data] = 0
 	}
 	if c.typ() == fop.TypeDir && lost[changelog.Entry] != 0 {
 		lost[changelog.Data] = 1 // the data counter of a directory: all its names

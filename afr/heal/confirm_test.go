@@ -19,7 +19,7 @@ func (r *rig) lostPower(which ...int) (dirty fop.GFID, quarantines []*quarantine
 	r.t.Helper()
 	dirty = create(r.t, r.client, fop.RootGFID, "f", "content")
 	r.unmount()
-	mark := changelog.One(changelog.Data)
+	mark := changelog.One(changelog.Data, changelog.Metadata)
 	for i, b := range r.bricks {
 		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dirty, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: mark.Bytes()}}}); err != nil {
@@ -34,8 +34,11 @@ func (r *rig) lostPower(which ...int) (dirty fop.GFID, quarantines []*quarantine
 	return dirty, quarantines
 }
 
-// blamed lists the bricks that are blamed on brick k for missed data of an inode.
-func (r *rig) blamed(k int, g fop.GFID) (out []int) {
+// blamed lists the bricks that are blamed on brick k for missed attributes of an inode.
+func (r *rig) blamed(k int, g fop.GFID) []int { return r.blamedFor(changelog.Metadata, k, g) }
+
+// blamedFor is blamed for any class.
+func (r *rig) blamedFor(class changelog.Class, k int, g fop.GFID) (out []int) {
 	r.t.Helper()
 	x, err := r.bricks[k].Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true})
 	if err != nil {
@@ -43,7 +46,7 @@ func (r *rig) blamed(k int, g fop.GFID) (out []int) {
 	}
 	for i, key := range r.keys() {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+key)
-		if n, err := changelog.Parse(v); err != nil || n[changelog.Data] != 0 {
+		if n, err := changelog.Parse(v); err != nil || n[class] != 0 {
 			out = append(out, i)
 		}
 	}
@@ -80,6 +83,13 @@ func TestConfirm(t *testing.T) {
 			for k := range r.bricks {
 				if got := r.blamed(k, dirty); !slices.Equal(got, c.blaming[k]) {
 					t.Errorf("brick %d blames %v, want %v", k, got, c.blaming[k])
+				}
+				want := c.blaming[k]
+				if slices.Contains(c.lost, k) { // else programs could not write until the whole file is healed
+					want = nil
+				}
+				if got := r.blamedFor(changelog.Data, k, dirty); !slices.Equal(got, want) {
+					t.Errorf("for the content brick %d blames %v, want %v", k, got, want)
 				}
 			}
 			r.healAll()
