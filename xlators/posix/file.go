@@ -202,10 +202,8 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	if (f.append || q.Flags&syscall.O_APPEND != 0) && q.Flags&fop.WriteInPlace == 0 {
 		at = int64(pre.Size)
 	}
-	if at < int64(pre.Size) {
-		if err := f.syncMark(); err != nil {
-			return nil, err
-		}
+	if err := f.syncMark(at, &pre); err != nil {
+		return nil, err
 	}
 	if at+int64(len(q.Data)) > int64(pre.Size) {
 		if err := f.b.room(q.Caller, len(q.Data)); err != nil {
@@ -298,6 +296,11 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 	if err != nil {
 		return nil, err
 	}
+	if q.Mode&(punch|unix.FALLOC_FL_ZERO_RANGE) != 0 { // parts of blocks are written over
+		if err := f.syncMark(q.Off, &pre); err != nil {
+			return nil, err
+		}
+	}
 	claimed, err := f.claimAllocation(q, &pre)
 	if err != nil {
 		return nil, err
@@ -349,6 +352,9 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 	}
 	pre, err := to.before()
 	if err != nil {
+		return nil, err
+	}
+	if err := to.syncMark(q.DstOff, &pre); err != nil {
 		return nil, err
 	}
 	from, err := f.before()

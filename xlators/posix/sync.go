@@ -1,6 +1,8 @@
 package posix
 
 import (
+	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,7 +57,18 @@ func (b *brick) sync(q *fop.ReleaseReq) error {
 	if err := sync(q.Items); err != nil {
 		return err
 	}
-	return b.syncs.recentError()
+	// Directories and empty files lose nothing by a failed write-back. Distribution syncs such ones within a mkdir or a
+	// rename, which would fail for all programs.
+	if err := b.syncs.recentError(); err != nil && (!q.Alone || slices.ContainsFunc(q.Items, b.mayHaveData)) {
+		return err
+	}
+	return nil
+}
+
+// mayHaveData reports whether an item is a file that is not known to be empty.
+func (b *brick) mayHaveData(it fop.ReleaseItem) bool {
+	r, err := b.Stat(context.Background(), &fop.StatReq{GFID: it.GFID})
+	return err != nil && !fop.IsGone(err) || err == nil && r.Iatt.Type == fop.TypeReg && r.Iatt.Size > 0
 }
 
 // dirtyKey is the xattr with which replication says that a change is under way.
@@ -64,12 +77,13 @@ const dirtyKey = "trusted.afr.dirty"
 // countsData reports whether the first of three counters, that of data, is not zero.
 func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(counters[:4]) }
 
-// syncMark makes the file's dirty mark durable, if that is new. It comes before data is written over.
+// syncMark makes the file's dirty mark durable, if that is new. It comes before data is changed from offset at
+// on; pre is the file as it is.
 //
 // Such a write may reach the disk before the journal does. If all bricks lost power then, their copies could differ
 // without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after the mark.
-func (f *file) syncMark() error {
-	if !f.in.markUnsynced.Load() {
+func (f *file) syncMark(at int64, pre *fop.Iatt) error {
+	if at >= int64(pre.Size) || !f.in.markUnsynced.Load() {
 		return nil
 	}
 	if err := f.b.syncs.note(unix.Fsync(f.fd)); err != nil {

@@ -133,6 +133,12 @@ func TestFailedSyncIsToldToItsOwner(t *testing.T) {
 			if own == nil {
 				t.Errorf("another client was told %v, and the writer that all is durable", other)
 			}
+			for inode, fails := range map[fop.GFID]bool{g: true, fop.RootGFID: false} {
+				if _, err := b.Release(ctx, &fop.ReleaseReq{Req: asRoot(), Sync: true, Alone: true,
+					Items: []fop.ReleaseItem{{GFID: inode}}}); (err != nil) != fails {
+					t.Errorf("a sync of %v alone: %v", inode, err)
+				}
+			}
 			healed := sure(b.Open(ctx, &fop.OpenReq{Req: asRoot(), GFID: g})).File
 			defer healed.Close()
 			if sure(healed.Rchecksum(ctx, &fop.RchecksumReq{Req: asRoot(), Len: 4096})).SHA256 == sha256.Sum256(data) {
