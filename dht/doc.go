@@ -73,7 +73,7 @@
 //   - rename of a file, after step 3: the old name, or its linkto file, may be left.
 //   - rename of a directory: copies have different names. A lookup of either name moves them to one place.
 //
-// A loss of power leaves nothing else, as steps on different subvolumes are made durable in their order (durable.go).
+// A loss of power leads to these, too: steps on different subvolumes are made durable in their order (durable.go).
 //
 // # Locks
 //

@@ -20,7 +20,7 @@ import (
 // the next step must not be made: the subvolume may just be losing them. With option ensure-durability off it does
 // nothing.
 func (d *distribute) makeDurable(ctx context.Context, q *fop.Req, sub int, inodes ...fop.GFID) error {
-	if !d.ensuresDurability {
+	if !d.ensuresDurability || len(inodes) == 0 {
 		return nil
 	}
 	sync := &fop.ReleaseReq{Req: fop.Req{Caller: ownRequest(q).Caller}, Sync: true, Alone: true}

@@ -37,7 +37,7 @@ func (d *distribute) healDirectory(ctx context.Context, q *fop.LookupReq, op ope
 		}
 	}
 	if len(m.missing)+len(m.foreign) > 0 && q.Name != "" { // its GFID alone does not tell where a copy belongs
-		err := d.makeCopies(ctx, q, op, m)
+		err := d.makeCopies(ctx, q, op, hashed, m)
 		if err == nil {
 			m, err = d.mergeAgain(ctx, q, hashed, g)
 		}
@@ -124,7 +124,7 @@ func (d *distribute) healMissing(ctx context.Context, q *fop.LookupReq, op opera
 			return m, nil
 		}
 	}
-	if err := d.makeCopies(ctx, q, op, m); err != nil {
+	if err := d.makeCopies(ctx, q, op, hashed, m); err != nil {
 		return nil, err
 	}
 	m, err := d.mergeAgain(ctx, q, hashed, g)
@@ -190,8 +190,14 @@ func (d *distribute) makeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID
 // which has no names. Example: a client that was invited to /home/anna may not make /home on a new subvolume.
 func forbidden(err error) bool { return fop.Errno(err) == syscall.EACCES }
 
-// makeCopies puts the directory in its place on the subvolumes where it is not.
-func (d *distribute) makeCopies(ctx context.Context, q *fop.LookupReq, op operation, m *merged) error {
+// makeCopies puts the directory in its place on the subvolumes where it is not. The hashed copy is made durable before,
+// as by a mkdir or a rename that is not cut short.
+func (d *distribute) makeCopies(ctx context.Context, q *fop.LookupReq, op operation, hashed int, m *merged) error {
+	if hashed >= 0 && !slices.Contains(m.missing, hashed) {
+		if err := d.makeDurable(ctx, &q.Req, hashed, q.Parent); err != nil {
+			return err
+		}
+	}
 	for _, r := range xlator.EachOf(len(d.subs), slices.Values(slices.Concat(m.missing, m.foreign)),
 		func(i int) (struct{}, error) {
 			return struct{}{}, d.makeCopy(ctx, q, op, i, &m.reply.Iatt)

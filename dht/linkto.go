@@ -279,7 +279,15 @@ func (d *distribute) endLeftMoving(ctx context.Context, q *fop.LookupReq, op ope
 	}
 	r, err := d.subs[data].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.Parent, Name: q.Name})
 	if err == nil && r.Iatt.GFID == link.Iatt.GFID {
-		d.endMoving(ctx, &q.Req, hashed, link.Iatt.GFID, q.Parent, q.Name)
+		d.endMovingAfter(ctx, q, hashed, data, link.Iatt.GFID)
+	}
+}
+
+// endMovingAfter is endMoving for a rename that another client has begun. The mark stays until subvolume data has the
+// name durably: else a loss of power could leave a linkto file that leads nowhere.
+func (d *distribute) endMovingAfter(ctx context.Context, q *fop.LookupReq, sub, data int, g fop.GFID) {
+	if d.makeDurable(ctx, &q.Req, data, q.Parent) == nil {
+		d.endMoving(ctx, &q.Req, sub, g, q.Parent, q.Name)
 	}
 }
 
@@ -319,7 +327,7 @@ func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op oper
 		d.log.Warn("a rename could not be finished", "subvol", d.names[target], "gfid", g, "op_errno", fop.Errno(err))
 		return r, nil
 	}
-	d.endMoving(ctx, &q.Req, hashed, g, q.Parent, q.Name)
+	d.endMovingAfter(ctx, q, hashed, target, g)
 	// The data may have waited under a hidden name.
 	d.subs[target].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(&q.Req), Parent: q.Parent, Name: waitingName(g, q.Name),
 		GFID: g, NotLast: true})
@@ -388,6 +396,9 @@ func (d *distribute) clearDangling(ctx context.Context, q *fop.LookupReq, op ope
 					return nil, syscall.EREMCHG
 				}
 			}
+		}
+		if err := d.makeDurable(ctx, &own, target, q.Parent); err != nil { // as in dropLinktoAfter
+			return nil, err
 		}
 	}
 	d.dropLinkto(ctx, &own, i, q.Parent, q.Name, g)

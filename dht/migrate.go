@@ -177,7 +177,7 @@ func (m *migration) run(ctx context.Context) error {
 		err = m.complete(ctx, c)
 	}
 	if err == nil {
-		err = m.makeOldDurable(ctx)
+		err = m.makeMarksDurable(ctx)
 	}
 	if err == nil {
 		err = m.awaitLocks(ctx)
@@ -367,19 +367,22 @@ func (m *migration) finish(ctx context.Context) error {
 	return m.endArrival(ctx)
 }
 
-// makeOldDurable makes the old inode durable as it is now, with its marks or without its names. Else it could come back
-// as the file that it was, beside the new one.
-func (m *migration) makeOldDurable(ctx context.Context) error {
-	inodes := []fop.GFID{m.gfid}
-	for _, l := range m.links {
-		inodes = append(inodes, l.Parent)
-	}
-	return m.d.makeDurable(ctx, &m.own, m.from, inodes...)
+// makeMarksDurable comes before the decisive request. Else the old inode could come back without its marks, as the file
+// that it was, beside the new one.
+func (m *migration) makeMarksDurable(ctx context.Context) error {
+	return m.d.makeDurable(ctx, &m.own, m.from, m.gfid)
 }
 
 // endArrival takes the last mark from the new inode, when the old one can never be the file again.
 func (m *migration) endArrival(ctx context.Context) error {
-	if err := m.makeOldDurable(ctx); err != nil {
+	var changed []fop.GFID
+	if m.file.Type == fop.TypeReg { // others have only lost their names, and a brick would sync its whole disk for them
+		changed = append(changed, m.gfid)
+	}
+	for _, l := range m.links {
+		changed = append(changed, l.Parent)
+	}
+	if err := m.d.makeDurable(ctx, &m.own, m.from, changed...); err != nil {
 		return err
 	}
 	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)

@@ -43,7 +43,7 @@ func (m *migration) migrateNode(ctx context.Context) error {
 		err = m.completeNode(ctx)
 	}
 	if err == nil {
-		err = m.makeOldDurable(ctx)
+		err = m.makeMarksDurable(ctx)
 	}
 	if err == nil {
 		err = m.held.check(ctx)

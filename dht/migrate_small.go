@@ -330,7 +330,8 @@ func (m *smallMigration) make(ctx context.Context) error {
 	return m.sync(ctx)
 }
 
-// makeOldDurable is migration.makeOldDurable for all files.
+// makeOldDurable makes the old files durable as they are now: marked, or gone. Else they could come back as the files
+// that they were, beside the new ones.
 func (m *smallMigration) makeOldDurable(ctx context.Context) error {
 	inodes := []fop.GFID{m.dir}
 	for _, f := range m.files {
