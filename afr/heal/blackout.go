@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -15,41 +16,37 @@ import (
 // others for all names and attributes that were being changed. They are healed as bricks that have missed changes, also
 // if they have more. Content stays dirty, and is compared as after a client's death.
 //
-// What was synced is on that brick, unless it is blamed: see lease.Table.SyncBlame.
+// What was synced is on that brick, unless it is blamed: see afr/lease/synced.go.
 
-// electWitnesses returns the children in present whose copies count after a blackout. A child is fit for that if it
-// stores data, and no other one blames it. spared are those that have kept their power. The first rule counts that
-// applies:
+// elect decides which children speak after a blackout. A child is fit if it stores data, and no other one blames it.
 //
-//  1. If one in spared is fit, spared count: they have forgotten nothing.
-//  2. The fit child counts that has forgotten least, by the times of the dirty inodes. Example: only the arbiter was
-//     spared, and would keep names of files that have no data any more.
-//  3. None is fit: spared count, if there are any. Else each name is left to the healer's vote.
-func (h *Healer) electWitnesses(ctx context.Context, present, spared set, dirty []fop.GFID) (set, error) {
-	pending, err := h.somePending(ctx, present)
+//  1. If a witness is fit, no child is elected: that one has forgotten nothing.
+//  2. Else the fit child is elected that has forgotten least, by the times of the inodes. Witnesses still come first
+//     where their copy is good. Exception: an arbiter alone would keep names of files that have no data any more.
+//  3. If none is fit, names for which no witness speaks are left to the healer's vote.
+func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) error {
+	pending, err := h.somePending(ctx, t.present)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	fit := present & h.stores()
+	var mu sync.Mutex // guards fit and behind
+	fit := t.present & h.stores()
 	var behind [changelog.MaxReplicas]int // by child: of how many inodes another one has a later change
-	for _, g := range slices.Concat(dirty, pending) {
-		l := h.newLock(g)
-		l.held = present
-		c := h.look(ctx, l, g)
-		if c.m.Replied|c.missing != present {
-			return 0, errDown
-		}
+	err = h.eachInode(ctx, t, slices.Concat(dirty, pending), func(_ *lock, c *copies) error {
+		mu.Lock()
+		defer mu.Unlock()
 		fit &^= c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)
 		for i := range c.older().Each {
 			behind[i]++
 		}
-	}
-	if fit&spared != 0 {
-		return spared, nil
+		return nil
+	})
+	if err != nil || fit&t.witnesses != 0 {
+		return err
 	}
 	if fit == 0 {
-		h.Log.Warn("most bricks have lost power, and each had missed something before: no one of them is right")
-		return spared, nil
+		h.Log.Warn("most bricks have lost power, and each had missed something before: they vote on names")
+		return nil
 	}
 	best := fit.Lowest()
 	for i := range fit.Each {
@@ -59,7 +56,11 @@ func (h *Healer) electWitnesses(ctx context.Context, present, spared set, dirty 
 	}
 	h.Log.Info("most bricks have lost power; the others are healed from one", "source", h.Names[best], "inodes",
 		len(dirty))
-	return changelog.Of(best), nil
+	t.elected = changelog.Of(best)
+	if t.witnesses&h.stores() == 0 {
+		t.witnesses = 0
+	}
+	return nil
 }
 
 // older returns the copies whose last change is earlier than that of another one.
@@ -75,7 +76,7 @@ func (c *copies) older() (s set) {
 }
 
 // pendingSample is how many inodes of each child are looked at for which it blames others. All could be millions, and
-// no client is served meanwhile. A witness that is stale in others is blamed there, and blames no child for them.
+// no client is served meanwhile. Blame that the sample misses still counts for its own inode (hasGoodCopy).
 const pendingSample = 1000
 
 // somePending returns inodes for which these children blame others, pendingSample of each at most.

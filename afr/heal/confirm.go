@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // errNotFirst: the child waits for another one that lost power, too.
@@ -28,6 +29,7 @@ var ErrAlone = fmt.Errorf("too few bricks of the set are there: %w", errDown)
 //  4. This blame is made durable, and the quarantine ends.
 //
 // All other children are needed: a change that i has forgotten may be known to a single one of them.
+// ConfirmWithoutAway is the exception.
 //
 // Children that lost power together are confirmed together, by the healer of the first one. If one was let in alone, it
 // would blame the others, although it has forgotten as much.
@@ -39,7 +41,7 @@ func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 }
 
 // ConfirmWithoutAway is Confirm for a set that cannot wait any longer for some children. If all others have lost power,
-// and are a quorum, they are confirmed among themselves.
+// and are a quorum of more than one, they are confirmed among themselves.
 func (h *Healer) ConfirmWithoutAway(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, true)
 }
@@ -54,7 +56,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case !h.Quorum.Met(present):
 		h.tell(ctx, i, fop.TellWaitOn) // an older brick does not know that, and waits as long as it always did
 		return true, ErrAlone
-	case err != nil && (!withoutAway || forgetful != present):
+	case err != nil && (!withoutAway || forgetful != present || present.Len() == 1):
 		return true, err
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
@@ -63,19 +65,17 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	if err != nil {
 		return true, err
 	}
-	witnesses := present &^ forgetful
-	if !h.Quorum.Met(witnesses) {
-		if witnesses, err = h.electWitnesses(ctx, present, witnesses, dirty); err != nil {
+	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
+	if !h.Quorum.Met(t.witnesses) {
+		if err := h.elect(ctx, t, dirty); err != nil {
 			return true, err
 		}
 	}
-	// The others do not blame each other: that would be a split-brain of all that was being changed.
-	t := testimony{witnesses: witnesses, against: present &^ witnesses, elected: witnesses&forgetful != 0}
-	if err := h.blameForAll(ctx, dirty, t); err != nil {
+	if err := h.eachInode(ctx, t, dirty, func(l *lock, c *copies) error { return h.blame(ctx, t, l, c) }); err != nil {
 		return true, err
 	}
 	// The witnesses must not forget this blame in turn, nor the changes that only they have.
-	if ok, err := h.syncAll(ctx, witnesses); ok != witnesses {
+	if ok, err := h.syncAll(ctx, t.witnesses|t.elected); ok != t.witnesses|t.elected {
 		return true, fmt.Errorf("making blame durable: %w", err)
 	}
 	// i is the last: the first of them that is quarantined is the one whose healer works.
@@ -83,7 +83,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		if !forgetful.Has(k) {
 			continue
 		}
-		if err := h.tell(ctx, k, fop.TellConfirmed); err != nil {
+		if _, err := h.tell(ctx, k, fop.TellConfirmed); err != nil {
 			return true, err
 		}
 	}
@@ -91,9 +91,8 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 }
 
 // tell tells child i something about its quarantine.
-func (h *Healer) tell(ctx context.Context, i int, what fop.Question) error {
-	_, err := h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID, Ask: what})
-	return err
+func (h *Healer) tell(ctx context.Context, i int, what fop.Question) (*fop.StateReply, error) {
+	return h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID, Ask: what})
 }
 
 // quarantined asks all children whether they are quarantined. present are those that answer. The error is of one that
@@ -129,79 +128,132 @@ func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, e
 	return slices.Compact(dirty), nil
 }
 
+// inodesAtOnce is how many inodes a confirmation works on side by side.
+const inodesAtOnce = 32
+
+// errLetIn: a brick has not waited for the end of its confirmation.
+var errLetIn = errors.New("a brick has let clients in meanwhile")
+
+// eachInode calls f with what the children that are present have of each inode, for several at once.
+//
+// That may take longer than bricks wait, and clients would meet half of the blame. So the bricks are told to wait on
+// while it makes progress. If one has not, an elected child must blame it no further: clients may have changed it.
+func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
+	f func(l *lock, c *copies) error) error {
+	for some := range slices.Chunk(inodes, inodesAtOnce) {
+		for _, a := range xlator.Each(len(some), func(k int) (struct{}, error) {
+			l := h.newLock(some[k])
+			l.held = t.present
+			c := h.look(ctx, l, l.gfid)
+			if c.m.Replied|c.missing != t.present {
+				return struct{}{}, errDown
+			}
+			return struct{}{}, f(l, c)
+		}) {
+			if a.Err != nil {
+				return a.Err
+			}
+		}
+		if len(some) < inodesAtOnce {
+			break
+		}
+		for k := range t.forgetful.Each {
+			if r, err := h.tell(ctx, k, fop.TellWaitOn); err == nil && !r.Yes && t.elected != 0 {
+				return errLetIn
+			}
+		}
+	}
+	return nil
+}
+
 // A testimony says which children blame which others after a loss of power.
 type testimony struct {
-	witnesses, against set
-	// elected: the witness has lost power, too. It blames no child for a file's content. Else one copy would be good,
-	// and no program could write to a VM's image until all of it was compared. What was synced is in all copies.
-	elected bool
+	present   set // children that answer
+	forgetful set // of present: those that are quarantined
+	witnesses set // of the others: those that blame the forgetful ones
+	elected   set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
 }
 
-// blameForAll has the witnesses blame the others for these inodes.
-func (h *Healer) blameForAll(ctx context.Context, inodes []fop.GFID, t testimony) error {
-	if t.witnesses == 0 {
-		return nil
+// speakers returns the children that blame others for class k of an inode; none if no copy may have lost a change of
+// that class, or none of them has a good one. Then a forgetful copy may be the best.
+func (h *Healer) speakers(t *testimony, c *copies, k changelog.Class) set {
+	dirty := t.present
+	if h.Quorum.Divides() && t.elected == 0 {
+		dirty = t.witnesses // what only the forgetful copy has may have been acknowledged, and synced
 	}
-	for _, g := range inodes {
-		for i := range t.against.Each {
-			if err := h.blame(ctx, g, i, t); err != nil {
-				return fmt.Errorf("blaming %s for %v: %w", h.Names[i], g, err)
-			}
-		}
+	if c.m.Unread == 0 && !c.unfinished(dirty, k) {
+		return 0
 	}
-	return nil
+	if h.hasGoodCopy(c, t.witnesses, k) {
+		return t.witnesses & c.m.Replied
+	}
+	// With one good copy, no program could write to a VM's image until all of it was compared. What was synced is in
+	// all copies that are not blamed. So content just stays dirty.
+	if k != changelog.Data && h.hasGoodCopy(c, t.elected, k) {
+		return t.elected
+	}
+	return 0
 }
 
-// blame has all witnesses that have an inode blame child i for the classes in which one of these copies is dirty, if a
-// witness is good. If none is, i's copy may be the best. The witnesses tell which of them are good: i's blame of
-// them may be over, and known to i only because it forgot the end. A single witness cannot tell that of itself.
-func (h *Healer) blame(ctx context.Context, g fop.GFID, i int, t testimony) error {
-	l := h.newLock(g)
-	l.held = t.witnesses | changelog.Of(i)
-	c := h.look(ctx, l, g)
-	if c.m.Replied|c.missing != l.held {
-		return errDown
-	}
-	witnesses := t.witnesses & c.m.Replied
+// hasGoodCopy reports whether one of the witnesses has a copy that is good for class k. They tell that of each other: a
+// forgetful child's blame of them may be over, and known to it only because it forgot the end. A single witness cannot
+// tell that of itself.
+func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changelog.Class) bool {
 	m := c.m
-	if witnesses.Len() > 1 {
+	if witnesses &= m.Replied; witnesses.Len() > 1 {
 		m.Replied = witnesses
 	}
-	var lost changelog.Counters
-	for k := range lost {
-		good := witnesses &^ m.Blamed(changelog.Class(k))
-		if changelog.Class(k) == changelog.Data {
-			good &= h.stores()
-		}
-		if good != 0 && (c.m.Unread != 0 || c.unfinished(l.held, changelog.Class(k))) {
-			lost[k] = 1
-		}
+	if k == changelog.Data {
+		witnesses &= h.stores()
 	}
-	if t.elected {
-		lost[changelog.Data] = 0
-	}
-	if c.typ() == fop.TypeDir && lost[changelog.Entry] != 0 {
-		lost[changelog.Data] = 1 // the data counter of a directory: all its names
-	}
-	got := on(witnesses, func(k int) (*fop.XattropReply, error) {
-		// A witness that blames it already says enough. What is known of missed regions (xlators/regions) stays true:
-		// the client that made the inode dirty tells in the end which bytes it changed, or never does.
-		d := lost
-		for cl := range d {
-			if c.m.Pending[k][i][cl] != 0 {
-				d[cl] = 0
+	return witnesses&^m.Blamed(k) != 0
+}
+
+// blame has the speakers blame the other children for an inode. Forgetful ones do not blame each other: that would be a
+// split-brain of all that was being changed.
+func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) error {
+	var lost [changelog.MaxReplicas]changelog.Counters // by speaker
+	var speaking set
+	for k := range changelog.Class(len(lost[0])) {
+		for i := range h.speakers(t, c, k).Each {
+			lost[i][k], speaking = 1, speaking|changelog.Of(i)
+			if k == changelog.Entry && c.typ() == fop.TypeDir {
+				lost[i][changelog.Data] = 1 // the data counter of a directory: all its names
 			}
 		}
-		if d.IsZero() {
+	}
+	got := on(speaking, func(i int) (*fop.XattropReply, error) {
+		against := t.forgetful
+		if t.elected.Has(i) {
+			against = t.present &^ t.elected
+		}
+		q := &fop.XattropReq{Req: l.req(i), GFID: l.gfid, Op: fop.XattropAdd32}
+		for j := range against.Each {
+			if d := beyond(lost[i], c.m.Pending[i][j]); !d.IsZero() {
+				q.Deltas = append(q.Deltas, fop.Xattr{Name: h.Keys[j], Value: d.Bytes()})
+			}
+		}
+		if q.Deltas == nil {
 			return nil, nil
 		}
-		return h.children[k].Xattrop(ctx, &fop.XattropReq{Req: l.req(k), GFID: g, Op: fop.XattropAdd32,
-			Deltas: []fop.Xattr{{Name: h.Keys[i], Value: d.Bytes()}}})
+		return h.children[i].Xattrop(ctx, q)
 	})
-	for k := range witnesses.Each {
-		if err := got[k].Err; err != nil && !fop.IsGone(err) {
-			return err
+	for i := range speaking.Each {
+		if err := got[i].Err; err != nil && !fop.IsGone(err) {
+			return fmt.Errorf("storing blame of %v on %s: %w", l.gfid, h.Names[i], err)
 		}
 	}
 	return nil
+}
+
+// beyond returns lost without the classes that are blamed already. That blame says enough. What is known of missed
+// regions (xlators/regions) stays true: the client that made the inode dirty tells in the end which bytes it changed, or
+// never does.
+func beyond(lost, blamed changelog.Counters) changelog.Counters {
+	for k := range lost {
+		if blamed[k] != 0 {
+			lost[k] = 0
+		}
+	}
+	return lost
 }

@@ -46,7 +46,7 @@ func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) erro
 		if l == nil {
 			continue
 		}
-		t.blameLost(l, durable)
+		t.blameLostIf(true, l, durable) // in a set of two as well, as for the fsync of a file
 		err := t.SyncBlame(ctx, l, durable)
 		t.End(l, Nothing)
 		if err != nil {

@@ -21,8 +21,8 @@ import (
 // often.
 const confirmEvery = 50 * time.Millisecond
 
-// confirmLimit bounds one try. After that time the brick lets clients in by itself.
-const confirmLimit = 30 * time.Second
+// confirmLimit bounds one try. No brick waits longer, even if the try makes progress.
+const confirmLimit = 15 * time.Minute
 
 // confirmPatience is how long a quorum of bricks waits for the others after a blackout. It ends before the bricks let
 // clients in by themselves.

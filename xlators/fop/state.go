@@ -30,7 +30,8 @@ const (
 	TellConfirmed
 	// TellAck acknowledges the callback Number: the client does not rely any more on what it saw before.
 	TellAck
-	// TellWaitOn has a quarantined brick wait longer to be confirmed: the other bricks of its set have not started yet.
+	// TellWaitOn has a quarantined brick wait longer to be confirmed: that is under way, or too few bricks of its set
+	// have started. → Yes: it is still quarantined
 	TellWaitOn
 )
 

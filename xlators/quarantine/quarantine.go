@@ -71,7 +71,7 @@ func (x *Quarantine) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		x.since = time.Now()
-		return &fop.StateReply{}, nil
+		return &fop.StateReply{Yes: x.active}, nil
 	case fop.TellConfirmed:
 		return &fop.StateReply{}, x.End()
 	}
