@@ -203,7 +203,7 @@ func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changelog.Class) bool {
 	if witnesses &= m.Replied; witnesses.Len() > 1 {
 		m.Replied = witnesses
 	}
-	if k == changelog.Data {
+	if k != changelog.Metadata { // an arbiter alone would keep names of files that have no data any more
 		witnesses &= h.stores()
 	}
 	return witnesses&^m.Blamed(k) != 0
