@@ -41,6 +41,7 @@ type blackout struct {
 
 	// Bricks that fare otherwise than the rest; -1: there is none.
 
+	stale  int // was away for a while, and is not healed
 	first  int // loses power before the others, and the program goes on without it
 	spared int // keeps its power
 	late   int // comes back when the others were confirmed without it
@@ -84,7 +85,7 @@ func (s *sim) newBlackout(seed uint64) *blackout {
 // castBricks chooses the bricks that fare otherwise than the rest.
 func (b *blackout) castBricks() {
 	conf := b.s.conf
-	b.first, b.spared, b.late = -1, -1, -1
+	b.stale, b.first, b.spared, b.late = -1, -1, -1, -1
 	if conf.replicas() == 1 {
 		return
 	}
@@ -96,10 +97,21 @@ func (b *blackout) castBricks() {
 	case 0:
 		b.spared = other
 	case 1:
-		if conf.replicas() > 2 {
+		if conf.replicas() > 2 { // of two, the other one would serve alone, and may be stale
 			b.late = other
 		}
 	}
+	if b.rng.IntN(3) == 0 {
+		b.stale = one
+	}
+}
+
+// lacksElection reports whether no brick may be elected: one data brick of an arbiter's set is late, and the other one
+// is blamed. Listings and lookups may differ then until all is healed (docs/replication.md, Gaps).
+func (b *blackout) lacksElection() bool {
+	conf, blamed := b.s.conf, max(b.stale, b.first)
+	return conf.arbiter && b.late >= 0 && blamed >= 0 && b.late != blamed && !conf.isArbiter(b.late) &&
+		!conf.isArbiter(blamed) && b.late/conf.replicas() == blamed/conf.replicas()
 }
 
 // run is the course of one seed.
@@ -112,11 +124,11 @@ func (b *blackout) run() {
 	}()
 	b.workUntilDark()
 	b.restart()
-	if b.rng.IntN(2) == 0 {
+	if b.rng.IntN(2) == 0 && !b.lacksElection() {
 		b.check("after the blackout")
 	}
 	if s.absent != nil {
-		s.absent = nil
+		s.reconnect()
 		b.confirm()
 	}
 	b.heal()
@@ -140,8 +152,12 @@ func (b *blackout) run() {
 // workUntilDark changes the tree until the power goes.
 func (b *blackout) workUntilDark() {
 	s := b.s
-	for range 5 + b.rng.IntN(20) {
-		b.step()
+	b.steps(5 + b.rng.IntN(20))
+	if b.stale >= 0 {
+		s.cutOff(b.stale, nil)
+		b.steps(b.rng.IntN(6))
+		s.reconnect()
+		b.steps(b.rng.IntN(6))
 	}
 	loss, lost := rand.New(rand.NewPCG(uint64(s.seed), 1)), make(chan struct{})
 	pause := func() { time.Sleep(time.Duration(loss.Int64N(int64(s.latency) << (4 + loss.IntN(6))))) }
@@ -149,7 +165,7 @@ func (b *blackout) workUntilDark() {
 		defer close(lost)
 		pause()
 		if b.first >= 0 {
-			b.cutOff(b.first)
+			s.cutOff(b.first, nil)
 			b.losePower(b.first, loss)
 			pause()
 		}
@@ -182,19 +198,6 @@ func (b *blackout) losePower(i int, rng *rand.Rand) {
 	b.disks[i] = j
 }
 
-// cutOff takes the links to brick i away, also those that are made later.
-func (b *blackout) cutOff(i int) {
-	b.s.mu.Lock()
-	b.s.absent = b.s.bricks[i]
-	links := slices.Clone(b.s.links)
-	b.s.mu.Unlock()
-	for _, l := range links {
-		if l.brick == b.s.bricks[i] {
-			l.hold()
-		}
-	}
-}
-
 // restart starts the bricks, and has each set confirmed. The late brick stays away.
 func (b *blackout) restart() {
 	s := b.s
@@ -203,9 +206,9 @@ func (b *blackout) restart() {
 			s.t.Fatal(err)
 		}
 	}
-	if s.absent = nil; b.late >= 0 {
+	if s.reconnect(); b.late >= 0 {
 		s.logf("# brick %d is late", b.late)
-		b.cutOff(b.late)
+		s.cutOff(b.late, nil)
 	}
 	b.confirm()
 }
@@ -213,15 +216,12 @@ func (b *blackout) restart() {
 // confirm does what the heal daemons do when they have waited long enough.
 func (b *blackout) confirm() {
 	s := b.s
-	for set := range max(s.conf.sets, 1) {
-		h := s.healerOf(set, 947)
-		for i := range s.conf.replicas() {
-			if s.bricks[set*s.conf.replicas()+i] == s.absent {
-				continue
-			}
-			if _, err := h.ConfirmWithoutAway(ctx, i); err != nil {
-				s.t.Fatal(err)
-			}
+	for i, brick := range s.bricks {
+		if brick == s.absent {
+			continue
+		}
+		if _, err := s.confirmerOf(i).ConfirmWithoutAway(ctx, i%s.conf.replicas()); err != nil {
+			s.t.Fatal(err)
 		}
 	}
 }
@@ -231,6 +231,12 @@ func (b *blackout) heal() {
 		if b.s.conf.replicas() > 1 && !b.s.hasFailed() {
 			b.s.healSet(set)
 		}
+	}
+}
+
+func (b *blackout) steps(n int) {
+	for range n {
+		b.step()
 	}
 }
 

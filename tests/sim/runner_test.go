@@ -112,6 +112,11 @@ func newCampaign(t *testing.T, c config) *campaign {
 	for i := range *runsFlag {
 		n.seeds = append(n.seeds, *fromFlag+i)
 	}
+	if c.distributed() && c.replicas() > 1 && *fromFlag == 0 {
+		for i := range *runsFlag / 20 {
+			n.seeds = append(n.seeds, fallingSeeds+i)
+		}
+	}
 	n.total = len(n.seeds)
 	return n
 }

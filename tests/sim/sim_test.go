@@ -121,39 +121,42 @@ func kind(name string) config {
 
 // A sim is one run.
 type sim struct {
-	t         *testing.T
-	conf      config
-	seed      int64
-	bricks    []*brick
-	clients   []*client
-	owners    []*owner
-	hlinks    []*link      // of the healer that works meanwhile, if there is one
-	confirmer *heal.Healer // confirms bricks that lost power
-	clinks    []*link      // its own
-	sharers   []*sharer
-	files     []fop.GFID // that all clients change; the last is the log
-	record    *record
-	locked    *lockedFile
-	shared    []fop.GFID // directories in which everybody works; the root is the first
-	calm      bool       // nothing goes wrong
-	more      bool       // bricks leave in order, healers are switched off and on, programs take turns with locks
-	keeps     bool       // clients answer from memory what bricks call back for
-	early     bool       // clients answer writes before the bricks have them
-	errors    bool       // disks fail
-	small     bool       // the first brick has room for a few files only: those that outgrow it move
-	rough     bool       // faults come and go more often: see roughSeeds
-	moverDied atomic.Bool
-	spared    bool // a quorum of bricks of which nothing happens to any
-	start     time.Time
-	links     []*link       // all that were ever made
-	latency   time.Duration // of links, on average
+	t               *testing.T
+	conf            config
+	seed            int64
+	bricks          []*brick
+	clients         []*client
+	owners          []*owner
+	hlinks          []*link        // of the healer that works meanwhile, if there is one
+	confirmer       *heal.Healer   // confirms bricks that lost power
+	clinks          []*link        // of the confirmers, by brick
+	laterConfirmers []*heal.Healer // those of the sets after the first
+	sharers         []*sharer
+	files           []fop.GFID // that all clients change; the last is the log
+	record          *record
+	locked          *lockedFile
+	shared          []fop.GFID // directories in which everybody works; the root is the first
+	calm            bool       // nothing goes wrong
+	more            bool       // bricks leave in order, healers are switched off and on, programs take turns with locks
+	keeps           bool       // clients answer from memory what bricks call back for
+	early           bool       // clients answer writes before the bricks have them
+	errors          bool       // disks fail
+	small           bool       // the first brick has room for a few files only: those that outgrow it move
+	rough           bool       // faults come and go more often: see roughSeeds
+	moverDied       atomic.Bool
+	spared          bool // a quorum of bricks of which nothing happens to any
+	start           time.Time
+	links           []*link       // all that were ever made
+	latency         time.Duration // of links, on average
 
 	mu     sync.Mutex
 	inodes []*inode            // guarded by mu; all that clients tried to make
 	byGFID map[fop.GFID]*inode // guarded by mu; the same
 	trace  []event             // guarded by mu
-	absent *brick              // guarded by mu; new links to it are down. nil: there is none
-	broken bool                // guarded by mu
+	// absent is the brick that is cut off, with its links; nil: there is none. Both are guarded by mu.
+	absent      *brick
+	absentLinks []*link
+	broken      bool // guarded by mu
 }
 
 // A say is text that is put together only if it is shown. What it is made
@@ -303,7 +306,7 @@ func (s *sim) run() {
 			opts = xlator.Options{"size": "12KB"}
 		}
 		s.bricks = append(s.bricks, newBrick(s.t, s.conf.isArbiter(i), opts))
-		s.bricks[i].journal.steady = s.conf.distributed()
+		s.bricks[i].journal.steady = !s.bricksFall()
 	}
 	// Hardly two things happen at one instant then, so that the seed decides their order.
 	l := rand.New(rand.NewPCG(uint64(s.seed), 4))
@@ -335,8 +338,8 @@ func (s *sim) run() {
 			meanwhile = append(meanwhile, s.healerOf(set, 949))
 		}
 	}
-	if !s.conf.distributed() {
-		s.confirmer = s.healer(948)
+	if s.bricksFall() {
+		s.connectConfirmers()
 	}
 	var trouble, work sync.WaitGroup
 	if !s.calm {
@@ -372,6 +375,31 @@ func (s *sim) run() {
 		l.misbehave(nil)
 	}
 	s.finish()
+}
+
+// fallingSeeds is the first seed in which bricks of a distributed volume end, and lose power. Their journals take time,
+// so that earlier seeds go without. Rough seeds do, too.
+const fallingSeeds = 500_000_000
+
+// bricksFall reports whether bricks' processes end in this run, and their machines lose power.
+func (s *sim) bricksFall() bool {
+	return !s.conf.distributed() || s.conf.replicas() > 1 && s.seed >= fallingSeeds && s.seed < roughSeeds
+}
+
+// connectConfirmers gives each set the healer that confirms its bricks.
+func (s *sim) connectConfirmers() {
+	s.confirmer = s.healer(948)
+	for set := 1; set < s.conf.sets; set++ {
+		s.laterConfirmers = append(s.laterConfirmers, s.healerOf(set, 948))
+	}
+}
+
+// confirmerOf returns the healer that confirms brick i.
+func (s *sim) confirmerOf(i int) *heal.Healer {
+	if set := i / s.conf.replicas(); set > 0 {
+		return s.laterConfirmers[set-1]
+	}
+	return s.confirmer
 }
 
 // hasHealers reports whether heal daemons may work while clients do.

@@ -22,10 +22,7 @@ func script(t *testing.T, c config, f func(s *sim)) {
 		for i := range c.bricks {
 			s.bricks = append(s.bricks, newBrick(t, c.isArbiter(i), nil))
 		}
-		s.confirmer = s.healer(948)
-		for set := 1; set < c.sets; set++ { // clinks has one for each brick
-			s.healerOf(set, 948)
-		}
+		s.connectConfirmers()
 		f(s)
 		if *requestsFlag {
 			logTrace(t, s.trace)

@@ -118,12 +118,36 @@ func (s *sim) newLink(name string, b *brick, client uint64) *link {
 	l.misbehave(nil)
 	s.mu.Lock()
 	s.links = append(s.links, l)
-	absent := b == s.absent
-	s.mu.Unlock()
-	if absent {
+	if b == s.absent {
+		s.absentLinks = append(s.absentLinks, l)
 		l.hold()
 	}
+	s.mu.Unlock()
 	return l
+}
+
+// cutOff takes all links to brick i away but spared, which may be nil. Links that are made later are down, too, until
+// reconnect. One brick at a time can be cut off.
+func (s *sim) cutOff(i int, spared *link) {
+	s.mu.Lock()
+	b := s.bricks[i]
+	links := slices.DeleteFunc(slices.Clone(s.links), func(l *link) bool { return l.brick != b || l == spared })
+	s.absent, s.absentLinks = b, slices.Clone(links)
+	s.mu.Unlock()
+	for _, l := range links {
+		l.hold()
+	}
+}
+
+// reconnect ends cutOff.
+func (s *sim) reconnect() {
+	s.mu.Lock()
+	links := s.absentLinks
+	s.absent, s.absentLinks = nil, nil
+	s.mu.Unlock()
+	for _, l := range links {
+		l.release()
+	}
 }
 
 // misbehave lets bad decide what happens to fops, besides their latency; nil: nothing.
@@ -319,7 +343,7 @@ func (n *nemesis) strike() {
 	c := n.s.clients[n.intn(len(n.s.clients))]
 	l := c.links[i]
 	switch k := n.intn(14); {
-	case k >= 12 && n.s.conf.distributed():
+	case k >= 12 && !n.s.bricksFall():
 		n.killClient(c)
 	case k >= 12:
 		n.wg.Go(func() { n.fall(i) })
@@ -381,11 +405,8 @@ func (n *nemesis) fall(i int) {
 	}
 	b, own := n.s.bricks[i], n.s.clinks[i]
 	n.s.logf("brick %d ends, power lost %v", i, power)
-	links := slices.DeleteFunc(slices.Clone(n.s.links), func(l *link) bool { return l.brick != b || l == own })
 	own.hold()
-	for _, l := range links {
-		l.hold()
-	}
+	n.s.cutOff(i, own)
 	n.pause(3 * time.Second)
 	j, err := b.journal.afterLoss(rng, !power)
 	if err == nil {
@@ -398,16 +419,14 @@ func (n *nemesis) fall(i int) {
 	}
 	own.release()
 	for {
-		was, err := n.s.confirmer.Confirm(ctx, i)
+		was, err := n.s.confirmerOf(i).Confirm(ctx, i%n.s.conf.replicas())
 		n.s.logf("brick %d was quarantined %v: %v", i, was, err)
 		if err == nil {
 			break
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
-	for _, l := range links {
-		l.release()
-	}
+	n.s.reconnect()
 	n.recover(i)
 	n.mu.Lock()
 	n.dark = false
@@ -423,8 +442,8 @@ func (n *nemesis) recover(i int) {
 			return
 		case <-time.After(300 * time.Millisecond):
 		}
-		for _, g := range n.s.pending(n.s.confirmer) {
-			o, err := n.s.confirmer.Inode(ctx, g)
+		for _, g := range n.s.pending(n.s.confirmerOf(i)) {
+			o, err := n.s.confirmerOf(i).Inode(ctx, g)
 			n.s.logf("after the fall of brick %d, healing %s: %v %+v", i, short(g), err, o)
 		}
 	}
