@@ -290,17 +290,16 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	for i := range before.holding.Each {
 		r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), changelog.Of(i), changelog.Of(i))
 	}
-	send := sending(r, q, f, func(i int, q P) {
+	_, links := any(q).(*fop.LinkReq)
+	if links {
+		t.file = g
+	}
+	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(i int, q P) {
 		if mark != nil {
 			blamed := before.lacking(t.absent()) | before.blamedBy(i)
 			mark(q, append(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed)...))
 		}
-	})
-	_, links := any(q).(*fop.LinkReq)
-	if links {
-		send = insisting(t, g, send)
-	}
-	reply, err := run(ctx, t, q.Header(), send)
+	}))
 	if err != nil {
 		if links && r.mayHaveName(ctx, t.doubtful, held[0].place) {
 			return nil, err

@@ -57,14 +57,13 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq, once *staleNam
 			return nil, err
 		}
 		t := r.changeNames(held[0])
-		t.removesNames, t.excluded = true, target.excluded
+		t.removesNames, t.excluded, t.file = true, target.excluded, q.GFID
 		if err := t.prepareRemoval(ctx, target); err != nil {
 			return nil, err
 		}
-		send := sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
+		reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
-		})
-		reply, err := run(ctx, t, &q.Req, insisting(t, q.GFID, send))
+		}))
 		again := target.notLast && fop.Errno(err) == syscall.EBUSY || // its other names went meanwhile
 			target.notLast && t.targets == 0 && fop.IsDown(err) || // it was just getting one (seed 13023775)
 			target.leftover && fop.IsDown(err) // the bricks that had it do not have it now

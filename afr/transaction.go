@@ -51,6 +51,8 @@ type transaction struct {
 
 	// makes is the type of the inode that mknod makes: see outvoted.
 	makes fop.FileType
+	// file is the inode that a link or an unlink names, or zero. Bricks refuse these while it migrates: see insist.
+	file fop.GFID
 
 	// What the steps find out:
 	members set // replicas that take part
@@ -104,6 +106,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	default: // the good copies refused, or failed: a stale one is not asked
 		t.targets &^= stale
 	}
+	insist(ctx, t, send, header, answers, errs)
 	if t.needsArbiter(answers.OK(), errs) {
 		t.askArbiter(ctx, header(t.r.group.Arbiter), errs)
 	}
@@ -143,6 +146,44 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		r.ForgetAttrs()
 	}
 	return reply, nil
+}
+
+// insist has a change of names made on the good copies that refused it for a mover, if another one has made it. Their
+// new answers are entered into answers and errs.
+//
+// A file's marks and a directory's layout change without the lease on the names. So one replica may have them, and the
+// other one not yet. Where one brick is a quorum, the change stands, and the refusing replica would be blamed without a
+// fault. It would serve old names if the other one goes before healing (rebalanced replica 2, seed 8553). The mover
+// misses no name, as it waits for changes that are under way (fop.TellDecideNames).
+//
+// Exception: the replicas that made the change have missed one of attributes. Example: they were away for the mover.
+func insist[R any](ctx context.Context, t *transaction, send sender[R], header func(i int) fop.Req,
+	answers replicas.Answers[R], errs []error) {
+	if t.class != changelog.Entry || !t.r.group.Quorum.Divides() {
+		return
+	}
+	made, refusing := answers.OK()&t.good, saidMoved(answers.Errs())&t.good
+	if refusing == 0 || !t.r.group.Quorum.Met(made) || made&t.current() == 0 {
+		return
+	}
+	if !t.file.IsZero() {
+		good, err := t.r.reader.GoodCopies(ctx, t.file, changelog.Metadata)
+		if err != nil || made&t.current()&good == 0 {
+			return
+		}
+	}
+	for i, a := range send(ctx, refusing, func(i int) fop.Req { return t.unguarded(header(i)) }).Each {
+		answers.Results[slices.Index(answers.Children, i)], errs[i] = a, a.Err
+	}
+}
+
+// unguarded returns h as the header of a request that bricks refuse neither for a layout nor for a migration. A new
+// inode keeps its caller: gofs's own requests are exempt from a brick's limits.
+func (t *transaction) unguarded(h fop.Req) fop.Req {
+	if h.Hash = (fop.NameHash{}); !t.file.IsZero() {
+		h.Caller = notProgram(h.Caller)
+	}
+	return h
 }
 
 // linksDiffer reports whether the replicas have changed a file of which they tell different link counts. Some have
@@ -408,11 +449,17 @@ func (t *transaction) judge(errs []error) error {
 // missedMigration reports whether only copies with stale attributes did the change, and a quorum of others says that it
 // belongs on another subvolume. Both can be so where one brick is a quorum. No program would ever see that change.
 func (t *transaction) missedMigration(errs []error) bool {
+	current := t.current()
+	return t.done&current == 0 && t.r.group.Quorum.Met(saidMoved(errs)&current)
+}
+
+// current returns the replicas that have missed no change of attributes, and so know what a mover has done.
+func (t *transaction) current() set {
 	current := t.r.group.All()
 	for _, l := range t.leases {
 		current &= l.Good(changelog.Metadata)
 	}
-	return t.done&current == 0 && t.r.group.Quorum.Met(saidMoved(errs)&current)
+	return current
 }
 
 // saidMoved returns the children whose error says that the inode or the name belongs on another subvolume.
@@ -549,39 +596,6 @@ func sending[Q, R any, P request[Q]](r *replicate, q P, f func(xlator.Xlator, co
 			}
 			return c
 		})
-	}
-}
-
-// insisting returns a sender for a link or an unlink of a file, which asks a replica that refuses a second time.
-//
-// These changes do not hold the file's lease. So a mover's marks may have come to one replica, and not to the other.
-// Where one brick is a quorum, the change is made then, and the other replica would be blamed without a fault. It would
-// serve old names if the first one goes before healing (rebalanced replica 2, seed 8553). So it gets the change as a
-// request that bricks do not refuse. That is left out if the first one may have missed a migration.
-func insisting[R any](t *transaction, file fop.GFID, send sender[R]) sender[R] {
-	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
-		answers := send(ctx, to, header)
-		if !t.r.group.Quorum.Divides() || file.IsZero() {
-			return answers
-		}
-		refusing, sure := saidMoved(answers.Errs()), answers.OK()&t.leases[0].Good(changelog.Metadata)
-		if refusing == 0 || sure == 0 {
-			return answers
-		}
-		if good, err := t.r.reader.GoodCopies(ctx, file, changelog.Metadata); err != nil || good&sure == 0 {
-			return answers
-		}
-		again := send(ctx, refusing, func(i int) fop.Req {
-			h := header(i)
-			h.Caller = notProgram(h.Caller)
-			return h
-		})
-		for k, i := range answers.Children {
-			if refusing.Has(i) {
-				answers.Results[k] = xlator.Result[R]{Reply: again.Of(i), Err: again.Errs()[i]}
-			}
-		}
-		return answers
 	}
 }
 

@@ -295,3 +295,68 @@ func TestLinktoBesideCutLinkto(t *testing.T) {
 		s.healSet(0)
 	})
 }
+
+// A mover's new layout has come to brick 0, and not yet to brick 1, when a program changes a name that is losing its
+// place. Both bricks have that change: either may have to serve alone next.
+func TestNamesBesideNewLayout(t *testing.T) {
+	h := req()
+	h.Hash = fop.NameHash{Known: true, Sum: 200, Commit: fop.NoCommit}
+	for _, change := range []struct {
+		what, want string
+		do         func(c *client, f fop.GFID) error
+	}{
+		{"create", "f=text new", func(c *client, _ fop.GFID) error {
+			r, err := c.Create(ctx, &fop.CreateReq{Req: h, Parent: fop.RootGFID, Name: "new", GFID: fop.NewGFID(),
+				Mode: 0o644, Flags: syscall.O_RDWR})
+			if err != nil {
+				return err
+			}
+			return r.File.Close()
+		}},
+		{"mkdir", "f=text new", func(c *client, _ fop.GFID) error {
+			return errorOf(c.Mkdir(ctx, &fop.MkdirReq{Req: h, Parent: fop.RootGFID, Name: "new", GFID: fop.NewGFID(),
+				Mode: 0o755}))
+		}},
+		{"mknod", "f=text new", func(c *client, _ fop.GFID) error {
+			return errorOf(c.Mknod(ctx, &fop.MknodReq{Req: h, Parent: fop.RootGFID, Name: "new", GFID: fop.NewGFID(),
+				Type: fop.TypeFifo, Mode: 0o644}))
+		}},
+		{"symlink", "f=text new", func(c *client, _ fop.GFID) error {
+			return errorOf(c.Symlink(ctx, &fop.SymlinkReq{Req: h, Parent: fop.RootGFID, Name: "new",
+				GFID: fop.NewGFID(), Target: "f"}))
+		}},
+		{"link", "f=text new=text", func(c *client, f fop.GFID) error {
+			return errorOf(c.Link(ctx, &fop.LinkReq{Req: h, GFID: f, Parent: fop.RootGFID, Name: "new"}))
+		}},
+		{"rename", "new=text", func(c *client, _ fop.GFID) error {
+			return errorOf(c.Rename(ctx, &fop.RenameReq{Req: h, OldParent: fop.RootGFID, OldName: "f",
+				NewParent: fop.RootGFID, NewName: "new"}))
+		}},
+		{"unlink", "", func(c *client, f fop.GFID) error {
+			return errorOf(c.Unlink(ctx, &fop.UnlinkReq{Req: h, GFID: f, Parent: fop.RootGFID, Name: "f"}))
+		}},
+	} {
+		script(t, kind("replica 2"), func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			f := s.create(c, "f", "text")
+			s.markAsMover(s.bricks[0], fop.RootGFID, layout.Xattr, layout.Entry{Stop: 100}.Bytes())
+			s.markAsMover(s.bricks[1], fop.RootGFID, layout.Xattr, layout.Entry{Stop: 300}.Bytes())
+			err := change.do(c, f)
+			time.Sleep(time.Minute) // the leases end
+			c.links[1].hold()
+			if tree := s.tree(c); err != nil || tree != change.want {
+				t.Errorf("%s: %v; brick 0 has %q, want %q", change.what, err, tree, change.want)
+			}
+		})
+	}
+}
+
+// markAsMover sets one of distribution's xattrs, on a brick or on a volume.
+func (s *sim) markAsMover(x xlator.Xlator, g fop.GFID, name string, value []byte) {
+	s.t.Helper()
+	if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g, Internal: true,
+		Xattrs: []fop.Xattr{{Name: name, Value: value}}}); err != nil {
+		s.t.Fatal(err)
+	}
+}
