@@ -167,8 +167,9 @@ func insist[R any](ctx context.Context, t *transaction, send sender[R], header f
 		return
 	}
 	if !t.file.IsZero() {
-		good, err := t.r.reader.GoodCopies(ctx, t.file, changelog.Metadata)
-		if err != nil || made&t.current()&good == 0 {
+		// A replica that has removed the last name has no good copy, though it has missed nothing. So blame counts.
+		s, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: t.file})
+		if err != nil || made&t.current()&^s.Marks.Blamed(changelog.Metadata) == 0 {
 			return
 		}
 	}

@@ -360,3 +360,23 @@ func (s *sim) markAsMover(x xlator.Xlator, g fop.GFID, name string, value []byte
 		s.t.Fatal(err)
 	}
 }
+
+// A program removes a file's last name beside a mover's first mark, while some other file waits for healing. Brick 1
+// has no copy left that could count as good. Both bricks lose the name all the same.
+func TestLastNameBesideMarksOfMigration(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		s.do(c, "touch other")
+		c.links[1].hold()
+		s.do(c, "write other text")
+		c.links[1].release()
+		time.Sleep(time.Minute) // the leases end
+		s.markAsMover(s.bricks[0], g, layout.MigratingXattr, []byte{0})
+		_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"})
+		if err != nil || s.copyOf(0, g) != nil {
+			t.Errorf("the unlink: %v; brick 0 keeps the file: %v", err, s.copyOf(0, g) != nil)
+		}
+	})
+}
