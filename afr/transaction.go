@@ -62,6 +62,8 @@ type transaction struct {
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
 	stand    set // replicas that have the change, or stand for it
+	// staleInFile are replicas that have missed a change of file's attributes. Only insist asks for that.
+	staleInFile set
 }
 
 // sender sends the fop to the replicas in to, at once; header makes the request header for each.
@@ -156,22 +158,27 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 // fault. It would serve old names if the other one goes before healing (rebalanced replica 2, seed 8553). The mover
 // misses no name, as it waits for changes that are under way (fop.TellDecideNames).
 //
-// Exception: the replicas that made the change have missed one of attributes. Example: they were away for the mover.
+// Exception: the replicas that made the change have missed one of attributes. Example: they were away for the mover,
+// which has gone on since. Then the refusal counts (missedMigration).
 func insist[R any](ctx context.Context, t *transaction, send sender[R], header func(i int) fop.Req,
 	answers replicas.Answers[R], errs []error) {
 	if t.class != changelog.Entry || !t.r.group.Quorum.Divides() {
 		return
 	}
 	made, refusing := answers.OK()&t.good, saidMoved(answers.Errs())&t.good
-	if refusing == 0 || !t.r.group.Quorum.Met(made) || made&t.current() == 0 {
+	if refusing == 0 || !t.r.group.Quorum.Met(made) {
 		return
 	}
 	if !t.file.IsZero() {
 		// A replica that has removed the last name has no good copy, though it has missed nothing. So blame counts.
 		s, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: t.file})
-		if err != nil || made&t.current()&^s.Marks.Blamed(changelog.Metadata) == 0 {
+		if err != nil {
 			return
 		}
+		t.staleInFile = s.Marks.Blamed(changelog.Metadata)
+	}
+	if made&t.current() == 0 {
+		return
 	}
 	for i, a := range send(ctx, refusing, func(i int) fop.Req { return t.unguarded(header(i)) }).Each {
 		answers.Results[slices.Index(answers.Children, i)], errs[i] = a, a.Err
@@ -456,7 +463,7 @@ func (t *transaction) missedMigration(errs []error) bool {
 
 // current returns the replicas that have missed no change of attributes, and so know what a mover has done.
 func (t *transaction) current() set {
-	current := t.r.group.All()
+	current := t.r.group.All() &^ t.staleInFile
 	for _, l := range t.leases {
 		current &= l.Good(changelog.Metadata)
 	}

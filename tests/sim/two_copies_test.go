@@ -380,3 +380,30 @@ func TestLastNameBesideMarksOfMigration(t *testing.T) {
 		}
 	})
 }
+
+// Brick 0 was away while a mover marked a file, and has missed nothing of the directory. It changes a name that brick 1
+// refuses to. The program is sent on: the mover knows the names already, and would lose a link or undo an unlink.
+func TestNamesOnCopyThatMissedMarksOnly(t *testing.T) {
+	for _, links := range []bool{true, false} {
+		script(t, kind("replica 2"), func(s *sim) {
+			c, mover := s.connect(0), s.connect(1)
+			defer c.Close()
+			defer mover.Close()
+			g := s.create(c, "f", "text")
+			mover.links[0].hold()
+			time.Sleep(time.Minute) // the leases end
+			s.markAsMover(mover, g, layout.MigratingXattr, []byte{0})
+			time.Sleep(time.Minute)
+			var err error
+			if links {
+				_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "new"})
+			} else {
+				_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"})
+			}
+			names, _ := listAll(c, fop.RootGFID, "", func() {})
+			if !fop.IsMoved(err) || len(names) != 1 {
+				t.Errorf("link %v: %v, want EREMCHG; the names are %v", links, err, names)
+			}
+		})
+	}
+}
