@@ -272,9 +272,15 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		defer unlock()
 	}
 	var before earlier
-	var wrong set
 	if mark != nil {
-		before, wrong = r.earlierInode(ctx, g, mknod), r.inheritWrongly(ctx, held[0])
+		before = r.earlierInode(ctx, g, mknod)
+	}
+	var wrong set
+	_, links := any(q).(*fop.LinkReq)
+	if links {
+		t.file = g
+	} else {
+		wrong = r.inheritWrongly(ctx, held[0])
 	}
 	// The replicas that have the directory refuse. The others would be a quorum, and give it a second name (rebalanced
 	// replica 2, seed 634). So it is with a file's content: healing would replace it by the earlier inode's (11533).
@@ -289,10 +295,6 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).
 	for i := range before.holding.Each {
 		r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), changelog.Of(i), changelog.Of(i))
-	}
-	_, links := any(q).(*fop.LinkReq)
-	if links {
-		t.file = g
 	}
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(i int, q P) {
 		if mark != nil {

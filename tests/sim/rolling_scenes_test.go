@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"errors"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -164,6 +166,31 @@ func TestRemovalBesideUnhealableName(t *testing.T) {
 		begin := time.Now() // of the simulation's clock
 		if s.do(c, "rm q/f"); time.Since(begin) > 2*time.Second {
 			t.Errorf("the unlink took %v", time.Since(begin))
+		}
+	})
+}
+
+// The first brick has missed that a directory passes its group on. A symlink is made there. It has that group on all
+// bricks after healing (TestRollingReboot, seed 358).
+func TestGroupOfSymlinkInStaleDirectory(t *testing.T) {
+	eachOrder(t, func(s *sim, first, _, _ int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d")
+		d, g := s.path(c, "d"), fop.NewGFID()
+		var chown error
+		s.whileAway(c, first, func() {
+			_, chown = c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: d, Valid: fop.SetGID | fop.SetMode, GID: 100,
+				Mode: syscall.S_ISGID | 0o775})
+		})
+		_, err := c.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: d, Name: "l", GFID: g, Target: "t"})
+		if err := errors.Join(chown, err); err != nil {
+			s.t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // the leases end
+		s.healAll()
+		if got := s.copyOf(first, g).iatt.GID; got != 100 {
+			s.t.Errorf("the group is %d, want 100", got)
 		}
 	})
 }
