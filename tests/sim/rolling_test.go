@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -202,7 +204,7 @@ func (w *twins) pickChange(names []treeName) (what string, change func(x xlator.
 	if old.Name == "" && len(names) > 1 && number%4 != 0 {
 		return w.pickChange(names)
 	}
-	switch k := w.rng.IntN(16); {
+	switch k := w.rng.IntN(18); {
 	case k < 3:
 		return "mkdir " + path, func(x xlator.Xlator) error {
 			return errorOf(x.Mkdir(ctx, &fop.MkdirReq{Req: h, Parent: to.Parent, Name: to.Name, GFID: fresh,
@@ -265,11 +267,17 @@ func (w *twins) canRename(old treeName, to fop.Link, flags uint32) bool {
 // pickInodeChange is pickChange for attributes and content.
 func (w *twins) pickInodeChange(of treeName, h fop.Req, number int) (what string, change func(x xlator.Xlator) error) {
 	g := of.iatt.GFID
-	switch k := w.rng.IntN(6); {
+	if of.iatt.Type == fop.TypeReg && w.rng.IntN(2) == 0 {
+		return w.pickAllocation(of, h)
+	}
+	switch k := w.rng.IntN(8); {
 	case k == 0 && of.iatt.Type != fop.TypeLink:
-		return "chmod " + of.path, func(x xlator.Xlator) error {
-			return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: h, GFID: g, Valid: fop.SetMode,
-				Mode: 0o700 | uint32(number)}))
+		mode := 0o700 | uint32(number)
+		if of.iatt.IsDir() && number%3 != 0 { // new inodes get its group
+			mode |= syscall.S_ISGID
+		}
+		return fmt.Sprintf("chmod %o %s", mode, of.path), func(x xlator.Xlator) error {
+			return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: h, GFID: g, Valid: fop.SetMode, Mode: mode}))
 		}
 	case k < 2:
 		return "touch -d " + of.path, func(x xlator.Xlator) error {
@@ -285,10 +293,35 @@ func (w *twins) pickInodeChange(of treeName, h fop.Req, number int) (what string
 		return "removexattr " + of.path, func(x xlator.Xlator) error {
 			return errorOf(x.Removexattr(ctx, &fop.RemovexattrReq{Req: h, GFID: g, Names: []string{"user.x"}}))
 		}
+	case k < 6:
+		q := fop.SetattrReq{Req: h, GFID: g, Valid: fop.SetGID, UID: uint32(number), GID: uint32(100 + number)}
+		if k == 5 {
+			q.Valid |= fop.SetUID
+		}
+		return "chown " + of.path, func(x xlator.Xlator) error { return errorOf(x.Setattr(ctx, new(q))) }
 	}
 	return "truncate " + of.path, func(x xlator.Xlator) error {
 		return errorOf(x.Truncate(ctx, &fop.TruncateReq{Req: h, GFID: g, Size: uint64(number % 8)}))
 	}
+}
+
+// pickAllocation is pickChange for fallocate(2): it reserves room, writes zeros, or punches a hole.
+func (w *twins) pickAllocation(of treeName, h fop.Req) (what string, change func(x xlator.Xlator) error) {
+	const keep, punch, zeros = unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_PUNCH_HOLE, unix.FALLOC_FL_ZERO_RANGE
+	modes := []uint32{0, 0, keep, keep | punch, keep | punch, keep | punch, zeros, zeros | keep}
+	places := []int64{0, 1, 4 << 10, 128 << 10, int64(of.iatt.Size), max(int64(of.iatt.Size)-1, 0)}
+	lengths := []int64{1, 4 << 10, 5000, 128 << 10}
+	q := fop.FallocateReq{Req: h, Mode: modes[w.rng.IntN(len(modes))], Off: places[w.rng.IntN(len(places))],
+		Len: lengths[w.rng.IntN(len(lengths))]}
+	return fmt.Sprintf("fallocate %s, %d bytes at %d, mode %#x", of.path, q.Len, q.Off, q.Mode),
+		func(x xlator.Xlator) error {
+			r, err := x.Open(ctx, &fop.OpenReq{Req: h, GFID: of.iatt.GFID, Flags: syscall.O_RDWR})
+			if err != nil {
+				return err
+			}
+			defer r.File.Close()
+			return errorOf(r.File.Fallocate(ctx, new(q)))
+		}
 }
 
 // useOpenFile opens a file and keeps it, or appends to one that is kept. A file without a name is left alone: a brick
@@ -347,7 +380,7 @@ func visible(x xlator.Xlator, n treeName) (text string, err error) {
 	}
 	a := r.Iatt
 	if text = fmt.Sprint(short(a.GFID), " ", a.Type); n.Name != "" {
-		text += fmt.Sprintf(" mode %o mtime %v", a.Mode, a.Mtime)
+		text += fmt.Sprintf(" mode %o owner %d:%d mtime %v", a.Mode, a.UID, a.GID, a.Mtime)
 	}
 	if v, err := x.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: a.GFID, Name: "user.x"}); err == nil {
 		text += " xattr " + v.Text()
@@ -366,6 +399,27 @@ func visible(x xlator.Xlator, n treeName) (text string, err error) {
 	if a.Type != fop.TypeReg {
 		return text, nil
 	}
-	content, err := readFile(x, a.GFID)
-	return fmt.Sprintf("%s %q", text, content), err
+	content, err := sparseContent(x, &a)
+	return text + content, err
+}
+
+// sparseContent returns how many bytes can be read from a file, and those that are not zero, each with its offset.
+func sparseContent(x xlator.Xlator, a *fop.Iatt) (string, error) {
+	r, err := x.Open(ctx, &fop.OpenReq{Req: req(), GFID: a.GFID})
+	if err != nil {
+		return "", err
+	}
+	defer r.File.Close()
+	buf := make([]byte, a.Size+1)
+	read, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
+	if err != nil {
+		return "", err
+	}
+	text := fmt.Sprint(" read ", read.N)
+	for off, b := range buf[:read.N] {
+		if b != 0 {
+			text += fmt.Sprintf(" %d:%c", off, b)
+		}
+	}
+	return text, nil
 }
