@@ -40,19 +40,38 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case !r.n.dir.voters.Has(r.on) && !r.n.blameOutlived(ctx, r.on, s): // below a directory that has gone
 		return false, nil
 	}
-	if r.n.dir.blameAway(ctx) != nil || r.blameLastCopy(ctx, s.GFID, c) != nil {
+	if r.n.dir.blameAway(ctx) != nil {
 		r.n.dir.postpone("blame could not be stored")
 		return false, nil
 	}
-	x := r.h.children[r.on]
 	if s.Type != fop.TypeDir {
-		_, err = x.Unlink(ctx, &fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name, GFID: s.GFID})
-	} else {
-		if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
-			return false, err
-		}
-		_, err = x.Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name, GFID: s.GFID})
+		return r.unlink(ctx, fop.Link{Parent: dir, Name: name}, s.GFID, c)
 	}
+	if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
+		return false, err
+	}
+	_, err = r.h.children[r.on].Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name,
+		GFID: s.GFID})
+	return r.removed(err)
+}
+
+// unlink takes away a name of the file with the copies c. Its other names may have gone since these were seen, and none
+// would pass for the last (rebalanced replica 2, seed 1028). So where that matters, the brick tells which one is.
+func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies) (gone bool, err error) {
+	x := r.h.children[r.on]
+	q := fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
+	if r.h.Quorum.Met(only(r.on)) && c.iatt[r.on].Nlink > 1 {
+		oneOfMany := q
+		oneOfMany.NotLast = true
+		if _, err := x.Unlink(ctx, &oneOfMany); fop.Errno(err) != syscall.EBUSY {
+			return r.removed(err)
+		}
+	}
+	if r.blameLastCopy(ctx, g, c) != nil {
+		r.n.dir.postpone("blame could not be stored")
+		return false, nil
+	}
+	_, err = x.Unlink(ctx, &q)
 	return r.removed(err)
 }
 
@@ -64,7 +83,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 // the mark, or it would never get room.
 func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
 	own, a := only(r.on), &c.iatt[r.on]
-	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink != 1 {
+	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink == 0 {
 		return nil
 	}
 	if !c.blamesAny(own) && (c.m.Replied != own || c.blamed()) {

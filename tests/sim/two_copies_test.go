@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -74,6 +75,37 @@ func TestStaleCopyKeptOpen(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Brick 0 has missed that a file with two names migrated away, and keeps the old copy open. The healer removes both
+// names side by side, and neither looks like the last. Writes are refused all the same (rebalanced replica 2, seed
+// 1028).
+func TestStaleCopyWithTwoNamesKeptOpen(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		_, f := s.openOnFirstBrick(c)
+		defer f.Close()
+		s.do(c, "ln f g")
+		time.Sleep(time.Minute) // the leases end
+		mover.links[0].hold()
+		s.do(mover, "rm f", "rm g")
+		time.Sleep(time.Minute)
+		s.clinks[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink {
+				a.Wait = after(10 * time.Millisecond)
+			}
+			return a
+		})
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		if names, err := listAll(s.bricks[0], fop.RootGFID, "", func() {}); err != nil || len(names) > 0 {
+			t.Errorf("brick 0 keeps %v: %v", names, err)
+		}
+		if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
+			t.Errorf("the write: %v", err)
+		}
+	})
 }
 
 // A removed file is open on brick 0 only. Its program goes on writing. That leaves no blame, which would stand against
