@@ -1,0 +1,249 @@
+package sim
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The scripts in this file are blackouts with something more than TestBlackout has: a program that lives on, a client
+// that died before, or a set of two whose bricks come back apart.
+
+// rest lets all leases end, and makes everything durable.
+func (s *sim) rest() {
+	time.Sleep(time.Minute)
+	for _, b := range s.bricks {
+		b.journal.sync(fop.GFID{}, true)
+	}
+}
+
+// darken has these bricks lose all that is not durable, and starts them again. Their present links are down until
+// reconnect is called.
+func (s *sim) darken(bricks ...int) (reconnect func()) {
+	var held []*link
+	for _, i := range bricks {
+		for _, l := range s.links {
+			if l.brick == s.bricks[i] {
+				l.hold()
+				held = append(held, l)
+			}
+		}
+		j, err := s.bricks[i].journal.afterLoss(forgetful(), false)
+		if err == nil {
+			err = s.bricks[i].start(j, s.conf.replicas() > 1)
+		}
+		if err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	return func() {
+		for _, l := range held {
+			l.release()
+		}
+	}
+}
+
+// confirmAndHeal does what the heal daemons of one set do when all bricks are there.
+func (s *sim) confirmAndHeal() {
+	h := s.healer(947)
+	for i := range s.bricks {
+		if _, err := h.Confirm(ctx, i); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.healSet(0)
+}
+
+// fsync syncs a file or a directory.
+func (s *sim) fsync(c *client, g fop.GFID) {
+	s.t.Helper()
+	dir, err := c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: g})
+	if err == nil {
+		defer dir.Dir.Close()
+		_, err = dir.Dir.Fsync(ctx, &fop.FsyncReq{Req: req()})
+	} else if file, e := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR}); e == nil {
+		defer file.File.Close()
+		_, err = file.File.Fsync(ctx, &fop.FsyncReq{Req: req()})
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// wantTree compares the tree that a new client sees.
+func (s *sim) wantTree(want string) {
+	s.t.Helper()
+	c := s.connect(901)
+	defer c.Close()
+	if got := s.tree(c); got != want {
+		s.t.Errorf("the tree is %q, want %q", got, want)
+	}
+}
+
+// One brick of two loses power first, and is back long before the other one. What was synced on the other one stays.
+func TestStaleBrickOfTwoIsBackFirst(t *testing.T) {
+	for first := range 2 {
+		script(t, kind("replica 2"), func(s *sim) {
+			c := s.connect(0)
+			s.create(c, "f", "old")
+			s.create(c, "tmp", "new")
+			s.rest()
+			s.do(c, "mv tmp f", "mkdir d")
+			s.darken(first)
+			s.fsync(c, fop.RootGFID)
+			want := s.tree(c)
+			c.crash()
+			c.Close()
+			s.darken(1 - first)
+			s.bricks[first].State(ctx, &fop.StateReq{GFID: fop.RootGFID, Ask: fop.TellConfirmed}) // its wait is over
+			s.confirmAndHeal()
+			s.wantTree(want)
+		})
+	}
+}
+
+// Two bricks lose power. The third one has all of a write, and is not healed yet for another file. The program lives
+// on, and would not learn that its write was taken back.
+func TestSparedBrickKeepsWhatItHas(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.create(c, "f", "old")
+		s.create(c, "other", "1")
+		s.rest()
+		s.whileAway(c, 2, func() { s.do(c, "write other 2") })
+		s.rest()
+		s.do(c, "write f new")
+		want := s.tree(c)
+		reconnect := s.darken(0, 1)
+		time.Sleep(time.Minute)
+		s.confirmAndHeal()
+		reconnect()
+		s.wantTree(want)
+	})
+}
+
+// Many inodes are dirty, and the bricks answer slowly. They wait for the end of their confirmation.
+func TestLongConfirmation(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		for i := range 200 {
+			s.create(c, fmt.Sprint(i), "x")
+		}
+		s.bricks[0].journal.sync(fop.GFID{}, true)
+		c.crash()
+		c.Close()
+		s.darken(0, 1, 2)
+		s.latency = time.Second
+		began := time.Now()
+		if _, err := s.healer(947).Confirm(ctx, 0); err != nil {
+			t.Fatal(err)
+		}
+		for i, b := range s.bricks {
+			if waited := b.Xlator.(interface{ Waited() time.Duration }).Waited(); waited > time.Since(began)/2 {
+				t.Errorf("brick %d has heard nothing for %v of %v", i, waited, time.Since(began))
+			}
+		}
+	})
+}
+
+// namesOn returns a free name of a directory for each subvolume of plain distribution.
+func (s *sim) namesOn(c *client, dir fop.GFID) []string {
+	names := make([]string, len(s.bricks))
+	for k := range 40 {
+		l := fop.Link{Parent: dir, Name: fmt.Sprint("n", k)}
+		if _, err := makeFile(c, dir, l.Name); err != nil {
+			s.t.Fatal(err)
+		}
+		for i := range names {
+			if s.named(i, place{dir, l.Name}) {
+				names[i] = l.Name
+			}
+		}
+		if err := removeName(c, l, false); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	return names
+}
+
+// diesAtSync has a client do something, and die before brick 0 has made that durable.
+func diesAtSync(c *client, do func()) {
+	c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpRelease {
+			a.Err = syscall.ENOTCONN
+		}
+		return a
+	})
+	do()
+	c.crash()
+	c.Close()
+}
+
+// found returns how many of these names in the root a new client finds by lookups.
+func (s *sim) found(names ...string) (n int) {
+	c := s.connect(901)
+	defer c.Close()
+	for _, name := range names {
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name}); err == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// Lookups finish the rename of a client that died. Then the subvolume with the data loses power.
+func TestLookupFinishesRenameDurably(t *testing.T) {
+	script(t, kind("distributed"), func(s *sim) {
+		c := s.connect(0)
+		on := s.namesOn(c, fop.RootGFID)
+		s.do(c, "touch "+on[0], "mv "+on[0]+" "+on[1])
+		s.rest()
+		diesAtSync(c, func() {
+			c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: on[1], NewParent: fop.RootGFID,
+				NewName: on[2]})
+		})
+		s.found(on[2], on[1])
+		s.darken(0)
+		if s.found(on[1], on[2]) == 0 {
+			t.Error("the file has neither name")
+		}
+	})
+}
+
+// A lookup finishes the mkdir of a client that died, and a file is synced there. Then the hashed subvolume loses power.
+func TestLookupFinishesMkdirDurably(t *testing.T) {
+	script(t, kind("distributed"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer other.Close()
+		name := s.namesOn(c, fop.RootGFID)[0]
+		s.rest()
+		diesAtSync(c, func() {
+			c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(), Mode: 0o755})
+		})
+		file := name + "/" + s.namesOn(other, s.path(other, name))[1]
+		s.do(other, "touch "+file)
+		s.fsync(other, s.path(other, file))
+		s.darken(0)
+		if s.found(name) == 0 {
+			t.Error("the directory of a synced file is gone")
+		}
+	})
+}
+
+// With the option off, no change of names waits for a disk.
+func TestWithoutEnsureDurability(t *testing.T) {
+	script(t, kind("distributed"), func(s *sim) {
+		c := s.connectWith(0, map[string]string{"ensure-durability": "off"})
+		defer c.Close()
+		on := s.namesOn(c, fop.RootGFID)
+		for _, l := range c.links {
+			l.misbehave(refuse(fop.OpRelease))
+		}
+		s.do(c, "mkdir d", "mv d e", "rmdir e", "touch "+on[0], "touch "+on[1], "mv "+on[0]+" "+on[1], "rm "+on[1])
+	})
+}
