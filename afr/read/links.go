@@ -78,10 +78,20 @@ func (r *Reader) namesIn(ctx context.Context, dir fop.GFID, counts nameCounts, p
 	case fop.IsGone(err), err == nil && good != 0 && good&present == 0: // the good copies have no such file
 		return 0
 	case err != nil, good == 0:
-		good = present
+		good = counts.having() // a copy that lacks the directory would say 0 (TestLinkCountWithDirectoryOnOneBrick)
 	}
 	n, _ := counts.most(good & present)
 	return n
+}
+
+// having returns the children that have a name.
+func (c nameCounts) having() (s set) {
+	for i, n := range c {
+		if n > 0 {
+			s |= changelog.Of(i)
+		}
+	}
+	return s
 }
 
 // most returns the count that most of the children in s have, and those that have it. Good copies differ while a change

@@ -194,3 +194,24 @@ func TestGroupOfSymlinkInStaleDirectory(t *testing.T) {
 		}
 	})
 }
+
+// The first brick lacks a directory in which a file has a name, and the second one is away. That name counts
+// (TestRollingReboot, replica 3, seed 405).
+func TestLinkCountWithDirectoryOnOneBrick(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, _ int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir p", "touch f")
+		g := s.path(c, "f")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, first, func() { s.do(c, "mkdir p/d", "ln f p/d/g") })
+		time.Sleep(time.Minute)
+		s.whileAway(c, second, func() {
+			if r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil {
+				s.t.Error(err)
+			} else if r.Iatt.Nlink != 2 {
+				s.t.Errorf("%d links, want 2", r.Iatt.Nlink)
+			}
+		})
+	})
+}
