@@ -205,6 +205,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	if r.leases.BlameNew(ctx, held[0].lease, q.GFID, missedByNew(fop.TypeReg), t.failed(), t.done) {
 		blamed |= t.failed()
 	}
+	wrong |= t.inheritedOtherwise(wrong)
 	r.blameInherited(ctx, t, q.GFID, wrong)
 	in.Opened(version)
 	r.leases.Adopt(l, blamed, wrong)
@@ -325,6 +326,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		blamers = t.done
 	}
 	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, blamers)
+	if q.Header().ByProgram() && !links { // distribution's own requests may meet earlier inodes, with any mode
+		wrong |= t.inheritedOtherwise(wrong)
+	}
 	r.blameInherited(ctx, t, g, wrong)
 	r.allowEarly(held[0].lease, q.Header(), &reply.PostDir)
 	return reply, nil

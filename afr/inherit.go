@@ -49,6 +49,48 @@ func passOnSame(a, b *fop.LookupReply) bool {
 	return bytes.Equal(aclA, aclB) && groupA == groupB && (!groupA || a.Iatt.GID == b.Iatt.GID)
 }
 
+// A heritage is what a new inode's attributes show of what it has inherited. A default ACL shows in the mode.
+type heritage struct{ gid, mode uint32 }
+
+// heritageOf returns the heritage in a reply; zero if that is not of a new inode.
+func heritageOf(reply any) heritage {
+	switch r := reply.(type) {
+	case *xlator.CreateReply:
+		return heritageOf(&r.EntryReply)
+	case *fop.EntryReply:
+		if r.Iatt.IsDir() || r.Iatt.Nlink == 1 {
+			return heritage{r.Iatt.GID, r.Iatt.Mode}
+		}
+	}
+	return heritage{}
+}
+
+// inheritedOtherwise returns the children on which the new inode has inherited something else than on most. Those in
+// wrong have no say.
+//
+// The lease on names does not keep other clients from changing the directory's attributes. So a chgrp may come to one
+// brick before the new name, and to another one after it.
+func (t *transaction) inheritedOtherwise(wrong set) set {
+	var made, most set
+	for i := range (t.done &^ wrong).Each {
+		if t.inherited[i] != (heritage{}) {
+			made |= changelog.Of(i)
+		}
+	}
+	for i := range made.Each {
+		var same set
+		for k := range made.Each {
+			if t.inherited[k] == t.inherited[i] {
+				same |= changelog.Of(k)
+			}
+		}
+		if same.Len() > most.Len() {
+			most = same
+		}
+	}
+	return made &^ most
+}
+
 // blameInherited blames those of the children in wrong that have made the new inode g.
 func (r *replicate) blameInherited(ctx context.Context, t *transaction, g fop.GFID, wrong set) {
 	if wrong &= t.done; wrong != 0 {

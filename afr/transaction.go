@@ -62,6 +62,8 @@ type transaction struct {
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
 	stand    set // replicas that have the change, or stand for it
+	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
+	inherited [changelog.MaxReplicas]heritage
 	// staleInFile are replicas that have missed a change of file's attributes. Only insist asks for that.
 	staleInFile set
 }
@@ -116,6 +118,12 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	if t.makes != fop.TypeUnknown {
 		for i := range outvoted(t.r.group.All().Len(), t.makes, answers).Each {
 			errs[i] = syscall.ESTALE
+		}
+	}
+
+	for i, a := range answers.Each {
+		if a.Err == nil && t.class == changelog.Entry {
+			t.inherited[i] = heritageOf(a.Reply)
 		}
 	}
 

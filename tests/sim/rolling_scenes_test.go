@@ -3,10 +3,12 @@ package sim
 import (
 	"errors"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -213,5 +215,34 @@ func TestLinkCountWithDirectoryOnOneBrick(t *testing.T) {
 				s.t.Errorf("%d links, want 2", r.Iatt.Nlink)
 			}
 		})
+	})
+}
+
+// Another client makes a directory pass its group on. That has not come to brick 0 yet, when new names do. Their inodes
+// end with one group on all bricks.
+func TestNewNamesBesideChgrp(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		other.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpSetattr {
+				a.Wait = after(time.Second)
+			}
+			return a
+		})
+		var chgrp sync.WaitGroup
+		chgrp.Go(func() {
+			if _, err := other.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: fop.RootGFID,
+				Valid: fop.SetGID | fop.SetMode, GID: 100, Mode: syscall.S_ISGID | 0o775}); err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(time.Second / 2)
+		s.create(c, "f", "text")
+		s.do(c, "touch g", "mkdir d")
+		chgrp.Wait()
+		time.Sleep(time.Minute)
+		s.healSet(0)
 	})
 }
