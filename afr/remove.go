@@ -352,7 +352,7 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 		about = r.group.All()
 	}
 	t.deferred = cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about))
-	t.excluded |= r.oldCopiesToKeep(target, s)
+	t.excluded |= r.oldCopiesToKeep(ctx, target, s)
 	return nil
 }
 
@@ -361,7 +361,7 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 //
 // Else a program could keep such a copy open, while the good one goes with its blame. It would take writes that no
 // program reads (rebalanced replica 2, seed 925). Other stale copies do go: they would make the directory stale, too.
-func (r *replicate) oldCopiesToKeep(target unlinkTarget, s *read.Survey) set {
+func (r *replicate) oldCopiesToKeep(ctx context.Context, target unlinkTarget, s *read.Survey) set {
 	var marked set
 	for i := range s.Present.Each {
 		if s.Replies[i].Iatt.Mode&syscall.S_ISVTX != 0 {
@@ -372,7 +372,12 @@ func (r *replicate) oldCopiesToKeep(target unlinkTarget, s *read.Survey) set {
 	if target.notLast || !r.group.Quorum.Divides() || !r.group.Quorum.Met(target.holders&marked&^stale) {
 		return 0
 	}
-	return target.holders & stale &^ marked
+	if target.holders&stale&marked == 0 {
+		return target.holders & stale
+	}
+	// A stale copy may have got the mode, and missed the xattrs without which that is no mark (seed 1000000313).
+	refusing, _ := r.reader.AskMoved(ctx, &fop.Req{Caller: &fop.Caller{}}, target.file)
+	return target.holders & stale &^ refusing
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing

@@ -322,7 +322,8 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	}
 	// Later renames rely on this one: else copies could end up below each other. It has happened in any case.
 	if err := d.makeDurableOn(ctx, &q.Req, done[1:], q.OldParent, q.NewParent); err != nil {
-		d.log.Info("a directory's new name is not durable everywhere", "gfid", src.Iatt.GFID, "op_errno", fop.Errno(err))
+		d.log.Info("a directory's new name is not durable everywhere", "gfid", src.Iatt.GFID, "op_errno",
+			fop.Errno(err))
 	}
 	if heldOf(locks).checkHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
 		return nil, syscall.ENOTCONN

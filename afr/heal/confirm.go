@@ -247,8 +247,8 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 }
 
 // beyond returns lost without the classes that are blamed already. That blame says enough. What is known of missed
-// regions (xlators/regions) stays true: the client that made the inode dirty tells in the end which bytes it changed, or
-// never does.
+// regions (xlators/regions) stays true: the client that made the inode dirty tells in the end which bytes it changed,
+// or never does.
 func beyond(lost, blamed changelog.Counters) changelog.Counters {
 	for k := range lost {
 		if blamed[k] != 0 {

@@ -439,3 +439,33 @@ func TestNamesOnCopyThatMissedMarksOnly(t *testing.T) {
 		})
 	}
 }
+
+// Brick 0 has missed the xattr of a migration, and has got the mode that followed. It would take a program's writes all
+// the same, if its copy had no name any more (rebalanced replica 2, seed 1000000313).
+func TestHalfMarkedCopyKeptOpen(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover, own := s.connect(0), s.connect(1), fop.Req{Caller: &fop.Caller{PID: -1}}
+		defer c.Close()
+		defer mover.Close()
+		g, f := s.openOnFirstBrick(c)
+		defer f.Close()
+		s.whileAway(mover, 0, func() {
+			if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
+				Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}},
+					{Name: layout.LinktoXattr, Value: []byte("other\x00")}}}); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode,
+			Mode: syscall.S_ISVTX}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
+			t.Errorf("the write: %v", err)
+		}
+	})
+}
