@@ -76,11 +76,6 @@ func (t *Table) syncAll() set {
 // what is dirty (heal.Confirm). Were it blamed now, it would be stale for the others, and they for it after its next
 // change: split-brain, of changes that both had (tests/sim: TestTurns).
 func (t *Table) blameLost(l *Lease, durable set) {
-	t.blameLostIf(!t.group.Quorum.Divides(), l, durable)
-}
-
-// blameLostIf is blameLost. Unless may is true, the dirty marks stay instead.
-func (t *Table) blameLostIf(may bool, l *Lease, durable set) {
 	v := t.group.View()
 	l.in.mu.Lock()
 	l.complete = l.members(v) & durable
@@ -99,7 +94,7 @@ func (t *Table) blameLostIf(may bool, l *Lease, durable set) {
 		// Only children that could have gone on without the lost ones may blame them: a quorum of good copies. Blame
 		// by a minority, or by a stale copy, would make a split-brain.
 		stored := set(0)
-		if may && t.group.Enough(complete&l.good[c], complete) == nil {
+		if !t.group.Quorum.Divides() && t.group.Enough(complete&l.good[c], complete) == nil {
 			stored, _ = t.Blame(context.Background(), l, class, toBlame, nil, complete)
 		}
 		if !t.group.Quorum.Met(stored) {

@@ -35,7 +35,7 @@ func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 
 // BlameUnsynced follows a sync of inode g that was no change under a lease, such as that of a directory. It has
 // succeeded on the children in durable. The others are blamed now for this client's changes, and not only when their
-// lease ends. Errors as of SyncBlame.
+// lease ends. In a set of two they are not, for the reason that blameLost gives. Errors as of SyncBlame.
 func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) error {
 	in := t.peek(g)
 	if in == nil || durable == t.group.All() {
@@ -46,7 +46,7 @@ func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) erro
 		if l == nil {
 			continue
 		}
-		t.blameLostIf(true, l, durable) // in a set of two as well, as for the fsync of a file
+		t.blameLost(l, durable)
 		err := t.SyncBlame(ctx, l, durable)
 		t.End(l, Nothing)
 		if err != nil {

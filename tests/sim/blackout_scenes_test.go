@@ -84,17 +84,17 @@ func (s *sim) wantTree(want string) {
 	}
 }
 
-// One brick of two loses power first, and is back long before the other one. What was synced on the other one stays.
+// One brick of two loses power first, and is back long before the other one. It does not blame that one for a
+// directory which it knows nothing of.
 func TestStaleBrickOfTwoIsBackFirst(t *testing.T) {
 	for first := range 2 {
 		script(t, kind("replica 2"), func(s *sim) {
 			c := s.connect(0)
-			s.create(c, "f", "old")
-			s.create(c, "tmp", "new")
 			s.rest()
-			s.do(c, "mv tmp f", "mkdir d")
+			s.do(c, "mkdir d", "touch d/f")
 			s.darken(first)
-			s.fsync(c, fop.RootGFID)
+			s.do(c, "write d/f synced")
+			s.fsync(c, s.path(c, "d/f"))
 			want := s.tree(c)
 			c.crash()
 			c.Close()
@@ -245,5 +245,25 @@ func TestWithoutEnsureDurability(t *testing.T) {
 			l.misbehave(refuse(fop.OpRelease))
 		}
 		s.do(c, "mkdir d", "mv d e", "rmdir e", "touch "+on[0], "touch "+on[1], "mv "+on[0]+" "+on[1], "rm "+on[1])
+	})
+}
+
+// The bricks of a set of two stop in turn, and a directory is synced just when the first has gone. That is no change
+// which it has missed: else the next rename would be a split-brain.
+func TestDirectorySyncedBetweenTurns(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, want := s.connect(0), ""
+		defer c.Close()
+		s.create(c, "f", "old")
+		s.create(c, "tmp", "new")
+		s.rest()
+		s.do(c, "touch a")
+		s.whileAway(c, 1, func() { s.fsync(c, fop.RootGFID) })
+		s.whileAway(c, 0, func() {
+			s.do(c, "mv tmp f")
+			want = s.tree(c)
+		})
+		s.healSet(0)
+		s.wantTree(want)
 	})
 }
