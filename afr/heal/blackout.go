@@ -23,7 +23,8 @@ import (
 //  1. If a witness is fit, no child is elected: that one has forgotten nothing.
 //  2. Else the fit child is elected that has forgotten least, by the times of the inodes. Witnesses still come first
 //     where their copy is good. Exception: an arbiter alone would keep names of files that have no data any more.
-//  3. If none is fit, names for which no witness speaks are left to the healer's vote.
+//  3. If none is fit, one that is away may be: ErrAlone. Let in now, the others would blame it when it comes.
+//  4. Else names for which no witness speaks are left to the healer's vote.
 func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) error {
 	pending, err := h.somePending(ctx, t.present)
 	if err != nil {
@@ -43,6 +44,12 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	})
 	if err != nil || fit&t.witnesses != 0 {
 		return err
+	}
+	if fit == 0 && h.stores()&^t.present != 0 {
+		for k := range t.forgetful.Each {
+			h.tell(ctx, k, fop.TellWaitOn)
+		}
+		return ErrAlone
 	}
 	if fit == 0 {
 		h.Log.Warn("most bricks have lost power, and each had missed something before: they vote on names")

@@ -14,18 +14,19 @@ import (
 // errNotFirst: the child waits for another one that lost power, too.
 var errNotFirst = errors.New("another brick of the set lost power too, and its healer confirms both")
 
-// ErrAlone is an error of Confirm: the children that answer are no quorum. Clients could not use the quarantined one
-// anyway, so it was told to wait on.
+// ErrAlone is an error of Confirm: the children that answer are no quorum, or none of them is fit to be elected. They
+// were told to wait on for the others.
 var ErrAlone = fmt.Errorf("too few bricks of the set are there: %w", errDown)
 
 // Confirm lets clients come to child i again after its machine lost power. Until then the brick is quarantined
 // (xlators/quarantine): it may have forgotten changes, and its own marks of them.
 //
 //  1. The children that have not lost power are the witnesses. If they are no quorum, see blackout.go.
-//  2. All children list what is dirty there. A client subtracts a dirty mark only when the change is durable on
+//  2. The witnesses list what is dirty there. A client subtracts a dirty mark only when the change is durable on
 //     every child that took part, or that child is blamed. So what i has forgotten is of an inode that is dirty on
-//     another child, or for which i is blamed already. What only i has kept is of an inode that is dirty on i.
-//  3. All witnesses that have such an inode blame i for it. So its copy counts for nothing until it is healed.
+//     another child, or for which i is blamed already.
+//  3. The witnesses blame i for each such inode of which one of them has a good copy. So i's copy counts for nothing
+//     until it is healed.
 //  4. This blame is made durable, and the quarantine ends.
 //
 // All other children are needed: a change that i has forgotten may be known to a single one of them.
@@ -61,12 +62,16 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
-	dirty, err := h.dirtyOn(ctx, present)
+	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
+	blackout := !h.Quorum.Met(t.witnesses)
+	if t.asked = t.witnesses; blackout {
+		t.asked = present
+	}
+	dirty, err := h.dirtyOn(ctx, t.asked)
 	if err != nil {
 		return true, err
 	}
-	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
-	if !h.Quorum.Met(t.witnesses) {
+	if blackout {
 		if err := h.elect(ctx, t, dirty); err != nil {
 			return true, err
 		}
@@ -87,6 +92,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 			return true, err
 		}
 	}
+	h.furthestConfirmed.Store(0)
 	return true, nil
 }
 
@@ -154,16 +160,28 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 				return a.Err
 			}
 		}
-		if len(some) < inodesAtOnce {
-			break
-		}
-		for k := range t.forgetful.Each {
-			if r, err := h.tell(ctx, k, fop.TellWaitOn); err == nil && !r.Yes && t.elected != 0 {
-				return errLetIn
-			}
+		t.handled += len(some)
+		if !h.keepWaiting(ctx, t) && t.elected != 0 {
+			return errLetIn
 		}
 	}
 	return nil
+}
+
+// keepWaiting reports whether the forgetful children are still quarantined. They are told to wait on if this try has
+// come further than all before it. Else one inode that always fails would keep them out for long.
+func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
+	what := fop.AskQuarantined
+	if int64(t.handled) > h.furthestConfirmed.Load() {
+		h.furthestConfirmed.Store(int64(t.handled))
+		what = fop.TellWaitOn
+	}
+	for k := range t.forgetful.Each {
+		if r, err := h.tell(ctx, k, what); err == nil && !r.Yes {
+			return false
+		}
+	}
+	return true
 }
 
 // A testimony says which children blame which others after a loss of power.
@@ -171,17 +189,17 @@ type testimony struct {
 	present   set // children that answer
 	forgetful set // of present: those that are quarantined
 	witnesses set // of the others: those that blame the forgetful ones
-	elected   set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
+	// asked are the children whose dirty marks count: the witnesses, and in a blackout all. Else a copy would be blamed
+	// that has only forgotten the end of its mark, and may be the one good copy.
+	asked   set
+	handled int // how many inodes this try has looked at
+	elected set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
 }
 
 // speakers returns the children that blame others for class k of an inode; none if no copy may have lost a change of
 // that class, or none of them has a good one. Then a forgetful copy may be the best.
 func (h *Healer) speakers(t *testimony, c *copies, k changelog.Class) set {
-	dirty := t.present
-	if h.Quorum.Divides() && t.elected == 0 {
-		dirty = t.witnesses // what only the forgetful copy has may have been acknowledged, and synced
-	}
-	if c.m.Unread == 0 && !c.unfinished(dirty, k) {
+	if c.m.Unread == 0 && !c.unfinished(t.asked, k) {
 		return 0
 	}
 	if h.hasGoodCopy(c, t.witnesses, k) {
@@ -203,7 +221,7 @@ func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changelog.Class) bool {
 	if witnesses &= m.Replied; witnesses.Len() > 1 {
 		m.Replied = witnesses
 	}
-	if k != changelog.Metadata { // an arbiter alone would keep names of files that have no data any more
+	if k == changelog.Data {
 		witnesses &= h.stores()
 	}
 	return witnesses&^m.Blamed(k) != 0

@@ -40,6 +40,8 @@ type Healer struct {
 	want     []string // the keys and the dirty key
 	owners   atomic.Uint64
 	throttle throttle
+	// furthestConfirmed is how many inodes the best try of the confirmation that is under way has looked at.
+	furthestConfirmed atomic.Int64
 }
 
 // New makes a Healer over the set's children, which stay the caller's.

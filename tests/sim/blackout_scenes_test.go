@@ -2,12 +2,14 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/quarantine"
 )
 
 // The scripts in this file are blackouts with something more than TestBlackout has: a program that lives on, a client
@@ -143,8 +145,8 @@ func TestLongConfirmation(t *testing.T) {
 		if _, err := s.healer(947).Confirm(ctx, 0); err != nil {
 			t.Fatal(err)
 		}
-		for i, b := range s.bricks {
-			if waited := b.Xlator.(interface{ Waited() time.Duration }).Waited(); waited > time.Since(began)/2 {
+		for i := range s.bricks {
+			if waited := s.waited(i); waited > time.Since(began)/2 {
 				t.Errorf("brick %d has heard nothing for %v of %v", i, waited, time.Since(began))
 			}
 		}
@@ -266,4 +268,76 @@ func TestDirectorySyncedBetweenTurns(t *testing.T) {
 		s.healSet(0)
 		s.wantTree(want)
 	})
+}
+
+// One data brick is stale in a directory, and the other one loses power. The arbiter knows what that has forgotten.
+func TestArbiterSpeaksForNames(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.create(c, "f", "old")
+		s.create(c, "tmp", "new")
+		s.rest()
+		s.whileAway(c, 1, func() { s.do(c, "touch missed") })
+		s.rest()
+		c.links[1].hold()
+		s.do(c, "mv tmp f")
+		want := s.tree(c)
+		c.links[1].release()
+		s.loses(0, func() {})
+		time.Sleep(time.Minute)
+		s.healSet(0)
+		s.wantTree(want)
+	})
+}
+
+// Brick 0 has all of a file, and forgets only that its dirty mark was undone. Stale brick 1 does not blame it for that.
+func TestOnlyEndOfMarkForgotten(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "old")
+		s.rest()
+		s.whileAway(c, 1, func() { s.write(c, g, "new") })
+		s.loses(0, func() {})
+		c.links[2].hold()
+		if got, err := s.read(c, g); got != "new" {
+			t.Errorf("without brick 2 the file has %q, %v", got, err)
+		}
+	})
+}
+
+// Each try of a confirmation fails at the last inode. The brick's wait is not begun anew each time.
+func TestFailingConfirmation(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		var files []fop.GFID
+		for i := range 40 {
+			files = append(files, s.create(c, fmt.Sprint(i), "x"))
+		}
+		c.crash()
+		c.Close()
+		s.darken(0)()
+		last := slices.MaxFunc(files, fop.GFID.Compare)
+		s.clinks[2].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if look, ok := q.(*fop.LookupReq); ok && look.GFID == last {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		for range 60 {
+			if _, err := s.confirmer.Confirm(ctx, 0); err == nil {
+				t.Fatal("confirmed")
+			}
+			time.Sleep(time.Second)
+		}
+		if waited := s.waited(0); waited < time.Minute {
+			t.Errorf("the brick has waited for %v only", waited)
+		}
+	})
+}
+
+// waited is how long quarantined brick i has heard of no progress.
+func (s *sim) waited(i int) time.Duration {
+	return s.bricks[i].Xlator.(*quarantine.Quarantine).Waited()
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -106,14 +107,6 @@ func (b *blackout) castBricks() {
 	}
 }
 
-// lacksElection reports whether no brick may be elected: one data brick of an arbiter's set is late, and the other one
-// is blamed. Listings and lookups may differ then until all is healed (docs/replication.md, Gaps).
-func (b *blackout) lacksElection() bool {
-	conf, blamed := b.s.conf, max(b.stale, b.first)
-	return conf.arbiter && b.late >= 0 && blamed >= 0 && b.late != blamed && !conf.isArbiter(b.late) &&
-		!conf.isArbiter(blamed) && b.late/conf.replicas() == blamed/conf.replicas()
-}
-
 // run is the course of one seed.
 func (b *blackout) run() {
 	s := b.s
@@ -124,7 +117,7 @@ func (b *blackout) run() {
 	}()
 	b.workUntilDark()
 	b.restart()
-	if b.rng.IntN(2) == 0 && !b.lacksElection() {
+	if serves := b.confirm(); b.rng.IntN(2) == 0 && serves {
 		b.check("after the blackout")
 	}
 	if s.absent != nil {
@@ -198,7 +191,7 @@ func (b *blackout) losePower(i int, rng *rand.Rand) {
 	b.disks[i] = j
 }
 
-// restart starts the bricks, and has each set confirmed. The late brick stays away.
+// restart starts the bricks. The late brick stays away.
 func (b *blackout) restart() {
 	s := b.s
 	for i, j := range b.disks {
@@ -210,20 +203,24 @@ func (b *blackout) restart() {
 		s.logf("# brick %d is late", b.late)
 		s.cutOff(b.late, nil)
 	}
-	b.confirm()
 }
 
-// confirm does what the heal daemons do when they have waited long enough.
-func (b *blackout) confirm() {
-	s := b.s
+// confirm does what the heal daemons do when they have waited long enough. false: a set goes on waiting for the late
+// brick, the only one that is fit.
+func (b *blackout) confirm() (serves bool) {
+	s, waiting := b.s, -1
 	for i, brick := range s.bricks {
-		if brick == s.absent {
+		if brick == s.absent || i/s.conf.replicas() == waiting {
 			continue
 		}
-		if _, err := s.confirmerOf(i).ConfirmWithoutAway(ctx, i%s.conf.replicas()); err != nil {
+		_, err := s.confirmerOf(i).ConfirmWithoutAway(ctx, i%s.conf.replicas())
+		if err == heal.ErrAlone && s.absent != nil {
+			waiting = i / s.conf.replicas()
+		} else if err != nil {
 			s.t.Fatal(err)
 		}
 	}
+	return waiting < 0
 }
 
 func (b *blackout) heal() {
