@@ -34,8 +34,8 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case r.n.mayBeStranded(ctx, s.GFID, r.on):
 		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
 		return false, nil
-	case r.blamesUnheard(c):
-		r.n.dir.postpone("a file may live on with a brick that is away, and that has missed changes of it")
+	case r.blamesUnheard(c) && c.iatt[r.on].Nlink == 1:
+		r.n.dir.postpone(livesOnElsewhere)
 		return false, nil
 	case !r.n.dir.voters.Has(r.on) && !r.n.blameOutlived(ctx, r.on, s): // below a directory that has gone
 		return false, nil
@@ -60,11 +60,15 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies) (gone bool, err error) {
 	x := r.h.children[r.on]
 	q := fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
-	if r.h.Quorum.Met(only(r.on)) && c.iatt[r.on].Nlink > 1 {
+	if (r.h.Quorum.Met(only(r.on)) || r.blamesUnheard(c)) && c.iatt[r.on].Nlink > 1 {
 		oneOfMany := q
 		oneOfMany.NotLast = true
 		if _, err := x.Unlink(ctx, &oneOfMany); fop.Errno(err) != syscall.EBUSY {
 			return r.removed(err)
+		}
+		if r.blamesUnheard(c) {
+			r.n.dir.postpone(livesOnElsewhere)
+			return false, nil
 		}
 	}
 	if r.blameLastCopy(ctx, g, c) != nil {
@@ -96,11 +100,14 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 	return err
 }
 
-// blamesUnheard reports whether the child's copy of a file blames a child that is away, and would go with a stale name.
+// livesOnElsewhere is why a last name stays for blamesUnheard.
+const livesOnElsewhere = "a file may live on with a brick that is away, and that has missed changes of it"
+
+// blamesUnheard reports whether a stale child's copy of a file blames a child that is away. Its last name has to stay.
 // That child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
 // believed (distributed replica 3, seed 17007808).
 func (r *removal) blamesUnheard(c *copies) bool {
-	if c.typ() != fop.TypeReg || c.iatt[r.on].Nlink != 1 || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {
+	if c.typ() != fop.TypeReg || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {
 		return false
 	}
 	for j := range r.h.unheard(c).Each {

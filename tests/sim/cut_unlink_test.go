@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -102,6 +103,37 @@ func TestCutUnlinkLeavesRivals(t *testing.T) {
 		s.healAll()
 		if mode := s.copyOf(0, g).iatt.Mode & 0o777; mode != 0o600 {
 			t.Errorf("brick 0 has the mode %o, want 600", mode)
+		}
+	})
+}
+
+// An unlink has come to brick 0 only. Brick 2 has the last good copy of the file, under two stale names. The healer
+// takes both side by side, while stale brick 1 is away: the last one stays.
+func TestLastGoodCopyWithTwoStaleNames(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		s.do(c, "mkdir from", "mkdir to", "touch from/f", "write from/f old", "ln from/f from/g")
+		g, from, to := s.path(c, "from/f"), s.path(c, "from"), s.path(c, "to")
+		s.rest()
+		s.whileAway(c, 1, func() { s.write(c, g, "new") })
+		s.whileAway(c, 2, func() { s.do(c, "mv from/f to/f", "rm from/g") })
+		c.links[1].misbehave(refuse(fop.OpUnlink))
+		c.links[2].misbehave(refuse(fop.OpUnlink))
+		if removeName(c, fop.Link{Parent: to, Name: "f"}, false) == nil {
+			t.Fatal("the unlink is acknowledged")
+		}
+		c.Close()
+		time.Sleep(time.Minute)
+		s.clinks[1].hold()
+		s.clinks[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink {
+				a.Wait = after(10 * time.Millisecond)
+			}
+			return a
+		})
+		s.confirmer.Inode(ctx, from)
+		if s.copyOf(2, g) == nil {
+			t.Error("the last good copy has gone")
 		}
 	})
 }
