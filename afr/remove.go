@@ -377,6 +377,9 @@ func (r *replicate) oldCopiesToKeep(ctx context.Context, target unlinkTarget, s 
 	}
 	// A stale copy may have got the mode, and missed the xattrs without which that is no mark (seed 1000000313).
 	refusing, _ := r.reader.AskMoved(ctx, &fop.Req{Caller: &fop.Caller{}}, target.file)
+	if refusing&^stale == 0 { // the sticky bit is a program's
+		refusing = marked
+	}
 	return target.holders & stale &^ refusing
 }
 

@@ -397,8 +397,8 @@ func (d *distribute) clearDangling(ctx context.Context, q *fop.LookupReq, op ope
 				}
 			}
 		}
-		if err := d.makeDurable(ctx, &own, target, q.Parent); err != nil { // as in dropLinktoAfter
-			return nil, err
+		if d.makeDurable(ctx, &own, target, q.Parent) != nil { // it stays, as in dropLinktoAfter
+			return nil, nil
 		}
 	}
 	d.dropLinkto(ctx, &own, i, q.Parent, q.Name, g)

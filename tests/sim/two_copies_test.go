@@ -469,3 +469,25 @@ func TestHalfMarkedCopyKeptOpen(t *testing.T) {
 		}
 	})
 }
+
+// A program's own sticky bit is no mark of a migration: the file goes from a brick that has missed a chmod, too.
+func TestStickyFileRemovedFromStaleCopy(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		chmod := func(mode uint32) {
+			if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode,
+				Mode: mode}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		chmod(0o1644)
+		s.rest()
+		s.whileAway(c, 0, func() { chmod(0o1600) })
+		s.do(c, "rm f")
+		if s.named(0, place{fop.RootGFID, "f"}) {
+			t.Error("brick 0 keeps the name")
+		}
+	})
+}
