@@ -147,6 +147,9 @@ var errLetIn = errors.New("a brick has let clients in meanwhile")
 func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 	f func(l *lock, c *copies) error) error {
 	for some := range slices.Chunk(inodes, inodesAtOnce) {
+		if !h.keepWaiting(ctx, t) && t.elected != 0 {
+			return errLetIn
+		}
 		for _, a := range xlator.Each(len(some), func(k int) (struct{}, error) {
 			l := h.newLock(some[k])
 			l.held = t.present
@@ -161,9 +164,6 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 			}
 		}
 		t.handled += len(some)
-		if !h.keepWaiting(ctx, t) && t.elected != 0 {
-			return errLetIn
-		}
 	}
 	return nil
 }
