@@ -287,6 +287,39 @@ func TestBlackoutOfASet(t *testing.T) {
 	}
 }
 
+// TestBlackoutWithLateBricks: after a blackout the first brick is alone for longer than a quarantine lasts, and the
+// third one does not come. The first two are confirmed among themselves, and serve.
+func TestBlackoutWithLateBricks(t *testing.T) {
+	t.Parallel()
+	c := start(t, replica3)
+	m := c.mountForBlackout()
+	c.sh("cd %s && echo synced >f && sync f", m.dir)
+	restore := c.cutPower([]*mounted{m}, 0, 1, 2)
+	c.sh("mv %[1]s %[1]s.late && mv %[2]s %[2]s.late", c.bricks[1], c.bricks[2])
+	restore()
+	c.waitFor(30*time.Second, func() error {
+		if len(c.logged("heald.log", "too few bricks")) == 0 {
+			return errors.New("the heal daemon has not found the first brick alone")
+		}
+		return nil
+	})
+	time.Sleep(35 * time.Second)
+	c.sh("mv %[1]s.late %[1]s", c.bricks[1])
+	c.try("volume", "start", c.vol, "force") // it fails for the third brick
+	c.waitFor(2*time.Minute, func() error {
+		if len(c.logged("heald.log", "is confirmed")) == 0 {
+			return errors.New("no brick is confirmed")
+		}
+		return nil
+	})
+	if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 0 {
+		t.Errorf("let clients in by itself: %q", got)
+	}
+	if got, err := readAll(c.mount("").path("f")); err != nil || string(got) != "synced\n" {
+		t.Errorf("what was synced says %q, %v", got, err)
+	}
+}
+
 // TestBlackoutOfSubvolumes: synced files and their directories are renamed, and only the first subvolume keeps all of
 // that. Each file is found by its old name or its new one, without a listing.
 func TestBlackoutOfSubvolumes(t *testing.T) {
