@@ -134,6 +134,14 @@ func (x *Guard) isMigrating(g fop.GFID) bool {
 	return ok
 }
 
+// noteMarks comes before g gets these xattrs, as a disk may fail after the deed. They may begin a migration, also on a
+// new inode: a healer makes a copy with those of its source (rebalanced replica 2, seed 1369).
+func (x *Guard) noteMarks(g fop.GFID, xattrs []fop.Xattr) {
+	if _, begins := fop.XattrOf(xattrs, layout.MigratingXattr); begins {
+		x.noteMigrating(g, true)
+	}
+}
+
 // noteMigrating notes that g has got layout.MigratingXattr, or lost it.
 func (x *Guard) noteMigrating(g fop.GFID, begins bool) {
 	x.mu.Lock()
@@ -245,6 +253,7 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 			return nil, err
 		}
 	}
+	x.noteMarks(q.GFID, q.Xattrs)
 	r, err := x.Child.Mknod(ctx, q)
 	if err == nil && r.Iatt.Nlink <= 1 { // else the inode was there, and has got one more name
 		why := syscall.EREMCHG
@@ -286,6 +295,7 @@ func (x *Guard) checkLinkto(ctx context.Context, q *fop.Req, g fop.GFID, xattrs 
 }
 
 func (x *Guard) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	x.noteMarks(q.GFID, q.Xattrs)
 	return makeName(ctx, x, &q.Req, q.Parent, xlator.Xlator.Symlink, q)
 }
 
@@ -382,9 +392,7 @@ func (x *Guard) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRep
 		if err := x.checkLinkto(ctx, &q.Req, q.GFID, q.Xattrs); err != nil {
 			return nil, err
 		}
-		if _, begins := fop.XattrOf(q.Xattrs, layout.MigratingXattr); begins {
-			x.noteMigrating(q.GFID, true) // even if it fails: a disk may do so after the deed
-		}
+		x.noteMarks(q.GFID, q.Xattrs)
 		return child.Setxattr(ctx, q)
 	}, q)
 }

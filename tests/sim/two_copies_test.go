@@ -491,3 +491,24 @@ func TestStickyFileRemovedFromStaleCopy(t *testing.T) {
 		}
 	})
 }
+
+// A healer makes a copy of a file that a mover has just marked. That copy refuses programs as its source does. Else it
+// alone would take a chmod, and the mover's next step would end in a split-brain (rebalanced replica 2, seed 1369).
+func TestHealedCopyOfMarkedFile(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		var g fop.GFID
+		s.whileAway(c, 0, func() {
+			g = s.create(c, "f", "")
+			if _, err := c.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+				Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+				t.Fatal(err)
+			}
+		})
+		s.healAll()
+		if _, err := s.bricks[0].Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
+			t.Errorf("the new copy answers a program: %v", err)
+		}
+	})
+}
