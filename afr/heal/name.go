@@ -466,7 +466,8 @@ func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool
 		return true
 	}
 	c := n.copiesOf(ctx, old.gfid)
-	right := c.m.Replied &^ c.m.Blamed(changelog.Entry)
+	// A child that is away here may answer there. It is about to be blamed (rebalanced replica 3, seed 655).
+	right := c.m.Replied &^ c.m.Blamed(changelog.Entry) &^ n.dir.away()
 	onlyChildStale := n.h.Urgent && !right.Has(i) && right != 0 && n.h.Quorum.Met(right|only(i))
 	switch {
 	case n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied && n.staysRemoved(ctx, i, old.gfid):
