@@ -71,24 +71,13 @@ func heritageOf(reply any) heritage {
 // The lease on names does not keep other clients from changing the directory's attributes. So a chgrp may come to one
 // brick before the new name, and to another one after it.
 func (t *transaction) inheritedOtherwise(wrong set) set {
-	var made, most set
+	var made set
 	for i := range (t.done &^ wrong).Each {
 		if t.inherited[i] != (heritage{}) {
 			made |= changelog.Of(i)
 		}
 	}
-	for i := range made.Each {
-		var same set
-		for k := range made.Each {
-			if t.inherited[k] == t.inherited[i] {
-				same |= changelog.Of(k)
-			}
-		}
-		if same.Len() > most.Len() {
-			most = same
-		}
-	}
-	return made &^ most
+	return made &^ made.LargestSide(func(i, k int) bool { return t.inherited[i] == t.inherited[k] })
 }
 
 // blameInherited blames those of the children in wrong that have made the new inode g.

@@ -373,7 +373,8 @@ func (m *migration) makeMarksDurable(ctx context.Context) error {
 	return m.d.makeDurable(ctx, &m.own, m.from, m.gfid)
 }
 
-// endArrival takes the last mark from the new inode, when the old one can never be the file again.
+// endArrival takes the last mark from the new inode, when the old one is durably gone. Else a loss of power could
+// bring that back, and two subvolumes would have the file.
 func (m *migration) endArrival(ctx context.Context) error {
 	var changed []fop.GFID
 	if m.file.Type == fop.TypeReg { // others have only lost their names, and a brick would sync its whole disk for them

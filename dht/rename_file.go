@@ -156,7 +156,8 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 // checkLocked returns an error if another client may have one of the names: then no further request may be sent.
 func (m *move) checkLocked(ctx context.Context) error { return heldOf(m.locks).checkHeld(ctx) }
 
-// afterDurable is checkLocked, after the step that was made on subvolume sub is durable.
+// afterDurable is checkLocked, after the step that was made on subvolume sub is durable. Else a loss of power could
+// keep the next step without that one, and no name lead to the file.
 func (m *move) afterDurable(ctx context.Context, sub int, inodes ...fop.GFID) error {
 	if err := m.d.makeDurable(ctx, &m.q.Req, sub, inodes...); err != nil {
 		return err

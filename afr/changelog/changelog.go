@@ -135,6 +135,22 @@ func (s Set) Each(yield func(int) bool) {
 	}
 }
 
+// LargestSide returns the most children of s that agree with each other; of equal sides that with the lowest child.
+func (s Set) LargestSide(agree func(i, k int) bool) (most Set) {
+	for i := range s.Each {
+		var same Set
+		for k := range s.Each {
+			if agree(i, k) {
+				same |= Of(k)
+			}
+		}
+		if same.Len() > most.Len() {
+			most = same
+		}
+	}
+	return most
+}
+
 func (s Set) String() string { return fmt.Sprintf("%b", uint16(s)) }
 
 // A Matrix holds what each child of a replica set says about one inode.

@@ -153,13 +153,8 @@ func (v *NameVote) hopeless(s Seen) bool {
 }
 
 // winners returns the side with the most votes.
-func (v *NameVote) winners() (most Set) {
-	for i := range v.Voters.Each {
-		if same := v.holders(v.Seen[i].GFID); same.Len() > most.Len() {
-			most = same
-		}
-	}
-	return most
+func (v *NameVote) winners() Set {
+	return v.Voters.LargestSide(func(i, k int) bool { return v.Seen[i].GFID == v.Seen[k].GFID })
 }
 
 // holders returns the voters that have g under the name.

@@ -184,7 +184,8 @@ func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
 	return true
 }
 
-// A testimony says which children blame which others after a loss of power.
+// A testimony says which children blame which others after a loss of power. Without that blame, a copy that has
+// forgotten changes would pass for a good one. A witness is a child that has kept its power.
 type testimony struct {
 	present   set // children that answer
 	forgetful set // of present: those that are quarantined

@@ -98,16 +98,8 @@ func (c nameCounts) having() (s set) {
 // is under way, or after it was cut short. Of two counts the lower child's is taken, in each directory alike. So a file
 // that is being renamed is counted once.
 func (c nameCounts) most(s set) (n uint32, with set) {
-	for i := range s.Each {
-		var same set
-		for k := range s.Each {
-			if c[k] == c[i] {
-				same |= changelog.Of(k)
-			}
-		}
-		if same.Len() > with.Len() {
-			n, with = c[i], same
-		}
+	if with = s.LargestSide(func(i, k int) bool { return c[i] == c[k] }); with != 0 {
+		n = c[with.Lowest()]
 	}
 	return n, with
 }

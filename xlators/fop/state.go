@@ -1,8 +1,9 @@
 package fop
 
-import "cmp"
-
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // PromiseTime is for how long, from its beginning, a client may rely on marks that it has read with a promise. It is
 // the kernel's own attribute timeout.
