@@ -15,7 +15,7 @@ import (
 
 // Lk takes a program's lock on one child after the other, in order. Else two programs could wait for each other, or
 // both be refused. It is held if a quorum has it. A program that cannot have it keeps what it had. An unlock goes to
-// all children at once.
+// all children at once, and so does a request that is alone (lease/program_locks.go).
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
@@ -39,9 +39,27 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 
 // lk is one try of Lk.
 func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	if q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
+	switch {
+	case q.Cmd == fop.LkGet:
+		return f.askForLock(ctx, q, set.First)
+	case q.Type == fop.LkUnlock:
 		return f.unlock(ctx, q)
 	}
+	if end := f.in.BeginLockAlone(); end != nil {
+		now := *q
+		now.Cmd = fop.LkSet
+		reply, err := f.askForLock(ctx, &now, func(all set) set { return all })
+		end()
+		if q.Cmd == fop.LkSet || fop.Errno(err) != syscall.EAGAIN {
+			return reply, err
+		}
+	}
+	defer f.in.BeginLockInOrder()()
+	return f.askForLock(ctx, q, set.First)
+}
+
+// askForLock takes or tests a lock on the live children. Of those that are left, next picks the ones to ask at once.
+func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set) set) (*fop.LkReply, error) {
 	g := f.r.group
 	v := g.View()
 	if !g.Usable(v.Up) {
@@ -51,16 +69,18 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
-	for i := range v.Up.Each {
-		a, err := f.lkOn(ctx, i, q)
-		switch {
-		case err == nil:
-			have, replies[i], reply = have|changelog.Of(i), a, a
-		case refusesLock(err):
+	for left := v.Up; left != 0; left &^= next(left) {
+		answers := replicas.Ask(next(left), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
+		for i, a := range answers.Each {
+			if a.Err == nil {
+				have, replies[i], reply = have|changelog.Of(i), a.Reply, a.Reply
+			} else {
+				errs = append(errs, a.Err)
+			}
+		}
+		if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 			f.takeBack(ctx, q, &replies)
-			return nil, err
-		default:
-			errs = append(errs, err)
+			return nil, errs[k]
 		}
 		// A child that was away when a lock was taken lacks it.
 		if q.Cmd == fop.LkGet && reply != nil && reply.Type != fop.LkUnlock {

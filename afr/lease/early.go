@@ -22,7 +22,7 @@ import (
 type early struct {
 	state  atomic.Int32   // an earlyState
 	ends   sync.Once      // done by yield
-	unsent sync.WaitGroup // changes that programs were told of, and bricks lack
+	unsent sync.WaitGroup // changes that programs were told of, and bricks lack; a lock request that is alone
 	since  time.Time      // when it was asked for
 }
 
@@ -122,6 +122,7 @@ func (t *Table) askEarly(l *Lease, old, again *early) {
 }
 
 // yield ends early answers about the lease's inode. What it returns has to be waited for before the lock is given back.
+// in.mu is not held.
 func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	e := l.early.Load()
 	if e == nil {
@@ -129,7 +130,9 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	}
 	e.ends.Do(func() {
 		if !e.state.CompareAndSwap(earlyAsked, earlyDone) {
+			l.in.mu.Lock() // else BeginLockAlone could add to unsent while that is waited for
 			e.state.Store(earlyEnding)
+			l.in.mu.Unlock()
 			t.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: l.in.gfid, Before: &e.unsent})
 			e.state.Store(earlyOver)
 			t.group.Tasks.Go(func() {

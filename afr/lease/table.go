@@ -50,6 +50,8 @@ type Inode struct {
 	yields uint64 // how often Table.Yield was called; guarded by mu
 	doubts uint64 // how often Table.Forget was called; guarded by mu
 
+	locking lockRequests // guarded by mu
+
 	contents slot // data and attributes; guarded by mu
 	names    slot // of a directory; guarded by mu
 }

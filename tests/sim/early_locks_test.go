@@ -1,0 +1,142 @@
+package sim
+
+import (
+	"math"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// lockAll asks for a lock on the whole file, or gives it up.
+func lockAll(f xlator.File, owner fop.LkOwner, cmd fop.LkCmd, typ fop.LkType) error {
+	_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: cmd, Type: typ, Owner: owner, End: math.MaxInt64})
+	return err
+}
+
+// delayLocks has each request of a program for a lock take so long to a brick.
+func (l *link) delayLocks(delay func(*fop.LkReq) time.Duration) {
+	l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+		if lk, ok := q.(*fop.LkReq); ok {
+			a.Wait = after(delay(lk))
+		}
+		return a
+	})
+}
+
+// writeUntilEarly writes to the file until that is answered early: other clients' looks are forgotten then.
+func (f *earlyFile) writeUntilEarly() {
+	f.t.Helper()
+	for before, tries := f.early.Load(), 0; f.early.Load() == before; tries++ {
+		if tries == 100 {
+			f.t.Fatal("no write is answered early")
+		}
+		time.Sleep(100 * time.Millisecond)
+		f.write("and on ")
+	}
+}
+
+// A program that writes to a file gets a lock on it in one round trip. sqlite takes six for each commit.
+func TestWriterLocksInOneRoundTrip(t *testing.T) {
+	const trip = 100 * time.Millisecond
+	earlyScript(t, func(s *sim, writer, _ *client) {
+		f := newEarlyFile(t, writer, "f")
+		defer f.file.Close()
+		for _, l := range writer.links {
+			l.delayLocks(func(*fop.LkReq) time.Duration { return trip })
+		}
+		for _, cmd := range []fop.LkCmd{fop.LkSet, fop.LkWait} {
+			f.writeUntilEarly()
+			began := time.Now()
+			err := lockAll(f.file, 1, cmd, fop.LkWrite)
+			if trips := time.Since(began) / trip; err != nil || trips != 1 {
+				t.Errorf("command %v took %d round trips: %v", cmd, trips, err)
+			}
+		}
+	})
+}
+
+// The program that writes to a file, and another one, try a free lock at about the same time. The writer's request is
+// late on the first brick, the rival's on the second. Whichever begins, and wherever the rival runs, one gets the lock.
+func TestOneOfWriterAndRivalGetsTheLock(t *testing.T) {
+	const writes, rivals = 1, 2 // the owners
+	for _, sameClient := range []bool{false, true} {
+		for _, lead := range []time.Duration{-20 * time.Millisecond, 20 * time.Millisecond} {
+			earlyScriptOn(t, "replica 3", func(s *sim, writer, other *client) {
+				f := newEarlyFile(t, writer, "f")
+				defer f.file.Close()
+				if sameClient {
+					other = writer
+				}
+				rival, err := other.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer rival.File.Close()
+				f.writeUntilEarly()
+				for i, lateOwner := range []fop.LkOwner{writes, rivals, 0} {
+					delay := func(q *fop.LkReq) time.Duration {
+						switch {
+						case q.Type == fop.LkUnlock: // what a refused program had got stays in the way
+							return 200 * time.Millisecond
+						case q.Owner == lateOwner:
+							return 50 * time.Millisecond
+						}
+						return 0
+					}
+					writer.links[i].delayLocks(delay)
+					other.links[i].delayLocks(delay)
+				}
+				got := xlator.Each(2, func(k int) (struct{}, error) {
+					if k == 0 {
+						time.Sleep(-lead)
+						return struct{}{}, lockAll(f.file, writes, fop.LkSet, fop.LkWrite)
+					}
+					time.Sleep(lead)
+					return struct{}{}, lockAll(rival.File, rivals, fop.LkSet, fop.LkWrite)
+				})
+				if (got[0].Err == nil) == (got[1].Err == nil) {
+					t.Errorf("same client %v, writer ahead by %v: it gets %v, and the rival %v", sameClient, lead,
+						got[0].Err, got[1].Err)
+				}
+			})
+		}
+	}
+}
+
+// The program that writes to a file waits for a lock that another client has. That one is not kept waiting by it.
+func TestWaitingWriterAnswersCallbacks(t *testing.T) {
+	earlyScript(t, func(s *sim, writer, reader *client) {
+		f := newEarlyFile(t, writer, "f")
+		defer f.file.Close()
+		holder, err := reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer holder.File.Close()
+		if err := lockAll(holder.File, 2, fop.LkSet, fop.LkRead); err != nil {
+			t.Fatal(err)
+		}
+		f.writeUntilEarly()
+		got := make(chan error, 1)
+		go func() { got <- lockAll(f.file, 1, fop.LkWait, fop.LkWrite) }()
+		time.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		if text, err := contentOf(reader, f.gfid); err != nil || text != f.text || time.Since(began) > time.Second {
+			t.Errorf("after %v the holder reads %d bytes of %d: %v", time.Since(began), len(text), len(f.text), err)
+		}
+		if len(got) > 0 {
+			t.Errorf("the writer has not waited for the holder: %v", <-got)
+			return
+		}
+		if err := lockAll(holder.File, 2, fop.LkSet, fop.LkUnlock); err != nil {
+			t.Error(err)
+		}
+		if err := <-got; err != nil {
+			t.Error(err)
+		}
+	})
+}
