@@ -51,6 +51,9 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		}
 		return ErrAlone
 	}
+	if t.witnesses&h.stores() == 0 {
+		t.witnesses = 0
+	}
 	if fit == 0 {
 		h.Log.Warn("most bricks have lost power, and each had missed something before: they vote on names")
 		return nil
@@ -64,9 +67,6 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	h.Log.Info("most bricks have lost power; the others are healed from one", "source", h.Names[best], "inodes",
 		len(dirty))
 	t.elected = changelog.Of(best)
-	if t.witnesses&h.stores() == 0 {
-		t.witnesses = 0
-	}
 	return nil
 }
 

@@ -341,3 +341,24 @@ func TestFailingConfirmation(t *testing.T) {
 func (s *sim) waited(i int) time.Duration {
 	return s.bricks[i].Xlator.(*quarantine.Quarantine).Waited()
 }
+
+// Both data bricks lose power, and neither is fit. The arbiter alone has the name of a new file, which has replaced a
+// synced one. It does not speak: the synced file would go for one without data.
+func TestLoneArbiterBesideUnfitBricks(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		s.create(c, "f", "synced")
+		s.create(c, "x", "1")
+		s.create(c, "y", "1")
+		s.rest()
+		s.whileAway(c, 0, func() { s.do(c, "write x 2") })
+		s.whileAway(c, 1, func() { s.do(c, "write y 2") })
+		s.rest()
+		s.do(c, "touch tmp", "write tmp new", "mv tmp f")
+		c.crash()
+		c.Close()
+		s.darken(0, 1)
+		s.confirmAndHeal()
+		s.wantTree("f=synced x=2 y=2")
+	})
+}
