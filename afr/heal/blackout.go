@@ -23,7 +23,7 @@ import (
 //  1. If a witness is fit, no child is elected: that one has forgotten nothing.
 //  2. Else the fit child is elected that has forgotten least, by the times of the inodes. Witnesses still come first
 //     where their copy is good. Exception: an arbiter alone would keep names of files that have no data any more.
-//  3. If none is fit, one that is away may be: ErrAlone. Let in now, the others would blame it when it comes.
+//  3. If only one that is away may be fit: ErrAlone. Let in now, the others would blame it when it comes.
 //  4. Else names for which no witness speaks are left to the healer's vote.
 func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) error {
 	pending, err := h.somePending(ctx, t.present)
@@ -31,7 +31,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		return err
 	}
 	var mu sync.Mutex // guards fit and behind
-	fit := t.present & h.stores()
+	fit := h.stores()
 	var behind [changelog.MaxReplicas]int // by child: of how many inodes another one has a later change
 	err = h.eachInode(ctx, t, slices.Concat(dirty, pending), func(_ *lock, c *copies) error {
 		mu.Lock()
@@ -45,7 +45,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	if err != nil || fit&t.witnesses != 0 {
 		return err
 	}
-	if fit == 0 && h.stores()&^t.present != 0 {
+	if fit != 0 && fit&t.present == 0 {
 		for k := range t.forgetful.Each {
 			h.tell(ctx, k, fop.TellWaitOn)
 		}
@@ -54,7 +54,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	if t.witnesses&h.stores() == 0 {
 		t.witnesses = 0
 	}
-	if fit == 0 {
+	if fit &= t.present; fit == 0 {
 		h.Log.Warn("most bricks have lost power, and each had missed something before: they vote on names")
 		return nil
 	}

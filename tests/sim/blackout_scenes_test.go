@@ -362,3 +362,23 @@ func TestLoneArbiterBesideUnfitBricks(t *testing.T) {
 		s.wantTree("f=synced x=2 y=2")
 	})
 }
+
+// Brick 2 is dead, and blamed. It cannot be fit, so the two others do not wait for it after a blackout.
+func TestNoWaitForBlamedBrick(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		s.do(c, "touch x", "touch y", "touch z")
+		s.rest()
+		for i, name := range []string{"x", "y", "z"} {
+			s.whileAway(c, i, func() { s.do(c, "write "+name+" 2") })
+		}
+		s.rest()
+		c.crash()
+		c.Close()
+		s.darken(0, 1)()
+		s.clinks[2].hold()
+		if _, err := s.confirmer.ConfirmWithoutAway(ctx, 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
