@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -62,7 +63,8 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
-	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
+	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful, began: time.Now()}
+	h.confirmTries.Add(1)
 	blackout := !h.Quorum.Met(t.witnesses)
 	if t.asked = t.witnesses; blackout {
 		t.asked = present
@@ -93,6 +95,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		}
 	}
 	h.furthestConfirmed.Store(0)
+	h.confirmTries.Store(0)
 	return true, nil
 }
 
@@ -168,20 +171,29 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 	return nil
 }
 
-// keepWaiting reports whether the forgetful children are still quarantined. They are told to wait on if this try has
-// come further than all before it. Else one inode that always fails would keep them out for long.
+// A try that has lasted for longTry may outlast the bricks' wait. They wait for the first patientTries, however long.
+const (
+	longTry      = 5 * time.Second
+	patientTries = 3
+)
+
+// keepWaiting reports whether the forgetful children are still quarantined. One inode that always fails must not keep
+// them out for long. So they are told to wait on only by a try that has come further than all before it, or is one of
+// the first long ones.
 func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
-	what := fop.AskQuarantined
+	all, what := true, fop.AskQuarantined
 	if int64(t.handled) > h.furthestConfirmed.Load() {
 		h.furthestConfirmed.Store(int64(t.handled))
+		what = fop.TellWaitOn
+	} else if time.Since(t.began) > longTry && h.confirmTries.Load() <= patientTries {
 		what = fop.TellWaitOn
 	}
 	for k := range t.forgetful.Each {
 		if r, err := h.tell(ctx, k, what); err == nil && !r.Yes {
-			return false
+			all = false
 		}
 	}
-	return true
+	return all
 }
 
 // A testimony says which children blame which others after a loss of power. Without that blame, a copy that has
@@ -193,8 +205,10 @@ type testimony struct {
 	// asked are the children whose dirty marks count: the witnesses, and in a blackout all. Else a copy would be blamed
 	// that has only forgotten the end of its mark, and may be the one good copy.
 	asked   set
-	handled int // how many inodes this try has looked at
 	elected set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
+
+	began   time.Time // when this try did
+	handled int       // how many inodes it has looked at
 }
 
 // speakers returns the children that blame others for class k of an inode; none if no copy may have lost a change of

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -379,6 +380,42 @@ func TestNoWaitForBlamedBrick(t *testing.T) {
 		s.clinks[2].hold()
 		if _, err := s.confirmer.ConfirmWithoutAway(ctx, 0); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// A long confirmation fails once, near its end. The bricks wait for the second try, too: they give up after 30 s.
+func TestLongConfirmationTriedAgain(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		var files []fop.GFID
+		for i := range 400 {
+			files = append(files, s.create(c, fmt.Sprint(i), "x"))
+		}
+		s.bricks[0].journal.sync(fop.GFID{}, true)
+		c.crash()
+		c.Close()
+		s.darken(0, 1, 2)()
+		last := slices.MaxFunc(files, fop.GFID.Compare)
+		var failed atomic.Bool
+		var longest atomic.Int64
+		s.clinks[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			longest.Store(max(longest.Load(), int64(s.waited(0))))
+			if look, ok := q.(*fop.LookupReq); ok {
+				if a.Wait = after(4 * time.Second); look.GFID == last && !failed.Swap(true) {
+					a.Err = syscall.EIO
+				}
+			}
+			return a
+		})
+		if _, err := s.confirmer.Confirm(ctx, 0); err == nil {
+			t.Fatal("confirmed")
+		}
+		if _, err := s.confirmer.Confirm(ctx, 0); err != nil {
+			t.Fatal(err)
+		}
+		if waited := time.Duration(longest.Load()); waited >= 30*time.Second {
+			t.Errorf("the brick has heard nothing for %v", waited)
 		}
 	})
 }
