@@ -29,6 +29,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
+	n.keepReplaced(ctx)
 	n.followRenamed(ctx)
 	if n.keepReplacing(ctx) {
 		return true
@@ -38,6 +39,26 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	n.keepStranded(ctx)
 	n.giveUpSingleCopy(ctx)
 	return n.keepUsedDirectory(ctx)
+}
+
+// keepReplaced overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no
+// content, and would take along the synced one that it has replaced (TestArbiterKnowsFileWithoutData). So the file of
+// the data bricks stays. If they have different ones, nothing tells which is the later, and none does.
+func (n *nameHealing) keepReplaced(ctx context.Context) {
+	stores := n.h.stores()
+	if !n.removes || n.dir.voters == 0 || n.dir.voters&stores != 0 || n.seen[n.dir.voters.Lowest()].GFID.IsZero() {
+		return
+	}
+	from := stores.Lowest()
+	s := n.seen[from]
+	for i := range stores.Each {
+		if n.seen[i].GFID != s.GFID {
+			return
+		}
+	}
+	if s.Type == fop.TypeReg && !n.contentLost(ctx, s) && !n.isNeeded(ctx, s.GFID, 0, 0) {
+		n.decision, n.removes = changelog.Decision{Seen: s, From: from}, false
+	}
 }
 
 // followRenamed overrules the vote if it would move a directory back that a quorum has under another name.

@@ -419,3 +419,22 @@ func TestLongConfirmationTriedAgain(t *testing.T) {
 		}
 	})
 }
+
+// As TestArbiterSpeaksForNames, but the new file is forgotten, too.
+func TestArbiterKnowsFileWithoutData(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.create(c, "f", "synced")
+		s.rest()
+		s.whileAway(c, 1, func() { s.do(c, "touch missed") })
+		s.rest()
+		c.links[1].hold()
+		s.do(c, "touch tmp", "write tmp new", "mv tmp f")
+		s.loses(0, func() {})
+		c.links[1].release()
+		time.Sleep(time.Minute)
+		s.healSet(0)
+		s.wantTree("f=synced missed")
+	})
+}
