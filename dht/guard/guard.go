@@ -103,7 +103,7 @@ func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
 			return true, nil
 		}
 	}
-	if begun {
+	if begun && err == nil { // an inode that is missing may just be made, with the mark
 		x.noteMigrating(g, false)
 	}
 	if err != nil || !mayHaveMoved(&l.Iatt) {
