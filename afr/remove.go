@@ -375,12 +375,14 @@ func (r *replicate) oldCopiesToKeep(ctx context.Context, target unlinkTarget, s 
 	if target.holders&stale&marked == 0 {
 		return target.holders & stale
 	}
-	// A stale copy may have got the mode, and missed the xattrs without which that is no mark (seed 1000000313).
-	refusing, _ := r.reader.AskMoved(ctx, &fop.Req{Caller: &fop.Caller{}}, target.file)
-	if refusing&^stale == 0 { // the sticky bit is a program's
-		refusing = marked
+	asProgram := replicas.Ask(s.Present, func(i int) (*fop.StatReply, error) {
+		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: target.file})
+	})
+	if asProgram.OK()&^stale != 0 { // the sticky bit is a program's; an error does not tell that
+		return target.holders & stale &^ marked
 	}
-	return target.holders & stale &^ refusing
+	// A stale copy may have got the mode, and missed the xattrs without which that is no mark (seed 1000000313).
+	return target.holders & stale &^ saidMoved(asProgram.Errs())
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing

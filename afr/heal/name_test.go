@@ -46,7 +46,8 @@ func TestOnlyGoodCopyOfOldParent(t *testing.T) {
 	r.hlinks[2].SetRule(nil)
 	r.healAll()
 	r.wantEqual()
-	if old, moved := r.list(from), r.list(to); !slices.Equal(old, []string{"f"}) || !slices.Equal(moved, []string{"d"}) {
+	old, moved := r.list(from), r.list(to)
+	if !slices.Equal(old, []string{"f"}) || !slices.Equal(moved, []string{"d"}) {
 		t.Errorf("the old parent has %q, the new one %q", old, moved)
 	}
 }

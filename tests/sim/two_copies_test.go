@@ -443,6 +443,11 @@ func TestNamesOnCopyThatMissedMarksOnly(t *testing.T) {
 // Brick 0 has missed the xattr of a migration, and has got the mode that followed. It would take a program's writes all
 // the same, if its copy had no name any more (rebalanced replica 2, seed 1000000313).
 func TestHalfMarkedCopyKeptOpen(t *testing.T) {
+	t.Run("good brick answers", func(t *testing.T) { keepHalfMarkedCopyOpen(t, nil) })
+	t.Run("good brick fails a stat", func(t *testing.T) { keepHalfMarkedCopyOpen(t, refuse(fop.OpStat)) })
+}
+
+func keepHalfMarkedCopyOpen(t *testing.T, goodBrick faults.Rule) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, mover, own := s.connect(0), s.connect(1), fop.Req{Caller: &fop.Caller{PID: -1}}
 		defer c.Close()
@@ -460,6 +465,7 @@ func TestHalfMarkedCopyKeptOpen(t *testing.T) {
 			Mode: syscall.S_ISVTX}); err != nil {
 			t.Fatal(err)
 		}
+		mover.links[1].misbehave(goodBrick)
 		if _, err := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}); err != nil {
 			t.Fatal(err)
 		}
