@@ -142,20 +142,12 @@ func (d *daemon) end() {
 		p.end()
 	}
 	d.stop(syscall.SIGKILL)
-	files, _ := filepath.Glob(d.dir + "/run/vols/*/*.pid")
-	for _, f := range files {
-		text, _ := os.ReadFile(f)
-		var pid int
-		if n, _ := fmt.Sscan(string(text), &pid); n != 1 {
-			continue
-		}
+	for _, pid := range gofsd.Running(d.dir + "/run/vols/*/*.pid") {
+		syscall.Kill(pid, syscall.SIGKILL)
 		// One that has ended and that nobody waits for has no program any more.
 		runs := func() bool { exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); return exe == d.bin }
-		if runs() {
-			syscall.Kill(pid, syscall.SIGKILL)
-			for end := time.Now().Add(10 * time.Second); runs() && time.Now().Before(end); {
-				time.Sleep(time.Millisecond)
-			}
+		for end := time.Now().Add(10 * time.Second); runs() && time.Now().Before(end); {
+			time.Sleep(time.Millisecond)
 		}
 	}
 }

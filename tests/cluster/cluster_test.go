@@ -138,15 +138,10 @@ func (c *cluster) remove() {
 	if c.daemon != nil {
 		c.killDaemon()
 	}
-	files, _ := filepath.Glob(c.dir + "/run/vols/*/*.pid")
-	for _, f := range files {
-		text, _ := os.ReadFile(f)
-		var pid int
-		if n, _ := fmt.Sscan(string(text), &pid); n == 1 && ours(pid) {
-			syscall.Kill(pid, syscall.SIGKILL)
-			syscall.Kill(pid, syscall.SIGCONT)
-			eventually(30*time.Second, func() error { return alive(pid) })
-		}
+	for _, pid := range gofsd.Running(c.dir + "/run/vols/*/*.pid") {
+		syscall.Kill(pid, syscall.SIGKILL)
+		syscall.Kill(pid, syscall.SIGCONT)
+		eventually(30*time.Second, func() error { return alive(pid) })
 	}
 	for i, d := range c.disks {
 		err := eventually(10*time.Second, func() error { return syscall.Unmount(d, 0) })
@@ -166,6 +161,12 @@ func (c *cluster) remove() {
 func (c *cluster) saveLogs() {
 	logs, _ := filepath.Glob(c.dir + "/log/*.log")
 	bricks, _ := filepath.Glob(c.dir + "/log/bricks/*.log")
+	if c.daemon != nil && alive(c.daemon.Process.Pid) == nil {
+		c.t.Logf("the daemon has ended by itself: %v", c.daemon.Wait())
+	}
+	if panics, _ := os.ReadFile(c.dir + "/daemon.out"); len(panics) > 0 {
+		c.t.Logf("the daemon has printed:\n%.8000s", panics)
+	}
 	for _, f := range append(logs, bricks...) {
 		text, _ := os.ReadFile(f)
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")

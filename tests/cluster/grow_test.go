@@ -7,13 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestVolumeGrowsAndShrinks adds a brick to a distributed volume, rebalances it, and drains a brick, while programs
@@ -160,15 +161,8 @@ func (x *images) check(what string) {
 
 // killMover kills the process that moves files. An earlier one may have left its pid file.
 func (c *cluster) killMover() error {
-	found, err := filepath.Glob(c.dir + "/run/vols/v/rebalance-*.pid")
-	if err != nil {
-		return err
-	}
-	for _, f := range found {
-		text, _ := os.ReadFile(f)
-		if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && ours(pid) {
-			return syscall.Kill(pid, syscall.SIGKILL)
-		}
+	if pids := gofsd.Running(c.dir + "/run/vols/v/rebalance-*.pid"); len(pids) > 0 {
+		return syscall.Kill(pids[0], syscall.SIGKILL)
 	}
 	return errors.New("no process moves files")
 }

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/server/mgmt/brickproc"
 )
 
 // Tested is the environment variable with the path of another binary that the tests are to look at. Example: an older
@@ -85,4 +87,16 @@ func Await(gofs, dir string) error {
 			return err
 		}
 	}
+}
+
+// Running returns the processes whose pid files match the pattern. Such a file outlives its process, and the number may
+// then be that of any thread, also of a daemon. So only a file counts that is locked.
+func Running(pattern string) (pids []int) {
+	files, _ := filepath.Glob(pattern)
+	for _, file := range files {
+		if pid, err := brickproc.Holder(file); err == nil && pid != 0 {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }

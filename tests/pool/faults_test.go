@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/difftree"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 var (
@@ -216,20 +216,10 @@ func (p *pool) apart() string {
 
 // brickPid is the process of the node's brick; 0: there is none.
 func (n *node) brickPid() int {
-	text, err := os.ReadFile(n.brickPidFile())
-	if err != nil {
-		return 0
+	if pids := gofsd.Running(n.path("run/vols/vol/*.pid")); len(pids) == 1 {
+		return pids[0]
 	}
-	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
-	if exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); pid < 2 || !strings.HasPrefix(exe, gofs) {
-		return 0
-	}
-	return pid
-}
-
-func (n *node) brickPidFile() string {
-	files, _ := filepath.Glob(n.path("run/vols/vol/*.pid"))
-	return strings.Join(files, "")
+	return 0
 }
 
 func (n *node) killBrick() {

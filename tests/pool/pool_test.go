@@ -246,18 +246,7 @@ func (n *node) rules(verb string) {
 }
 
 // brickPids are the processes of its bricks and its heal daemon.
-func (n *node) brickPids() (out []int) {
-	files, _ := filepath.Glob(n.path("run/vols/*/*.pid"))
-	for _, f := range files {
-		text, _ := os.ReadFile(f)
-		if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil && pid > 1 {
-			if exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); strings.HasPrefix(exe, gofs) {
-				out = append(out, pid)
-			}
-		}
-	}
-	return out
-}
+func (n *node) brickPids() []int { return gofsd.Running(n.path("run/vols/*/*.pid")) }
 
 // try gives an order at the node, and returns what was printed and how long it took.
 func (n *node) try(args ...string) (string, time.Duration, error) {

@@ -266,11 +266,11 @@ func TestSecondProcessOfABrick(t *testing.T) {
 	if _, err := Lock(file); err == nil {
 		t.Error("a locked pid file was locked again")
 	}
-	if pid, err := holder(file); pid != os.Getpid() || err != nil {
+	if pid, err := Holder(file); pid != os.Getpid() || err != nil {
 		t.Errorf("holder = %d, %v", pid, err)
 	}
 	f.Close()
-	if pid, err := holder(file); pid != 0 || err != nil {
+	if pid, err := Holder(file); pid != 0 || err != nil {
 		t.Errorf("holder after the process ended = %d, %v", pid, err)
 	}
 }

@@ -151,8 +151,8 @@ func Lock(pidFile string) (*os.File, error) {
 	return f, nil
 }
 
-// holder returns the process that has pidFile locked, 0 if there is none.
-func holder(pidFile string) (int, error) {
+// Holder returns the process that has pidFile locked, 0 if there is none.
+func Holder(pidFile string) (int, error) {
 	f, err := os.Open(pidFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil

@@ -42,7 +42,7 @@ func (s *Supervisor) find(spec *Spec) (*process, error) {
 
 // findAt returns the process that has a pid file locked.
 func (s *Supervisor) findAt(file string) (*process, error) {
-	pid, err := holder(file)
+	pid, err := Holder(file)
 	if pid == 0 || err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (s *Supervisor) findAt(file string) (*process, error) {
 		return nil, err
 	}
 	// The number may have been given anew between reading it and attaching.
-	if again, err := holder(file); again != pid {
+	if again, err := Holder(file); again != pid {
 		p.pidfd.Close()
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func (s *Supervisor) sharedSocket(pid int) (string, error) {
 	spec := &Spec{Kind: shared, Volume: sharedVolume, Path: "*"}
 	files, err := filepath.Glob(PidFile(s.cfg.RunDir, spec))
 	for _, file := range files {
-		has, unknown := holder(file)
+		has, unknown := Holder(file)
 		if err = errors.Join(err, unknown); has == pid {
 			spec.Path = strings.TrimSuffix(filepath.Base(file), ".pid")
 			return Socket(s.cfg.RunDir, spec), nil
@@ -81,7 +81,7 @@ func (s *Supervisor) startShared(spec *Spec, args []string) (*process, error) {
 
 // runShared returns the pid of a shared process. If there is none, it starts a fresh one and waits until that listens.
 func (s *Supervisor) runShared(ctx context.Context, host *Spec) (pid int, fresh bool, err error) {
-	if pid, err := holder(PidFile(s.cfg.RunDir, host)); pid != 0 || err != nil {
+	if pid, err := Holder(PidFile(s.cfg.RunDir, host)); pid != 0 || err != nil {
 		return pid, false, err
 	}
 	p, err := s.start(host)
@@ -116,7 +116,7 @@ func tell[Q any](ctx context.Context, socket string, m mgmt.Method[Q, mgmt.None]
 func (p *process) waitShared(ctx context.Context) (string, error) {
 	defer p.pidfd.Close()
 	for tell(ctx, p.shared, mgmt.AskEnded, &mgmt.NameReq{Name: p.pidFile}) != nil && ctx.Err() == nil {
-		if pid, err := holder(p.pidFile); err == nil && pid != p.pid {
+		if pid, err := Holder(p.pidFile); err == nil && pid != p.pid {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
