@@ -313,7 +313,7 @@ func onChildren[R any](ctx context.Context, f *file, to set,
 // writes come one after the other.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	touches := lease.Range(q.Off, q.Off+int64(len(q.Data))-1)
-	t := &transaction{span: touches.Span(), more: q.More, syncs: f.flags&syscall.O_DSYNC != 0}
+	t := &transaction{span: touches.Span(), more: q.More, syncs: (f.flags|q.Flags)&syscall.O_DSYNC != 0}
 	if len(q.More) > 0 {
 		touches = lease.Range(0, math.MaxInt64)
 	}

@@ -4,8 +4,7 @@
 // The fops themselves are done. But while the barrier is up, changes that must be on the disk are not acknowledged.
 // What is missing in the snapshot is then what a crash at that moment could have taken.
 //
-// Intercepts: Unlink, Rmdir, Rename, Truncate, Removexattr; on files Fsync and writes that were opened to be
-// synchronous.
+// Intercepts: Unlink, Rmdir, Rename, Truncate, Removexattr; on files Fsync and synchronous writes.
 //
 // Invariant: no answer is held for longer than the time that Enable was given.
 //
@@ -159,7 +158,7 @@ type file struct {
 }
 
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
-	if !f.sync {
+	if !f.sync && q.Flags&syscall.O_DSYNC == 0 {
 		return f.Child.Writev(ctx, q)
 	}
 	return held(f.b, f.Child.Writev, ctx, q)

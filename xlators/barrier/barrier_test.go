@@ -62,6 +62,10 @@ func TestBarrier(t *testing.T) {
 			return err
 		},
 		"fsync": func() error { _, err := plain.Fsync(ctx, &fop.FsyncReq{Req: req}); return err },
+		"one synchronous write": func() error {
+			_, err := plain.Writev(ctx, &fop.WritevReq{Req: req, Data: []byte("x"), Flags: syscall.O_SYNC})
+			return err
+		},
 		"synchronous write": func() error {
 			_, err := durable.Writev(ctx, &fop.WritevReq{Req: req, Data: []byte("x")})
 			return err

@@ -1,0 +1,46 @@
+package afr
+
+import (
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A write that is durable when it returns has missed a brick. The others must not forget that blame in a loss of power,
+// whichever way the program has asked for durability.
+func TestBlameOfSyncedWriteIsDurable(t *testing.T) {
+	for name, flags := range map[string]struct{ open, write uint32 }{
+		"open with O_DSYNC": {open: syscall.O_DSYNC},
+		"one write alone":   {write: syscall.O_SYNC},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newBricks(t, 3).client(t, 1, nil)
+			defer c.Close()
+			made, g := create(t, c, "f")
+			made.Close()
+			c.links[2].SetDown(true)
+			time.Sleep(time.Minute)
+			f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR | flags.open})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.File.Close()
+			var synced atomic.Bool
+			c.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+				if r, ok := q.(*fop.ReleaseReq); ok && r.Sync {
+					synced.Store(true)
+				}
+				return faults.Action{}
+			})
+			_, err = f.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("x"), Flags: flags.write})
+			if err != nil || !synced.Load() {
+				t.Errorf("%s: the write returns before its blame is synced: %v", name, err)
+			}
+		})
+	}
+}
