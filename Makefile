@@ -49,6 +49,7 @@ unit:
 TEST = $(GO) test -count=1 -timeout $(TIMEOUT)
 test: deps lint
 	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/)
+	CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick # a plain "go build" uses cgo
 	@mkdir -p bin
 	nice -n 19 $(GO) test -count=1 -timeout 80m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
 	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \

@@ -37,7 +37,9 @@ func (c *Config) confine() error {
 	if _, err := cap.Prctlw(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("cannot give up new rights: %w", err)
 	}
-	return errors.Join(c.confineFiles(), dropCapabilities())
+	// In a binary with cgo, dropCapabilities lists the threads in /proc, and kills the process if it cannot. So the
+	// files are given up last.
+	return errors.Join(dropCapabilities(), c.confineFiles())
 }
 
 // confineFiles leaves the process its own files, and the connections that others open to it.
