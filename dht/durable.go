@@ -23,10 +23,7 @@ func (d *distribute) makeDurable(ctx context.Context, q *fop.Req, sub int, inode
 	if !d.ensuresDurability || len(inodes) == 0 {
 		return nil
 	}
-	sync := &fop.ReleaseReq{Req: fop.Req{Caller: ownRequest(q).Caller}, Sync: true, Alone: true}
-	for _, g := range slices.Compact(inodes) {
-		sync.Items = append(sync.Items, fop.ReleaseItem{GFID: g, NoUnlock: true})
-	}
+	sync := fop.SyncOf(fop.Req{Caller: ownRequest(q).Caller}, slices.Compact(inodes)...)
 	_, err := d.subs[sub].Release(context.WithoutCancel(ctx), sync)
 	return err
 }

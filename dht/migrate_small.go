@@ -344,14 +344,15 @@ func (m *smallMigration) makeOldDurable(ctx context.Context) error {
 
 // sync makes the new files durable.
 func (m *smallMigration) sync(ctx context.Context) error {
-	q := &fop.ReleaseReq{Req: m.own, Sync: true, Alone: true}
+	header := m.own
+	var inodes []fop.GFID
 	for _, f := range m.files {
 		if !f.left {
-			q.Req = f.on(m.to) // the names were locked together, so any file's header will do
-			q.Items = append(q.Items, fop.ReleaseItem{GFID: f.gfid, NoUnlock: true})
+			header = f.on(m.to) // the names were locked together, so any file's header will do
+			inodes = append(inodes, f.gfid)
 		}
 	}
-	_, err := m.d.subs[m.to].Release(ctx, q)
+	_, err := m.d.subs[m.to].Release(ctx, fop.SyncOf(header, inodes...))
 	return err
 }
 

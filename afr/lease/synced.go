@@ -21,8 +21,7 @@ func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 		return nil
 	}
 	answers := replicas.Ask(on, func(i int) (*fop.ReleaseReply, error) {
-		return t.group.Children[i].Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: replicas.Internal}, Sync: true,
-			Alone: true, Items: []fop.ReleaseItem{{GFID: l.in.gfid, NoUnlock: true}}})
+		return t.group.Children[i].Release(ctx, fop.SyncOf(fop.Req{Caller: replicas.Internal}, l.in.gfid))
 	})
 	if !t.group.Quorum.Met(answers.OK()) {
 		return replicas.Worst([]error{answers.Worst(), replicas.ErrDown})

@@ -49,6 +49,9 @@ func Wrap32(old, delta []byte) []byte {
 	return sum
 }
 
+// DirtyXattr is the mark that replication stores with a lock: a change may be under way on this copy.
+const DirtyXattr = "trusted.afr.dirty"
+
 // XattropReq changes counters in xattrs atomically (against other xattrops of the
 // inode) and returns the new values. A missing xattr counts as zeros; a zero delta
 // of a missing xattr reads zeros and stores nothing.
@@ -155,6 +158,15 @@ type ReleaseReq struct {
 	// filesystem, which takes long while programs write large files there.
 	Alone bool
 	Items []ReleaseItem
+}
+
+// SyncOf returns the request that makes just these inodes durable, and ends no lock.
+func SyncOf(h Req, inodes ...GFID) *ReleaseReq {
+	q := &ReleaseReq{Req: h, Sync: true, Alone: true}
+	for _, g := range inodes {
+		q.Items = append(q.Items, ReleaseItem{GFID: g, NoUnlock: true})
+	}
+	return q
 }
 
 // ReleaseReply answers Release: one errno per item, 0 for done. If the brick cannot make its data durable, the whole

@@ -71,9 +71,6 @@ func (b *brick) mayHaveData(it fop.ReleaseItem) bool {
 	return err != nil && !fop.IsGone(err) || err == nil && r.Iatt.Type == fop.TypeReg && r.Iatt.Size > 0
 }
 
-// dirtyKey is the xattr with which replication says that a change is under way.
-const dirtyKey = "trusted.afr.dirty"
-
 // countsData reports whether the first of three counters, that of data, is not zero.
 func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(counters[:4]) }
 

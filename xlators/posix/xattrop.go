@@ -77,7 +77,7 @@ func (b *brick) combine(in *inode, op fop.XattropOp, d fop.Xattr) ([]byte, error
 		return nil, err
 	}
 	in.cacheSet(d.Name, sum)
-	if d.Name == dirtyKey && !countsData(old) && countsData(sum) {
+	if d.Name == fop.DirtyXattr && !countsData(old) && countsData(sum) {
 		in.markUnsynced.Store(true)
 	}
 	return sum, nil

@@ -204,7 +204,7 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 }
 
 // isDirty reports whether a delta is of the mark that a replica set stores with the lock on an inode.
-func isDirty(d fop.Xattr) bool { return d.Name == "trusted.afr.dirty" }
+func isDirty(d fop.Xattr) bool { return d.Name == fop.DirtyXattr }
 
 // isBlame reports whether a delta says that a copy has missed something. Counters that are taken back are negative.
 func (x *Upcall) isBlame(d fop.Xattr) bool {
