@@ -8,15 +8,35 @@ import (
 	"strings"
 )
 
-// everydaySteps are what single programs do all day long.
-var everydaySteps = []step{
-	{name: "everyday: writes of 512 bytes", unit: "writes/s", run: pieces("pieces", 0, block[:512], 20000)},
-	{name: "everyday: lines appended", unit: "lines/s",
-		run: pieces("log", os.O_APPEND, []byte(strings.Repeat("a line of a log ", 6)+"\n"), 10000)},
-	{name: "everyday: file replaced", unit: "files/s", run: replaceFile},
-	{name: "everyday: one program creates", unit: "files/s", run: createAlone},
-	{name: "everyday: sqlite commits", unit: "commits/s", run: commits},
-	{name: "everyday: two clients in turns", unit: "files/s", both: takeTurns},
+// everydaySteps are what single programs do all day long. amount scales how much each does.
+func everydaySteps(prefix string, amount int) []step {
+	line := []byte(strings.Repeat("a line of a log ", 6) + "\n")
+	return []step{
+		{name: prefix + "writes of 512 bytes", unit: "writes/s", run: pieces("pieces", 0, block[:512], 20*amount)},
+		{name: prefix + "lines appended", unit: "lines/s", run: pieces("log", os.O_APPEND, line, 10*amount)},
+		{name: prefix + "file replaced", unit: "files/s", run: times(amount, replaceFile)},
+		{name: prefix + "one program creates", unit: "files/s", run: times(2*amount, createAlone)},
+		{name: prefix + "sqlite commits", unit: "commits/s", run: times(3*amount/10, commits)},
+	}
+}
+
+// times returns the run of a step that repeats its work n times.
+func times(n int, do func(dir string, n int) error) func(string) (float64, error) {
+	return func(dir string) (float64, error) { return float64(n), do(dir, n) }
+}
+
+// below has steps run in a directory of their own, where they do not meet the files of others.
+func below(name string, steps []step) []step {
+	for i, s := range steps {
+		steps[i].run = func(root string) (float64, error) {
+			dir := filepath.Join(root, name)
+			if err := os.MkdirAll(dir, 0o755); err != nil {
+				return 0, err
+			}
+			return s.run(dir)
+		}
+	}
+	return steps
 }
 
 // pieces writes a file in n small writes. flags are added to those with which it is opened.
@@ -37,36 +57,33 @@ func pieces(name string, flags int, piece []byte, n int) func(string) (float64, 
 }
 
 // replaceFile does what editors and programs with a configuration do: the new file takes the old one's place.
-func replaceFile(dir string) (float64, error) {
-	const n = 1000
+func replaceFile(dir string, n int) error {
 	file := filepath.Join(dir, "settings")
 	for range n {
 		if err := os.WriteFile(file+".new", block, 0o644); err != nil {
-			return 0, err
+			return err
 		}
 		if err := os.Rename(file+".new", file); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return n, nil
+	return nil
 }
 
-func createAlone(dir string) (float64, error) {
-	const n = 2000
+func createAlone(dir string, n int) error {
 	if err := os.Mkdir(filepath.Join(dir, "alone"), 0o755); err != nil {
-		return 0, err
+		return err
 	}
 	for i := range n {
 		if err := os.WriteFile(fmt.Sprintf("%s/alone/f%d", dir, i), block, 0o644); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return n, nil
+	return nil
 }
 
-func commits(dir string) (float64, error) {
-	const n = 300
-	return n, shell(dir, fmt.Sprintf(`{ echo 'create table t(a integer primary key, b text);'
+func commits(dir string, n int) error {
+	return shell(dir, fmt.Sprintf(`{ echo 'create table t(a integer primary key, b text);'
 for i in $(seq %d); do echo "insert into t(b) values('$i');"; done; } | sqlite3 db`, n))
 }
 

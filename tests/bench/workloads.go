@@ -49,7 +49,8 @@ var groups = []group{
 		{name: "small: unlink", unit: "files/s", run: small(unlinkSmall)},
 	}},
 	{prepare: makeTar(treeFiles), steps: treeSteps("tree: ", treeFiles)},
-	{steps: everydaySteps},
+	{steps: append(everydaySteps("everyday: ", 1000),
+		step{name: "everyday: two clients in turns", unit: "files/s", both: takeTurns})},
 	{steps: []step{
 		{name: "fio: 1 MiB sequential write", unit: "MiB/s", rated: true, run: fio("write", 1024, 1,
 			"--bs=1m --size=512m --end_fsync=1")},
@@ -63,6 +64,7 @@ var groups = []group{
 			"--bs=4k --size=8m --fsync=1 --runtime=5 --time_based")},
 	}},
 	{prepare: makeTar(farFiles), far: true, steps: treeSteps("0.5 ms away: ", farFiles)},
+	{far: true, steps: below("away", everydaySteps("0.5 ms away: ", 300))},
 }
 
 // treeSteps are what people do with a tree of source files.
