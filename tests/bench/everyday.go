@@ -67,7 +67,9 @@ func replaceFile(dir string, n int) error {
 			return err
 		}
 	}
-	return nil
+	// Hundreds of renames may still be on their way, one behind the other. The next row would pay for them.
+	_, err := os.ReadDir(dir)
+	return err
 }
 
 func createAlone(dir string, n int) error {
