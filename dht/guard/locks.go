@@ -73,11 +73,19 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
+// awaitEarly returns when other clients answer early about g no more. EINTR: ctx has ended.
+func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
+	// Other errors say that no client can answer early here.
+	if _, err := x.Child.State(ctx, &fop.StateReq{Req: *h, GFID: g, Ask: fop.TellOthersYield}); err == syscall.EINTR {
+		return err
+	}
+	return nil
+}
+
 // exclude locks inode g for writing, for the request with header h. Under the lock, that request could wait for early
 // changes that need the lock. So these arrive first. EINTR: ctx has ended.
 func (x *Guard) exclude(ctx context.Context, h *fop.Req, g fop.GFID) (unlock func(), err error) {
-	// Other errors say that no client can answer early here.
-	if _, err := x.Child.State(ctx, &fop.StateReq{Req: *h, GFID: g, Ask: fop.TellOthersYield}); err == syscall.EINTR {
+	if err := x.awaitEarly(ctx, h, g); err != nil {
 		return nil, err
 	}
 	l := x.locks.get(g)

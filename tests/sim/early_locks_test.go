@@ -17,6 +17,28 @@ func lockAll(f xlator.File, owner fop.LkOwner, cmd fop.LkCmd, typ fop.LkType) er
 	return err
 }
 
+// openToWrite opens the file for a further program, of this client or another one.
+func (f *earlyFile) openToWrite(c *client) xlator.File {
+	f.t.Helper()
+	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return r.File
+}
+
+// delayFops has each of these fops take so long to each brick.
+func (c *client) delayFops(delays map[fop.Fop]time.Duration) {
+	for _, l := range c.links {
+		l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if d, slow := delays[op]; slow {
+				a.Wait = after(d)
+			}
+			return a
+		})
+	}
+}
+
 // delayLocks has each request of a program for a lock take so long to a brick.
 func (l *link) delayLocks(delay func(*fop.LkReq) time.Duration) {
 	l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
@@ -45,9 +67,7 @@ func TestWriterLocksInOneRoundTrip(t *testing.T) {
 	earlyScript(t, func(s *sim, writer, _ *client) {
 		f := newEarlyFile(t, writer, "f")
 		defer f.file.Close()
-		for _, l := range writer.links {
-			l.delayLocks(func(*fop.LkReq) time.Duration { return trip })
-		}
+		writer.delayFops(map[fop.Fop]time.Duration{fop.OpLk: trip})
 		for _, cmd := range []fop.LkCmd{fop.LkSet, fop.LkWait} {
 			f.writeUntilEarly()
 			began := time.Now()
@@ -71,11 +91,8 @@ func TestOneOfWriterAndRivalGetsTheLock(t *testing.T) {
 				if sameClient {
 					other = writer
 				}
-				rival, err := other.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer rival.File.Close()
+				rival := f.openToWrite(other)
+				defer rival.Close()
 				f.writeUntilEarly()
 				for i, lateOwner := range []fop.LkOwner{writes, rivals, 0} {
 					delay := func(q *fop.LkReq) time.Duration {
@@ -96,7 +113,7 @@ func TestOneOfWriterAndRivalGetsTheLock(t *testing.T) {
 						return struct{}{}, lockAll(f.file, writes, fop.LkSet, fop.LkWrite)
 					}
 					time.Sleep(lead)
-					return struct{}{}, lockAll(rival.File, rivals, fop.LkSet, fop.LkWrite)
+					return struct{}{}, lockAll(rival, rivals, fop.LkSet, fop.LkWrite)
 				})
 				if (got[0].Err == nil) == (got[1].Err == nil) {
 					t.Errorf("same client %v, writer ahead by %v: it gets %v, and the rival %v", sameClient, lead,
@@ -112,12 +129,9 @@ func TestWaitingWriterAnswersCallbacks(t *testing.T) {
 	earlyScript(t, func(s *sim, writer, reader *client) {
 		f := newEarlyFile(t, writer, "f")
 		defer f.file.Close()
-		holder, err := reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer holder.File.Close()
-		if err := lockAll(holder.File, 2, fop.LkSet, fop.LkRead); err != nil {
+		holder := f.openToWrite(reader)
+		defer holder.Close()
+		if err := lockAll(holder, 2, fop.LkSet, fop.LkRead); err != nil {
 			t.Fatal(err)
 		}
 		f.writeUntilEarly()
@@ -132,11 +146,42 @@ func TestWaitingWriterAnswersCallbacks(t *testing.T) {
 			t.Errorf("the writer has not waited for the holder: %v", <-got)
 			return
 		}
-		if err := lockAll(holder.File, 2, fop.LkSet, fop.LkUnlock); err != nil {
+		if err := lockAll(holder, 2, fop.LkSet, fop.LkUnlock); err != nil {
 			t.Error(err)
 		}
 		if err := <-got; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// A rival's request waits for the writer's, and that one comes behind a change that locks the inode on the bricks. The
+// rival must not hold that lock while it waits: the run would hang.
+func TestRivalWaitsWithoutInodeLock(t *testing.T) {
+	earlyScriptOn(t, "distributed replica 3", func(s *sim, writer, other *client) {
+		f := newEarlyFile(t, writer, "f")
+		defer f.file.Close()
+		rival := f.openToWrite(other)
+		defer rival.Close()
+		f.writeUntilEarly()
+		writer.delayFops(map[fop.Fop]time.Duration{fop.OpSetattr: 50 * time.Millisecond,
+			fop.OpLk: 100 * time.Millisecond})
+		steps := []func() error{
+			func() error { return lockAll(f.file, 1, fop.LkSet, fop.LkRead) },
+			func() error {
+				_, err := writer.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: f.gfid,
+					Valid: fop.SetAtime})
+				return err
+			},
+			func() error { return lockAll(rival, 2, fop.LkSet, fop.LkRead) },
+		}
+		for k, a := range xlator.Each(len(steps), func(k int) (struct{}, error) {
+			time.Sleep(time.Duration(k) * 15 * time.Millisecond)
+			return struct{}{}, steps[k]()
+		}) {
+			if a.Err != nil {
+				t.Errorf("step %d: %v", k, a.Err)
+			}
 		}
 	})
 }

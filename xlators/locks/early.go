@@ -3,7 +3,6 @@ package locks
 import (
 	"context"
 	"slices"
-	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -52,15 +51,4 @@ func (l *locks) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		r.Early = l.mayAnswerEarly(&q.Req, q.GFID)
 	}
 	return r, err
-}
-
-// awaitEarlyClients comes before a program gets a lock, or is refused. Another client that may answer early about the
-// file asks all bricks for locks at once (afr/lease/program_locks.go). Beside such a request both programs could be
-// refused. So that client is called back first. EINTR: ctx has ended.
-func (f *file) awaitEarlyClients(ctx context.Context, q *fop.Req) error {
-	_, err := f.l.Child.State(ctx, &fop.StateReq{Req: *q, GFID: f.gfid, Ask: fop.TellOthersYield})
-	if fop.Errno(err) == syscall.EINTR {
-		return err
-	}
-	return nil // a brick that does not know the request lets no client answer early
 }

@@ -207,9 +207,6 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return f.test(&k), nil
 	}
 	if k.typ != fop.LkUnlock {
-		if err := f.awaitEarlyClients(ctx, &q.Req); err != nil {
-			return nil, err
-		}
 		f.remember(lockedBy{k.owner, k.flock})
 	}
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
