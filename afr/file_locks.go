@@ -21,7 +21,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
 		qq := *q
 		qq.Cmd = fop.LkSet
-		if reply, err := f.lk(ctx, &qq); fop.Errno(err) != syscall.EAGAIN {
+		if reply, err := f.lk(ctx, &qq); !fop.CostsFlock(err) {
 			return reply, err
 		}
 		qq.Type = fop.LkUnlock

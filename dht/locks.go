@@ -225,7 +225,7 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && len(f.d.locks.held.Of(f.gfid, f.number)) > 0 {
 		now := *q
 		now.Cmd = fop.LkSet
-		if r, err := f.setLock(ctx, &now); fop.Errno(err) != syscall.EAGAIN {
+		if r, err := f.setLock(ctx, &now); !fop.CostsFlock(err) {
 			return r, err
 		}
 		now.Type = fop.LkUnlock

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"context"
+	"errors"
 	"math"
 	"syscall"
 	"testing"
@@ -52,13 +54,14 @@ func (l *link) delayLocks(delay func(*fop.LkReq) time.Duration) {
 // writeUntilEarly writes to the file until that is answered early: other clients' looks are forgotten then.
 func (f *earlyFile) writeUntilEarly() {
 	f.t.Helper()
-	for before, tries := f.early.Load(), 0; f.early.Load() == before; tries++ {
-		if tries == 100 {
-			f.t.Fatal("no write is answered early")
-		}
+	for range 100 {
 		time.Sleep(100 * time.Millisecond)
-		f.write("and on ")
+		began := time.Now()
+		if f.write("and on "); time.Since(began) == 0 { // the simulation's clock moves only while requests travel
+			return
+		}
 	}
+	f.t.Fatal("no write is answered early")
 }
 
 // A program that writes to a file gets a lock on it in one round trip. sqlite takes six for each commit.
@@ -182,6 +185,35 @@ func TestRivalWaitsWithoutInodeLock(t *testing.T) {
 			if a.Err != nil {
 				t.Errorf("step %d: %v", k, a.Err)
 			}
+		}
+	})
+}
+
+// A signal comes while a brick calls the writer back for another program's conversion of a flock. The mount takes that
+// flock for given up, as after any interrupted conversion. So the bricks must not keep it.
+func TestConversionInterruptedDuringCallback(t *testing.T) {
+	flock := func(ctx context.Context, f xlator.File, owner fop.LkOwner, cmd fop.LkCmd, typ fop.LkType) error {
+		_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: cmd, Type: typ, Owner: owner, End: math.MaxInt64, Flock: true})
+		return err
+	}
+	earlyScript(t, func(s *sim, writer, other *client) {
+		f := newEarlyFile(t, writer, "f")
+		defer f.file.Close()
+		rival := f.openToWrite(other)
+		defer rival.Close()
+		if err := errors.Join(flock(ctx, f.file, 1, fop.LkSet, fop.LkRead),
+			flock(ctx, rival, 2, fop.LkSet, fop.LkRead)); err != nil {
+			t.Fatal(err)
+		}
+		writer.delayFops(map[fop.Fop]time.Duration{fop.OpWritev: 300 * time.Millisecond})
+		f.writeUntilEarly()
+		signalled, signal := context.WithCancel(ctx)
+		time.AfterFunc(100*time.Millisecond, signal)
+		if err := flock(signalled, rival, 2, fop.LkWait, fop.LkWrite); fop.Errno(err) != syscall.EINTR {
+			t.Fatal(err)
+		}
+		if err := flock(ctx, f.file, 1, fop.LkSet, fop.LkWrite); err != nil {
+			t.Errorf("the interrupted program still has its flock: %v", err)
 		}
 	})
 }

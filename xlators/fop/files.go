@@ -1,6 +1,9 @@
 package fop
 
-import "math"
+import (
+	"math"
+	"syscall"
+)
 
 // OpenReq opens a regular file. Flags are open(2)'s without O_CREAT and O_EXCL.
 type OpenReq struct {
@@ -206,6 +209,10 @@ type LkReply struct {
 	// restores it.
 	Was []LkRange
 }
+
+// CostsFlock reports whether a program has to give up its flock, after a first try to convert it without waiting has
+// failed with err. It does so in order to wait (EAGAIN). After a signal (EINTR) the layers above take it for given up.
+func CostsFlock(err error) bool { return Errno(err) == syscall.EAGAIN || Errno(err) == syscall.EINTR }
 
 // Undo lists the requests that take a granted lock back, so that its owner has what it had before. What was held comes
 // first. Else another program could take it between the two.
