@@ -49,7 +49,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		for k := range t.forgetful.Each {
 			h.tell(ctx, k, fop.TellWaitOn)
 		}
-		h.confirmTries.Store(0) // this one has not failed
+		h.longTries.Store(0) // this one has not failed
 		return ErrAlone
 	}
 	if t.witnesses&h.stores() == 0 {

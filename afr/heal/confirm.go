@@ -64,7 +64,6 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		return true, errNotFirst
 	}
 	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful, began: time.Now()}
-	h.confirmTries.Add(1)
 	blackout := !h.Quorum.Met(t.witnesses)
 	if t.asked = t.witnesses; blackout {
 		t.asked = present
@@ -95,7 +94,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		}
 	}
 	h.furthestConfirmed.Store(0)
-	h.confirmTries.Store(0)
+	h.longTries.Store(0)
 	return true, nil
 }
 
@@ -181,11 +180,15 @@ const (
 // them out for long. So they are told to wait on only by a try that has come further than all before it, or is one of
 // the first long ones.
 func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
+	if !t.long && time.Since(t.began) > longTry {
+		t.long = true
+		h.longTries.Add(1)
+	}
 	all, what := true, fop.AskQuarantined
 	if int64(t.handled) > h.furthestConfirmed.Load() {
 		h.furthestConfirmed.Store(int64(t.handled))
 		what = fop.TellWaitOn
-	} else if time.Since(t.began) > longTry && h.confirmTries.Load() <= patientTries {
+	} else if t.long && h.longTries.Load() <= patientTries {
 		what = fop.TellWaitOn
 	}
 	for k := range t.forgetful.Each {
@@ -208,6 +211,7 @@ type testimony struct {
 	elected set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
 
 	began   time.Time // when this try did
+	long    bool      // it has lasted for longTry
 	handled int       // how many inodes it has looked at
 }
 

@@ -42,7 +42,7 @@ type Healer struct {
 	throttle throttle
 	// furthestConfirmed is how many inodes the best try of the confirmation that is under way has looked at.
 	furthestConfirmed atomic.Int64
-	confirmTries      atomic.Int64 // how many tries that confirmation has had
+	longTries         atomic.Int64 // how many long tries that confirmation has had
 }
 
 // New makes a Healer over the set's children, which stay the caller's.
