@@ -56,7 +56,7 @@ func (n *nameHealing) keepReplaced(ctx context.Context) {
 			return
 		}
 	}
-	if s.Type == fop.TypeReg && !n.contentLost(ctx, s) && !n.isNeeded(ctx, s.GFID, 0, 0) {
+	if !s.GFID.IsZero() && s.Type != fop.TypeDir && !n.isNeeded(ctx, s.GFID, 0, 0) {
 		n.decision, n.removes = changelog.Decision{Seen: s, From: from}, false
 	}
 }

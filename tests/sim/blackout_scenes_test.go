@@ -384,7 +384,8 @@ func TestNoWaitForBlamedBrick(t *testing.T) {
 	})
 }
 
-// A long confirmation fails once, near its end. The bricks wait for the second try, too: they give up after 30 s.
+// A confirmation fails at once a few times, and then near its end. The bricks wait for the next long try, too: they
+// give up after 30 s.
 func TestLongConfirmationTriedAgain(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
@@ -396,6 +397,12 @@ func TestLongConfirmationTriedAgain(t *testing.T) {
 		c.crash()
 		c.Close()
 		s.darken(0, 1, 2)()
+		s.clinks[0].misbehave(refuse(fop.OpLookup))
+		for range 3 {
+			if _, err := s.confirmer.Confirm(ctx, 0); err == nil {
+				t.Fatal("confirmed")
+			}
+		}
 		last := slices.MaxFunc(files, fop.GFID.Compare)
 		var failed atomic.Bool
 		var longest atomic.Int64
@@ -422,10 +429,22 @@ func TestLongConfirmationTriedAgain(t *testing.T) {
 
 // As TestArbiterSpeaksForNames, but the new file is forgotten, too.
 func TestArbiterKnowsFileWithoutData(t *testing.T) {
+	replaceAndForget(t, "f=synced missed", func(s *sim, c *client) { s.create(c, "f", "synced") })
+	replaceAndForget(t, "f missed", func(s *sim, c *client) {
+		if _, err := c.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+			Target: "x"}); err != nil {
+			s.t.Fatal(err)
+		}
+	})
+}
+
+// replaceAndForget has a new file replace what makeOld has made as f. One data brick misses that, and the other one
+// forgets it.
+func replaceAndForget(t *testing.T, want string, makeOld func(*sim, *client)) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
-		s.create(c, "f", "synced")
+		makeOld(s, c)
 		s.rest()
 		s.whileAway(c, 1, func() { s.do(c, "touch missed") })
 		s.rest()
@@ -435,6 +454,6 @@ func TestArbiterKnowsFileWithoutData(t *testing.T) {
 		c.links[1].release()
 		time.Sleep(time.Minute)
 		s.healSet(0)
-		s.wantTree("f=synced missed")
+		s.wantTree(want)
 	})
 }
