@@ -203,10 +203,10 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 			}
 		}
 		return &fop.StateReply{}, nil
-	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskListed:
+	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen:
 		// A lock is on a quorum of bricks, an open directory on one.
 		answers := replicas.Ask(r.group.View().Up, ask)
-		if ok := answers.OK(); !r.group.Quorum.Met(ok) || q.Ask == fop.AskListed && ok != r.group.All() {
+		if ok := answers.OK(); !r.group.Quorum.Met(ok) || q.Ask == fop.AskOpen && ok != r.group.All() {
 			return nil, answers.Worst()
 		}
 		all := &fop.StateReply{}

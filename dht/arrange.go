@@ -252,7 +252,7 @@ func (d *distribute) dropNeedless(ctx context.Context, q *fop.Req, held heldLock
 		if len(needless[i]) == 0 {
 			return struct{}{}, nil
 		}
-		r, err := d.subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.AskListed})
+		r, err := d.subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.AskOpen})
 		if err != nil {
 			return struct{}{}, err
 		}

@@ -183,7 +183,7 @@ func (m *migration) checkNamesOnOld(ctx context.Context) error {
 // the directory is arranged.
 func (m *migration) leaveName(ctx context.Context, l fop.Link) error {
 	sub := m.d.subs[m.from]
-	listed, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: l.Parent, Ask: fop.AskListed})
+	listed, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: l.Parent, Ask: fop.AskOpen})
 	if err == nil && !listed.Yes {
 		_, err := sub.Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.from), Parent: l.Parent, Name: l.Name, GFID: m.gfid})
 		if fop.IsGone(err) {

@@ -381,7 +381,7 @@ func (m *smallMigration) decide(ctx context.Context) error {
 
 // finish removes the old files, and then takes the marks from the new ones.
 func (m *smallMigration) finish(ctx context.Context) error {
-	listed, err := m.d.subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.dir, Ask: fop.AskListed})
+	listed, err := m.d.subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.dir, Ask: fop.AskOpen})
 	if err != nil {
 		return err
 	}

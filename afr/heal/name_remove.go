@@ -84,7 +84,7 @@ func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies
 // 636).
 //
 // A copy that blames the others is good, and so is one that the others have and do not blame. A full disk goes without
-// the mark, or it would never get room.
+// the mark, or it would never get room. Exception: the copy is open, which frees no room anyway (seed 12072).
 func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
 	own, a := only(r.on), &c.iatt[r.on]
 	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink == 0 {
@@ -94,10 +94,15 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 		return nil
 	}
 	err := r.n.dir.held.addMarks(ctx, g, own, r.h.blameDeltas(r.h.blameOfNew(r.on, fop.TypeReg), own))
-	if fop.IsFull(err) {
-		return nil
+	if !fop.IsFull(err) {
+		return err
 	}
-	return err
+	open, unknown := r.h.children[r.on].State(ctx, &fop.StateReq{Req: r.n.dir.held.req(r.on), GFID: g,
+		Ask: fop.AskOpen})
+	if unknown != nil || open.Yes {
+		return err
+	}
+	return nil
 }
 
 // livesOnElsewhere is why a last name stays for blamesUnheard.

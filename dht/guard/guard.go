@@ -77,8 +77,8 @@ var own = fop.Req{Caller: &fop.Caller{PID: -1}}
 // healerPID is the caller of healers' requests, as in GlusterFS.
 const healerPID = -6
 
-// openAgain is how long clients may take to open their directories again after the brick's process has begun anew.
-// Until then any directory may be open.
+// openAgain is how long clients may take to open their files and directories again after the brick's process has
+// begun anew. Until then any of these may be open.
 const openAgain = 10 * time.Second
 
 // hasMoved reports whether a file migrates or has migrated. An inode that is not there has not.
@@ -434,12 +434,13 @@ func (x *Guard) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeRep
 	return r, err
 }
 
-// State answers fop.TellFollow, fop.AskChanged, fop.TakeChanged and fop.AskListed.
+// State answers fop.TellFollow, fop.AskChanged, fop.TakeChanged and fop.AskOpen.
 func (x *Guard) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskListed {
+	if q.Ask == fop.AskOpen {
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		return &fop.StateReply{Yes: x.dirs[q.GFID] > 0 || time.Since(x.started) < openAgain}, nil
+		open := x.dirs[q.GFID] > 0 || x.open[q.GFID] != nil
+		return &fop.StateReply{Yes: open || time.Since(x.started) < openAgain}, nil
 	}
 	if q.Ask != fop.TellFollow && q.Ask != fop.AskChanged && q.Ask != fop.TakeChanged {
 		return x.Child.State(ctx, q)

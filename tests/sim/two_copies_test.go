@@ -206,6 +206,34 @@ func TestFullBrickLosesRemovedFile(t *testing.T) {
 	})
 }
 
+// As in TestStaleCopyKeptOpen, but brick 0 has no room for the mark by which its old copy would blame itself. The copy
+// keeps its name while it is open, and goes afterwards (rebalanced replica 2, seeds 12072 and 12701).
+func TestStaleCopyKeptOpenOnFullBrick(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g, f := s.openOnFirstBrick(c)
+		s.whileAway(mover, 0, func() { s.do(mover, "rm f") })
+		time.Sleep(time.Minute)
+		s.clinks[0].misbehave(noRoom(true))
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		c.links[0].misbehave(func(op fop.Fop, q any) (a faults.Action) { // its own healer finds no room, either
+			if x, ok := q.(*fop.XattropReq); ok && x.GFID == g {
+				a.Err = syscall.ENOSPC
+			}
+			return a
+		})
+		if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
+			t.Errorf("the write: %v", err)
+		}
+		f.Close()
+		if s.confirmer.Inode(ctx, fop.RootGFID); s.copyOf(0, g) != nil {
+			t.Error("the full brick keeps the file")
+		}
+	})
+}
+
 // A healer has died between the last two steps of a removal. The old copy has a name of the healer's only, and blames
 // itself. It counts as removed, so that distribution looks for the file elsewhere (rebalanced replica 2, seed 2285).
 func TestParkedCopyThatBlamesItself(t *testing.T) {

@@ -52,8 +52,8 @@ const (
 	AskChanged
 	// AskProgramLocks: does a program hold or await a lock of it? → Yes; Locks: those that are held
 	AskProgramLocks
-	// AskListed: does a client have the directory open? → Yes
-	AskListed
+	// AskOpen: does a client have the directory, or file, open? → Yes
+	AskOpen
 	// TakeChanged is AskChanged, and the brick begins a new note: each change is told once. If the answer is lost,
 	// changes are: then TellFollow has to follow.
 	TakeChanged

@@ -64,7 +64,7 @@ func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, err
 	switch q.Ask {
 	case fop.AskPending, fop.AskPendingPromised, fop.AskBlamed, fop.AskDisk, fop.AskAtWork, fop.AskQuarantined,
 		fop.TellAck:
-	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskListed, fop.AskProgramLocks, fop.AskHeld,
+	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskOpen, fop.AskProgramLocks, fop.AskHeld,
 		fop.TellDecideNames, fop.TellDecideAttributes:
 		c.sees(q.GFID)
 	case fop.TellFollow, fop.AskChanged, fop.TakeChanged, fop.TellLocksMigrate: // a file outgrows its brick
