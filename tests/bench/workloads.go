@@ -114,7 +114,7 @@ func runGroup(s system, g group, profile string, res *results) error {
 			run = func(dir string) (float64, error) { return w.both(dir, second) }
 		}
 		if w.cold {
-			if err := s.remount(); err != nil {
+			if err := remountAndWait(s); err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}
 		}
@@ -140,6 +140,19 @@ func runGroup(s system, g group, profile string, res *results) error {
 			fmt.Fprintf(os.Stderr, " each: %v", each)
 		}
 		fmt.Fprintln(os.Stderr)
+	}
+	return nil
+}
+
+// remountAndWait mounts anew, and waits until the old mount's processes have ended. They would share the processors with
+// the next step, and take what they have used out of its cost.
+func remountAndWait(s system) error {
+	running := len(pidsOf(s.commands()))
+	if err := s.remount(); err != nil {
+		return err
+	}
+	for end := time.Now().Add(10 * time.Second); len(pidsOf(s.commands())) > running && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
 	}
 	return nil
 }
