@@ -144,8 +144,8 @@ func runGroup(s system, g group, profile string, res *results) error {
 	return nil
 }
 
-// remountAndWait mounts anew, and waits until the old mount's processes have ended. They would share the processors with
-// the next step, and take what they have used out of its cost.
+// remountAndWait mounts anew, and waits until the old mount's processes have ended. They would share the processors
+// with the next step, and take what they have used out of its cost.
 func remountAndWait(s system) error {
 	running := len(pidsOf(s.commands()))
 	if err := s.remount(); err != nil {
