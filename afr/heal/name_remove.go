@@ -97,9 +97,9 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 	if !fop.IsFull(err) {
 		return err
 	}
-	open, unknown := r.h.children[r.on].State(ctx, &fop.StateReq{Req: r.n.dir.held.req(r.on), GFID: g,
+	open, errOpen := r.h.children[r.on].State(ctx, &fop.StateReq{Req: r.n.dir.held.req(r.on), GFID: g,
 		Ask: fop.AskOpen})
-	if unknown != nil || open.Yes {
+	if errOpen != nil || open.Yes {
 		return err
 	}
 	return nil

@@ -29,7 +29,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
-	n.keepReplaced(ctx)
+	n.keepFileWithData(ctx)
 	n.followRenamed(ctx)
 	if n.keepReplacing(ctx) {
 		return true
@@ -41,10 +41,10 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	return n.keepUsedDirectory(ctx)
 }
 
-// keepReplaced overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no
+// keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no
 // content, and would take along the synced one that it has replaced (TestArbiterKnowsFileWithoutData). So the file of
-// the data bricks stays. If they have different ones, nothing tells which is the later, and none does.
-func (n *nameHealing) keepReplaced(ctx context.Context) {
+// the data bricks stays. If they have different ones, nothing tells which is the later, and neither stays.
+func (n *nameHealing) keepFileWithData(ctx context.Context) {
 	stores := n.h.stores()
 	if !n.removes || n.dir.voters == 0 || n.dir.voters&stores != 0 || n.seen[n.dir.voters.Lowest()].GFID.IsZero() {
 		return
