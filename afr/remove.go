@@ -375,9 +375,7 @@ func (r *replicate) oldCopiesToKeep(ctx context.Context, target unlinkTarget, s 
 	if target.holders&stale&marked == 0 {
 		return target.holders & stale
 	}
-	asProgram := replicas.Ask(s.Present, func(i int) (*fop.StatReply, error) {
-		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: target.file})
-	})
+	asProgram := r.reader.StatEach(ctx, s.Present, &fop.Caller{}, target.file)
 	if asProgram.OK()&^stale != 0 { // the sticky bit is a program's; an error does not tell that
 		return target.holders & stale &^ marked
 	}

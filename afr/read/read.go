@@ -187,9 +187,7 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 // AskMoved asks all live replicas about g, for the caller of q. One copy may have missed that the file has migrated,
 // and its answer alone would not tell. moved are those that say so, gone those that lack the inode.
 func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, gone set) {
-	for i, a := range replicas.Ask(r.group.View().Up, func(i int) (*fop.StatReply, error) {
-		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
-	}).Each {
+	for i, a := range r.StatEach(ctx, r.group.View().Up, q.Caller, g).Each {
 		if fop.IsMoved(a.Err) {
 			moved |= changelog.Of(i)
 		} else if fop.IsGone(a.Err) {
@@ -197,6 +195,14 @@ func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, g
 		}
 	}
 	return moved, gone
+}
+
+// StatEach asks these children for the attributes of g, at once. A lookup would not tell which of them refuse the
+// caller: bricks answer it also for a file that has moved.
+func (r *Reader) StatEach(ctx context.Context, on set, by *fop.Caller, g fop.GFID) replicas.Answers[*fop.StatReply] {
+	return replicas.Ask(on, func(i int) (*fop.StatReply, error) {
+		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: by}, GFID: g})
+	})
 }
 
 // Stat is a lookup by GFID, unless one good copy is known.
