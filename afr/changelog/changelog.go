@@ -17,6 +17,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Class is the kind of change that a counter counts.
@@ -37,7 +39,7 @@ const (
 func (c Class) String() string { return [classes]string{"data", "metadata", "entry"}[c] }
 
 // DirtyKey is the xattr that says an operation may be in flight on this very copy.
-const DirtyKey = "trusted.afr.dirty"
+const DirtyKey = fop.DirtyXattr
 
 // KeyPrefix begins the name of each pending xattr; the rest is a pending name
 // (<volume>-client-<N>, the blamed brick's brick-id).

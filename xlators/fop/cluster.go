@@ -160,7 +160,8 @@ type ReleaseReq struct {
 	Items []ReleaseItem
 }
 
-// SyncOf returns the request that makes just these inodes durable, and ends no lock.
+// SyncOf returns the request that makes just these inodes durable, and ends no lock. Without Alone, a brick may sync
+// its whole filesystem for them.
 func SyncOf(h Req, inodes ...GFID) *ReleaseReq {
 	q := &ReleaseReq{Req: h, Sync: true, Alone: true}
 	for _, g := range inodes {
