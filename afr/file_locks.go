@@ -15,7 +15,7 @@ import (
 
 // Lk takes a program's lock on one child after the other, in order. Else two programs could wait for each other, or
 // both be refused. It is held if a quorum has it. A program that cannot have it keeps what it had. An unlock goes to
-// all children at once, and so does a request that is alone (lease/program_locks.go).
+// all children at once, and so does a request without a rival (lease/program_locks.go).
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
@@ -45,7 +45,7 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	case q.Type == fop.LkUnlock:
 		return f.unlock(ctx, q)
 	}
-	if end := f.in.BeginLockAlone(); end != nil {
+	if end := f.in.BeginLockAtOnce(); end != nil {
 		now := *q
 		now.Cmd = fop.LkSet
 		reply, err := f.askForLock(ctx, &now, func(all set) set { return all })

@@ -22,7 +22,7 @@ import (
 type early struct {
 	state  atomic.Int32   // an earlyState
 	ends   sync.Once      // done by yield
-	unsent sync.WaitGroup // changes that programs were told of, and bricks lack; a lock request that is alone
+	unsent sync.WaitGroup // changes that programs were told of, and bricks lack; see also BeginLockAtOnce
 	since  time.Time      // when it was asked for
 }
 
@@ -130,7 +130,7 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	}
 	e.ends.Do(func() {
 		if !e.state.CompareAndSwap(earlyAsked, earlyDone) {
-			l.in.mu.Lock() // else BeginLockAlone could add to unsent while that is waited for
+			l.in.mu.Lock() // else BeginLockAtOnce could add to unsent while that is waited for
 			e.state.Store(earlyEnding)
 			l.in.mu.Unlock()
 			t.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: l.in.gfid, Before: &e.unsent})

@@ -11,6 +11,8 @@
 //   - To everybody, a name with a hash (fop.Req.Hash) that is not in the directory's range here, or whose layout has
 //     another commit hash. Nor is such a name said to be missing.
 //
+// Besides, a program's lock waits here for other clients that answer early about the file (file.Lk).
+//
 // Invariant: when the change that begins a migration, or takes a range away, has been answered, no request that was let
 // through before it is still under way.
 //

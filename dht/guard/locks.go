@@ -73,7 +73,8 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
-// awaitEarly returns when other clients answer early about g no more. EINTR: ctx has ended.
+// awaitEarly returns when other clients answer early about g no more. A request that waited for them under the inode's
+// lock would keep their changes out, so this comes before the lock. EINTR: ctx has ended.
 func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
 	// Other errors say that no client can answer early here.
 	if _, err := x.Child.State(ctx, &fop.StateReq{Req: *h, GFID: g, Ask: fop.TellOthersYield}); err == syscall.EINTR {
