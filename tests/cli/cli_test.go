@@ -219,12 +219,11 @@ func killBrick(ts *testscript.TestScript, neg bool, args []string) {
 	if len(found) != 1 {
 		ts.Fatalf("brick %s has pid files %v", args[0], found)
 	}
-	text, err := os.ReadFile(found[0])
-	ts.Check(err)
-	var pid int
-	_, err = fmt.Sscan(string(text), &pid)
-	ts.Check(err)
-	ts.Check(syscall.Kill(pid, syscall.SIGKILL))
+	pids := gofsd.Running(found[0])
+	if len(pids) == 0 {
+		ts.Fatalf("brick %s does not run", args[0])
+	}
+	ts.Check(syscall.Kill(pids[0], syscall.SIGKILL))
 }
 
 // waitfor REGEXP COMMAND... runs the command until its output matches, for 20 seconds.

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // cutPower takes the power from bricks and mounts at the same moment: all that is not on the disks is lost. Then it
@@ -210,14 +212,11 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 func TestPowerLossWithoutHealer(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
-	var healer int
-	text, err := os.ReadFile(c.dir + "/run/vols/heald/heald.pid")
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &healer)
+	pids := gofsd.Running(c.dir + "/run/vols/heald/heald.pid")
+	if len(pids) != 1 || !ours(pids[0]) {
+		t.Fatalf("the heal daemon's processes: %v", pids)
 	}
-	if err != nil || !ours(healer) {
-		t.Fatalf("the heal daemon's process: %d, %v", healer, err)
-	}
+	healer := pids[0]
 	syscall.Kill(healer, syscall.SIGSTOP)
 	t.Cleanup(func() { syscall.Kill(healer, syscall.SIGCONT) })
 	c.cutPower(nil, 1)()

@@ -130,13 +130,19 @@ func TestSparedBrickKeepsWhatItHas(t *testing.T) {
 	})
 }
 
+// createMany makes n small files in the root. They are dirty until the client's leases end.
+func (s *sim) createMany(c *client, n int) (files []fop.GFID) {
+	for i := range n {
+		files = append(files, s.create(c, fmt.Sprint(i), "x"))
+	}
+	return files
+}
+
 // Many inodes are dirty, and the bricks answer slowly. They wait for the end of their confirmation.
 func TestLongConfirmation(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
-		for i := range 200 {
-			s.create(c, fmt.Sprint(i), "x")
-		}
+		s.createMany(c, 200)
 		s.bricks[0].journal.sync(fop.GFID{}, true)
 		c.crash()
 		c.Close()
@@ -312,10 +318,7 @@ func TestOnlyEndOfMarkForgotten(t *testing.T) {
 func TestFailingConfirmation(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
-		var files []fop.GFID
-		for i := range 40 {
-			files = append(files, s.create(c, fmt.Sprint(i), "x"))
-		}
+		files := s.createMany(c, 40)
 		c.crash()
 		c.Close()
 		s.darken(0)()
@@ -389,10 +392,7 @@ func TestNoWaitForBlamedBrick(t *testing.T) {
 func TestLongConfirmationTriedAgain(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
-		var files []fop.GFID
-		for i := range 400 {
-			files = append(files, s.create(c, fmt.Sprint(i), "x"))
-		}
+		files := s.createMany(c, 400)
 		s.bricks[0].journal.sync(fop.GFID{}, true)
 		c.crash()
 		c.Close()
