@@ -85,8 +85,7 @@ func (r *replicate) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.
 			return made
 		}
 	}
-	return xlator.Each(len(qs), func(k int) (*fop.EntryReply, error) {
-		q := qs[k]
+	return xlator.EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) {
 		made, err := r.Mknod(ctx, q)
 		if fop.Errno(err) != syscall.EEXIST {
 			return made, err
@@ -137,8 +136,8 @@ func (r *replicate) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlat
 		r.afterRemoval(err)
 		tried = true
 	}
-	return xlator.Each(len(qs), func(k int) (*fop.RemoveReply, error) {
-		removed, err := r.Unlink(ctx, qs[k])
+	return xlator.EachFile(qs, func(q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+		removed, err := r.Unlink(ctx, q)
 		if tried && fop.IsGone(err) { // removeTogether did it, on all bricks
 			return &fop.RemoveReply{}, nil
 		}

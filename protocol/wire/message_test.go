@@ -63,7 +63,7 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later"},
+	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "InOrder"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},

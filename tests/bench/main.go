@@ -23,7 +23,8 @@ import (
 func main() {
 	rounds := flag.Int("rounds", 3, "how often each workload is run on each system")
 	only := flag.String("only", "", "run only workloads whose name matches")
-	systems := flag.String("systems", "xfs,gluster,gofs", "which of xfs, gluster, tuned, gofs, plain, tls, in order")
+	systems := flag.String("systems", "xfs,gluster,gofs",
+		"which of xfs, gluster, tuned, gofs, strict, plain, tls, in order")
 	jsonFile := flag.String("json", "", "also write the result here")
 	gofs := flag.String("gofs", "bin/gofs", "the gofs binary")
 	profile := flag.String("profile", "", "a directory for what perf records during each small-file and tree workload")

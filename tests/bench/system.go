@@ -89,8 +89,8 @@ func newSystem(name, bin string) (system, error) {
 		return &bare{}, nil
 	case "gluster", "tuned":
 		return &gluster{tuned: name == "tuned"}, nil
-	case "gofs":
-		return &gofsSystem{bin: bin}, nil
+	case "gofs", "strict":
+		return &gofsSystem{bin: bin, strict: name == "strict"}, nil
 	case "plain", "tls":
 		return &overTCP{gofsSystem: gofsSystem{bin: bin}, encrypted: name == "tls"}, nil
 	}
@@ -244,10 +244,17 @@ func (g *gluster) stop() {
 type gofsSystem struct {
 	client
 	bin    string
+	strict bool // performance.strict-write-ordering is on
 	daemon *server
 }
 
-func (g *gofsSystem) name() string       { return "gofs" }
+func (g *gofsSystem) name() string {
+	if g.strict {
+		return "strict"
+	}
+	return "gofs"
+}
+
 func (g *gofsSystem) dir() string        { return work + "/mnt" }
 func (g *gofsSystem) commands() []string { return []string{filepath.Base(g.bin), "mount.gofs"} }
 func (g *gofsSystem) cli() string {
@@ -277,6 +284,11 @@ func (g *gofsSystem) start(d *disks) (err error) {
 	}
 	if err := sh("%s volume create v replica 2 arbiter 1 %s force && %[1]s volume start v", cli, bricks); err != nil {
 		return err
+	}
+	if g.strict {
+		if err := sh("%s volume set v performance.strict-write-ordering on", cli); err != nil {
+			return err
+		}
 	}
 	return g.mount("v", g.dir())
 }

@@ -117,6 +117,11 @@ func newCampaign(t *testing.T, c config) *campaign {
 			n.seeds = append(n.seeds, fallingSeeds+i)
 		}
 	}
+	if c.replicas() > 1 && *fromFlag == 0 {
+		for i := range *runsFlag / 100 {
+			n.seeds = append(n.seeds, strictSeeds+i)
+		}
+	}
 	n.total = len(n.seeds)
 	return n
 }

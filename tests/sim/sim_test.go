@@ -141,6 +141,7 @@ type sim struct {
 	more            bool       // bricks leave in order, healers are switched off and on, programs take turns with locks
 	keeps           bool       // clients answer from memory what bricks call back for
 	early           bool       // clients answer writes before the bricks have them
+	strict          bool       // and send all their changes in order: see strictSeeds
 	errors          bool       // disks fail
 	small           bool       // the first brick has room for a few files only: those that outgrow it move
 	rough           bool       // faults come and go more often: see roughSeeds
@@ -300,6 +301,9 @@ func (s *sim) run() {
 	rng := rand.New(rand.NewPCG(uint64(s.seed), 1))
 	s.keeps = s.more && rand.New(rand.NewPCG(uint64(s.seed), 8)).IntN(3) > 0
 	s.early = s.keeps && rand.New(rand.NewPCG(uint64(s.seed), 9)).IntN(3) > 0
+	if s.strict = s.seed >= strictSeeds && s.seed < fallingSeeds; s.strict {
+		s.keeps, s.early = true, true
+	}
 	s.small = s.conf.moves && s.conf.replicas() == 1 && rand.New(rand.NewPCG(uint64(s.seed), 7)).IntN(3) == 0
 	for i := range s.conf.bricks {
 		var opts xlator.Options
@@ -377,6 +381,9 @@ func (s *sim) run() {
 	}
 	s.finish()
 }
+
+// strictSeeds is the first seed in which clients have option strict-write-ordering. It ends with fallingSeeds.
+const strictSeeds = 400_000_000
 
 // fallingSeeds is the first seed in which bricks of a distributed volume end, and lose power. Their journals take time,
 // so that earlier seeds go without. Rough seeds do, too.

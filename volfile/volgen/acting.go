@@ -110,6 +110,8 @@ var acting = []spec{
 		"Mounts keep attributes, names and listings in memory until bricks call them back."},
 	{"performance.write-behind", "performance/write-behind", "write-behind", boolean, 0, 0, none, onBoth,
 		"Mounts answer writes before the bricks have them, while no other client can see the difference."},
+	{"performance.strict-write-ordering", "performance/write-behind", "strict-write-ordering", boolean, 0, 0, none,
+		onBoth, "Mounts send all changes in the order in which programs made them: one that dies leaves no gaps."},
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
 		"Clients and bricks refuse every change of the volume's content."},
 

@@ -39,6 +39,9 @@ type Req struct {
 	Keep bool
 	// Later, if it is set, lets a translator answer a change before the bricks have it.
 	Later Later
+	// InOrder is for the requests that an xlator.FileMaker gets together: none may come to a brick before the earlier
+	// ones. It is not sent.
+	InOrder bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.
 	Hash NameHash
 	// Still, if it is set, is asked just before replicas get a change: an error calls it off. A replica set may have to

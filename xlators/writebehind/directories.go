@@ -76,7 +76,7 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	}
 	d.iatt = post
 	in := b.get(q.GFID)
-	if c.before = b.unsentNames(q.GFID); !in.join(c) {
+	if c.before = b.unsentNames(q.GFID); !b.join(in, c) {
 		c.done = make(chan struct{})
 		b.push(in, c)
 	}
@@ -91,6 +91,7 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	if q.Was.Known() {
 		b.awaitName(q.Parent, q.Name)
 		b.await(q.Was.GFID)
+		b.awaitLine()
 	} else {
 		b.finish()
 	}

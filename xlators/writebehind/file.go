@@ -52,6 +52,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if done == nil {
 		return f.writeNow(ctx, q)
 	}
+	f.b.awaitShortLine()
 	w := &write{file: f, q: *q}
 	w.q.Data = append([]byte(nil), q.Data...) // it is the caller's
 	c := &change{dones: []func(error){done}, write: w, make: w.make}

@@ -48,21 +48,22 @@ type gathering struct {
 }
 
 // together makes or removes a file, perhaps with others of its directory: soon, or at once if something waits for it.
-func (b *writeBehind) together(in *inode, p *pending) (*fop.Iatt, error) {
+func (b *writeBehind) together(c *change, p *pending) (*fop.Iatt, error) {
 	p.done = make(chan struct{})
-	b.gather(in, p)
+	b.gather(c, p)
 	<-p.done
-	in.gathered.Store(nil)
+	c.in.gathered.Store(nil)
 	if p.err != nil {
 		return nil, p.err
 	}
 	return &p.iatt, nil
 }
 
-func (b *writeBehind) gather(in *inode, p *pending) {
+func (b *writeBehind) gather(c *change, p *pending) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	at := p.place()
+	in, at := c.in, p.place()
+	b.awaitTurn(c, at)
 	g := b.gatherings[at]
 	if g == nil {
 		g = &gathering{start: make(chan struct{}, 1)}
@@ -74,6 +75,7 @@ func (b *writeBehind) gather(in *inode, p *pending) {
 		g.bytes += len(p.make.Copy.Content)
 	}
 	in.gathered.Store(g)
+	tellGathered(in.queue[:in.begun])
 	if len(g.files) == gatherMost || g.bytes >= most {
 		delete(b.gatherings, at)
 		g.now()
@@ -122,9 +124,9 @@ func (b *writeBehind) doGathered(at gatherPlace, g *gathering) {
 	files := b.gathered(at, g)
 	began := b.now()
 	if at.removes {
-		removeAll(b.maker, files)
+		b.removeAll(files)
 	} else {
-		createAll(b.maker, files)
+		b.createAll(files)
 	}
 	for _, p := range files {
 		if p.err == nil {
@@ -134,24 +136,24 @@ func (b *writeBehind) doGathered(at gatherPlace, g *gathering) {
 	}
 }
 
-func createAll(maker xlator.FileMaker, files []*pending) {
+func (b *writeBehind) createAll(files []*pending) {
 	qs := make([]*fop.MknodReq, len(files))
 	for k, p := range files {
-		qs[k] = p.make
+		qs[k], p.make.InOrder = p.make, b.strict
 	}
-	for k, r := range maker.MakeFiles(xlator.Answered(), qs) {
+	for k, r := range b.maker.MakeFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}
 	}
 }
 
-func removeAll(maker xlator.FileMaker, files []*pending) {
+func (b *writeBehind) removeAll(files []*pending) {
 	qs := make([]*fop.UnlinkReq, len(files))
 	for k, p := range files {
-		qs[k] = p.remove
+		qs[k], p.remove.InOrder = p.remove, b.strict
 	}
-	for k, r := range maker.RemoveFiles(xlator.Answered(), qs) {
+	for k, r := range b.maker.RemoveFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}

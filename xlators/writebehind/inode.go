@@ -44,7 +44,7 @@ type inode struct {
 	queue    []*change     // which the bricks lack; the first is being made
 	bytes    int           // of data in queue
 	making   bool          // a goroutine is at work on queue
-	begun    bool          // the first of queue is being made: nothing can join it any more
+	begun    int           // so many at the head of queue are being made: nothing can join them any more
 	failed   error         // of a change, since the queue was empty last
 	wanted   chan struct{} // has something in it if a change in queue is waited for
 }
@@ -69,7 +69,17 @@ type change struct {
 	err    error                                    // why it, or one before it, failed; set before done is closed
 	bytes  int
 	turn   int // of a change of names: how many before it had to wait for each other
+
+	unlinks  bool          // it removes a file's name
+	previous *change       // in writeBehind.line, when it was put there; nil: none
+	gathered chan struct{} // closed when it waits to be made with other files; nil: it is not in the line
 }
+
+// goesTogether reports whether the change is made with others of its directory, if there are some.
+func (c *change) goesTogether() bool { return c.whole != nil || c.unlinks }
+
+// await is wait for one change.
+func (c *change) await() { wait([]*change{c}) }
 
 // isSmallWrite is called with mu held.
 func (c *change) isSmallWrite() bool { return c.write != nil && c.bytes < smallWrite }
@@ -130,6 +140,7 @@ func (b *writeBehind) now() uint64 {
 // begin waits until the bricks have all changes of g, and begins one that is not answered early. It returns the clock
 // at that time, which end wants.
 func (b *writeBehind) begin(g fop.GFID) uint64 {
+	b.awaitLine()
 	for {
 		b.mu.Lock()
 		unsent := b.unsent(g)
@@ -251,7 +262,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 		if len(in.queue) >= longest || in.steps() >= mostSteps || in.bytes > 0 && in.bytes+bytes > window {
 			first := in.queue[0]
 			b.mu.Unlock()
-			wait([]*change{first})
+			first.await()
 			continue
 		}
 		pre, post = in.iatt, in.iatt
@@ -262,7 +273,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 		in.iatt = post
 		in.guessed = in.guessed || c.write != nil && (pre.HasHoles() || post.HasHoles())
 		in.bytes += bytes
-		if !in.join(c) {
+		if !b.join(in, c) {
 			c.done, c.bytes = make(chan struct{}), bytes
 			b.push(in, c)
 		}
@@ -275,6 +286,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
 	b.noteContent(c)
+	b.lineUp(c)
 	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
 		in.hurry() // no more can join it
 	}
@@ -305,25 +317,20 @@ func (b *writeBehind) makeAll(in *inode) {
 			in.lull(gatherTime)
 		}
 		b.mu.Lock()
-		in.begun = true
-		made := in.queue[:1]
+		in.begun = 1
 		if q, n := in.whole(); q != nil {
-			c.whole, made = q, in.queue[:n]
+			c.whole, in.begun = q, n
 		}
-		made = slices.Clone(made)
+		made := slices.Clone(in.queue[:in.begun])
 		err := in.failed
 		b.mu.Unlock()
 
-		wait(c.before)
-		var post *fop.Iatt
-		if err == nil || c.always {
-			post, err = c.make(xlator.Answered())
-		}
+		post, err := c.makeInTurn(err)
 		if err != nil {
 			b.lose(in, made, err)
 		}
 		b.mu.Lock()
-		in.begun = false
+		in.begun = 0
 		lost := in.failed
 		if in.queue = slices.Delete(in.queue, 0, len(made)); len(in.queue) == 0 {
 			in.failed = nil
@@ -331,6 +338,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		for _, c := range made {
 			in.bytes -= c.bytes
 			b.contentSent(c)
+			b.leaveLine(c)
 			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
 		}
 		guessed := in.guessed && len(in.queue) == 0
@@ -353,6 +361,19 @@ func (b *writeBehind) makeAll(in *inode) {
 			close(c.done)
 		}
 	}
+}
+
+// makeInTurn makes the change after those that it has to wait for. failed is the error of one before it in its queue.
+func (c *change) makeInTurn(failed error) (*fop.Iatt, error) {
+	defer c.awaitPrevious() // the next one waits only for this one, even if that is not made
+	wait(c.before)
+	if failed != nil && !c.always {
+		return nil, failed
+	}
+	if !c.goesTogether() { // else it may go with the previous one: see awaitTurn
+		c.awaitPrevious()
+	}
+	return c.make(xlator.Answered())
 }
 
 // lose tells that the bricks will never have the first changes of a queue. These are still in it then. Else a rename
@@ -439,10 +460,10 @@ type write struct {
 	q    fop.WritevReq
 }
 
-// join adds a change to the last one, if that was not begun, and one request can make both.
-func (in *inode) join(c *change) bool {
+// join adds a change to the inode's last one, if that was not begun, and one request can make both. mu is held.
+func (b *writeBehind) join(in *inode, c *change) bool {
 	last := in.last()
-	if last == nil || len(in.queue) == 1 && in.begun || !last.joinWrite(c) && !last.joinAttrs(c) {
+	if len(in.queue) == in.begun || b.strict && last != b.newest() || !last.joinWrite(c) && !last.joinAttrs(c) {
 		return false
 	}
 	last.dones = append(last.dones, c.dones...)

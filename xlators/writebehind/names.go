@@ -154,6 +154,7 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID) *directory {
 
 // slowDown returns when the bricks lack fewer changes of names in a directory than they may.
 func (b *writeBehind) slowDown(parent fop.GFID) {
+	b.awaitShortLine()
 	for {
 		b.mu.Lock()
 		d := b.dirs[parent]
@@ -191,7 +192,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		if c.whole != nil {
 			f.failed = syscall.EBADF // it is closed
-			return b.together(c.in, &pending{make: c.whole})
+			return b.together(c, &pending{make: c.whole})
 		}
 		at := b.now()
 		r, err := b.Child.Create(ctx, &later)
@@ -218,6 +219,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
+	b.awaitLine()
 	if err := b.awaitContent(q.Was.GFID); err != nil {
 		return nil, err
 	}
@@ -248,12 +250,12 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	}
 	later := *q
 	later.GFID = q.Was.GFID // if a change before failed, another file may have the name
-	c := &change{dones: []func(error){done}, always: true, before: slices.Clone(b.content)}
+	c := &change{dones: []func(error){done}, always: true, unlinks: true, before: slices.Clone(b.content)}
 	c.make = func(context.Context) (*fop.Iatt, error) {
 		if err := checkContent(c.before, later.GFID); err != nil {
 			return nil, err
 		}
-		return b.together(c.in, &pending{remove: &later})
+		return b.together(c, &pending{remove: &later})
 	}
 	in := b.get(q.Was.GFID)
 	b.clock++
@@ -406,7 +408,7 @@ func after(c *change, in *inode) *change {
 			case <-in.wanted:
 			}
 		}
-		wait([]*change{c})
+		c.await()
 		return nil, nil
 	}}
 }
@@ -517,6 +519,7 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 func makesName[Q interface{ Header() *fop.Req }](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)
+	b.awaitLine()
 	at := b.now()
 	r, err := do(ctx, q)
 	if err == nil {

@@ -35,9 +35,16 @@ func (b *writeBehind) noteContent(c *change) {
 // contentSent ends what noteContent began. mu is held.
 func (b *writeBehind) contentSent(c *change) {
 	if c.hasContent() {
-		k := slices.Index(b.content, c)
-		b.content = slices.Delete(b.content, k, k+1)
+		b.content = without(b.content, c)
 	}
+}
+
+// without takes c from the changes, if it is among them.
+func without(cs []*change, c *change) []*change {
+	if k := slices.Index(cs, c); k >= 0 {
+		return slices.Delete(cs, k, k+1)
+	}
+	return cs
 }
 
 // awaitContent returns when the bricks have all content that was answered until now, or never will. The error is as for

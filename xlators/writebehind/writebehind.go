@@ -18,6 +18,7 @@
 //   - The changes of an inode that the bricks lack are in its queue. The first is being made.
 //   - A fop that sees or changes the inode otherwise waits until the queue is empty.
 //   - No unlink, rename or truncation overtakes the content of any file (order.go).
+//   - With option strict-write-ordering no change overtakes any other (strict.go).
 //   - While changes may be answered early, inode.iatt has the attributes as programs know them.
 //
 // Lock order: writeBehind.mu is not held across calls to the child.
@@ -43,7 +44,8 @@ import (
 // writeBehind is the translator.
 type writeBehind struct {
 	xlator.Pass
-	room room
+	room   room
+	strict bool // option strict-write-ordering
 
 	mu sync.Mutex
 	// clock counts what may end early answers: events, and changes that are made in time. Guarded by mu.
@@ -55,6 +57,7 @@ type writeBehind struct {
 	inodes    map[fop.GFID]*inode     // guarded by mu; those about which something is known, or unsent
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
 	content   []*change               // guarded by mu: of all queues, those that hasContent, oldest first
+	line      []*change               // guarded by mu: see lineUp; oldest first
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
 	uncovered   map[fop.GFID][]*change
@@ -81,7 +84,11 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if !on {
 		return subvols[0], nil
 	}
-	b := &writeBehind{Pass: xlator.Pass{Child: subvols[0]}, inodes: map[fop.GFID]*inode{},
+	strict, err := opts.Bool("strict-write-ordering", false)
+	if err != nil {
+		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
+	}
+	b := &writeBehind{Pass: xlator.Pass{Child: subvols[0]}, strict: strict, inodes: map[fop.GFID]*inode{},
 		dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
 	b.maker = xlator.FileMakerOf(b.Child)
@@ -129,7 +136,7 @@ func (b *writeBehind) event(e xlator.Event) {
 	}
 	for _, c := range append(unsent, b.uncovered[e.GFID]...) {
 		if e.Before != nil {
-			e.Before.Go(func() { wait([]*change{c}) })
+			e.Before.Go(c.await)
 		}
 	}
 }
@@ -168,6 +175,7 @@ func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inod
 	if done == nil {
 		return onInode(ctx, b, q, q.GFID, b.Child.Setattr)
 	}
+	b.awaitShortLine()
 	later := *q // the caller may use its request again
 	c := &change{dones: []func(error){done}, attrs: &later, make: func(ctx context.Context) (*fop.Iatt, error) {
 		r, err := b.Child.Setattr(ctx, &later)
@@ -262,6 +270,7 @@ func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 // Open implements xlator.Xlator.
 func (b *writeBehind) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
+		b.awaitLine()
 		if err := b.awaitContent(q.GFID); err != nil {
 			return nil, err
 		}

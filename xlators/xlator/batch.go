@@ -35,11 +35,24 @@ func FileMakerOf(x Xlator) FileMaker {
 type oneByOne struct{ Xlator }
 
 func (o oneByOne) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
-	return Each(len(qs), func(k int) (*fop.EntryReply, error) { return o.Mknod(ctx, qs[k]) })
+	return EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) { return o.Mknod(ctx, q) })
 }
 
 func (o oneByOne) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply] {
-	return Each(len(qs), func(k int) (*fop.RemoveReply, error) { return o.Unlink(ctx, qs[k]) })
+	return EachFile(qs, func(q *fop.UnlinkReq) (*fop.RemoveReply, error) { return o.Unlink(ctx, q) })
+}
+
+// EachFile does those requests of a FileMaker that do not go in one message: all at once, or one after the other if
+// they are fop.Req.InOrder.
+func EachFile[Q interface{ Header() *fop.Req }, R any](qs []Q, do func(Q) (R, error)) []Result[R] {
+	if len(qs) == 0 || !qs[0].Header().InOrder {
+		return Each(len(qs), func(k int) (R, error) { return do(qs[k]) })
+	}
+	out := make([]Result[R], len(qs))
+	for k, q := range qs {
+		out[k].Reply, out[k].Err = do(q)
+	}
+	return out
 }
 
 // Batch does a batch on any translator, whether or not it is a Batcher.
