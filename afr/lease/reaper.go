@@ -125,6 +125,31 @@ type idleLease struct {
 	uses  uint64
 }
 
+// unused reports whether the slot still has the lease, and no operation has used it since. in.mu is held.
+func (c idleLease) unused() bool {
+	return c.slot.state == held && c.slot.lease == c.lease && c.lease.users == 0 && c.lease.uses == c.uses
+}
+
+// releaseIdle begins to give up a lease, and reports whether it does: not if that was used since it was idle. Such a
+// lease keeps its early answers. Else a program that comes back after a pause would wait at each change, for up to
+// earlyAgain.
+func (t *Table) releaseIdle(c idleLease) bool {
+	mu := &c.slot.in.mu
+	mu.Lock()
+	defer mu.Unlock()
+	if !c.unused() {
+		return false
+	}
+	mu.Unlock()
+	t.settle(c.lease) // what was answered early uses the lease
+	mu.Lock()
+	if !c.unused() {
+		return false
+	}
+	c.slot.release()
+	return true
+}
+
 // sweep gives up the leases that were last used before now minus the post-op delay, and those that must be renewed.
 // Making things durable takes long; so that comes first, while the leases can still be used. Then those go that were
 // not used meanwhile.
@@ -138,14 +163,9 @@ func (k *reaper) sweep(t *Table, now time.Time) {
 	var slots []*slot
 	var leases []*Lease
 	for _, c := range idle {
-		t.settle(c.lease)
-		s := c.slot
-		s.in.mu.Lock()
-		if s.state == held && s.lease == c.lease && s.lease.users == 0 && s.lease.uses == c.uses {
-			s.release()
-			slots, leases = append(slots, s), append(leases, s.lease)
+		if t.releaseIdle(c) {
+			slots, leases = append(slots, c.slot), append(leases, c.lease)
 		}
-		s.in.mu.Unlock()
 	}
 	for _, l := range leases {
 		t.blameLost(l, durable)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -120,6 +121,33 @@ func TestTreeIsLeasedAhead(t *testing.T) {
 		}
 		if left := entriesOf(t, reader, fop.RootGFID); len(left) > 0 || waited > 10 {
 			t.Errorf("the first unlink waited in %d of 50 directories; %d are left", waited, len(left))
+		}
+	})
+}
+
+// A program comes back to a file while the bricks sync, as its lease is about to go. It does not wait for any write.
+func TestEarlyAnswersOutlastSweep(t *testing.T) {
+	earlyScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
+		f := newEarlyFile(t, writer, "f")
+		defer f.file.Close()
+		f.write("the first one makes the client ask for the room on the bricks")
+		syncs := make(chan struct{}, 1)
+		writer.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if r, ok := q.(*fop.ReleaseReq); ok && r.Sync && len(syncs) == 0 {
+				syncs <- struct{}{}
+				a.Wait = after(time.Second)
+			}
+			return a
+		})
+		<-syncs
+		writer.links[0].misbehave(nil)
+		waited := 0
+		for range 100 {
+			waited += waits(t, func() error { f.write("+"); return nil })
+			time.Sleep(20 * time.Millisecond)
+		}
+		if waited > 0 {
+			t.Errorf("%d writes have waited", waited)
 		}
 	})
 }
