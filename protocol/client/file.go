@@ -224,7 +224,8 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	var r *fop.LkReply
 	s, err := f.session(&q.Req)
 	if err == nil {
-		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true})
+		waits := q.Cmd == fop.LkWait && q.Type != fop.LkUnlock
+		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true, idles: waits})
 	}
 	if fop.IsDown(err) && q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
 		locked := len(f.c.locks.On(f.gfid)) > 0

@@ -48,6 +48,7 @@ type pendingCall struct {
 
 	op    wire.Op
 	since int64 // session.clock when it was sent
+	idles bool  // see transfer.idles
 
 	buf []byte // where a payload goes
 }
@@ -61,6 +62,7 @@ type transfer struct {
 	into    []byte  // where the payload of the reply goes
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
+	idles   bool    // the call waits for a program's lock: that may take days, and says nothing about the brick
 	size    int     // about how many bytes the request's message takes; 0: few
 }
 
@@ -98,7 +100,7 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 		return nil, 0, syscall.E2BIG
 	}
 	p = calls.Get().(*pendingCall)
-	p.buf, p.op, p.since = t.into, f.Op, s.clock.Load()
+	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Load(), t.idles
 	id, others, err := s.register(p)
 	if err != nil {
 		head.Free()

@@ -36,8 +36,8 @@ func allowance(op wire.Op) time.Duration {
 }
 
 // late returns how long the oldest call has waited that is above its allowance; 0: none is. doubt: a call
-// without an allowance has waited for a while. It may wait for another client, or the disk hangs. OpLk
-// does not count: it waits for programs.
+// without an allowance has waited for a while. It may wait for another client, or the disk hangs. A call
+// that idles does not count.
 func (s *session) late(now int64) (waited time.Duration, op wire.Op, doubt bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,7 +46,7 @@ func (s *session) late(now int64) (waited time.Duration, op wire.Op, doubt bool)
 		if w > waited && p.op != 0 && most > 0 && w > most {
 			waited, op = w, p.op
 		}
-		doubt = doubt || most == 0 && w > s.c.frameTimeout/4 && p.op != 0 && p.op != wire.OpLk
+		doubt = doubt || most == 0 && w > s.c.frameTimeout/4 && p.op != 0 && !p.idles
 	}
 	return waited, op, doubt
 }

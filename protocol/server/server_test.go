@@ -121,6 +121,25 @@ func TestDiskHangsUnderLocks(t *testing.T) {
 	<-done
 }
 
+// TestDiskHangsUnderProgramLock: a request for a program's lock that does not wait for other programs is answered soon,
+// unless the disk hangs.
+func TestDiskHangsUnderProgramLock(t *testing.T) {
+	top := newStub()
+	p := connect(t, serve(t, top, server.Config{}), xlator.Options{"frame-timeout": "1"})
+	p.wait(t, xlator.ChildUp)
+	ctx, cancel := context.WithCancel(context.Background())
+	o, err := p.Open(ctx, &fop.OpenReq{Req: root, GFID: fop.RootGFID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	top.hung.Store(true)
+	var locking sync.WaitGroup
+	defer locking.Wait()
+	defer cancel()
+	locking.Go(func() { o.File.Lk(ctx, &fop.LkReq{Req: root, Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1}) })
+	p.wait(t, xlator.ChildSlow)
+}
+
 // TestLost cuts the connection under a call.
 func TestLost(t *testing.T) {
 	top := newStub()

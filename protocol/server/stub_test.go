@@ -137,7 +137,11 @@ func (f *stubFile) CopyFileRange(context.Context, *fop.CopyRangeReq, xlator.File
 	return &fop.CopyRangeReply{}, nil
 }
 
-func (f *stubFile) Lk(_ context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+func (f *stubFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if f.s.hung.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	f.s.mu.Lock()
 	defer f.s.mu.Unlock()
 	if c, held := f.s.holder[q.Owner]; held && c != q.Caller.Client {
