@@ -332,3 +332,27 @@ func TestRebalance(t *testing.T) {
 		t.Errorf("left are %v, %v", left, err)
 	}
 }
+
+// A part of a rebalance that has ended leaves nothing in the run directory.
+func TestEndedRebalanceLeavesNoFiles(t *testing.T) {
+	s := newSite(t)
+	s.cfg.JobDir = filepath.Join(s.cfg.RunDir, "jobs")
+	part := Part{Job: "job", Kind: "drain", Subvolumes: "v-client-0", Throttle: "lazy"}
+	spec := Spec{Kind: Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
+	procs := New(s.cfg)
+	defer procs.Close()
+	procs.Want([]Spec{spec})
+	if err := procs.Started(t.Context(), spec.Path); err != nil {
+		t.Fatal(err)
+	}
+	procs.Want(nil)
+	if err := procs.Gone(t.Context(), spec.Path); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{PidFile(s.cfg.RunDir, &spec), lastWords(s.cfg.RunDir, &spec),
+		Socket(s.cfg.RunDir, &spec)} {
+		if _, err := os.Lstat(file); err == nil {
+			t.Errorf("%s is left", file)
+		}
+	}
+}

@@ -111,11 +111,20 @@ func (s *Supervisor) ageFile(spec *Spec) string {
 
 // RemoveFiles removes what a brick that has ended for good leaves on the node's own disk.
 func (s *Supervisor) RemoveFiles(spec Spec) {
-	pidFile := PidFile(s.cfg.RunDir, &spec)
-	for _, file := range []string{pidFile, lastWords(s.cfg.RunDir, &spec), filepath.Dir(pidFile),
-		Socket(s.cfg.RunDir, &spec), LogFile(s.cfg.LogDir, &spec), s.ageFile(&spec)} {
+	s.removeRunFiles(&spec)
+	s.removeEach(filepath.Dir(PidFile(s.cfg.RunDir, &spec)), LogFile(s.cfg.LogDir, &spec), s.ageFile(&spec))
+}
+
+// removeRunFiles removes what a process that has ended leaves in the run directory.
+func (s *Supervisor) removeRunFiles(spec *Spec) {
+	s.removeEach(PidFile(s.cfg.RunDir, spec), lastWords(s.cfg.RunDir, spec), Socket(s.cfg.RunDir, spec))
+}
+
+// removeEach removes those of the files that are there. A directory stays unless it is empty.
+func (s *Supervisor) removeEach(files ...string) {
+	for _, file := range files {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-			s.cfg.Log.Warn("cannot remove what an old brick left", "error", err)
+			s.cfg.Log.Warn("cannot remove what an ended process left", "error", err)
 		}
 	}
 }

@@ -87,6 +87,9 @@ func (s *Supervisor) supervise(k *supervision) {
 		case p != nil:
 			log.Info("found the running brick", "pid", p.pid)
 		case !k.isWanted():
+			if k.spec.Kind == Rebalance { // each job has files of its own, which would pile up
+				s.removeRunFiles(&k.spec)
+			}
 			s.remove(k)
 			return
 		default:
