@@ -125,29 +125,29 @@ type idleLease struct {
 	uses  uint64
 }
 
-// unused reports whether the slot still has the lease, and no operation has used it since. in.mu is held.
-func (c idleLease) unused() bool {
-	return c.slot.state == held && c.slot.lease == c.lease && c.lease.users == 0 && c.lease.uses == c.uses
+// ifUnused calls f with in.mu held, if the slot still has the lease and no operation has used it since. It reports
+// whether that is so.
+func (c idleLease) ifUnused(f func()) bool {
+	c.slot.in.mu.Lock()
+	defer c.slot.in.mu.Unlock()
+	unused := c.slot.state == held && c.slot.lease == c.lease && c.lease.users == 0 && c.lease.uses == c.uses
+	if unused {
+		f()
+	}
+	return unused
 }
 
-// releaseIdle begins to give up a lease, and reports whether it does: not if that was used since it was idle. Such a
-// lease keeps its early answers. Else a program that comes back after a pause would wait at each change, for up to
-// earlyAgain.
-func (t *Table) releaseIdle(c idleLease) bool {
-	mu := &c.slot.in.mu
-	mu.Lock()
-	defer mu.Unlock()
-	if !c.unused() {
-		return false
+// settleIdle ends early answers under the leases, and waits for what was answered. A lease that is in use again is left
+// out. Else a program that comes back after a pause would wait at each change, for up to earlyAgain.
+//
+// A change that is waited for may need any of these leases, and would wait for ever for one that is half given up. So
+// none is given up before settleIdle has returned (TestSweepBesideEarlyChange).
+func (t *Table) settleIdle(idle []idleLease) {
+	for _, c := range idle {
+		if c.ifUnused(func() {}) {
+			t.settle(c.lease)
+		}
 	}
-	mu.Unlock()
-	t.settle(c.lease) // what was answered early uses the lease
-	mu.Lock()
-	if !c.unused() {
-		return false
-	}
-	c.slot.release()
-	return true
 }
 
 // sweep gives up the leases that were last used before now minus the post-op delay, and those that must be renewed.
@@ -160,10 +160,11 @@ func (k *reaper) sweep(t *Table, now time.Time) {
 		return
 	}
 	durable := t.syncAll()
+	t.settleIdle(idle)
 	var slots []*slot
 	var leases []*Lease
 	for _, c := range idle {
-		if t.releaseIdle(c) {
+		if c.ifUnused(c.slot.release) {
 			slots, leases = append(slots, c.slot), append(leases, c.lease)
 		}
 	}
