@@ -92,10 +92,7 @@ func only(i int) set {
 	return changelog.Of(i)
 }
 
-// selfHeal is the pid by which bricks know the healer, as those of GlusterFS do.
-const selfHeal = -6
-
-func caller() *fop.Caller { return &fop.Caller{PID: selfHeal} }
+func caller() *fop.Caller { return &fop.Caller{PID: fop.HealerPID} }
 
 // Kind is how the healing of an inode ended; of several, the greatest counts.
 type Kind int

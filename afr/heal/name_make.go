@@ -233,7 +233,7 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a *fop.Iatt, mark []fop.Xattr) error {
 	x, g := n.h.children[i], n.decision.GFID
 	req := n.dir.held.req(i)
-	req.Caller = &fop.Caller{PID: selfHeal, UID: a.UID, GID: a.GID, Time: a.Mtime}
+	req.Caller = &fop.Caller{PID: fop.HealerPID, UID: a.UID, GID: a.GID, Time: a.Mtime}
 	switch a.Type {
 	case fop.TypeDir:
 		_, err := x.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: n.dir.gfid, Name: name, GFID: g, Mode: a.Mode,

@@ -84,7 +84,8 @@ func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies
 // 636).
 //
 // A copy that blames the others is good, and so is one that the others have and do not blame. A full disk goes without
-// the mark, or it would never get room. Exception: the copy is open, which frees no room anyway (seed 12072).
+// the mark, or it would never get room. Exception: an open copy keeps its name then. Removing it would free no room
+// (seed 12072).
 func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
 	own, a := only(r.on), &c.iatt[r.on]
 	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink == 0 {

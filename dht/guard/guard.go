@@ -76,9 +76,6 @@ func Over(child xlator.Xlator) *Guard {
 // own is the caller of the translator's own requests.
 var own = fop.Req{Caller: &fop.Caller{PID: -1}}
 
-// healerPID is the caller of healers' requests, as in GlusterFS.
-const healerPID = -6
-
 // openAgain is how long clients may take to open their files and directories again after the brick's process has
 // begun anew. Until then any of these may be open.
 const openAgain = 10 * time.Second
@@ -259,7 +256,7 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	r, err := x.Child.Mknod(ctx, q)
 	if err == nil && r.Iatt.Nlink <= 1 { // else the inode was there, and has got one more name
 		why := syscall.EREMCHG
-		if q.Caller != nil && q.Caller.PID == healerPID {
+		if q.Caller != nil && q.Caller.PID == fop.HealerPID {
 			why = syscall.EBADFD
 		}
 		x.replace(q.GFID, why)
@@ -283,7 +280,7 @@ func (x *Guard) replace(g fop.GFID, why syscall.Errno) {
 func (x *Guard) checkLinkto(ctx context.Context, q *fop.Req, g fop.GFID, xattrs []fop.Xattr) error {
 	_, link := fop.XattrOf(xattrs, layout.LinktoXattr)
 	_, migrates := fop.XattrOf(xattrs, layout.MigratingXattr)
-	if !link || migrates || q.Caller != nil && q.Caller.PID == healerPID {
+	if !link || migrates || q.Caller != nil && q.Caller.PID == fop.HealerPID {
 		return nil
 	}
 	r, err := x.Child.Stat(ctx, &fop.StatReq{Req: own, GFID: g})

@@ -206,7 +206,7 @@ func TestHealedAfterMigration(t *testing.T) {
 	x := newGuard(t)
 	g, f := put(t, x)
 	defer f.Close()
-	for pid, want := range map[int32]syscall.Errno{-1: syscall.EREMCHG, healerPID: 0} {
+	for pid, want := range map[int32]syscall.Errno{-1: syscall.EREMCHG, fop.HealerPID: 0} {
 		_, err := x.Setxattr(t.Context(), &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: pid}}, GFID: g,
 			Internal: true, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("v-client-1\x00")}}})
 		if fop.Errno(err) != want {

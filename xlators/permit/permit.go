@@ -112,9 +112,6 @@ func (v *View) Watch(f func(xlator.Event)) { v.child.Watch(f) }
 // Close does nothing: other clients use the brick, too.
 func (v *View) Close() error { return nil }
 
-// healerPID is the caller of healers' requests, as in GlusterFS.
-const healerPID = -6
-
 // A check judges one request. Its methods state what the request needs; the first refusal stays in err.
 type check struct {
 	ctx   context.Context
@@ -131,7 +128,7 @@ func (v *View) check(ctx context.Context, q *fop.Req) check {
 	t, caller := v.now(), q.Caller
 	c := check{ctx: ctx, disk: v.disk, terms: t, user: userOf(&t.Rights, caller)}
 	c.free = t.Server && (caller.PID < 0 || caller.Mount == 0) || !t.limited() && c.user.root
-	if !c.free && caller.PID == healerPID {
+	if !c.free && caller.PID == fop.HealerPID {
 		c.err = syscall.EACCES // with a part of the rights it would heal a part of an inode
 	}
 	return c

@@ -27,8 +27,7 @@ import (
 type early struct {
 	some atomic.Int64 // how many inodes there are
 	mu   sync.Mutex
-	// of has a client as often as it has locks: a directory has one for its names, and one for its attributes. Guarded
-	// by mu.
+	// of has a client once, however many leases it has on the inode. Guarded by mu.
 	of map[fop.GFID][]uint64
 	// calling counts the callbacks about each inode that are waited for. Guarded by mu.
 	calling map[fop.GFID]int
@@ -52,7 +51,9 @@ func (e *early) begin(g fop.GFID, client uint64) bool {
 	if e.calling[g] > 0 {
 		return false
 	}
-	e.of[g] = append(e.of[g], client)
+	if !slices.Contains(e.of[g], client) {
+		e.of[g] = append(e.of[g], client)
+	}
 	e.some.Store(int64(len(e.of)))
 	return true
 }
@@ -68,19 +69,32 @@ func (e *early) count(cs []*callback, n int) {
 	}
 }
 
-// end ends that for one lock, or for all (yielded).
-func (e *early) end(g fop.GFID, client uint64, yielded bool) {
+// end ends what begin began, since the client has yielded.
+func (e *early) end(g fop.GFID, client uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.remove(g, client)
+}
+
+// endAfterUnlock ends what begin began, unless the client has another lease on g. A directory has one for its names,
+// and one for its attributes, and the brick does not know under which the client answers early. If the first unlock
+// ended that, other clients would see old names (TestEarlyOutlastsOtherLease).
+//
+// Lock order: mu, then keepers.mu. So no lease begins between the check and the end.
+func (e *early) endAfterUnlock(g fop.GFID, client uint64, k *keepers) {
 	if e.some.Load() == 0 {
 		return
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	of := e.of[g]
-	if i := slices.Index(of, client); i >= 0 && !yielded {
-		of = slices.Delete(of, i, i+1)
-	} else if i >= 0 {
-		of = slices.DeleteFunc(of, func(c uint64) bool { return c == client })
+	if !k.announced(g, client) {
+		e.remove(g, client)
 	}
+}
+
+// remove is called with mu held.
+func (e *early) remove(g fop.GFID, client uint64) {
+	of := slices.DeleteFunc(e.of[g], func(c uint64) bool { return c == client })
 	if len(of) > 0 {
 		e.of[g] = of
 	} else {
@@ -98,7 +112,7 @@ func (e *early) others(g fop.GFID, client uint64) (cs []uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, c := range e.of[g] {
-		if c != client && !slices.Contains(cs, c) {
+		if c != client {
 			cs = append(cs, c)
 		}
 	}
@@ -184,7 +198,7 @@ func (x *Upcall) callToYield(ctx context.Context, cs []*callback, early bool) bo
 		return false
 	}
 	for _, c := range cs {
-		x.early.end(c.gfid, c.client, true)
+		x.early.end(c.gfid, c.client)
 	}
 	return true
 }

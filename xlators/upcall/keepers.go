@@ -31,7 +31,8 @@ import (
 type keepers struct {
 	mu sync.Mutex
 	of map[fop.GFID][]keeper // guarded by mu; the keepers of inodes
-	// changing are the clients that change an inode, or have its lock for that; as often as they began. Guarded by mu.
+	// changing are the clients that change an inode, once for each change under way and for each dirty mark of their
+	// leases. Guarded by mu.
 	changing map[fop.GFID][]uint64
 	// kept counts the inodes of which each client is a keeper. Guarded by mu.
 	kept map[uint64]int
@@ -186,6 +187,11 @@ func (k *keepers) call(g fop.GFID) {
 func (k *keepers) end(g fop.GFID, client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.endOne(g, client)
+}
+
+// endOne is end with mu held. false: there was no such change.
+func (k *keepers) endOne(g fop.GFID, client uint64) bool {
 	k.changes.Add(1)
 	by := k.changing[g]
 	i := slices.Index(by, client)
@@ -195,6 +201,20 @@ func (k *keepers) end(g fop.GFID, client uint64) {
 		delete(k.changing, g)
 	default:
 		k.changing[g] = slices.Delete(by, i, i+1)
+	}
+	return i >= 0
+}
+
+// countMarks notes that client has added n dirty marks to g, or taken them away if n is negative. Each is a change that
+// lasts until then. Marks are added only between begin and end, so that the keepers have been called back.
+func (k *keepers) countMarks(g fop.GFID, client uint64, n int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for range n {
+		k.changing[g] = append(k.changing[g], client)
+	}
+	for n < 0 && k.endOne(g, client) {
+		n++
 	}
 }
 
@@ -361,13 +381,14 @@ func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRe
 	x.keep(&q.Req, q.GFID)
 	if q.Lock != nil {
 		x.keepers.begin(q.GFID, clientOf(&q.Req)) // no client knows it yet
+		defer x.keepers.end(q.GFID, clientOf(&q.Req))
 	}
 	r, err := changed(ctx, x, &q.Req, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) }, q.Parent)
 	if err != nil {
-		if q.Lock != nil {
-			x.keepers.end(q.GFID, clientOf(&q.Req))
-		}
 		return nil, err
+	}
+	if q.Lock != nil {
+		x.keepers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
 	}
 	x.told(&q.Req, &r.Iatt, &r.PostDir)
 	if q.Lock != nil && q.Lock.Early && x.grantEarly(&q.Req, q.GFID) {
@@ -476,12 +497,9 @@ func (x *Upcall) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.I
 func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	r, err := x.Child.Release(ctx, q)
 	for i := range q.Items {
-		if it := &q.Items[i]; !it.NoUnlock && slices.ContainsFunc(it.Undo, isDirty) {
-			x.keepers.end(it.GFID, clientOf(&q.Req))
-		}
-		if it := &q.Items[i]; !it.NoUnlock && it.Name == "" {
-			// A client may have been granted twice under one lock, when it asked again. With its last mark all ends.
-			x.early.end(it.GFID, clientOf(&q.Req), !x.keepers.announced(it.GFID, clientOf(&q.Req)))
+		if it := &q.Items[i]; !it.NoUnlock {
+			x.keepers.countMarks(it.GFID, clientOf(&q.Req), min(leaseMarks(&q.Req, it.Undo), 0))
+			x.early.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.keepers)
 		}
 	}
 	return r, err

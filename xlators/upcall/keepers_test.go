@@ -2,6 +2,7 @@ package upcall
 
 import (
 	"context"
+	"encoding/binary"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -119,6 +120,55 @@ func TestEarlyAgainBeforeAck(t *testing.T) {
 			t.Error("the client may not answer early after the callback is over")
 		}
 	})
+}
+
+// mark has client 1 add dirty marks to the world's inode, as with a lock, and reports whether it may answer early.
+func (w *world) mark(data, metadata, entry int32) bool {
+	return must(w.x.Xattrop(w.t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, Early: true,
+		Deltas: dirty(data, metadata, entry)})).Early
+}
+
+// unlock undoes dirty marks of the world's inode.
+func (w *world) unlock(q fop.Req, data, metadata, entry int32) {
+	must(w.x.Release(w.t.Context(), &fop.ReleaseReq{Req: q,
+		Items: []fop.ReleaseItem{{GFID: w.gfid, Undo: dirty(-data, -metadata, -entry)}}}))
+}
+
+func dirty(counters ...int32) []fop.Xattr {
+	return []fop.Xattr{{Name: fop.DirtyXattr, Value: must(binary.Append(nil, binary.BigEndian, counters))}}
+}
+
+// A client has leases on a directory's names and attributes. It has yielded, and asked again under the first. Neither
+// the end of the second nor its healer's work ends the callbacks.
+func TestEarlyOutlastsOtherLease(t *testing.T) {
+	w := newWorld(t)
+	w.mark(0, 0, 1)
+	w.mark(0, 1, 0)
+	w.x.early.end(w.gfid, 1)
+	if !w.mark(0, 0, 0) {
+		t.Fatal("the client may not answer early again")
+	}
+	healer := by(1)
+	healer.Caller.PID = fop.HealerPID
+	for _, q := range []fop.Req{by(1), healer} {
+		if w.unlock(q, 0, 1, 0); !w.x.early.has(1) {
+			t.Fatalf("after an unlock by PID %d other clients do not wait for it", q.Caller.PID)
+		}
+	}
+	if w.unlock(by(1), 0, 0, 1); w.x.early.has(1) {
+		t.Error("other clients wait for one that has no lease")
+	}
+}
+
+// A lease that was taken for chmod gets a second mark for a write. After its end other clients may keep the inode.
+func TestMarksOfOneLeaseEndTogether(t *testing.T) {
+	w := newWorld(t)
+	w.mark(0, 1, 0)
+	w.mark(1, 0, 0)
+	w.unlock(by(1), 1, 1, 0)
+	if r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid})); r.Iatt.Flags&fop.IattKept == 0 {
+		t.Error("the inode still counts as being changed")
+	}
 }
 
 // A client has read more inodes than the brick can note. Keeping goes on after that, and no old promise is relied on.

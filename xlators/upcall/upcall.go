@@ -24,6 +24,7 @@ package upcall
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -189,18 +190,37 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 		if err := x.announce(ctx, client, q.GFID); err != nil {
 			return nil, err
 		}
+		defer x.keepers.end(q.GFID, client)
 	}
 	r, err := x.Child.Xattrop(ctx, q)
-	if err == nil && q.Early && x.keepers.announced(q.GFID, client) {
+	if err != nil {
+		return nil, err
+	}
+	x.keepers.countMarks(q.GFID, client, leaseMarks(&q.Req, q.Deltas))
+	if q.Early && x.keepers.announced(q.GFID, client) {
 		r.Early = x.grantEarly(&q.Req, q.GFID)
 	}
-	switch {
-	case err != nil && marks, err == nil && !marks && !q.Early && slices.ContainsFunc(q.Deltas, isDirty):
-		x.keepers.end(q.GFID, client)
-	case err == nil && slices.ContainsFunc(q.Deltas, x.isBlame) && !x.callBack(ctx, q.GFID, client):
+	if slices.ContainsFunc(q.Deltas, x.isBlame) && !x.callBack(ctx, q.GFID, client) {
 		return nil, syscall.EINTR
 	}
-	return r, err
+	return r, nil
+}
+
+// mostMarks is how many dirty marks one request of a lease adds at most: one for each counter.
+const mostMarks = 3
+
+// leaseMarks returns how many dirty marks of a lease the deltas add; negative: take away. A lease adds them in one
+// request or in several, and undoes all in one. A healer's do not count, as it takes away those of other clients.
+func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
+	if q.Caller != nil && q.Caller.PID == fop.HealerPID {
+		return 0
+	}
+	for _, d := range deltas {
+		for v := d.Value; isDirty(d) && len(v) >= 4; v = v[4:] {
+			n += int(int32(binary.BigEndian.Uint32(v)))
+		}
+	}
+	return min(n, mostMarks)
 }
 
 // isDirty reports whether a delta is of the mark that a replica set stores with the lock on an inode.
