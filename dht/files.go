@@ -11,7 +11,7 @@ import (
 
 // Several files of one directory are made, or removed, with one message to each subvolume. That is for files that need
 // only their hashed subvolume. The others, and those that it refuses, go one by one. So do files that have to
-// stay in order: subvolumes know nothing of each other's.
+// stay in order: one subvolume could get its message, and another one not.
 
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {

@@ -2,11 +2,14 @@ package sim
 
 import (
 	"fmt"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // These tests count the changes that a program has to wait for.
@@ -131,16 +134,7 @@ func TestEarlyAnswersOutlastSweep(t *testing.T) {
 		f := newEarlyFile(t, writer, "f")
 		defer f.file.Close()
 		f.write("the first one makes the client ask for the room on the bricks")
-		syncs := make(chan struct{}, 1)
-		writer.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-			if r, ok := q.(*fop.ReleaseReq); ok && r.Sync && len(syncs) == 0 {
-				syncs <- struct{}{}
-				a.Wait = after(time.Second)
-			}
-			return a
-		})
-		<-syncs
-		writer.links[0].misbehave(nil)
+		time.AfterFunc(time.Second, holdSweep(writer))
 		waited := 0
 		for range 100 {
 			waited += waits(t, func() error { f.write("+"); return nil })
@@ -148,6 +142,162 @@ func TestEarlyAnswersOutlastSweep(t *testing.T) {
 		}
 		if waited > 0 {
 			t.Errorf("%d writes have waited", waited)
+		}
+	})
+}
+
+// An earlyProgram makes changes that may be answered early, each of which has to succeed.
+type earlyProgram struct {
+	t      *testing.T
+	c      *client
+	unsent atomic.Int64 // changes that were answered, and that the bricks lack
+}
+
+func (p *earlyProgram) req() fop.Req {
+	return reqLater(func(g fop.GFID) func(error) {
+		p.unsent.Add(1)
+		return func(err error) {
+			p.unsent.Add(-1)
+			neverLost(p.t)(g)(err)
+		}
+	})
+}
+
+func (p *earlyProgram) check(_ any, err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// look looks a name up, as the kernel does before it makes one.
+func (p *earlyProgram) look(dir fop.GFID, name string) {
+	p.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+}
+
+func (p *earlyProgram) mkdir(dir fop.GFID, name string, g fop.GFID) {
+	p.look(dir, name)
+	p.check(p.c.Mkdir(ctx, &fop.MkdirReq{Req: p.req(), Parent: dir, Name: name, GFID: g, Mode: 0o755}))
+}
+
+func (p *earlyProgram) create(dir fop.GFID, name string, g fop.GFID) xlator.File {
+	p.look(dir, name)
+	r, err := p.c.Create(ctx, &fop.CreateReq{Req: p.req(), Parent: dir, Name: name, GFID: g, Mode: 0o644,
+		Flags: syscall.O_RDWR | syscall.O_APPEND})
+	p.check(r, err)
+	return r.File
+}
+
+func (p *earlyProgram) append(f xlator.File) {
+	p.check(f.Writev(ctx, &fop.WritevReq{Req: p.req(), Data: []byte("+")}))
+}
+
+// A program makes a file in a new directory while the leases of that and of its parent are about to go. The parent's
+// waits for the file, and the file needs the directory's. That one allows no early answers, as a symlink took it.
+func TestSweepBesideEarlyChange(t *testing.T) {
+	earlyScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
+		p := &earlyProgram{t: t, c: writer}
+		parent, dir := fop.GFID{0: 9}, fop.GFID{0: 2} // a sweep goes by GFIDs
+		p.mkdir(fop.RootGFID, "parent", parent)
+		for i := range 3 { // the client learns how the bricks make files and directories
+			p.mkdir(parent, fmt.Sprint("d", i), fop.NewGFID())
+			p.create(parent, fmt.Sprint("f", i), fop.NewGFID()).Close()
+			time.Sleep(100 * time.Millisecond)
+			p.check(writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: parent}))
+		}
+		p.mkdir(parent, "dir", dir)
+		p.check(writer.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: dir, Name: "l", GFID: fop.NewGFID(),
+			Target: "x"}))
+		p.look(dir, "f")
+		time.Sleep(time.Second)
+		p.check(writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+		goOn := holdSweep(writer)
+		f := p.create(dir, "f", fop.NewGFID())
+		if goOn(); p.unsent.Load() == 0 {
+			t.Fatal("the file was not answered early")
+		}
+		time.Sleep(time.Minute)
+		if p.unsent.Load() > 0 {
+			t.Fatal("the file does not come to the bricks")
+		}
+		f.Close()
+	})
+}
+
+// holdSweep returns when a client's next sweep has the bricks sync. That lasts until goOn is called.
+func holdSweep(c *client) (goOn func()) {
+	begun, synced := make(chan struct{}, 1), make(chan struct{})
+	c.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+		if r, ok := q.(*fop.ReleaseReq); ok && r.Sync {
+			begun <- struct{}{}
+			a.Wait = synced
+		}
+		return a
+	})
+	<-begun
+	c.links[0].misbehave(nil)
+	return func() { close(synced) }
+}
+
+// Programs append to eight files in turn, with strict order and on slow disks. Another client that looks at the last
+// one sees all of it.
+func TestLongLine(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		s.early, s.keeps, s.strict = true, true, true
+		p, reader := &earlyProgram{t: t, c: s.connect(0)}, s.connect(1)
+		defer reader.Close()
+		defer p.c.Close()
+		var files []xlator.File
+		var last fop.GFID
+		for i := range 8 {
+			last = fop.NewGFID()
+			files = append(files, p.create(fop.RootGFID, fmt.Sprint("f", i), last))
+			defer files[i].Close()
+			p.append(files[i])
+			time.Sleep(100 * time.Millisecond)
+		}
+		for _, l := range p.c.links {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpWritev {
+					a.Wait = after(30 * time.Millisecond)
+				}
+				return a
+			})
+		}
+		for range 60 {
+			for _, f := range files {
+				p.append(f)
+			}
+		}
+		if text, err := readFile(reader, last); len(text) != 61 {
+			t.Errorf("the other client reads %d of 61 bytes: %v", len(text), err)
+		}
+	})
+}
+
+// After "cp a b; chmod +x b" another client sees the new mode, whenever it looks. The file comes to the bricks in one
+// request, and without a lease of its own.
+func TestModeOfNewFileIsSeen(t *testing.T) {
+	earlyScript(t, func(s *sim, writer, reader *client) {
+		p := &earlyProgram{t: t, c: writer}
+		for pause := time.Duration(0); pause < 20*time.Millisecond; pause += 2 * time.Millisecond {
+			dir, g := fop.NewGFID(), fop.NewGFID()
+			p.mkdir(fop.RootGFID, pause.String(), dir)
+			for i := range 4 {
+				p.create(dir, fmt.Sprint("f", i), fop.NewGFID()).Close()
+				time.Sleep(100 * time.Millisecond)
+				p.check(writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+			}
+			p.create(dir, "b", g).Close()
+			p.check(writer.Setattr(ctx, &fop.SetattrReq{Req: p.req(), GFID: g, Valid: fop.SetMode, Mode: 0o755}))
+			if p.unsent.Load() != 2 {
+				t.Errorf("%d changes were answered early", p.unsent.Load())
+			}
+			time.Sleep(pause)
+			r, err := reader.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "b"})
+			if p.check(r, err); r.Iatt.Mode != 0o755 {
+				t.Errorf("after %v the other client sees mode %o", pause, r.Iatt.Mode)
+			}
 		}
 	})
 }

@@ -72,13 +72,7 @@ func (s *sim) newMortal(seed uint64) *mortal {
 
 // leavesPrefix is the course of one seed.
 func (m *mortal) leavesPrefix() bool {
-	time.Sleep(10 * time.Second) // both clients have looked at the root
-	m.record(snapshotOf(m.model))
-	for range 3 { // the client learns how the bricks make files, and that it may answer early
-		m.mkdir()
-		m.create()
-		time.Sleep(50 * time.Millisecond)
-	}
+	m.warmUp()
 	m.doom(1 + m.rng.Int64N(150))
 	for !m.c.isDead() && len(m.states) < 150 {
 		m.burst()
@@ -91,6 +85,7 @@ func (m *mortal) leavesPrefix() bool {
 	}
 	reader := m.s.connect(2)
 	defer reader.Close()
+	snapshotOf(reader) // lookups finish the rename of a directory that has come to one subvolume only
 	m.left = snapshotOf(reader)
 	for k := m.synced; k < len(m.states); k++ {
 		if m.left.isBetween(m.states[k], m.states[min(k+1, len(m.states)-1)]) {
@@ -98,6 +93,17 @@ func (m *mortal) leavesPrefix() bool {
 		}
 	}
 	return false
+}
+
+// warmUp lets the client learn how the bricks make files, and that it may answer early.
+func (m *mortal) warmUp() {
+	time.Sleep(10 * time.Second) // both clients have looked at the root
+	m.record(snapshotOf(m.model))
+	for range 3 {
+		m.mkdir()
+		m.create()
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 // doom has the client die soon after so many requests to bricks.
@@ -187,12 +193,15 @@ func (m *mortal) changeDir() {
 	m.dir = dirs[m.rng.IntN(len(dirs))].iatt.GFID
 }
 
-func (m *mortal) mkdir() {
+func (m *mortal) mkdir() { m.newDirectory() }
+
+func (m *mortal) newDirectory() fop.GFID {
 	l, g := m.newName(), gfid(m.rng)
 	m.changeBoth("mkdir "+l.Name, func(x xlator.Xlator) error {
 		return errorOf(x.Mkdir(ctx, &fop.MkdirReq{Req: m.header(), Parent: l.Parent, Name: l.Name, GFID: g,
 			Mode: 0o755}))
 	})
+	return g
 }
 
 // create makes a file, and keeps it open.
@@ -218,7 +227,7 @@ func (m *mortal) open() *openTwin {
 	return f
 }
 
-// put makes a small file, and closes it. Sometimes another file is written meanwhile.
+// put makes a small file, and closes it. Sometimes another file is written meanwhile, or its mode changed afterwards.
 func (m *mortal) put() {
 	f := m.open()
 	if f == nil {
@@ -229,6 +238,9 @@ func (m *mortal) put() {
 	}
 	m.append(f)
 	m.closeFile(f)
+	if m.rng.IntN(4) == 0 {
+		m.chmodOf(f.gfid)
+	}
 }
 
 func (m *mortal) write() {
@@ -300,14 +312,15 @@ func (m *mortal) rename() {
 }
 
 func (m *mortal) chmod() {
-	n, ok := m.pick()
-	if !ok || n.iatt.Type == fop.TypeLink {
-		return
+	if n, ok := m.pick(); ok && n.iatt.Type != fop.TypeLink {
+		m.chmodOf(n.iatt.GFID)
 	}
+}
+
+func (m *mortal) chmodOf(g fop.GFID) {
 	mode := 0o700 | uint32(m.rng.IntN(0o100))
-	m.changeBoth(fmt.Sprintf("chmod %o %s", mode, n.path), func(x xlator.Xlator) error {
-		return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: m.header(), GFID: n.iatt.GFID, Valid: fop.SetMode,
-			Mode: mode}))
+	m.changeBoth(fmt.Sprintf("chmod %o %s", mode, short(g)), func(x xlator.Xlator) error {
+		return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: m.header(), GFID: g, Valid: fop.SetMode, Mode: mode}))
 	})
 }
 

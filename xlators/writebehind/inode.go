@@ -23,7 +23,7 @@ const (
 	// most is how many bytes go in one write, and mostPieces to how many further places.
 	most       = 1 << 20
 	mostPieces = 63
-	// mostSteps bounds inode.steps: each may cost a disk a seek, while another client waits.
+	// mostSteps bounds the steps of a queue: each may cost a disk a seek, while another client waits.
 	mostSteps = 256
 )
 
@@ -36,6 +36,8 @@ type inode struct {
 	// early: changes may be answered before the bricks have them. Then iatt has the inode's attributes.
 	early bool
 	iatt  fop.Iatt
+	// freshIn is the directory whose callback has to wait for queue, too (fresh.go); nil: there is none.
+	freshIn *directory
 	// guessed: programs may have been told of too many blocks since the queue was empty last. See written.
 	guessed bool
 	// touched is when, on writeBehind.clock, early answers ended last, or a change came that was not answered early.
@@ -255,11 +257,11 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 	for {
 		b.mu.Lock()
 		in := b.inodes[g]
-		if in == nil || !in.early || b.retired {
+		if in == nil || !in.mayAnswerEarly() || b.retired {
 			b.mu.Unlock()
 			return pre, post, false
 		}
-		if len(in.queue) >= longest || in.steps() >= mostSteps || in.bytes > 0 && in.bytes+bytes > window {
+		if len(in.queue) >= longest || steps(in.queue) >= mostSteps || in.bytes > 0 && in.bytes+bytes > window {
 			first := in.queue[0]
 			b.mu.Unlock()
 			first.await()
@@ -341,6 +343,9 @@ func (b *writeBehind) makeAll(in *inode) {
 			b.leaveLine(c)
 			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
 		}
+		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattEarly != 0 {
+			b.endFresh(in)
+		}
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed
 		switch {
@@ -365,7 +370,7 @@ func (b *writeBehind) makeAll(in *inode) {
 
 // makeInTurn makes the change after those that it has to wait for. failed is the error of one before it in its queue.
 func (c *change) makeInTurn(failed error) (*fop.Iatt, error) {
-	defer c.awaitPrevious() // the next one waits only for this one, even if that is not made
+	defer c.awaitPrevious() // also after a failure: the line counts on all before a change being done when that is
 	wait(c.before)
 	if failed != nil && !c.always {
 		return nil, failed
@@ -516,10 +521,10 @@ func (w *write) pieces() []fop.Piece {
 	return append([]fop.Piece{{Off: w.q.Off, Data: w.q.Data}}, w.q.More...)
 }
 
-// steps is how many writes and other changes a brick has to make for the queue. mu is held.
-func (in *inode) steps() int {
-	n := len(in.queue)
-	for _, c := range in.queue {
+// steps is how many writes and other changes a brick has to make for cs. mu is held.
+func steps(cs []*change) int {
+	n := len(cs)
+	for _, c := range cs {
 		if c.write != nil {
 			n += len(c.write.q.More)
 		}

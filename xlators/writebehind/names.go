@@ -26,6 +26,7 @@ type directory struct {
 	yielded uint64             // when, on writeBehind.clock, it ceased to be early last
 	iatt    fop.Iatt           // as programs know it
 	unsent  map[string]*change // the last change of each name that the bricks lack
+	fresh   []*inode           // new files in it about which the bricks do not call back: see fresh.go
 	half    chan struct{}      // closed when there are half as many as may be; nil: no program waits for that
 }
 
@@ -87,7 +88,7 @@ func (b *writeBehind) uncover(d *directory) {
 
 // putDir forgets a directory about which there is nothing to know. mu is held.
 func (b *writeBehind) putDir(d *directory) {
-	if !d.early() && len(d.unsent) == 0 {
+	if !d.early() && len(d.unsent) == 0 && len(d.fresh) == 0 {
 		delete(b.dirs, d.gfid)
 		b.forget(d.gfid, d.yielded)
 	}
@@ -208,6 +209,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	in.early, in.iatt = true, newInode(&d.iatt, b.like, q.GFID, q.Mode&^q.Umask, q.Caller)
 	c.kept = in.iatt.Flags&fop.IattKept != 0
 	b.delayNames(in, c, place{d, q.Name})
+	b.beginFresh(in, d)
 	r := &xlator.CreateReply{EntryReply: fop.EntryReply{Iatt: in.iatt}, File: f}
 	r.PreDir, r.PostDir = d.changed(q.Caller)
 	return r

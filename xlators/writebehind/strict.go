@@ -4,9 +4,10 @@ package writebehind
 // done without b. With option strict-write-ordering no change is begun before the bricks have all that were answered
 // before it. So what is there after a client's death is a prefix of what it did.
 //
-// Changes still go in one request if no other one was answered between them: writes to a file, all that makes a small
-// file, and files of one directory. Programs that work at the same time break each other's runs, and wait for each
-// other. That is why the option is off unless it is set (docs/benchmarks.md).
+// For that each change stands in the line, which is one for the whole mount, besides the queue of its inode. Neighbours
+// in the line still go in one request: writes to a file, all that makes a small file, and files of one directory.
+// Programs that work at the same time get in between each other's changes, and wait for them. That is why the option
+// is off unless it is set (docs/benchmarks.md).
 //
 // Without the option writeBehind.line is empty and change.previous is nil, so that nothing here waits.
 
@@ -43,8 +44,8 @@ func (b *writeBehind) awaitLine() {
 	}
 }
 
-// awaitPrevious returns when the change before c in the line is done. If it is already, the next change of its inode is
-// not hurried.
+// awaitPrevious returns when the change before c in the line is done. A wait hurries the inode's queue, so that fewer
+// writes go together. So a change that is done already is not waited for.
 func (c *change) awaitPrevious() {
 	if c.previous == nil {
 		return
@@ -56,16 +57,11 @@ func (c *change) awaitPrevious() {
 	}
 }
 
-// awaitShortLine returns when another change may be put into the line. Another client that looks at the newest change
-// waits for all of them, and bricks give up a mount that takes too long.
+// awaitShortLine returns when another change may be put into the line.
 func (b *writeBehind) awaitShortLine() {
 	for {
 		b.mu.Lock()
-		longest := 2 * mostNames // a small file takes three places
-		if b.distributed {
-			longest = mostTurns
-		}
-		if len(b.line) < longest {
+		if !b.lineIsFull() {
 			b.mu.Unlock()
 			return
 		}
@@ -75,8 +71,19 @@ func (b *writeBehind) awaitShortLine() {
 	}
 }
 
-// comesRightAfter reports whether no change of another inode was answered between an earlier change and c. Only then
-// can one request make both. mu is held.
+// lineIsFull reports whether the line has as much work for the bricks as one inode's queue may. Another client that
+// looks at the newest change waits for the whole line. Bricks let it go on after some seconds, and it would read old
+// data (TestLongLine). mu is held.
+func (b *writeBehind) lineIsFull() bool {
+	bytes := 0
+	for _, c := range b.line {
+		bytes += c.bytes
+	}
+	return steps(b.line) >= mostSteps || bytes >= window || b.distributed && len(b.line) >= mostTurns
+}
+
+// comesRightAfter reports whether one request may make an earlier change and c: none is between them in the line. That
+// also holds if c is not in the line, such as a close. mu is held.
 func (c *change) comesRightAfter(earlier *change) bool {
 	return c.previous == nil || c.previous == earlier
 }
@@ -94,7 +101,7 @@ func (b *writeBehind) awaitTurn(c *change, at gatherPlace) {
 	case <-previous.done:
 	}
 	b.mu.Lock()
-	if g := b.gatherings[at]; g == nil || g != previous.in.gathered.Load() {
+	if open := b.gatherings[at]; open == nil || open != previous.in.gathered.Load() { // it goes in another request
 		b.mu.Unlock()
 		c.awaitPrevious()
 		b.mu.Lock()

@@ -130,6 +130,7 @@ func (b *writeBehind) event(e xlator.Event) {
 		b.endEarly(in)
 	}
 	if d := b.dirs[e.GFID]; d != nil {
+		unsent = append(unsent, d.unsentFresh()...)
 		b.endNames(d)
 	} else { // an answer that allows early names may be on its way
 		b.forget(e.GFID, b.clock)

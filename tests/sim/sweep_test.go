@@ -1,0 +1,98 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"runtime/pprof"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// TestWorkBesideSweeps: programs pause, and come back just while their client gives up idle leases. Another client
+// looks now and then. Nothing goes wrong, so no change may get stuck, and the tree has to be that of the model.
+func TestWorkBesideSweeps(t *testing.T) {
+	for _, name := range []string{"arbiter", "distributed replica 3"} {
+		t.Run(name, func(t *testing.T) {
+			eachSeed(t, usualRuns/40, func(seed uint64) {
+				script(t, kind(name), func(s *sim) {
+					s.strict = seed%4 >= 2
+					s.newMortal(seed).workBesideSweeps()
+				})
+			})
+		})
+	}
+}
+
+// workBesideSweeps is the course of one seed.
+func (m *mortal) workBesideSweeps() {
+	watchdog := time.AfterFunc(time.Hour, func() { // a test cannot end while a goroutine is stuck
+		fmt.Fprintf(os.Stderr, "%s, seed %d: stuck\n", m.s.conf.name, m.s.seed)
+		pprof.Lookup("goroutine").WriteTo(os.Stderr, 1)
+		os.Exit(2)
+	})
+	defer watchdog.Stop()
+	defer m.close()
+	m.warmUp()
+	sweeps, other := m.slowSweeps(), m.clients[1].Xlator
+	if m.rng.IntN(4) > 0 { // what a client remembers is called back, and then bricks allow no early answers for a while
+		other = m.clients[1].volume
+	}
+	for range 8 {
+		for range 1 + m.rng.IntN(3) {
+			m.burst()
+		}
+		if m.rng.IntN(2) == 0 {
+			m.enterNewDirectory()
+		} else {
+			time.Sleep(time.Duration(m.rng.IntN(int(8 * time.Millisecond)))) // the bricks get a part of the changes
+			m.checkSeenBy(other)
+		}
+		select {
+		case <-sweeps:
+		case <-time.After(10 * time.Second): // all leases were called back
+		}
+		m.burst()
+	}
+	m.checkSeenBy(other)
+}
+
+// slowSweeps has the first brick take some milliseconds for the sync of each sweep. The channel tells when one begins.
+func (m *mortal) slowSweeps() <-chan struct{} {
+	begins, takes := make(chan struct{}), time.Duration(1+m.rng.IntN(8))*time.Millisecond
+	m.c.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+		if r, ok := q.(*fop.ReleaseReq); ok && r.Sync && len(r.Items) == 0 {
+			a.Wait = after(takes)
+			select {
+			case begins <- struct{}{}:
+			default:
+			}
+		}
+		return a
+	})
+	return begins
+}
+
+// enterNewDirectory makes a directory, and works there from now on. Half of them get a symlink first: the lease that
+// this takes allows no early answers, though the one above does.
+func (m *mortal) enterNewDirectory() {
+	m.changeDir()
+	m.dir = m.newDirectory()
+	if m.rng.IntN(2) == 0 {
+		l, g := m.newName(), gfid(m.rng)
+		m.changeBoth("symlink "+l.Name, func(x xlator.Xlator) error {
+			return errorOf(x.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: l.Parent, Name: l.Name, GFID: g,
+				Target: "x"}))
+		})
+	}
+}
+
+func (m *mortal) checkSeenBy(x xlator.Xlator) {
+	if got, want := snapshotOf(x), m.states[len(m.states)-1]; !maps.Equal(got, want) {
+		m.s.fail("another client sees\n%v\nwant\n%v", got, want)
+	}
+}
