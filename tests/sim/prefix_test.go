@@ -125,7 +125,7 @@ func (m *mortal) record(s snapshot) { m.states = append(m.states, s) }
 // burst makes a few changes of one kind, as programs do. Only such go together in one request.
 func (m *mortal) burst() {
 	steps := []func(){m.put, m.put, m.put, m.create, m.write, m.write, m.remove, m.remove, m.rename, m.chmod, m.mkdir,
-		m.closeOne, m.changeDir, m.anything}
+		m.closeOne, m.changeDir, m.anything, m.reopen, m.touch, m.link}
 	step := steps[m.rng.IntN(len(steps))]
 	for range 1 + m.rng.IntN(5) {
 		if !m.c.isDead() {
@@ -142,12 +142,12 @@ func (m *mortal) burst() {
 
 // change makes a change in the model, and if that allows it, in the volume. It reports whether both have it.
 func (m *mortal) change(what string, inModel, inVolume func() error) bool {
+	time.Sleep(time.Microsecond) // each change has a time of its own
 	if m.c.isDead() || inModel() != nil {
 		return false
 	}
 	m.record(snapshotOf(m.model))
 	m.s.logf("%d: %s", len(m.states)-1, what)
-	time.Sleep(time.Microsecond) // each change has a time of its own
 	err := inVolume()
 	if err != nil && !m.c.isDead() {
 		m.s.fail("%s: %v", what, err)
@@ -295,7 +295,7 @@ func (m *mortal) remove() {
 	})
 }
 
-// rename gives a file a new name, or that of another one.
+// rename gives a file a new name, perhaps in another directory, or that of another file.
 func (m *mortal) rename() {
 	from, ok := m.pick()
 	to, _ := m.pick()
@@ -304,6 +304,10 @@ func (m *mortal) rename() {
 	}
 	if !ok || from.iatt.IsDir() {
 		return
+	}
+	if m.rng.IntN(4) == 0 {
+		m.changeDir()
+		to.Link = m.newName()
 	}
 	m.changeBoth("mv "+from.path+" "+to.Name, func(x xlator.Xlator) error {
 		return errorOf(x.Rename(ctx, &fop.RenameReq{Req: m.header(), OldParent: from.Parent, OldName: from.Name,
@@ -322,6 +326,41 @@ func (m *mortal) chmodOf(g fop.GFID) {
 	m.changeBoth(fmt.Sprintf("chmod %o %s", mode, short(g)), func(x xlator.Xlator) error {
 		return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: m.header(), GFID: g, Valid: fop.SetMode, Mode: mode}))
 	})
+}
+
+// touch sets the mtime of a file or directory, as tar does.
+func (m *mortal) touch() {
+	g, when := m.dir, fop.Time{Sec: int64(len(m.states))}
+	if n, ok := m.pick(); ok && m.rng.IntN(2) == 0 {
+		g = n.iatt.GFID
+	}
+	m.changeBoth(fmt.Sprint("touch ", short(g)), func(x xlator.Xlator) error {
+		return errorOf(x.Setattr(ctx, &fop.SetattrReq{Req: m.header(), GFID: g, Valid: fop.SetMtime, Mtime: when}))
+	})
+}
+
+// link gives a file another name, in any directory.
+func (m *mortal) link() {
+	n, ok := m.pick()
+	if !ok || m.rng.IntN(2) == 0 {
+		return
+	}
+	m.changeDir()
+	l := m.newName()
+	m.changeBoth("ln "+n.path+" "+l.Name, func(x xlator.Xlator) error {
+		return errorOf(x.Link(ctx, &fop.LinkReq{Req: req(), GFID: n.iatt.GFID, Parent: l.Parent, Name: l.Name}))
+	})
+}
+
+// reopen opens a file that is there, and keeps it open.
+func (m *mortal) reopen() {
+	if n, ok := m.pick(); ok && n.iatt.Type == fop.TypeReg {
+		q := fop.OpenReq{Req: req(), GFID: n.iatt.GFID, Flags: syscall.O_RDWR | syscall.O_APPEND}
+		inModel, _ := m.model.Open(ctx, new(q))
+		if inVolume, err := m.c.Open(ctx, new(q)); err == nil {
+			m.opened = append(m.opened, &openTwin{q.GFID, inVolume.File, inModel.File})
+		}
+	}
 }
 
 // anything makes one of the changes that a program waits for. It must not overtake those that are on their way.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"runtime/pprof"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,8 +14,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// TestWorkBesideSweeps: programs pause, and come back just while their client gives up idle leases. Another client
-// looks now and then. Nothing goes wrong, so no change may get stuck, and the tree has to be that of the model.
+// TestWorkBesideSweeps: programs pause, and come back just while their client gives up idle leases. Other clients
+// look or work now and then, and a brick may be away. A quorum is always there. So no change may fail or get stuck, and
+// all see the tree of the model.
 func TestWorkBesideSweeps(t *testing.T) {
 	for _, name := range []string{"arbiter", "distributed replica 3"} {
 		t.Run(name, func(t *testing.T) {
@@ -38,9 +40,10 @@ func (m *mortal) workBesideSweeps() {
 	defer watchdog.Stop()
 	defer m.close()
 	m.warmUp()
-	sweeps, other := m.slowSweeps(), m.clients[1].Xlator
+	m.clients = append(m.clients, m.s.connect(2))
+	sweeps, other := m.slowSweeps(), m.clients[2].Xlator
 	if m.rng.IntN(4) > 0 { // what a client remembers is called back, and then bricks allow no early answers for a while
-		other = m.clients[1].volume
+		other = m.clients[2].volume
 	}
 	for range 8 {
 		for range 1 + m.rng.IntN(3) {
@@ -50,7 +53,13 @@ func (m *mortal) workBesideSweeps() {
 			m.enterNewDirectory()
 		} else {
 			time.Sleep(time.Duration(m.rng.IntN(int(8 * time.Millisecond)))) // the bricks get a part of the changes
-			m.checkSeenBy(other)
+			m.glance(other)
+		}
+		switch m.rng.IntN(12) {
+		case 0:
+			m.lend()
+		case 1:
+			m.loseBrick(other)
 		}
 		select {
 		case <-sweeps:
@@ -95,4 +104,46 @@ func (m *mortal) checkSeenBy(x xlator.Xlator) {
 	if got, want := snapshotOf(x), m.states[len(m.states)-1]; !maps.Equal(got, want) {
 		m.s.fail("another client sees\n%v\nwant\n%v", got, want)
 	}
+}
+
+// glance has another client go to the current directory, and look at a name in it or at everything. The first look at
+// each directory calls the writer back, so that a walk through the whole tree finds little on its way.
+func (m *mortal) glance(x xlator.Xlator) {
+	n, ok := m.pick()
+	if !ok || m.rng.IntN(3) == 0 {
+		m.checkSeenBy(x)
+		return
+	}
+	for _, on := range m.names() {
+		if strings.HasPrefix(n.path+"/", on.path+"/") {
+			m.compare(&client{Xlator: x, id: 1}, on)
+		}
+	}
+}
+
+// lend has a second client make some changes. It finds its way through the whole tree first.
+func (m *mortal) lend() {
+	m.checkSeenBy(m.clients[1])
+	m.c = m.clients[1]
+	m.burst()
+	m.c = m.clients[0]
+	m.checkSeenBy(m.c)
+}
+
+// loseBrick cuts a brick off while changes are on their way. It comes back after a while, and is healed.
+func (m *mortal) loseBrick(other xlator.Xlator) {
+	i := m.rng.IntN(len(m.s.bricks))
+	m.burst()
+	time.Sleep(time.Duration(m.rng.IntN(int(8 * time.Millisecond))))
+	m.s.logf("# without brick %d", i)
+	m.s.cutOff(i, nil)
+	m.burst()
+	m.glance(other)
+	m.s.logf("# with all bricks")
+	m.s.reconnect()
+	m.burst()
+	m.glance(other)
+	m.closeFiles()
+	time.Sleep(20 * time.Second) // leases go, so that the bricks can be compared
+	m.s.healSet(i / m.s.conf.replicas())
 }
