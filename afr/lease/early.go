@@ -26,30 +26,23 @@ type early struct {
 	since  time.Time      // when it was asked for
 }
 
-// An earlyState goes from earlyAsked to earlyGranted, earlyEnding, earlyOver and earlyDone, or from the first to the
-// last.
+// An earlyState goes from earlyAsked to earlyGranted, earlyOver and earlyDone, or from the first to the last.
 type earlyState = int32
 
 const (
 	earlyAsked earlyState = iota
 	earlyGranted
-	earlyEnding // those above are being told
-	earlyOver   // unsent may have something yet
-	earlyDone   // the bricks have everything
+	earlyOver // those above are being told, or unsent may have something yet
+	earlyDone // the bricks have everything
 )
 
 // earlyAgain is how long after it ended, or was refused, the permission is asked for again. For so long a brick refuses
 // it after another client has looked at the inode.
 const earlyAgain = 2*time.Second + 100*time.Millisecond
 
-// holds reports whether programs may be answered early.
-func (e *early) holds() bool {
-	if e == nil {
-		return false
-	}
-	s := e.state.Load()
-	return s == earlyGranted || s == earlyEnding
-}
+// holds reports whether programs may be answered early. It is false before those above are told of the end. Else a
+// reply in between would allow it anew, and nothing would end that (TestReplyDuringYield).
+func (e *early) holds() bool { return e != nil && e.state.Load() == earlyGranted }
 
 // mayHaveUnsent reports whether bricks may lack changes that programs were told of.
 func (e *early) mayHaveUnsent() bool {
@@ -131,10 +124,9 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	e.ends.Do(func() {
 		if !e.state.CompareAndSwap(earlyAsked, earlyDone) {
 			l.in.mu.Lock() // else BeginLockAtOnce could add to unsent while that is waited for
-			e.state.Store(earlyEnding)
+			e.state.Store(earlyOver)
 			l.in.mu.Unlock()
 			t.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: l.in.gfid, Before: &e.unsent})
-			e.state.Store(earlyOver)
 			t.group.Tasks.Go(func() {
 				e.unsent.Wait()
 				e.state.CompareAndSwap(earlyOver, earlyDone)
