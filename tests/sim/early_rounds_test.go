@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -298,6 +299,97 @@ func TestModeOfNewFileIsSeen(t *testing.T) {
 			if p.check(r, err); r.Iatt.Mode != 0o755 {
 				t.Errorf("after %v the other client sees mode %o", pause, r.Iatt.Mode)
 			}
+		}
+	})
+}
+
+// warm makes a directory in which the next changes of names are answered early.
+func (p *earlyProgram) warm(name string) fop.GFID {
+	dir := fop.NewGFID()
+	p.mkdir(fop.RootGFID, name, dir)
+	for i := range 6 {
+		p.mkdir(dir, fmt.Sprint("d", i), fop.NewGFID())
+		p.create(dir, fmt.Sprint("f", i), fop.NewGFID()).Close()
+		time.Sleep(100 * time.Millisecond)
+		p.check(p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+	}
+	return dir
+}
+
+// A program makes and removes a lock file much faster than the bricks can. Another client would wait for all of that.
+func TestOneNameAgainAndAgain(t *testing.T) {
+	earlyScript(t, func(s *sim, writer, _ *client) {
+		p := &earlyProgram{t: t, c: writer}
+		dir, most := p.warm("top"), int64(0)
+		for range 200 {
+			p.create(dir, "lock", fop.NewGFID()).Close()
+			p.check(writer.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: dir, Name: "lock"}))
+			most = max(most, p.unsent.Load())
+		}
+		if most < 10 || most > 65 {
+			t.Errorf("up to %d changes were on their way", most)
+		}
+	})
+}
+
+// One program renames a directory. Meanwhile another one makes a file in a new directory elsewhere, whose lease takes a
+// while. Another client finds that file.
+func TestRenameOfOtherDirectory(t *testing.T) {
+	earlyScript(t, func(s *sim, writer, reader *client) {
+		p := &earlyProgram{t: t, c: writer}
+		elsewhere, top, dir := p.warm("elsewhere"), p.warm("top"), fop.NewGFID()
+		var renaming sync.WaitGroup
+		renaming.Go(func() {
+			if _, err := writer.Rename(ctx, &fop.RenameReq{Req: p.req(), OldParent: elsewhere, OldName: "d0",
+				NewParent: elsewhere, NewName: "moved"}); err != nil {
+				t.Error(err)
+			}
+		})
+		for _, l := range writer.links {
+			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if r, ok := q.(*fop.EntrylkReq); ok && r.GFID == dir {
+					a.Wait = after(200 * time.Millisecond)
+				}
+				return a
+			})
+		}
+		time.Sleep(100 * time.Microsecond)
+		p.mkdir(top, "new", dir)
+		if waits(t, func() error { return p.create(dir, "f", fop.NewGFID()).Close() }) > 0 {
+			t.Error("the file was not answered early")
+		}
+		renaming.Wait()
+		s.path(reader, "top/new/f")
+	})
+}
+
+// A program makes a file just while its client tells that early answers end. After the lease has gone, another client
+// sees its next change at once.
+func TestReplyDuringYield(t *testing.T) {
+	earlyScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
+		p := &earlyProgram{t: t, c: writer}
+		dir := p.warm("top")
+		var once sync.Once
+		told, goOn := make(chan struct{}), make(chan struct{})
+		writer.volume.Watch(func(e xlator.Event) {
+			if e.Kind == xlator.Yield && e.GFID == dir {
+				once.Do(func() {
+					close(told)
+					<-goOn
+				})
+			}
+		})
+		<-told
+		p.create(dir, "between", fop.NewGFID()).Close()
+		close(goOn)
+		for range 200 { // the lease goes, and the client still knows what is in the directory
+			time.Sleep(100 * time.Millisecond)
+			p.check(writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+		}
+		p.look(dir, "f0")
+		p.check(writer.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: dir, Name: "f0"}))
+		if _, err := reader.volume.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "f0"}); err == nil {
+			t.Error("the other client finds a file that was removed")
 		}
 	})
 }

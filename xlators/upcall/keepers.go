@@ -206,7 +206,7 @@ func (k *keepers) endOne(g fop.GFID, client uint64) bool {
 }
 
 // countMarks notes that client has added n dirty marks to g, or taken them away if n is negative. Each is a change that
-// lasts until then. Marks are added only between begin and end, so that the keepers have been called back.
+// lasts until then. It calls no keeper back: so a caller adds marks only between begin and end.
 func (k *keepers) countMarks(g fop.GFID, client uint64, n int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -218,7 +218,7 @@ func (k *keepers) countMarks(g fop.GFID, client uint64, n int) {
 	}
 }
 
-// announced reports whether client has announced its changes of g with a mark.
+// announced reports whether client has a dirty mark on g, or a change of it under way.
 func (k *keepers) announced(g fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

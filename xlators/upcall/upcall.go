@@ -206,7 +206,8 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 	return r, nil
 }
 
-// mostMarks is how many dirty marks one request of a lease adds at most: one for each counter.
+// mostMarks is how many dirty marks one request of a lease adds at most: one for each counter. A larger number
+// from a bad client would cost memory.
 const mostMarks = 3
 
 // leaseMarks returns how many dirty marks of a lease the deltas add; negative: take away. A lease adds them in one

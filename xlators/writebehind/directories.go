@@ -27,7 +27,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	d := b.mayDelay(&q.Req, q.Parent)
+	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	if d == nil || b.likeDir == nil || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
 		!b.room.take(b, blockSize, 1) {
 		return nil
@@ -108,7 +108,7 @@ func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	d, goes := b.mayDelay(&q.Req, q.Parent), b.dirs[q.Was.GFID]
+	d, goes := b.mayDelay(&q.Req, q.Parent, q.Name), b.dirs[q.Was.GFID]
 	if d == nil || goes == nil || !goes.early() {
 		return nil
 	}

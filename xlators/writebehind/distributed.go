@@ -52,12 +52,3 @@ func (b *writeBehind) stillEarly(q *fop.Req, parent fop.GFID, of, post *fop.Iatt
 	_, *post = d.changed(q.Caller)
 	return true
 }
-
-// mostTurns bounds change.turn in a distributed volume. A rename takes up to 13 round trips there. Other clients would
-// wait too long for mostNames of them in a row.
-const mostTurns = 64
-
-// waitsLong reports whether a rename must not be answered early, since it would come after c. mu is held.
-func (b *writeBehind) waitsLong(c *change) bool {
-	return b.distributed && c != nil && c.turn >= mostTurns
-}

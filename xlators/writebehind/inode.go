@@ -370,7 +370,8 @@ func (b *writeBehind) makeAll(in *inode) {
 
 // makeInTurn makes the change after those that it has to wait for. failed is the error of one before it in its queue.
 func (c *change) makeInTurn(failed error) (*fop.Iatt, error) {
-	defer c.awaitPrevious() // also after a failure: the line counts on all before a change being done when that is
+	// The next change in the line waits for this one only. So even a failure waits for the previous one.
+	defer c.awaitPrevious()
 	wait(c.before)
 	if failed != nil && !c.always {
 		return nil, failed

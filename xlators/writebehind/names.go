@@ -10,8 +10,15 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// mostNames is how many changes of names in a directory the bricks may lack.
-const mostNames = 256
+// Another client that looks at a directory waits for all that the bricks lack of it, and bricks do not let it wait for
+// long. So that is bounded.
+const (
+	// mostNames is of how many names in a directory the bricks may lack changes.
+	mostNames = 256
+	// mostTurns bounds change.turn. Changes of one name go one after the other, as of "touch lock; rm lock" in a loop.
+	// Each takes a round trip, and a rename in a distributed volume up to 13.
+	mostTurns = 64
+)
 
 // directory is what is known of a directory in which names change. All of it is guarded by writeBehind.mu.
 //
@@ -44,6 +51,9 @@ func (b *writeBehind) dir(g fop.GFID) *directory {
 
 // endNames ends early answers about the names in a directory, and in those under it. mu is held, and clock is now.
 func (b *writeBehind) endNames(d *directory) {
+	if d.top != nil && len(d.unsent)+len(d.fresh) > 0 {
+		b.noteUncovered(d.top)
+	}
 	d.own = false
 	b.uncover(d)
 	if d.under == 0 {
@@ -144,10 +154,13 @@ func newInode(dir, like *fop.Iatt, g fop.GFID, mode uint32, by *fop.Caller) fop.
 }
 
 // mayDelay returns the directory if a change of a name may be answered early. mu is held.
-func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID) *directory {
+func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *directory {
 	d := b.dirs[parent]
 	if b.retired || q.Later == nil || d == nil || !d.early() || len(d.unsent) >= mostNames ||
 		d.iatt.Flags&fop.IattNoXattrs == 0 {
+		return nil
+	}
+	if last := d.unsent[name]; last != nil && last.turn >= mostTurns {
 		return nil
 	}
 	return d
@@ -180,7 +193,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	d := b.mayDelay(&q.Req, q.Parent)
+	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	if d == nil || b.like == nil || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize, 1) {
 		return nil
 	}
@@ -242,7 +255,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	d := b.mayDelay(&q.Req, q.Parent)
+	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	if d == nil {
 		return nil
 	}
@@ -281,6 +294,9 @@ func withoutName(a fop.Iatt, by *fop.Caller) fop.Iatt {
 func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if r := b.renameEarly(q); r != nil {
 		return r, nil
+	}
+	if q.Was.IsDir() { // other clients may find it at its new place before the answer is here
+		b.uncoverAll()
 	}
 	if err := b.finishFor(ctx, q); err != nil {
 		return nil, err
@@ -344,8 +360,9 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	b.slowDown(q.NewParent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	from, to, over := b.mayDelay(&q.Req, q.OldParent), b.mayDelay(&q.Req, q.NewParent), b.inodes[q.Over.GFID]
-	if from == nil || to == nil || over != nil && over.changing > 0 || b.waitsLong(to.unsent[q.NewName]) {
+	from, to := b.mayDelay(&q.Req, q.OldParent, q.OldName), b.mayDelay(&q.Req, q.NewParent, q.NewName)
+	over := b.inodes[q.Over.GFID]
+	if from == nil || to == nil || over != nil && over.changing > 0 {
 		return nil
 	}
 	done := q.Later(q.Was.GFID)
@@ -415,11 +432,15 @@ func after(c *change, in *inode) *change {
 	}}
 }
 
-// uncoverAll is for a directory that has come to another place, with all that is under it.
+// uncoverAll is for a directory that comes to another place, with all that is under it. Other programs may have changes
+// on their way, and callbacks still have to wait for these (TestRenameOfOtherDirectory).
 func (b *writeBehind) uncoverAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.clock++
+	for _, d := range b.dirs {
+		b.noteUncovered(d)
+	}
 	for _, d := range b.dirs {
 		b.uncover(d)
 	}

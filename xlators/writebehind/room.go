@@ -14,10 +14,10 @@ const (
 	spare = 256 << 20
 	// spareInodes is the same for inodes.
 	spareInodes = 4096
-	// believed is how long what the bricks said of their room is believed, and fresh how long it is not asked for
-	// again.
+	// believed is how long what the bricks said of their room is believed, and askAgain after how long they are
+	// asked again.
 	believed = 10 * time.Second
-	fresh    = time.Second
+	askAgain = time.Second
 )
 
 // room is how much may be written before the bricks are asked again. It is guarded by writeBehind.mu.
@@ -31,7 +31,7 @@ type room struct {
 // take takes so many bytes and inodes, if there are plenty. Else, or soon, the bricks are asked, in the background.
 func (r *room) take(b *writeBehind, bytes, inodes int) bool {
 	valid := time.Until(r.until)
-	if valid < believed-fresh && !r.asking {
+	if valid < believed-askAgain && !r.asking {
 		r.asking = true
 		b.makers.Go(b.askRoom)
 	}

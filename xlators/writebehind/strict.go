@@ -82,8 +82,8 @@ func (b *writeBehind) lineIsFull() bool {
 	return steps(b.line) >= mostSteps || bytes >= window || b.distributed && len(b.line) >= mostTurns
 }
 
-// comesRightAfter reports whether one request may make an earlier change and c: none is between them in the line. That
-// also holds if c is not in the line, such as a close. mu is held.
+// comesRightAfter reports whether one request may make an earlier change and c: none is between them in the line. It
+// is true for a change that is not in the line, such as a close. mu is held.
 func (c *change) comesRightAfter(earlier *change) bool {
 	return c.previous == nil || c.previous == earlier
 }

@@ -17,6 +17,7 @@
 //
 //   - The changes of an inode that the bricks lack are in its queue. The first is being made.
 //   - A fop that sees or changes the inode otherwise waits until the queue is empty.
+//   - Some callback waits for each queue: that of the inode, or of a directory above it (fresh.go, directory.top).
 //   - No unlink, rename or truncation overtakes the content of any file (order.go).
 //   - With option strict-write-ordering no change overtakes any other (strict.go).
 //   - While changes may be answered early, inode.iatt has the attributes as programs know them.
