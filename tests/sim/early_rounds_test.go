@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -316,20 +317,111 @@ func (p *earlyProgram) warm(name string) fop.GFID {
 	return dir
 }
 
-// A program makes and removes a lock file much faster than the bricks can. Another client would wait for all of that.
-func TestOneNameAgainAndAgain(t *testing.T) {
-	earlyScript(t, func(s *sim, writer, _ *client) {
+// Programs change names much faster than the bricks can. Another client would wait for all that is on its way, and for
+// changes that depend on each other one by one. So that is bounded.
+func TestUnsentNamesAreBounded(t *testing.T) {
+	for name, c := range map[string]struct {
+		rounds, most int64
+		round        func(p *earlyProgram, dir fop.GFID, i int64)
+	}{
+		"a lock file":       {200, 70, (*earlyProgram).lockAndUnlock},
+		"files in turn":     {200, 70, (*earlyProgram).replaceNext},
+		"a scratch tree":    {20, 70, (*earlyProgram).makeAndRemoveTree},
+		"small directories": {25, 2100, (*earlyProgram).fillDirectory},
+	} {
+		t.Run(name, func(t *testing.T) {
+			earlyScript(t, func(s *sim, writer, _ *client) {
+				p := &earlyProgram{t: s.t, c: writer}
+				dir, most := p.warm("top"), int64(0)
+				for i := range c.rounds {
+					c.round(p, dir, i)
+					most = max(most, p.unsent.Load())
+				}
+				if most < 10 || most > c.most {
+					t.Errorf("up to %d changes were on their way", most)
+				}
+			})
+		})
+	}
+}
+
+func (p *earlyProgram) unlink(dir fop.GFID, name string) {
+	p.look(dir, name)
+	p.check(p.c.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: dir, Name: name}))
+}
+
+func (p *earlyProgram) lockAndUnlock(dir fop.GFID, _ int64) {
+	p.create(dir, "lock", fop.NewGFID()).Close()
+	p.unlink(dir, "lock")
+}
+
+// replaceNext replaces one of the files that warm has made, as tar does.
+func (p *earlyProgram) replaceNext(dir fop.GFID, i int64) {
+	p.unlink(dir, fmt.Sprint("f", i%6))
+	p.create(dir, fmt.Sprint("f", i%6), fop.NewGFID()).Close()
+}
+
+func (p *earlyProgram) makeAndRemoveTree(dir fop.GFID, _ int64) {
+	dirs := []fop.GFID{dir}
+	for i := range 12 {
+		dirs = append(dirs, fop.NewGFID())
+		p.mkdir(dirs[i], "d", dirs[i+1])
+	}
+	for _, parent := range slices.Backward(dirs[:12]) {
+		p.check(p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: parent, Name: "d"}))
+	}
+}
+
+func (p *earlyProgram) fillDirectory(parent fop.GFID, i int64) {
+	dir := fop.NewGFID()
+	p.mkdir(parent, fmt.Sprint("full", i), dir)
+	for k := range 100 {
+		p.create(dir, fmt.Sprint("f", k), fop.NewGFID()).Close()
+	}
+}
+
+// A program exchanges a file with a new directory. Meanwhile another one makes a file below that. Another client finds
+// it at the new place.
+func TestExchangeWithNewDirectory(t *testing.T) {
+	earlyScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &earlyProgram{t: t, c: writer}
-		dir, most := p.warm("top"), int64(0)
-		for range 200 {
-			p.create(dir, "lock", fop.NewGFID()).Close()
-			p.check(writer.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: dir, Name: "lock"}))
-			most = max(most, p.unsent.Load())
-		}
-		if most < 10 || most > 65 {
-			t.Errorf("up to %d changes were on their way", most)
+		s.do(writer, "mkdir other", "touch other/x")
+		other, top, dir, sub := s.path(writer, "other"), p.warm("top"), fop.NewGFID(), fop.NewGFID()
+		p.mkdir(top, "d", dir)
+		p.mkdir(dir, "sub", sub)
+		time.Sleep(50 * time.Millisecond)
+		delayLease(writer, sub)
+		renamed := p.beginRename(fop.RenameReq{OldParent: other, OldName: "x", NewParent: top, NewName: "d",
+			Flags: fop.RenameExchange})
+		p.create(sub, "f", fop.NewGFID()).Close()
+		renamed()
+		s.path(reader, "other/x/sub/f")
+	})
+}
+
+// delayLease has a client wait 200 ms for the lease on a directory's names.
+func delayLease(c *client, dir fop.GFID) {
+	for _, l := range c.links {
+		l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if r, ok := q.(*fop.EntrylkReq); ok && r.GFID == dir {
+				a.Wait = after(200 * time.Millisecond)
+			}
+			return a
+		})
+	}
+}
+
+// beginRename returns when a rename is under way, and wait when it has ended.
+func (p *earlyProgram) beginRename(q fop.RenameReq) (wait func()) {
+	var renaming sync.WaitGroup
+	q.Req = p.req()
+	renaming.Go(func() {
+		if _, err := p.c.Rename(ctx, &q); err != nil {
+			p.t.Error(err)
 		}
 	})
+	time.Sleep(100 * time.Microsecond)
+	return renaming.Wait
 }
 
 // One program renames a directory. Meanwhile another one makes a file in a new directory elsewhere, whose lease takes a
@@ -338,27 +430,13 @@ func TestRenameOfOtherDirectory(t *testing.T) {
 	earlyScript(t, func(s *sim, writer, reader *client) {
 		p := &earlyProgram{t: t, c: writer}
 		elsewhere, top, dir := p.warm("elsewhere"), p.warm("top"), fop.NewGFID()
-		var renaming sync.WaitGroup
-		renaming.Go(func() {
-			if _, err := writer.Rename(ctx, &fop.RenameReq{Req: p.req(), OldParent: elsewhere, OldName: "d0",
-				NewParent: elsewhere, NewName: "moved"}); err != nil {
-				t.Error(err)
-			}
-		})
-		for _, l := range writer.links {
-			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-				if r, ok := q.(*fop.EntrylkReq); ok && r.GFID == dir {
-					a.Wait = after(200 * time.Millisecond)
-				}
-				return a
-			})
-		}
-		time.Sleep(100 * time.Microsecond)
+		delayLease(writer, dir)
+		renamed := p.beginRename(fop.RenameReq{OldParent: elsewhere, OldName: "d0", NewParent: elsewhere, NewName: "e"})
 		p.mkdir(top, "new", dir)
 		if waits(t, func() error { return p.create(dir, "f", fop.NewGFID()).Close() }) > 0 {
 			t.Error("the file was not answered early")
 		}
-		renaming.Wait()
+		renamed()
 		s.path(reader, "top/new/f")
 	})
 }
@@ -392,4 +470,50 @@ func TestReplyDuringYield(t *testing.T) {
 			t.Error("the other client finds a file that was removed")
 		}
 	})
+}
+
+// A program makes some changes in a directory that are answered early, and one that it waits for. Its client knows
+// the same link count and mtime afterwards as another one.
+func TestDirectoryAfterWaitedChange(t *testing.T) {
+	symlink := func(p *earlyProgram, dir fop.GFID) {
+		p.check(p.c.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: dir, Name: "l", GFID: fop.NewGFID(), Target: "x"}))
+	}
+	for name, work := range map[string]func(p *earlyProgram, top fop.GFID) (dir fop.GFID){
+		"chmod after symlink": func(p *earlyProgram, top fop.GFID) fop.GFID {
+			dir := fop.NewGFID()
+			p.mkdir(top, "d", dir)
+			time.Sleep(50 * time.Millisecond)
+			symlink(p, dir)
+			p.check(p.c.Setattr(ctx, &fop.SetattrReq{Req: p.req(), GFID: dir, Valid: fop.SetMode, Mode: 0o700}))
+			return dir
+		},
+		"symlink beside mkdir": func(p *earlyProgram, top fop.GFID) fop.GFID {
+			p.mkdir(top, "lock", fop.NewGFID())
+			symlink(p, top)
+			return top
+		},
+		"create after mkdir": func(p *earlyProgram, top fop.GFID) fop.GFID {
+			p.check(p.c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: top, Name: "d", GFID: fop.NewGFID(), Mode: 0o755}))
+			p.create(top, "y", fop.NewGFID()).Close()
+			return top
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			earlyScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
+				p := &earlyProgram{t: s.t, c: writer}
+				top := p.warm("top")
+				for range 3 { // these stay on their way for a while
+					p.lockAndUnlock(top, 0)
+				}
+				q := fop.StatReq{Req: req(), GFID: work(p, top)}
+				time.Sleep(200 * time.Millisecond)
+				got, err := writer.Stat(ctx, new(q))
+				p.check(got, err)
+				want, err := reader.Stat(ctx, new(q))
+				if p.check(want, err); got.Iatt.Nlink != want.Iatt.Nlink || got.Iatt.Mtime != want.Iatt.Mtime {
+					t.Errorf("the writer knows %+v, and the other client %+v", got.Iatt, want.Iatt)
+				}
+			})
+		})
+	}
 }

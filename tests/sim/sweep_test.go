@@ -48,6 +48,7 @@ func (m *mortal) workBesideSweeps() {
 	for range 8 {
 		for range 1 + m.rng.IntN(3) {
 			m.burst()
+			m.checkOwnDirectory()
 		}
 		if m.rng.IntN(2) == 0 {
 			m.enterNewDirectory()
@@ -146,4 +147,18 @@ func (m *mortal) loseBrick(other xlator.Xlator) {
 	m.closeFiles()
 	time.Sleep(20 * time.Second) // leases go, so that the bricks can be compared
 	m.s.healSet(i / m.s.conf.replicas())
+}
+
+// checkOwnDirectory compares what the writer itself knows of the current directory. That is made of early answers and
+// of the bricks'.
+func (m *mortal) checkOwnDirectory() {
+	q := fop.StatReq{Req: req(), GFID: m.dir}
+	want, err := m.model.Stat(ctx, new(q))
+	if err != nil || m.dir == fop.RootGFID { // it is removed, or has no time of the model's
+		return
+	}
+	got, err := m.c.Stat(ctx, new(q))
+	if err != nil || got.Iatt.Nlink != want.Iatt.Nlink || got.Iatt.Mtime != want.Iatt.Mtime {
+		m.s.fail("the writer sees its directory as %+v, want %+v: %v", got, want, err)
+	}
 }

@@ -67,7 +67,8 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.dirs[q.GFID]
-	if d == nil || d.top == nil || b.retired {
+	c.before = b.unsentNames(q.GFID)
+	if d == nil || d.top == nil || b.retired || waitsLong(c.before) {
 		return pre, post, false
 	}
 	pre, post = d.iatt, d.iatt
@@ -76,8 +77,8 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	}
 	d.iatt = post
 	in := b.get(q.GFID)
-	if c.before = b.unsentNames(q.GFID); !b.join(in, c) {
-		c.done = make(chan struct{})
+	if !b.join(in, c) {
+		c.done, c.turn = make(chan struct{}), turnAfter(c.before)
 		b.push(in, c)
 	}
 	return pre, post, true
@@ -95,9 +96,10 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	} else {
 		b.finish()
 	}
+	at := b.now()
 	r, err := b.rmdir(ctx, q)
-	if err == nil && !r.PostDir.Known() {
-		b.namesChanged(ctx, &q.Req, b.now(), q.Parent, &r.Iatt, &r.PostDir)
+	if err == nil {
+		b.namesChanged(ctx, &q.Req, at, waited{q.Parent, &r.Iatt, -1}, &r.PostDir)
 	}
 	return r, err
 }
@@ -112,18 +114,24 @@ func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
 	if d == nil || goes == nil || !goes.early() {
 		return nil
 	}
+	inside := b.unsentNames(goes.gfid)
+	if waitsLong(inside) {
+		return nil
+	}
 	done := q.Later(goes.gfid)
 	if done == nil {
 		return nil
 	}
 	later := *q
 	later.GFID = goes.gfid // that spares a lookup
-	c := &change{dones: []func(error){done}, always: true, before: b.unsentNames(goes.gfid)}
+	c := &change{dones: []func(error){done}, always: true, before: inside}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
+		at := b.now()
 		r, err := b.rmdir(ctx, &later)
 		if err != nil {
 			return nil, err
 		}
+		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}
 	b.delayNames(b.get(goes.gfid), c, place{d, q.Name})
@@ -137,7 +145,6 @@ func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
 
 // rmdir has the bricks remove a directory.
 func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	at := b.now()
 	r, err := b.Child.Rmdir(ctx, q)
 	if err == nil {
 		b.mu.Lock()
@@ -146,7 +153,6 @@ func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 			b.endNames(d)
 		}
 		b.mu.Unlock()
-		b.learnNames(at, &r.PostDir)
 	}
 	return r, err
 }

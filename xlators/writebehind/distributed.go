@@ -9,14 +9,22 @@ import (
 // In a distributed volume each subvolume has a copy of a directory. The reply to a change of names comes from one. It
 // tells neither the directory's attributes, nor whether the next change may be answered early. So both are asked for.
 
-// namesChanged is learnNames after a change in the directory parent that a program has waited for. of is the inode
-// whose name it was. If post is not known, it is filled in where that can be done.
-func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, parent fop.GFID, of, post *fop.Iatt) {
+// waited is a change of a name that a program has waited for.
+type waited struct {
+	parent  fop.GFID
+	of      *fop.Iatt // the inode whose name it was
+	subdirs int       // how many more the parent has after it
+}
+
+// namesChanged is learnNames after such a change. If post is not known, it is filled in where that can be done.
+func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w waited, post *fop.Iatt) {
 	if post.Known() {
+		b.mergeWaited(q.Caller, w, post)
 		b.learnNames(at, post)
 		return
 	}
-	if b.stillEarly(q, parent, of, post) || q.Later == nil {
+	parent := w.parent
+	if b.stillEarly(q, parent, w.of, post) || q.Later == nil {
 		return
 	}
 	at = b.now()
@@ -32,6 +40,19 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, p
 		*post = r.Iatt
 		post.Flags |= fop.IattEarly
 		b.learnNames(at, post)
+	}
+}
+
+// mergeWaited makes post the directory as programs know it, where changes in it are answered early. The bricks' post
+// may lack those, and directory.iatt lacks this one. Either would give programs a wrong link count or an old mtime.
+func (b *writeBehind) mergeWaited(by *fop.Caller, w waited, post *fop.Iatt) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if d := b.dirs[w.parent]; d != nil && (len(d.unsent) > 0 || d.top != nil) {
+		early := post.Flags & fop.IattEarly
+		d.iatt.Nlink += uint32(w.subdirs)
+		_, *post = d.changed(by)
+		post.Flags |= early
 	}
 }
 

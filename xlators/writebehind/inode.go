@@ -70,7 +70,7 @@ type change struct {
 	always bool                                     // it is made even if one before it in the queue failed
 	err    error                                    // why it, or one before it, failed; set before done is closed
 	bytes  int
-	turn   int // of a change of names: how many before it had to wait for each other
+	turn   int // see turnAfter; 0 for a change that waits for no other queue
 
 	unlinks  bool          // it removes a file's name
 	previous *change       // in writeBehind.line, when it was put there; nil: none

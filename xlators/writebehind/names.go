@@ -10,16 +10,6 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Another client that looks at a directory waits for all that the bricks lack of it, and bricks do not let it wait for
-// long. So that is bounded.
-const (
-	// mostNames is of how many names in a directory the bricks may lack changes.
-	mostNames = 256
-	// mostTurns bounds change.turn. Changes of one name go one after the other, as of "touch lock; rm lock" in a loop.
-	// Each takes a round trip, and a rename in a distributed volume up to 13.
-	mostTurns = 64
-)
-
 // directory is what is known of a directory in which names change. All of it is guarded by writeBehind.mu.
 //
 // Names may be changed before the bricks do it while the directory is early: the bricks call back before another client
@@ -160,7 +150,7 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 		d.iatt.Flags&fop.IattNoXattrs == 0 {
 		return nil
 	}
-	if last := d.unsent[name]; last != nil && last.turn >= mostTurns {
+	if b.names >= mostNamesInAll || waitsLong(b.beforeName(place{d, name})) {
 		return nil
 	}
 	return d
@@ -242,7 +232,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {
 		b.changed(at, &r.Iatt)
-		b.namesChanged(ctx, &q.Req, at, q.Parent, &r.Iatt, &r.PostDir)
+		b.namesChanged(ctx, &q.Req, at, waited{q.Parent, &r.Iatt, 0}, &r.PostDir)
 	}
 	return r, err
 }
@@ -256,7 +246,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil {
+	if d == nil || waitsLong(b.content) {
 		return nil
 	}
 	done := q.Later(q.Was.GFID)
@@ -295,8 +285,8 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	if r := b.renameEarly(q); r != nil {
 		return r, nil
 	}
-	if q.Was.IsDir() { // other clients may find it at its new place before the answer is here
-		b.uncoverAll()
+	if !q.Was.Known() || q.Was.IsDir() || q.Flags&fop.RenameExchange != 0 {
+		b.uncoverAll() // other clients may find a directory at its new place before the answer is here
 	}
 	if err := b.finishFor(ctx, q); err != nil {
 		return nil, err
@@ -308,14 +298,33 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 		if !r.Iatt.Known() || r.Iatt.IsDir() {
 			b.uncoverAll()
 		}
-		b.namesChanged(ctx, &q.Req, at, q.NewParent, &r.Iatt, &r.PostNewDir)
+		inOld, inNew := subdirsAfterRename(q, r)
 		if q.OldParent != q.NewParent {
-			b.namesChanged(ctx, &q.Req, at, q.OldParent, &r.Iatt, &r.PostOldDir)
+			b.namesChanged(ctx, &q.Req, at, waited{q.NewParent, &r.Iatt, inNew}, &r.PostNewDir)
+			b.namesChanged(ctx, &q.Req, at, waited{q.OldParent, &r.Iatt, inOld}, &r.PostOldDir)
 		} else {
+			b.namesChanged(ctx, &q.Req, at, waited{q.NewParent, &r.Iatt, inOld + inNew}, &r.PostNewDir)
 			r.PostOldDir = r.PostNewDir
 		}
 	}
 	return r, err
+}
+
+// subdirsAfterRename returns how many subdirectories the old and the new parent have more than before.
+func subdirsAfterRename(q *fop.RenameReq, r *fop.RenameReply) (inOld, inNew int) {
+	moved, other := subdirs(&r.Iatt), subdirs(&r.Replaced)
+	if q.Flags&fop.RenameExchange != 0 {
+		return other - moved, moved - other
+	}
+	return -moved, moved - other
+}
+
+// subdirs is what an inode adds to the link count of its parent.
+func subdirs(a *fop.Iatt) int {
+	if a.IsDir() {
+		return 1
+	}
+	return 0
 }
 
 // finishFor is finish, before a file takes another one's place. The error is that of a change of the file that was lost
@@ -362,7 +371,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.OldParent, q.OldName), b.mayDelay(&q.Req, q.NewParent, q.NewName)
 	over := b.inodes[q.Over.GFID]
-	if from == nil || to == nil || over != nil && over.changing > 0 {
+	if from == nil || to == nil || over != nil && over.changing > 0 || waitsLong(b.content) {
 		return nil
 	}
 	done := q.Later(q.Was.GFID)
@@ -452,17 +461,25 @@ type place struct {
 	name string
 }
 
+// beforeName returns the changes after which a name can be changed on the bricks. mu is held.
+func (b *writeBehind) beforeName(p place) (cs []*change) {
+	if last := p.in.unsent[p.name]; last != nil {
+		cs = append(cs, last)
+	}
+	if dir := b.inodes[p.in.gfid]; dir != nil && dir.last() != nil { // it may not be there yet
+		cs = append(cs, dir.last())
+	}
+	return cs
+}
+
 // delayNames puts a change of names into the queue of the inode that it is about. mu is held.
 func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 	c.done, c.ofName = make(chan struct{}), true
 	for _, p := range at {
-		if o := p.in.unsent[p.name]; o != nil {
-			c.before, c.turn = append(c.before, o), max(c.turn, o.turn+1)
-		}
-		if dir := b.inodes[p.in.gfid]; dir != nil && dir.last() != nil { // it may not be there yet
-			c.before = append(c.before, dir.last())
-		}
+		c.before = append(c.before, b.beforeName(p)...)
 	}
+	c.turn = turnAfter(c.before)
+	b.names++
 	for _, p := range at {
 		p.in.unsent[p.name] = c
 	}
@@ -473,6 +490,7 @@ func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 // namesSent ends what delayNames began. If the change failed, nothing holds that was told of the directories.
 func (b *writeBehind) namesSent(c *change, at []place, err error) {
 	b.mu.Lock()
+	b.names--
 	for _, p := range at {
 		if p.in.unsent[p.name] == c {
 			delete(p.in.unsent, p.name)
@@ -546,7 +564,7 @@ func makesName[Q interface{ Header() *fop.Req }](ctx context.Context, b *writeBe
 	at := b.now()
 	r, err := do(ctx, q)
 	if err == nil {
-		b.namesChanged(ctx, q.Header(), at, parent, &r.Iatt, &r.PostDir)
+		b.namesChanged(ctx, q.Header(), at, waited{parent, &r.Iatt, subdirs(&r.Iatt)}, &r.PostDir)
 	}
 	return r, err
 }

@@ -59,6 +59,7 @@ type writeBehind struct {
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
 	content   []*change               // guarded by mu: of all queues, those that hasContent, oldest first
 	line      []*change               // guarded by mu: see lineUp; oldest first
+	names     int                     // guarded by mu: of all queues, how many change names
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
 	uncovered   map[fop.GFID][]*change
@@ -162,7 +163,7 @@ func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Cre
 		return nil, err
 	}
 	b.end(q.GFID, at, &r.Iatt)
-	b.namesChanged(ctx, &q.Req, at, q.Parent, &r.Iatt, &r.PostDir)
+	b.namesChanged(ctx, &q.Req, at, waited{q.Parent, &r.Iatt, 0}, &r.PostDir)
 	b.learnMaking(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
 	r.File = &file{b: b, gfid: q.GFID, flags: q.Flags, child: r.File}
 	return r, nil
