@@ -79,7 +79,8 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	})
 }
 
-// singly calls MakeFiles or RemoveFiles with one request at a time.
+// singly calls MakeFiles or RemoveFiles with one request at a time. A client that dies during batches to several
+// subvolumes could leave a later file without an earlier one.
 func singly[Q interface{ Header() *fop.Req }, R any](ctx context.Context, qs []Q,
 	do func(context.Context, []Q) []xlator.Result[R]) []xlator.Result[R] {
 	return xlator.EachFile(qs, func(q Q) (R, error) {

@@ -23,7 +23,7 @@ func (in *Inode) BeginLockAtOnce() (end func()) {
 		return nil
 	}
 	e := in.contents.lease.early.Load()
-	if e == nil || e.state.Load() != earlyGranted {
+	if !e.holds() {
 		return nil
 	}
 	e.unsent.Add(1)

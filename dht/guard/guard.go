@@ -256,7 +256,7 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	r, err := x.Child.Mknod(ctx, q)
 	if err == nil && r.Iatt.Nlink <= 1 { // else the inode was there, and has got one more name
 		why := syscall.EREMCHG
-		if q.Caller != nil && q.Caller.PID == fop.HealerPID {
+		if q.ByHealer() {
 			why = syscall.EBADFD
 		}
 		x.replace(q.GFID, why)
@@ -280,7 +280,7 @@ func (x *Guard) replace(g fop.GFID, why syscall.Errno) {
 func (x *Guard) checkLinkto(ctx context.Context, q *fop.Req, g fop.GFID, xattrs []fop.Xattr) error {
 	_, link := fop.XattrOf(xattrs, layout.LinktoXattr)
 	_, migrates := fop.XattrOf(xattrs, layout.MigratingXattr)
-	if !link || migrates || q.Caller != nil && q.Caller.PID == fop.HealerPID {
+	if !link || migrates || q.ByHealer() {
 		return nil
 	}
 	r, err := x.Child.Stat(ctx, &fop.StatReq{Req: own, GFID: g})

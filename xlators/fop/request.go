@@ -52,6 +52,9 @@ type Req struct {
 // HealerPID is the Caller.PID by which bricks know a healer's requests, as those of GlusterFS do.
 const HealerPID = -6
 
+// ByHealer reports whether a request is a healer's.
+func (q *Req) ByHealer() bool { return q.Caller != nil && q.Caller.PID == HealerPID }
+
 // ByProgram reports whether a request is a program's. Those of movers, healers and distribution have a negative PID.
 // Only these may use a file that has migrated, or make an inode with a GFID that was used.
 func (q *Req) ByProgram() bool { return q.Caller == nil || q.Caller.PID >= 0 }

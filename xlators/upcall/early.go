@@ -92,7 +92,7 @@ func (e *early) endAfterUnlock(g fop.GFID, client uint64, k *keepers) {
 	}
 }
 
-// remove is called with mu held.
+// remove ends the callbacks to client about g. mu is held.
 func (e *early) remove(g fop.GFID, client uint64) {
 	of := slices.DeleteFunc(e.of[g], func(c uint64) bool { return c == client })
 	if len(of) > 0 {

@@ -213,7 +213,7 @@ const mostMarks = 3
 // leaseMarks returns how many dirty marks of a lease the deltas add; negative: take away. A lease adds them in one
 // request or in several, and undoes all in one. A healer's do not count, as it takes away those of other clients.
 func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
-	if q.Caller != nil && q.Caller.PID == fop.HealerPID {
+	if q.ByHealer() {
 		return 0
 	}
 	for _, d := range deltas {

@@ -67,8 +67,10 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.dirs[q.GFID]
-	c.before = b.unsentNames(q.GFID)
-	if d == nil || d.top == nil || b.retired || waitsLong(c.before) {
+	if d == nil || d.top == nil || b.retired {
+		return pre, post, false
+	}
+	if c.before = b.unsentNames(q.GFID); waitsLong(c.before) {
 		return pre, post, false
 	}
 	pre, post = d.iatt, d.iatt

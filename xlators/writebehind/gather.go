@@ -63,7 +63,7 @@ func (b *writeBehind) gather(c *change, p *pending) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in, at := c.in, p.place()
-	b.awaitTurn(c, at)
+	b.awaitGathered(c, at)
 	g := b.gatherings[at]
 	if g == nil {
 		g = &gathering{start: make(chan struct{}, 1)}

@@ -327,7 +327,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		err := in.failed
 		b.mu.Unlock()
 
-		post, err := c.makeInTurn(err)
+		post, err := c.makeInOrder(err)
 		if err != nil {
 			b.lose(in, made, err)
 		}
@@ -368,15 +368,15 @@ func (b *writeBehind) makeAll(in *inode) {
 	}
 }
 
-// makeInTurn makes the change after those that it has to wait for. failed is the error of one before it in its queue.
-func (c *change) makeInTurn(failed error) (*fop.Iatt, error) {
+// makeInOrder makes the change after those that it has to wait for. failed is the error of one before it in its queue.
+func (c *change) makeInOrder(failed error) (*fop.Iatt, error) {
 	// The next change in the line waits for this one only. So even a failure waits for the previous one.
 	defer c.awaitPrevious()
 	wait(c.before)
 	if failed != nil && !c.always {
 		return nil, failed
 	}
-	if !c.goesTogether() { // else it may go with the previous one: see awaitTurn
+	if !c.goesTogether() { // else it may go with the previous one: see awaitGathered
 		c.awaitPrevious()
 	}
 	return c.make(xlator.Answered())

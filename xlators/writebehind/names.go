@@ -461,7 +461,8 @@ type place struct {
 	name string
 }
 
-// beforeName returns the changes after which a name can be changed on the bricks. mu is held.
+// beforeName returns the changes that a change of a name has to wait for. Else it could come to the bricks before an
+// earlier change of that name, or before its directory. mu is held.
 func (b *writeBehind) beforeName(p place) (cs []*change) {
 	if last := p.in.unsent[p.name]; last != nil {
 		cs = append(cs, last)

@@ -34,8 +34,11 @@ func (b *writeBehind) newest() *change {
 }
 
 // awaitLine returns when the bricks have all changes that are in the line now, or never will. A change that a program
-// waits for calls it first.
+// waits for would overtake them, so it calls this first.
 func (b *writeBehind) awaitLine() {
+	if !b.strict {
+		return
+	}
 	b.mu.Lock()
 	last := b.newest()
 	b.mu.Unlock()
@@ -59,7 +62,7 @@ func (c *change) awaitPrevious() {
 
 // awaitShortLine returns when another change may be put into the line.
 func (b *writeBehind) awaitShortLine() {
-	for {
+	for b.strict {
 		b.mu.Lock()
 		if !b.lineIsFull() {
 			b.mu.Unlock()
@@ -88,9 +91,9 @@ func (c *change) comesRightAfter(earlier *change) bool {
 	return c.previous == nil || c.previous == earlier
 }
 
-// awaitTurn returns when c may join the gathering at a place: the change before it is in there, or done. mu is held,
-// and is let go meanwhile.
-func (b *writeBehind) awaitTurn(c *change, at gatherPlace) {
+// awaitGathered returns when c may join the gathering at a place. In another request than the previous change, c
+// could overtake that. So the previous one has to be in this gathering, or done. mu is held, and is let go meanwhile.
+func (b *writeBehind) awaitGathered(c *change, at gatherPlace) {
 	previous := c.previous
 	if previous == nil {
 		return
@@ -108,7 +111,7 @@ func (b *writeBehind) awaitTurn(c *change, at gatherPlace) {
 	}
 }
 
-// tellGathered lets the change behind these go on in awaitTurn. mu is held.
+// tellGathered lets the change behind these go on in awaitGathered. mu is held.
 func tellGathered(cs []*change) {
 	for _, c := range cs {
 		if c.gathered != nil {
