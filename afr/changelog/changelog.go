@@ -90,6 +90,9 @@ func Back(n uint32) uint32 { return -min(n, 1<<31) }
 // IsZero reports whether nothing is counted.
 func (c Counters) IsZero() bool { return c == Counters{} }
 
+// Total returns the sum of the counters.
+func (c Counters) Total() uint32 { return c[Data] + c[Metadata] + c[Entry] }
+
 // One returns counters with 1 for each class given.
 func One(cs ...Class) Counters {
 	var c Counters

@@ -169,6 +169,8 @@ func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
 				if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
 					it.Undo = []fop.Xattr{{Name: changelog.DirtyKey, Value: l.dirty.Negated().Bytes()}}
 					l.regions.tell(i, t.group.Keys, &it)
+				} else {
+					it.MarksLeft = l.dirty.Total()
 				}
 				l.in.mu.Unlock()
 			}

@@ -67,6 +67,7 @@ func releaseReq(m *message, q *fop.ReleaseReq) {
 		m.texts(8, &e.EntryDelete)
 		m.xattrs(9, &e.Covers)
 		m.spans(10, &e.Missed)
+		number(m, 11, &e.MarksLeft)
 	})
 	m.flag(4, &q.Alone)
 }

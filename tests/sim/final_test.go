@@ -49,7 +49,7 @@ func (s *sim) finish() {
 	}
 }
 
-// checkLocks tries each lock as a stranger.
+// checkLocks tries each lock as a stranger. What a lock allowed has to have ended with it.
 func (s *sim) checkLocks() {
 	gfids := slices.Clone(s.shared)
 	for _, in := range s.all() {
@@ -59,6 +59,9 @@ func (s *sim) checkLocks() {
 	for i, b := range s.bricks {
 		domain := fmt.Sprint("v-replicate-", i/s.conf.replicas())
 		for _, g := range gfids {
+			if a, err := b.State(ctx, &fop.StateReq{Req: r, GFID: g, Ask: fop.AskOthersEarly}); err == nil && a.Yes {
+				s.fail("brick %d still calls a client back about early answers of %s", i, short(g))
+			}
 			for _, cmd := range []fop.LockCmd{fop.LockTry, fop.LockUnlock} {
 				if _, err := b.Inodelk(ctx, &fop.InodelkReq{Req: r, GFID: g, Domain: domain, Owner: 1,
 					Cmd: cmd, Type: fop.LkWrite}); err != nil {

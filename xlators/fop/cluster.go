@@ -35,6 +35,15 @@ func Sum32(old, delta []byte) []byte {
 	return sum
 }
 
+// Negated32 returns the delta that takes back this one.
+func Negated32(delta []byte) []byte {
+	back := make([]byte, len(delta))
+	for i := 0; i+4 <= len(delta); i += 4 {
+		binary.BigEndian.PutUint32(back[i:], -binary.BigEndian.Uint32(delta[i:]))
+	}
+	return back
+}
+
 // Wrap32 returns the sum of counters that may be negative: beyond either end it goes on at the other. An old value of
 // another length than delta stays as it is.
 func Wrap32(old, delta []byte) []byte {
@@ -140,6 +149,9 @@ type ReleaseItem struct {
 	// NoUnlock: only undo the marks, keep the lock.
 	NoUnlock bool
 	Undo     []Xattr // XattropAdd32 deltas, negative ones usually
+	// MarksLeft is how many dirty marks were added under the lock, and are not undone: they stay for the healer. The
+	// changes that they announced are over all the same (xlators/upcall).
+	MarksLeft uint32
 	// EntryDelete as in XattropReq.
 	EntryDelete []string
 	// Covers are the counters of data that were added under the lock against other bricks, by their pending keys.

@@ -147,10 +147,24 @@ func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, early b
 	}
 	r, err := l.Child.Lookup(ctx, &fop.LookupReq{Req: *q, GFID: g, Want: want})
 	if err != nil {
+		l.unmark(ctx, q, g, mark)
 		return nil, err
 	}
 	out.Iatt, out.Xattrs = r.Iatt, r.Xattrs
 	return out, nil
+}
+
+// unmark undoes the marks of a lock that is not granted after all. No Release will come from the client, so the
+// translators below would wait for the end of its changes for good. If the disk refuses, the healer finds the marks.
+func (l *locks) unmark(ctx context.Context, q *fop.Req, g fop.GFID, mark []fop.Xattr) {
+	if len(mark) == 0 {
+		return
+	}
+	it := fop.ReleaseItem{GFID: g}
+	for _, m := range mark {
+		it.Undo = append(it.Undo, fop.Xattr{Name: m.Name, Value: fop.Negated32(m.Value)})
+	}
+	l.Child.Release(ctx, &fop.ReleaseReq{Req: *q, Items: []fop.ReleaseItem{it}})
 }
 
 // acquire grants k, at once or (wait) when it becomes free. EAGAIN: it is not free.

@@ -31,7 +31,9 @@ type early struct {
 	of map[fop.GFID][]uint64
 	// calling counts the callbacks about each inode that are waited for. Guarded by mu.
 	calling map[fop.GFID]int
-	held    atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
+	// searches are under way, and began while there were inodes in of. Guarded by mu.
+	searches map[*search]bool
+	held     atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
 	// warnedUntil is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed
 	// this brick for yet.
 	warnedUntil atomic.Int64
@@ -41,7 +43,9 @@ type early struct {
 // s it has given up a brick that does not answer, after 7 s the brick disconnects it (protocol/server).
 const earlyPatience = 12 * time.Second
 
-func (e *early) init() { e.of, e.calling = map[fop.GFID][]uint64{}, map[fop.GFID]int{} }
+func (e *early) init() {
+	e.of, e.calling, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
+}
 
 // begin lets client answer early about g. It does not while a callback about g is waited for: the acknowledgement
 // would end the new permission, too, and the client would not know.
@@ -94,6 +98,12 @@ func (e *early) endAfterUnlock(g fop.GFID, client uint64, k *keepers) {
 
 // remove ends the callbacks to client about g. mu is held.
 func (e *early) remove(g fop.GFID, client uint64) {
+	if !slices.Contains(e.of[g], client) {
+		return
+	}
+	for s := range e.searches {
+		s.noteArrived(g, client)
+	}
 	of := slices.DeleteFunc(e.of[g], func(c uint64) bool { return c == client })
 	if len(of) > 0 {
 		e.of[g] = of
@@ -242,17 +252,4 @@ func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error)
 
 func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.RchecksumReply, error) {
 	return looks(ctx, f.x, &q.Req, f.gfid, f.Child.Rchecksum, q)
-}
-
-// hide takes away what a listing says of inodes about which other clients answer early, but for their type: it may be
-// old. A client that needs the rest looks them up.
-func (x *Upcall) hide(q *fop.Req, entries []fop.Dirent) {
-	if x.early.some.Load() == 0 {
-		return
-	}
-	for i := range entries {
-		if a := &entries[i].Iatt; len(x.early.others(a.GFID, clientOf(q))) > 0 {
-			*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
-		}
-	}
 }

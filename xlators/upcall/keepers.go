@@ -493,12 +493,12 @@ func (x *Upcall) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.I
 	return x.inode(ctx, &q.Req, q.GFID, func() (*fop.InodeReply, error) { return x.Child.Removexattr(ctx, q) })
 }
 
-// Release ends the changes that dirty marks announced.
+// Release ends the changes that dirty marks announced, whether the marks are undone or stay.
 func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	r, err := x.Child.Release(ctx, q)
 	for i := range q.Items {
 		if it := &q.Items[i]; !it.NoUnlock {
-			x.keepers.countMarks(it.GFID, clientOf(&q.Req), min(leaseMarks(&q.Req, it.Undo), 0))
+			x.keepers.countMarks(it.GFID, clientOf(&q.Req), min(leaseMarks(&q.Req, it.Undo), 0)-int(it.MarksLeft))
 			x.early.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.keepers)
 		}
 	}
@@ -532,9 +532,11 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		return nil, err
 	}
 	before := d.x.keepers.changes.Load()
+	s := d.x.early.beginSearch(clientOf(&q.Req))
+	defer s.end()
 	r, err := d.Dir.Readdirp(ctx, q)
 	if err == nil && q.Plus {
-		d.x.hide(&q.Req, r.Entries)
+		s.hide(r.Entries)
 		for i := range r.Entries {
 			d.x.keepFound(&q.Req, &r.Entries[i].Iatt, before)
 		}

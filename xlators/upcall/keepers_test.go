@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -205,4 +206,62 @@ type healed struct{ xlator.Xlator }
 
 func (healed) State(context.Context, *fop.StateReq) (*fop.StateReply, error) {
 	return &fop.StateReply{}, nil
+}
+
+// A change ended without a quorum, so its mark stays. Other clients neither wait for the lease that has ended, nor go
+// without keeping the inode.
+func TestMarkThatStays(t *testing.T) {
+	w := newWorld(t)
+	w.mark(0, 0, 1)
+	must(w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1), Items: []fop.ReleaseItem{{GFID: w.gfid, MarksLeft: 1}}}))
+	if w.x.early.has(1) {
+		t.Fatal("other clients wait for one that has no lease")
+	}
+	if r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid})); r.Iatt.Flags&fop.IattKept == 0 {
+		t.Error("the inode still counts as being changed")
+	}
+}
+
+// slowDir is a directory whose listing is answered after meanwhile.
+type slowDir struct {
+	xlator.Dir
+	meanwhile func()
+}
+
+func (s *slowDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	r, err := s.Dir.Readdirp(ctx, q)
+	s.meanwhile()
+	return r, err
+}
+
+// A program was told of a chmod. Another client's search reads the old mode, and stalls until the change has arrived
+// and the lease has ended.
+func TestArrivalDuringSearch(t *testing.T) {
+	for name, search := range map[string]func(w *world, meanwhile func()) fop.Iatt{
+		"lookup": func(w *world, meanwhile func()) fop.Iatt {
+			w.x.Child = &slow{w.x.Child, meanwhile}
+			return must(w.x.Lookup(w.t.Context(), &fop.LookupReq{Req: by(2), Parent: fop.RootGFID, Name: "d"})).Iatt
+		},
+		"listing": func(w *world, meanwhile func()) fop.Iatt {
+			d := must(w.x.Opendir(w.t.Context(), &fop.OpendirReq{Req: by(2), GFID: fop.RootGFID})).Dir.(*dir)
+			d.Dir = &slowDir{d.Dir, meanwhile}
+			all := must(d.Readdirp(w.t.Context(), &fop.ReaddirpReq{Req: by(2), Size: 4096, Plus: true})).Entries
+			return all[slices.IndexFunc(all, func(e fop.Dirent) bool { return e.Name == "d" })].Iatt
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.mark(0, 1, 0)
+			a := search(w, sync.OnceFunc(func() {
+				w.chmod(1)
+				w.unlock(by(1), 0, 1, 0)
+			}))
+			if hidden := a.Nlink == 0; !hidden && a.Mode != 0o700 {
+				t.Errorf("the client sees the old mode %o", a.Mode)
+			}
+			if n := len(w.x.early.searches); n != 0 {
+				t.Errorf("%d searches are still watched", n)
+			}
+		})
+	}
 }

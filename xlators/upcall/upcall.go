@@ -90,12 +90,7 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	}
 	x.keep(&q.Req, q.Parent)
 	before := x.keep(&q.Req, q.GFID)
-	r, err := x.lookupPromised(ctx, q)
-	for err == nil && len(x.early.others(r.Iatt.GFID, clientOf(&q.Req))) > 0 { // it may be old
-		if err = x.see(ctx, &q.Req, r.Iatt.GFID); err == nil {
-			r, err = x.lookupPromised(ctx, q)
-		}
-	}
+	r, err := x.lookupSettled(ctx, q)
 	if err == nil {
 		x.keepFound(&q.Req, &r.Iatt, before)
 		x.toldSince(&q.Req, before, &r.Parent)
@@ -103,7 +98,23 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	return r, err
 }
 
-// lookupPromised is Lookup without a thought for keepers.
+// lookupSettled looks up again, until no early change of the inode that it finds was on its way.
+func (x *Upcall) lookupSettled(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	for {
+		s := x.early.beginSearch(clientOf(&q.Req))
+		r, err := x.lookupPromised(ctx, q)
+		old := err == nil && s.mayBeOld(r.Iatt.GFID)
+		s.end()
+		if !old {
+			return r, err
+		}
+		if err := x.see(ctx, &q.Req, r.Iatt.GFID); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// lookupPromised is Lookup without a thought for keepers, or for early answers.
 func (x *Upcall) lookupPromised(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if !q.Promise {
 		return x.Child.Lookup(ctx, q)
