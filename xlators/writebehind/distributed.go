@@ -19,7 +19,7 @@ type waited struct {
 // namesChanged is learnNames after such a change. If post is not known, it is filled in where that can be done.
 func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w waited, post *fop.Iatt) {
 	if post.Known() {
-		b.mergeWaited(q.Caller, w, post)
+		b.mergeWaited(q.Caller, at, w, post)
 		b.learnNames(at, post)
 		return
 	}
@@ -44,11 +44,12 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 }
 
 // mergeWaited makes post the directory as programs know it, where changes in it are answered early. The bricks' post
-// may lack those, and directory.iatt lacks this one. Either would give programs a wrong link count or an old mtime.
-func (b *writeBehind) mergeWaited(by *fop.Caller, w waited, post *fop.Iatt) {
+// may lack those that were on their way since at, and directory.iatt lacks this one. Either would give programs a wrong
+// link count or an old mtime.
+func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if d := b.dirs[w.parent]; d != nil && (len(d.unsent) > 0 || d.top != nil) {
+	if d := b.dirs[w.parent]; d != nil && (len(d.unsent) > 0 || d.sent > at || d.top != nil) {
 		early := post.Flags & fop.IattEarly
 		d.iatt.Nlink += uint32(w.subdirs)
 		_, *post = d.changed(by)

@@ -21,6 +21,7 @@ type directory struct {
 	top     *directory         // through which alone other clients find this one; nil: there is none
 	under   int                // how many directories have this one as their top
 	yielded uint64             // when, on writeBehind.clock, it ceased to be early last
+	sent    uint64             // when, on writeBehind.clock, the bricks got a change of unsent last
 	iatt    fop.Iatt           // as programs know it
 	unsent  map[string]*change // the last change of each name that the bricks lack
 	fresh   []*inode           // new files in it about which the bricks do not call back: see fresh.go
@@ -86,11 +87,12 @@ func (b *writeBehind) uncover(d *directory) {
 	}
 }
 
-// putDir forgets a directory about which there is nothing to know. mu is held.
+// putDir forgets a directory about which there is nothing to know. An answer that is under way may lack the change that
+// was sent last: so the directory counts as touched then. mu is held.
 func (b *writeBehind) putDir(d *directory) {
 	if !d.early() && len(d.unsent) == 0 && len(d.fresh) == 0 {
 		delete(b.dirs, d.gfid)
-		b.forget(d.gfid, d.yielded)
+		b.forget(d.gfid, max(d.yielded, d.sent))
 	}
 }
 
@@ -103,10 +105,13 @@ func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if d := b.dir(post.GFID); d.yielded <= at {
-		if d.own = true; len(d.unsent) == 0 {
-			d.iatt = *post
-		}
+	d := b.dir(post.GFID)
+	if d.yielded > at {
+		b.putDir(d)
+		return
+	}
+	if d.own = true; len(d.unsent) == 0 {
+		d.iatt = *post
 	}
 }
 
@@ -295,6 +300,9 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	r, err := b.Child.Rename(ctx, q)
 	if err == nil {
 		b.changed(at, &r.Iatt, &r.Replaced)
+		if q.Flags&fop.RenameExchange != 0 { // the other inode has a new ctime, and the reply does not say which it is
+			b.event(xlator.Event{Kind: xlator.Yield})
+		}
 		if !r.Iatt.Known() || r.Iatt.IsDir() {
 			b.uncoverAll()
 		}
@@ -312,11 +320,10 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 
 // subdirsAfterRename returns how many subdirectories the old and the new parent have more than before.
 func subdirsAfterRename(q *fop.RenameReq, r *fop.RenameReply) (inOld, inNew int) {
-	moved, other := subdirs(&r.Iatt), subdirs(&r.Replaced)
-	if q.Flags&fop.RenameExchange != 0 {
-		return other - moved, moved - other
+	if moved := subdirs(&r.Iatt); q.Flags&fop.RenameExchange != 0 {
+		return subdirs(&q.Over) - moved, moved - subdirs(&q.Over)
 	}
-	return -moved, moved - other
+	return -subdirs(&r.Iatt), subdirs(&r.Iatt) - subdirs(&r.Replaced)
 }
 
 // subdirs is what an inode adds to the link count of its parent.
@@ -492,7 +499,9 @@ func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 func (b *writeBehind) namesSent(c *change, at []place, err error) {
 	b.mu.Lock()
 	b.names--
+	b.clock++
 	for _, p := range at {
+		p.in.sent = b.clock
 		if p.in.unsent[p.name] == c {
 			delete(p.in.unsent, p.name)
 		}
@@ -501,7 +510,6 @@ func (b *writeBehind) namesSent(c *change, at []place, err error) {
 			p.in.half = nil
 		}
 		if err != nil {
-			b.clock++
 			b.endNames(p.in)
 		}
 		b.putDir(p.in)
@@ -526,10 +534,19 @@ func (d *directory) changed(by *fop.Caller) (pre, post fop.Iatt) {
 }
 
 // addUnsentNames makes a directory's attributes, as a brick has told them, what programs know. The brick may lack
-// changes of names in it. mu is held.
+// changes of names in it, even with the same ctime: a later change can come there first. mu is held.
 func (b *writeBehind) addUnsentNames(a *fop.Iatt) {
-	if d := b.dirs[a.GFID]; d != nil && a.Known() && a.Nlink != 0 && a.Ctime.Before(d.iatt.Ctime) {
+	if d := b.dirs[a.GFID]; d != nil && a.Known() && a.Nlink != 0 && !d.iatt.Ctime.Before(a.Ctime) {
 		a.Mtime, a.Ctime, a.Nlink = d.iatt.Mtime, d.iatt.Ctime, d.iatt.Nlink
+	}
+}
+
+// showsParent is shows for the directory in which a name was looked up. The answer goes without it if it may be old.
+func (b *writeBehind) showsParent(at uint64, a *fop.Iatt) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.addUnsentNames(a); b.dirs[a.GFID] == nil && b.lastTouch(a.GFID) > at {
+		*a = fop.Iatt{}
 	}
 }
 

@@ -239,9 +239,7 @@ func (b *writeBehind) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.Lookup
 			return nil, err
 		}
 		if b.shows(at, &r.Iatt, len(q.Want) > 0 || q.Content > 0) || r.Iatt.GFID == awaited {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			b.addUnsentNames(&r.Parent)
+			b.showsParent(at, &r.Parent)
 			return r, nil
 		}
 		awaited = r.Iatt.GFID
@@ -273,10 +271,11 @@ func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 // Open implements xlator.Xlator.
 func (b *writeBehind) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
-		b.awaitLine()
 		if err := b.awaitContent(q.GFID); err != nil {
 			return nil, err
 		}
+		at := b.begin(q.GFID)
+		defer b.end(q.GFID, at, nil)
 	}
 	b.await(q.GFID)
 	r, err := b.Child.Open(ctx, q)
