@@ -61,13 +61,16 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 		return nil, err
 	}
 	have, errs := granted(answers)
-	if g.Quorum.Met(have) {
+	// Where one brick is a quorum, the one that grants may have missed a new layout. Other clients lock the name on
+	// another subvolume then (rebalanced replica 2, seed 14574). So any refusal counts there.
+	moved := slices.ContainsFunc(errs, fop.IsMoved)
+	if g.Quorum.Met(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
 		out.Session, out.Ticket = 0, ticket(v, have) // several connections; none to bind to
 		return &out, nil
 	}
 	release(answers)
-	if slices.ContainsFunc(errs, fop.IsMoved) { // the layer above has to look where the name belongs
+	if moved { // the layer above has to look where the name belongs
 		return nil, syscall.EREMCHG
 	}
 	var lack set

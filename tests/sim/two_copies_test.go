@@ -412,6 +412,26 @@ func TestNamesBesideNewLayout(t *testing.T) {
 	}
 }
 
+// Brick 0 has missed a new layout, and grants the lock on a name that brick 1 sends elsewhere. A mover locks that name
+// on the other subvolume, and would work beside the program's rename (rebalanced replica 2, seed 14574).
+func TestNameLockOnCopyThatMissedLayout(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.markAsMover(s.bricks[0], fop.RootGFID, layout.Xattr, layout.Entry{Stop: 300}.Bytes())
+		s.markAsMover(s.bricks[1], fop.RootGFID, layout.Xattr, layout.Entry{Stop: 100}.Bytes())
+		q := fop.EntrylkReq{Req: req(), GFID: fop.RootGFID, Domain: "names", Owner: 1, Cmd: fop.LockTry, Name: "f"}
+		q.Hash = fop.NameHash{Known: true, Sum: 200, Commit: fop.NoCommit}
+		if _, err := c.Entrylk(ctx, &q); !fop.IsMoved(err) {
+			t.Errorf("the lock is answered with %v", err)
+		}
+		q.Owner, q.Hash = 2, fop.NameHash{}
+		if _, err := s.bricks[0].Entrylk(ctx, &q); err != nil {
+			t.Errorf("brick 0 keeps the lock: %v", err)
+		}
+	})
+}
+
 // markAsMover sets one of distribution's xattrs, on a brick or on a volume.
 func (s *sim) markAsMover(x xlator.Xlator, g fop.GFID, name string, value []byte) {
 	s.t.Helper()
