@@ -233,6 +233,12 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	if err := b.awaitContent(q.Was.GFID); err != nil {
 		return nil, err
 	}
+	// An early chmod would find no file, and be reported as lost. If it is not known which file goes, it may be any.
+	if q.Was.Known() {
+		b.await(q.Was.GFID)
+	} else {
+		b.finish()
+	}
 	at := b.now()
 	r, err := b.Child.Unlink(ctx, q)
 	if err == nil {

@@ -115,3 +115,35 @@ func copyAndDrop(t *testing.T, brick xlator.Xlator, drop func(p *namer, a fop.GF
 		t.Error("the file is still there")
 	}
 }
+
+// A program changes a file's mode, and removes the file with an unlink that waits. No change is reported as lost.
+func TestUnlinkFollowsChmod(t *testing.T) {
+	for _, known := range []bool{true, false} {
+		brick := newBrick(t)
+		synctest.Test(t, func(t *testing.T) {
+			b, r := over(t, brick)
+			u := &user{t: t, b: b}
+			made, err := b.Create(ctx, &fop.CreateReq{Req: u.req(), Parent: fop.RootGFID, Name: "a",
+				GFID: fop.NewGFID(), Mode: 0o644, Flags: syscall.O_RDWR})
+			if err != nil {
+				t.Fatal(err)
+			}
+			made.File.Close()
+			r.delay = time.Second
+			if _, err := b.Setattr(ctx, &fop.SetattrReq{Req: u.req(), GFID: made.Iatt.GFID, Valid: fop.SetMode,
+				Mode: 0o600}); err != nil || u.early == 0 {
+				t.Fatalf("the chmod was not answered early: %v", err)
+			}
+			q := &fop.UnlinkReq{Req: u.req(), Parent: fop.RootGFID, Name: "a"}
+			if known {
+				q.Was = made.Iatt
+			}
+			if _, err := b.Unlink(ctx, q); err != nil {
+				t.Fatal(err)
+			}
+			if b.finish(); u.lost != nil {
+				t.Errorf("the file is known: %v; its chmod is lost: %v", known, u.lost)
+			}
+		})
+	}
+}
