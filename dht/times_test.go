@@ -150,3 +150,27 @@ func TestMoverKeepsLaterTime(t *testing.T) {
 		t.Errorf("the directory: %+v, %v; want the mtime 300", r, err)
 	}
 }
+
+// Only one copy of a directory has seen its last change. The reply to its rename has that time, whichever copy answers.
+func TestRenamedDirectoryHasItsTime(t *testing.T) {
+	at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{PID: 9, Time: fop.Time{Sec: sec}}} }
+	d, dir := newDHT(t, newSubs(t, 3)), fop.NewGFID()
+	if _, err := d.Mkdir(ctx, &fop.MkdirReq{Req: at(100), Parent: fop.RootGFID, Name: "d0", GFID: dir,
+		Mode: 0o755}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.Mknod(ctx, &fop.MknodReq{Req: at(200), Parent: dir, Name: "f", GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: 0o644}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 10 {
+		r, err := d.Rename(ctx, &fop.RenameReq{Req: at(300), OldParent: fop.RootGFID, OldName: fmt.Sprint("d", i),
+			NewParent: fop.RootGFID, NewName: fmt.Sprint("d", i+1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Iatt.Mtime.Sec != 200 {
+			t.Errorf("rename %d tells the mtime %d, want 200", i, r.Iatt.Mtime.Sec)
+		}
+	}
+}
