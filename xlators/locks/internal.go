@@ -26,6 +26,7 @@ type lock struct {
 	name       string // entry: "" is all names
 	start, end int64  // not entry: inclusive
 	notified   time.Time
+	mark       []fop.Xattr // that was stored with the grant; guarded by shard.mu
 }
 
 func (k *lock) conflicts(o *lock) bool {
@@ -127,6 +128,7 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 		l.drop(g, k)
 		return nil, err
 	}
+	l.noteMark(g, k, mark)
 	return r, nil
 }
 

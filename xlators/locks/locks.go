@@ -12,7 +12,7 @@
 //   - Release undoes marks and unlocks many inodes in one message.
 //
 // Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks and fop.TellLocksMigrate, Inodelk, Entrylk,
-// Release, Disconnect; on files Lk, Flush, Close.
+// Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
 //
