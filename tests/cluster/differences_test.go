@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -33,6 +34,35 @@ var differences = map[string]func(m, other *mounted) error{
 			}
 			return nil
 		})
+	},
+	"removed": func(m, other *mounted) error {
+		return eventually(time.Minute, func() error { // while a set is not known to be clean, all bricks open the file
+			m.c.sh("echo text >%s && sync %[1]s", m.path("removed"))
+			f, err := os.Open(other.path("removed"))
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			m.c.sh("rm %s && sync %s", m.path("removed"), m.dir)
+			if text, err := io.ReadAll(f); string(text) != "text\n" {
+				m.c.t.Errorf("a removed file reads %q, %v", text, err)
+			}
+			return wants(unix.Flock(int(f.Fd()), unix.LOCK_EX), unix.ESTALE)
+		})
+	},
+	"moved": func(m, other *mounted) error {
+		m.c.sh("cd %s && mkdir -p here/moved there", m.dir)
+		known, err := os.Open(m.path("here/moved")) // the kernel keeps its old place
+		if err != nil {
+			return err
+		}
+		defer known.Close()
+		m.c.sh("cd %s && mv here/moved there", other.dir)
+		if err := wants(unix.Rename(m.path("there/moved"), m.path("moved")), unix.ESTALE); err != nil {
+			return err
+		}
+		m.c.sh("stat %s", m.path("there/moved"))
+		return unix.Rename(m.path("there/moved"), m.path("moved"))
 	},
 	"inotify": func(m, other *mounted) error {
 		fd, err := unix.InotifyInit1(unix.IN_NONBLOCK)

@@ -23,8 +23,8 @@ import (
 )
 
 var (
-	turnsTime    = flag.Duration("turnstime", 8*time.Second, "how long the programs of TestTurns go on")
-	turnsWorkers = flag.Int("turnsworkers", 8, "how many programs TestTurns has on each volume")
+	burstsTime    = flag.Duration("burststime", 8*time.Second, "how long the programs of TestBursts go on")
+	burstsWorkers = flag.Int("burstsworkers", 8, "how many programs TestBursts has on each volume")
 )
 
 const (
@@ -34,11 +34,11 @@ const (
 	hangsAfter = time.Minute
 )
 
-// TestTurns has programs take turns on two mounts, each in a tree of its own that has a twin on a local filesystem.
+// TestBursts has programs take turns on two mounts, each in a tree of its own that has a twin on a local filesystem.
 //
 // TestModel changes mounts at each call and never pauses: its two mounts rarely answer early, and no lease is swept.
 // Here a program stays on one mount for bursts of calls, and pauses for about as long as an idle lease lasts.
-func TestTurns(t *testing.T) {
+func TestBursts(t *testing.T) {
 	t.Parallel()
 	const quick = "attribute-timeout=0,entry-timeout=0"
 	for name, lay := range map[string]layout{"replicated": arbiter, "both": twoArbiters} {
@@ -51,7 +51,7 @@ func TestTurns(t *testing.T) {
 			c := start(t, lay)
 			usual, uncached := [2]*mounted{c.mount(""), c.mount("")}, [2]*mounted{c.mount(quick), c.mount(quick)}
 			var takers []*turnTaker
-			for i := range *turnsWorkers {
+			for i := range *burstsWorkers {
 				if i%2 == 0 {
 					takers = append(takers, newTurnTaker(c, s, i, usual, kernelForgets))
 				} else {
@@ -83,8 +83,8 @@ func TestTurns(t *testing.T) {
 
 // runTurns runs the programs side by side. If one hangs, the mounts are killed: nothing else ends its call.
 func runTurns(c *cluster, takers []*turnTaker) {
-	until := time.Now().Add(*turnsTime)
-	watchdog := time.AfterFunc(*turnsTime+hangsAfter, func() {
+	until := time.Now().Add(*burstsTime)
+	watchdog := time.AfterFunc(*burstsTime+hangsAfter, func() {
 		for _, w := range takers {
 			if what := w.doing.Load(); what != nil {
 				c.t.Errorf("%s hangs: %s", w.name, *what)
@@ -102,7 +102,7 @@ func runTurns(c *cluster, takers []*turnTaker) {
 	wg.Wait()
 }
 
-// A turnTaker is one program of TestTurns.
+// A turnTaker is one program of TestBursts.
 type turnTaker struct {
 	t           *testing.T
 	name        string
