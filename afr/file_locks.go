@@ -65,7 +65,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	if !g.Usable(v.Up) {
 		return nil, replicas.ErrDown
 	}
-	var have set
+	var have, moved set
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
@@ -78,6 +78,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 				errs = append(errs, a.Err)
 			}
 		}
+		moved |= saidMoved(answers.Errs())
 		if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 			f.takeBack(ctx, q, &replies)
 			return nil, errs[k]
@@ -91,11 +92,25 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		f.takeBack(ctx, q, &replies)
 		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
+	if err := f.checkHere(ctx, have, moved); err != nil {
+		f.takeBack(ctx, q, &replies)
+		return nil, err
+	}
 	if q.Cmd != fop.LkGet {
 		f.dropOlder(ctx, q, g.All()&^have)
 		f.noteLock(q, have)
 	}
 	return reply, nil
+}
+
+// checkHere returns an error if the children in moved are right that the file has left, though those in did have taken
+// a request about its locks. Where one brick is a quorum, that one may have missed the migration. Its lock would not
+// keep out the programs that find the file at its new place.
+func (f *file) checkHere(ctx context.Context, did, moved set) error {
+	if err := f.r.checkRefusing(ctx, f.in.GFID(), did, moved); fop.IsMoved(err) || fop.IsGone(err) {
+		return err
+	}
+	return nil
 }
 
 // unlock gives a lock up on all children at once. Those that are away are told, too: else they would get the lock again
