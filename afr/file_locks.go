@@ -125,7 +125,28 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if !f.r.group.Quorum.Met(answers.OK()) {
 		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
+	err := f.dropRefused(ctx, answers.OK(), saidMoved(errs), func(c xlator.File) {
+		c.Lk(context.WithoutCancel(ctx), fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
+	})
+	if err != nil {
+		return nil, err
+	}
 	return answers.Of(answers.OK().Lowest()), nil
+}
+
+// dropRefused is for locks that the children in did have given up, and those in moved have not, for a mover's mark. If
+// the file stays after all, these would keep other programs out until it is closed. So drop asks each of them again, as
+// gofs itself. Exception: if they are right (checkHere), the layer above gives the locks up after the migration.
+func (f *file) dropRefused(ctx context.Context, did, moved set, drop func(c xlator.File)) error {
+	if err := f.checkHere(ctx, did, moved); err != nil {
+		return err
+	}
+	for i := range moved.Each {
+		if c, err := f.on(ctx, i); err == nil {
+			drop(c)
+		}
+	}
+	return nil
 }
 
 func (f *file) lkOn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
@@ -254,20 +275,23 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.locks.Flush(f.in.GFID(), q.Owner)
 	f.countHolders()
 	f.mu.Unlock()
-	var on []xlator.File
+	var on set
+	var files [changelog.MaxReplicas]xlator.File // of on
 	for i := range f.r.group.All().Each {
 		if c, err := f.on(ctx, i); err == nil {
-			on = append(on, c)
+			on, files[i] = on|changelog.Of(i), c
 		}
 	}
-	ok := false
-	var errs []error
-	for _, a := range xlator.Wind(context.WithoutCancel(ctx), on, xlator.File.Flush, q) {
-		ok = ok || a.Err == nil
-		errs = append(errs, a.Err)
+	ctx = context.WithoutCancel(ctx)
+	answers := replicas.Ask(on, func(i int) (*fop.Empty, error) { return files[i].Flush(ctx, q) })
+	if on != 0 && answers.OK() == 0 {
+		return nil, answers.Worst()
 	}
-	if ok || len(on) == 0 {
-		return &fop.Empty{}, nil
+	err := f.dropRefused(ctx, answers.OK(), saidMoved(answers.Errs()), func(c xlator.File) {
+		c.Flush(ctx, fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
+	})
+	if fop.IsMoved(err) {
+		return nil, err
 	}
-	return nil, replicas.Worst(errs)
+	return &fop.Empty{}, nil
 }
