@@ -26,7 +26,7 @@ type lock struct {
 	name       string // entry: "" is all names
 	start, end int64  // not entry: inclusive
 	notified   time.Time
-	mark       []fop.Xattr // that was stored with the grant; guarded by shard.mu
+	mark       []fop.Xattr // that was stored with the grant, or under the lock; guarded by shard.mu
 }
 
 func (k *lock) conflicts(o *lock) bool {
@@ -137,12 +137,12 @@ func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, early b
 	want []string) (*fop.LockReply, error) {
 	out := &fop.LockReply{}
 	if len(mark) > 0 {
-		r, err := l.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: mark,
+		r, err := l.Child.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: mark,
 			Early: early})
 		if err != nil {
 			return nil, err
 		}
-		out.Early = r.Early
+		out.Early = r.Early && l.mayAnswerEarly(q, g)
 	}
 	if want == nil {
 		return out, nil

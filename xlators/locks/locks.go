@@ -106,7 +106,7 @@ func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 	var held *lock
 	if q.Lock != nil {
 		held = &lock{domain: q.Lock.Domain, owner: owner{q.Caller.Client, q.Lock.Owner}, typ: fop.LkWrite,
-			end: infinity}
+			end: infinity, mark: dirtyOf(q.Mark)}
 		s := l.shard(q.GFID)
 		s.mu.Lock()
 		in := s.get(q.GFID)

@@ -22,6 +22,50 @@ func (l *locks) noteMark(g fop.GFID, k *lock, mark []fop.Xattr) {
 	k.mark = mark
 }
 
+// noteLaterMark notes a dirty mark that a client adds under its lock on an inode. Example: a mover has got the lock for
+// a change of attributes, and then empties the file.
+func (l *locks) noteLaterMark(q *fop.XattropReq) {
+	dirty := dirtyOf(q.Deltas)
+	if dirty == nil || q.ByHealer() {
+		return
+	}
+	s := l.shard(q.GFID)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.inodes[q.GFID]
+	if in == nil {
+		return
+	}
+	for _, k := range in.granted {
+		if !k.entry && len(k.mark) > 0 && k.owner.client == ownerOf(&q.Req, 0).client {
+			k.mark = sumOfMarks(k.mark, dirty)
+			return
+		}
+	}
+}
+
+// dirtyOf returns a copy of the dirty mark among marks, nil if there is none. The others are blame, which no unlock
+// undoes.
+func dirtyOf(marks []fop.Xattr) []fop.Xattr {
+	if v, ok := fop.XattrOf(marks, fop.DirtyXattr); ok {
+		return []fop.Xattr{{Name: fop.DirtyXattr, Value: slices.Clone(v)}}
+	}
+	return nil
+}
+
+// sumOfMarks returns marks with more added. It changes neither.
+func sumOfMarks(marks, more []fop.Xattr) []fop.Xattr {
+	marks = slices.Clone(marks)
+	for _, m := range more {
+		if i := slices.IndexFunc(marks, func(x fop.Xattr) bool { return x.Name == m.Name }); i >= 0 {
+			marks[i].Value = fop.Sum32(marks[i].Value, m.Value)
+		} else {
+			marks = append(marks, m)
+		}
+	}
+	return marks
+}
+
 // withMarksOfLocks returns the marks of a new inode g: those that its maker asks for, and those of the locks on g.
 func (l *locks) withMarksOfLocks(g fop.GFID, marks []fop.Xattr) []fop.Xattr {
 	s := l.shard(g)
@@ -31,15 +75,8 @@ func (l *locks) withMarksOfLocks(g fop.GFID, marks []fop.Xattr) []fop.Xattr {
 	if in == nil {
 		return marks
 	}
-	marks = slices.Clone(marks)
 	for _, k := range in.granted {
-		for _, m := range k.mark {
-			if i := slices.IndexFunc(marks, func(x fop.Xattr) bool { return x.Name == m.Name }); i >= 0 {
-				marks[i].Value = fop.Sum32(marks[i].Value, m.Value)
-			} else {
-				marks = append(marks, m)
-			}
-		}
+		marks = sumOfMarks(marks, k.mark)
 	}
 	return marks
 }
