@@ -177,3 +177,28 @@ func TestLongQueuesInChain(t *testing.T) {
 		})
 	}
 }
+
+// As in TestWaitedReplyIsLate. But before the late reply another client has looked, and the directory is forgotten.
+func TestWaitedReplyOutlastsDirectory(t *testing.T) {
+	earlyScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
+		p := &earlyProgram{t: s.t, c: writer}
+		top := p.warm("top")
+		for _, l := range writer.links {
+			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				switch q.(type) {
+				case *fop.MkdirReq:
+					a.Wait = after(10 * time.Millisecond)
+				case *fop.SymlinkReq:
+					a.Late = after(60 * time.Millisecond)
+				}
+				return a
+			})
+		}
+		p.mkdir(top, "new", fop.NewGFID())
+		time.AfterFunc(20*time.Millisecond, func() { reader.volume.Stat(ctx, &fop.StatReq{Req: req(), GFID: top}) })
+		time.Sleep(time.Millisecond)
+		p.check(writer.Symlink(ctx, &fop.SymlinkReq{Req: p.req(), Parent: top, Name: "l", GFID: fop.NewGFID(),
+			Target: "x"}))
+		sameAttributes(p, reader, top)
+	})
+}

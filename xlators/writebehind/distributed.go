@@ -45,7 +45,7 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 
 // mergeWaited makes post the directory as programs know it, where changes in it are answered early. The bricks' post
 // may lack those that were on their way since at, and directory.iatt lacks this one. Either would give programs a wrong
-// link count or an old mtime.
+// link count or an old mtime. If the directory was forgotten meanwhile, the reply goes without it, as in showsParent.
 func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,6 +54,8 @@ func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop
 		d.iatt.Nlink += uint32(w.subdirs)
 		_, *post = d.changed(by)
 		post.Flags |= early
+	} else if d == nil && b.lastTouch(w.parent) > at {
+		*post = fop.Iatt{}
 	}
 }
 
