@@ -172,8 +172,8 @@ func (d *distribute) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 	return onFile(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StatReply, error) { return d.subs[i].Stat(ctx, q) })
 }
 
-// Setattr answers for a directory with the latest times of its copies, as lookup does:
-// names are made on one copy, whose times then are later than those of the others.
+// Setattr answers for a directory with the latest times of its copies and their highest link count, as lookup does.
+// Names are made on one copy, whose times then are later than those of the others. A copy may lack a subdirectory.
 func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	var mu sync.Mutex
 	var latest fop.Iatt // guarded by mu
@@ -183,11 +183,13 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 			mu.Lock()
 			defer mu.Unlock()
 			latest.MergeTimes(&r.Post)
+			latest.Nlink = max(latest.Nlink, r.Post.Nlink)
 		}
 		return r, err
 	})
 	if err == nil && r.Post.IsDir() {
 		r.Post.Atime, r.Post.Mtime, r.Post.Ctime = latest.Atime, latest.Mtime, latest.Ctime
+		r.Post.Nlink = latest.Nlink
 		showDir(&r.Pre)
 		showDir(&r.Post)
 	}

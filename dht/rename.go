@@ -338,8 +338,9 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		moved.parent, moved.name = q.NewParent, q.NewName
 		d.inodes.set(src.Iatt.GFID, &moved)
 	}
-	// The copy that has answered may have seen none of the last changes of names. Mounts would keep its old mtime.
-	r.Iatt.Atime, r.Iatt.Mtime = src.Iatt.Atime, src.Iatt.Mtime
+	// The copy that has answered may have seen none of the last changes of names. Mounts would keep its old mtime,
+	// and a link count that lacks subdirectories.
+	r.Iatt.Atime, r.Iatt.Mtime, r.Iatt.Nlink = src.Iatt.Atime, src.Iatt.Mtime, src.Iatt.Nlink
 	showDir(&r.Iatt)
 	return r, nil
 }

@@ -174,3 +174,35 @@ func TestRenamedDirectoryHasItsTime(t *testing.T) {
 		}
 	}
 }
+
+// One subvolume has missed the mkdir of a subdirectory. Replies about the parent count that all the same, whichever
+// copy answers: find takes a directory with two links for one without subdirectories.
+func TestRepliesCountAllSubdirectories(t *testing.T) {
+	q := fop.Req{Caller: &fop.Caller{PID: 9}}
+	for lacking := range 3 {
+		subs, dir := newSubs(t, 3), fop.NewGFID()
+		d := newDHT(t, subs)
+		for _, m := range []fop.MkdirReq{{Parent: fop.RootGFID, Name: "d0", GFID: dir},
+			{Parent: dir, Name: "sub", GFID: fop.NewGFID()}} {
+			m.Req, m.Mode = q, 0o755
+			if _, err := d.Mkdir(ctx, &m); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := subs[lacking].Rmdir(ctx, &fop.RmdirReq{Req: q, Parent: dir, Name: "sub"}); err != nil {
+			t.Fatal(err)
+		}
+		set, err := d.Setattr(ctx, &fop.SetattrReq{Req: q, GFID: dir, Valid: fop.SetMode, Mode: 0o700})
+		if err != nil {
+			t.Fatal(err)
+		}
+		moved, err := d.Rename(ctx, &fop.RenameReq{Req: q, OldParent: fop.RootGFID, OldName: "d0",
+			NewParent: fop.RootGFID, NewName: "d1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if set.Post.Nlink != 3 || moved.Iatt.Nlink != 3 {
+			t.Errorf("copy %d lacks it: chmod tells %d links, rename %d", lacking, set.Post.Nlink, moved.Iatt.Nlink)
+		}
+	}
+}
