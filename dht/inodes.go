@@ -182,6 +182,9 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 		if err == nil && r.Post.IsDir() {
 			mu.Lock()
 			defer mu.Unlock()
+			if !latest.Known() { // times before 1970 are earlier than those of no copy
+				latest = r.Post
+			}
 			latest.MergeTimes(&r.Post)
 			latest.Nlink = max(latest.Nlink, r.Post.Nlink)
 		}

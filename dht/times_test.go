@@ -206,3 +206,16 @@ func TestRepliesCountAllSubdirectories(t *testing.T) {
 		}
 	}
 }
+
+// A program gives a directory times before 1970. The reply has them.
+func TestTimesBeforeEpoch(t *testing.T) {
+	d, old := newDHT(t, newSubs(t, 3)), fop.Time{Sec: -1000}
+	r, err := d.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: 9}}, GFID: fop.RootGFID,
+		Valid: fop.SetAtime | fop.SetMtime, Atime: old, Mtime: old})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Post.Atime != old || r.Post.Mtime != old {
+		t.Errorf("the reply has the atime %v and the mtime %v", r.Post.Atime, r.Post.Mtime)
+	}
+}
