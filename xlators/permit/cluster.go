@@ -2,6 +2,7 @@ package permit
 
 import (
 	"context"
+	"encoding/binary"
 	"slices"
 	"syscall"
 
@@ -52,10 +53,20 @@ func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 		item, c := &allowed.Items[i], v.check(ctx, &q.Req)
 		c.counters(item.Undo)
 		if c.marks(item.GFID); c.err != nil && !fop.IsGone(c.err) {
+			item.MarksLeft += marksUndone(item.Undo)
 			item.Undo, item.EntryDelete, item.Covers, item.Missed = nil, nil, nil, nil
 		}
 	}
 	return v.child.Release(ctx, &allowed)
+}
+
+// marksUndone returns how many dirty marks the deltas of a Release take away.
+func marksUndone(undo []fop.Xattr) (n uint32) {
+	v, _ := fop.XattrOf(undo, fop.DirtyXattr)
+	for ; len(v) >= 4; v = v[4:] {
+		n -= binary.BigEndian.Uint32(v)
+	}
+	return n
 }
 
 // State implements xlator.Cluster. A question that is not named here is for servers only.

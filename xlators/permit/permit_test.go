@@ -91,3 +91,26 @@ func BenchmarkUnlimited(b *testing.B) {
 		v.Stat(b.Context(), q)
 	}
 }
+
+// releases is a brick that notes what it is asked to release.
+type releases struct {
+	xlator.Xlator
+	items []fop.ReleaseItem
+}
+
+func (x *releases) Release(_ context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	x.items = q.Items
+	return &fop.ReleaseReply{}, nil
+}
+
+// A client has become read-only under a lease. Its marks stay, and the brick is told so: else it would count the inode
+// as being changed until that client disconnects.
+func TestRefusedUndoLeavesMarks(t *testing.T) {
+	x := &releases{Xlator: memBrick(t)}
+	undo := []fop.Xattr{{Name: fop.DirtyXattr, Value: fop.Negated32([]byte{0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0})}}
+	_, err := Over(x, x, Rights{ReadOnly: true}).Release(t.Context(), &fop.ReleaseReq{
+		Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Items: []fop.ReleaseItem{{GFID: fop.RootGFID, Undo: undo}}})
+	if err != nil || x.items[0].Undo != nil || x.items[0].MarksLeft != 2 {
+		t.Errorf("the brick gets %+v, %v", x.items, err)
+	}
+}
