@@ -498,7 +498,9 @@ func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 	r, err := x.Child.Release(ctx, q)
 	for i := range q.Items {
 		if it := &q.Items[i]; !it.NoUnlock {
-			x.keepers.countMarks(it.GFID, clientOf(&q.Req), min(leaseMarks(&q.Req, it.Undo), 0)-int(it.MarksLeft))
+			// An int may have 32 bits. A bad client's numbers must not wrap around, and count as marks that are added.
+			n := int64(min(leaseMarks(&q.Req, it.Undo), 0)) - int64(it.MarksLeft)
+			x.keepers.countMarks(it.GFID, clientOf(&q.Req), int(max(n, math.MinInt32)))
 			x.early.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.keepers)
 		}
 	}

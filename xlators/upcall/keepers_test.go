@@ -222,6 +222,17 @@ func TestMarkThatStays(t *testing.T) {
 	}
 }
 
+// A bad client says that it leaves very many marks. Where an int has 32 bits, that must not count as marks that are
+// added: each would cost memory.
+func TestVeryManyMarksLeft(t *testing.T) {
+	w := newWorld(t)
+	must(w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1),
+		Items: []fop.ReleaseItem{{GFID: w.gfid, MarksLeft: 1<<32 - 1000}}}))
+	if n := len(w.x.keepers.changing[w.gfid]); n != 0 {
+		t.Errorf("%d changes have begun", n)
+	}
+}
+
 // slowDir is a directory whose listing is answered after meanwhile.
 type slowDir struct {
 	xlator.Dir
