@@ -76,13 +76,11 @@ func (r *replicate) openSingle(ctx context.Context, q fop.OpenReq, i int, v *rep
 		f.Close()
 		return nil, err
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.files[i] != nil {
-		f.files[i].Close()
-	}
-	f.files[i] = reply.File
+	f.replace(i, reply.File)
 	reply.File = f
+	if reply.Iatt.Nlink == 0 { // the other copies would go with its older descriptors, as in a change of the graph
+		r.openAll(ctx, q.GFID)
+	}
 	return reply, nil
 }
 
