@@ -31,11 +31,12 @@ type graphSwitch struct {
 	up       atomic.Bool    // what the newest generation told last
 
 	moving  sync.WaitGroup  // of open files to the newest generation
-	ctx     context.Context // of that; ends with Close
+	older   atomic.Int32    // generations that are still to be emptied so
+	ctx     context.Context // of the moving; ends with Close
 	stop    context.CancelFunc
 	filesMu sync.Mutex
-	files   map[*openFile]bool // guarded by filesMu; the open ones
-	copying sync.Mutex         // held while files without a name are copied; taken before openFile.mu
+	files   map[fop.GFID]map[*openFile]bool // guarded by filesMu; the open ones
+	copying sync.Mutex                      // held while files without a name are copied; taken before openFile.mu
 	log     *slog.Logger
 	dirs    map[*openDir]bool // guarded by filesMu; the open ones
 
@@ -60,7 +61,7 @@ type generation struct {
 var _ xlator.Xlator = (*graphSwitch)(nil)
 
 func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
-	s := &graphSwitch{log: log, files: map[*openFile]bool{}, dirs: map[*openDir]bool{}}
+	s := &graphSwitch{log: log, files: map[fop.GFID]map[*openFile]bool{}, dirs: map[*openDir]bool{}}
 	s.ctx, s.stop = context.WithCancel(context.Background()) // until Close
 	s.install(top)
 	return s
@@ -74,6 +75,7 @@ func (s *graphSwitch) install(top xlator.Xlator) {
 	g.refs.Store(1)
 	if old := s.cur.Load(); old != nil {
 		old.endEarly()
+		s.older.Add(1)
 	}
 	old := s.cur.Swap(g)
 	top.Watch(func(e xlator.Event) {
@@ -107,6 +109,7 @@ func (g *generation) endEarly() {
 
 // empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
 func (s *graphSwitch) empty(old *generation) {
+	defer s.older.Add(-1)
 	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
 		s.moveFiles()
 		select {
@@ -123,7 +126,11 @@ func (s *graphSwitch) empty(old *generation) {
 // only when nothing is open on it.
 func (s *graphSwitch) moveFiles() {
 	s.filesMu.Lock()
-	files, dirs := slices.Collect(maps.Keys(s.files)), slices.Collect(maps.Keys(s.dirs))
+	var files []*openFile
+	for _, same := range s.files {
+		files = slices.AppendSeq(files, maps.Keys(same))
+	}
+	dirs := slices.Collect(maps.Keys(s.dirs))
 	s.filesMu.Unlock()
 	for _, f := range files {
 		if s.ctx.Err() != nil {
@@ -201,15 +208,15 @@ func (s *graphSwitch) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 }
 
 func (s *graphSwitch) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
-	return through(ctx, s, xlator.Xlator.Stat, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Stat, q)
 }
 
 func (s *graphSwitch) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	return through(ctx, s, xlator.Xlator.Setattr, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Setattr, q)
 }
 
 func (s *graphSwitch) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-	return through(ctx, s, xlator.Xlator.Truncate, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Truncate, q)
 }
 
 func (s *graphSwitch) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
@@ -229,15 +236,15 @@ func (s *graphSwitch) State(ctx context.Context, q *fop.StateReq) (*fop.StateRep
 }
 
 func (s *graphSwitch) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	return through(ctx, s, xlator.Xlator.Getxattr, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Getxattr, q)
 }
 
 func (s *graphSwitch) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	return through(ctx, s, xlator.Xlator.Setxattr, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Setxattr, q)
 }
 
 func (s *graphSwitch) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	return through(ctx, s, xlator.Xlator.Removexattr, q)
+	return onInode(ctx, s, q.GFID, xlator.Xlator.Removexattr, q)
 }
 
 func (s *graphSwitch) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {

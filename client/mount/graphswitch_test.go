@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -498,4 +499,51 @@ func TestNamelessFilesAreCopied(t *testing.T) {
 	}
 	f.Close()
 	log.File.Close()
+}
+
+// slowToCreate is a graph that tells when it has made a file, and answers when it is told to.
+type slowToCreate struct {
+	xlator.Pass
+	made, answer chan struct{}
+}
+
+func (g *slowToCreate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	r, err := g.Pass.Create(ctx, q)
+	close(g.made)
+	<-g.answer
+	return r, err
+}
+
+// TestAttributesOfNamelessFiles: fstat, fchmod and ftruncate name an inode, not an open file. They must not meet a half
+// copy of a file without a name, and have to find the file where no copy can be made.
+func TestAttributesOfNamelessFiles(t *testing.T) {
+	for _, copied := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx := t.Context()
+			s := newGraphSwitch(newBrick(t), slog.New(slog.DiscardHandler))
+			defer s.Close()
+			f, gfid := create(t, s, "f")
+			defer f.Close()
+			write(t, f, "content")
+			if _, err := s.Unlink(ctx, &fop.UnlinkReq{Req: asRoot, Parent: fop.RootGFID, Name: "f"}); err != nil {
+				t.Fatal(err)
+			}
+			if next := (xlator.Pass{Child: newBrick(t)}); copied {
+				slow := &slowToCreate{next, make(chan struct{}), make(chan struct{})}
+				s.install(slow)
+				<-slow.made
+				time.AfterFunc(time.Second, func() { close(slow.answer) })
+			} else {
+				s.install(&graphOn{Pass: next, closed: new(atomic.Int32), gone: gfid})
+			}
+			r, err := s.Truncate(ctx, &fop.TruncateReq{Req: asRoot, GFID: gfid, Size: 3})
+			if err != nil || r.Post.Mode != 0o644 || r.Post.Nlink != 0 {
+				t.Errorf("copied %v: truncate says %+v, %v", copied, r, err)
+			}
+			time.Sleep(time.Minute)
+			if a, err := s.Stat(ctx, &fop.StatReq{Req: asRoot, GFID: gfid}); err != nil || a.Iatt.Size != 3 {
+				t.Errorf("copied %v: then the file is %+v, %v", copied, a, err)
+			}
+		})
+	}
 }

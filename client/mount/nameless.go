@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"syscall"
 	"time"
@@ -17,7 +18,7 @@ import (
 // moves such a file when its bricks are drained, since a rebalance goes by names. So when the bricks have left the
 // volume, the mount that has the file open copies it to the others. Until then they are kept by the old generation.
 //
-// Two mounts that share such a file each go on with a copy of their own.
+// Two mounts that share such a file go on with the copy of the first one. The second may see it half made.
 
 const (
 	// quietFor is how long fops on a file are waited for before it is copied.
@@ -25,6 +26,43 @@ const (
 	// namelessPiece is how much is copied at once, in bytes.
 	namelessPiece = 1 << 20
 )
+
+// onInode is through for a fop that may come from an open file, such as fstat or ftruncate. The newest generation may
+// lack a file without a name, or have half a copy. So the fop and the copy wait for each other, and before the copy the
+// fop goes to where the file is open.
+func onInode[Q, R any](ctx context.Context, s *graphSwitch, gfid fop.GFID,
+	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
+	f := s.unmoved(gfid)
+	if f == nil {
+		return through(ctx, s, do, q)
+	}
+	p := f.use(ctx)
+	defer f.release(p)
+	r, err := through(ctx, s, do, q)
+	if fop.IsGone(err) && p.g != s.cur.Load() {
+		return do(p.g.top, ctx, q)
+	}
+	return r, err
+}
+
+// unmoved returns an open file of the inode that is on an older generation, or being copied; nil: there is none.
+func (s *graphSwitch) unmoved(gfid fop.GFID) *openFile {
+	if s.older.Load() == 0 {
+		return nil
+	}
+	s.filesMu.Lock()
+	files := slices.Collect(maps.Keys(s.files[gfid]))
+	s.filesMu.Unlock()
+	for _, f := range files {
+		f.mu.Lock()
+		behind := !f.closed && (f.paused != nil || f.at.g != s.cur.Load())
+		f.mu.Unlock()
+		if behind {
+			return f
+		}
+	}
+	return nil
+}
 
 // copyNameless copies the files that could not move to the newest generation, and moves them there.
 func (s *graphSwitch) copyNameless(files []*openFile) {

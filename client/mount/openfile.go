@@ -58,7 +58,10 @@ func newOpenFile(ctx context.Context, g *generation, file xlator.File, gfid fop.
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
 	f := &openFile{s: g.s, gfid: gfid, flags: flags, number: g.s.number.Add(1), at: newHandle(g, file)}
 	g.s.filesMu.Lock()
-	g.s.files[f] = true
+	if g.s.files[gfid] == nil {
+		g.s.files[gfid] = map[*openFile]bool{}
+	}
+	g.s.files[gfid][f] = true
 	g.s.filesMu.Unlock()
 	if g.s.cur.Load() != g {
 		f.move(ctx)
@@ -249,7 +252,9 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 // Close closes the file where it is.
 func (f *openFile) Close() error {
 	f.s.filesMu.Lock()
-	delete(f.s.files, f)
+	if delete(f.s.files[f.gfid], f); len(f.s.files[f.gfid]) == 0 {
+		delete(f.s.files, f.gfid)
+	}
 	f.s.filesMu.Unlock()
 	f.mu.Lock()
 	f.closed = true
