@@ -40,66 +40,78 @@ const (
 // Here a program stays on one mount for bursts of calls, and pauses for about as long as an idle lease lasts.
 func TestBursts(t *testing.T) {
 	t.Parallel()
-	const quick = "attribute-timeout=0,entry-timeout=0"
 	for name, lay := range map[string]layout{"replicated": arbiter, "both": twoArbiters} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := *seed
-			if s == 0 {
-				s = time.Now().UnixNano() % 1000000
-			}
 			c := start(t, lay)
-			usual, uncached := [2]*mounted{c.mount(""), c.mount("")}, [2]*mounted{c.mount(quick), c.mount(quick)}
-			var takers []*turnTaker
-			for i := range *burstsWorkers {
-				if i%2 == 0 {
-					takers = append(takers, newTurnTaker(c, s, i, usual, kernelForgets))
-				} else {
-					takers = append(takers, newTurnTaker(c, s, i, uncached, 0))
-				}
-			}
-			runTurns(c, takers)
-			calls := 0
-			for _, w := range takers {
-				calls += w.calls
-			}
-			t.Logf("seed %d, %d calls", s, calls)
-			if t.Failed() {
-				return
-			}
-			fresh := c.mount("")
-			for _, w := range takers {
-				if d := brickdiff.Differences(treeOf(w.local.root), treeOf(fresh.path(w.name))); d != "" {
-					w.fail("the local tree and that of a new mount: %s", d)
-				}
-			}
+			takeTurns(c, *burstsWorkers, disturbance{}, func(*rand.Rand) { time.Sleep(*burstsTime) })
 			c.checkClean()
-			if lost := c.sh("grep -h 'did not come to the bricks' %s/log/m*.log || true", c.dir); lost != "" {
-				t.Errorf("changes were lost, although nothing has failed:\n%s", lost)
-			}
 		})
 	}
 }
 
-// runTurns runs the programs side by side. If one hangs, the mounts are killed: nothing else ends its call.
-func runTurns(c *cluster, takers []*turnTaker) {
-	until := time.Now().Add(*burstsTime)
-	watchdog := time.AfterFunc(*burstsTime+hangsAfter, func() {
-		for _, w := range takers {
-			if what := w.doing.Load(); what != nil {
-				c.t.Errorf("%s hangs: %s", w.name, *what)
-			}
+// takeTurns has the programs work while meanwhile is called again and again, for burstsTime.
+func takeTurns(c *cluster, programs int, d disturbance, meanwhile func(*rand.Rand)) {
+	const quick = "attribute-timeout=0,entry-timeout=0"
+	s := *seed
+	if s == 0 {
+		s = time.Now().UnixNano() % 1000000
+	}
+	usual, uncached := [2]*mounted{c.mount(""), c.mount("")}, [2]*mounted{c.mount(quick), c.mount(quick)}
+	var takers []*turnTaker
+	for i := range programs {
+		if i%2 == 0 {
+			takers = append(takers, newTurnTaker(c, s, i, usual, kernelForgets, d))
+		} else {
+			takers = append(takers, newTurnTaker(c, s, i, uncached, 0, d))
 		}
-		for _, m := range c.mounts {
-			m.kill()
+	}
+	runTurns(c, takers, func() {
+		r := rand.New(rand.NewSource(s))
+		for from := time.Now(); time.Since(from) < *burstsTime; {
+			meanwhile(r)
 		}
 	})
-	defer watchdog.Stop()
-	var wg sync.WaitGroup
+	calls := 0
 	for _, w := range takers {
-		wg.Go(func() { w.run(until) })
+		calls += w.calls
 	}
-	wg.Wait()
+	c.t.Logf("seed %d, %d calls", s, calls)
+	fresh := c.mount("")
+	for _, w := range takers {
+		if how := brickdiff.Differences(treeOf(w.local.root), treeOf(fresh.path(w.name))); how != "" && !w.failed {
+			w.fail("the local tree and that of a new mount: %s", how)
+		}
+	}
+	if lost := c.sh("grep -h 'did not come to the bricks' %s/log/m*.log || true", c.dir); lost != "" {
+		c.t.Errorf("changes were lost, although there always was a quorum:\n%s", lost)
+	}
+}
+
+// runTurns runs the programs side by side until meanwhile ends. If one hangs, the mounts are killed: nothing else ends
+// its call.
+func runTurns(c *cluster, takers []*turnTaker, meanwhile func()) {
+	var wg sync.WaitGroup
+	var end atomic.Bool
+	for _, w := range takers {
+		wg.Go(func() { w.run(&end) })
+	}
+	defer func() { // also after Fatal
+		end.Store(true)
+		watchdog := time.AfterFunc(hangsAfter, func() {
+			for _, w := range takers {
+				if what := w.doing.Load(); what != nil {
+					c.t.Errorf("%s hangs: %s", w.name, *what)
+				}
+			}
+			for _, m := range c.mounts {
+				m.kill()
+			}
+		})
+		defer watchdog.Stop()
+		wg.Wait()
+	}()
+	meanwhile()
 }
 
 // A turnTaker is one program of TestBursts.
@@ -109,14 +121,16 @@ type turnTaker struct {
 	rand        *rand.Rand
 	local       *world
 	mounts      [2]*world
-	distributed bool          // the volume has several replica sets
+	distributed bool // the volume has several replica sets
+	disturbed   disturbance
 	keeps       time.Duration // how long the mounts' kernel may tell old names and attributes
 
-	on     int          // the mount whose turn it is
-	left   [2]time.Time // when each mount's turn ended
-	opener [6]int       // the mount on which each of world.fds is open
-	locked [6]bool      // which of them may have a flock
-	last   string       // the path of the last call
+	on      int          // the mount whose turn it is
+	left    [2]time.Time // when each mount's turn ended
+	opener  [6]int       // the mount on which each of world.fds is open
+	locked  [6]bool      // which of them may have a flock
+	removed [6]bool      // which of them have no name
+	last    string       // the path of the last call
 
 	calls  int
 	log    []string
@@ -124,19 +138,19 @@ type turnTaker struct {
 	doing  atomic.Pointer[string] // the call under way; nil: none
 }
 
-func newTurnTaker(c *cluster, seed int64, i int, mounts [2]*mounted, keeps time.Duration) *turnTaker {
+func newTurnTaker(c *cluster, seed int64, i int, mounts [2]*mounted, keeps time.Duration, d disturbance) *turnTaker {
 	name := fmt.Sprint("w", i)
 	w := &turnTaker{t: c.t, name: name, rand: rand.New(rand.NewSource(seed*1000 + int64(i))), keeps: keeps,
-		distributed: c.layout.bricks > c.layout.set,
-		local:       newWorld(c.disks[0] + "/" + name),
-		mounts:      [2]*world{newWorld(mounts[0].path(name)), newWorld(mounts[1].path(name))}, last: "a"}
+		distributed: d.moves || c.layout.bricks > c.layout.set, disturbed: d,
+		local:  newWorld(c.disks[0] + "/" + name),
+		mounts: [2]*world{newWorld(mounts[0].path(name)), newWorld(mounts[1].path(name))}, last: "a"}
 	c.sh("mkdir %s %s", w.local.root, w.mounts[0].root)
 	return w
 }
 
 // run makes bursts of calls, with pauses and changes of the mount between them.
-func (w *turnTaker) run(until time.Time) {
-	for !w.failed && time.Now().Before(until) {
+func (w *turnTaker) run(end *atomic.Bool) {
+	for !w.failed && !end.Load() {
 		for n := 1 + w.rand.Intn(pick(w.rand, 3, 12, 60)); n > 0 && !w.failed; n-- {
 			w.call(w.operation())
 			w.closeRemoved()
@@ -454,17 +468,24 @@ func (w *turnTaker) close(slot int) {
 			in.fds[slot] = -1
 		}
 	}
-	w.locked[slot] = false
+	w.locked[slot], w.removed[slot] = false, false
 }
 
-// closeRemoved closes files that the other mount only reads, and that have lost their last name in this turn. Such a
-// file is open on one brick only, and that is no quorum (afr/single_copy.go).
+// closeRemoved closes files that have just lost their last name, if they may be open on too few bricks:
+//
+//   - The other mount only reads the file. It is open on one brick, and that is no quorum (afr/single_copy.go).
+//   - The other mount has it open, and files move. It may be open only where it was (docs/posix.md).
+//   - Bricks are killed. Each loses the file for good, since nothing heals a file without a name.
 func (w *turnTaker) closeRemoved() {
 	for slot, fd := range w.local.fds {
 		var st unix.Stat_t
+		if w.removed[slot] || unix.Fstat(fd, &st) != nil || st.Nlink > 0 {
+			continue
+		}
+		w.removed[slot] = true
 		flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
-		if w.opener[slot] != w.on && flags&unix.O_ACCMODE == unix.O_RDONLY && unix.Fstat(fd, &st) == nil &&
-			st.Nlink == 0 {
+		elsewhere := w.opener[slot] != w.on && (w.disturbed.moves || flags&unix.O_ACCMODE == unix.O_RDONLY)
+		if elsewhere || w.disturbed.kills {
 			w.close(slot)
 		}
 	}

@@ -49,8 +49,8 @@ func TestEndurance(t *testing.T) {
 	w := startWorkload(c, amount, seed)
 	e := &endurance{cluster: c, faults: rand.New(rand.NewPCG(seed, 1))}
 	for from := time.Now(); e.drained == 0 || time.Since(from) < *endureTime; {
-		e.grow()
-		e.shrink()
+		e.grow(e.hurtUntilEnded)
+		e.shrink(e.hurtUntilEnded)
 	}
 	w.stop()
 	e.whole()
@@ -73,8 +73,8 @@ type endurance struct {
 	killed  int // the process of the brick that was killed last
 }
 
-// grow adds a replica set, and rebalances the volume.
-func (e *endurance) grow() {
+// grow adds a replica set, and rebalances the volume. await returns when the job has ended of which status tells.
+func (e *endurance) grow(await func(status ...string)) {
 	e.t.Helper()
 	from := time.Now()
 	for range e.layout.set {
@@ -83,12 +83,12 @@ func (e *endurance) grow() {
 	names := e.brickNames()
 	e.must(slices.Concat([]string{"volume", "add-brick", "v"}, names[len(names)-e.layout.set:], []string{"force"})...)
 	e.must("volume", "rebalance", "v", "start")
-	e.hurtUntilEnded("volume", "rebalance", "v", "status")
+	await("volume", "rebalance", "v", "status")
 	e.t.Logf("a set was added: %v", time.Since(from).Round(time.Second))
 }
 
 // shrink drains the oldest replica set, and removes it.
-func (e *endurance) shrink() {
+func (e *endurance) shrink(await func(status ...string)) {
 	e.t.Helper()
 	from := time.Now()
 	set := e.layout.set
@@ -96,7 +96,7 @@ func (e *endurance) shrink() {
 		return slices.Concat([]string{"volume", "remove-brick", "v"}, e.brickNames()[:set], []string{what})
 	}
 	e.must(remove("start")...)
-	e.hurtUntilEnded(remove("status")...)
+	await(remove("status")...)
 	e.must(remove("commit")...)
 	for _, b := range e.bricks[:set] {
 		if n := files(e.t, b); n > 0 {
