@@ -33,6 +33,7 @@ import (
 	"github.com/gofs/gofs/xlators/barrier"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/quarantine"
 	"github.com/gofs/gofs/xlators/regions"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -114,6 +115,10 @@ func Run(ctx context.Context, cfg Config) error {
 	b.xlators.barrier = barrier.Over(regions.Over(guard.Over(top), least))
 	b.setOptions(opts)
 	if b.marker, err = newCrashMarker(cfg.Path); err == nil {
+		// Files without a name may lack writes after a loss of power. After a blackout no mark would tell that.
+		if crashed, _ := b.marker.crashed(); crashed {
+			b.dropNameless(ctx)
+		}
 		b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
 	}
 	if err != nil {
@@ -261,6 +266,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		}
 		wg.Go(func() { b.obeySignals(ctx) })
 		wg.Go(func() { b.visits.run(ctx) })
+		wg.Go(func() { b.endNamelessGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })
 		wg.Go(func() { endQuarantine(ctx, b.quarantine, b.cfg.Log) })
 		b.cfg.Log.Info("the brick serves", "vol", b.cfg.Volume, "brick", b.cfg.Path, "port", b.port, "pid", os.Getpid())
@@ -269,6 +275,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	}
 	<-ctx.Done()
 	ln.Close()
+	posix.BeginStop(b.xlators.posix)
 	b.srv.Close()
 	wg.Wait()
 	err = top.Close()

@@ -1,6 +1,8 @@
 package brick
 
 import (
+	"maps"
+
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/barrier"
 	"github.com/gofs/gofs/xlators/freeze"
@@ -30,7 +32,9 @@ func (t *translators) types() map[string]xlator.New {
 	return map[string]xlator.New{
 		"storage/posix": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (x xlator.Xlator,
 			err error) {
-			x, err = posix.New(env, opts, subvols)
+			own := xlator.Options{"keep-nameless": "on"} // until process.endNamelessGrace
+			maps.Copy(own, opts)
+			x, err = posix.New(env, own, subvols)
 			t.posix = x
 			return x, err
 		},

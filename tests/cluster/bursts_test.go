@@ -475,7 +475,7 @@ func (w *turnTaker) close(slot int) {
 //
 //   - The other mount only reads the file. It is open on one brick, and that is no quorum (afr/single_copy.go).
 //   - The other mount has it open, and files move. It may be open only where it was (docs/posix.md).
-//   - Bricks are killed. Each loses the file for good, since nothing heals a file without a name.
+//   - Bricks are killed. One that lacks the file then never gets it (docs/posix.md).
 func (w *turnTaker) closeRemoved() {
 	for slot, fd := range w.local.fds {
 		var st unix.Stat_t

@@ -44,7 +44,7 @@
 //   - rename of a directory: the rename, then the handle is replaced. Stopped between: the next lookup of the new name
 //     replaces it.
 //   - rename over a last name: the replaced file's handle is parked in .glusterfs/unlink, then the rename. Stopped
-//     between: the start empties unlink/, and the name that is still there gets a new handle at its next lookup.
+//     between: the start removes that handle, and the name that is still there gets a new one at its next lookup.
 //
 // Times in trusted.glusterfs.mdata reach the disk with the creation of an object. Later changes do so within a second,
 // and before any Fsync or Release with Sync is answered. A killed brick forgets at most a second of timestamps, as a

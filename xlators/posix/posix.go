@@ -40,6 +40,10 @@ type brick struct {
 	foreign   bool       // there were files before the directory was a brick
 	adopting  sync.Mutex // held while a foreign object gets its GFID: it may have several names
 
+	keepNameless bool      // option keep-nameless
+	inherited    []*inode  // pinned, and counted as open, until ReleaseNameless; set before the brick serves
+	release      sync.Once // of inherited
+
 	table *table
 	dirty dirtyList
 	names stripes // by (parent, name): what changes a name holds its stripe
@@ -50,7 +54,7 @@ type brick struct {
 
 	w     xlator.Watchers
 	down  atomic.Bool // the disk is sick, or the brick closed
-	ended atomic.Bool // Close was called
+	ended atomic.Bool // BeginStop or Close was called
 
 	done  chan struct{} // closed by Close
 	wg    sync.WaitGroup
@@ -102,6 +106,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, err
 	}
 	if b.reserve, err = parseReserve(opts.Str("reserve", "1")); err != nil {
+		return nil, err
+	}
+	if b.keepNameless, err = opts.Bool("keep-nameless", false); err != nil {
 		return nil, err
 	}
 	b.dirty = dirtyList{b: b, m: map[*inode]struct{}{}}

@@ -173,7 +173,7 @@ func (b *brick) discardParked(in *inode) {
 	b.charge(in, 0)
 	b.table.drop(in)
 	if b.ended.Load() {
-		return // the next start empties unlink
+		return // the next start decides: see nameless.go
 	}
 	b.removed.Store(time.Now().UnixNano())
 	// A file that migrated away and back is another inode with the same GFID, and may be parked there by now.

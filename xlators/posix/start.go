@@ -201,8 +201,8 @@ func (b *brick) skeleton(root int) (err error) {
 	if b.staging, err = unix.Openat(b.dot, "staging", dirFlags, 0); err != nil {
 		return err
 	}
-	if err := b.emptyParked(); err != nil {
-		return fmt.Errorf("empty unlink: %w", err)
+	if err := b.inheritParked(); err != nil {
+		return fmt.Errorf("go through unlink: %w", err)
 	}
 	if err := b.emptyStaging(); err != nil {
 		return fmt.Errorf("empty staging: %w", err)
@@ -264,17 +264,6 @@ func (b *brick) rootHandle() error {
 			b.dotPath, rootRel, b.dir)
 	}
 	return nil
-}
-
-// emptyParked removes the files that were unlinked while open in an earlier process.
-func (b *brick) emptyParked() error {
-	return eachName(b.parkDir, func(name string) error {
-		err := unix.Unlinkat(b.parkDir, name, 0)
-		if err == syscall.EISDIR {
-			return nil
-		}
-		return err
-	})
 }
 
 // emptyStaging removes directories whose creation was cut short, with their handles, and handles that did not reach
