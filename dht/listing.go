@@ -348,7 +348,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 					x.misplaced[e.Name] = struct{}{}
 				}
 			}
-			if e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) { // these attributes are not those that programs see
+			if x.needsLookup(i, &e) {
 				e.Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}
 			} else if q.Plus && e.Iatt.Nlink != 0 && x.d.inodes.get(e.Iatt.GFID) == nil {
 				x.d.listed.remember(e.Iatt.GFID, i)
@@ -363,6 +363,14 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 			return false, nil
 		}
 	}
+}
+
+// needsLookup reports whether an entry of subvolume i is listed without its attributes. Those of a directory's copy, or
+// of a file that is leaving, are not what programs see. Of a file that has just arrived, the old copy may be left: only
+// a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
+func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
+	from, _ := x.d.linktoTarget(e.Xattrs)
+	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || from >= 0 && from != i
 }
 
 // comesFrom reports whether subvolume i is the one from which this entry is listed.

@@ -52,6 +52,27 @@ func TestListedFilesAreNotRemembered(t *testing.T) {
 	}
 }
 
+// A mover has died right after the decisive request. A listing leaves the file to a lookup, which ends the migration.
+func TestArrivedFileIsListedWithoutAttributes(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, subs), fop.NewGFID()
+	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
+	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
+		Type: fop.TypeReg, Mode: 0o644,
+		Xattrs: []fop.Xattr{d.linktoXattr(1 - here), d.arrivedXattr(1 - here)}}); err != nil {
+		t.Fatal(err)
+	}
+	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer o.Dir.Close()
+	r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1 << 20, Plus: true})
+	if err != nil || len(r.Entries) != 1 || r.Entries[0].Iatt != (fop.Iatt{GFID: g, Type: fop.TypeReg}) {
+		t.Errorf("listing: %+v, %v", r, err)
+	}
+}
+
 // counted counts lookups.
 type counted struct {
 	xlator.Xlator
