@@ -167,7 +167,8 @@ func (t *Table) Remember(g fop.GFID, m *changelog.Matrix, look replicas.Look) {
 	if t.group.StillHolds(look) { // the belief ends first, then Forget is called
 		in.seen = s
 	}
-	if in.opened != 0 {
+	// Blame goes with the copies that have it, when they are closed without a name. Then a stale one would look clean.
+	if in.opened != 0 && m.Blamed(changelog.Data, changelog.Metadata) == 0 {
 		in.opened = max(in.opened, look.Version)
 	}
 }
