@@ -317,7 +317,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 	for {
 		qq := *q
 		qq.Off, qq.Plus = off, true // linkto files are told by their xattr
-		qq.Want = append(slices.Clone(q.Want), layout.LinktoXattr, layout.MigratingXattr)
+		qq.Want = append(slices.Clone(q.Want), layout.LinktoXattr, layout.MigratingXattr, layout.ArrivedXattr)
 		r, err := x.dirs[i].Readdirp(ctx, &qq)
 		if err != nil {
 			return false, err
@@ -370,6 +370,9 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 // a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
 func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
 	from, _ := x.d.linktoTarget(e.Xattrs)
+	if v, arrived := fop.XattrOf(e.Xattrs, layout.ArrivedXattr); arrived { // a symlink has only this mark
+		from = x.d.subvolumeCalled(v)
+	}
 	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || from >= 0 && from != i
 }
 

@@ -73,6 +73,26 @@ func TestArrivedFileIsListedWithoutAttributes(t *testing.T) {
 	}
 }
 
+// A symlink that has migrated has no xattr of a linkto file. Nor has a file in the last steps of its migration.
+func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, subs), fop.NewGFID()
+	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
+	if _, err := subs[here].Symlink(ctx, &fop.SymlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
+		Target: "t", Xattrs: []fop.Xattr{d.arrivedXattr(1 - here)}}); err != nil {
+		t.Fatal(err)
+	}
+	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer o.Dir.Close()
+	r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1 << 20, Plus: true})
+	if err != nil || len(r.Entries) != 1 || r.Entries[0].Iatt != (fop.Iatt{GFID: g, Type: fop.TypeLink}) {
+		t.Errorf("listing: %+v, %v", r, err)
+	}
+}
+
 // counted counts lookups.
 type counted struct {
 	xlator.Xlator
