@@ -44,7 +44,8 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 		return State{}, errDown
 	}
 	s := State{Type: c.typ()}
-	if c.waits() && c.isNameless() {
+	// The last copy of a file without a name cannot be healed, and would be listed until it is closed.
+	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isNameless() && (last || c.waits()) {
 		return s, nil
 	}
 	s.Metadata = h.condition(c, changelog.Metadata, active)

@@ -87,9 +87,7 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 			b.cfg.Volume)}
 	}
 	mark := changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
-	_, err := b.below.Xattrop(ctx, &fop.XattropReq{Req: asDaemon, GFID: fop.RootGFID, Op: fop.XattropAdd32,
-		Deltas: []fop.Xattr{{Name: changelog.KeyPrefix + id, Value: mark.Bytes()}}})
-	if err != nil {
+	if err := b.addMark(ctx, fop.RootGFID, changelog.KeyPrefix+id, mark); err != nil {
 		return fmt.Errorf("the brick cannot be marked: %w", err)
 	}
 	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.RootGFID})
@@ -101,6 +99,13 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 		return fmt.Errorf("the mark is not on the disk: %w", err)
 	}
 	return nil
+}
+
+// addMark adds to the counters under one key of an inode.
+func (b *process) addMark(ctx context.Context, g fop.GFID, key string, c changelog.Counters) error {
+	_, err := b.below.Xattrop(ctx, &fop.XattropReq{Req: asDaemon, GFID: g, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{{Name: key, Value: c.Bytes()}}})
+	return err
 }
 
 // graph lists the connected clients with graphs older than q's. New connections with one are refused: see admit.

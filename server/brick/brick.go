@@ -115,10 +115,7 @@ func Run(ctx context.Context, cfg Config) error {
 	b.xlators.barrier = barrier.Over(regions.Over(guard.Over(top), least))
 	b.setOptions(opts)
 	if b.marker, err = newCrashMarker(cfg.Path); err == nil {
-		// Files without a name may lack writes after a loss of power. After a blackout no mark would tell that.
-		if crashed, _ := b.marker.crashed(); crashed {
-			b.dropNameless(ctx)
-		}
+		b.inheritNameless(ctx, opts.copies, brickID(inner))
 		b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
 	}
 	if err != nil {

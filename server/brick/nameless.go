@@ -4,13 +4,35 @@ import (
 	"context"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/posix"
 )
 
 // namelessGrace is how long files without a name that the last process has left wait for their clients. These try to
 // connect once in a second.
 const namelessGrace = 10 * time.Second
+
+// inheritNameless decides about the files without a name that the last process has left, before clients come.
+//
+// Such a copy may have missed writes, and the blame for that goes with the other copies when these are closed. A reader
+// would then get old data. So on a volume with copies it blames itself, until it is healed from another one. id is this
+// brick's. After a loss of power the files go: they may lack what the brick itself has acknowledged.
+func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
+	if crashed, _ := b.marker.crashed(); crashed || copies && !b.blameNameless(ctx, id) {
+		b.dropNameless(ctx)
+	}
+}
+
+// blameNameless reports whether all of those files blame the brick with this id now.
+func (b *process) blameNameless(ctx context.Context, id string) bool {
+	blame := changelog.One(changelog.Data, changelog.Metadata)
+	for _, g := range posix.InheritedNameless(b.xlators.posix) {
+		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+id, blame) != nil {
+			return false
+		}
+	}
+	return true
+}
 
 // endNamelessGrace calls dropNameless when the grace period is over, unless ctx ends before.
 func (b *process) endNamelessGrace(ctx context.Context) {
@@ -26,7 +48,6 @@ func (b *process) endNamelessGrace(ctx context.Context) {
 // adding zero to their marks.
 func (b *process) dropNameless(ctx context.Context) {
 	for _, g := range posix.ReleaseNameless(b.xlators.posix) {
-		b.below.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g, Op: fop.XattropAdd32,
-			Deltas: []fop.Xattr{{Name: fop.DirtyXattr, Value: make([]byte, 12)}}}) // it only tidies up
+		b.addMark(ctx, g, changelog.DirtyKey, changelog.Counters{}) // it only tidies up
 	}
 }

@@ -21,8 +21,18 @@ func BeginStop(x xlator.Xlator) {
 	}
 }
 
-// ReleaseNameless lets go of the files without a name that the last process has left. It returns those that have gone
-// by that; clients have opened the others. Only the first call does anything. x is as for BeginStop.
+// InheritedNameless returns the files without a name that the last process has left. x is as for BeginStop.
+func InheritedNameless(x xlator.Xlator) (gs []fop.GFID) {
+	if b, ok := x.(*brick); ok {
+		for _, in := range b.inherited {
+			gs = append(gs, in.gfid)
+		}
+	}
+	return gs
+}
+
+// ReleaseNameless lets go of those files. It returns the ones that have gone by that; clients have opened the others.
+// Only the first call does anything. x is as for BeginStop.
 func ReleaseNameless(x xlator.Xlator) (gone []fop.GFID) {
 	b, ok := x.(*brick)
 	if !ok {
