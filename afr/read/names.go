@@ -113,11 +113,25 @@ func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, g
 			if lacking, good, _ := r.WithoutName(ctx, link, g); good != 0 && lacking == good {
 				named = true
 			} else if !heal.Parked(link.Name) {
-				return false
+				return r.cameBack(ctx, g, m.Replied, gone)
 			}
 		}
 	}
 	return named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0
+}
+
+// cameBack reports whether a child in gone has the inode by now, and blames the copies in old. Its name says nothing
+// about these then. Example: the file has migrated back since that child answered (rebalanced replica 2, seed 21894).
+func (r *Reader) cameBack(ctx context.Context, g fop.GFID, old, gone set) bool {
+	now := r.group.Matrix()
+	for i, a := range replicas.AskFop(ctx, r.group, gone, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Want: r.group.Marks}
+	}).Each {
+		if a.Err == nil {
+			r.group.EnterMarks(&now, i, a.Reply.Xattrs)
+		}
+	}
+	return old&^now.Blamed(changelog.Data, changelog.Metadata) == 0
 }
 
 // AwaitRemovers waits for clients that may be removing an inode, which the children in present have and others lack.
