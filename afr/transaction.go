@@ -128,6 +128,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	// Judge: did a quorum of good copies do it?
+	if t.changedRemoved(ctx, answers.OK(), errs) {
+		return none, syscall.ESTALE
+	}
 	if err := t.judge(errs); err != nil {
 		if t.appends && fop.IsFull(err) {
 			err = takeBack(ctx, t, answers, header, err)
@@ -373,6 +376,18 @@ func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 	if _, errs[i] = t.r.group.Children[i].Stat(ctx, &fop.StatReq{Req: q, GFID: t.leases[0].GFID()}); errs[i] != nil {
 		t.targets |= changelog.Of(i)
 	}
+}
+
+// changedRemoved reports whether the replicas in did have changed an inode that was removed since its lease was taken.
+// Where one brick is a quorum, the one that has missed the removal would blame the other. Healing would bring the file
+// back then (rebalanced replica 2, seed 25830).
+func (t *transaction) changedRemoved(ctx context.Context, did set, errs []error) bool {
+	if t.class == changelog.Entry || did == 0 || !t.r.group.Quorum.Divides() || !slices.ContainsFunc(errs, fop.IsGone) {
+		return false
+	}
+	_, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+		GFID: t.leases[0].GFID()})
+	return fop.IsGone(err)
 }
 
 // judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good

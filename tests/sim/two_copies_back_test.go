@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// The scripts in this file are about files that come back to a set of two, where one brick still has the old copy.
+// The scripts in this file are about files that have left a set of two, where one brick still has the old copy.
 
 // asMover is the header of a mover's requests.
 func asMover() fop.Req { return fop.Req{Caller: &fop.Caller{PID: -1}} }
@@ -74,6 +74,29 @@ func TestFileComesBackDuringLookup(t *testing.T) {
 		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g})
 		if back.Wait(); err == nil && r.Iatt.Mode != 0o600 {
 			t.Errorf("the program sees the old mode %o", r.Iatt.Mode)
+		}
+	})
+}
+
+// Brick 0 misses an unlink, while a client has the lease on the file. That client truncates it afterwards, by a name
+// that its kernel still knows. Brick 0 would do that, and healing bring the file back (rebalanced replica 2, seed
+// 25830).
+func TestChangeOfRemovedFileUnderLease(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		other.links[0].hold()
+		g := s.create(c, "f", "text")
+		s.do(other, "rm f")
+		time.Sleep(100 * time.Millisecond)
+		if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 1}); !fop.IsGone(err) {
+			t.Errorf("the truncation: %v", err)
+		}
+		other.links[0].release()
+		time.Sleep(time.Minute) // the leases end
+		if s.healSet(0); s.tree(c) != "" {
+			t.Errorf("after healing there is %q", s.tree(c))
 		}
 	})
 }
