@@ -150,9 +150,12 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 // Such a copy may be left of a migration, and refuse programs by its marks. Changes of the file that has come back
 // would take those away. When the file leaves again, its blame goes, and programs would read the old copy (rebalanced
 // replica 2, seed 21292).
+//
+// Exception: a copy that has all data stays, as it may be the only one. Example: it has missed a chmod, and the other
+// brick a write and the unlink.
 func (t *Table) spareOldCopies(l *Lease, named set) {
 	if good := l.good[changelog.Metadata]; t.group.Quorum.Divides() && named&good != 0 {
-		l.complete &= named | good
+		l.complete &= named | good | l.good[changelog.Data]
 	}
 }
 
