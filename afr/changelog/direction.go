@@ -69,16 +69,20 @@ func (m *Matrix) PossibleSources(k Class) (s Set) {
 }
 
 // fewBlame returns the children of a set that fewer than a quorum may blame. A child that does not say counts as an
-// blamer.
+// blamer. A copy that blames itself is none of them, unless that is only for restarts.
 func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 	unknowing, _ := m.unknowing()
 	for j := range among.Each {
-		if m.Pending[j][j][k] == 0 && !m.Quorum.Met(m.blamers(j, k)|unknowing&^Of(j)) {
+		if m.Pending[j][j][k]%Restarted == 0 && !m.Quorum.Met((m.blamers(j, k)|unknowing)&^Of(j)) {
 			s |= Of(j)
 		}
 	}
 	return s
 }
+
+// Restarted is what a copy without a name adds to its blame of itself when its brick starts. It may have missed changes
+// of which the blame has gone with other copies. While too few are gone for that, it can still be a source (fewBlame).
+const Restarted = 1 << 16
 
 // SharedByQuorum is added to a counter to say that a quorum blames the child. A client does so before it removes a file
 // whose copies are not all good. The removal may come to one copy only, and take that copy's blame along.

@@ -25,7 +25,7 @@ func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
 
 // blameNameless reports whether all of those files blame the brick with this id now.
 func (b *process) blameNameless(ctx context.Context, id string) bool {
-	blame := changelog.One(changelog.Data, changelog.Metadata)
+	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
 	for _, g := range posix.InheritedNameless(b.xlators.posix) {
 		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+id, blame) != nil {
 			return false

@@ -1,10 +1,13 @@
 package sim
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -88,4 +91,90 @@ func TestOnlyNamelessCopyHasAllData(t *testing.T) {
 		s.overwrite(f, "new")
 		s.wantText(f, "new")
 	})
+}
+
+// restarted marks brick i's copy of a file without a name, as the start of its process does (server/brick).
+func (s *sim) restarted(i int, g fop.GFID) {
+	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
+	if _, err := s.bricks[i].Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: g, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{{Name: fmt.Sprint("trusted.afr.v-client-", i), Value: blame.Bytes()}}}); err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(time.Minute)
+}
+
+// healNameless heals a file without a name. No mark may be left on its copies.
+func (s *sim) healNameless(g fop.GFID) {
+	s.t.Helper()
+	h := s.healerOf(0, 950)
+	o, err := h.Inode(ctx, g)
+	if state, _ := h.Inspect(ctx, g); err != nil || state.Worst() != heal.Clean {
+		s.t.Errorf("healing: %s, %v; heal info has %+v", o.Why, err, state)
+	}
+}
+
+// Brick 1 has missed a write. Brick 0 restarts before that is healed, and still has the right copy.
+func TestRestartOfOnlyGoodNamelessCopy(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g, f := s.openEverywhere(c)
+		defer f.Close()
+		kept, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g}) // as in a grace period
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer kept.File.Close()
+		s.do(c, "rm f")
+		c.without(1, func() { s.overwrite(f, "new") })
+		s.restarted(0, g)
+		s.wantText(f, "new")
+		s.healNameless(g)
+		c.without(0, func() { s.wantText(f, "new") })
+	})
+}
+
+// Brick 0 has no copy, and brick 1 restarts. The arbiter knows that it has missed nothing.
+func TestRestartOfNamelessCopyBesideArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "old")
+		time.Sleep(time.Minute) // the leases end
+		c.links[0].hold()
+		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if c.links[0].release(); err != nil {
+			t.Fatal(err)
+		}
+		defer r.File.Close()
+		other := s.connect(1)
+		defer other.Close()
+		s.do(other, "rm f")
+		time.Sleep(time.Minute)
+		s.restarted(1, g)
+		s.healNameless(g)
+		s.overwrite(r.File, "new")
+		s.wantText(r.File, "new")
+	})
+}
+
+// Each brick restarts, and is healed before the next.
+func TestRestartsOfNamelessCopies(t *testing.T) {
+	for _, name := range []string{"replica 2", "replica 3", "arbiter"} {
+		script(t, kind(name), func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			g, f := s.openEverywhere(c)
+			defer f.Close()
+			s.do(c, "rm f")
+			for i := range s.bricks {
+				text := fmt.Sprint("no", i)
+				s.restarted(i, g)
+				s.overwrite(f, text)
+				time.Sleep(time.Minute) // the leases end
+				s.healNameless(g)
+				s.wantText(f, text)
+			}
+		})
+	}
 }
