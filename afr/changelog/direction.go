@@ -68,7 +68,7 @@ func (m *Matrix) PossibleSources(k Class) (s Set) {
 	return s
 }
 
-// fewBlame returns the children of a set that fewer than a quorum may blame. A child that does not say counts as an
+// fewBlame returns the children of a set that fewer than a quorum may blame. A child that does not say counts as a
 // blamer. A copy that blames itself is none of them, unless that is only for restarts.
 func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 	unknowing, _ := m.unknowing()

@@ -154,7 +154,7 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 // Exception: a copy that has all data stays, as it may be the only one. Example: it has missed a chmod, and the other
 // brick a write and the unlink.
 func (t *Table) spareOldCopies(l *Lease, named set) {
-	if good := l.good[changelog.Metadata]; t.group.Quorum.Divides() && named&good != 0 {
+	if good := l.good[changelog.Metadata]; t.group.Quorum.Divides() && t.group.Quorum.Met(named&good) {
 		l.complete &= named | good | l.good[changelog.Data]
 	}
 }
