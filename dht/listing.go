@@ -369,11 +369,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 // of a file that is leaving, are not what programs see. Of a file that has just arrived, the old copy may be left: only
 // a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
 func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
-	from, _ := x.d.linktoTarget(e.Xattrs)
-	if v, arrived := fop.XattrOf(e.Xattrs, layout.ArrivedXattr); arrived { // a symlink has only this mark
-		from = x.d.subvolumeCalled(v)
-	}
-	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || from >= 0 && from != i
+	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || x.d.arrivedFrom(i, e.Xattrs) >= 0
 }
 
 // comesFrom reports whether subvolume i is the one from which this entry is listed.

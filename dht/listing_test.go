@@ -62,15 +62,7 @@ func TestArrivedFileIsListedWithoutAttributes(t *testing.T) {
 		Xattrs: []fop.Xattr{d.linktoXattr(1 - here), d.arrivedXattr(1 - here)}}); err != nil {
 		t.Fatal(err)
 	}
-	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer o.Dir.Close()
-	r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1 << 20, Plus: true})
-	if err != nil || len(r.Entries) != 1 || r.Entries[0].Iatt != (fop.Iatt{GFID: g, Type: fop.TypeReg}) {
-		t.Errorf("listing: %+v, %v", r, err)
-	}
+	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeReg})
 }
 
 // A symlink that has migrated has no xattr of a linkto file. Nor has a file in the last steps of its migration.
@@ -82,13 +74,19 @@ func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
 		Target: "t", Xattrs: []fop.Xattr{d.arrivedXattr(1 - here)}}); err != nil {
 		t.Fatal(err)
 	}
+	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeLink})
+}
+
+// wantOnlyEntry checks that the root is listed with one entry, which has just these attributes.
+func wantOnlyEntry(t *testing.T, d *distribute, want fop.Iatt) {
+	t.Helper()
 	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer o.Dir.Close()
 	r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 1 << 20, Plus: true})
-	if err != nil || len(r.Entries) != 1 || r.Entries[0].Iatt != (fop.Iatt{GFID: g, Type: fop.TypeLink}) {
+	if err != nil || len(r.Entries) != 1 || r.Entries[0].Iatt != want {
 		t.Errorf("listing: %+v, %v", r, err)
 	}
 }

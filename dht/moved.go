@@ -49,8 +49,13 @@ func (d *distribute) comesFrom(i int, r *fop.LookupReply) int {
 	if _, link := d.linkto(r); link {
 		return -1
 	}
+	return d.arrivedFrom(i, r.Xattrs)
+}
+
+// arrivedFrom is comesFrom for the xattrs of an inode that is no linkto file.
+func (d *distribute) arrivedFrom(i int, xs []fop.Xattr) int {
 	for _, name := range []string{layout.ArrivedXattr, layout.LinktoXattr} {
-		if v, ok := fop.XattrOf(r.Xattrs, name); ok {
+		if v, ok := fop.XattrOf(xs, name); ok {
 			if from := d.subvolumeCalled(v); from != i {
 				return from
 			}
