@@ -23,7 +23,7 @@ func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
 	}
 }
 
-// blameNameless reports whether all of those files blame the brick with this id now.
+// blameNameless has each of those files blame the brick with this id. false: some could not be marked, and look good.
 func (b *process) blameNameless(ctx context.Context, id string) bool {
 	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
 	for _, g := range posix.InheritedNameless(b.xlators.posix) {

@@ -25,6 +25,7 @@ func (e *early) beginSearch(client uint64) *search {
 	return s
 }
 
+// end ends the search. Else it would be told of all later arrivals, and keep them.
 func (s *search) end() {
 	if s.watched {
 		s.early.mu.Lock()
