@@ -102,6 +102,19 @@ func (h *Healer) needsNameless(c *copies) bool {
 	return h.unheard(c) != 0 && named != 0 && !h.Quorum.Met(named) && h.Quorum.Met(c.m.Replied)
 }
 
+// oldCopies returns the stale copies without a name that must not be healed before they have one. There are such only
+// where one brick is a quorum, and a named copy has missed nothing.
+//
+// Such a copy may be left of a migration, and refuse programs by its marks. Healing would take those away, and may fail
+// at the rest. When the file leaves again, nothing tells that the copy is old (rebalanced replica 2, seed 33849).
+func (h *Healer) oldCopies(c *copies) set {
+	stale := c.m.Blamed(changelog.Data, changelog.Metadata)
+	if !h.Quorum.Divides() || !h.Quorum.Met(c.m.Replied&^c.nameless()&^stale) {
+		return 0
+	}
+	return c.nameless() & stale
+}
+
 // blamesAny reports whether some copy blames a child in s.
 func (c *copies) blamesAny(s set) bool {
 	return c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)&s != 0

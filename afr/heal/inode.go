@@ -168,6 +168,12 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 		j.out.note(Partly, "bricks came or went")
 		return nil
 	}
+	if old := j.h.oldCopies(c); old != 0 {
+		l.release(ctx)
+		j.h.markParents(ctx, j.gfid, c, old)
+		j.out.note(Partly, "a stale copy has to get its name first")
+		return nil
+	}
 	done, err := j.attributes(ctx, l, c)
 	switch {
 	case err != nil:
