@@ -96,6 +96,23 @@ func (l *lock) addMarks(ctx context.Context, g fop.GFID, s set, deltas []fop.Xat
 	return nil
 }
 
+// blameWithOwn adds deltas, which blame child i, to the marks on the blamers and on i itself.
+//
+// With a child that is away now, i could later be a quorum that knows of no blame. So it blames itself, after the
+// others have (rebalanced replica 3, seed 13003983). Where one brick is a quorum, it does so first. Else a healer that
+// dies in between would leave a stale copy that serves alone (rebalanced replica 2, seed 34820).
+func (l *lock) blameWithOwn(ctx context.Context, g fop.GFID, i int, blamers set, deltas []fop.Xattr,
+	names ...string) error {
+	first, second := blamers, only(i)
+	if l.h.Quorum.Divides() {
+		first, second = second, first
+	}
+	if err := l.addMarks(ctx, g, first, deltas, names...); err != nil {
+		return err
+	}
+	return l.addMarks(ctx, g, second, deltas, names...)
+}
+
 // release gives the lock up where it is held. That a connection is lost does not matter:
 // the lock went with it.
 func (l *lock) release(ctx context.Context) {

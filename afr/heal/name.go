@@ -400,8 +400,7 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 		return true
 	}
 	deltas := n.h.blameDeltas(n.h.blameOfNew(i, c.typ()), only(i))
-	if n.dir.held.addMarks(ctx, n.decision.GFID, good, deltas) != nil ||
-		n.dir.held.addMarks(ctx, n.decision.GFID, changelog.Of(i), deltas) != nil { // as in blameForNames
+	if n.dir.held.blameWithOwn(ctx, n.decision.GFID, i, good, deltas) != nil {
 		n.dir.postpone("a mark could not be stored")
 		return false
 	}

@@ -104,9 +104,6 @@ func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 //
 // In another directory child i may be one of the copies that are right. Blame by a stale copy alone would not count
 // there, and the name would be taken for one that was removed (seed 75029). So a right copy has to blame i, too.
-//
-// With a child that is away now, i could later be a quorum that knows of no blame. So i blames itself, after the others
-// have (seed 13003983).
 func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link) (free func(), ok bool) {
 	locks := map[fop.GFID]*lock{n.dir.gfid: n.dir.held}
 	free = func() {
@@ -136,8 +133,7 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 			blamers[at.Parent] = m.Replied &^ changelog.Of(i)
 		}
 		deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.One(changelog.Entry).Bytes()}}
-		if l.addMarks(ctx, at.Parent, blamers[at.Parent], deltas, at.Name) != nil ||
-			l.addMarks(ctx, at.Parent, changelog.Of(i), deltas, at.Name) != nil {
+		if l.blameWithOwn(ctx, at.Parent, i, blamers[at.Parent], deltas, at.Name) != nil {
 			n.dir.postpone("blame could not be stored")
 			return free, false
 		}
