@@ -12,7 +12,7 @@ import (
 // Some replicas may refuse a change for a mover, and others make it. Then a healthy brick could be blamed, or a change
 // be acknowledged that no program ever sees. This file has what a transaction does about that.
 
-// insist has a change of names made on the good copies that refused it for a mover, if another one has made it. Their
+// insist has a change made on the good copies that refused it for a mover, if another one has made it. Their
 // new answers are entered into answers and errs.
 //
 // A file's marks and a directory's layout change without the lease on the names. So one replica may have them, and the
@@ -20,14 +20,20 @@ import (
 // fault. It would serve old names if the other one goes before healing (rebalanced replica 2, seed 8553). The mover
 // misses no name, as it waits for changes that are under way (fop.TellDecideNames).
 //
+// So it is with a change of a file, if a mover has died while it marked the copies, or took its marks away (seed
+// 33840).
+//
 // Exception: the replicas that made the change have missed one of attributes. Example: they were away for the mover,
 // which has gone on since. Then the refusal counts (missedMigration).
 func insist[R any](ctx context.Context, t *transaction, send sender[R], header func(i int) fop.Req,
 	answers replicas.Answers[R], errs []error) {
-	if t.class != changelog.Entry || !t.r.group.Quorum.Divides() {
+	if !t.r.group.Quorum.Divides() {
 		return
 	}
 	made, refusing := answers.OK()&t.good, saidMoved(answers.Errs())&t.good
+	if t.class != changelog.Entry {
+		refusing &= t.current() // any other may be the old copy of a file that was away
+	}
 	if refusing == 0 || !t.r.group.Quorum.Met(made) {
 		return
 	}
@@ -50,7 +56,7 @@ func insist[R any](ctx context.Context, t *transaction, send sender[R], header f
 // unguarded returns h as the header of a request that bricks refuse neither for a layout nor for a migration. A new
 // inode keeps its caller: gofs's own requests are exempt from a brick's limits.
 func (t *transaction) unguarded(h fop.Req) fop.Req {
-	if h.Hash = (fop.NameHash{}); !t.file.IsZero() {
+	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || !t.file.IsZero() {
 		h.Caller = notProgram(h.Caller)
 	}
 	return h
