@@ -23,7 +23,8 @@ type earlier struct {
 	holding set
 	// linked: most replicas have the inode under another name, so that mknod only links it.
 	linked bool
-	// anew: most replicas lack the inode, so that a copy which is made now has missed nothing.
+	// anew: most replicas lack the inode, or a quorum does and no other is known to have it. So a copy which is made
+	// now has missed nothing.
 	anew bool
 	// missed: half of the replicas have the inode, and blame the others, which lack it.
 	missed bool
@@ -108,8 +109,8 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		}
 	}
 	n := r.group.All().Len()
-	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks,
-		alike: alike}
+	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, marks: marks, alike: alike,
+		anew: 2*lack.Len() > n || have == 0 && r.group.Quorum.Met(lack)}
 	if 2*have.Len() == n && 2*lack.Len() == n { // no majority tells, as in a set of two
 		if r.reader.Removed(ctx, g, &e.marks, lack) {
 			e.differing, e.anew = have, true
@@ -119,7 +120,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 			e.differing, e.anew = have, true // a linkto file whose making was cut short (seed 11462)
 		}
 	}
-	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
+	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751; replica 2, 33031)
 		e.differing |= unknown
 	}
 	if mknod != nil {
