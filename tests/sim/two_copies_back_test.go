@@ -9,12 +9,41 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // The scripts in this file are about files that have left a set of two, where one brick still has the old copy.
 
 // asMover is the header of a mover's requests.
 func asMover() fop.Req { return fop.Req{Caller: &fop.Caller{PID: -1}} }
+
+// comeBackBesideOldCopy has a file migrate away while it is open on brick 1, as kept. It comes back to brick 0 only,
+// and has a mover's marks still.
+func (s *sim) comeBackBesideOldCopy(mover *client) (g fop.GFID, kept xlator.File) {
+	p := &earlyProgram{t: s.t, c: mover}
+	g, linkto := s.create(mover, "f", "text"), fop.Xattr{Name: layout.LinktoXattr, Value: []byte("other\x00")}
+	opened, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+	p.check(opened, err)
+	p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}))
+	s.markAsMover(mover, g, linkto.Name, linkto.Value)
+	p.check(mover.Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "f"}))
+	time.Sleep(time.Minute) // the leases end
+	mover.links[1].hold()
+	p.check(mover.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: g,
+		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{linkto}}))
+	mover.links[1].release()
+	time.Sleep(time.Minute)
+	return g, opened.File
+}
+
+// unmarkAsMover takes away the xattr by which a file that has arrived refuses programs.
+func (s *sim) unmarkAsMover(mover *client, g fop.GFID) {
+	s.t.Helper()
+	if _, err := mover.Removexattr(ctx, &fop.RemovexattrReq{Req: asMover(), GFID: g, Internal: true,
+		Names: []string{layout.LinktoXattr}}); err != nil {
+		s.t.Fatal(err)
+	}
+}
 
 // A file has migrated away, and brick 1 keeps its old copy open. The file comes back, to brick 0 only. The old copy
 // keeps the marks by which it refuses programs: the blame of it goes when the file leaves again (rebalanced replica 2,
@@ -23,22 +52,9 @@ func TestOldCopyKeepsItsMarks(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover := s.connect(0)
 		defer mover.Close()
-		p := &earlyProgram{t: s.t, c: mover}
-		g, linkto := s.create(mover, "f", "text"), fop.Xattr{Name: layout.LinktoXattr, Value: []byte("other\x00")}
-		kept, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
-		p.check(kept, err)
-		defer kept.File.Close()
-		p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}))
-		s.markAsMover(mover, g, linkto.Name, linkto.Value)
-		p.check(mover.Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "f"}))
-		time.Sleep(time.Minute) // the leases end
-		mover.links[1].hold()
-		p.check(mover.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: g,
-			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{linkto}}))
-		mover.links[1].release()
-		time.Sleep(time.Minute)
-		p.check(mover.Removexattr(ctx, &fop.RemovexattrReq{Req: asMover(), GFID: g, Internal: true,
-			Names: []string{linkto.Name}}))
+		g, kept := s.comeBackBesideOldCopy(mover)
+		defer kept.Close()
+		s.unmarkAsMover(mover, g)
 		if _, err := s.bricks[1].Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
 			t.Errorf("the old copy answers a program with %v", err)
 		}
@@ -97,6 +113,49 @@ func TestChangeOfRemovedFileUnderLease(t *testing.T) {
 		time.Sleep(time.Minute) // the leases end
 		if s.healSet(0); s.tree(c) != "" {
 			t.Errorf("after healing there is %q", s.tree(c))
+		}
+	})
+}
+
+// As in TestOldCopyKeepsItsMarks, but a healer comes to the old copy before it has a name (rebalanced replica 2, seed
+// 33849). Once it has one, it is healed.
+func TestOldCopyIsNotHealedWithoutName(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		mover := s.connect(0)
+		defer mover.Close()
+		g, kept := s.comeBackBesideOldCopy(mover)
+		defer kept.Close()
+		s.unmarkAsMover(mover, g)
+		time.Sleep(time.Minute) // the leases end
+		s.confirmer.Inode(ctx, g)
+		if _, err := s.bricks[1].Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
+			t.Errorf("the old copy answers a program with %v", err)
+		}
+		s.healSet(0)
+	})
+}
+
+// Brick 1 has missed that a linkto file was removed. Its disk fails when a mover asks for that GFID, to use it again.
+// So mknod links the old inode there. That copy is blamed (rebalanced replica 2, seed 33031).
+func TestEarlierInodeOnFailingDisk(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		mover := s.connect(0)
+		defer mover.Close()
+		p := &earlyProgram{t: s.t, c: mover}
+		q := fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
+			Mode: syscall.S_ISVTX}
+		p.check(mover.Mknod(ctx, &q))
+		s.whileAway(mover, 1, func() { s.do(mover, "rm old") })
+		mover.links[1].misbehave(func(op fop.Fop, l any) (a faults.Action) {
+			if op == fop.OpLookup && l.(*fop.LookupReq).GFID == q.GFID {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		q.Name = "new"
+		p.check(mover.Mknod(ctx, &q))
+		if s.copyOf(0, q.GFID).pending[1].IsZero() {
+			t.Error("the old copy is not blamed")
 		}
 	})
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -565,4 +566,56 @@ func TestHealedCopyOfMarkedFile(t *testing.T) {
 			t.Errorf("the new copy answers a program: %v", err)
 		}
 	})
+}
+
+// A mover has died when its first mark had come to brick 0 only. A program's changes come to both bricks, and none is
+// blamed: either may have to serve alone next (rebalanced replica 2, seed 33840).
+func TestChangesBesideMarksOfDeadMover(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		g := s.create(c, "f", "old")
+		f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		p.check(f, err)
+		defer f.File.Close()
+		s.markAsMover(s.bricks[0], g, layout.MigratingXattr, []byte{0})
+		p.check(c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
+		s.overwrite(f.File, "new")
+		for i := range s.bricks {
+			if has := s.copyOf(i, g); has.data != "new" || has.iatt.Mode != 0o600 || !has.pending[1-i].IsZero() {
+				t.Errorf("brick %d has %q, mode %o, blame %v", i, has.data, has.iatt.Mode, has.pending)
+			}
+		}
+	})
+}
+
+// A rename over an empty directory has come to one brick only. The healer that takes it back dies after any of its
+// marks. A brick that is blamed then knows of it, and would not serve alone (rebalanced replica 2, seed 34820).
+func TestBrickBlamedByHealerKnowsIt(t *testing.T) {
+	for with := range 2 {
+		for marks := range int32(4) {
+			script(t, kind("replica 2"), func(s *sim) {
+				c := s.connect(0)
+				defer c.Close()
+				s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/d")
+				p, q := s.path(c, "p"), s.path(c, "q")
+				s.cutRenameOn(c, "p/d", "q/d", 0, with)
+				s.blameFor(p, 1-with, with, changelog.Entry)
+				var stored atomic.Int32
+				for _, l := range s.clinks {
+					l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+						if op == fop.OpXattrop && stored.Add(1) > marks {
+							a.Err = syscall.EIO
+						}
+						return a
+					})
+				}
+				s.confirmer.Compare(ctx, p)
+				if !s.copyOf(1-with, q).pending[with].IsZero() && s.copyOf(with, q).pending[with].IsZero() {
+					t.Errorf("after %d marks brick %d is blamed, and does not know it", marks, with)
+				}
+			})
+		}
+	}
 }
