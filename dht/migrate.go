@@ -389,6 +389,13 @@ func (m *migration) endArrival(ctx context.Context) error {
 	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)
 }
 
+// hasOwnMode reports whether a marked file has a mode that no mover gives. It may be newer than the one in the mark.
+// Example: of two bricks one has kept a dead mover's mark, and has followed the other in a program's chmod.
+func hasOwnMode(a *fop.Iatt) bool {
+	const migrates = syscall.S_ISVTX | syscall.S_ISGID
+	return a.Type == fop.TypeReg && a.Mode&migrates != migrates && a.Mode&07777 != syscall.S_ISVTX
+}
+
 // settle ends the migration of a file whose mover has died, or has lost its lock. The file is locked on the old
 // subvolume, unless it is gone from there.
 func (m *migration) settle(ctx context.Context) error {
@@ -409,7 +416,7 @@ func (m *migration) settle(ctx context.Context) error {
 	switch v, ok := fop.XattrOf(old.Xattrs, layout.MigratingXattr); {
 	case !ok: // by GlusterFS, which does not note the file's own bits
 		m.file.Mode &^= syscall.S_ISVTX | syscall.S_ISGID
-	case len(v) == 4:
+	case len(v) == 4 && !hasOwnMode(&old.Iatt):
 		m.file.Mode = binary.BigEndian.Uint32(v)
 	default:
 		m.modeNoted = false

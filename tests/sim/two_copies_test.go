@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/binary"
 	"errors"
 	"sync/atomic"
 	"syscall"
@@ -618,4 +619,31 @@ func TestBrickBlamedByHealerKnowsIt(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A mover has died while it took its marks away, and brick 0 still has them. They note the mode that the file had. A
+// program's chmod comes to both bricks, and stays when the next client ends that migration.
+func TestChmodBesideNotedMode(t *testing.T) {
+	script(t, kind("rebalanced replica 2"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		name, g := s.createOnFirstSet(c, "text")
+		time.Sleep(time.Minute) // the leases end
+		p.check(s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: asMover(), GFID: g, Internal: true, Xattrs: []fop.Xattr{
+			{Name: layout.MigratingXattr, Value: binary.BigEndian.AppendUint32(nil, 0o644)},
+			{Name: layout.LinktoXattr, Value: []byte(setName(&s.conf, 1) + "\x00")}}}))
+		for _, b := range s.bricks[:2] {
+			p.check(b.Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: g, Op: fop.XattropAdd32,
+				Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Metadata).Bytes()}}}))
+		}
+		p.check(c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
+		time.Sleep(time.Minute)
+		s.healSet(0)
+		r, err := other.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name})
+		if p.check(r, err); r.Iatt.Mode != 0o600 {
+			t.Errorf("the mode is %o after a chmod to 600", r.Iatt.Mode)
+		}
+	})
 }
