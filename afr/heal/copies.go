@@ -3,6 +3,7 @@ package heal
 import (
 	"context"
 	"fmt"
+	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -107,12 +108,20 @@ func (h *Healer) needsNameless(c *copies) bool {
 //
 // Such a copy may be left of a migration, and refuse programs by its marks. Healing would take those away, and may fail
 // at the rest. When the file leaves again, nothing tells that the copy is old (rebalanced replica 2, seed 33849).
-func (h *Healer) oldCopies(c *copies) set {
+//
+// Exception: a file that refuses nobody is healed at once. Example: it has missed a write, and the other brick the
+// unlink. It never gets a name, and the blame of it goes with the other copy.
+func (h *Healer) oldCopies(c *copies) (old set) {
 	stale := c.m.Blamed(changelog.Data, changelog.Metadata)
 	if !h.Quorum.Divides() || !h.Quorum.Met(c.m.Replied&^c.nameless()&^stale) {
 		return 0
 	}
-	return c.nameless() & stale
+	for i := range (c.nameless() & stale).Each {
+		if a := &c.iatt[i]; a.Type != fop.TypeReg || a.Mode&syscall.S_ISVTX != 0 || !c.m.Pending[i][i].IsZero() {
+			old |= only(i)
+		}
+	}
+	return old
 }
 
 // blamesAny reports whether some copy blames a child in s.

@@ -178,3 +178,27 @@ func TestRestartsOfNamelessCopies(t *testing.T) {
 		})
 	}
 }
+
+// Brick 0 has missed a write, and brick 1 the unlink. A program has the file open on brick 0 only. That copy is healed
+// without a name, as the good one goes with its own.
+func TestNamelessCopyThatMissedWrite(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		g := s.create(other, "f", "old")
+		time.Sleep(time.Minute) // the leases end
+		c.links[1].hold()
+		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if c.links[1].release(); err != nil {
+			t.Fatal(err)
+		}
+		defer r.File.Close()
+		other.without(0, func() { s.do(other, "write f new") })
+		other.without(1, func() { s.do(other, "rm f") })
+		s.confirmer.Inode(ctx, g)
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		time.Sleep(time.Minute)
+		s.wantText(r.File, "new")
+	})
+}
