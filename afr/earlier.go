@@ -109,8 +109,11 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		}
 	}
 	n := r.group.All().Len()
+	// A brick refuses a file with content where it has an earlier inode. So one that makes it must not be blamed: it
+	// may have the only copy.
+	mayLink := mknod == nil || mknod.Copy == nil
 	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, marks: marks, alike: alike,
-		anew: 2*lack.Len() > n || have == 0 && r.group.Quorum.Met(lack)}
+		anew: 2*lack.Len() > n || mayLink && have == 0 && r.group.Quorum.Met(lack)}
 	if 2*have.Len() == n && 2*lack.Len() == n { // no majority tells, as in a set of two
 		if r.reader.Removed(ctx, g, &e.marks, lack) {
 			e.differing, e.anew = have, true
