@@ -134,6 +134,9 @@ func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
 // If they are a quorum, the file does not blame them. Its GFID may come back by a migration, and the old blame would
 // stand against the new copies (rebalanced replica 2, seed 904). They are entered as blamed already, so that no change
 // under the lease stores any blame.
+//
+// Nor does a mover that reaches only these children call the lease back. Programs would go on being sent to the old
+// copy (seed 1000000890). So the lease serves one operation.
 func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	for i := range l.granted.Each {
 		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {
@@ -142,6 +145,7 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	}
 	if l.lost = gone; t.group.Quorum.Met(gone) {
 		l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
+		l.contended = true
 	}
 }
 

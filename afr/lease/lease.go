@@ -82,7 +82,7 @@ type Lease struct {
 	regions              regions
 	// keepDirty: a change ended without a quorum. Its marks stay, and lead the healer to it.
 	keepDirty bool
-	contended bool // another client wants the lock
+	contended bool // another client wants the lock, or could have it without this one
 	known     knownNames
 	users     int    // operations that are using it
 	uses      uint64 // how many operations have begun to use it
@@ -371,7 +371,7 @@ func (s *slot) refuse() { s.move(acquiring, free, nil) }
 
 // grant: acquiring → held.
 func (s *slot) grant(l *Lease) {
-	l.contended = s.contended
+	l.contended = l.contended || s.contended
 	s.hold(acquiring, l)
 }
 
