@@ -71,7 +71,7 @@ func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies
 			return false, nil
 		}
 	}
-	if r.blameLastCopy(ctx, g, c) != nil {
+	if r.blameLastCopy(ctx, g, c) != nil || r.leaveBlame(ctx, g, c) != nil {
 		r.n.dir.postpone("blame could not be stored")
 		return false, nil
 	}
@@ -102,6 +102,24 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 		Ask: fop.AskOpen})
 	if errOpen != nil || open.Yes {
 		return err
+	}
+	return nil
+}
+
+// leaveBlame has copies without a name blame themselves if the child's copy, which is about to go, blames them. Where
+// one brick is a quorum, they would look good then. A program that has such a copy open would read old data.
+func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
+	if !r.h.Quorum.Divides() || c.blamesAny(only(r.on)) {
+		return nil
+	}
+	for i := range c.nameless().Each {
+		if !c.blamedBy(i, only(r.on), changelog.Data) || c.blamedBy(i, only(i), changelog.Data) {
+			continue
+		}
+		deltas := r.h.blameDeltas(r.h.blameOfNew(i, fop.TypeReg), only(i))
+		if err := r.n.dir.held.addMarks(ctx, g, only(i), deltas); err != nil && !fop.IsGone(err) {
+			return err
+		}
 	}
 	return nil
 }

@@ -187,3 +187,58 @@ func TestSmallFileOnFailingDiskAlone(t *testing.T) {
 		s.healSet(0)
 	})
 }
+
+// A program's write has found the old copy of a file, on brick 1 alone. Then the file comes back, by a mover that
+// reaches only brick 0. The program is served from there (rebalanced replica 2, seed 1000000890).
+func TestLeaseOnOldCopyAlone(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		mover, c := s.connect(0), s.connect(1)
+		defer mover.Close()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: mover}
+		g := s.create(mover, "f", "old")
+		kept, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		p.check(kept, err)
+		defer kept.File.Close()
+		p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}))
+		s.markAsMover(mover, g, layout.LinktoXattr, []byte("other\x00"))
+		p.check(mover.Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "f"}))
+		time.Sleep(time.Minute) // the leases end
+		mover.links[1].hold()
+		if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
+			t.Fatalf("the old copy answers a program with %v", err)
+		}
+		p.check(mover.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: g,
+			Type: fop.TypeReg, Mode: 0o644}))
+		s.write(mover, g, "new")
+		if got, err := s.read(c, g); got != "new" {
+			t.Errorf("the program reads %q, %v", got, err)
+		}
+	})
+}
+
+// Brick 0 has missed a write, and brick 1 the unlink. A program has the file open on brick 0 alone. The good copy goes
+// when the directory is healed, and the program does not read old data then.
+func TestStaleCopyOutlivesGoodOne(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		g := s.create(other, "f", "old")
+		time.Sleep(time.Minute) // the leases end
+		c.links[1].hold()
+		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		if c.links[1].release(); err != nil {
+			t.Fatal(err)
+		}
+		defer r.File.Close()
+		other.without(0, func() { s.write(other, g, "new") })
+		other.without(1, func() { s.do(other, "rm f") })
+		s.confirmer.Inode(ctx, fop.RootGFID)
+		time.Sleep(time.Minute)
+		buf := make([]byte, 3)
+		if _, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf}); err == nil && string(buf) != "new" {
+			t.Errorf("the program reads %q", buf)
+		}
+	})
+}
