@@ -1,8 +1,6 @@
 package replicas
 
 import (
-	"syscall"
-
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -21,9 +19,10 @@ func (u *Unhealed) Error() string { return u.Why.Error() + ": too few copies are
 func (u *Unhealed) Unwrap() error { return u.Why }
 
 // LackedBy returns the error for inode g, which the children in present have and those in gone lack; why is what it
-// would be otherwise. If those in gone missed that it was made, healing helps.
+// would be otherwise. If those in gone missed that it was made, healing helps. If it is just being removed, the next
+// try tells so. Else a program would get the error of a third brick's disk (rebalanced arbiter, seed 1000001226).
 func LackedBy(g fop.GFID, present, gone Set, why error) error {
-	if present == 0 || gone == 0 || fop.Errno(why) != syscall.ENOTCONN && !fop.IsGone(why) {
+	if present == 0 || gone == 0 || !MayHaveChanged(why) && !fop.IsGone(why) {
 		return why
 	}
 	return &Unhealed{GFID: g, Why: why}

@@ -398,3 +398,26 @@ func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 		})
 	}
 }
+
+// One brick has missed that a file was made, and another one's disk has no room for a lock's mark. The first one is
+// healed, so that a program can change the file (rebalanced arbiter, seed 1000001226).
+func TestFullDiskBesideMissedFile(t *testing.T) {
+	eachOrder(t, func(s *sim, missed, full, third int) {
+		if s.conf.isArbiter(third) {
+			return // it is the only source, and has no data
+		}
+		c := s.connect(0)
+		defer c.Close()
+		var g fop.GFID
+		s.whileAway(c, missed, func() { g = s.create(c, "f", "text") })
+		c.links[full].misbehave(func(op fop.Fop, q any) (a faults.Action) {
+			if l, ok := q.(*fop.InodelkReq); ok && l.Mark != nil {
+				a.Err = syscall.ENOSPC
+			}
+			return a
+		})
+		if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}); err != nil {
+			s.t.Errorf("the chmod: %v", err)
+		}
+	})
+}
