@@ -203,7 +203,7 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 			}
 		}
 		return &fop.StateReply{}, nil
-	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen:
+	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen, fop.AskOthersOpen:
 		// A lock is on a quorum of bricks, an open directory on one.
 		answers := replicas.Ask(r.group.View().Up, ask)
 		if ok := answers.OK(); !r.group.Quorum.Met(ok) || q.Ask == fop.AskOpen && ok != r.group.All() {

@@ -223,6 +223,17 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
+	case fop.AskOthersOpen: // where Inodelk goes
+		if d.single() {
+			return d.subs[0].State(ctx, q)
+		}
+		c, err := d.where(ctx, &q.Req, q.GFID)
+		if err != nil {
+			return nil, err
+		}
+		if !c.isDir() {
+			return d.subs[c.cached].State(ctx, q)
+		}
 	case fop.TellDecideNames:
 		if err := d.decideNames(ctx, &q.Req, q.GFID, q.Again); err != nil {
 			return nil, err

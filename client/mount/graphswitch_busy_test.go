@@ -232,3 +232,33 @@ func TestFailedCopyBacksOff(t *testing.T) {
 		}
 	})
 }
+
+// asOwner is a graph on which xattrs are removed as xlators/permit lets the file's owner.
+type asOwner struct{ *hooked }
+
+func (g asOwner) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	if r, err := g.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID}); err != nil || r.Iatt.Mode&syscall.S_IWUSR == 0 {
+		return nil, syscall.EACCES
+	}
+	return g.hooked.Removexattr(ctx, q)
+}
+
+// TestUnwritableNameless: a removed file that nobody may write is copied with a user's rights, and keeps its mode.
+func TestUnwritableNameless(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := on(newBrick(t))
+		s := newGraphSwitch(old, quiet())
+		defer s.Close()
+		f := nameless(t, s)
+		defer f.Close()
+		g := f.(*openFile).gfid
+		_, err := s.Setattr(t.Context(), &fop.SetattrReq{Req: asRoot, GFID: g, Mode: 0o444, Valid: fop.SetMode})
+		must(t, err)
+		s.install(asOwner{on(newBrick(t))})
+		time.Sleep(time.Minute)
+		r, err := s.Stat(t.Context(), &fop.StatReq{Req: asRoot, GFID: g})
+		if err != nil || r.Iatt.Mode != 0o444 || !old.closed.Load() {
+			t.Errorf("the file is %+v, %v; old graph closed: %v", r, err, old.closed.Load())
+		}
+	})
+}

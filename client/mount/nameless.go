@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -18,7 +19,8 @@ import (
 // moves such a file when its bricks are drained, since a rebalance goes by names. So when the bricks have left the
 // volume, the mount that has the file open copies it to the others. Until then they are kept by the old generation.
 //
-// Two mounts that share such a file go on with the copy of the first one. The second may see it half made.
+// Mounts that share such a file go on with one copy (nameless_shared.go). No file moves to a copy that is not whole
+// (halfMark).
 
 const (
 	// quietFor is how long fops on a file are waited for before it is copied.
@@ -38,6 +40,9 @@ func onInode[Q, R any](ctx context.Context, s *graphSwitch, gfid fop.GFID,
 	}
 	p := f.use(ctx)
 	defer f.release(p)
+	if f.isLeft() {
+		return do(p.g.top, ctx, q)
+	}
 	r, err := through(ctx, s, do, q)
 	if fop.IsGone(err) && p.g != s.cur.Load() {
 		return do(p.g.top, ctx, q)
@@ -70,19 +75,40 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 	defer s.copying.Unlock()
 	byInode := map[fop.GFID][]*openFile{}
 	for _, f := range files {
-		if f.isLeft() {
+		if f.isBehind() {
 			byInode[f.gfid] = append(byInode[f.gfid], f)
 		}
 	}
+	// Two mounts would wait for each other at different files. So those that are shared are copied at the same time.
+	var together sync.WaitGroup
+	defer together.Wait()
 	for _, same := range byInode {
 		slices.SortFunc(same, func(a, b *openFile) int { return cmp.Compare(a.number, b.number) })
 		if !same[0].mayCopy() {
 			continue
 		}
-		if err := s.copyInode(s.ctx, same); err != nil && s.ctx.Err() == nil && same[0].copyFailed() {
-			s.log.Warn("a file that was removed while a program had it open is lost when its bricks end", "gfid",
-				same[0].gfid, "reason", err)
+		old := useOld(same)
+		if old == nil {
+			continue
 		}
+		shared, err := othersOpen(s.ctx, old.top, same[0].gfid, "")
+		old.drop()
+		switch {
+		case err != nil:
+			s.noteCopy(same[0], err)
+		case shared:
+			together.Go(func() { s.noteCopy(same[0], s.copyInode(s.ctx, same, true)) })
+		default:
+			s.noteCopy(same[0], s.copyInode(s.ctx, same, false))
+		}
+	}
+}
+
+// noteCopy notes what became of a try to copy f.
+func (s *graphSwitch) noteCopy(f *openFile, err error) {
+	if err != nil && s.ctx.Err() == nil && f.copyFailed() {
+		s.log.Warn("a file that was removed while a program had it open is lost when its bricks end", "gfid", f.gfid,
+			"reason", err)
 	}
 }
 
@@ -111,6 +137,13 @@ func (f *openFile) isLeft() bool {
 	return f.stays && !f.closed && f.at.g != f.s.cur.Load()
 }
 
+// isBehind reports whether the file is open on an older generation, for whatever reason.
+func (f *openFile) isBehind() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.closed && f.at.g != f.s.cur.Load()
+}
+
 // pause keeps fops from the file until resume is called, and waits for those that are under way.
 func (f *openFile) pause(ctx context.Context) (resume func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, quietFor)
@@ -129,7 +162,7 @@ func (f *openFile) pause(ctx context.Context) (resume func(), err error) {
 		f.mu.Unlock()
 		close(over)
 	}
-	for f.at.refs > 1 && err == nil {
+	for (f.at.refs > 1 || f.moving) && err == nil {
 		f.mu.Unlock()
 		select {
 		case <-time.After(time.Millisecond):
@@ -141,9 +174,9 @@ func (f *openFile) pause(ctx context.Context) (resume func(), err error) {
 	return resume, err
 }
 
-// copyInode copies the inode that files have open. The copy has its GFID, so that it is the same file for programs. It
-// has a name, too, until all files are open there.
-func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile) error {
+// copyInode moves the files of one inode to the newest generation, with a copy if need be. shared: other mounts have it
+// open, too.
+func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile, shared bool) error {
 	for _, f := range files {
 		resume, err := f.pause(ctx)
 		defer resume()
@@ -152,59 +185,185 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile) error {
 		}
 	}
 	// A file may have been closed before it was paused, and its generation with it.
-	if files = slices.DeleteFunc(slices.Clone(files), func(f *openFile) bool { return !f.isLeft() }); len(files) == 0 {
+	files = slices.DeleteFunc(slices.Clone(files), func(f *openFile) bool { return !f.isBehind() })
+	old := useOld(files)
+	if old == nil {
 		return nil
 	}
-	now, gfid := s.use(), files[0].gfid
-	defer now.drop()
-	old := files[0].at.g.top
-	req := fop.Req{Caller: &reopener}
-	was, err := old.Stat(ctx, &fop.StatReq{Req: req, GFID: gfid})
-	if err != nil {
-		return err
+	defer old.drop()
+	c := &copier{s: s, gfid: files[0].gfid, files: files, old: old.top, now: s.use()}
+	defer c.now.drop()
+	if shared {
+		return c.leaveTogether(ctx)
 	}
-	source, err := old.Open(ctx, &fop.OpenReq{Req: req, GFID: gfid, Flags: syscall.O_RDONLY})
-	if err != nil {
-		return err
-	}
-	defer source.File.Close()
-	// The file may have a name after all, which the old generation has just brought to the bricks. Moved to a copy, it
-	// would lose all that is written from now on.
-	if err := moveAll(ctx, files, now); !fop.IsGone(err) {
-		return err
-	}
-	name := ".gofs-removed-" + gfid.String()
-	c, err := now.top.Create(ctx, &fop.CreateReq{Req: req, Parent: fop.RootGFID, Name: name, GFID: gfid, Mode: 0o600,
-		Flags: syscall.O_RDWR})
-	if err != nil {
-		return err
-	}
-	defer c.File.Close()
-	defer func() {
-		_, err := now.top.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: req, Parent: fop.RootGFID, Name: name,
-			GFID: gfid})
-		if err != nil {
-			s.log.Warn("a copy of a removed file was left behind; delete it", "name", "/"+name, "reason", err)
-		}
-	}()
-	if err := copyContent(ctx, source.File, c.File, int64(was.Iatt.Size)); err != nil {
-		return err
-	}
-	if err := copyAttributes(ctx, old, now.top, &was.Iatt); err != nil {
-		return err
-	}
-	return moveAll(ctx, files, now)
+	return c.leave(ctx, func() error { return nil })
 }
 
-// moveAll moves files that are paused to a generation, to which the caller has a reference.
-func moveAll(ctx context.Context, files []*openFile, to *generation) error {
+// useOld returns the generation of the first of files that is left there, with a reference; nil: none is.
+func useOld(files []*openFile) *generation {
 	for _, f := range files {
-		file, err := f.reopen(ctx, to.top)
+		f.mu.Lock()
+		g, left := f.at.g, f.stays && !f.closed && f.at.g != f.s.cur.Load()
+		if left {
+			g.refs.Add(1)
+		}
+		f.mu.Unlock()
+		if left {
+			return g
+		}
+	}
+	return nil
+}
+
+// A copier takes the paused files of one inode from an old generation to the newest.
+type copier struct {
+	s     *graphSwitch
+	gfid  fop.GFID
+	files []*openFile
+	old   xlator.Xlator
+	now   *generation
+	was   fop.Iatt // on the old generation, as leave has seen it last
+}
+
+// leave moves the files, and makes a copy first if there is no whole one. ready returns when the inode may be copied.
+func (c *copier) leave(ctx context.Context, ready func() error) error {
+	source, err := c.openOld(ctx)
+	if err != nil {
+		// The original may have gone with another mount's descriptors, if this one has it open on one brick only.
+		if c.moveAll(ctx) == nil {
+			return nil
+		}
+		return err
+	}
+	defer source.Close()
+	// The file may have a name after all, which the old generation has just brought to the bricks. Moved to a copy, it
+	// would lose all that is written from now on.
+	if err = c.moveAll(ctx); !fop.IsGone(err) {
+		return err
+	}
+	half := errors.Is(err, errHalf)
+	if half && c.was.Nlink > 0 { // a program has set the mark, and the file would be copied over itself
+		return err
+	}
+	if err := ready(); err != nil {
+		return err
+	}
+	if err := c.stat(ctx); err != nil {
+		return err
+	}
+	return c.copy(ctx, source, half)
+}
+
+func (c *copier) openOld(ctx context.Context) (xlator.File, error) {
+	if err := c.stat(ctx); err != nil {
+		return nil, err
+	}
+	r, err := c.old.Open(ctx, &fop.OpenReq{Req: ownReq(), GFID: c.gfid, Flags: syscall.O_RDONLY})
+	if err != nil {
+		return nil, err
+	}
+	return r.File, nil
+}
+
+func (c *copier) stat(ctx context.Context) error {
+	r, err := c.old.Stat(ctx, &fop.StatReq{Req: ownReq(), GFID: c.gfid})
+	if err == nil {
+		c.was = r.Iatt
+	}
+	return err
+}
+
+func ownReq() fop.Req { return fop.Req{Caller: &reopener} }
+
+// copy makes the copy, and moves the files there. It has the inode's GFID, so that it is the same file for programs. It
+// has a name, too, until all files are open there. half: a mount that died has begun it.
+func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error {
+	name, to := ".gofs-removed-"+c.gfid.String(), c.now.top
+	target, err := c.begin(ctx, name, half)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	defer func() {
+		_, err := to.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: name,
+			GFID: c.gfid})
+		if err != nil && !fop.IsGone(err) {
+			c.s.log.Warn("a copy of a removed file was left behind; delete it", "name", "/"+name, "reason", err)
+		}
+	}()
+	if err := copyContent(ctx, source, target, int64(c.was.Size)); err != nil {
+		return err
+	}
+	if err := c.finish(ctx); err != nil {
+		return err
+	}
+	return c.moveAll(ctx)
+}
+
+// finish gives the copy its attributes, and takes the mark away. A client with a user's rights could not do that to a
+// file that its owner may not write. So such a mode comes last.
+func (c *copier) finish(ctx context.Context) error {
+	to, writable := c.now.top, c.was
+	writable.Mode |= syscall.S_IWUSR
+	if err := copyAttributes(ctx, c.old, to, &writable); err != nil {
+		return err
+	}
+	_, err := to.Removexattr(ctx, &fop.RemovexattrReq{Req: ownReq(), GFID: c.gfid, Names: []string{halfMark(c.gfid)}})
+	if err == nil && writable.Mode != c.was.Mode {
+		_, err = to.Setattr(ctx, &fop.SetattrReq{Req: ownReq(), GFID: c.gfid, Mode: c.was.Mode, Valid: fop.SetMode})
+	}
+	return err
+}
+
+// begin returns an empty copy that is marked as half.
+func (c *copier) begin(ctx context.Context, name string, half bool) (xlator.File, error) {
+	if half {
+		r, err := c.now.top.Open(ctx, &fop.OpenReq{Req: ownReq(), GFID: c.gfid, Flags: syscall.O_RDWR})
+		if err != nil {
+			return nil, err
+		}
+		if _, err := c.now.top.Truncate(ctx, &fop.TruncateReq{Req: ownReq(), GFID: c.gfid}); err != nil {
+			r.File.Close()
+			return nil, err
+		}
+		return r.File, nil
+	}
+	r, err := c.now.top.Create(ctx, &fop.CreateReq{Req: ownReq(), Parent: fop.RootGFID, Name: name, GFID: c.gfid,
+		Mode: 0o600, Flags: syscall.O_RDWR, Xattrs: []fop.Xattr{{Name: halfMark(c.gfid), Value: []byte{1}}}})
+	if err != nil {
+		return nil, err
+	}
+	return r.File, nil
+}
+
+// errHalf: a generation has a copy of the file that is not finished. It is an ESTALE.
+var errHalf = fmt.Errorf("its copy is half made: %w", syscall.ESTALE)
+
+// halfMark is the xattr that a copy has from its making until it is whole. Any client may set one of the class user.
+// With the GFID in it, it means nothing on another file, such as a backup.
+func halfMark(g fop.GFID) string { return "user.gofs.half." + g.String() }
+
+// checkWhole returns errHalf if the inode has that mark.
+func checkWhole(ctx context.Context, top xlator.Xlator, g fop.GFID) error {
+	_, err := top.Getxattr(ctx, &fop.GetxattrReq{Req: ownReq(), GFID: g, Name: halfMark(g)})
+	switch {
+	case err == nil:
+		return errHalf
+	case fop.IsDown(err):
+		return err
+	}
+	return nil // ENODATA, or EACCES for a file that may only be written
+}
+
+// moveAll moves the files to the newest generation.
+func (c *copier) moveAll(ctx context.Context) error {
+	for _, f := range c.files {
+		file, err := f.reopen(ctx, c.now.top)
 		if err != nil {
 			return err
 		}
-		to.refs.Add(1)
-		f.release(f.moveTo(ctx, newHandle(to, file)))
+		c.now.refs.Add(1)
+		f.release(f.moveTo(ctx, newHandle(c.now, file)))
 	}
 	return nil
 }

@@ -136,9 +136,22 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 	return left
 }
 
-// reopen opens the file on another graph. If the volume has become read-only, what was
-// open for writing can be read on, and written again when it no longer is.
+// reopen opens the file on another graph. errHalf: that has only half a copy of it.
 func (f *openFile) reopen(ctx context.Context, top xlator.Xlator) (xlator.File, error) {
+	file, err := f.openOn(ctx, top)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkWhole(ctx, top, f.gfid); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return file, nil
+}
+
+// openOn opens the inode on another graph. If the volume has become read-only, what was
+// open for writing can be read on, and written again when it no longer is.
+func (f *openFile) openOn(ctx context.Context, top xlator.Xlator) (xlator.File, error) {
 	q := &fop.OpenReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid, Flags: f.flags}
 	r, err := top.Open(ctx, q)
 	if err == nil {

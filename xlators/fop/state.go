@@ -78,6 +78,8 @@ const (
 	// TellEndEarly ends this graph's own early answers for good. It is answered when the bricks have all that was
 	// answered so. Bricks are not told this.
 	TellEndEarly
+	// AskOthersOpen: does another mount have the file open, and hold no inodelk of it in Domain? → Yes
+	AskOthersOpen
 )
 
 // ButSizeAndTimes has TellDecideAttributes leave out what follows a file's data.
@@ -95,7 +97,7 @@ type StateReq struct {
 	GFID   GFID // the root for questions about the brick
 	Ask    Question
 	Number uint64 // for TellAck, AskChanged, TakeChanged, AskHeld and TellDecideAttributes
-	Domain string // for AskLocked
+	Domain string // for AskLocked and AskOthersOpen
 	// Again is, for TellDecideNames, a name whose change was cut short, and is about to be made again. It is not sent.
 	Again string
 	// Only is, for TellDecideNames, the one name that matters. If most replicas have it alike, nothing is healed. It is

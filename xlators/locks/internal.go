@@ -21,6 +21,7 @@ type owner struct {
 type lock struct {
 	domain     string
 	owner      owner
+	mount      program // of an inodelk: see mountOf
 	typ        fop.LkType
 	entry      bool
 	name       string // entry: "" is all names

@@ -11,8 +11,8 @@
 //   - Create may carry a Lock;
 //   - Release undoes marks and unlocks many inodes in one message.
 //
-// Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks and fop.TellLocksMigrate, Inodelk, Entrylk,
-// Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
+// Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks, fop.TellLocksMigrate and fop.AskOthersOpen,
+// Inodelk, Entrylk, Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
 //
@@ -49,6 +49,7 @@ type locks struct {
 type shard struct {
 	mu     sync.Mutex
 	inodes map[fop.GFID]*inode // guarded by mu, with everything below it
+	open   map[opener]int      // guarded by mu; how often
 }
 
 // An inode has at least one lock or waiter, or it is not in the map.
@@ -71,6 +72,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	l := &locks{Pass: xlator.Pass{Child: subvols[0]}}
 	for i := range l.shards {
 		l.shards[i].inodes = map[fop.GFID]*inode{}
+		l.shards[i].open = map[opener]int{}
 	}
 	return l, nil
 }
@@ -120,7 +122,7 @@ func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 		}
 		return nil, err
 	}
-	r.File = &file{PassFile: xlator.PassFile{Child: r.File}, l: l, gfid: q.GFID}
+	r.File = l.newFile(&q.Req, q.GFID, r.File)
 	return r, nil
 }
 
@@ -129,7 +131,7 @@ func (l *locks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	if err != nil {
 		return nil, err
 	}
-	r.File = &file{PassFile: xlator.PassFile{Child: r.File}, l: l, gfid: q.GFID}
+	r.File = l.newFile(&q.Req, q.GFID, r.File)
 	return r, nil
 }
 
@@ -139,6 +141,8 @@ func (l *locks) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, er
 	case fop.AskLocked:
 	case fop.AskProgramLocks, fop.TellLocksMigrate:
 		return l.programLocks(q), nil
+	case fop.AskOthersOpen:
+		return &fop.StateReply{Yes: l.othersOpen(q)}, nil
 	default:
 		return l.Child.State(ctx, q)
 	}
@@ -181,7 +185,8 @@ func (l *locks) programLocks(q *fop.StateReq) *fop.StateReply {
 
 // Inodelk locks a byte range.
 func (l *locks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
-	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: q.Type, start: q.Start, end: infinity}
+	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: q.Type, start: q.Start, end: infinity,
+		mount: mountOf(&q.Req)}
 	if q.Len > 0 && q.Start+q.Len-1 >= q.Start {
 		k.end = q.Start + q.Len - 1
 	}

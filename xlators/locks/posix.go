@@ -181,10 +181,12 @@ func (t *posixTable) dropFile(o program, flock bool, f *file) {
 // A file remembers which owners locked through it.
 type file struct {
 	xlator.PassFile
-	l    *locks
-	gfid fop.GFID
+	l     *locks
+	gfid  fop.GFID
+	mount program // that has opened it: see mountOf
 
 	mu     sync.Mutex
+	closed bool                  // guarded by mu
 	owners map[lockedBy]struct{} // guarded by mu; nil until the first lock
 }
 
@@ -321,9 +323,12 @@ func (f *file) drop(drop func(*posixTable)) {
 // Close drops the locks that were taken through this file.
 func (f *file) Close() error {
 	f.mu.Lock()
-	owners := f.owners
-	f.owners = nil
+	owners, again := f.owners, f.closed
+	f.owners, f.closed = nil, true
 	f.mu.Unlock()
+	if !again {
+		f.countOpen(-1)
+	}
 	for b := range owners {
 		f.drop(func(t *posixTable) { t.dropFile(b.owner, b.flock, f) })
 	}

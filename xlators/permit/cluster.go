@@ -76,7 +76,7 @@ func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, err
 	case fop.AskPending, fop.AskPendingPromised, fop.AskBlamed, fop.AskDisk, fop.AskAtWork, fop.AskQuarantined,
 		fop.TellAck:
 	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskOpen, fop.AskProgramLocks, fop.AskHeld,
-		fop.TellDecideNames, fop.TellDecideAttributes:
+		fop.TellDecideNames, fop.TellDecideAttributes, fop.AskOthersOpen:
 		c.sees(q.GFID)
 	case fop.TellFollow, fop.AskChanged, fop.TakeChanged, fop.TellLocksMigrate: // a file outgrows its brick
 		c.marks(q.GFID)
