@@ -23,11 +23,14 @@ type earlier struct {
 	holding set
 	// linked: most replicas have the inode under another name, so that mknod only links it.
 	linked bool
-	// anew: most replicas lack the inode, or a quorum does and no other is known to have it. So a copy which is made
-	// now has missed nothing.
+	// anew: most replicas lack the inode, so that a copy which is made now has missed nothing.
 	anew bool
 	// missed: half of the replicas have the inode, and blame the others, which lack it.
 	missed bool
+	// equals: mknod links an earlier linkto file on some replicas, and makes one on others that are no majority. Either
+	// will do. Blame could hit the only one that stays (rebalanced replica 2, seed 1000002580). So new copies are
+	// merely dirty, and a healer evens them out.
+	equals bool
 	// marks are those of the copies that there are.
 	marks changelog.Matrix
 	// alike are the replicas whose inode has the mode that mknod asks for.
@@ -43,6 +46,14 @@ func (e earlier) blamedBy(i int) set {
 		return e.differing &^ changelog.Of(i)
 	}
 	return e.differing
+}
+
+// dirtyMark returns the dirty mark that new copies begin with, if any.
+func (e earlier) dirtyMark() []fop.Xattr {
+	if !e.equals {
+		return nil
+	}
+	return []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}}
 }
 
 // blameTakenOver returns the blame that the copies of a linked inode have of the replicas, those in except aside. A
@@ -109,21 +120,21 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 		}
 	}
 	n := r.group.All().Len()
-	// A brick refuses a file with content where it has an earlier inode. So one that makes it must not be blamed: it
-	// may have the only copy.
-	mayLink := mknod == nil || mknod.Copy == nil
-	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, marks: marks, alike: alike,
-		anew: 2*lack.Len() > n || mayLink && have == 0 && r.group.Quorum.Met(lack)}
+	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks,
+		alike: alike}
 	if 2*have.Len() == n && 2*lack.Len() == n { // no majority tells, as in a set of two
 		if r.reader.Removed(ctx, g, &e.marks, lack) {
 			e.differing, e.anew = have, true
 		} else if e.marks.Blamed(changelog.Metadata)&lack != 0 {
 			e.differing, e.linked, e.missed = lack, links == have, true
 		} else if alike == have && mknod.Mode&07777 == syscall.S_ISVTX {
-			e.differing, e.anew = have, true // a linkto file whose making was cut short (seed 11462)
+			e.equals = true // a linkto file whose making was cut short (seed 11462)
 		}
 	}
-	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751; replica 2, 33031)
+	if mknod != nil && mknod.Copy == nil && !e.anew && have == 0 && unknown != 0 {
+		e.equals = true // a failing disk may have one (rebalanced replica 2, seed 33031)
+	}
+	if e.anew { // a failing disk may have an old inode, too (rebalanced replica 3, seed 12751)
 		e.differing |= unknown
 	}
 	if mknod != nil {

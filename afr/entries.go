@@ -285,7 +285,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// The replicas that have the directory refuse. The others would be a quorum, and give it a second name (rebalanced
 	// replica 2, seed 634). So it is with a file's content: healing would replace it by the earlier inode's (11533).
-	if before.missed && (made == fop.TypeDir || mknod != nil && mknod.Copy != nil) {
+	if (before.missed || before.equals) && (made == fop.TypeDir || mknod != nil && mknod.Copy != nil) {
 		return nil, syscall.EEXIST
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
@@ -300,7 +300,8 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	reply, err := run(ctx, t, q.Header(), sending(r, q, f, func(i int, q P) {
 		if mark != nil {
 			blamed := before.lacking(t.absent()) | before.blamedBy(i)
-			mark(q, append(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed)...))
+			mark(q, slices.Concat(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed),
+				before.dirtyMark()))
 		}
 	}))
 	if err != nil {

@@ -136,7 +136,7 @@ func TestOldCopyIsNotHealedWithoutName(t *testing.T) {
 }
 
 // Brick 1 has missed that a linkto file was removed. Its disk fails when a mover asks for that GFID, to use it again.
-// So mknod links the old inode there. That copy is blamed (rebalanced replica 2, seed 33031).
+// So mknod links the old inode there. Healing evens the two out (rebalanced replica 2, seed 33031).
 func TestEarlierInodeOnFailingDisk(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover := s.connect(0)
@@ -145,6 +145,8 @@ func TestEarlierInodeOnFailingDisk(t *testing.T) {
 		q := fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX}
 		p.check(mover.Mknod(ctx, &q))
+		s.setMtime(mover, q.GFID, 1)
+		time.Sleep(time.Minute) // the leases end
 		s.whileAway(mover, 1, func() { s.do(mover, "rm old") })
 		mover.links[1].misbehave(func(op fop.Fop, l any) (a faults.Action) {
 			if op == fop.OpLookup && l.(*fop.LookupReq).GFID == q.GFID {
@@ -154,9 +156,9 @@ func TestEarlierInodeOnFailingDisk(t *testing.T) {
 		})
 		q.Name = "new"
 		p.check(mover.Mknod(ctx, &q))
-		if s.copyOf(0, q.GFID).pending[1].IsZero() {
-			t.Error("the old copy is not blamed")
-		}
+		mover.links[1].misbehave(nil)
+		time.Sleep(time.Minute) // the leases end
+		s.healSet(0)
 	})
 }
 
@@ -240,5 +242,24 @@ func TestStaleCopyOutlivesGoodOne(t *testing.T) {
 		if _, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf}); err == nil && string(buf) != "new" {
 			t.Errorf("the program reads %q", buf)
 		}
+	})
+}
+
+// Only brick 1 has a linkto file, whose making was cut short. It gets a second name there, and brick 0 has no room. The
+// only copy can be looked up (rebalanced replica 2, seed 1000002580).
+func TestOnlyLinktoIsNotBlamed(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir d")
+		time.Sleep(time.Minute) // the leases end
+		s.leaveDirty(fop.RootGFID)
+		p.check(s.bricks[1].Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)))
+		s.whileAway(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
+		c.links[0].misbehave(noRoom(false))
+		d := s.path(c, "d")
+		p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
+		p.check(c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: "f"}))
 	})
 }
