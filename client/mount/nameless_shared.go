@@ -22,6 +22,9 @@ import (
 // A mount that has said that it is paused stays so until it has had its turn. So nothing changes during a copy.
 //
 // A mount that dies loses its locks and open files. The next one finds half a copy, and fills it anew.
+//
+// If a mount went on after its copy had failed, the next one would wait for it, and they would take turns at waiting.
+// So it stays paused until the others have tried, and follows if one of them has made a copy.
 
 const (
 	pausedDomain = "gofs.nameless.paused"
@@ -56,9 +59,23 @@ func (c *copier) takeTurn(ctx context.Context) error {
 		unpause()
 		return err
 	}
-	defer endTurn()
-	defer unpause()
-	return c.leave(ctx, func() error { return c.awaitOthers(ctx, pausedDomain) })
+	var tried bool
+	failure := c.leave(ctx, func() error {
+		err := c.awaitOthers(ctx, pausedDomain)
+		tried = err == nil
+		return err
+	})
+	if failure != nil && tried {
+		endTurn()
+		if endTurn, err = c.lock(ctx, turnDomain, fop.LkWrite); err != nil {
+			unpause()
+			return failure
+		}
+		failure = c.leave(ctx, func() error { return failure })
+	}
+	unpause()
+	endTurn()
+	return failure
 }
 
 // lock waits for a lock of the inode on the old generation.

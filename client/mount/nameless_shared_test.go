@@ -260,3 +260,36 @@ func TestSharedNamelessOutlastsMount(t *testing.T) {
 		})
 	}
 }
+
+// TestSharedNamelessOnFullDisk: the copies of both mounts fail for a while. Programs go on between the tries, and the
+// file is copied before the old bricks end.
+func TestSharedNamelessOnFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := sharers(t)
+		begin := time.Now()
+		a.next.truncate = func() error {
+			if time.Since(begin) < 100*time.Second {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		b.next.truncate = a.next.truncate
+		a.install(a.next)
+		time.Sleep(time.Second)
+		b.install(b.next)
+		var stalled time.Duration
+		for ; time.Since(begin) < 4*time.Minute; time.Sleep(time.Second) {
+			at := time.Now()
+			write(t, a.file, "A")
+			write(t, b.file, "A")
+			stalled += time.Since(at)
+		}
+		if stalled > time.Minute {
+			t.Errorf("writes stalled for %v", stalled)
+		}
+		for _, m := range []*sharer{a, b} {
+			m.has("Aontent")
+			m.hasLeft()
+		}
+	})
+}
