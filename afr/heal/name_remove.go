@@ -109,7 +109,7 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 // leaveBlame has copies without a name blame themselves if the child's copy, which is about to go, blames them. Where
 // one brick is a quorum, they would look good then. A program that has such a copy open would read old data.
 func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
-	if !r.h.Quorum.Divides() || c.blamesAny(only(r.on)) {
+	if !r.h.Quorum.Divides() || c.m.Blamed(changelog.Data).Has(r.on) {
 		return nil
 	}
 	for i := range c.nameless().Each {
