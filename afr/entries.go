@@ -312,6 +312,10 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		if links || made == fop.TypeDir { // distribution can make these again without harm
 			return nil, err
 		}
+		// Another client has just made an inode with this GFID, and came first on some bricks (seed 2000000794).
+		if t.outvoted&t.good != 0 && left == 0 && fop.IsDown(err) {
+			return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: errTooFewToLink}
+		}
 		return nil, t.afterUndo(ctx, err, left)
 	}
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
@@ -339,7 +343,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 // the name until they are healed. Example: two disks of three are full. The next program that makes the name would
 // get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
 func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
-	return notRemoved(replicas.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
+	return notRemoved(replicas.Ask(t.done|t.outvoted, func(i int) (*fop.RemoveReply, error) {
 		req := fop.Req{Caller: replicas.Internal, Session: h.lease.Session(i)}
 		if made == fop.TypeDir {
 			q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}

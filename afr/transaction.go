@@ -61,6 +61,7 @@ type transaction struct {
 	done    set // of targets: those that did it
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
+	outvoted set // of targets: those on which mknod has named another inode than on most
 	stand    set // replicas that have the change, or stand for it
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage
@@ -116,7 +117,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	if t.makes != fop.TypeUnknown {
-		for i := range outvoted(t.r.group.All().Len(), t.makes, answers).Each {
+		t.outvoted = outvoted(t.r.group.All().Len(), t.makes, answers)
+		for i := range t.outvoted.Each {
 			errs[i] = syscall.ESTALE
 		}
 	}
@@ -128,8 +130,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	// Judge: did a quorum of good copies do it?
-	if t.changedRemoved(ctx, answers.OK(), errs) {
-		return none, syscall.ESTALE
+	if err := t.checkNotRemoved(ctx, answers.OK(), errs); err != nil {
+		return none, err
 	}
 	if err := t.judge(errs); err != nil {
 		if t.appends && fop.IsFull(err) {
@@ -378,16 +380,28 @@ func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 	}
 }
 
-// changedRemoved reports whether the replicas in did have changed an inode that was removed since its lease was taken.
-// Where one brick is a quorum, the one that has missed the removal would blame the other. Healing would bring the file
-// back then (rebalanced replica 2, seed 25830).
-func (t *transaction) changedRemoved(ctx context.Context, did set, errs []error) bool {
+// checkNotRemoved returns ESTALE if the replicas in did have changed an inode that was removed since its lease was
+// taken. Where one brick is a quorum, the one that has missed the removal would blame the other. Healing would bring
+// the file back then (rebalanced replica 2, seed 25830).
+//
+// The file may have migrated, and the change would be lost. So it is not acknowledged either if the bricks cannot tell
+// (seed 2000001609).
+func (t *transaction) checkNotRemoved(ctx context.Context, did set, errs []error) error {
 	if t.class == changelog.Entry || did == 0 || !t.r.group.Quorum.Divides() || !slices.ContainsFunc(errs, fop.IsGone) {
-		return false
+		return nil
+	}
+	if did&t.current() == 0 { // only the copies that are gone may have had a mover's marks
+		return syscall.ESTALE
 	}
 	_, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
 		GFID: t.leases[0].GFID()})
-	return fop.IsGone(err)
+	if fop.IsGone(err) {
+		return syscall.ESTALE
+	}
+	if err != nil {
+		t.leaveToHealer()
+	}
+	return err
 }
 
 // judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good

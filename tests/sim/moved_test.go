@@ -883,3 +883,27 @@ func TestOpenFileLeftLostSubvolume(t *testing.T) {
 		}
 	})
 }
+
+// Two clients make linkto files of one file, in two directories. The other one comes first on one brick, and a third
+// brick is stale in this one's directory. The name is made (rebalanced replica 3, seed 2000000794).
+func TestTwoLinktosAtOnce(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir d")
+		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") })
+		var other sync.Once
+		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpMknod {
+				other.Do(func() {
+					if _, err := s.bricks[0].Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			return a
+		})
+		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "d"), "f", g)))
+	})
+}

@@ -75,14 +75,15 @@ var latestRegressions = map[string][]int64{
 		17006089, 17006705, 17007808, 3240, 2409, 14067, 15184, 33814, 3106, 26632},
 	"rebalanced replica 2": {82, 84, 143, 176, 634, 636, 818, 904, 925, 944, 1028, 1154, 1523, 2285, 5362, 8553,
 		11462, 11533, 1369, 1000000313, 12072, 12701, 14574, 19734, 21292, 21894, 25830, 33031, 33840, 33849, 34820,
-		1000000890, 1000002580},
+		1000000890, 1000002580, 2000001609},
 	"rebalanced arbiter": {37, 320, 405, 456, 1380, 1545, 1728, 1798, 2162, 2303, 1000000514, 1000001226},
 	"rebalanced replica 3": {13003983, 13006320, 13007570, 13008916, 13010049, 13013240, 13016797, 13017547,
 		13021358, 13023651, 13023775, 17000292, 17002662, 2715, 11207, 14332, 14824, 15581, 15865,
 		21732, 23132, 23343, 23759, 26576, 33671, 34419, 42660, 43634, 46433, 47214, 3584, 4719, 6833, 14441,
 		12466, 12751, 20435, 23035, 25728, 44489, 44791, 47863, 49169, 162, 3385, 1511, 3289, 971, 655,
 		1000000726, 1000000853, 1000001545, 1000001578, 1000001836, 1000002239, 1000002928, 1000003904, 1000003964,
-		1000004059, 1000005028, 1000005665, 1000006949, 1000009156, 1000009744, 1000013355},
+		1000004059, 1000005028, 1000005665, 1000006949, 1000009156, 1000009744, 1000013355,
+		2000000794},
 }
 
 // A config is a kind of volume: a replica set, or several, of which each has a part of the files.
@@ -260,9 +261,16 @@ const (
 	roughness  = 5
 )
 
+// wideSeeds is the first seed in which a volume of two replica sets has three. Only then can a file's name, its linkto
+// file and its content each be on another one. These runs are rough, too.
+const wideSeeds = 2_000_000_000
+
 // runSeed does one run, and reports whether all promises were kept.
 func runSeed(t *testing.T, c config, seed int64) (ok bool) {
 	t.Helper()
+	if seed >= wideSeeds && c.sets == 2 {
+		c.bricks, c.sets = 3*c.replicas(), 3
+	}
 	var s *sim
 	defer func() {
 		if !ok {

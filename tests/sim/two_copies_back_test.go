@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -262,4 +263,34 @@ func TestOnlyLinktoIsNotBlamed(t *testing.T) {
 		p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
 		p.check(c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: "f"}))
 	})
+}
+
+// Brick 0 has missed a mover's marks. The old file goes from brick 1 while a program has the lease, and brick 0 cannot
+// tell its names. The program's change there is not acknowledged (rebalanced replica 2, seed 2000001609).
+func TestChangeOfOldCopyOnFailingDisk(t *testing.T) {
+	for _, stale := range []bool{false, true} {
+		script(t, kind("replica 2"), func(s *sim) {
+			c, mover := s.connect(0), s.connect(1)
+			defer c.Close()
+			defer mover.Close()
+			p := &earlyProgram{t: s.t, c: c}
+			g := s.create(c, "f", "text")
+			time.Sleep(time.Minute) // the leases end
+			if stale {
+				s.blameFor(g, 1, 0, changelog.Metadata)
+			}
+			p.check(c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 2}))
+			mover.links[0].hold()
+			s.do(mover, "rm f")
+			c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpLookup {
+					a.Err = syscall.EIO
+				}
+				return a
+			})
+			if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 1}); err == nil {
+				t.Errorf("blamed: %v; the truncation is acknowledged", stale)
+			}
+		})
+	}
 }
