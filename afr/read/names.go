@@ -109,7 +109,7 @@ func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, g
 	}
 	named := false
 	for i := range m.Replied.Each {
-		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g) {
+		for _, link := range r.namesOn(ctx, i, g) {
 			if lacking, good, _ := r.WithoutName(ctx, link, g); good != 0 && lacking == good {
 				named = true
 			} else if !heal.Parked(link.Name) {
@@ -118,6 +118,19 @@ func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, g
 		}
 	}
 	return named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0
+}
+
+// namesOn returns the names of child i's copy of g. A disk still tells the last name of a copy that has none, and that
+// would pass for a removal that it has missed. Example: a program has a removed file open, and the other brick is new.
+func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
+	links := xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g)
+	if len(links) > 0 {
+		a, err := r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
+		if err == nil && isNameless(&a.Iatt) {
+			return nil
+		}
+	}
+	return links
 }
 
 // cameBack reports whether a child in gone has the inode by now, and blames the copies in old. Its name says nothing
