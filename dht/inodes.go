@@ -223,7 +223,7 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
-	case fop.AskOthersOpen: // where Inodelk goes
+	case fop.AskOthersOpen, fop.TellHeal: // where Inodelk goes
 		if d.single() {
 			return d.subs[0].State(ctx, q)
 		}
@@ -234,6 +234,13 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		if !c.isDir() {
 			return d.subs[c.cached].State(ctx, q)
 		}
+	case fop.AskScarce: // no subvolume would own to such a file
+		for _, sub := range d.subs {
+			if r, err := sub.State(ctx, q); err == nil && r.Yes {
+				return r, nil
+			}
+		}
+		return &fop.StateReply{}, nil
 	case fop.TellDecideNames:
 		if err := d.decideNames(ctx, &q.Req, q.GFID, q.Again); err != nil {
 			return nil, err

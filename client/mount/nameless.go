@@ -20,7 +20,7 @@ import (
 // volume, the mount that has the file open copies it to the others. Until then they are kept by the old generation.
 //
 // Mounts that share such a file go on with one copy (nameless_shared.go). No file moves to a copy that is not whole
-// (halfMark).
+// (halfMark). A file that too few bricks of its replica set have is healed instead (nameless_scarce.go).
 
 const (
 	// quietFor is how long fops on a file are waited for before it is copied.
@@ -87,6 +87,10 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 		if !same[0].mayCopy() {
 			continue
 		}
+		if slices.ContainsFunc(same, (*openFile).isScarce) {
+			s.noteSpread(same[0], s.copyInode(s.ctx, same, (*copier).spread))
+			continue
+		}
 		old := useOld(same)
 		if old == nil {
 			continue
@@ -97,9 +101,9 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 		case err != nil:
 			s.noteCopy(same[0], err)
 		case shared:
-			together.Go(func() { s.noteCopy(same[0], s.copyInode(s.ctx, same, true)) })
+			together.Go(func() { s.noteCopy(same[0], s.copyInode(s.ctx, same, (*copier).leaveTogether)) })
 		default:
-			s.noteCopy(same[0], s.copyInode(s.ctx, same, false))
+			s.noteCopy(same[0], s.copyInode(s.ctx, same, (*copier).leaveAlone))
 		}
 	}
 }
@@ -174,9 +178,9 @@ func (f *openFile) pause(ctx context.Context) (resume func(), err error) {
 	return resume, err
 }
 
-// copyInode moves the files of one inode to the newest generation, with a copy if need be. shared: other mounts have it
-// open, too.
-func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile, shared bool) error {
+// copyInode moves the files of one inode to the newest generation, by leave, while they are paused.
+func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile,
+	leave func(*copier, context.Context) error) error {
 	for _, f := range files {
 		resume, err := f.pause(ctx)
 		defer resume()
@@ -193,10 +197,7 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile, shared b
 	defer old.drop()
 	c := &copier{s: s, gfid: files[0].gfid, files: files, old: old.top, now: s.use()}
 	defer c.now.drop()
-	if shared {
-		return c.leaveTogether(ctx)
-	}
-	return c.leave(ctx, func() error { return nil })
+	return leave(c, ctx)
 }
 
 // useOld returns the generation of the first of files that is left there, with a reference; nil: none is.
@@ -223,6 +224,11 @@ type copier struct {
 	old   xlator.Xlator
 	now   *generation
 	was   fop.Iatt // on the old generation, as leave has seen it last
+}
+
+// leaveAlone is leave for a file that no other mount has open.
+func (c *copier) leaveAlone(ctx context.Context) error {
+	return c.leave(ctx, func() error { return nil })
 }
 
 // leave moves the files, and makes a copy first if there is no whole one. ready returns when the inode may be copied.
@@ -278,19 +284,12 @@ func ownReq() fop.Req { return fop.Req{Caller: &reopener} }
 // copy makes the copy, and moves the files there. It has the inode's GFID, so that it is the same file for programs. It
 // has a name, too, until all files are open there. half: a mount that died has begun it.
 func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error {
-	name, to := ".gofs-removed-"+c.gfid.String(), c.now.top
-	target, err := c.begin(ctx, name, half)
+	target, err := c.begin(ctx, c.name(), half)
 	if err != nil {
 		return err
 	}
 	defer target.Close()
-	defer func() {
-		_, err := to.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: name,
-			GFID: c.gfid})
-		if err != nil && !fop.IsGone(err) {
-			c.s.log.Warn("a copy of a removed file was left behind; delete it", "name", "/"+name, "reason", err)
-		}
-	}()
+	defer c.removeName(ctx, c.now.top)
 	if err := copyContent(ctx, source, target, int64(c.was.Size)); err != nil {
 		return err
 	}
@@ -298,6 +297,17 @@ func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error 
 		return err
 	}
 	return c.moveAll(ctx)
+}
+
+// name is what the file is called in the root while it is copied.
+func (c *copier) name() string { return ".gofs-removed-" + c.gfid.String() }
+
+func (c *copier) removeName(ctx context.Context, top xlator.Xlator) {
+	_, err := top.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: c.name(),
+		GFID: c.gfid})
+	if err != nil && !fop.IsGone(err) {
+		c.s.log.Warn("a copy of a removed file was left behind; delete it", "name", "/"+c.name(), "reason", err)
+	}
 }
 
 // finish gives the copy its attributes, and takes the mark away. A client with a user's rights could not do that to a

@@ -23,6 +23,7 @@ type openFile struct {
 	mu     sync.Mutex
 	at     *handle       // where it is open
 	stays  bool          // it could not move: it has no name (nameless.go)
+	scarce bool          // it stays since too few of its bricks have it (nameless_scarce.go)
 	paused chan struct{} // not nil: it is being copied, and fops wait until the channel is closed
 	moving bool          // it is being opened on another generation
 	closed bool
@@ -94,15 +95,19 @@ func (f *openFile) use(ctx context.Context) *handle {
 		return f.at
 	}
 	f.moving = true // other fops go on where the file is
+	old := f.at.g
+	old.refs.Add(1)
+	defer old.drop()
 	f.mu.Unlock()
 
 	g := f.s.use()
 	file, err := f.reopen(ctx, g.top)
 	if err != nil {
+		scarce := isScarceOn(ctx, g.top, f.gfid) && hasNoName(ctx, old.top, f.gfid)
 		g.drop()
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.moving, f.stays = false, fop.IsGone(err) // anything else may pass
+		f.moving, f.stays, f.scarce = false, scarce || fop.IsGone(err), scarce // anything else may pass
 		f.at.refs++
 		return f.at
 	}
@@ -131,7 +136,7 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 	if err != nil || f.closed {
 		return now
 	}
-	left, f.at, f.stays = f.at, now, false
+	left, f.at, f.stays, f.scarce = f.at, now, false, false
 	left.leave()
 	return left
 }

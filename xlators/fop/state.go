@@ -80,6 +80,12 @@ const (
 	TellEndEarly
 	// AskOthersOpen: does another mount have the file open, and hold no inodelk of it in Domain? → Yes
 	AskOthersOpen
+	// TellHeal has the file healed, and the directories with its names. It is answered when that has been tried. Bricks
+	// refuse this.
+	TellHeal
+	// AskScarce: do some bricks of a replica set have the inode, but no quorum, while others lack it? → Yes. Bricks
+	// refuse this.
+	AskScarce
 )
 
 // ButSizeAndTimes has TellDecideAttributes leave out what follows a file's data.
