@@ -82,13 +82,14 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 	// Two mounts would wait for each other at different files. So those that are shared are copied at the same time.
 	var together sync.WaitGroup
 	defer together.Wait()
+	var later []func() // a mount that is busy with these would be left behind by those that share a file with it
 	for _, same := range byInode {
 		slices.SortFunc(same, func(a, b *openFile) int { return cmp.Compare(a.number, b.number) })
 		if !same[0].mayCopy() {
 			continue
 		}
 		if slices.ContainsFunc(same, (*openFile).isScarce) {
-			s.noteSpread(same[0], s.copyInode(s.ctx, same, (*copier).spread))
+			later = append(later, func() { s.noteSpread(same[0], s.copyInode(s.ctx, same, (*copier).spread)) })
 			continue
 		}
 		old := useOld(same)
@@ -103,8 +104,11 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 		case shared:
 			together.Go(func() { s.noteCopy(same[0], s.copyInode(s.ctx, same, (*copier).leaveTogether)) })
 		default:
-			s.noteCopy(same[0], s.copyInode(s.ctx, same, (*copier).leaveAlone))
+			later = append(later, func() { s.noteCopy(same[0], s.copyInode(s.ctx, same, (*copier).leaveAlone)) })
 		}
+	}
+	for _, do := range later {
+		do()
 	}
 }
 
@@ -224,6 +228,8 @@ type copier struct {
 	old   xlator.Xlator
 	now   *generation
 	was   fop.Iatt // on the old generation, as leave has seen it last
+	// leftBehind: at the end of this mount's turn, another one had the original open, and was not paused.
+	leftBehind bool
 }
 
 // leaveAlone is leave for a file that no other mount has open.

@@ -21,6 +21,9 @@ import (
 //
 // A mount that has said that it is paused stays so until it has had its turn. So nothing changes during a copy.
 //
+// A mount that never gets the new graph would have all lose the file with the old bricks. So step 3 ends after
+// sharersPatience, and that mount is left behind. Step 5 waits only for the paused mounts then.
+//
 // A mount that dies loses its locks and open files. The next one finds half a copy, and fills it anew.
 //
 // If a mount went on after its copy had failed, the next one would wait for it, and they would take turns at waiting.
@@ -41,7 +44,9 @@ func (c *copier) leaveTogether(ctx context.Context) error {
 	if err := c.takeTurn(ctx); err != nil || c.was.Nlink > 0 { // a file with a name stays where the others have it open
 		return err
 	}
-	if err := c.awaitOthers(ctx, ""); fop.Errno(err) == syscall.EBUSY {
+	if c.leftBehind {
+		c.awaitPaused(ctx)
+	} else if err := c.awaitOthers(ctx, ""); fop.Errno(err) == syscall.EBUSY {
 		c.s.log.Warn("a removed file was copied, and another mount has not followed; what that writes is lost",
 			"gfid", c.gfid)
 	}
@@ -62,6 +67,11 @@ func (c *copier) takeTurn(ctx context.Context) error {
 	var tried bool
 	failure := c.leave(ctx, func() error {
 		err := c.awaitOthers(ctx, pausedDomain)
+		if fop.Errno(err) == syscall.EBUSY {
+			c.s.log.Warn("a removed file is copied without another mount that keeps its old list of bricks; what that "+
+				"writes is lost, its locks do not count, and it gets errors when the old bricks end", "gfid", c.gfid)
+			err = nil
+		}
 		tried = err == nil
 		return err
 	})
@@ -73,9 +83,19 @@ func (c *copier) takeTurn(ctx context.Context) error {
 		}
 		failure = c.leave(ctx, func() error { return failure })
 	}
+	c.leftBehind, _ = othersOpen(ctx, c.old, c.gfid, pausedDomain)
 	unpause()
 	endTurn()
 	return failure
+}
+
+// awaitPaused returns when the paused mounts have had their turns, or after sharersPatience.
+func (c *copier) awaitPaused(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, sharersPatience)
+	defer cancel()
+	if unlock, err := c.lock(ctx, pausedDomain, fop.LkWrite); err == nil {
+		unlock()
+	}
 }
 
 // lock waits for a lock of the inode on the old generation.

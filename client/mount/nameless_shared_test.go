@@ -2,6 +2,8 @@ package mount
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -180,9 +182,10 @@ func TestSharedNamelessIsNeverHalf(t *testing.T) {
 	})
 }
 
-// TestSharedNamelessLosesNoWrite: the second mount writes before it hears of the new graph, soon or late.
+// TestSharedNamelessLosesNoWrite: the second mount writes before it hears of the new graph, soon or
+// just in time.
 func TestSharedNamelessLosesNoWrite(t *testing.T) {
-	for _, late := range []time.Duration{time.Second, 70 * time.Second, 4 * time.Minute} {
+	for _, late := range []time.Duration{time.Second, 50 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b := sharers(t)
 			a.install(a.next)
@@ -291,5 +294,52 @@ func TestSharedNamelessOnFullDisk(t *testing.T) {
 			m.has("Aontent")
 			m.hasLeft()
 		}
+	})
+}
+
+// TestSharedNamelessLeavesOneBehind: one of three mounts never gets the new graph. The others wait for it once, and go
+// on with one copy. That does not go when the first of them closes it.
+func TestSharedNamelessLeavesOneBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := sharers(t)
+		var log strings.Builder
+		a.log = slog.New(slog.NewTextHandler(&log, nil))
+		stale := newGraphSwitch(connect(a.old.Child, 3), quiet())
+		t.Cleanup(func() { stale.Close() })
+		openAgain(t, stale, a.gfid)
+		begin := time.Now()
+		a.install(a.next)
+		time.Sleep(time.Second)
+		b.install(b.next)
+		write(t, a.file, "AA")
+		a.file.Close()
+		write(t, b.file, "B")
+		if stalled := time.Since(begin); stalled > sharersPatience+time.Second {
+			t.Errorf("writes stalled for %v", stalled)
+		}
+		time.Sleep(time.Minute)
+		b.has("BAntent")
+		b.hasLeft()
+		if !strings.Contains(log.String(), "is lost") {
+			t.Errorf("the log has %q", log.String())
+		}
+	})
+}
+
+// TestSharedNamelessComesFirst: the second mount has large files of its own to copy. It is not left behind for that.
+func TestSharedNamelessComesFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := sharers(t)
+		for range 30 {
+			defer nameless(t, b.graphSwitch).Close()
+		}
+		b.next.truncate = func() error { time.Sleep(2 * sharersPatience); return nil }
+		a.install(a.next)
+		time.Sleep(time.Second)
+		b.install(b.next)
+		time.Sleep(sharersPatience + time.Second)
+		write(t, b.file, "B")
+		time.Sleep(2 * time.Hour)
+		a.has("Bontent")
 	})
 }
