@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -239,11 +240,19 @@ func (s *graphSwitch) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Getxattr, q)
 }
 
+// Setxattr refuses the file's halfMark. With it the file could never move, or would be copied over itself.
 func (s *graphSwitch) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	if _, marks := fop.XattrOf(q.Xattrs, halfMark(q.GFID)); marks {
+		return nil, syscall.EPERM
+	}
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Setxattr, q)
 }
 
+// Removexattr refuses the file's halfMark. Without it other mounts would move to half a copy.
 func (s *graphSwitch) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	if slices.Contains(q.Names, halfMark(q.GFID)) {
+		return nil, syscall.EPERM
+	}
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Removexattr, q)
 }
 

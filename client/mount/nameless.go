@@ -254,7 +254,7 @@ func (c *copier) leave(ctx context.Context, ready func() error) error {
 		return err
 	}
 	half := errors.Is(err, errHalf)
-	if half && c.was.Nlink > 0 { // a program has set the mark, and the file would be copied over itself
+	if half && c.was.Nlink > 0 { // a mark by an older mount's program: the file would be copied over itself
 		return err
 	}
 	if err := ready(); err != nil {
@@ -356,7 +356,7 @@ func (c *copier) begin(ctx context.Context, name string, half bool) (xlator.File
 var errHalf = fmt.Errorf("its copy is half made: %w", syscall.ESTALE)
 
 // halfMark is the xattr that a copy has from its making until it is whole. Any client may set one of the class user.
-// With the GFID in it, it means nothing on another file, such as a backup.
+// With the GFID in it, it means nothing on another file, such as a backup. Programs cannot change it.
 func halfMark(g fop.GFID) string { return "user.gofs.half." + g.String() }
 
 // checkWhole returns errHalf if the inode has that mark.
