@@ -324,11 +324,20 @@ func (c *copier) finish(ctx context.Context) error {
 	if err := copyAttributes(ctx, c.old, to, &writable); err != nil {
 		return err
 	}
-	_, err := to.Removexattr(ctx, &fop.RemovexattrReq{Req: ownReq(), GFID: c.gfid, Names: []string{halfMark(c.gfid)}})
-	if err == nil && writable.Mode != c.was.Mode {
-		_, err = to.Setattr(ctx, &fop.SetattrReq{Req: ownReq(), GFID: c.gfid, Mode: c.was.Mode, Valid: fop.SetMode})
+	chmod := func(mode uint32) (err error) {
+		if writable.Mode != c.was.Mode {
+			_, err = to.Setattr(ctx, &fop.SetattrReq{Req: ownReq(), GFID: c.gfid, Mode: mode, Valid: fop.SetMode})
+		}
+		return err
 	}
-	return err
+	if err := chmod(writable.Mode); err != nil { // an access ACL has brought the original's mode along
+		return err
+	}
+	_, err := to.Removexattr(ctx, &fop.RemovexattrReq{Req: ownReq(), GFID: c.gfid, Names: []string{halfMark(c.gfid)}})
+	if err != nil {
+		return err
+	}
+	return chmod(c.was.Mode)
 }
 
 // begin returns an empty copy that is marked as half.
@@ -359,16 +368,18 @@ var errHalf = fmt.Errorf("its copy is half made: %w", syscall.ESTALE)
 // With the GFID in it, it means nothing on another file, such as a backup. Programs cannot change it.
 func halfMark(g fop.GFID) string { return "user.gofs.half." + g.String() }
 
-// checkWhole returns errHalf if the inode has that mark.
+// checkWhole returns errHalf if the inode has that mark, and another error if that is not known.
 func checkWhole(ctx context.Context, top xlator.Xlator, g fop.GFID) error {
 	_, err := top.Getxattr(ctx, &fop.GetxattrReq{Req: ownReq(), GFID: g, Name: halfMark(g)})
-	switch {
-	case err == nil:
+	switch fop.Errno(err) {
+	case 0:
 		return errHalf
-	case fop.IsDown(err):
-		return err
+	case syscall.ENODATA, syscall.EOPNOTSUPP:
+		return nil
+	case syscall.EACCES: // it may only be written, and a copy gets such a mode after its data
+		return nil
 	}
-	return nil // ENODATA, or EACCES for a file that may only be written
+	return err
 }
 
 // moveAll moves the files to the newest generation.
