@@ -208,6 +208,9 @@ func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target
 		return false, err
 	}
 	if err := d.ensureAbsent(ctx, q, target, parent, name, a.GFID, a.Nlink > 0); err != nil {
+		if fop.Errno(err) == syscall.EIO && fop.IsDown(why) { // no disk has failed (rebalanced arbiter, seed 2000001424)
+			err = why
+		}
 		return false, err
 	}
 	err = d.dropLinkto(ctx, q, sub, parent, name, a.GFID)
