@@ -163,6 +163,9 @@ func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, erro
 	if err != nil {
 		return nil, err
 	}
+	if in.iatt.Nlink == 0 { // a disk keeps that record, and tests would miss what it leads to
+		return &fop.StateReply{Links: []fop.Link{in.lost}}, nil
+	}
 	ls := slices.Clone(in.links)
 	slices.SortFunc(ls, func(a, b fop.Link) int {
 		return strings.Compare(a.Name+string(a.Parent[:]), b.Name+string(b.Parent[:]))

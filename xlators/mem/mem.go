@@ -39,6 +39,7 @@ type inode struct {
 	xattrs xattrs
 	opens  int
 	links  []fop.Link // its names
+	lost   fop.Link   // the name that it has lost last
 }
 
 type dirent struct {
@@ -443,6 +444,7 @@ func (in *inode) drop(e *dirent) {
 	delete(in.names, e.name)
 	gone := fop.Link{Parent: in.iatt.GFID, Name: e.name}
 	e.in.links = slices.DeleteFunc(e.in.links, func(l fop.Link) bool { return l == gone })
+	e.in.lost = gone
 	if e.in.iatt.Type == fop.TypeDir {
 		in.iatt.Nlink--
 	}
