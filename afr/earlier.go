@@ -123,7 +123,7 @@ func (r *replicate) earlierInode(ctx context.Context, g fop.GFID, mknod *fop.Mkn
 	e := earlier{differing: minority(n, have, lack), linked: 2*links.Len() > n, anew: 2*lack.Len() > n, marks: marks,
 		alike: alike}
 	if 2*have.Len() == n && 2*lack.Len() == n { // no majority tells, as in a set of two
-		if r.reader.Removed(ctx, g, &e.marks, lack) {
+		if fop.IsGone(r.reader.CheckNotRemoved(ctx, g, &e.marks, lack)) {
 			e.differing, e.anew = have, true
 		} else if e.marks.Blamed(changelog.Metadata)&lack != 0 {
 			e.differing, e.linked, e.missed = lack, links == have, true

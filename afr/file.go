@@ -103,9 +103,9 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		why := g.Explained(g.Verdict(g.All(), errs), q.GFID, "", errs)
 		return nil, replicas.LackedBy(q.GFID, s.Present, gone, why)
 	}
-	if r.reader.Removed(ctx, q.GFID, &s.Marks, gone) {
+	if err := r.reader.CheckNotRemoved(ctx, q.GFID, &s.Marks, gone); err != nil {
 		f.closeAll()
-		return nil, syscall.ESTALE
+		return nil, err
 	}
 	if err := r.checkRefusing(ctx, q.GFID, s.Present, moved); err != nil {
 		f.closeAll()

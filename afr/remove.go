@@ -357,7 +357,7 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 }
 
 // oldCopiesToKeep returns the copies of a file that have missed its migration, where one brick is a quorum. They must
-// keep their name until the healer comes: with it they are known as removed (read.Removed).
+// keep their name until the healer comes: with it they are known as removed (read.CheckNotRemoved).
 //
 // Else a program could keep such a copy open, while the good one goes with its blame. It would take writes that no
 // program reads (rebalanced replica 2, seed 925). Other stale copies do go: they would make the directory stale, too.

@@ -87,7 +87,15 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		}
 		l.noteGrants(answers)
 		m, gone := t.readMarks(l, answers)
-		if !t.group.Quorum.Met(l.granted) || t.removals.Removed(ctx, l.in.gfid, m, gone) {
+		var removal error
+		if t.group.Quorum.Met(l.granted) {
+			removal = t.removals.CheckNotRemoved(ctx, l.in.gfid, m, gone)
+		}
+		if removal != nil && !fop.IsGone(removal) {
+			t.drop(l)
+			return removal
+		}
+		if !t.group.Quorum.Met(l.granted) || removal != nil {
 			granted, errs := l.granted, errorsOf(answers)
 			t.drop(l)
 			why := t.group.Explained(t.group.Verdict(t.group.All(), errs), l.in.gfid, "", errs)

@@ -13,9 +13,9 @@ import (
 
 // Removals tells whether an inode that only some replicas have was removed. Locks and marks do not tell, names do.
 type Removals interface {
-	// Removed reports whether g was removed while the replicas that still have it were away. m has their marks;
-	// gone are the replicas that say that g does not exist.
-	Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone replicas.Set) bool
+	// CheckNotRemoved returns ESTALE if g was removed while the replicas that still have it were away, and another
+	// error if that cannot be told. m has their marks; gone are the replicas that say that g does not exist.
+	CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone replicas.Set) error
 	// AwaitRemovers waits for clients that may be removing g right now. present are the replicas that have it.
 	AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present replicas.Set)
 }

@@ -165,8 +165,10 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 			return r.survey(ctx, q, r.group.View(), frozen)
 		}
 	}
-	if q.Name == "" && r.Removed(ctx, q.GFID, &s.Marks, missing) {
-		return nil, syscall.ESTALE
+	if q.Name == "" {
+		if err := r.CheckNotRemoved(ctx, q.GFID, &s.Marks, missing); err != nil {
+			return nil, err
+		}
 	}
 	r.Leases.Remember(s.Iatt.GFID, &s.Marks, look)
 	return s, nil

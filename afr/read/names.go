@@ -88,49 +88,65 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 	return lacking, good, nil
 }
 
-// Removed reports whether an inode that no majority of the bricks has was removed while the brick in m that has it
-// was away. That brick cannot tell: with the inode, the others have lost their blame of it. Its names tell:
-// copies that have missed no change of the directories lack them. If none can be asked, the inode is there.
+// CheckNotRemoved returns ESTALE if an inode that no majority of the bricks has was removed while the brick in m that
+// has it was away. That brick cannot tell: with the inode, the others have lost their blame of it. Its names tell:
+// copies that have missed no change of the directories lack them. If none can be asked, the inode is there. Another
+// error is that of a disk which cannot tell the names: its copy may be the old one of a file that has migrated.
 //
 // A copy that a program keeps open has no name that could tell. It blames itself if it may be stale
 // (heal.blameLastCopy). So does one that a healer has parked for its removal: that name may be undecided.
 //
 // Exception: an inode that was made while the others were away. Its copy blames them.
-func (r *Reader) Removed(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) bool {
+func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) error {
 	if gone == 0 || g == fop.RootGFID || 2*m.Replied.Len() > len(r.group.Children) {
-		return false
+		return nil
 	}
 	for i := range m.Replied.Each {
 		for j := range gone.Each {
 			if !m.Pending[i][j].IsZero() {
-				return false
+				return nil
 			}
 		}
 	}
 	named := false
 	for i := range m.Replied.Each {
-		for _, link := range r.namesOn(ctx, i, g) {
+		names, err := r.namesOn(ctx, i, g)
+		if err != nil {
+			return err
+		}
+		for _, link := range names {
 			if lacking, good, _ := r.WithoutName(ctx, link, g); good != 0 && lacking == good {
 				named = true
 			} else if !heal.Parked(link.Name) {
-				return r.cameBack(ctx, g, m.Replied, gone)
+				return staleIf(r.cameBack(ctx, g, m.Replied, gone))
 			}
 		}
 	}
-	return named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0
+	return staleIf(named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0)
+}
+
+func staleIf(removed bool) error {
+	if removed {
+		return syscall.ESTALE
+	}
+	return nil
 }
 
 // namesOn returns the names of child i's copy of g. A disk still tells the last name of a copy that has none, and that
 // would pass for a removal that it has missed. Example: a program has a removed file open, and the other brick is new.
-func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
-	links := xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g)
-	if len(links) > 0 {
-		a, err := r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
-		if err == nil && isNameless(&a.Iatt) {
-			return nil
-		}
+func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, error) {
+	x, own := r.group.Children[i], fop.Req{Caller: replicas.Internal}
+	known, err := x.State(ctx, &fop.StateReq{Req: own, GFID: g, Ask: fop.AskLinks})
+	if replicas.MayHaveChanged(err) {
+		return nil, err
 	}
-	return links
+	if err != nil || len(known.Links) == 0 {
+		return nil, nil
+	}
+	if a, err := x.Lookup(ctx, &fop.LookupReq{Req: own, GFID: g}); err == nil && isNameless(&a.Iatt) {
+		return nil, nil
+	}
+	return known.Links, nil
 }
 
 // cameBack reports whether a child in gone has the inode by now, and blames the copies in old. Its name says nothing

@@ -294,3 +294,26 @@ func TestChangeOfOldCopyOnFailingDisk(t *testing.T) {
 		})
 	}
 }
+
+// Brick 0 has missed that a file went, and its disk cannot tell the file's names. Its copy is neither read nor changed.
+func TestOldCopyWithUnreadableNames(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, mover := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer mover.Close()
+		g := s.create(mover, "f", "old")
+		mover.without(0, func() { s.do(mover, "rm f") })
+		c.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if ask, ok := q.(*fop.StateReq); ok && ask.Ask == fop.AskLinks {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		if got, err := s.read(c, g); err == nil {
+			t.Errorf("the program reads %q", got)
+		}
+		if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}); err == nil {
+			t.Error("the truncation is acknowledged")
+		}
+	})
+}

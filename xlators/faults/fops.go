@@ -132,8 +132,12 @@ func (x *Faults) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 	return inject(x, fop.OpRelease, x.Child.Release, ctx, q)
 }
 
-// State is done without faults, as the client that x stands for.
+// State is done without faults, as the client that x stands for. Exception: a disk reads xattrs for fop.AskLinks, so
+// rules get that request as fop.OpGetxattr.
 func (x *Faults) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.AskLinks {
+		return inject(x, fop.OpGetxattr, x.Child.State, ctx, q)
+	}
 	q, _, c, err := enterSession(x, q)
 	if err != nil {
 		return nil, err
