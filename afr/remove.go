@@ -127,14 +127,28 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 		return nil, err
 	}
 	t := r.changeNames(held[0])
-	t.removesNames, t.excluded = true, target.excluded|r.staleCopies(held[1])
-	t.removedDir = held[1].lease
+	t.removesNames, t.excluded = true, target.excluded
+	t.prepareRmdir(ctx, held[1])
 	reply, err := run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rmdir,
 		func(_ int, q *fop.RmdirReq) { q.GFID = dir }))
 	if err == nil {
 		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 	}
 	return reply, err
+}
+
+// prepareRmdir prepares the removal of a directory, which may come to some copies only. The others must still tell its
+// attributes then, or a chmod that was acknowledged could be lost (replica 3, seed 1000000853).
+func (t *transaction) prepareRmdir(ctx context.Context, h heldPlace) {
+	r := t.r
+	t.excluded, t.removedDir = t.excluded|r.staleCopies(h), h.lease
+	if r.group.Clean.Now() || h.lease.Alike(r.group) {
+		return
+	}
+	if s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+		GFID: h.dir}); err == nil {
+		t.deferred = neededFor(s, changelog.Metadata, r.group.All())
+	}
 }
 
 // staleCopies returns the children whose copy of a directory that is about to go has missed names. They take no part.
@@ -430,16 +444,23 @@ func (r *replicate) shareBlame(ctx context.Context, g fop.GFID, m *changelog.Mat
 //
 // If such a child did a removal, and the others did not, the file would live on, and nothing would tell what is in
 // it. So it does it last.
-func (r *replicate) onlyKnowledge(s *read.Survey) (needed set) {
-	data, meta := s.Marks.Readable(changelog.Data)&r.group.Storing(), s.Marks.Readable(changelog.Metadata)
-	if data == 0 || meta == 0 {
+func (r *replicate) onlyKnowledge(s *read.Survey) set {
+	if s.Marks.Readable(changelog.Data)&r.group.Storing() == 0 || s.Marks.Readable(changelog.Metadata) == 0 {
+		return 0
+	}
+	return neededFor(s, changelog.Data, r.group.Storing()) | neededFor(s, changelog.Metadata, r.group.All())
+}
+
+// neededFor is onlyKnowledge for one class, which the children in holders store.
+func neededFor(s *read.Survey, k changelog.Class, holders set) (needed set) {
+	good := s.Marks.Readable(k) & holders
+	if good == 0 {
 		return 0
 	}
 	for i := range s.Present.Each {
 		without := s.Marks
 		without.Replied &^= changelog.Of(i)
-		d, m := without.Readable(changelog.Data)&r.group.Storing(), without.Readable(changelog.Metadata)
-		if d == 0 || m == 0 || d&^data != 0 || m&^meta != 0 {
+		if left := without.Readable(k) & holders; left == 0 || left&^good != 0 {
 			needed |= changelog.Of(i)
 		}
 	}

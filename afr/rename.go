@@ -67,7 +67,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 		if err := r.checkReplaced(ctx, q, from, held[parents]); err != nil {
 			return nil, found, err
 		}
-		t.excluded, t.removedDir = r.staleCopies(held[parents]), held[parents].lease
+		t.prepareRmdir(ctx, held[parents])
 	}
 	if q.Flags == 0 {
 		if !from.lease.Alike(r.group) || !to.lease.Alike(r.group) {

@@ -345,3 +345,31 @@ func TestRemovedTreeAfterLossOfPower(t *testing.T) {
 		}
 	})
 }
+
+// A stale brick blames one that has been healed since, and has missed a chmod. The third one alone knows that, while
+// the healed one is away. An rmdir fails on the stale brick: the mode stays (replica 3, seed 1000000853).
+func TestCutRmdirKeepsMode(t *testing.T) {
+	eachOrder(t, func(s *sim, healed, knowing, stale int) {
+		c := s.connect(0)
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir d")
+		d := s.path(c, "d")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, stale, func() {
+			p.check(c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: d, Valid: fop.SetMode, Mode: 0o700}))
+		})
+		s.blameFor(d, stale, healed, changelog.Metadata, changelog.Entry)
+		c.links[stale].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpRmdir {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		s.whileAway(c, healed, func() { c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"}) })
+		s.healSet(0)
+		if has := s.copyOf(stale, d); has != nil && has.iatt.Mode != 0o700 {
+			s.t.Errorf("the directory has mode %o", has.iatt.Mode)
+		}
+	})
+}

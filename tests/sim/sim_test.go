@@ -68,7 +68,7 @@ var laterRegressions = map[string][]int64{
 // latestRegressions are seeds that found a bug with all that is simulated.
 var latestRegressions = map[string][]int64{
 	"replica 2":   {17009182, 4225},
-	"replica 3":   {15004933, 15008414, 17002055, 17017373, 31895, 23915, 47347, 49109},
+	"replica 3":   {15004933, 15008414, 17002055, 17017373, 31895, 23915, 47347, 49109, 1000000853},
 	"arbiter":     {17019961, 7414, 2715, 23177, 37414, 47347, 1895, 1000000707},
 	"distributed": {15006748, 17008926, 17014301},
 	"distributed replica 3": {15001713, 15002915, 15004454, 17001161, 17001378, 17002234, 17004369, 17005195,
@@ -264,6 +264,10 @@ const (
 // wideSeeds is the first seed in which a volume of two replica sets has three. Only then can a file's name, its linkto
 // file and its content each be on another one. These runs are rough, too.
 const wideSeeds = 2_000_000_000
+
+// brittleSeeds is the first seed in which disks fail at more fops: mknod, symlink, removexattr, getxattr and listings.
+// These runs are rough and wide, too.
+const brittleSeeds = 3_000_000_000
 
 // runSeed does one run, and reports whether all promises were kept.
 func runSeed(t *testing.T, c config, seed int64) (ok bool) {

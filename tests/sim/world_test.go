@@ -502,6 +502,14 @@ func (n *nemesis) fail(op fop.Fop, full bool, odds int) faults.Action {
 		if !full {
 			return faults.Action{Err: e}
 		}
+	case fop.OpMknod, fop.OpSymlink, fop.OpRemovexattr:
+		if n.s.seed >= brittleSeeds {
+			return faults.Action{Err: e, After: n.intn(3) == 0}
+		}
+	case fop.OpGetxattr, fop.OpOpendir, fop.OpReaddirp:
+		if n.s.seed >= brittleSeeds && !full {
+			return faults.Action{Err: e}
+		}
 	}
 	return faults.Action{}
 }
