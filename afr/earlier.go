@@ -48,12 +48,24 @@ func (e earlier) blamedBy(i int) set {
 	return e.differing
 }
 
-// dirtyMark returns the dirty mark that new copies begin with, if any.
-func (e earlier) dirtyMark() []fop.Xattr {
-	if !e.equals {
+// dirtyMark returns the mark that has a healer even out the copies of a new inode; none if they cannot differ.
+func dirtyMark(mayDiffer bool) []fop.Xattr {
+	if !mayDiffer {
 		return nil
 	}
 	return []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}}
+}
+
+// markTie marks the copies of g dirty if mknod has made some and linked others, and no majority tells which are right.
+// Example: another client removed a linkto file with that GFID just then (rebalanced replica 3, seed 3000000180).
+func (t *transaction) markTie(ctx context.Context, g fop.GFID) {
+	if !t.tied {
+		return
+	}
+	replicas.AskFop(context.WithoutCancel(ctx), t.r.group, t.done, xlator.Xlator.Xattrop, func(int) *fop.XattropReq {
+		return &fop.XattropReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Op: fop.XattropAdd32,
+			Deltas: dirtyMark(true)}
+	})
 }
 
 // blameTakenOver returns the blame that the copies of a linked inode have of the replicas, those in except aside. A

@@ -301,7 +301,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		if mark != nil {
 			blamed := before.lacking(t.absent()) | before.blamedBy(i)
 			mark(q, slices.Concat(r.group.Blame(missedByNew(made), blamed), r.blameTakenOver(before, blamed),
-				before.dirtyMark()))
+				dirtyMark(before.equals)))
 		}
 	}))
 	if err != nil {
@@ -331,6 +331,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		blamers = t.done
 	}
 	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, blamers)
+	t.markTie(ctx, g)
 	if q.Header().ByProgram() && !links { // distribution's own requests may meet earlier inodes, with any mode
 		wrong |= t.inheritedOtherwise(wrong)
 	}

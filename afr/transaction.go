@@ -49,7 +49,7 @@ type transaction struct {
 	// nothing to do, it counts as done: all targets are noops, or a quorum is, and no quorum changed anything.
 	noops set
 
-	// makes is the type of the inode that mknod makes: see outvoted.
+	// makes is the type of the inode that mknod makes: see outvoted and tied.
 	makes fop.FileType
 	// file is the inode that a link or an unlink names, or zero. Bricks refuse these while it migrates: see insist.
 	file fop.GFID
@@ -61,8 +61,12 @@ type transaction struct {
 	done    set // of targets: those that did it
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
-	outvoted set // of targets: those on which mknod has named another inode than on most
 	stand    set // replicas that have the change, or stand for it
+	// outvoted, of targets: those on which mknod gave the name to another inode than on most. They count as lacking
+	// the new inode, or programs would be told of the old one (rebalanced replica 3, seed 61242).
+	outvoted set
+	// tied: mknod made an inode on some replicas and linked one on others, and neither are most.
+	tied bool
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage
 	// staleInFile are replicas that have missed a change of file's attributes. Only insist asks for that.
@@ -117,7 +121,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	if t.makes != fop.TypeUnknown {
-		t.outvoted = outvoted(t.r.group.All().Len(), t.makes, answers)
+		fresh, old := freshAndOld(t.makes, answers)
+		t.outvoted = minority(t.r.group.All().Len(), fresh, old)
+		t.tied = t.outvoted == 0 && fresh != 0 && old != 0
 		for i := range t.outvoted.Each {
 			errs[i] = syscall.ESTALE
 		}
@@ -191,12 +197,10 @@ func whyNotAsked(errs []error) error {
 		replicas.ErrDown)
 }
 
-// outvoted returns the replicas on which mknod gave the name to another inode than on most of the n. A brick that has
-// the GFID already gives that inode one more name. Example: it has missed that a FIFO migrated away, and now gets the
-// linkto file for its new name. Such a copy counts as one that lacks the new inode, or programs would be told of the
-// old one (rebalanced replica 3, seed 61242).
-func outvoted[R any](n int, made fop.FileType, answers replicas.Answers[R]) set {
-	var fresh, old set
+// freshAndOld returns the replicas on which mknod made an inode, and those on which it did not. A brick that has the
+// GFID already gives that inode one more name. Example: it has missed that a FIFO migrated away, and now gets the
+// linkto file for its new name.
+func freshAndOld[R any](made fop.FileType, answers replicas.Answers[R]) (fresh, old set) {
 	for i, a := range answers.Each {
 		r, ok := any(a.Reply).(*fop.EntryReply)
 		switch {
@@ -207,7 +211,7 @@ func outvoted[R any](n int, made fop.FileType, answers replicas.Answers[R]) set 
 			fresh |= changelog.Of(i)
 		}
 	}
-	return minority(n, fresh, old)
+	return fresh, old
 }
 
 // minority returns one of the sets if more than half of n replicas are in the other one.

@@ -208,7 +208,8 @@ func (d *distribute) takeBackLinkto(ctx context.Context, q *fop.Req, sub, target
 		return false, err
 	}
 	if err := d.ensureAbsent(ctx, q, target, parent, name, a.GFID, a.Nlink > 0); err != nil {
-		if fop.Errno(err) == syscall.EIO && fop.IsDown(why) { // no disk has failed (rebalanced arbiter, seed 2000001424)
+		// A program would take EIO for a failing disk, where a brick was lost (rebalanced arbiter, seed 2000001424).
+		if fop.Errno(err) == syscall.EIO && fop.IsDown(why) {
 			err = why
 		}
 		return false, err

@@ -907,3 +907,31 @@ func TestTwoLinktosAtOnce(t *testing.T) {
 		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "d"), "f", g)))
 	})
 }
+
+// A linkto file goes from brick 0 just before another one with its GFID is made, and from brick 1 just after. Brick 2
+// is away. Healing evens the copies out (rebalanced replica 3, seed 3000000180).
+func TestLinktoMadeWhileOneGoes(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "old", g)))
+		s.setMtime(c, g, 1)
+		time.Sleep(time.Minute) // the leases end
+		remove := func(i int) {
+			s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "old"})
+		}
+		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpMknod {
+				remove(0)
+			}
+			return a
+		})
+		s.whileAway(c, 2, func() { p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "new", g))) })
+		remove(1)
+		s.confirmer.Inode(ctx, g)
+		if a, b := s.copyOf(0, g).iatt.Mtime, s.copyOf(1, g).iatt.Mtime; a != b {
+			t.Errorf("the copies have the mtimes %v and %v", a, b)
+		}
+	})
+}
