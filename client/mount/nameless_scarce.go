@@ -37,7 +37,8 @@ func (c *copier) spread(ctx context.Context) error {
 	if err != nil && isScarceOn(ctx, c.now.top, c.gfid) {
 		err = c.healAndMove(ctx)
 	}
-	if !fop.IsGone(err) {
+	// A file that is still scarce passes for gone, too. It would never be healed, and its copy would meet the original.
+	if !fop.IsGone(err) || isScarceOn(ctx, c.now.top, c.gfid) {
 		return err
 	}
 	for _, f := range c.files { // its bricks have left the volume, and the next try makes a copy
