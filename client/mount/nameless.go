@@ -305,8 +305,10 @@ func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error 
 	return c.moveAll(ctx)
 }
 
-// name is what the file is called in the root while it is copied.
-func (c *copier) name() string { return ".gofs-removed-" + c.gfid.String() }
+// removedName is what a file is called in the root while it is copied or healed.
+func removedName(g fop.GFID) string { return ".gofs-removed-" + g.String() }
+
+func (c *copier) name() string { return removedName(c.gfid) }
 
 func (c *copier) removeName(ctx context.Context, top xlator.Xlator) {
 	_, err := top.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: c.name(),

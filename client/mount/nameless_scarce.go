@@ -20,9 +20,14 @@ func isScarceOn(ctx context.Context, top xlator.Xlator, g fop.GFID) bool {
 	return err == nil && r.Yes
 }
 
+// hasNoName does not count the removedName. The mount that has made it may have died, and no other would heal the file.
 func hasNoName(ctx context.Context, top xlator.Xlator, g fop.GFID) bool {
 	r, err := top.Stat(ctx, &fop.StatReq{Req: ownReq(), GFID: g})
-	return err == nil && r.Iatt.Nlink == 0
+	if err != nil || r.Iatt.Nlink == 0 {
+		return err == nil
+	}
+	named, err := top.Lookup(ctx, &fop.LookupReq{Req: ownReq(), Parent: fop.RootGFID, Name: removedName(g)})
+	return err == nil && named.Iatt.GFID == g
 }
 
 func (f *openFile) isScarce() bool {

@@ -155,3 +155,14 @@ func TestScarceFileWaitsForRoom(t *testing.T) {
 		s.checkSpread()
 	})
 }
+
+// TestScarceFileNamedByAnotherMount: that mount has died before it had the file healed.
+func TestScarceFileNamedByAnotherMount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := grownToTwo(t)
+		_, err := s.two.Link(t.Context(), &fop.LinkReq{Req: asRoot, GFID: s.gfid, Parent: fop.RootGFID,
+			Name: removedName(s.gfid)})
+		must(t, err)
+		s.checkSpread()
+	})
+}
