@@ -328,11 +328,8 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 		}
 		for _, e := range r.Entries {
 			off = e.Off
-			if to, _ := x.d.linktoTarget(e.Xattrs); to >= 0 && isLinkto(&e) {
-				x.ledTo[to] = true
-				if !hidden(e.Name) {
-					x.linktos[e.Name] = e.Iatt.GFID
-				}
+			if isLinkto(&e) {
+				x.noteLinkto(&e)
 			}
 			if !x.comesFrom(i, &e) {
 				continue
@@ -362,6 +359,20 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 		if len(out.Entries) > 0 {
 			return false, nil
 		}
+	}
+}
+
+// noteLinkto notes a linkto file for findLate. One that leads to no subvolume of the volume hides nothing.
+//
+// Exception: its mode is not known, so that it may be the file itself. Example: its mover died before it took the
+// xattr away, the old subvolume has been removed since, and a brick is being healed.
+func (x *dir) noteLinkto(e *fop.Dirent) {
+	to, _ := x.d.linktoTarget(e.Xattrs)
+	if to >= 0 {
+		x.ledTo[to] = true
+	}
+	if (to >= 0 || e.Iatt.Nlink == 0) && !hidden(e.Name) {
+		x.linktos[e.Name] = e.Iatt.GFID
 	}
 }
 

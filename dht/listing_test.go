@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -75,6 +76,43 @@ func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeLink})
+}
+
+// A file has kept the marks of its arrival from a subvolume that was removed since. It is listed also while a replica
+// set tells no attributes. TestEndurance has found that.
+func TestArrivedFromRemovedSubvolumeIsListed(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}}), fop.NewGFID()
+	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
+	removed := []byte("removed\x00")
+	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
+		Type: fop.TypeReg, Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed},
+			{Name: layout.ArrivedXattr, Value: removed}}}); err != nil {
+		t.Fatal(err)
+	}
+	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeReg})
+}
+
+// unsure lists without attributes, as a replica set does while its copies may differ.
+type unsure struct{ xlator.Xlator }
+
+func (u unsure) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	r, err := u.Xlator.Opendir(ctx, q)
+	if err == nil {
+		r.Dir = unsureDir{r.Dir}
+	}
+	return r, err
+}
+
+type unsureDir struct{ xlator.Dir }
+
+func (u unsureDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	r, err := u.Dir.Readdirp(ctx, q)
+	for i := 0; err == nil && i < len(r.Entries); i++ {
+		a := &r.Entries[i].Iatt
+		*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
+	}
+	return r, err
 }
 
 // wantOnlyEntry checks that the root is listed with one entry, which has just these attributes.
