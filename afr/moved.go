@@ -12,8 +12,8 @@ import (
 // Some replicas may refuse a change for a mover, and others make it. Then a healthy brick could be blamed, or a change
 // be acknowledged that no program ever sees. This file has what a transaction does about that.
 
-// insist has a change made on the good copies that refused it for a mover, if another one has made it. Their
-// new answers are entered into answers and errs.
+// insist has a change made on the good copies that refused it for a mover, if another one has made it. Their new
+// answers are entered into answers and errs.
 //
 // A file's marks and a directory's layout change without the lease on the names. So one replica may have them, and the
 // other one not yet. Where one brick is a quorum, the change stands, and the refusing replica would be blamed without a

@@ -1,8 +1,6 @@
 package replicas
 
-import (
-	"github.com/gofs/gofs/xlators/fop"
-)
+import "github.com/gofs/gofs/xlators/fop"
 
 // Unhealed is why something cannot be done although enough bricks are up: too few copies of an inode are good, and
 // one is good to heal the others from.
