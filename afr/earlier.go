@@ -57,6 +57,7 @@ func dirtyMark(mayDiffer bool) []fop.Xattr {
 }
 
 // markTie marks the copies of g dirty if mknod has made some and linked others, and no majority tells which are right.
+// Else they would keep different times, and no healer would come.
 // Example: another client removed a linkto file with that GFID just then (rebalanced replica 3, seed 3000000180).
 func (t *transaction) markTie(ctx context.Context, g fop.GFID) {
 	if !t.tied {

@@ -109,7 +109,7 @@ func (h *Healer) needsNameless(c *copies) bool {
 // Such a copy may be left of a migration, and refuse programs by its marks. Healing would take those away, and may fail
 // at the rest. When the file leaves again, nothing tells that the copy is old (rebalanced replica 2, seed 33849).
 //
-// Exception: a file that refuses nobody is healed at once. Example: it has missed a write, and the other brick the
+// Exception: a copy without such marks is healed at once. Example: it has missed a write, and the other brick the
 // unlink. It never gets a name, and the blame of it goes with the other copy.
 func (h *Healer) oldCopies(c *copies) (old set) {
 	stale := c.m.Blamed(changelog.Data, changelog.Metadata)

@@ -243,7 +243,7 @@ func (g asOwner) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.I
 	return g.hooked.Removexattr(ctx, q)
 }
 
-// TestUnwritableNameless: a removed file that nobody may write is copied with a user's rights, and keeps its mode.
+// TestUnwritableNameless: a removed file without write bits is copied with a user's rights, and keeps its mode.
 func TestUnwritableNameless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := on(newBrick(t))

@@ -142,8 +142,11 @@ func (f *openFile) mayCopy() bool {
 func (f *openFile) isLeft() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.stays && !f.closed && f.at.g != f.s.cur.Load()
+	return f.left()
 }
+
+// left is isLeft; f.mu is held.
+func (f *openFile) left() bool { return f.stays && !f.closed && f.at.g != f.s.cur.Load() }
 
 // isBehind reports whether the file is open on an older generation, for whatever reason.
 func (f *openFile) isBehind() bool {
@@ -208,7 +211,7 @@ func (s *graphSwitch) copyInode(ctx context.Context, files []*openFile,
 func useOld(files []*openFile) *generation {
 	for _, f := range files {
 		f.mu.Lock()
-		g, left := f.at.g, f.stays && !f.closed && f.at.g != f.s.cur.Load()
+		g, left := f.at.g, f.left()
 		if left {
 			g.refs.Add(1)
 		}

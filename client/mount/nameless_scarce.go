@@ -15,6 +15,8 @@ import (
 // So the file gets a name until it is healed, and open on a quorum. It stays the same inode: mounts that share it need
 // not wait for each other.
 
+// isScarceOn reports whether too few bricks of top have the file. Such a file would pass for gone, and be copied onto
+// its own brick.
 func isScarceOn(ctx context.Context, top xlator.Xlator, g fop.GFID) bool {
 	r, err := top.State(ctx, &fop.StateReq{Req: ownReq(), GFID: g, Ask: fop.AskScarce})
 	return err == nil && r.Yes
@@ -54,6 +56,7 @@ func (c *copier) spread(ctx context.Context) error {
 	return nil
 }
 
+// healAndMove gives the file a name while it is healed and moved. Without one, no healer would bring it to a brick.
 func (c *copier) healAndMove(ctx context.Context) error {
 	_, err := c.old.Link(ctx, &fop.LinkReq{Req: ownReq(), GFID: c.gfid, Parent: fop.RootGFID, Name: c.name()})
 	if err != nil && fop.Errno(err) != syscall.EEXIST { // another mount does the same

@@ -17,7 +17,7 @@ import (
 
 // Two mounts have one removed file open, and its brick leaves.
 
-// connection is one mount's way to a brick. It tells the brick who asks, as protocol/server does.
+// connection is one mount's way to a brick. It names the mount in each request, as protocol/server does.
 type connection struct {
 	xlator.Pass
 	mount    uint64

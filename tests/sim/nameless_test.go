@@ -179,6 +179,19 @@ func TestRestartsOfNamelessCopies(t *testing.T) {
 	}
 }
 
+// openWithoutSecond has maker make the file f, which c opens while it does not reach brick 1.
+func (s *sim) openWithoutSecond(c, maker *client, flags uint32) (fop.GFID, *xlator.OpenReply) {
+	s.t.Helper()
+	g := s.create(maker, "f", "old")
+	time.Sleep(time.Minute) // the leases end
+	c.links[1].hold()
+	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: flags})
+	if c.links[1].release(); err != nil {
+		s.t.Fatal(err)
+	}
+	return g, r
+}
+
 // Brick 0 has missed a write, and brick 1 the unlink. A program has the file open on brick 0 only. That copy is healed
 // without a name, as the good one goes with its own.
 func TestNamelessCopyThatMissedWrite(t *testing.T) {
@@ -186,13 +199,7 @@ func TestNamelessCopyThatMissedWrite(t *testing.T) {
 		c, other := s.connect(0), s.connect(1)
 		defer c.Close()
 		defer other.Close()
-		g := s.create(other, "f", "old")
-		time.Sleep(time.Minute) // the leases end
-		c.links[1].hold()
-		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
-		if c.links[1].release(); err != nil {
-			t.Fatal(err)
-		}
+		g, r := s.openWithoutSecond(c, other, syscall.O_RDWR)
 		defer r.File.Close()
 		other.without(0, func() { s.do(other, "write f new") })
 		other.without(1, func() { s.do(other, "rm f") })

@@ -227,13 +227,7 @@ func TestStaleCopyOutlivesGoodOne(t *testing.T) {
 		c, other := s.connect(0), s.connect(1)
 		defer c.Close()
 		defer other.Close()
-		g := s.create(other, "f", "old")
-		time.Sleep(time.Minute) // the leases end
-		c.links[1].hold()
-		r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
-		if c.links[1].release(); err != nil {
-			t.Fatal(err)
-		}
+		g, r := s.openWithoutSecond(c, other, syscall.O_RDONLY)
 		defer r.File.Close()
 		other.without(0, func() { s.write(other, g, "new") })
 		other.without(1, func() { s.do(other, "rm f") })
