@@ -70,7 +70,7 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 			switch {
 			case isWaiting(e):
 				out.waiting = append(out.waiting, leftover{i, *e})
-			case hidden(e.Name) || isLinkto(e):
+			case hidden(e.Name) || d.isSurelyLinkto(ctx, own, i, dir, e):
 			case e.Iatt.IsDir():
 				dirs[e.Name] = e.Iatt.GFID
 			default:
@@ -101,6 +101,20 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 		return 1
 	})
 	return out, nil
+}
+
+// isSurelyLinkto is isLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a drain
+// would leave a file behind that has kept a dead mover's xattrs. An entry that has gone counts as a linkto file.
+func (d *distribute) isSurelyLinkto(ctx context.Context, own *fop.Req, i int, dir fop.GFID, e *fop.Dirent) bool {
+	if link := isLinkto(e); !link || e.Iatt.Nlink != 0 {
+		return link
+	}
+	r, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: *own, Parent: dir, Name: e.Name, Want: lookupWant})
+	if err != nil {
+		return fop.IsGone(err) // Migrate meets another error, too, and tells of it
+	}
+	_, link := d.linkto(r)
+	return link
 }
 
 // eachEntry lists directory g on subvolume i.

@@ -403,7 +403,8 @@ func (x *dir) hashed(name string) int {
 	return -1
 }
 
-// isLinkto reports whether an entry is a linkto file. Its mode may not be known.
+// isLinkto reports whether an entry is a linkto file. If its mode is not known, a file that has kept a dead mover's
+// xattr passes for one, too. So callers look such a name up before they rely on that.
 func isLinkto(e *fop.Dirent) bool {
 	_, link := fop.XattrOf(e.Xattrs, layout.LinktoXattr)
 	switch {

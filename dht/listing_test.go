@@ -3,7 +3,9 @@ package dht
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
@@ -91,6 +93,25 @@ func TestArrivedFromRemovedSubvolumeIsListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeReg})
+}
+
+// A file with a dead mover's xattrs is among those that have to move, also while a replica set tells no attributes.
+// A linkto file is not.
+func TestContentsTellFileFromLinktoWithoutAttributes(t *testing.T) {
+	subs := newSubs(t, 2)
+	d := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}})
+	file, linkto := elsewhere(d, fop.RootGFID, 0, "file"), elsewhere(d, fop.RootGFID, 0, "linkto")
+	for name, mode := range map[string]uint32{file: 0o644, linkto: syscall.S_ISVTX} {
+		if _, err := subs[0].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name,
+			GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: mode,
+			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("removed\x00")}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	in, err := d.Contents(ctx, fop.RootGFID, d.names[:1])
+	if want := []Group{{0, 1, []string{file}}}; err != nil || !reflect.DeepEqual(in.Misplaced, want) {
+		t.Errorf("contents: %+v, %v; want to move %v", in, err, want)
+	}
 }
 
 // unsure lists without attributes, as a replica set does while its copies may differ.
