@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -124,11 +125,12 @@ func (in *Inode) slotOf(class changelog.Class) *slot {
 	return &in.contents
 }
 
-// Opened notes that a program has opened the inode, which a quorum of bricks had in view version.
+// Opened notes that a program has opened the inode, which a quorum of bricks had in view version. A later open changes
+// nothing: it may be closed first, and take the good copies of a removed file with it. See Table.Remember.
 func (in *Inode) Opened(version uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.opened = max(in.opened, version)
+	in.opened = cmp.Or(in.opened, version)
 }
 
 // CleanFor reports whether one brick's answer about g is as good as all bricks' together.
