@@ -149,7 +149,8 @@ func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, 
 // Link gives a file another name. All names of a file are on its cached subvolume.
 func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	if d.single() {
-		return d.entryReply(d.subs[0].Link(ctx, q))
+		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
+			func(i int) (*fop.EntryReply, error) { return d.subs[i].Link(ctx, q) }))
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name}
 	if err := n.checkFree(ctx); err != nil {

@@ -124,6 +124,9 @@ func (d *distribute) clearLastingMarks(ctx context.Context, try int, files ...fo
 // clearMarks makes the replicas of a file agree that it has not moved. A client that died while it marked the file has
 // left the marks on some of them. Those refuse programs, while others say that there is no migration to wait for. No
 // client went on from there: it would have had the others blamed for the missing marks.
+//
+// The marks of an arrival from a subvolume that was removed since go, too. No lookup ends that migration, and bricks
+// would refuse programs for ever.
 func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 	own := unnoticed()
 	c, err := d.where(ctx, &own, g)
@@ -144,7 +147,8 @@ func (d *distribute) clearMarks(ctx context.Context, g fop.GFID) {
 		return
 	}
 	// Programs are not kept out, and may be changing the mode: so it stays (rebalanced replica 3, seed 11004375).
-	if err := m.undo(ctx); err != nil {
+	err = m.removeXattrs(ctx, m.from, layout.MigratingXattr, layout.LinktoXattr, layout.ArrivedXattr)
+	if err != nil {
 		m.warnMarked(err)
 	}
 }

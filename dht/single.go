@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -45,13 +46,24 @@ func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error 
 		return err
 	}
 	if _, link := d.linkto(r); !link {
-		return nil
+		return d.clearArrival(ctx, r)
 	}
 	if q.Name == "" {
 		return syscall.ESTALE
 	}
 	d.dropLinkto(ctx, &q.Req, 0, q.Parent, q.Name, r.Iatt.GFID) // if it stays, the next lookup tries again
 	return syscall.ENOENT
+}
+
+// clearArrival takes away the marks that a file has kept from its arrival. Bricks would refuse a symlink with them for
+// ever, and the sticky bit for a regular file.
+func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error {
+	marks := []string{layout.LinktoXattr, layout.ArrivedXattr}
+	if !slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool { return slices.Contains(marks, x.Name) }) {
+		return nil
+	}
+	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID}
+	return m.removeXattrs(ctx, 0, marks...)
 }
 
 // onSingle does a fop on what q looks up, with one subvolume. A file may refuse it before its mode shows the mark.

@@ -8,6 +8,7 @@
 //
 //   - To programs, all fops on a file that migrates or has migrated: here it has the sticky bit and
 //     layout.LinktoXattr. Translators are let through; their requests have a negative PID.
+//   - To programs, the sticky bit for a file that still has layout.LinktoXattr from its arrival.
 //   - To everybody, a name with a hash (fop.Req.Hash) that is not in the directory's range here, or whose layout has
 //     another commit hash. Nor is such a name said to be missing.
 //
@@ -382,7 +383,24 @@ func (x *Guard) checkSeen(ctx context.Context, q *fop.Req, a *fop.Iatt) error {
 }
 
 func (x *Guard) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	if q.ByProgram() && q.Valid&fop.SetMode != 0 && q.Mode&syscall.S_ISVTX != 0 {
+		return onInode(ctx, x, &q.Req, q.GFID, setSticky, q)
+	}
 	return change(ctx, x, &q.Req, q.GFID, xlator.Xlator.Setattr, q)
+}
+
+// setSticky is a program's Setattr with the sticky bit. A file that has kept layout.LinktoXattr from its arrival would
+// become a linkto file, and be removed. So it is refused until a client has taken that xattr away.
+func setSticky(child xlator.Xlator, ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	r, err := child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: q.GFID, Want: []string{layout.LinktoXattr}})
+	if err == nil {
+		if _, leads := fop.XattrOf(r.Xattrs, layout.LinktoXattr); leads && r.Iatt.Type == fop.TypeReg {
+			return nil, syscall.EREMCHG
+		}
+	} else if !fop.IsGone(err) {
+		return nil, err
+	}
+	return child.Setattr(ctx, q)
 }
 
 func (x *Guard) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {

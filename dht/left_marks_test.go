@@ -1,0 +1,91 @@
+package dht
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// afterDeadMover has a mover die at each step of a migration from the last subvolume to the first. Where the first one
+// has the file by then, test gets a client: of all subvolumes, or after the last one was removed.
+func afterDeadMover(t *testing.T, typ fop.FileType, test func(t *testing.T, d *distribute, dir, g fop.GFID, n string)) {
+	for _, c := range []struct{ before, after int }{{2, 2}, {3, 2}, {2, 1}} {
+		for _, how := range []string{"alone", "small"} {
+			for left, dead := 0, true; dead; left++ {
+				subs := newSubs(t, c.before)
+				d := newDHT(t, subs)
+				dir, g := dirs(t, d, fop.RootGFID, "dir"), fop.NewGFID()
+				was, name := nameOn(d, dir, c.before-1, "f"), nameOn(d, dir, 0, "g")
+				if typ == fop.TypeLink {
+					_, err := d.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: dir, Name: was, GFID: g, Target: "t"})
+					must(t, err)
+				} else {
+					make1(t, d, dir, was, g, false)
+				}
+				must(t, move1(d, dir, was, name))
+				m := newMortal(t, subs, 1, left)
+				if how == "small" {
+					m.MigrateSmall(ctx, dir, Group{c.before - 1, 0, []string{name}})
+				} else {
+					m.Migrate(ctx, dir, name, nil)
+				}
+				dead = m.die()
+				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), Parent: dir, Name: name})
+				if err != nil || r.Iatt.Mode&07777 == syscall.S_ISVTX {
+					continue
+				}
+				t.Run(fmt.Sprint(c, how, left), func(t *testing.T) {
+					d := newDHT(t, subs[:c.after])
+					d.inodes.set(g, &knownInode{cached: 0}) // as after an earlier stay of the file
+					test(t, d, dir, g, name)
+				})
+			}
+		}
+	}
+}
+
+// With the sticky bit, a dead mover's xattr would make the file a linkto file, or one that migrates.
+func TestStickyBitAfterDeadMover(t *testing.T) {
+	for _, mode := range []uint32{0o1000, 0o1644, 0o3755} {
+		t.Run(fmt.Sprintf("%o", mode), func(t *testing.T) {
+			afterDeadMover(t, fop.TypeReg, func(t *testing.T, d *distribute, dir, g fop.GFID, name string) {
+				_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: mode})
+				must(t, err)
+				r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+				must(t, err)
+				if r.Iatt.Mode != mode {
+					t.Errorf("its mode is %o", r.Iatt.Mode)
+				}
+				open(t, d, g).Close()
+			})
+		})
+	}
+}
+
+// Bricks refuse a symlink with a dead mover's xattr, also when its old subvolume is no more.
+func TestSymlinkAfterDeadMover(t *testing.T) {
+	for what, do := range map[string]func(x xlator.Xlator, dir, g fop.GFID, name string) error{
+		"readlink": func(x xlator.Xlator, _, g fop.GFID, _ string) error {
+			_, err := x.Readlink(ctx, &fop.ReadlinkReq{Req: req(), GFID: g})
+			return err
+		},
+		"link": func(x xlator.Xlator, dir, g fop.GFID, _ string) error {
+			_, err := x.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: dir, Name: "other"})
+			return err
+		},
+		"unlink": func(x xlator.Xlator, dir, g fop.GFID, name string) error {
+			_, err := x.Unlink(ctx, &fop.UnlinkReq{Req: req(), GFID: g, Parent: dir, Name: name})
+			return err
+		},
+		"rename": func(x xlator.Xlator, dir, _ fop.GFID, name string) error { return move1(x, dir, name, "other") },
+	} {
+		t.Run(what, func(t *testing.T) {
+			afterDeadMover(t, fop.TypeLink, func(t *testing.T, d *distribute, dir, g fop.GFID, name string) {
+				must(t, do(d, dir, g, name))
+			})
+		})
+	}
+}
