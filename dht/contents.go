@@ -103,8 +103,8 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 	return out, nil
 }
 
-// isSurelyLinkto is isLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a drain
-// would leave a file behind that has kept a dead mover's xattrs. An entry that has gone counts as a linkto file.
+// isSurelyLinkto is isLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a
+// drain would leave a file behind that has kept a dead mover's xattrs. An entry that has gone counts as a linkto file.
 func (d *distribute) isSurelyLinkto(ctx context.Context, own *fop.Req, i int, dir fop.GFID, e *fop.Dirent) bool {
 	if link := isLinkto(e); !link || e.Iatt.Nlink != 0 {
 		return link
