@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -87,5 +88,33 @@ func TestSymlinkAfterDeadMover(t *testing.T) {
 				must(t, do(d, dir, g, name))
 			})
 		})
+	}
+}
+
+// makeArrived makes a file that has kept the marks of its arrival from a subvolume that was removed since.
+func makeArrived(t *testing.T, sub xlator.Xlator, dir fop.GFID, name string, g fop.GFID) {
+	t.Helper()
+	removed := []byte("removed\x00")
+	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: dir, Name: name, GFID: g, Type: fop.TypeReg,
+		Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed},
+			{Name: layout.ArrivedXattr, Value: removed}}})
+	must(t, err)
+}
+
+// A rename over a file with a dead mover's xattrs is cut short. Its data under a hidden name is no linkto file, and
+// goes with the directory.
+func TestRmdirTakesReplacedFileWithMarks(t *testing.T) {
+	for left, dead := 0, true; dead; left++ {
+		subs := newSubs(t, 2)
+		d := newDHT(t, subs)
+		dir := dirs(t, d, fop.RootGFID, "dir")
+		was, from, to := nameOn(d, dir, 0, "e"), nameOn(d, dir, 1, "f"), nameOn(d, dir, 1, "g")
+		makeArrived(t, subs[0], dir, was, fop.NewGFID())
+		must(t, move1(d, dir, was, to))
+		make1(t, d, dir, from, fop.NewGFID(), false)
+		m := newMortal(t, subs, 1, left)
+		move1(m, dir, from, to)
+		dead = m.die()
+		empty(t, d, dir, look(t, d, dir, from, to))
 	}
 }

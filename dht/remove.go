@@ -298,7 +298,8 @@ func (d *distribute) checkEmpty(ctx context.Context, q *fop.Req, g fop.GFID) err
 	for i := range all {
 		var err error
 		e := &all[i]
-		if _, link := fop.XattrOf(e.Xattrs, layout.LinktoXattr); link {
+		// Data under a hidden name may have a dead mover's xattrs, and bricks would not remove it as a linkto file.
+		if own := ownRequest(q); !hidden(e.Name) || d.isSurelyLinkto(ctx, &own, e.sub, g, &e.Dirent) {
 			err = d.dropLinkto(ctx, q, e.sub, g, e.Name, e.Iatt.GFID)
 		} else if e.Iatt.IsDir() {
 			_, err = d.subs[e.sub].Rmdir(ctx, &fop.RmdirReq{Req: ownRequest(q), Parent: g, Name: e.Name,
