@@ -328,8 +328,9 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 		}
 		for _, e := range r.Entries {
 			off = e.Off
-			if isLinkto(&e) {
+			if x.isLinkto(ctx, &q.Req, i, &e) {
 				x.noteLinkto(&e)
+				continue
 			}
 			if !x.comesFrom(i, &e) {
 				continue
@@ -362,10 +363,19 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 	}
 }
 
+// isLinkto reports whether an entry of subvolume i is a linkto file. A file that is left to findLate would be missed if
+// another handle ends the listing. So an entry with the mark of an arrival is looked up at once; those are few.
+func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bool {
+	if _, arrived := fop.XattrOf(e.Xattrs, layout.ArrivedXattr); arrived {
+		return x.d.isSurelyLinkto(ctx, new(ownRequest(q)), i, x.gfid, e)
+	}
+	return isLinkto(e)
+}
+
 // noteLinkto notes a linkto file for findLate. One that leads to no subvolume of the volume hides nothing.
 //
-// Exception: its mode is not known, so that it may be the file itself. Example: its mover died before it took the
-// xattr away, the old subvolume has been removed since, and a brick is being healed.
+// Exception: its mode is not known, so that it may be the file itself. Example: GlusterFS's mover died before it
+// took the xattr away, the old subvolume has been removed since, and a brick is being healed.
 func (x *dir) noteLinkto(e *fop.Dirent) {
 	to, _ := x.d.linktoTarget(e.Xattrs)
 	if to >= 0 {
@@ -383,7 +393,7 @@ func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
 	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || x.d.arrivedFrom(i, e.Xattrs) >= 0
 }
 
-// comesFrom reports whether subvolume i is the one from which this entry is listed.
+// comesFrom reports whether subvolume i is the one from which this entry is listed. It is no linkto file.
 func (x *dir) comesFrom(i int, e *fop.Dirent) bool {
 	if hidden(e.Name) {
 		return false
@@ -392,7 +402,7 @@ func (x *dir) comesFrom(i int, e *fop.Dirent) bool {
 		h := x.hashed(e.Name)
 		return h < 0 || h == i // without one it may be missing on any (seed 12705 of the distributed simulation)
 	}
-	return !isLinkto(e)
+	return true
 }
 
 // hashed returns a name's hashed subvolume; -1: it is away, or its part of the layout is not known.

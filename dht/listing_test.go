@@ -80,16 +80,15 @@ func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeLink})
 }
 
-// A file has kept the marks of its arrival from a subvolume that was removed since. It is listed also while a replica
-// set tells no attributes. TestEndurance has found that.
+// A file has kept the linkto xattr of its arrival from a subvolume that was removed since. It is listed also while a
+// replica set tells no attributes. TestEndurance has found that.
 func TestArrivedFromRemovedSubvolumeIsListed(t *testing.T) {
 	subs := newSubs(t, 2)
 	d, g := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}}), fop.NewGFID()
 	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
 	removed := []byte("removed\x00")
 	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
-		Type: fop.TypeReg, Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed},
-			{Name: layout.ArrivedXattr, Value: removed}}}); err != nil {
+		Type: fop.TypeReg, Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed}}}); err != nil {
 		t.Fatal(err)
 	}
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeReg})
@@ -240,5 +239,32 @@ func TestListingGoesOnInAnotherHandle(t *testing.T) {
 		if rest := listFrom(off); len(rest) != 0 {
 			t.Errorf("after offset %x comes %s", off, rest[0].Name)
 		}
+	}
+}
+
+// A listing goes on through another handle at each entry, while a replica set tells no attributes. A file with a dead
+// mover's xattrs comes once.
+func TestArrivedFileIsListedThroughAnotherHandle(t *testing.T) {
+	subs := newSubs(t, 2)
+	d := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}})
+	first, arrived, last := nameOn(d, fop.RootGFID, 0, "a"), nameOn(d, fop.RootGFID, 0, "b"),
+		nameOn(d, fop.RootGFID, 1, "c")
+	make1(t, d, fop.RootGFID, first, fop.NewGFID(), false)
+	makeArrived(t, subs[0], fop.RootGFID, arrived, fop.NewGFID())
+	make1(t, d, fop.RootGFID, last, fop.NewGFID(), false)
+	var names []string
+	for off := uint64(0); ; {
+		o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: fop.RootGFID})
+		must(t, err)
+		r, err := o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Off: off, Size: 4096})
+		must(t, err)
+		o.Dir.Close()
+		if len(r.Entries) == 0 {
+			break
+		}
+		names, off = append(names, r.Entries[0].Name), r.Entries[0].Off
+	}
+	if want := []string{first, arrived, last}; !reflect.DeepEqual(names, want) {
+		t.Errorf("%v is listed, want %v", names, want)
 	}
 }
