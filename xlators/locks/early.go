@@ -47,10 +47,8 @@ func (l *locks) mayAnswerEarly(q *fop.Req, g fop.GFID) bool {
 // Xattrop withholds the permission to answer early while another client has locked names in the directory. It
 // notes the marks that are added under a lock (marks.go).
 func (l *locks) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
+	l.noteLaterMark(q)
 	r, err := l.Child.Xattrop(ctx, q)
-	if err == nil {
-		l.noteLaterMark(q)
-	}
 	if err == nil && r.Early {
 		r.Early = l.mayAnswerEarly(&q.Req, q.GFID)
 	}

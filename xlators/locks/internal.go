@@ -27,7 +27,7 @@ type lock struct {
 	name       string // entry: "" is all names
 	start, end int64  // not entry: inclusive
 	notified   time.Time
-	mark       []fop.Xattr // that was stored with the grant, or under the lock; guarded by shard.mu
+	mark       []fop.Xattr // that is stored with the grant, or under the lock; guarded by shard.mu
 }
 
 func (k *lock) conflicts(o *lock) bool {
@@ -124,12 +124,12 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 	if err != nil {
 		return nil, err
 	}
+	l.noteMark(g, k, mark)
 	r, err := l.markAndRead(context.WithoutCancel(ctx), q, g, early, mark, want)
 	if err != nil {
 		l.drop(g, k)
 		return nil, err
 	}
-	l.noteMark(g, k, mark)
 	return r, nil
 }
 

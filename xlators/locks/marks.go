@@ -10,8 +10,13 @@ import (
 // A lock outlasts its inode, and distribution makes inodes again with the same GFID. Example: a file is renamed twice,
 // and gets a new linkto file. The lock's holder would change the new inode without a dirty mark, and then undo one that
 // is not there. So a new inode begins with the marks of the locks on its GFID.
+//
+// A request may wait below for another client, so no mutex can keep marking and making apart. Where they overlap, the
+// new inode may get a mark too many, which a healer takes away. Example: the lock is released meanwhile. With one too
+// few a change would go unmarked. So a mark is noted before it is stored, and the locks are looked at again after the
+// making.
 
-// noteMark notes the mark that was stored with the grant of k.
+// noteMark notes the mark that is about to be stored with the grant of k.
 func (l *locks) noteMark(g fop.GFID, k *lock, mark []fop.Xattr) {
 	if len(mark) == 0 {
 		return
@@ -66,35 +71,80 @@ func sumOfMarks(marks, more []fop.Xattr) []fop.Xattr {
 	return marks
 }
 
-// withMarksOfLocks returns the marks of a new inode g: those that its maker asks for, and those of the locks on g.
-func (l *locks) withMarksOfLocks(g fop.GFID, marks []fop.Xattr) []fop.Xattr {
+// marksOfLocks returns the marks of the locks on g; nil if there are none.
+func (l *locks) marksOfLocks(g fop.GFID) (marks map[*lock][]fop.Xattr) {
 	s := l.shard(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in := s.inodes[g]
 	if in == nil {
-		return marks
+		return nil
 	}
+	marks = map[*lock][]fop.Xattr{}
 	for _, k := range in.granted {
-		marks = sumOfMarks(marks, k.mark)
+		marks[k] = k.mark
 	}
 	return marks
 }
 
+// makeMarked has do make inode g, with the marks that its maker asks for and those of the locks on g.
+func (l *locks) makeMarked(ctx context.Context, q *fop.Req, g fop.GFID, marks []fop.Xattr,
+	do func(marks []fop.Xattr) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
+	given := l.marksOfLocks(g)
+	for _, mark := range given {
+		marks = sumOfMarks(marks, mark)
+	}
+	r, err := do(marks)
+	if err == nil && (r.Iatt.IsDir() || r.Iatt.Nlink <= 1) { // else the inode was there, and has its marks
+		l.addLateMarks(ctx, q, g, given)
+	}
+	return r, err
+}
+
+// addLateMarks gives a new inode the marks that locks have got while it was made: they may have gone with the old one.
+// given are those that it has. If the disk refuses, the unlock takes the counter below zero, and a healer comes.
+func (l *locks) addLateMarks(ctx context.Context, q *fop.Req, g fop.GFID, given map[*lock][]fop.Xattr) {
+	var late []fop.Xattr
+	for k, mark := range l.marksOfLocks(g) {
+		for _, m := range mark {
+			had, _ := fop.XattrOf(given[k], m.Name)
+			if had != nil {
+				m.Value = fop.Sum32(m.Value, fop.Negated32(had))
+			}
+			if slices.ContainsFunc(m.Value, func(b byte) bool { return b != 0 }) {
+				late = sumOfMarks(late, []fop.Xattr{m})
+			}
+		}
+	}
+	if late == nil {
+		return
+	}
+	// The translators below would take any other caller's mark for one more of a lease, and wait for its end.
+	asHealer := fop.Req{Caller: &fop.Caller{PID: fop.HealerPID, Client: ownerOf(q, 0).client}}
+	l.Child.Xattrop(context.WithoutCancel(ctx), &fop.XattropReq{Req: asHealer, GFID: g, Op: fop.XattropAdd32,
+		Deltas: late})
+}
+
 func (l *locks) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	marked := *q
-	marked.Mark = l.withMarksOfLocks(q.GFID, q.Mark)
-	return l.Child.Mknod(ctx, &marked)
+	return l.makeMarked(ctx, &q.Req, q.GFID, q.Mark, func(marks []fop.Xattr) (*fop.EntryReply, error) {
+		marked := *q
+		marked.Mark = marks
+		return l.Child.Mknod(ctx, &marked)
+	})
 }
 
 func (l *locks) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	marked := *q
-	marked.Mark = l.withMarksOfLocks(q.GFID, q.Mark)
-	return l.Child.Mkdir(ctx, &marked)
+	return l.makeMarked(ctx, &q.Req, q.GFID, q.Mark, func(marks []fop.Xattr) (*fop.EntryReply, error) {
+		marked := *q
+		marked.Mark = marks
+		return l.Child.Mkdir(ctx, &marked)
+	})
 }
 
 func (l *locks) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	marked := *q
-	marked.Mark = l.withMarksOfLocks(q.GFID, q.Mark)
-	return l.Child.Symlink(ctx, &marked)
+	return l.makeMarked(ctx, &q.Req, q.GFID, q.Mark, func(marks []fop.Xattr) (*fop.EntryReply, error) {
+		marked := *q
+		marked.Mark = marks
+		return l.Child.Symlink(ctx, &marked)
+	})
 }
