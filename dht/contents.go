@@ -70,7 +70,9 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 			switch {
 			case isWaiting(e):
 				out.waiting = append(out.waiting, leftover{i, *e})
-			case hidden(e.Name) || d.isSurelyLinkto(ctx, own, i, dir, e):
+			case hidden(e.Name):
+			case !isMigrating(&e.Iatt, e.Xattrs) && d.isSurelyLinkto(ctx, own, i, dir, e):
+				// A linkto file that a dead mover has left marked counts: only its mark may know the file's sticky bit.
 			case e.Iatt.IsDir():
 				dirs[e.Name] = e.Iatt.GFID
 			default:

@@ -118,3 +118,32 @@ func TestRmdirTakesReplacedFileWithMarks(t *testing.T) {
 		empty(t, d, dir, look(t, d, dir, from, to))
 	}
 }
+
+// A file gets its sticky bit when the old one is a linkto file already. If the mover dies between, only the old one's
+// mark tells of that bit. So the next drain ends that migration before the subvolume goes.
+func TestDrainAfterDeadMoverKeepsStickyBit(t *testing.T) {
+	for left, dead := 0, true; dead; left++ {
+		subs := newSubs(t, 2)
+		d := newDHT(t, subs)
+		dir, g := dirs(t, d, fop.RootGFID, "dir"), fop.NewGFID()
+		was, name := nameOn(d, dir, 1, "f"), nameOn(d, dir, 0, "g")
+		make1(t, d, dir, was, g, false)
+		_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o1644})
+		must(t, err)
+		must(t, move1(d, dir, was, name))
+		m := newMortal(t, subs, 1, left)
+		m.Migrate(ctx, dir, name, nil)
+		dead = m.die()
+		in, err := d.Contents(ctx, dir, d.names[1:])
+		must(t, err)
+		if len(in.Misplaced) > 0 {
+			_, _, err = d.Migrate(ctx, dir, name, nil)
+			must(t, err)
+		}
+		r, err := newDHT(t, subs[:1]).Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+		must(t, err)
+		if r.Iatt.Mode != 0o1644 {
+			t.Errorf("after %d requests its mode is %o", left, r.Iatt.Mode)
+		}
+	}
+}
