@@ -147,3 +147,32 @@ func TestDrainAfterDeadMoverKeepsStickyBit(t *testing.T) {
 		}
 	}
 }
+
+// A mover dies, and then the volume gets or loses its replicas, so that all subvolumes have other names. The file is
+// still on one of them, and stays away when it is removed.
+func TestSubvolumesRenamedAfterDeadMover(t *testing.T) {
+	for _, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
+		for left, dead := 0, true; dead; left++ {
+			subs := newSubs(t, 3)
+			d := newDHT(t, subs)
+			dir, g := dirs(t, d, fop.RootGFID, "dir"), fop.NewGFID()
+			was, name := nameOn(d, dir, 2, "f"), nameOn(d, dir, 0, "g")
+			_, err := d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: was, GFID: g, Type: typ, Mode: 0o640})
+			must(t, err)
+			must(t, move1(d, dir, was, name))
+			m := newMortal(t, subs, 1, left)
+			m.Migrate(ctx, dir, name, nil)
+			dead = m.die()
+			t.Run(fmt.Sprint(typ, left), func(t *testing.T) {
+				d := newDHT(t, subs)
+				d.names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
+				r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+				must(t, err)
+				if at := holder(t, subs, g); len(at) != 1 || r.Iatt.Mode != 0o640 {
+					t.Errorf("it is on %v, with mode %o", at, r.Iatt.Mode)
+				}
+				empty(t, d, dir, map[string]fop.GFID{name: g})
+			})
+		}
+	}
+}

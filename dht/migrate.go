@@ -424,7 +424,11 @@ func (m *migration) settle(ctx context.Context) error {
 	if m.links, err = m.namesThere(ctx); err != nil {
 		return err
 	}
-	m.to, _ = d.linktoTarget(old.Xattrs)
+	if m.to, _ = d.linktoTarget(old.Xattrs); m.to < 0 {
+		if m.to, err = m.findNewCopy(ctx); err != nil {
+			return err
+		}
+	}
 	_, emptied := d.linkto(old)
 	switch {
 	case m.file.Type != fop.TypeReg && (m.to < 0 || m.to == m.from):

@@ -37,7 +37,11 @@ func (d *distribute) lookupAt(ctx context.Context, i int, q *fop.LookupReq) (*fo
 	if isMigrating(&r.Iatt, r.Xattrs) {
 		return nil, &migrating{i, r.Iatt.GFID}
 	}
-	if from := d.comesFrom(i, r); from >= 0 {
+	from := d.comesFrom(i, r)
+	if d.arrivedFromUnknown(r) {
+		from = d.findOldCopy(ctx, r.Iatt.GFID, i)
+	}
+	if from >= 0 {
 		return nil, &migrating{from, r.Iatt.GFID}
 	}
 	return r, nil
