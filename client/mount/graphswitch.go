@@ -177,26 +177,47 @@ func through[Q, R any](ctx context.Context, s *graphSwitch, f func(xlator.Xlator
 }
 
 func (s *graphSwitch) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	return through(ctx, s, xlator.Xlator.Lookup, q)
+	r, err := through(ctx, s, xlator.Xlator.Lookup, q)
+	if err == nil && isHidden(q.Parent, q.Name, r.Iatt.GFID) {
+		return nil, syscall.ENOENT
+	}
+	return r, err
 }
 
 func (s *graphSwitch) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	if isReserved(q.Parent, q.Name) {
+		return nil, syscall.EPERM
+	}
 	return through(ctx, s, xlator.Xlator.Mkdir, q)
 }
 
 func (s *graphSwitch) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	if isReserved(q.Parent, q.Name) {
+		return nil, syscall.EPERM
+	}
 	return through(ctx, s, xlator.Xlator.Mknod, q)
 }
 
 func (s *graphSwitch) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	if isReserved(q.Parent, q.Name) {
+		return nil, syscall.EPERM
+	}
 	return through(ctx, s, xlator.Xlator.Symlink, q)
 }
 
 func (s *graphSwitch) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	if isReserved(q.Parent, q.Name) {
+		return nil, syscall.EPERM
+	}
 	return through(ctx, s, xlator.Xlator.Link, q)
 }
 
 func (s *graphSwitch) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	if isReserved(q.Parent, q.Name) { // it may be hidden
+		if _, err := s.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); err != nil {
+			return nil, err
+		}
+	}
 	return through(ctx, s, xlator.Xlator.Unlink, q)
 }
 
@@ -205,6 +226,9 @@ func (s *graphSwitch) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 }
 
 func (s *graphSwitch) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	if isReserved(q.OldParent, q.OldName) || isReserved(q.NewParent, q.NewName) {
+		return nil, syscall.EPERM
+	}
 	return through(ctx, s, xlator.Xlator.Rename, q)
 }
 
@@ -281,6 +305,9 @@ func (s *graphSwitch) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fo
 }
 
 func (s *graphSwitch) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	if isReserved(q.Parent, q.Name) {
+		return nil, syscall.EPERM
+	}
 	g := s.use()
 	r, err := g.top.Create(ctx, q)
 	if err != nil {

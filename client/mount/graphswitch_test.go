@@ -489,13 +489,8 @@ func TestNamelessFilesAreCopied(t *testing.T) {
 		a.Iatt.Size != 5<<20+13 || a.Iatt.Nlink != 0 {
 		t.Errorf("the copy is %+v, %v", a, err)
 	}
-	d, err := s.Opendir(ctx, &fop.OpendirReq{Req: asRoot, GFID: fop.RootGFID})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer d.Dir.Close()
-	if r, err := d.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: asRoot, Size: 1000}); err != nil || len(r.Entries) != 0 {
-		t.Errorf("the copy has a name: %+v, %v", r, err)
+	if names := namesInRoot(t, s.cur.Load().top); len(names) != 0 {
+		t.Errorf("the copy has a name: %v", names)
 	}
 	f.Close()
 	log.File.Close()

@@ -21,6 +21,7 @@ import (
 //
 // Mounts that share such a file go on with one copy (nameless_shared.go). No file moves to a copy that is not whole
 // (halfMark). A file that too few bricks of its replica set have is healed instead (nameless_scarce.go).
+// Either way the file has a name for a while, which programs do not see (nameless_hidden.go).
 
 const (
 	// quietFor is how long fops on a file are waited for before it is copied.
@@ -307,9 +308,6 @@ func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error 
 	}
 	return c.moveAll(ctx)
 }
-
-// removedName is what a file is called in the root while it is copied or healed.
-func removedName(g fop.GFID) string { return ".gofs-removed-" + g.String() }
 
 func (c *copier) name() string { return removedName(c.gfid) }
 

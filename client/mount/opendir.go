@@ -91,8 +91,8 @@ func (d *openDir) use(ctx context.Context) error {
 	return nil
 }
 
-// Readdirp lists the directory. One that was removed since is empty.
-func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+// list is Readdirp with the hidden names. A directory that was removed since is empty.
+func (d *openDir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if q.Off == 0 {
