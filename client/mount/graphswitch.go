@@ -41,6 +41,9 @@ type graphSwitch struct {
 	log     *slog.Logger
 	dirs    map[*openDir]bool // guarded by filesMu; the open ones
 
+	sweeping sync.WaitGroup // of leftovers; ends with ctx
+	sweepNow chan struct{}  // a listing has met a hidden name
+
 	held        fop.LockTable             // the locks of programs, by the numbers of open files
 	number      atomic.Uint64             // the last open file's
 	lockChanges [lockStripes]sync.RWMutex // by GFID: see changing; taken before openFile.mu
@@ -64,7 +67,9 @@ var _ xlator.Xlator = (*graphSwitch)(nil)
 func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 	s := &graphSwitch{log: log, files: map[fop.GFID]map[*openFile]bool{}, dirs: map[*openDir]bool{}}
 	s.ctx, s.stop = context.WithCancel(context.Background()) // until Close
+	s.sweepNow = make(chan struct{}, 1)
 	s.install(top)
+	s.sweeping.Go(s.keepSweeping)
 	return s
 }
 
@@ -351,6 +356,7 @@ func (s *graphSwitch) Watch(f func(xlator.Event)) {
 // Close closes the newest generation and waits for those before it.
 func (s *graphSwitch) Close() error {
 	s.stop()
+	s.sweeping.Wait()
 	s.moving.Wait()
 	s.cur.Load().drop()
 	s.closing.Wait()

@@ -315,7 +315,8 @@ func (c *copier) removeName(ctx context.Context, top xlator.Xlator) {
 	_, err := top.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: c.name(),
 		GFID: c.gfid})
 	if err != nil && !fop.IsGone(err) {
-		c.s.log.Warn("a copy of a removed file was left behind; delete it", "name", "/"+c.name(), "reason", err)
+		c.s.log.Warn("a removed file keeps a hidden name; a mount removes that after the file is closed",
+			"name", "/"+c.name(), "reason", err)
 	}
 }
 

@@ -41,6 +41,7 @@ func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Readdi
 		if err != nil || d.gfid != fop.RootGFID || !slices.ContainsFunc(r.Entries, hidden) {
 			return r, err
 		}
+		d.s.sweepSoon()
 		shown := *r
 		shown.Entries = slices.DeleteFunc(slices.Clone(r.Entries), hidden)
 		if len(shown.Entries) > 0 || shown.EOF {
