@@ -76,6 +76,13 @@ func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 			if names, err := os.ReadDir(mounts[0].dir); err != nil || len(names) > 0 {
 				t.Errorf("the volume has %v, %v", names, err)
 			}
+			// A mount would not show a name that was left, but the file would count it.
+			for i, same := range files {
+				var st syscall.Stat_t
+				if err := syscall.Fstat(int(same[0].Fd()), &st); err != nil || st.Nlink != 0 {
+					t.Errorf("file %d has %d names, %v", i, st.Nlink, err)
+				}
+			}
 		})
 	}
 }
