@@ -292,15 +292,19 @@ func (c *copier) stat(ctx context.Context) error {
 func ownReq() fop.Req { return fop.Req{Caller: &reopener} }
 
 // copy makes the copy, and moves the files there. It has the inode's GFID, so that it is the same file for programs. It
-// has a name, too, until all files are open there. half: a mount that died has begun it.
+// has a name, too, while it is filled. half: a mount that died has begun it.
 func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error {
 	target, err := c.begin(ctx, c.name(), half)
 	if err != nil {
 		return err
 	}
 	defer target.Close()
-	defer c.removeName(ctx, c.now.top)
-	if err := copyContent(ctx, source, target, int64(c.was.Size)); err != nil {
+	if err = copyContent(ctx, source, target, int64(c.was.Size)); err == nil {
+		err = c.copyWritable(ctx)
+	}
+	// If the files cannot move, programs go on with the original. A whole copy that stayed would lack their writes, and
+	// the next try would use it. So its name goes before its mark does: then the copy ends with target.
+	if err = cmp.Or(err, c.removeName(ctx, c.now.top)); err != nil {
 		return err
 	}
 	if err := c.finish(ctx); err != nil {
@@ -311,37 +315,45 @@ func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error 
 
 func (c *copier) name() string { return removedName(c.gfid) }
 
-func (c *copier) removeName(ctx context.Context, top xlator.Xlator) {
+// removeName takes the file's removedName away, if it has it. An error is logged, too.
+func (c *copier) removeName(ctx context.Context, top xlator.Xlator) error {
 	_, err := top.Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{Req: ownReq(), Parent: fop.RootGFID, Name: c.name(),
 		GFID: c.gfid})
-	if err != nil && !fop.IsGone(err) {
-		c.s.log.Warn("a removed file keeps a hidden name; a mount removes that after the file is closed",
-			"name", "/"+c.name(), "reason", err)
+	if err == nil || fop.IsGone(err) {
+		return nil
 	}
+	c.s.log.Warn("a removed file keeps a hidden name; a mount removes that after the file is closed",
+		"name", "/"+c.name(), "reason", err)
+	return err
 }
 
-// finish gives the copy its attributes, and takes the mark away. A client with a user's rights could not do that to a
-// file that its owner may not write. So such a mode comes last.
-func (c *copier) finish(ctx context.Context) error {
-	to, writable := c.now.top, c.was
+// copyWritable gives the copy its attributes, but lets its owner write. Else a client with a user's rights could not
+// take the mark away.
+func (c *copier) copyWritable(ctx context.Context) error {
+	writable := c.was
 	writable.Mode |= syscall.S_IWUSR
-	if err := copyAttributes(ctx, c.old, to, &writable); err != nil {
+	if err := copyAttributes(ctx, c.old, c.now.top, &writable); err != nil {
 		return err
 	}
-	chmod := func(mode uint32) (err error) {
-		if writable.Mode != c.was.Mode {
-			_, err = to.Setattr(ctx, &fop.SetattrReq{Req: ownReq(), GFID: c.gfid, Mode: mode, Valid: fop.SetMode})
-		}
+	return c.chmodIfReadOnly(ctx, writable.Mode) // an access ACL has brought the original's mode along
+}
+
+// finish takes the mark away, and then gives the copy the original's mode.
+func (c *copier) finish(ctx context.Context) error {
+	if _, err := c.now.top.Removexattr(ctx, &fop.RemovexattrReq{Req: ownReq(), GFID: c.gfid,
+		Names: []string{halfMark(c.gfid)}}); err != nil {
 		return err
 	}
-	if err := chmod(writable.Mode); err != nil { // an access ACL has brought the original's mode along
-		return err
+	return c.chmodIfReadOnly(ctx, c.was.Mode)
+}
+
+// chmodIfReadOnly sets the copy's mode, if the original's owner may not write.
+func (c *copier) chmodIfReadOnly(ctx context.Context, mode uint32) error {
+	if c.was.Mode&syscall.S_IWUSR != 0 {
+		return nil
 	}
-	_, err := to.Removexattr(ctx, &fop.RemovexattrReq{Req: ownReq(), GFID: c.gfid, Names: []string{halfMark(c.gfid)}})
-	if err != nil {
-		return err
-	}
-	return chmod(c.was.Mode)
+	_, err := c.now.top.Setattr(ctx, &fop.SetattrReq{Req: ownReq(), GFID: c.gfid, Mode: mode, Valid: fop.SetMode})
+	return err
 }
 
 // begin returns an empty copy that is marked as half.
@@ -386,15 +398,23 @@ func checkWhole(ctx context.Context, top xlator.Xlator, g fop.GFID) error {
 	return err
 }
 
-// moveAll moves the files to the newest generation.
+// moveAll moves the files to the newest generation. If some moved to a copy and others stayed, writes would be lost.
+// So none moves unless all can be opened there.
 func (c *copier) moveAll(ctx context.Context) error {
+	var opened []xlator.File
 	for _, f := range c.files {
 		file, err := f.reopen(ctx, c.now.top)
 		if err != nil {
+			for _, file := range opened {
+				file.Close()
+			}
 			return err
 		}
+		opened = append(opened, file)
+	}
+	for i, f := range c.files {
 		c.now.refs.Add(1)
-		f.release(f.moveTo(ctx, newHandle(c.now, file)))
+		f.release(f.moveTo(ctx, newHandle(c.now, opened[i])))
 	}
 	return nil
 }

@@ -1,0 +1,73 @@
+package mount
+
+import (
+	"context"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// dropsOut is a brick that refuses opens and unlinks from the moment when a copy is whole, until back is set.
+type dropsOut struct {
+	xlator.Pass
+	opensLeft int // that it still grants then
+	out, back bool
+}
+
+func (d *dropsOut) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	d.out = true
+	return d.Child.Removexattr(ctx, q)
+}
+
+func (d *dropsOut) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	if d.out && !d.back {
+		if d.opensLeft--; d.opensLeft < 0 {
+			return nil, syscall.ENOTCONN
+		}
+	}
+	return d.Child.Open(ctx, q)
+}
+
+func (d *dropsOut) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	if d.out && !d.back {
+		return nil, syscall.ENOTCONN
+	}
+	return d.Child.Unlink(ctx, q)
+}
+
+// TestWriteAfterCopyThatWasNotUsed: a copy is whole, but not all files of a program can be opened there. What the
+// program writes next must not be lost when they have moved.
+func TestWriteAfterCopyThatWasNotUsed(t *testing.T) {
+	for name, opens := range map[string]int{"none is opened": 0, "one of two": 1} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newGraphSwitch(newBrick(t), quiet())
+				defer s.Close()
+				first := nameless(t, s)
+				defer first.Close()
+				second, err := s.Open(t.Context(), &fop.OpenReq{Req: asRoot, GFID: first.(*openFile).gfid,
+					Flags: syscall.O_RDWR})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer second.File.Close()
+				next := &dropsOut{Pass: xlator.Pass{Child: newBrick(t)}, opensLeft: opens}
+				s.install(next)
+				time.Sleep(5 * time.Second)
+				write(t, second.File, "NEW")
+				synctest.Wait()
+				next.back = true
+				time.Sleep(5 * time.Minute)
+				text := make([]byte, 3)
+				_, err = first.Readv(t.Context(), &fop.ReadvReq{Req: asRoot, Buf: text})
+				if err != nil || string(text) != "NEW" || s.older.Load() != 0 {
+					t.Errorf("it reads %q, %v; %d older generations are left", text, err, s.older.Load())
+				}
+			})
+		})
+	}
+}
