@@ -165,8 +165,18 @@ func (d *distribute) mergeAgain(ctx context.Context, q *fop.LookupReq, hashed in
 }
 
 // makeAllCopies makes the copies of a directory that are missing on subvolumes that are up. ENOTCONN, EIO: it cannot
-// now.
+// now. A program would take EIO for a failing disk, so another client that holds the directory's name is waited for.
 func (d *distribute) makeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID) error {
+	for range copyTries {
+		if err := d.tryAllCopies(ctx, q, dir); err != syscall.EAGAIN {
+			return err
+		}
+	}
+	return syscall.ENOTCONN
+}
+
+// tryAllCopies is one try of makeAllCopies. EAGAIN: another client was at work on the directory.
+func (d *distribute) tryAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID) error {
 	if _, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir,
 		Want: lookupWant}); err != nil {
 		return err
@@ -180,8 +190,12 @@ func (d *distribute) makeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID
 			why = syscall.EIO
 		}
 	}
-	if c := d.inodes.get(dir); why != nil && (down || c != nil && fop.IsDown(c.why)) {
-		why = syscall.ENOTCONN
+	switch c := d.inodes.get(dir); {
+	case why == nil:
+	case down || c != nil && fop.IsDown(c.why):
+		return syscall.ENOTCONN
+	case c != nil && fop.Errno(c.why) == syscall.EAGAIN:
+		return syscall.EAGAIN
 	}
 	return why
 }

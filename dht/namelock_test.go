@@ -47,3 +47,24 @@ func TestLayoutChangesWhileRenamed(t *testing.T) {
 		}
 	})
 }
+
+// A rename needs a directory's copy that is missing, while another client holds the directory's name for longer than
+// healing waits. The program must not get EIO for that (rebalanced arbiter, seed 3000000914).
+func TestMissingCopyWhileNameIsHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		d, other := newDHT(t, subs), newDHT(t, subs)
+		dirName, old := nameOn(d, fop.RootGFID, 1, "dir"), nameOn(d, fop.RootGFID, 0, "f")
+		dir := dirs(t, d, fop.RootGFID, dirName)
+		name := nameOn(d, dir, 1, "g")
+		make1(t, d, fop.RootGFID, old, fop.NewGFID(), false)
+		_, err := subs[0].Rmdir(ctx, &fop.RmdirReq{Req: unnoticed(), Parent: fop.RootGFID, Name: dirName})
+		must(t, err)
+		lock, err := other.lockName(ctx, new(unnoticed()), 1, fop.RootGFID, dirName)
+		must(t, err)
+		time.AfterFunc(healPatience*3/2, func() { lock.unlock(ctx) })
+		_, err = d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: old, NewParent: dir,
+			NewName: name})
+		must(t, err)
+	})
+}
