@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"context"
 	"fmt"
 	"syscall"
 	"testing"
@@ -175,4 +176,23 @@ func TestSubvolumesRenamedAfterDeadMover(t *testing.T) {
 			})
 		}
 	}
+}
+
+// keepsXattrs is a subvolume as a mount has it that may only read.
+type keepsXattrs struct{ xlator.Pass }
+
+func (*keepsXattrs) Removexattr(context.Context, *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	return nil, syscall.EROFS
+}
+
+// A mover dies after the file has got its sticky bit back. Bricks serve that file, so a lookup need not change it.
+func TestArrivedStickyFileIsFoundReadOnly(t *testing.T) {
+	sub := newSubs(t, 1)[0]
+	arrived := []fop.Xattr{{Name: layout.ArrivedXattr, Value: []byte("removed\x00")}}
+	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: 0o1644, Xattrs: arrived})
+	must(t, err)
+	d := newDHT(t, []xlator.Xlator{&keepsXattrs{xlator.Pass{Child: sub}}})
+	_, err = d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+	must(t, err)
 }

@@ -56,14 +56,16 @@ func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error 
 }
 
 // clearArrival takes away the marks that a file has kept from its arrival. Bricks would refuse a symlink with them for
-// ever, and the sticky bit for a regular file.
+// ever, and the sticky bit for a regular file. A mount that may only read would fail here. So a regular file keeps
+// layout.ArrivedXattr if it has no other mark: bricks do not mind that.
 func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error {
-	marks := []string{layout.LinktoXattr, layout.ArrivedXattr}
-	if !slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool { return slices.Contains(marks, x.Name) }) {
+	_, leads := fop.XattrOf(r.Xattrs, layout.LinktoXattr)
+	_, arrived := fop.XattrOf(r.Xattrs, layout.ArrivedXattr)
+	if !leads && (!arrived || r.Iatt.Type == fop.TypeReg) {
 		return nil
 	}
 	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID}
-	return m.removeXattrs(ctx, 0, marks...)
+	return m.removeXattrs(ctx, 0, layout.LinktoXattr, layout.ArrivedXattr)
 }
 
 // onSingle does a fop on what q looks up, with one subvolume. A file may refuse it before its mode shows the mark.
