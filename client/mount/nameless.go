@@ -243,6 +243,9 @@ func (c *copier) leaveAlone(ctx context.Context) error {
 
 // leave moves the files, and makes a copy first if there is no whole one. ready returns when the inode may be copied.
 func (c *copier) leave(ctx context.Context, ready func() error) error {
+	if err := c.checkNoUnusedCopy(ctx); err != nil {
+		return err
+	}
 	source, err := c.openOld(ctx)
 	if err != nil {
 		// The original may have gone with another mount's descriptors, if this one has it open on one brick only.
@@ -307,10 +310,33 @@ func (c *copier) copy(ctx context.Context, source xlator.File, half bool) error 
 	if err = cmp.Or(err, c.removeName(ctx, c.now.top)); err != nil {
 		return err
 	}
-	if err := c.finish(ctx); err != nil {
+	if err = c.finish(ctx); err == nil {
+		err = c.moveAll(ctx)
+	}
+	if err != nil {
+		for _, f := range c.files {
+			f.unusedCopy.Store(true)
+		}
+	}
+	return err
+}
+
+// checkNoUnusedCopy returns EBUSY while a whole copy is left of an earlier try. It lacks what was written since. A
+// brick that has lost the connection keeps it for the grace period. If another mount has it open, it is the file.
+func (c *copier) checkNoUnusedCopy(ctx context.Context) error {
+	if !slices.ContainsFunc(c.files, func(f *openFile) bool { return f.unusedCopy.Load() }) {
+		return nil
+	}
+	err := checkWhole(ctx, c.now.top, c.gfid)
+	if fop.IsGone(err) { // errHalf, too
+		return nil
+	} else if err != nil {
 		return err
 	}
-	return c.moveAll(ctx)
+	if used, err := othersOpen(ctx, c.now.top, c.gfid, ""); used || err != nil {
+		return err
+	}
+	return fmt.Errorf("an outdated copy is still on the bricks: %w", syscall.EBUSY)
 }
 
 func (c *copier) name() string { return removedName(c.gfid) }

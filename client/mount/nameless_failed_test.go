@@ -62,12 +62,51 @@ func TestWriteAfterCopyThatWasNotUsed(t *testing.T) {
 				synctest.Wait()
 				next.back = true
 				time.Sleep(5 * time.Minute)
-				text := make([]byte, 3)
-				_, err = first.Readv(t.Context(), &fop.ReadvReq{Req: asRoot, Buf: text})
-				if err != nil || string(text) != "NEW" || s.older.Load() != 0 {
-					t.Errorf("it reads %q, %v; %d older generations are left", text, err, s.older.Load())
-				}
+				checkMovedWith(t, s, first, "NEW")
 			})
 		})
+	}
+}
+
+// inGrace is a brick that has lost the connection, and so keeps a copy open for some time after the mount closed it.
+type inGrace struct{ dropsOut }
+
+func (d *inGrace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	r, err := d.Child.Create(ctx, q)
+	if err == nil {
+		file := r.File
+		r.File = &closedOnce{file, func() error {
+			time.AfterFunc(30*time.Second, func() { file.Close() })
+			return nil
+		}}
+	}
+	return r, err
+}
+
+// TestUnusedCopyInGracePeriod: a copy that was not used is still on its brick at the next try. It lacks a later write.
+func TestUnusedCopyInGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGraphSwitch(newBrick(t), quiet())
+		defer s.Close()
+		f := nameless(t, s)
+		defer f.Close()
+		next := &inGrace{dropsOut{Pass: xlator.Pass{Child: newBrick(t)}}}
+		s.install(next)
+		time.Sleep(time.Second / 2)
+		write(t, f, "NEW")
+		synctest.Wait()
+		next.back = true
+		time.Sleep(5 * time.Minute)
+		checkMovedWith(t, s, f, "NEW")
+	})
+}
+
+// checkMovedWith checks the beginning of a file, and that no old generation is needed.
+func checkMovedWith(t *testing.T, s *graphSwitch, f xlator.File, want string) {
+	t.Helper()
+	text := make([]byte, len(want))
+	_, err := f.Readv(t.Context(), &fop.ReadvReq{Req: asRoot, Buf: text})
+	if err != nil || string(text) != want || s.older.Load() != 0 {
+		t.Errorf("it reads %q, %v; %d older generations are left", text, err, s.older.Load())
 	}
 }

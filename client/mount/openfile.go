@@ -3,6 +3,7 @@ package mount
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,6 +20,8 @@ type openFile struct {
 	gfid   fop.GFID
 	flags  uint32
 	number uint64
+	// unusedCopy: the last copy may have become whole, but the file has not moved there.
+	unusedCopy atomic.Bool
 
 	mu     sync.Mutex
 	at     *handle       // where it is open
@@ -137,6 +140,7 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 		return now
 	}
 	left, f.at, f.stays, f.scarce = f.at, now, false, false
+	f.unusedCopy.Store(false)
 	left.leave()
 	return left
 }
