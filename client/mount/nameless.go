@@ -425,24 +425,24 @@ func checkWhole(ctx context.Context, top xlator.Xlator, g fop.GFID) error {
 }
 
 // moveAll moves the files to the newest generation. If some moved to a copy and others stayed, writes would be lost.
-// So none moves unless all can be opened there.
-func (c *copier) moveAll(ctx context.Context) error {
-	var opened []xlator.File
+// So none moves unless all can be opened there, and get their locks.
+func (c *copier) moveAll(ctx context.Context) (err error) {
+	var handles []*handle
+	defer func() {
+		for i, p := range handles {
+			c.files[i].release(p)
+		}
+	}()
 	for _, f := range c.files {
 		file, err := f.reopen(ctx, c.now.top)
 		if err != nil {
-			for _, file := range opened {
-				file.Close()
-			}
 			return err
 		}
-		opened = append(opened, file)
-	}
-	for i, f := range c.files {
 		c.now.refs.Add(1)
-		f.release(f.moveTo(ctx, newHandle(c.now, opened[i])))
+		handles = append(handles, newHandle(c.now, file))
 	}
-	return nil
+	handles, err = moveTo(ctx, c.files, handles)
+	return err
 }
 
 // copyContent copies size bytes. Holes stay holes.

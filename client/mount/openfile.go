@@ -114,29 +114,41 @@ func (f *openFile) use(ctx context.Context) *handle {
 		f.at.refs++
 		return f.at
 	}
-	left := f.moveTo(ctx, newHandle(g, file))
+	left, _ := moveTo(ctx, []*openFile{f}, []*handle{newHandle(g, file)}) // if it fails, the next fop tries again
 	f.mu.Lock()
 	f.moving = false
 	f.at.refs++
 	p := f.at
 	f.mu.Unlock()
-	f.release(left)
+	f.release(left[0])
 	return p
 }
 
-// moveTo has the file used on another generation, where it was opened, with all its locks. It returns the handle that
-// is not needed any more: the new one if the file has been closed, or if a lock cannot be taken there now.
-func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
-	changing := f.s.changing(f.gfid)
+// moveTo has files of one inode used on another generation, where they were opened as now, with all their locks. If a
+// lock cannot be taken there, none moves. It returns for each file the handle that is not needed any more.
+func moveTo(ctx context.Context, files []*openFile, now []*handle) (left []*handle, err error) {
+	changing := files[0].s.changing(files[0].gfid)
 	changing.Lock()
 	defer changing.Unlock()
-	err := f.takeLocks(ctx, now)
-	if err != nil {
-		f.takeLocks(ctx, f.at) // else those that were taken would go with the new handle
+	for i, f := range files {
+		if err := f.takeLocks(ctx, now[i]); err != nil {
+			for _, f := range files[:i+1] {
+				f.takeLocks(ctx, f.at) // else those that were taken would go with the new handles
+			}
+			return now, err
+		}
 	}
+	for i, f := range files {
+		left = append(left, f.replace(now[i]))
+	}
+	return left, nil
+}
+
+// replace has the file used through now, and returns the handle that it had. A file that has been closed returns now.
+func (f *openFile) replace(now *handle) (left *handle) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err != nil || f.closed {
+	if f.closed {
 		return now
 	}
 	left, f.at, f.stays, f.scarce = f.at, now, false, false
