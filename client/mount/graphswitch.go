@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -323,9 +324,22 @@ func (s *graphSwitch) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Cre
 	return r, nil
 }
 
+// Open gives ESTALE for half a copy, which has wrong data and would undo writes. A file without a name is opened by the
+// mount's next process (fuse.Bridge.Resume), or by a program through /proc. Other opens need not ask for the mark.
 func (s *graphSwitch) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	f := s.unmoved(q.GFID)
+	if f != nil {
+		defer f.release(f.use(ctx)) // the open and this mount's copy wait for each other
+	}
 	g := s.use()
 	r, err := g.top.Open(ctx, q)
+	if err == nil && (f != nil || !q.ByProgram()) {
+		// With any other error an ordinary file would be lost for good to the mount's next process.
+		if e := checkWhole(ctx, g.top, q.GFID); errors.Is(e, errHalf) || fop.IsDown(e) {
+			r.File.Close()
+			err = e
+		}
+	}
 	if err != nil {
 		g.drop()
 		return nil, err
