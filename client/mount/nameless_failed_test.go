@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -15,7 +16,8 @@ import (
 type dropsOut struct {
 	xlator.Pass
 	opensLeft int // that it still grants then
-	out, back bool
+	out       bool
+	back      atomic.Bool
 }
 
 func (d *dropsOut) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
@@ -24,7 +26,7 @@ func (d *dropsOut) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop
 }
 
 func (d *dropsOut) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	if d.out && !d.back {
+	if d.out && !d.back.Load() {
 		if d.opensLeft--; d.opensLeft < 0 {
 			return nil, syscall.ENOTCONN
 		}
@@ -33,7 +35,7 @@ func (d *dropsOut) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply,
 }
 
 func (d *dropsOut) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	if d.out && !d.back {
+	if d.out && !d.back.Load() {
 		return nil, syscall.ENOTCONN
 	}
 	return d.Child.Unlink(ctx, q)
@@ -60,7 +62,7 @@ func TestWriteAfterCopyThatWasNotUsed(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				write(t, second.File, "NEW")
 				synctest.Wait()
-				next.back = true
+				next.back.Store(true)
 				time.Sleep(5 * time.Minute)
 				checkMovedWith(t, s, first, "NEW")
 			})
@@ -95,7 +97,7 @@ func TestUnusedCopyInGracePeriod(t *testing.T) {
 		time.Sleep(time.Second / 2)
 		write(t, f, "NEW")
 		synctest.Wait()
-		next.back = true
+		next.back.Store(true)
 		time.Sleep(5 * time.Minute)
 		checkMovedWith(t, s, f, "NEW")
 	})

@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -14,7 +15,7 @@ import (
 // refusesLocks is a brick that grants no lock until back is set.
 type refusesLocks struct {
 	xlator.Pass
-	back bool
+	back atomic.Bool
 }
 
 type lockRefused struct {
@@ -31,7 +32,7 @@ func (b *refusesLocks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenRe
 }
 
 func (f *lockRefused) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	if !f.brick.back {
+	if !f.brick.back.Load() {
 		return nil, syscall.ENOTCONN
 	}
 	return f.File.Lk(ctx, q)
@@ -52,7 +53,7 @@ func TestCopyRefusesLock(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		write(t, locked, "NEW")
 		synctest.Wait()
-		next.back = true
+		next.back.Store(true)
 		time.Sleep(5 * time.Minute)
 		checkMovedWith(t, s, plain, "NEW")
 		if err := lk(t, plain, 2, fop.LkSet, fop.LkWrite, 0, 10); err != syscall.EAGAIN {
