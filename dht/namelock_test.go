@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -67,4 +68,32 @@ func TestMissingCopyWhileNameIsHeld(t *testing.T) {
 			NewName: name})
 		must(t, err)
 	})
+}
+
+// A mover has written a part of a directory's layout, and is held up for longer than healing waits. The directory can
+// be removed or replaced nevertheless (rebalanced arbiter, seed 500002854).
+func TestDirectoryGoesWhileLayoutIsHeld(t *testing.T) {
+	for how, remove := range map[string]func(d *distribute) error{
+		"rmdir": func(d *distribute) error {
+			_, err := d.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "dir"})
+			return err
+		},
+		"rename": func(d *distribute) error { return move1(d, fop.RootGFID, "other", "dir") },
+	} {
+		t.Run(how, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				subs := newSubs(t, 2)
+				d, mover := newDHT(t, subs), newDHT(t, subs)
+				dirs(t, d, fop.RootGFID, "other")
+				dir := dirs(t, d, fop.RootGFID, "dir")
+				lock, err := mover.lockLayout(ctx, new(unnoticed()), dir)
+				must(t, err)
+				_, err = subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: dir, Internal: true,
+					Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: layout.Entry{}.Bytes()}}})
+				must(t, err)
+				time.AfterFunc(healPatience*5/2, func() { lock.unlock(ctx) })
+				must(t, remove(d))
+			})
+		})
+	}
 }

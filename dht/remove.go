@@ -135,12 +135,18 @@ func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRep
 	if d.single() {
 		return d.removeReply(d.subs[0].Rmdir(ctx, q))
 	}
-	return untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(int) (*fop.RemoveReply, error) {
-		return d.rmdirOnce(ctx, q)
-	})
+	for range 1 + copyTries {
+		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(int) (*fop.RemoveReply, error) {
+			return d.rmdirOnce(ctx, q)
+		})
+		if fop.Errno(err) != syscall.EAGAIN {
+			return r, err
+		}
+	}
+	return nil, syscall.ENOTCONN
 }
 
-// rmdirOnce is one try. EREMCHG: something migrates, or the name belongs elsewhere now.
+// rmdirOnce is one try. EREMCHG: something migrates, or the name belongs elsewhere now. EAGAIN: see checkAlike.
 func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name)
 	if err != nil {
@@ -214,7 +220,7 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 
 // checkAlike returns an error if the copies of a directory that is to go may differ, and could not be evened out. If
 // one copy cannot be removed, the others are made again as that one is. It must not be one that has missed a change
-// (seed 285 of the distributed simulation, 79 of distributed replica sets).
+// (seed 285 of the distributed simulation, 79 of distributed replica sets). EAGAIN: another client was at work on it.
 func (d *distribute) checkAlike(g fop.GFID) error {
 	c := d.inodes.get(g)
 	switch {
@@ -222,8 +228,6 @@ func (d *distribute) checkAlike(g fop.GFID) error {
 		return nil
 	case c.differ != nil:
 		return c.differ
-	case fop.Errno(c.why) == syscall.EAGAIN: // another client was at work on it
-		return syscall.ENOTCONN
 	}
 	return c.why
 }
