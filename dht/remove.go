@@ -130,7 +130,7 @@ func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveRepl
 }
 
 // Rmdir removes a directory that is empty on all subvolumes. The hashed copy goes last. If some copy cannot be removed,
-// the others are made again.
+// the others are made again. A mover that is held up would make it fail, so it is tried again then.
 func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if d.single() {
 		return d.removeReply(d.subs[0].Rmdir(ctx, q))

@@ -12,6 +12,7 @@ import (
 // pass for the file then. So the other copy of a file with such marks is looked for on all subvolumes.
 
 // arrivedFromUnknown reports whether a file has a mark of its arrival, with a name that no subvolume has.
+// comesFrom finds no old copy for such a file, though one may be left.
 func (d *distribute) arrivedFromUnknown(r *fop.LookupReply) bool {
 	if _, link := d.linkto(r); link {
 		return false

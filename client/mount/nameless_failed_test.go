@@ -48,19 +48,14 @@ func TestWriteAfterCopyThatWasNotUsed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newGraphSwitch(newBrick(t), quiet())
-				defer s.Close()
+				t.Cleanup(func() { s.Close() })
 				first := nameless(t, s)
 				defer first.Close()
-				second, err := s.Open(t.Context(), &fop.OpenReq{Req: asRoot, GFID: first.(*openFile).gfid,
-					Flags: syscall.O_RDWR})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer second.File.Close()
+				second := openAgain(t, s, first.(*openFile).gfid)
 				next := &dropsOut{Pass: xlator.Pass{Child: newBrick(t)}, opensLeft: opens}
 				s.install(next)
 				time.Sleep(5 * time.Second)
-				write(t, second.File, "NEW")
+				write(t, second, "NEW")
 				synctest.Wait()
 				next.back.Store(true)
 				time.Sleep(5 * time.Minute)

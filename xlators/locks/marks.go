@@ -87,7 +87,8 @@ func (l *locks) marksOfLocks(g fop.GFID) (marks map[*lock][]fop.Xattr) {
 	return marks
 }
 
-// makeMarked has do make inode g, with the marks that its maker asks for and those of the locks on g.
+// makeMarked has do make inode g, with the marks that its maker asks for and those of the locks on g. Without
+// these, a change by a lock's holder would go unmarked.
 func (l *locks) makeMarked(ctx context.Context, q *fop.Req, g fop.GFID, marks []fop.Xattr,
 	do func(marks []fop.Xattr) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	given := l.marksOfLocks(g)

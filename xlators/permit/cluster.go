@@ -22,7 +22,8 @@ func (v *View) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRepl
 	return then(&c, v.child.Xattrop, q)
 }
 
-// onlyDirties reports whether a request adds dirty marks, and does nothing else.
+// onlyDirties reports whether a request adds dirty marks, and does nothing else. A mount with limits is refused a
+// healer's requests. Without this exception its mark would be dropped, and no healer would come.
 func onlyDirties(q *fop.XattropReq) bool {
 	if q.Op != fop.XattropAdd32 || q.Early || len(q.EntryCreate)+len(q.EntryDelete) > 0 || len(q.Deltas) != 1 {
 		return false
