@@ -196,3 +196,58 @@ func TestArrivedStickyFileIsFoundReadOnly(t *testing.T) {
 	_, err = d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
 	must(t, err)
 }
+
+// unreachable is a subvolume that answers no lookup while it is away.
+type unreachable struct {
+	xlator.Pass
+	away bool
+}
+
+func (u *unreachable) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	if u.away {
+		return nil, syscall.ENOTCONN
+	}
+	return u.Child.Lookup(ctx, q)
+}
+
+// As in TestSubvolumesRenamedAfterDeadMover, but the old subvolume is away when the file is to be removed or replaced.
+// Where that succeeds, the file does not come back with the subvolume.
+func TestOldCopyAwayAfterSubvolumesRenamed(t *testing.T) {
+	for how, remove := range map[string]func(d *distribute, dir fop.GFID, other, name string) error{
+		"unlink": func(d *distribute, dir fop.GFID, _, name string) error {
+			_, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name})
+			return err
+		},
+		"rename": func(d *distribute, dir fop.GFID, other, name string) error { return move1(d, dir, other, name) },
+	} {
+		for left, dead := 0, true; dead; left++ {
+			subs := newSubs(t, 3)
+			d := newDHT(t, subs)
+			dir, g := dirs(t, d, fop.RootGFID, "dir"), fop.NewGFID()
+			was, name, other := nameOn(d, dir, 2, "f"), nameOn(d, dir, 0, "g"), nameOn(d, dir, 0, "h")
+			make1(t, d, dir, was, g, false)
+			make1(t, d, dir, other, fop.NewGFID(), false)
+			must(t, move1(d, dir, was, name))
+			m := newMortal(t, subs, 1, left)
+			m.Migrate(ctx, dir, name, nil)
+			dead = m.die()
+			t.Run(fmt.Sprint(how, left), func(t *testing.T) {
+				old := &unreachable{Pass: xlator.Pass{Child: subs[2]}}
+				d := newDHT(t, []xlator.Xlator{subs[0], subs[1], old})
+				d.names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
+				_, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir})
+				must(t, err)
+				old.away = true
+				err = remove(d, dir, other, name)
+				old.away = false
+				if dead && fop.IsDown(err) {
+					err = remove(d, dir, other, name)
+				}
+				must(t, err)
+				if at := holder(t, subs, g); len(at) > 0 {
+					t.Errorf("it is still on %v", at)
+				}
+			})
+		}
+	}
+}

@@ -332,7 +332,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 				x.noteLinkto(&e)
 				continue
 			}
-			if !x.comesFrom(i, &e) {
+			if !x.isListedFrom(i, &e) {
 				continue
 			}
 			e.Off = encodeOff(e.Off, i, len(x.dirs))
@@ -390,11 +390,12 @@ func (x *dir) noteLinkto(e *fop.Dirent) {
 // of a file that is leaving, are not what programs see. Of a file that has just arrived, the old copy may be left: only
 // a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
 func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
-	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || x.d.arrivedFrom(i, e.Xattrs) >= 0
+	_, arrived := x.d.arrivalMark(i, e.Xattrs)
+	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || arrived
 }
 
-// comesFrom reports whether subvolume i is the one from which this entry is listed. It is no linkto file.
-func (x *dir) comesFrom(i int, e *fop.Dirent) bool {
+// isListedFrom reports whether subvolume i is the one from which this entry is listed. It is no linkto file.
+func (x *dir) isListedFrom(i int, e *fop.Dirent) bool {
 	if hidden(e.Name) {
 		return false
 	}

@@ -37,11 +37,8 @@ func (d *distribute) lookupAt(ctx context.Context, i int, q *fop.LookupReq) (*fo
 	if isMigrating(&r.Iatt, r.Xattrs) {
 		return nil, &migrating{i, r.Iatt.GFID}
 	}
-	from := d.comesFrom(i, r)
-	if d.arrivedFromUnknown(r) {
-		from = d.findOldCopy(ctx, r.Iatt.GFID, i)
-	}
-	if from >= 0 {
+	// A subvolume that cannot be asked is passed over. Mostly the old one was removed, and the file has to stay in use.
+	if from, _ := d.findOldCopy(ctx, i, r); from >= 0 {
 		return nil, &migrating{from, r.Iatt.GFID}
 	}
 	return r, nil
@@ -53,19 +50,21 @@ func (d *distribute) comesFrom(i int, r *fop.LookupReply) int {
 	if _, link := d.linkto(r); link {
 		return -1
 	}
-	return d.arrivedFrom(i, r.Xattrs)
+	from, _ := d.arrivalMark(i, r.Xattrs)
+	return from
 }
 
-// arrivedFrom is comesFrom for the xattrs of an inode that is no linkto file.
-func (d *distribute) arrivedFrom(i int, xs []fop.Xattr) int {
+// arrivalMark reads the mark that a file on subvolume i has kept from its arrival. from is -1 if it has none, or if no
+// subvolume has the name in it. The file is no linkto file.
+func (d *distribute) arrivalMark(i int, xs []fop.Xattr) (from int, marked bool) {
 	for _, name := range []string{layout.ArrivedXattr, layout.LinktoXattr} {
 		if v, ok := fop.XattrOf(xs, name); ok {
 			if from := d.subvolumeCalled(v); from != i {
-				return from
+				return from, true
 			}
 		}
 	}
-	return -1
+	return -1, false
 }
 
 // firstMoved returns the first EREMCHG among answers.

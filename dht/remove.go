@@ -117,7 +117,9 @@ func (d *distribute) fileToUnlink(ctx context.Context, q *fop.UnlinkReq, op oper
 	case !q.GFID.IsZero() && q.GFID != r.Iatt.GFID:
 		return 0, g, syscall.ESTALE
 	}
-	cached, err = d.dataOf(ctx, &q.Req, r.Iatt.GFID)
+	if cached, err = d.dataOf(ctx, &q.Req, r.Iatt.GFID); err == nil {
+		err = d.checkOnlyCopy(ctx, cached, r)
+	}
 	return cached, r.Iatt.GFID, err
 }
 

@@ -55,6 +55,9 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 		if m.replaced, err = d.dataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 			return nil, err
 		}
+		if err := d.checkOnlyCopy(ctx, m.replaced, dst); err != nil {
+			return nil, err
+		}
 		d.keepOpen(ctx, m.replaced, dst.Iatt.GFID)
 	}
 

@@ -3,7 +3,6 @@ package dht
 import (
 	"context"
 
-	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -11,30 +10,34 @@ import (
 // it is also gone when a volume gets or loses its replicas: VOL-client-0 becomes VOL-replicate-0. Both copies would
 // pass for the file then. So the other copy of a file with such marks is looked for on all subvolumes.
 
-// arrivedFromUnknown reports whether a file has a mark of its arrival, with a name that no subvolume has.
-// comesFrom finds no old copy for such a file, though one may be left.
-func (d *distribute) arrivedFromUnknown(r *fop.LookupReply) bool {
+// findOldCopy returns the subvolume that may still have the old copy of file r, which subvolume i has; -1: none was
+// found. The error is of a subvolume that could not be asked.
+func (d *distribute) findOldCopy(ctx context.Context, i int, r *fop.LookupReply) (from int, unasked error) {
 	if _, link := d.linkto(r); link {
-		return false
+		return -1, nil
 	}
-	for _, name := range []string{layout.ArrivedXattr, layout.LinktoXattr} {
-		if v, ok := fop.XattrOf(r.Xattrs, name); ok {
-			return d.subvolumeCalled(v) < 0
+	if from, marked := d.arrivalMark(i, r.Xattrs); from >= 0 || !marked {
+		return from, nil
+	}
+	for other := range d.except(i) {
+		old, err := d.subs[other].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: r.Iatt.GFID, Want: lookupWant})
+		if err == nil && isMigrating(&old.Iatt, old.Xattrs) {
+			return other, nil
+		} else if err != nil && !fop.IsGone(err) {
+			unasked = err
 		}
 	}
-	return false
+	return -1, unasked
 }
 
-// findOldCopy returns the subvolume that file g has left for subvolume to, if its copy there is still marked; else -1.
-// A subvolume that does not answer is passed over. Mostly the old one was removed, and the file has to stay in use.
-func (d *distribute) findOldCopy(ctx context.Context, g fop.GFID, to int) int {
-	for i := range d.except(to) {
-		r, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g, Want: lookupWant})
-		if err == nil && isMigrating(&r.Iatt, r.Xattrs) {
-			return i
-		}
+// checkOnlyCopy returns an error if file r, on subvolume cached, may have an old copy. That copy would bring the
+// file back after its removal. So the file keeps its names until all subvolumes can be asked.
+func (d *distribute) checkOnlyCopy(ctx context.Context, cached int, r *fop.LookupReply) error {
+	from, err := d.findOldCopy(ctx, cached, r)
+	if from >= 0 {
+		return &migrating{from, r.Iatt.GFID}
 	}
-	return -1
+	return err
 }
 
 // findNewCopy returns the subvolume where the file has arrived; -1: none. All have to answer, or the old copy could
