@@ -295,8 +295,7 @@ func (n *newName) checkFree(ctx context.Context) error {
 // isOwn reports whether the name is there of an earlier try, which failed after the deed. That is not EEXIST.
 func (n *newName) isOwn(there *fop.LookupReply) bool { return there.Iatt.GFID == n.gfid }
 
-// copyTries is how often an operation is tried again after missing copies of its directory were made. It also
-// bounds the tries while another client holds that directory, each of which waits for healPatience.
+// copyTries is how often an operation is tried again after missing copies of its directory were made.
 const copyTries = 3
 
 // takenTries is how often a name that was there, and then was not, is tried again. Other clients may make and remove

@@ -165,14 +165,10 @@ func (d *distribute) mergeAgain(ctx context.Context, q *fop.LookupReq, hashed in
 }
 
 // makeAllCopies makes the copies of a directory that are missing on subvolumes that are up. ENOTCONN, EIO: it cannot
-// now. A program would take EIO for a failing disk, so another client that holds the directory's name is waited for.
+// now.
 func (d *distribute) makeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID) error {
-	for range copyTries {
-		if err := d.tryAllCopies(ctx, q, dir); err != syscall.EAGAIN {
-			return err
-		}
-	}
-	return syscall.ENOTCONN
+	_, err := whileBusy(func() (struct{}, error) { return struct{}{}, d.tryAllCopies(ctx, q, dir) })
+	return err
 }
 
 // tryAllCopies is one try of makeAllCopies. EAGAIN: another client was at work on the directory.
@@ -181,23 +177,21 @@ func (d *distribute) tryAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID)
 		Want: lookupWant}); err != nil {
 		return err
 	}
-	var why error
-	down := false
+	down, missing := false, false
 	for _, a := range d.lookupOn(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir}) {
 		if fop.IsDown(a.Err) {
 			down = true
 		} else if a.Err != nil {
-			why = syscall.EIO
+			missing = true
 		}
 	}
-	switch c := d.inodes.get(dir); {
-	case why == nil:
-	case down || c != nil && fop.IsDown(c.why):
+	switch {
+	case !missing:
+		return nil
+	case down:
 		return syscall.ENOTCONN
-	case c != nil && fop.Errno(c.why) == syscall.EAGAIN:
-		return syscall.EAGAIN
 	}
-	return why
+	return d.unhealed(dir)
 }
 
 // forbidden reports whether healing failed since this client lacks the right. Programs go on without the missing copy,

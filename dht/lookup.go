@@ -374,26 +374,38 @@ func (d *distribute) hashedOf(ctx context.Context, q *fop.Req, parent fop.GFID, 
 	if d.single() {
 		return 0, nil
 	}
-	for try := 0; ; try++ {
-		lay, err := d.layoutOf(ctx, q, parent)
-		if err != nil {
-			return 0, err
-		}
-		if h := lay.Search(d.munger.Hash(name)); h >= 0 {
-			return h, nil
-		}
-		switch c := d.inodes.get(parent); {
-		case !d.allUp():
-			return 0, syscall.ENOTCONN
-		case try == 0:
-		case try == copyTries || c != nil && fop.IsDown(c.why):
-			return 0, syscall.ENOTCONN
-		case c == nil || !slices.Equal(c.layout, lay): // another operation has looked at the directory since
-		case fop.Errno(c.why) != syscall.EAGAIN: // EAGAIN: another client was at work on the layout
-			return 0, syscall.EIO
-		}
-		d.outdate(parent) // the next lookup fills the hole
+	lay, err := d.layoutOf(ctx, q, parent)
+	if err != nil {
+		return 0, err
 	}
+	hash := d.munger.Hash(name)
+	if h := lay.Search(hash); h >= 0 {
+		return h, nil
+	}
+	return whileBusy(func() (int, error) { return d.fillHole(ctx, q, parent, hash) })
+}
+
+// fillHole has a lookup fill the hole that a directory's layout has at a hash, and returns the subvolume that got it.
+// EAGAIN: another client was at work on the layout.
+func (d *distribute) fillHole(ctx context.Context, q *fop.Req, dir fop.GFID, hash uint32) (int, error) {
+	if !d.allUp() {
+		return 0, syscall.ENOTCONN
+	}
+	d.outdate(dir)
+	lay, err := d.layoutOf(ctx, q, dir)
+	if err != nil {
+		return 0, err
+	}
+	if h := lay.Search(hash); h >= 0 {
+		return h, nil
+	}
+	if !d.allUp() {
+		return 0, syscall.ENOTCONN
+	}
+	if c := d.inodes.get(dir); c == nil || !slices.Equal(c.layout, lay) { // another operation has looked at it since
+		return 0, syscall.EAGAIN
+	}
+	return 0, d.unhealed(dir)
 }
 
 // readCommit takes the volume's commit hash from the root.

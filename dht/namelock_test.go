@@ -97,3 +97,22 @@ func TestDirectoryGoesWhileLayoutIsHeld(t *testing.T) {
 		})
 	}
 }
+
+// The copy that decides a directory's rename has another name, of a rename that was cut short. Another client holds
+// that name for longer than healing waits. The program must not get EIO for that.
+func TestDecidingCopyUnderHeldName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		d, other := newDHT(t, subs), newDHT(t, subs)
+		root := fop.RootGFID
+		name, stray, to := nameOn(d, root, 1, "dir"), nameOn(d, root, 1, "stray"), nameOn(d, root, 0, "to")
+		dirs(t, d, root, name)
+		_, err := subs[0].Rename(ctx, &fop.RenameReq{Req: unnoticed(), OldParent: root, OldName: name, NewParent: root,
+			NewName: stray})
+		must(t, err)
+		lock, err := other.lockName(ctx, new(unnoticed()), 1, root, stray)
+		must(t, err)
+		time.AfterFunc(healPatience*3/2, func() { lock.unlock(ctx) })
+		must(t, move1(d, root, name, to))
+	})
+}

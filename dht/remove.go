@@ -132,20 +132,16 @@ func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveRepl
 }
 
 // Rmdir removes a directory that is empty on all subvolumes. The hashed copy goes last. If some copy cannot be removed,
-// the others are made again. A mover that is held up would make it fail, so it is tried again then.
+// the others are made again.
 func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if d.single() {
 		return d.removeReply(d.subs[0].Rmdir(ctx, q))
 	}
-	for range 1 + copyTries {
-		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(int) (*fop.RemoveReply, error) {
+	return whileBusy(func() (*fop.RemoveReply, error) {
+		return untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(int) (*fop.RemoveReply, error) {
 			return d.rmdirOnce(ctx, q)
 		})
-		if fop.Errno(err) != syscall.EAGAIN {
-			return r, err
-		}
-	}
-	return nil, syscall.ENOTCONN
+	})
 }
 
 // rmdirOnce is one try. EREMCHG: something migrates, or the name belongs elsewhere now. EAGAIN: see checkAlike.

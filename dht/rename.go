@@ -36,11 +36,7 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	defer d.absent.forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
 	var before earlierTry
 	for try := range renameTries {
-		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.OldParent, q.NewParent}, func(try int) (
-			*fop.RenameReply, error) {
-			d.clearLastingMarks(ctx, try, before.files...)
-			return d.renameOnce(ctx, q, &before)
-		})
+		r, err := whileBusy(func() (*fop.RenameReply, error) { return d.renameSettled(ctx, q, &before) })
 		if fop.Errno(err) == syscall.ENOENT && !before.begun.IsZero() {
 			r, err = d.wasRenamed(ctx, q, before.begun)
 		}
@@ -54,14 +50,21 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 					return nil, err
 				}
 			}
-		case e == syscall.EAGAIN && try < copyTries: // a copy of the directory was not in its place (seed 100809)
-		case e == syscall.EAGAIN:
-			return nil, syscall.ENOTCONN
 		case e != syscall.EEXIST || q.Flags == fop.RenameNoReplace:
 			return nil, err
 		}
 	}
 	return nil, syscall.ENOTCONN // some brick keeps a linkto file in the way
+}
+
+// renameSettled is renameOnce until nothing moves any more. EAGAIN: a copy of the directory was not in its place (seed
+// 100809), or another client was at work on a name.
+func (d *distribute) renameSettled(ctx context.Context, q *fop.RenameReq, before *earlierTry) (*fop.RenameReply,
+	error) {
+	return untilSettled(ctx, d, &q.Req, []fop.GFID{q.OldParent, q.NewParent}, func(try int) (*fop.RenameReply, error) {
+		d.clearLastingMarks(ctx, try, before.files...)
+		return d.renameOnce(ctx, q, before)
+	})
 }
 
 // wasRenamed answers for a file whose old name is gone after an earlier try, which was cut short. If it has the new
@@ -281,10 +284,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	first.Hash, first.Still = d.hashOf(q.NewName), heldOf(locks).checkHeld
 	r, err := d.subs[newHashed].Rename(ctx, &first)
 	if fop.Errno(err) == syscall.ENOENT { // it lacks the copy, and the lookup has not been able to make it
-		if c := d.inodes.get(src.Iatt.GFID); c != nil && fop.IsDown(c.why) {
+		if err = d.unhealed(src.Iatt.GFID); fop.IsDown(err) {
 			return nil, syscall.EAGAIN // the bricks that it lacked may be back (distributed replica 3, seed 17001161)
 		}
-		return nil, syscall.EIO
+		return nil, err
 	} else if err != nil {
 		return nil, err
 	}
