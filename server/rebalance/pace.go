@@ -22,6 +22,7 @@ type pace struct {
 	mu     sync.Mutex
 	how    mgmt.Throttle // guarded by mu
 	goOn   chan struct{} // guarded by mu; closed when it is not paused any more; nil: it is not
+	other  chan struct{} // guarded by mu; closed when the mode or the limit changes
 	next   time.Time     // guarded by mu; when the next bytes may go, if their rate is limited
 	asked  time.Time     // guarded by mu; when beside was found out
 	beside bool          // guarded by mu; programs are at work
@@ -33,6 +34,13 @@ func (p *pace) set(how mgmt.Throttle) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if how.Mode != p.how.Mode || how.BytesPerSecond != p.how.BytesPerSecond {
+		// Rests by a limit that was too low would last for hours. So they end with it.
+		if p.other != nil {
+			close(p.other)
+		}
+		p.other, p.next = make(chan struct{}), time.Time{}
+	}
 	p.how = how
 	switch {
 	case how.Paused && p.goOn == nil:
@@ -74,7 +82,7 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	}
 
 	p.mu.Lock()
-	wait := time.Duration(0)
+	wait, other := time.Duration(0), p.other
 	if p.beside {
 		wait = took * time.Duration(modes[p.how.Mode].rest)
 	}
@@ -88,7 +96,11 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	p.mu.Unlock()
 
 	if wait > 0 {
-		sleep(ctx, wait)
+		select {
+		case <-time.After(wait):
+		case <-other:
+		case <-ctx.Done():
+		}
 	}
 }
 

@@ -1,0 +1,28 @@
+package rebalance
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// TestThrottleActsAtOnce: a limit that was far too low is raised. Neither the worker that rests nor the next one waits
+// for what the old limit has asked.
+func TestThrottleActsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pace
+		idle := func(context.Context) bool { return false }
+		p.set(mgmt.Throttle{BytesPerSecond: 50})
+		time.AfterFunc(time.Second, func() { p.set(mgmt.Throttle{BytesPerSecond: 50, Paused: true}) })
+		time.AfterFunc(time.Minute, func() { p.set(mgmt.Throttle{BytesPerSecond: 1 << 20}) })
+		begin := time.Now()
+		for _, want := range []time.Duration{time.Minute, time.Minute + time.Second} {
+			if p.rest(t.Context(), 0, 1<<20, idle); time.Since(begin) != want {
+				t.Errorf("it goes on after %v, want %v", time.Since(begin), want)
+			}
+		}
+	})
+}
