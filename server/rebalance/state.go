@@ -39,6 +39,10 @@ type saved struct {
 	Pass int `json:"pass"`
 	// Before is how many files had been moved when this pass began.
 	Before uint64 `json:"before"`
+	// Found is how many files this pass has looked at.
+	Found uint64 `json:"found"`
+	// Idle is how many passes in a row, before this one, have neither moved a file nor failed to.
+	Idle int `json:"idle"`
 	// Lasting is how many files were not moved for a reason that only a person can take away.
 	Lasting uint64 `json:"lasting"`
 	// Last is the last file that could not be moved, with the reason.
@@ -151,6 +155,14 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 	f(&s.saved.RebalanceProgress)
 }
 
+// found counts files that were looked at.
+func (s *state) found(files int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.saved.Found += uint64(files)
+	s.saved.Scanned += uint64(files)
+}
+
 // problem remembers a file that could not be moved.
 func (s *state) problem(path string, err error) {
 	s.remark(path, err)
@@ -183,17 +195,27 @@ func (s *state) leftOver() (files uint64, last string, again bool) {
 func (s *state) nextPass() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.saved.Idle++; !s.isIdleLocked() {
+		s.saved.Idle = 0
+	}
 	s.saved.At = nil
 	s.saved.Pass++
-	s.saved.Before = s.saved.Files
+	s.saved.Before, s.saved.Found = s.saved.Files, 0
 	s.saved.Failed, s.saved.Skipped, s.saved.Lasting, s.saved.Problems = 0, 0, 0, nil
 }
 
-// movedInPass is how many files this pass has moved.
-func (s *state) movedInPass() uint64 {
+// isIdleLocked reports whether this pass has neither moved a file nor failed to; mu is held.
+func (s *state) isIdleLocked() bool {
+	return s.saved.Files == s.saved.Before && s.saved.Failed+s.saved.Skipped == 0
+}
+
+// isDrained reports whether a drain ends with this pass. A pass that moves nothing may leave files: programs rename
+// directories to where it has been, and files that it has listed. So the last pass finds no file, and is not the first.
+// Exception: files that neither move nor fail would keep it walking for ever. Commit names them.
+func (s *state) isDrained() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.saved.Files - s.saved.Before
+	return s.isIdleLocked() && (s.saved.Pass > 0 && s.saved.Found == 0 || s.saved.Idle+1 >= passes)
 }
 
 func (s *state) complete() { s.end(mgmt.RebalanceCompleted, "") }

@@ -27,8 +27,7 @@ type walker struct {
 
 const (
 	// passes is how often the volume is walked through if files are in use, before they are left where they are. A
-	// drain goes on until a walk finds nothing. For programs rename directories from where the walk has not been yet to
-	// where it has.
+	// drain goes on until a walk finds nothing (state.isDrained).
 	passes = 3
 	// betweenPasses is the pause before files that were in use are tried again.
 	betweenPasses = 5 * time.Second
@@ -60,7 +59,7 @@ func (w *walker) walk(ctx context.Context) error {
 			return err
 		}
 		files, last, again := w.state.leftOver()
-		if w.cfg.Kind != mgmt.Drain && (!again || pass+1 >= passes) || files == 0 && w.state.movedInPass() == 0 {
+		if w.cfg.Kind != mgmt.Drain && (!again || pass+1 >= passes) || w.state.isDrained() {
 			return nil
 		} else if files == 0 {
 			w.state.nextPass()
@@ -165,7 +164,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		return err
 	}
 	if len(resume) == 0 {
-		w.state.count(func(p *mgmt.RebalanceProgress) { p.Scanned += uint64(in.Files) })
+		w.state.found(in.Files)
 	}
 	if len(resume) == 0 && w.cfg.DryRun {
 		w.note(in, relayout)

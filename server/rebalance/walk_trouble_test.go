@@ -222,3 +222,87 @@ func TestDirectoryFails(t *testing.T) {
 		}
 	})
 }
+
+// renaming is a volume in which a program acts each time after a directory was listed.
+type renaming struct {
+	dht.Migrator
+	then func()
+}
+
+func (v renaming) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*dht.Contents, error) {
+	defer v.then()
+	return v.Migrator.Contents(ctx, dir, subvolumes)
+}
+
+// TestDrainFollowsRenamedFile: a file gets another name after it was listed, in two walks. It moves all the same.
+func TestDrainFollowsRenamedFile(t *testing.T) {
+	subs := subvolumes(t, 2)
+	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
+	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
+	m, _ := dht.MigratorOf(x)
+	names := []string{"f0", "new", "done"}
+	rename := func() {
+		if len(names) == 1 {
+			return
+		}
+		if _, err := x.Rename(t.Context(), &fop.RenameReq{Req: program, OldParent: fop.RootGFID, OldName: names[0],
+			NewParent: fop.RootGFID, NewName: names[1]}); err != nil {
+			t.Error(err)
+		}
+		names = names[1:]
+	}
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[0])
+	err := (&walker{process: p, volume: renaming{m, rename}, top: x}).walk(t.Context())
+	if n := filesOn(t, m, fop.RootGFID, three()[:1]); err != nil || n != 0 {
+		t.Errorf("walk: %v; %d files are left", err, n)
+	}
+}
+
+// TestDrainAfterRenameWhileDown: a mover dies before it has met a file. Until the next one starts, the directory with
+// the files gets a name that comes before the place where the walk goes on.
+func TestDrainAfterRenameWhileDown(t *testing.T) {
+	subs := subvolumes(t, 2)
+	old, data := volume(t, subs, nil), fop.NewGFID()
+	for name, g := range map[string]fop.GFID{"cache": fop.NewGFID(), "data": data} {
+		if _, err := old.Mkdir(t.Context(), &fop.MkdirReq{Req: program, Parent: fop.RootGFID, Name: name, GFID: g,
+			Mode: 0o755}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	fill(t, old, data, 1)
+	file := filepath.Join(t.TempDir(), "state")
+	if err := newProcess(t, file, mgmt.Drain).state.arrive([]string{"cache"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := old.Rename(t.Context(), &fop.RenameReq{Req: program, OldParent: fop.RootGFID, OldName: "data",
+		NewParent: fop.RootGFID, NewName: "archive"}); err != nil {
+		t.Fatal(err)
+	}
+	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
+	err := walk(t, t.Context(), newProcess(t, file, mgmt.Drain, three()[0]), x)
+	m, _ := dht.MigratorOf(x)
+	if n := filesOn(t, m, fop.RootGFID, three()[:1]); err != nil || n != 0 {
+		t.Errorf("walk: %v; %d files are left", err, n)
+	}
+}
+
+// unmoved is a volume whose files stay where they are, for no reason that is told.
+type unmoved struct{ dht.Migrator }
+
+func (unmoved) MigrateSmall(context.Context, fop.GFID, dht.Group) (int, uint64, []string) {
+	return 0, 0, nil
+}
+
+// TestDrainGivesUp: files that neither move nor fail do not keep a drain walking for ever. Commit names them.
+func TestDrainGivesUp(t *testing.T) {
+	subs := subvolumes(t, 2)
+	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
+	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
+	m, _ := dht.MigratorOf(x)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[0])
+	if err := (&walker{process: p, volume: unmoved{m}, top: x}).walk(ctx); err != nil {
+		t.Error(err)
+	}
+}
