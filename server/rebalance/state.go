@@ -155,12 +155,12 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 	f(&s.saved.RebalanceProgress)
 }
 
-// found counts files that were looked at.
+// found counts files that were looked at. A sum of all passes would show more files than there are: the largest counts.
 func (s *state) found(files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved.Found += uint64(files)
-	s.saved.Scanned += uint64(files)
+	s.saved.Scanned = max(s.saved.Scanned, s.saved.Found)
 }
 
 // problem remembers a file that could not be moved.

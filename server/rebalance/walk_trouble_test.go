@@ -306,3 +306,18 @@ func TestDrainGivesUp(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestScannedOnce: a rebalance walks three times, as a directory fails. Each file counts once.
+func TestScannedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 3)
+		files := fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
+		x := volume(t, subs, nil)
+		m, _ := dht.MigratorOf(x)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
+		if got := p.state.progress().Scanned; err != nil || got != uint64(files) {
+			t.Errorf("walk: %v; looked at %d of %d files", err, got, files)
+		}
+	})
+}
