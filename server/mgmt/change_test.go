@@ -497,3 +497,23 @@ func TestReplaceOfADeadNodesBrick(t *testing.T) {
 		t.Errorf("the dead node cannot be detached: %v", err)
 	}
 }
+
+// A new copy that waits for good ones does so with another disk, too.
+func TestResetOfWaitingBrick(t *testing.T) {
+	n, a := changing(t, 151, 1, 0)
+	a.set(func() { a.graph, a.blame = 100, true })
+	if err := n.add(3, "b", "c"); err != nil {
+		t.Fatal(err)
+	}
+	for _, what := range []string{"start", "commit"} {
+		if err := n.replace(what, "c", "c", true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const all = "a v-client-0, b v-client-1, c v-client-2"
+	if got := n.running(); got != "a b" {
+		t.Errorf("while only a is complete, running are %s", got)
+	}
+	a.set(func() { a.blames, a.blame = map[string][]mgmt.Blame{}, false })
+	n.want(t, all, "a b c")
+}

@@ -147,7 +147,8 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 	if err != nil {
 		return "", err
 	}
-	b.Stage = old.Stage
+	// A new copy that was shown or started too early would cost its set the quorum, or miss changes unnoticed.
+	b.Stage, b.Joins, b.Waits = old.Stage, old.Joins, old.Waits
 	refused := func(text string) error {
 		if n := vs.pool.State().Nodes[old.Node]; old.Node != vs.pool.Self() {
 			return mgmt.Errorf(pool.Prevalidation, n.Name(), text)
@@ -175,7 +176,7 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 	fresh := only(c.v, b)
 	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Joins: true, Same: true},
 		pool.Prevalidation)
-	if err == nil {
+	if err == nil && !b.Waits { // else that is done when it joins
 		err = vs.markMissed(ctx, c.v, mates(c.v, i), b.ID, false)
 	}
 	var index uint64
