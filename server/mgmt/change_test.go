@@ -517,3 +517,21 @@ func TestResetOfWaitingBrick(t *testing.T) {
 	a.set(func() { a.blames, a.blame = map[string][]mgmt.Blame{}, false })
 	n.want(t, all, "a b c")
 }
+
+// The replica count cannot rise beside a job. No brick is left with marks against one that never came.
+func TestRaiseBesideJob(t *testing.T) {
+	n, a := changing(t, 152, 1, 0)
+	a.set(func() { a.graph = 100 })
+	if err := n.add(0, "b"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.rebalance(mgmt.OrderStart); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal(t, n.add(2, "c", "d"), "rebalance is in progress")
+	a.set(func() {
+		if len(a.marks) > 0 {
+			t.Errorf("marked were %s", strings.Join(a.marks, ", "))
+		}
+	})
+}

@@ -163,6 +163,10 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 // add makes after, in which added are new, the bricks of the volume.
 func (c *brickChange) add(ctx context.Context, q *mgmt.AddReq, added, after []store.Brick) (warning string, err error) {
 	vs := c.vs
+	// The commit refuses this, too, but then the bricks have marks against one that never comes.
+	if err := vs.pool.State().CheckNoJob(c.v); err != nil {
+		return "", mgmt.Errorf("%v", err)
+	}
 	fresh := only(c.v, added...)
 	if err := c.hideSome(ctx, after, q.Replica); err != nil {
 		return "", err
