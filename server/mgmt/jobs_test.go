@@ -3,6 +3,7 @@ package mgmt
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -268,4 +269,25 @@ func TestStopBeforeBegin(t *testing.T) {
 		}
 	}
 	wantJob(t, a, "stopped, stopped 0, stopped 0")
+}
+
+// The walk follows no symbolic link, and cannot enter .glusterfs. A job for such a path would do nothing.
+func TestDirectoryThatCannotBeWalked(t *testing.T) {
+	a, b := twoNodes(t, 153)
+	newMovers(a, b)
+	root := filepath.Join(a.dir, "x")
+	if err := errors.Join(os.MkdirAll(filepath.Join(root, "v5", "data"), 0o755),
+		os.Symlink("v5", filepath.Join(root, "current"))); err != nil {
+		t.Fatal(err)
+	}
+	start := func(dir string) error {
+		return a.do(func(ctx context.Context, c *mgmt.Client) error {
+			return mgmt.VolumeRebalance.Do(ctx, c, &mgmt.RebalanceReq{Name: "v", What: mgmt.OrderStart, Directory: dir})
+		})
+	}
+	wantRefusal(t, start("/current/data"), "is no directory")
+	wantRefusal(t, start("/.glusterfs"), "is no directory")
+	if err := start("/v5/data"); err != nil {
+		t.Error(err)
+	}
 }

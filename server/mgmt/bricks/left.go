@@ -102,17 +102,27 @@ func (b *Bricks) directory(_ context.Context, q *mgmt.DirectoryReq) (bool, error
 		if brick.Node != b.pool.Self() || checkRoot(v, brick.Host, brick.Path) != nil {
 			continue
 		}
-		root, err := os.OpenRoot(brick.Path)
-		if err != nil {
-			continue
-		}
-		info, err := root.Lstat(strings.TrimPrefix(q.Path, "/"))
-		root.Close()
-		if err == nil && info.IsDir() {
+		if hasDirectory(brick.Path, q.Path) {
 			return true, nil
 		}
 	}
 	return false, nil
+}
+
+// hasDirectory tells whether a walk gets to the directory at path on a brick. It follows no symbolic link, and does not
+// see .glusterfs: a job for such a path would end with nothing done.
+func hasDirectory(brick, path string) bool {
+	root, err := os.OpenRoot(brick)
+	if err != nil {
+		return false
+	}
+	defer root.Close()
+	for path = filepath.Clean("/" + path); path != "/"; path = filepath.Dir(path) {
+		if info, err := root.Lstat(path[1:]); err != nil || !info.IsDir() || path == "/.glusterfs" {
+			return false
+		}
+	}
+	return true
 }
 
 // eachEntry calls f for all files and directories on this node's bricks that q names. The path is below the brick.
