@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A file that outgrows its subvolume moves to another one that has room. The client whose program makes it larger
@@ -69,6 +70,7 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	}
 	m := &migration{d: d, own: own, gfid: g, from: from, to: to, file: r.Iatt, outgrown: true}
 	err = m.run(ctx)
+	d.recall(g) // it may have moved in spite of an error
 	switch {
 	case err == nil:
 		d.log.Info("a file has outgrown its subvolume, and has moved", "gfid", g, "from", d.names[from], "to",
@@ -89,6 +91,12 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	d.log.Warn("a file has outgrown its subvolume, and cannot move", "gfid", g, "from", d.names[from],
 		"to", d.names[to], "op_errno", fop.Errno(err))
 	return false
+}
+
+// recall has the translators above forget a file that this client has moved. Else they would keep it for ever: the old
+// bricks call only other clients back, and the new ones have promised nothing.
+func (d *distribute) recall(g fop.GFID) {
+	d.w.Tell(xlator.Event{Kind: xlator.Recall, GFID: g})
 }
 
 // sleep reports whether ctx has not ended meanwhile.

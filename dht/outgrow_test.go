@@ -351,3 +351,22 @@ func TestOutgrowCutShort(t *testing.T) {
 		}
 	}
 }
+
+// The bricks of the new subvolume do not know that the client keeps the file. They would never call it back.
+func TestOutgrownFileIsRecalled(t *testing.T) {
+	subs := newSmallSubs(t, "1MB", "8MB")
+	d := newDHT(t, subs)
+	_, g, f := fileOn(t, d, dirs(t, d, fop.RootGFID, "dir"), 0, "f", 0)
+	recalled := false
+	d.Watch(func(e xlator.Event) {
+		if e.Kind == xlator.Recall && e.GFID == g && slices.Contains(holder(t, subs, g), 1) {
+			recalled = true
+		}
+	})
+	if err := write(f, 0, strings.Repeat("x", 2<<20)); err != nil {
+		t.Fatal(err)
+	}
+	if !recalled {
+		t.Errorf("the file is on subvolumes %v, and the mount keeps what subvolume 0 has promised", holder(t, subs, g))
+	}
+}
