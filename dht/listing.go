@@ -150,6 +150,7 @@ func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		clear(x.linktos)
 		clear(x.away)
 		x.late, x.losses, x.resumed, x.unseen = nil, x.d.losses(), false, 0
+		x.openNewCopies(ctx, &q.Req)
 	} else if q.Off == afterMissing {
 		return &fop.ReaddirpReply{EOF: true}, nil
 	} else if q.Off >= beforeLate && q.Off < afterMissing {
@@ -209,6 +210,24 @@ func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		x.late = append(x.late, fop.Dirent{Name: missingNames, Off: afterMissing, Iatt: fop.Iatt{Type: fop.TypeReg}})
 	}
 	return x.endWith(q, x.late, out), nil
+}
+
+// openNewCopies opens the copies that were missing when the directory was opened. Else a program that keeps it open
+// would never see the names that they have got since, and md-cache would take these for missing. mu is held.
+func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
+	for i := range x.dirs {
+		if x.dirs[i] != nil || x.absent[i] || x.failed != nil {
+			continue
+		}
+		switch r, err := x.d.subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid}); {
+		case err == nil:
+			x.dirs[i] = r.Dir
+		case fop.IsDown(err):
+			x.absent[i] = true
+		case !fop.IsGone(err):
+			x.failed = err
+		}
+	}
 }
 
 // endWith adds late files to the last entries of a listing, as far as there is room.

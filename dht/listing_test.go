@@ -268,3 +268,36 @@ func TestArrivedFileIsListedThroughAnotherHandle(t *testing.T) {
 		t.Errorf("%v is listed, want %v", names, want)
 	}
 }
+
+// A directory is opened while a subvolume lacks its copy. A listing that begins after that has come has its names.
+func TestListedAnewWithNewCopy(t *testing.T) {
+	subs := newSubs(t, 2)
+	d := newDHT(t, subs)
+	name := nameOn(d, fop.RootGFID, 0, "dir")
+	dir := dirs(t, d, fop.RootGFID, name)
+	if _, err := subs[1].Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil {
+		t.Fatal(err)
+	}
+	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer o.Dir.Close()
+	other := newDHT(t, subs)
+	look(t, other, fop.RootGFID, name)
+	if err := other.FixLayout(ctx, dir); err != nil {
+		t.Fatal(err)
+	}
+	const files = 10
+	for i := range files {
+		make1(t, other, dir, fmt.Sprint("f", i), fop.NewGFID(), false)
+	}
+	names := 0
+	err = xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: req(), Size: 1 << 20}, func(es []fop.Dirent) error {
+		names += len(es)
+		return nil
+	})
+	if err != nil || names != files {
+		t.Errorf("the listing has %d of %d names, %v", names, files, err)
+	}
+}
