@@ -334,7 +334,8 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 		q.Over, _ = c.attributes(t, c.known(t, to))
 		q.NameFree = c.isFree(t, to)
 	}
-	ch := c.begin(t, from.Parent, to.Parent, c.known(t, from), c.known(t, to))
+	over := c.known(t, to)
+	ch := c.begin(t, from.Parent, to.Parent, c.known(t, from), over)
 	c.beginNames(&ch, from, to)
 	r, err := c.Child.Rename(ctx, fop.With(q, ch.keeping(q.Req)))
 	switch {
@@ -348,6 +349,9 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	default:
 		c.endNames(ch, fop.GFID{}, r.Iatt.GFID)
 	}
+	if q.Flags&fop.RenameExchange != 0 && over.IsZero() && c.source != nil {
+		c.recallNamed(ctx, &q.Req, from)
+	}
 	defer c.removed(ch, r.Iatt.GFID) // what was replaced, as the reply may not say
 	if from.Parent == to.Parent {
 		c.end(ch, &r.PostNewDir, &r.Iatt, &r.Replaced)
@@ -355,6 +359,17 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 		c.end(ch, &r.PostOldDir, &r.PostNewDir, &r.Iatt, &r.Replaced)
 	}
 	return r, nil
+}
+
+// recallNamed forgets the inode that a name leads to. Else the second file of an exchange would keep its old ctime: the
+// reply does not say which it is. If another client has changed the name since, a brick has called back.
+func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
+	r, err := c.Child.Lookup(ctx, &fop.LookupReq{Req: *q, Parent: at.Parent, Name: at.Name})
+	if err != nil {
+		c.failed(err)
+		return
+	}
+	c.event(xlator.Event{Kind: xlator.Recall, GFID: r.Iatt.GFID})
 }
 
 // openNamed opens the inode that a name leads to on the bricks, if a program has it open, and no brick knows of that.

@@ -90,3 +90,18 @@ func TestOpenDuringRemoval(t *testing.T) {
 		t.Errorf("the open file cannot be read: %v", err)
 	}
 }
+
+// An exchange changes the ctime of two files, and its reply tells of one. The other one's name is not remembered.
+func TestExchangeWithUnknownName(t *testing.T) {
+	brick, ctx := newBrick(t), t.Context()
+	c, _ := connect(t, brick, 1)
+	mknod(t, c, "a")
+	b := mknod(t, c, "b")
+	q := req()
+	q.Caller.Time.Sec++
+	must(c.Rename(ctx, &fop.RenameReq{Req: q, OldParent: fop.RootGFID, OldName: "a", NewParent: fop.RootGFID,
+		NewName: "b", Flags: fop.RenameExchange}))
+	if got, want := seen(ctx, c, fop.GFID{}, b, ""), seen(ctx, brick, fop.GFID{}, b, ""); !slices.Equal(got, want) {
+		t.Errorf("the other file is\n%v, want\n%v", got, want)
+	}
+}
