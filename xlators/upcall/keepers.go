@@ -32,7 +32,7 @@ type keepers struct {
 	mu sync.Mutex
 	of map[fop.GFID][]keeper // guarded by mu; the keepers of inodes
 	// changing are the clients that change an inode, once for each change under way and for each dirty mark of their
-	// leases. Guarded by mu.
+	// leases. Under anyInode are those that take a name from an inode which is not known. Guarded by mu.
 	changing map[fop.GFID][]uint64
 	// kept counts the inodes of which each client is a keeper. Guarded by mu.
 	kept map[uint64]int
@@ -45,6 +45,8 @@ type keepers struct {
 	most    int // mostKept; tests have less
 	// changes counts beginnings and ends of changes.
 	changes atomic.Uint64
+	// alone says that changes went from one value to another by one client's endAlone only. Guarded by mu.
+	alone struct{ client, from, to uint64 }
 }
 
 // A keeper is called back for the changes that begin after keepers.changes was since. What was read earlier may have
@@ -101,14 +103,20 @@ func (k *keepers) add(g fop.GFID, client uint64) {
 	if i := find(k.of[g], client); i >= 0 && k.of[g][i].since != recalled {
 		return
 	}
-	if slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client }) || !k.emptyAt.IsZero() {
+	other := func(c uint64) bool { return c != client }
+	if slices.ContainsFunc(k.changing[g], other) || slices.ContainsFunc(k.changing[anyInode], other) ||
+		!k.emptyAt.IsZero() {
 		return
 	}
 	if at, called := k.called[g]; called && time.Since(at) < calledFor {
 		return
 	}
 	k.remove(g, client) // the change that called it back was given up
-	k.of[g] = append(k.of[g], keeper{client, k.changes.Load()})
+	since := k.changes.Load()
+	if k.alone.client == client && k.alone.to == since { // else rm -r could keep none of its listings
+		since = k.alone.from
+	}
+	k.of[g] = append(k.of[g], keeper{client, since})
 	k.kept[client]++
 }
 
@@ -120,11 +128,27 @@ func (k *keepers) has(g fop.GFID, client, before uint64) bool {
 	return i >= 0 && k.of[g][i].since <= before && k.emptyAt.IsZero()
 }
 
-// others reports whether a client besides this one keeps anything.
-func (k *keepers) others(client uint64) bool {
+// beginAlone begins a change of anyInode, unless another client keeps anything. Until endAlone no other client
+// becomes a keeper: that one could keep the very inode that changes, and nobody would call it back.
+func (k *keepers) beginAlone(client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.kept) > 1 || len(k.kept) == 1 && k.kept[client] == 0
+	if len(k.kept) > 1 || len(k.kept) == 1 && k.kept[client] == 0 {
+		return false
+	}
+	k.changing[anyInode] = append(k.changing[anyInode], client)
+	return true
+}
+
+// endAlone ends what beginAlone began. Other clients cannot keep what they have read before.
+func (k *keepers) endAlone(client uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now := k.changes.Load(); k.alone.client != client || k.alone.to != now {
+		k.alone.client, k.alone.from = client, now
+	}
+	k.endOne(anyInode, client)
+	k.alone.to = k.changes.Load()
 }
 
 // remove takes client from the keepers of g, if it is one. mu is held.
@@ -352,12 +376,27 @@ func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, er
 	return do()
 }
 
-// named returns the inode that a name leads to, if another client may have to be called back since that changes.
-func (x *Upcall) named(ctx context.Context, q *fop.Req, parent fop.GFID, name string) fop.GFID {
-	if !x.keepers.others(clientOf(q)) {
-		return fop.GFID{}
+// changedNames does a fop that changes directories, and the inodes that names in them lead to. These are looked up only
+// if another client may have to be called back.
+func changedNames[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), names ...fop.Link) (R,
+	error) {
+	gs := make([]fop.GFID, 0, 4)
+	for _, at := range names {
+		gs = append(gs, at.Parent)
 	}
-	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: parent, Name: name})
+	if x.keepers.beginAlone(clientOf(q)) {
+		defer x.keepers.endAlone(clientOf(q))
+	} else {
+		for _, at := range names {
+			gs = append(gs, x.named(ctx, q, at))
+		}
+	}
+	return changed(ctx, x, q, do, gs...)
+}
+
+// named returns the inode that a name leads to; zero: there is none.
+func (x *Upcall) named(ctx context.Context, q *fop.Req, at fop.Link) fop.GFID {
+	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: at.Parent, Name: at.Name})
 	if err != nil {
 		return fop.GFID{}
 	}
@@ -437,7 +476,7 @@ func (x *Upcall) unnamed(q *fop.Req, a *fop.Iatt) {
 // removes does a fop that takes a name away.
 func (x *Upcall) removes(ctx context.Context, q *fop.Req, parent fop.GFID, name string,
 	do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
-	r, err := changed(ctx, x, q, do, parent, x.named(ctx, q, parent, name))
+	r, err := changedNames(ctx, x, q, do, fop.Link{Parent: parent, Name: name})
 	if err == nil {
 		x.told(q, &r.Iatt, &r.PostDir)
 		x.unnamed(q, &r.Iatt)
@@ -454,8 +493,8 @@ func (x *Upcall) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, 
 }
 
 func (x *Upcall) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	r, err := changed(ctx, x, &q.Req, func() (*fop.RenameReply, error) { return x.Child.Rename(ctx, q) }, q.OldParent,
-		q.NewParent, x.named(ctx, &q.Req, q.OldParent, q.OldName), x.named(ctx, &q.Req, q.NewParent, q.NewName))
+	r, err := changedNames(ctx, x, &q.Req, func() (*fop.RenameReply, error) { return x.Child.Rename(ctx, q) },
+		fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName})
 	if err == nil {
 		x.told(&q.Req, &r.Iatt, &r.PostOldDir, &r.PostNewDir, &r.Replaced)
 		x.unnamed(&q.Req, &r.Replaced)

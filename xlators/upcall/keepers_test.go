@@ -276,3 +276,65 @@ func TestArrivalDuringSearch(t *testing.T) {
 		})
 	}
 }
+
+// slowNames is a disk that takes a name away after meanwhile.
+type slowNames struct {
+	xlator.Xlator
+	meanwhile func()
+}
+
+func (s *slowNames) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	s.meanwhile()
+	return s.Xlator.Unlink(ctx, q)
+}
+
+func (s *slowNames) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	s.meanwhile()
+	return s.Xlator.Rename(ctx, q)
+}
+
+// A client that keeps nothing yet finds a file whose name is just being taken away. No callback will come for that.
+func TestFirstKeeperDuringRemoval(t *testing.T) {
+	for _, how := range []string{"unlink", "rename"} {
+		w, ctx, root, g := newWorld(t), t.Context(), fop.RootGFID, fop.NewGFID()
+		for name, g := range map[string]fop.GFID{"f": g, "new": fop.NewGFID()} {
+			must(w.x.Mknod(ctx, &fop.MknodReq{Req: by(1), Parent: root, Name: name, GFID: g, Type: fop.TypeReg}))
+		}
+		must(w.x.Link(ctx, &fop.LinkReq{Req: by(1), GFID: g, Parent: w.gfid, Name: "other"}))
+		kept := func() bool {
+			return must(w.x.Stat(ctx, &fop.StatReq{Req: keeping(2), GFID: g})).Iatt.Flags&fop.IattKept != 0
+		}
+		w.x.Child = &slowNames{w.x.Child, func() {
+			if kept() {
+				t.Errorf("%s: the client may keep the old link count", how)
+			}
+		}}
+		if how == "unlink" {
+			must(w.x.Unlink(ctx, &fop.UnlinkReq{Req: by(1), Parent: root, Name: "f"}))
+		} else {
+			must(w.x.Rename(ctx, &fop.RenameReq{Req: by(1), OldParent: root, OldName: "new", NewParent: root,
+				NewName: "f"}))
+		}
+		if !kept() {
+			t.Errorf("%s: the client may keep nothing afterwards", how)
+		}
+	}
+}
+
+// A file is found, and then loses its name under a lease. Only the client that has removed it may keep the answer: it
+// knows of its own changes, and rm -r lists the next directories meanwhile.
+func TestFoundBeforeRemoval(t *testing.T) {
+	for client, want := range map[uint64]bool{1: true, 2: false} {
+		w, ctx, root, g := newWorld(t), t.Context(), fop.RootGFID, fop.NewGFID()
+		must(w.x.Mknod(ctx, &fop.MknodReq{Req: by(1), Parent: root, Name: "f", GFID: g, Type: fop.TypeReg}))
+		must(w.x.Xattrop(ctx, &fop.XattropReq{Req: by(1), GFID: root, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: fop.DirtyXattr, Value: []byte{0, 0, 0, 1}}}}))
+		w.x.Child = &slow{w.x.Child, func() {
+			must(w.x.Unlink(ctx, &fop.UnlinkReq{Req: by(1), Parent: root, Name: "f"}))
+		}}
+		r := must(w.x.Lookup(ctx, &fop.LookupReq{Req: keeping(client), Parent: root, Name: "f"}))
+		if kept := r.Iatt.Flags&fop.IattKept != 0; kept != want {
+			t.Errorf("client %d may keep the file: %v, want %v", client, kept, want)
+		}
+	}
+}

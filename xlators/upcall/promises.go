@@ -7,7 +7,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// anyInode is the key of promises that no inode at all is pending.
+// anyInode is the key of promises that no inode at all is pending, and of changes of inodes that are not known.
 var anyInode = fop.GFID{0: 0xff, 15: 0xff}
 
 // promises has, by inode, the clients that rely on what they read. A promise is kept for fop.PromiseTime at least and
