@@ -57,6 +57,14 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 	return gofuse.Status(syscall.EACCES)
 }
 
+// refusedXattr is refused for an xattr. Only those of users depend on permissions: xattr(7).
+func (b *Bridge) refusedXattr(h *gofuse.InHeader, n *node, name string, want uint16) gofuse.Status {
+	if !strings.HasPrefix(name, "user.") {
+		return gofuse.OK
+	}
+	return b.refused(h, n, want)
+}
+
 // surelyPermits reports whether the ids of a user let it do what it wants with the inode a. Capabilities do not count.
 // Without it, O_CREAT would open another user's new file unchecked (openExisting).
 func (b *Bridge) surelyPermits(a *fop.Iatt, user *fop.Caller, want uint16) bool {

@@ -1,8 +1,11 @@
 package fuse
 
 import (
+	"runtime"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -40,6 +43,50 @@ func TestCreateOfAnothersFile(t *testing.T) {
 		}
 		if r, err := s.top.Stat(background, &fop.StatReq{Req: anyone(), GFID: n.gfid}); err != nil || r.Iatt.Size == 0 {
 			t.Errorf("mode %o, user %d:%d, flags %o: truncated, or %v", c.mode, c.uid, c.gid, c.flags, err)
+		}
+	}
+}
+
+// stranger returns the header of a request about n by this thread, which is no longer root for files.
+func stranger(t *testing.T, n *node) gofuse.InHeader {
+	runtime.LockOSThread() // the thread ends with the test
+	if unix.Getuid() == 0 {
+		unix.Setfsuid(4711)
+		t.Cleanup(func() { unix.Setfsuid(0) })
+	}
+	h := header(n)
+	h.Pid = uint32(unix.Gettid())
+	return h
+}
+
+// shutOut has another client set an ACL that denies all to the user of h. The mode bits allow all. The mount's kernel
+// asks for the attributes afterwards.
+func (s *site) shutOut(h gofuse.InHeader, q fop.Req) {
+	user, _ := userOf(h.Pid)
+	acl := fop.ACL{{Tag: fop.ACLUserObj, Perm: 6}, {Tag: fop.ACLUser, ID: user.UID}, {Tag: fop.ACLGroupObj, Perm: 6},
+		{Tag: fop.ACLMask, Perm: 6}, {Tag: fop.ACLOther, Perm: 6}}
+	if _, err := s.top.Setxattr(background, &fop.SetxattrReq{Req: q, GFID: s.b.nodes.get(h.NodeId).gfid,
+		Xattrs: []fop.Xattr{{Name: fop.ACLAccess, Value: acl.Bytes()}}}); err != nil {
+		s.t.Fatal(err)
+	}
+	s.ok(s.b.GetAttr(nil, &gofuse.GetAttrIn{InHeader: h}, &gofuse.AttrOut{}))
+}
+
+// An ACL guards the xattrs of users as it guards the content. The kernel goes by the mode bits.
+func TestACLGuardsXattrs(t *testing.T) {
+	s := newSite(t)
+	h := stranger(t, s.file(s.a, "f"))
+	s.ok(s.b.SetXAttr(nil, &gofuse.SetXAttrIn{InHeader: h}, "user.a", []byte("secret")))
+	s.shutOut(h, anyone())
+	_, get := s.b.GetXAttr(nil, &h, "user.a", make([]byte, 10))
+	for what, st := range map[string]gofuse.Status{
+		"open":        s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}),
+		"getxattr":    get,
+		"setxattr":    s.b.SetXAttr(nil, &gofuse.SetXAttrIn{InHeader: h}, "user.a", []byte("b")),
+		"removexattr": s.b.RemoveXAttr(nil, &h, "user.a"),
+	} {
+		if st != gofuse.EACCES {
+			t.Errorf("%s: %v", what, st)
 		}
 	}
 }

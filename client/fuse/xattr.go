@@ -26,6 +26,9 @@ func (b *Bridge) GetXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string, de
 	if name == capability {
 		b.dropLastPage(n)
 	}
+	if st := b.refusedXattr(h, n, name, fop.ToRead); !st.Ok() {
+		return 0, st
+	}
 	return b.xattrOf(n, h, name, dest)
 }
 
@@ -109,6 +112,9 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
 	}
+	if st := b.refusedXattr(&in.InHeader, n, name, fop.ToWrite); !st.Ok() {
+		return st
+	}
 	defer b.end(n, b.begin(n), nil)
 	n.gotXattr.Store(true)
 	n.forgetXattrs()
@@ -132,6 +138,9 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 	}
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
+	}
+	if st := b.refusedXattr(h, n, name, fop.ToWrite); !st.Ok() {
+		return st
 	}
 	defer b.end(n, b.begin(n), nil)
 	_, err := b.top.Removexattr(background, &fop.RemovexattrReq{Req: b.req(h), GFID: n.gfid, Names: []string{name}})
