@@ -176,6 +176,13 @@ type dataVersion struct {
 
 func versionOf(a *fop.Iatt) dataVersion { return dataVersion{a.Size, a.Mtime, a.Ctime} }
 
+// otherRights reports whether an inode may give other rights now. The version need not show that: bricks move no time
+// back, so a machine whose clock is behind leaves ctime as it is.
+func otherRights(was, now *fop.Iatt) bool {
+	return was.Mode != now.Mode || was.UID != now.UID || was.GID != now.GID ||
+		was.Flags&^now.Flags&fop.IattNoXattrs != 0
+}
+
 // learn is called with the attributes that the kernel is about to be told. They are of age ago, and the kernel may keep
 // them for keep from then on.
 func (n *node) learn(a *fop.Iatt, age, keep time.Duration) {
@@ -191,7 +198,7 @@ func (n *node) learn(a *fop.Iatt, age, keep time.Duration) {
 		n.resized, n.sizeDue = time.Now(), false
 	}
 	n.data, n.told, n.size = versionOf(a), then, a.Size
-	if n.data != versionOf(&n.iatt) {
+	if n.data != versionOf(&n.iatt) || otherRights(&n.iatt, a) {
 		n.iatt, n.until = *a, time.Time{} // another client changed it after this mount's last change
 	}
 	n.mu.Unlock()

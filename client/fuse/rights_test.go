@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -88,5 +89,15 @@ func TestACLGuardsXattrs(t *testing.T) {
 		if st != gofuse.EACCES {
 			t.Errorf("%s: %v", what, st)
 		}
+	}
+}
+
+// Bricks move no time back. So an ACL from a machine whose clock is behind leaves the file's ctime as it is.
+func TestACLWithoutNewCtime(t *testing.T) {
+	s := newSite(t)
+	h := stranger(t, s.file(s.a, "f"))
+	s.shutOut(h, fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now().Add(-time.Minute))}})
+	if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.EACCES {
+		t.Errorf("open: %v", st)
 	}
 }
