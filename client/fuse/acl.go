@@ -24,35 +24,49 @@ type knownACL struct {
 	at  time.Time
 }
 
-// aclOf returns the ACL of n, nil if it has none.
-func (b *Bridge) aclOf(n *node) fop.ACL {
+// aclOf returns the ACL of n, nil if it has none. The error says that its bricks were not reached.
+func (b *Bridge) aclOf(n *node) (fop.ACL, error) {
 	if a := n.newest(); b.opts.ACL || n.hasNoXattrs() || a.Known() && a.Flags&fop.IattNoXattrs != 0 {
-		return nil
+		return nil, nil
 	}
 	if k := n.acl.Load(); k != nil && time.Since(k.at) < aclAge {
-		return k.acl
+		return k.acl, nil
 	}
 	k := &knownACL{at: time.Now()}
 	r, err := b.top.Getxattr(background,
 		&fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: n.gfid, Name: fop.ACLAccess})
+	if fop.IsDown(err) { // the bricks may be back for the next fop, which would let anybody in
+		return nil, err
+	}
 	if err == nil && len(r.Xattrs) == 1 {
 		if acl, ok := fop.ParseACL(r.Xattrs[0].Value); ok && acl.Extended() {
 			k.acl = acl
 		}
 	}
 	n.acl.Store(k)
-	return k.acl
+	return k.acl, nil
+}
+
+// mayHaveACL reports whether n has an ACL, or its bricks cannot say.
+func (b *Bridge) mayHaveACL(n *node) bool {
+	acl, err := b.aclOf(n)
+	return acl != nil || err != nil
 }
 
 // refused is EACCES if n's ACL does not let the process of a request do what it wants.
 func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status {
-	acl := b.aclOf(n)
-	if acl == nil {
+	acl, err := b.aclOf(n)
+	if acl == nil && err == nil {
 		return gofuse.OK
 	}
 	user, ok := userOf(h.Pid)
-	if a := n.newest(); !ok || user.UID == 0 || a.Known() && user.UID == a.UID || acl.Permits(user, a.GID, want) {
+	switch a := n.newest(); {
+	case !ok || user.UID == 0 || a.Known() && user.UID == a.UID:
 		return gofuse.OK // the kernel has checked the owner's bits
+	case err != nil:
+		return status(err)
+	case acl.Permits(user, a.GID, want):
+		return gofuse.OK
 	}
 	return gofuse.Status(syscall.EACCES)
 }

@@ -100,7 +100,7 @@ func (b *Bridge) ReadDir(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.DirEn
 // ReadDirPlus lists names with what a lookup of them would have answered when they were asked for.
 func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.DirEntryList) gofuse.Status {
 	h := b.dir(in.Fh)
-	shut := h != nil && b.aclOf(h.node) != nil
+	shut := h != nil && b.mayHaveACL(h.node)
 	return b.list(in, true, func(e *fop.Dirent) bool {
 		entry := out.AddDirLookupEntry(gofuse.DirEntry{Name: e.Name, Ino: b.ino(e.Iatt.GFID),
 			Mode: e.Iatt.Type.ModeBits(), Off: e.Off})

@@ -20,7 +20,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if !st.Ok() {
 		return st
 	}
-	if b.aclOf(dir) != nil {
+	if b.mayHaveACL(dir) {
 		if st := b.refused(h, dir, fop.ToExecute); !st.Ok() {
 			return st
 		}

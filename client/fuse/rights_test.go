@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"context"
 	"runtime"
 	"syscall"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
@@ -99,5 +101,32 @@ func TestACLWithoutNewCtime(t *testing.T) {
 	s.shutOut(h, fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now().Add(-time.Minute))}})
 	if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.EACCES {
 		t.Errorf("open: %v", st)
+	}
+}
+
+// cutOnce loses its connection during the next question for an xattr.
+type cutOnce struct {
+	xlator.Xlator
+	done bool
+}
+
+func (c *cutOnce) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	if !c.done {
+		c.done = true
+		return nil, syscall.ENOTCONN
+	}
+	return c.Xlator.Getxattr(ctx, q)
+}
+
+// An ACL that cannot be read lets nobody in, then or later.
+func TestACLThatCannotBeRead(t *testing.T) {
+	s := newSite(t)
+	h := stranger(t, s.file(s.a, "f"))
+	s.shutOut(h, anyone())
+	s.b.top = &cutOnce{Xlator: s.b.top}
+	for _, want := range []syscall.Errno{syscall.ENOTCONN, syscall.EACCES} {
+		if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.Status(want) {
+			t.Errorf("open: %v, want %v", st, want)
+		}
 	}
 }
