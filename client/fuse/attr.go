@@ -88,6 +88,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 		out.SetTimeout(valid)
 		return gofuse.OK
 	}
+	asked := time.Now()
 	r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
 	if iatt, ok := b.leftOf(n); ok && fop.IsGone(err) {
 		b.attr(&iatt, &out.Attr)
@@ -96,6 +97,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	if err != nil {
 		return status(err)
 	}
+	b.nodes.noticeLoss(&r.Iatt, asked)
 	b.attrOut(n, &r.Iatt, out)
 	return gofuse.OK
 }

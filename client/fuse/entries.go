@@ -29,7 +29,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if b.lookupPrefetched(dir, name, out) {
 		return gofuse.OK
 	}
-	q := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}
+	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
 	r, err := b.top.Lookup(background, q)
 	if fop.Errno(err) == syscall.ENOENT && b.opts.NegativeTimeout > 0 {
 		out.SetEntryTimeout(b.opts.NegativeTimeout) // node id 0: does not exist
@@ -38,6 +38,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if err != nil {
 		return status(err)
 	}
+	b.nodes.noticeLoss(&r.Iatt, asked)
 	b.entryOut(&r.Iatt, 0, out)
 	if !r.Iatt.IsDir() {
 		b.prefetch(dir, q.Req)

@@ -75,6 +75,7 @@ type node struct {
 	iatt    fop.Iatt
 	until   time.Time
 	renamed uint64
+	iattAt  time.Time // when iatt was set
 	// nameless: this mount took its last name. What still has it open gets iatt once no brick has it any more.
 	nameless bool
 }
@@ -128,6 +129,7 @@ func (b *Bridge) end(n *node, c change, post *fop.Iatt) {
 	if n.pending == 0 && n.changes.Load() == c.seq && post != nil && post.Known() && post.GFID == n.gfid &&
 		post.Nlink > 0 {
 		n.iatt, n.until, n.renamed = *post, time.Now().Add(b.opts.AttrTimeout), c.files
+		n.iattAt = time.Now()
 		if post.IsDir() {
 			n.renamed = c.dirs
 		}
@@ -164,7 +166,7 @@ func (n *node) renewed(iatt *fop.Iatt) {
 		n.resized = time.Now()
 	}
 	if iatt.Known() && n.data != versionOf(&n.iatt) {
-		n.iatt, n.until = *iatt, time.Time{}
+		n.iatt, n.iattAt, n.until = *iatt, time.Now(), time.Time{}
 	}
 }
 
@@ -199,7 +201,7 @@ func (n *node) learn(a *fop.Iatt, age, keep time.Duration) {
 	}
 	n.data, n.told, n.size = versionOf(a), then, a.Size
 	if n.data != versionOf(&n.iatt) || otherRights(&n.iatt, a) {
-		n.iatt, n.until = *a, time.Time{} // another client changed it after this mount's last change
+		n.iatt, n.iattAt, n.until = *a, time.Now(), time.Time{} // another client has changed it since
 	}
 	n.mu.Unlock()
 	if a.Flags&fop.IattNoXattrs != 0 && !n.gotXattr.Load() {
@@ -232,6 +234,23 @@ func (n *node) notOlder(a *fop.Iatt) *fop.Iatt {
 		return &known
 	}
 	return a
+}
+
+// mostLag is how long one copy may lack a change that another one has told of.
+const mostLag = time.Second
+
+// noticeLoss is called with an answer that was asked for at a time. If it is older than what was known long before, the
+// bricks have lost a change, as with their power. notOlder would prefer what they have lost for ever.
+func (t *nodeTable) noticeLoss(a *fop.Iatt, asked time.Time) {
+	n := t.find(a.GFID)
+	if n == nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if a.Ctime.Before(n.iatt.Ctime) && asked.Sub(n.iattAt) > mostLag {
+		n.iatt, n.until = fop.Iatt{}, time.Time{}
+	}
 }
 
 // cachedIs reports whether all that the kernel has cached of n is of a's version.
