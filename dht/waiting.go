@@ -3,6 +3,7 @@ package dht
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -25,7 +26,7 @@ func isWaiting(e *fop.Dirent) bool {
 }
 
 // endWaiting ends the rename for which data waits in directory dir. Else a drain would leave that file behind, or wait
-// for it for ever. The data of a file that was replaced stays: only rmdir takes a last name.
+// for it for ever.
 func (d *distribute) endWaiting(ctx context.Context, own *fop.Req, dir fop.GFID, data leftover) error {
 	g := data.Iatt.GFID
 	var names []string
@@ -56,8 +57,44 @@ func (d *distribute) endWaiting(ctx context.Context, own *fop.Req, dir fop.GFID,
 	}
 	_, err := d.subs[data.sub].Unlink(ctx, &fop.UnlinkReq{Req: *own, Parent: dir, Name: data.Name, GFID: g,
 		NotLast: true})
-	if fop.IsGone(err) || fop.Errno(err) == syscall.EBUSY {
+	if fop.Errno(err) == syscall.EBUSY {
+		err = d.dropReplaced(ctx, own, dir, data)
+	}
+	if fop.IsGone(err) {
 		return nil
 	}
 	return err
+}
+
+// dropReplaced removes data that has no name but its waitingName, if a rename has replaced that file. Else remove-brick
+// could never be committed. The file is not replaced while another subvolume has its linkto file.
+//
+// Healing or a loss of power could bring the linkto file back, and the name would lead nowhere. So the subvolumes agree
+// on the directory's names before, and make them durable.
+func (d *distribute) dropReplaced(ctx context.Context, own *fop.Req, dir fop.GFID, data leftover) error {
+	g, others := data.Iatt.GFID, slices.Collect(d.except(data.sub))
+	if led, err := d.isOnAny(ctx, own, others, g); led || err != nil {
+		return err
+	}
+	if err := d.decideNames(ctx, own, dir, ""); err != nil {
+		return err
+	}
+	if err := d.makeDurableOn(ctx, own, others, dir); err != nil {
+		return err
+	}
+	if led, err := d.isOnAny(ctx, own, others, g); led || err != nil {
+		return err
+	}
+	_, err := d.subs[data.sub].Unlink(ctx, &fop.UnlinkReq{Req: *own, Parent: dir, Name: data.Name, GFID: g})
+	return err
+}
+
+// isOnAny reports whether one of the subvolumes has an inode with GFID g.
+func (d *distribute) isOnAny(ctx context.Context, own *fop.Req, subs []int, g fop.GFID) (bool, error) {
+	for _, i := range subs {
+		if _, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: *own, GFID: g}); !fop.IsGone(err) {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }

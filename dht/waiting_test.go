@@ -55,7 +55,7 @@ func TestSecondRenameKeepsTheFirst(t *testing.T) {
 	}
 }
 
-// A subvolume is drained after a rename was cut short. Nothing that has a name stays there.
+// A subvolume is drained after a rename was cut short. No data stays there, which would keep commit from it.
 func TestDrainAfterCutRename(t *testing.T) {
 	for leaving := range 3 {
 		cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
@@ -87,6 +87,11 @@ func TestDrainAfterCutRename(t *testing.T) {
 					t.Errorf("%v of %v is on subvolume %d: %v", g, seen, at, err)
 				}
 			}
+			must(t, mover.eachEntry(ctx, new(req()), leaving, fop.RootGFID, func(e *fop.Dirent) {
+				if !e.Iatt.IsDir() && !isLinkto(e) {
+					t.Errorf("%s is left on subvolume %d", e.Name, leaving)
+				}
+			}))
 		})
 	}
 }
