@@ -535,3 +535,17 @@ func TestRaiseBesideJob(t *testing.T) {
 		}
 	})
 }
+
+// As TestRaiseBesideJob, while a client with the old list keeps a new subvolume from being used.
+func TestRaiseWhileSubvolumeArrives(t *testing.T) {
+	n, a := changing(t, 154, 1, 0)
+	if err := n.add(0, "b"); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal(t, n.add(2, "c", "d"), "still being added or removed")
+	a.set(func() {
+		if len(a.marks) > 0 {
+			t.Errorf("marked were %s", strings.Join(a.marks, ", "))
+		}
+	})
+}

@@ -76,6 +76,14 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	}), nil
 }
 
+// CheckSettled refuses while subvolumes of v come or go. A set cannot get another brick then.
+func (v *Volume) CheckSettled() error {
+	if slices.ContainsFunc(v.Bricks, func(b Brick) bool { return b.Stage != Settled }) {
+		return stillChanging(v)
+	}
+	return nil
+}
+
 // stillChanging is the refusal of a change of subvolumes that come or go.
 func stillChanging(v *Volume) error {
 	return refuse("Bricks of volume %s are still being added or removed; wait until that has ended", v.Name)

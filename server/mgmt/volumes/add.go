@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -163,8 +164,8 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 // add makes after, in which added are new, the bricks of the volume.
 func (c *brickChange) add(ctx context.Context, q *mgmt.AddReq, added, after []store.Brick) (warning string, err error) {
 	vs := c.vs
-	// The commit refuses this, too, but then the bricks have marks against one that never comes.
-	if err := vs.pool.State().CheckNoJob(c.v); err != nil {
+	// The commit refuses these, too, but then the bricks have marks against one that never comes.
+	if err := cmp.Or(vs.pool.State().CheckNoJob(c.v), c.v.CheckSettled()); err != nil {
 		return "", mgmt.Errorf("%v", err)
 	}
 	fresh := only(c.v, added...)
