@@ -38,7 +38,8 @@ type keepers struct {
 	kept map[uint64]int
 	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
 	// would otherwise call each other back each time.
-	called map[fop.GFID]time.Time
+	called    map[fop.GFID]time.Time
+	clearedAt time.Time // guarded by mu; when called was last cleared of what is over
 	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
 	// back, but nothing is flagged for them. Guarded by mu.
 	emptyAt time.Time
@@ -69,7 +70,7 @@ const (
 	emptyAfter = 2 * fop.PromiseTime
 	// calledFor is how long an inode has no keepers after they were called back.
 	calledFor = 2 * time.Second
-	// mostCalled bounds keepers.called, which is then cleared of what is over.
+	// mostCalled is from which size on keepers.called is cleared of what is over.
 	mostCalled = 1 << 12
 )
 
@@ -197,12 +198,10 @@ func (k *keepers) dismiss(g fop.GFID, clients []uint64) {
 // call notes that clients are called back about g now. mu is held.
 func (k *keepers) call(g fop.GFID) {
 	now := time.Now()
-	if len(k.called) >= mostCalled {
-		for g, at := range k.called {
-			if now.Sub(at) >= calledFor {
-				delete(k.called, g)
-			}
-		}
+	// With more than mostCalled fresh ones, each call would go through them all. So that is done once in calledFor.
+	if len(k.called) >= mostCalled && now.Sub(k.clearedAt) >= calledFor {
+		maps.DeleteFunc(k.called, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= calledFor })
+		k.clearedAt = now
 	}
 	k.called[g] = now
 }
