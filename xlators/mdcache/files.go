@@ -40,7 +40,14 @@ func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	f := &file{c: c, gfid: q.GFID, flags: q.Flags, turn: newTurn()}
 	if t.keeps && q.Flags == syscall.O_RDONLY && len(q.Want) == 0 && !q.Promise {
 		if a, ok := c.openLater(t, f); ok {
-			return &xlator.OpenReply{File: f, OpenAnswer: fop.OpenAnswer{Iatt: a}}, nil
+			// The recall at the end of an epoch may just have missed f, and no brick would call back for it.
+			if epoch, _ := c.source.Promised(); epoch == t.epoch {
+				return &xlator.OpenReply{File: f, OpenAnswer: fop.OpenAnswer{Iatt: a}}, nil
+			}
+			if err := f.Close(); err != nil {
+				return nil, err
+			}
+			return c.Open(ctx, q)
 		}
 	}
 	r, err := c.Child.Open(ctx, fop.With(q, t.keeping(q.Req)))

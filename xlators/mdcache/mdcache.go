@@ -226,6 +226,9 @@ func makes[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.G
 	}
 	c.endNames(ch, r.Iatt.GFID)
 	c.end(ch, &r.PostDir, &r.Iatt)
+	if r.Iatt.IsDir() {
+		c.madeDir(ch.question, g)
+	}
 	return r, nil
 }
 
@@ -250,11 +253,7 @@ func (c *cache) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 func (c *cache) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	q = fop.With(q, q.Req)
 	q.NameFree = c.isFree(c.ask(&q.Req), fop.Link{Parent: q.Parent, Name: q.Name})
-	r, err := makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
-	if err == nil {
-		c.madeDir(q.GFID)
-	}
-	return r, err
+	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
 }
 
 func (c *cache) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {

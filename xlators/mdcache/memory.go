@@ -443,11 +443,12 @@ func (m *memory) removed(ch change, moved fop.GFID) {
 	}
 }
 
-// madeDir notes that this client has made a directory: it has no names yet.
-func (m *memory) madeDir(g fop.GFID) {
+// madeDir notes that a directory which this client asked for at t has no names yet. The answer may come late, and other
+// clients have made names by then. So that counts only if it was kept all the time.
+func (m *memory) madeDir(t question, g fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if in := m.peek(g); in != nil && in.kept && in.names == nil && len(in.busy) == 0 {
+	if in := m.peek(g); in.covers(t) && in.names == nil && len(in.busy) == 0 {
 		in.names, in.whole = map[string]fop.GFID{}, true
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -103,5 +105,60 @@ func TestExchangeWithUnknownName(t *testing.T) {
 		NewName: "b", Flags: fop.RenameExchange}))
 	if got, want := seen(ctx, c, fop.GFID{}, b, ""), seen(ctx, brick, fop.GFID{}, b, ""); !slices.Equal(got, want) {
 		t.Errorf("the other file is\n%v, want\n%v", got, want)
+	}
+}
+
+// The answer to a mkdir is late. Meanwhile another client makes a name in the directory, and a program looks at it.
+func TestLateAnswerToMkdir(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		brick, ctx, dir := newBrick(t), t.Context(), fop.NewGFID()
+		c, l := connect(t, brick, 1)
+		other, _ := connect(t, brick, 2)
+		answered := make(chan struct{})
+		l.SetRule(func(f fop.Fop, _ any) (a faults.Action) {
+			if f == fop.OpMkdir {
+				a.Late = answered
+			}
+			return a
+		})
+		go func() {
+			defer close(answered)
+			time.Sleep(time.Second)
+			must(other.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: dir, Name: "sub", GFID: fop.NewGFID()}))
+			time.Sleep(time.Minute)
+			must(c.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+		}()
+		must(c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755}))
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "sub"}); err != nil {
+			t.Errorf("the other client's name: %v", err)
+		}
+	})
+}
+
+// endingEpoch has its epoch end right after it was first asked for.
+type endingEpoch struct {
+	c     *cache
+	epoch uint64
+}
+
+func (e *endingEpoch) Promised() (uint64, bool) {
+	was := e.epoch
+	if was == 1 {
+		e.epoch++
+		e.c.event(xlator.Event{Kind: xlator.Recall})
+	}
+	return was, true
+}
+
+// A program opens a file just when the bricks' promises end. No brick would call back before the file is removed, so
+// it is opened there at once.
+func TestOpenWhileEpochEnds(t *testing.T) {
+	c, _ := connect(t, newBrick(t), 1)
+	g := mknod(t, c, "f")
+	c.source = &endingEpoch{c, 1}
+	f := must(c.Open(t.Context(), &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY})).File
+	defer f.Close()
+	if c.someUnopened() {
+		t.Error("the bricks do not know that the file is open")
 	}
 }
