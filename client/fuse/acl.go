@@ -24,7 +24,7 @@ type knownACL struct {
 	at  time.Time
 }
 
-// aclOf returns the ACL of n, nil if it has none. The error says that its bricks were not reached.
+// aclOf returns the ACL of n, nil if it has none. The error says that its bricks were not reached, or have failed.
 func (b *Bridge) aclOf(n *node) (fop.ACL, error) {
 	if a := n.newest(); b.opts.ACL || n.hasNoXattrs() || a.Known() && a.Flags&fop.IattNoXattrs != 0 {
 		return nil, nil
@@ -35,7 +35,7 @@ func (b *Bridge) aclOf(n *node) (fop.ACL, error) {
 	k := &knownACL{at: time.Now()}
 	r, err := b.top.Getxattr(background,
 		&fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: n.gfid, Name: fop.ACLAccess})
-	if fop.IsDown(err) { // the bricks may be back for the next fop, which would let anybody in
+	if fop.IsDown(err) || fop.Errno(err) == syscall.EIO { // the next fop may succeed, and would let any user in
 		return nil, err
 	}
 	if err == nil && len(r.Xattrs) == 1 {

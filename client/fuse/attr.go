@@ -121,6 +121,11 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
+	if touch := uint32(gofuse.FATTR_ATIME_NOW | gofuse.FATTR_MTIME_NOW); in.Valid&touch == touch {
+		if st := b.refused(&in.InHeader, n, fop.ToWrite); !st.Ok() { // other times are for the owner to set
+			return st
+		}
+	}
 	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
 	var post fop.Iatt

@@ -104,29 +104,43 @@ func TestACLWithoutNewCtime(t *testing.T) {
 	}
 }
 
-// cutOnce loses its connection during the next question for an xattr.
-type cutOnce struct {
+// failsOnce fails the next question for an xattr.
+type failsOnce struct {
 	xlator.Xlator
-	done bool
+	with error
 }
 
-func (c *cutOnce) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if !c.done {
-		c.done = true
-		return nil, syscall.ENOTCONN
+func (f *failsOnce) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	if err := f.with; err != nil {
+		f.with = nil
+		return nil, err
 	}
-	return c.Xlator.Getxattr(ctx, q)
+	return f.Xlator.Getxattr(ctx, q)
 }
 
-// An ACL that cannot be read lets nobody in, then or later.
+// An ACL that cannot be read lets no stranger in, then or later.
 func TestACLThatCannotBeRead(t *testing.T) {
-	s := newSite(t)
-	h := stranger(t, s.file(s.a, "f"))
-	s.shutOut(h, anyone())
-	s.b.top = &cutOnce{Xlator: s.b.top}
-	for _, want := range []syscall.Errno{syscall.ENOTCONN, syscall.EACCES} {
-		if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.Status(want) {
-			t.Errorf("open: %v, want %v", st, want)
+	for _, failure := range []syscall.Errno{syscall.ENOTCONN, syscall.EIO} {
+		s := newSite(t)
+		h := stranger(t, s.file(s.a, "f"))
+		s.shutOut(h, anyone())
+		s.b.top = &failsOnce{s.b.top, failure}
+		for _, want := range []syscall.Errno{failure, syscall.EACCES} {
+			if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.Status(want) {
+				t.Errorf("open: %v, want %v", st, want)
+			}
 		}
+	}
+}
+
+// A user whom an ACL shuts out cannot touch the file.
+func TestACLGuardsTimes(t *testing.T) {
+	s := newSite(t)
+	in := &gofuse.SetAttrIn{}
+	in.InHeader = stranger(t, s.file(s.a, "f"))
+	in.Valid = gofuse.FATTR_ATIME | gofuse.FATTR_ATIME_NOW | gofuse.FATTR_MTIME | gofuse.FATTR_MTIME_NOW
+	s.shutOut(in.InHeader, anyone())
+	if st := s.b.SetAttr(nil, in, &gofuse.AttrOut{}); st != gofuse.EACCES {
+		t.Errorf("touch: %v", st)
 	}
 }
