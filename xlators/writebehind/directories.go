@@ -28,7 +28,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil || b.likeDir == nil || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
+	if d == nil || !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
 		!b.room.take(b, blockSize, 1) {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 		return &r.Iatt, nil
 	}}
 	made := b.dir(q.GFID)
-	made.iatt = newInode(&d.iatt, b.likeDir, q.GFID, q.Mode&^q.Umask, q.Caller)
+	made.iatt = newInode(&d.iatt, &b.likeDir.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
 	if made.top = d.top; made.top == nil {
 		made.top = d
 	}

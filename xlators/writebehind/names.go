@@ -115,6 +115,18 @@ func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 	}
 }
 
+// A sample is a file, or directory, that the bricks made as newInode said. In the zero value nothing is known.
+//
+// Bricks may take permissions away, or add some (storage.create-mask, storage.force-create-mode). An early answer would
+// tell the wrong mode then, and a file that goes in one request would keep it. So each bit has to be tried first.
+type sample struct {
+	iatt       fop.Iatt
+	set, clear uint32 // the permissions that bricks have left set, and those that they have left clear
+}
+
+// covers reports whether the bricks are known to leave these permissions as they are.
+func (s *sample) covers(mode uint32) bool { return mode&^s.set == 0 && 0o777&^mode&^s.clear == 0 }
+
 // learnMaking notes how the bricks have made a file, or a directory: so they make the next ones.
 func (b *writeBehind) learnMaking(parent fop.GFID, mode uint32, by *fop.Caller, made *fop.Iatt) {
 	b.mu.Lock()
@@ -128,9 +140,10 @@ func (b *writeBehind) learnMaking(parent fop.GFID, mode uint32, by *fop.Caller, 
 		like = &b.likeDir
 	}
 	const usual = fop.IattKept | fop.IattNoXattrs
-	if *like = nil; made.Flags&usual == usual && newInode(&d.iatt, made, made.GFID, mode, by) == *made {
-		a := *made
-		*like = &a
+	if made.Flags&usual == usual && newInode(&d.iatt, made, made.GFID, mode, by) == *made {
+		*like = sample{*made, like.set | mode, like.clear | ^mode}
+	} else {
+		*like = sample{}
 	}
 }
 
@@ -189,7 +202,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil || b.like == nil || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize, 1) {
+	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize, 1) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -214,7 +227,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 		return &r.Iatt, nil
 	}
 	in := b.get(q.GFID)
-	in.early, in.iatt = true, newInode(&d.iatt, b.like, q.GFID, q.Mode&^q.Umask, q.Caller)
+	in.early, in.iatt = true, newInode(&d.iatt, &b.like.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
 	c.kept = in.iatt.Flags&fop.IattKept != 0
 	b.delayNames(in, c, place{d, q.Name})
 	b.beginFresh(in, d)

@@ -65,9 +65,8 @@ type writeBehind struct {
 	uncovered   map[fop.GFID][]*change
 	retired     bool // guarded by mu: fop.TellEndEarly has come
 	distributed bool // guarded by mu: the child has said yes to fop.AskEarly
-	// like is a file that the bricks made as newInode said, and likeDir a directory. nil: they do it otherwise, or that
-	// is not known. Guarded by mu.
-	like, likeDir *fop.Iatt
+	// like is how the bricks make files, and likeDir how directories. Guarded by mu.
+	like, likeDir sample
 	watchers      xlator.Watchers
 	gatherings    map[gatherPlace]*gathering // guarded by mu
 	maker         xlator.FileMaker           // the child
@@ -116,6 +115,9 @@ func (b *writeBehind) event(e xlator.Event) {
 	b.clock++
 	if e.GFID.IsZero() {
 		b.ended = b.clock
+		if e.Kind == xlator.Recall { // a brick that starts may have other masks
+			b.like, b.likeDir = sample{}, sample{}
+		}
 		for _, in := range b.inodes {
 			b.endEarly(in)
 		}
