@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -168,10 +169,16 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 		d.iatt.Flags&fop.IattNoXattrs == 0 {
 		return nil
 	}
-	if b.names >= mostNamesInAll || waitsLong(b.beforeName(place{d, name})) {
+	if mayBeReserved(name) || b.names >= mostNamesInAll || waitsLong(b.beforeName(place{d, name})) {
 		return nil
 	}
 	return d
+}
+
+// mayBeReserved reports whether bricks, replication or distribution may refuse a name as one of their own. Lookups find
+// such a name free, so the change would be answered, and lost.
+func mayBeReserved(name string) bool {
+	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, ".glusterfs")
 }
 
 // slowDown returns when the bricks lack fewer changes of names in a directory than they may.
