@@ -97,6 +97,8 @@ type Bridge struct {
 	unopened unopenedTable
 	locks    fop.LockTable // of programs, for memory
 	losses   losses
+	// unsentBytes is how much of the ring the changes on their way would take. It is counted only without memory.
+	unsentBytes atomic.Int64
 
 	prefetches prefetchSet
 	accesses   accessSet

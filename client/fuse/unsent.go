@@ -185,7 +185,7 @@ func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 		if c.Kind == unsentRename && b.losses.isUntold(g) { // the rename is to fail
 			return nil
 		}
-		at := 0
+		at, size := 0, int64(unsentSize+len(data))
 		if b.memory != nil {
 			if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
 				c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
@@ -194,10 +194,15 @@ func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 			if at, ok = b.memory.noteUnsent(c, data); !ok {
 				return nil
 			}
+		} else if b.unsentBytes.Add(size) > ringSize { // else a fast program would fill the machine's memory
+			b.unsentBytes.Add(-size)
+			return nil
 		}
 		return func(err error) {
 			if b.memory != nil {
 				b.memory.noteSent(at)
+			} else {
+				b.unsentBytes.Add(-size)
 			}
 			if err != nil {
 				b.lose(c, err)

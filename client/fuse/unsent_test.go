@@ -208,3 +208,21 @@ func TestUnsentLayout(t *testing.T) {
 		t.Errorf("a change is written as\n%v, want\n%v", got, want)
 	}
 }
+
+// A mount in the foreground has no ring. What is on its way is bounded all the same.
+func TestUnsentWithoutMemory(t *testing.T) {
+	b, data := &Bridge{}, make([]byte, 1<<20)
+	write := func() func(error) { return b.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
+	var dones []func(error)
+	for done := write(); done != nil; done = write() {
+		if dones = append(dones, done); len(dones)*len(data) > ringSize {
+			t.Fatalf("%d MiB are on their way", len(dones))
+		}
+	}
+	if len(dones) < 60 {
+		t.Fatalf("only %d MiB may be on their way", len(dones))
+	}
+	if dones[0](nil); write() == nil {
+		t.Error("what the bricks have got still counts")
+	}
+}
