@@ -29,7 +29,9 @@ func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsR
 	if len(stats) == 0 {
 		return nil, err
 	}
-	return sumStatfs(stats), nil
+	sum := sumStatfs(stats)
+	sum.Fullest = fop.LeastRoom(stats)
+	return sum, nil
 }
 
 // sumStatfs adds up the room of some subvolumes. A disk with two bricks would count twice. So each brick has an equal

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Two bricks on one disk make a volume as large as that disk.
@@ -40,5 +42,17 @@ func TestSumStatfs(t *testing.T) {
 		if got := sumStatfs(c.subvolumes); got.Blocks != c.want || got.Bavail != c.want {
 			t.Errorf("%s: %d blocks, %d available, want %d", name, got.Blocks, got.Bavail, c.want)
 		}
+	}
+}
+
+// The sum of all subvolumes would hide that one of them is full.
+func TestFullestSubvolumeIsTold(t *testing.T) {
+	small, err := mem.New(xlator.Env{}, xlator.Options{"size": "1MB"}, nil)
+	must(t, err)
+	d := newDHT(t, append(newSubs(t, 2), brickOver(t, small)))
+	r, err := d.Statfs(ctx, &fop.StatfsReq{Req: req(), GFID: fop.RootGFID})
+	must(t, err)
+	if free := r.Fullest.Bavail * r.Fullest.Frsize; free > 1<<20 {
+		t.Errorf("the fullest has %d bytes free", free)
 	}
 }

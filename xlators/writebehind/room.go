@@ -1,6 +1,7 @@
 package writebehind
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -52,7 +53,9 @@ func (b *writeBehind) askRoom() {
 	if err != nil {
 		return
 	}
-	b.room.left, b.room.inodes = share(r.Bavail*r.Frsize, spare), share(r.Favail, spareInodes)
+	// A file on a full subvolume may fit on no other one, and its writes would be lost. So the fullest one counts.
+	fullest := cmp.Or(r.Fullest, r)
+	b.room.left, b.room.inodes = share(fullest.Bavail*fullest.Frsize, spare), share(r.Favail, spareInodes)
 	if r.Files == 0 { // the disks do not count inodes
 		b.room.inodes = math.MaxInt64
 	}
