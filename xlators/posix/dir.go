@@ -70,7 +70,7 @@ func (d *openDirectory) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.Empty, e
 	if !q.Datasync {
 		d.b.writeMdata(d.in)
 	}
-	if err := unix.Fsync(d.fd); err != nil {
+	if err := d.b.syncs.note(unix.Fsync(d.fd)); err != nil {
 		return nil, err
 	}
 	return &fop.Empty{}, nil

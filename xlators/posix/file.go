@@ -25,6 +25,7 @@ type file struct {
 	fd     int
 	direct bool // fd has O_DIRECT
 	append bool // opened with O_APPEND
+	syncs  bool // opened with O_DSYNC or O_SYNC
 
 	mu    sync.Mutex
 	plain int // a descriptor without O_DIRECT, for I/O that is not aligned; -1: none yet; guarded by mu
@@ -32,7 +33,8 @@ type file struct {
 
 // newFile takes over the pin of in and fd.
 func (b *brick) newFile(in *inode, fd, flags int) *file {
-	return &file{b: b, in: in, fd: fd, direct: flags&unix.O_DIRECT != 0, append: flags&unix.O_APPEND != 0, plain: -1}
+	return &file{b: b, in: in, fd: fd, direct: flags&unix.O_DIRECT != 0, append: flags&unix.O_APPEND != 0,
+		syncs: flags&unix.O_DSYNC != 0, plain: -1}
 }
 
 // Open implements xlator.Inodes. EISDIR: a directory; ELOOP: a symlink; ENXIO: another
@@ -216,6 +218,9 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	}
 	defer f.written(claimed)
 	n, err := f.pwrite(q.Data, q.Off, q.Flags)
+	if err != nil && (f.syncs || q.Flags&unix.O_DSYNC != 0) {
+		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
+	}
 	if err != nil && n == 0 {
 		f.in.changed()
 		return nil, err
@@ -253,7 +258,7 @@ func (f *file) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.InodeReply, error
 	if q.Datasync {
 		sync = unix.Fdatasync
 	}
-	if err := sync(f.fd); err != nil {
+	if err := f.b.syncs.note(sync(f.fd)); err != nil {
 		return nil, err
 	}
 	a, err := f.attrs()

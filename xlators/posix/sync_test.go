@@ -101,6 +101,49 @@ func TestReleaseSyncsAttributes(t *testing.T) {
 	}
 }
 
+// refuseFirstBlock keeps the disk from writing a file's first block, until filler is removed.
+func refuseFirstBlock(t *testing.T, img string, f *file) (filler string) {
+	command(t, "fallocate", "-l", "304M", img)
+	const fibmap = 1
+	at := int64(sure(unix.IoctlGetUint32(f.fd, fibmap))) * 4096
+	command(t, "fallocate", "-p", "-o", fmt.Sprint(at), "-l", "4096", img)
+	filler = filepath.Dir(img) + "/filler"
+	exec.Command("dd", "if=/dev/zero", "of="+filler, "bs=4096").Run()
+	return filler
+}
+
+// TestFailedFsyncIsRemembered: a program's own Fsync, or its write with O_SYNC, hears of a block that cannot be
+// written. No later sync calls the file durable, and the healer reads what the disk has.
+func TestFailedFsyncIsRemembered(t *testing.T) {
+	ctx := t.Context()
+	for name, flags := range map[string]uint32{"Fsync": 0, "O_SYNC": syscall.O_SYNC} {
+		t.Run(name, func(t *testing.T) {
+			img, mnt := loopDisk(t, "ext4")
+			b := serve(t, mnt+"/b")
+			g := mkfile(t, b, fop.RootGFID, "f", string(bytes.Repeat([]byte("o"), 4096)))
+			sure(0, syncOf(t, b))
+			f := sure(b.Open(ctx, &fop.OpenReq{GFID: g, Flags: syscall.O_RDWR})).File
+			defer f.Close()
+			filler := refuseFirstBlock(t, img, f.(*file))
+			data := bytes.Repeat([]byte("n"), 4096)
+			_, err := f.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: data, Flags: flags})
+			if err == nil {
+				_, err = f.Fsync(ctx, &fop.FsyncReq{Req: asRoot()})
+			}
+			os.Remove(filler)
+			if err == nil {
+				t.Fatal("the write did not fail")
+			}
+			if syncOf(t, b, g) == nil {
+				t.Errorf("the file is called durable after %v", err)
+			}
+			if sure(f.Rchecksum(ctx, &fop.RchecksumReq{Req: asRoot(), Len: 4096})).SHA256 == sha256.Sum256(data) {
+				t.Error("the brick reads what its disk does not have")
+			}
+		})
+	}
+}
+
 // TestFailedSyncIsToldToItsOwner: a block cannot be written, and another client's sync hears of that first. The
 // writer's sync fails, too, and the healer would read what the disk has.
 func TestFailedSyncIsToldToItsOwner(t *testing.T) {
@@ -113,13 +156,7 @@ func TestFailedSyncIsToldToItsOwner(t *testing.T) {
 				Mode: 0o644, Flags: syscall.O_RDWR})).File
 			sure(f.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: bytes.Repeat([]byte("o"), 4096)}))
 			sure(0, syncOf(t, b))
-			// The file's block cannot be written for a moment.
-			command(t, "fallocate", "-l", "304M", img)
-			const fibmap = 1
-			at := int64(sure(unix.IoctlGetUint32(f.(*file).fd, fibmap))) * 4096
-			command(t, "fallocate", "-p", "-o", fmt.Sprint(at), "-l", "4096", img)
-			filler := filepath.Dir(img) + "/filler"
-			exec.Command("dd", "if=/dev/zero", "of="+filler, "bs=4096").Run()
+			filler := refuseFirstBlock(t, img, f.(*file))
 
 			data := bytes.Repeat([]byte("n"), 4096)
 			sure(f.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: data})) // client A
