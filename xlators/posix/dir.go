@@ -155,23 +155,22 @@ func (d *openDirectory) entry(q *fop.ReaddirpReq, e dirent) (fop.Dirent, bool, e
 	}
 	b := d.b
 	var st unix.Statx_t
-	in, err := b.child(d.in, e.name, &st)
-	if err != nil {
-		switch {
-		case fop.IsGone(err):
-			return fop.Dirent{}, false, nil
-		case fop.Errno(err) == syscall.EIO: // listed, since the name exists; a lookup of it tells the error
-			return fop.Dirent{Name: e.name, Off: e.off, Iatt: fop.Iatt{Type: e.typ}}, true, nil
+	out := fop.Dirent{Name: e.name, Off: e.off, Iatt: fop.Iatt{Type: e.typ}}
+	err := b.readChild(d.in, e.name, &st, func(in *inode) (err error) {
+		out.Iatt = fop.Iatt{GFID: in.gfid, Type: in.typ}
+		if q.Plus {
+			out.Iatt = b.iatt(in, &st)
 		}
-		return fop.Dirent{}, false, err
+		out.Xattrs, err = b.want(in, q.Want)
+		return err
+	})
+	switch {
+	case fop.IsGone(err):
+		return fop.Dirent{}, false, nil
+	case fop.Errno(err) == syscall.EIO && out.Iatt.GFID.IsZero():
+		return out, true, nil // listed, since the name exists; a lookup of it tells the error
 	}
-	defer b.put(in)
-	out := fop.Dirent{Name: e.name, Off: e.off, Iatt: fop.Iatt{GFID: in.gfid, Type: in.typ}}
-	if q.Plus {
-		out.Iatt = b.iatt(in, &st)
-	}
-	out.Xattrs, err = b.want(in, q.Want)
-	return out, true, err
+	return out, err == nil, err
 }
 
 // staleDir is the error of a system call in the directory in: ESTALE if it is gone.

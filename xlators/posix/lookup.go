@@ -27,22 +27,38 @@ func (b *brick) Lookup(_ context.Context, q *fop.LookupReq) (*fop.LookupReply, e
 		return nil, syscall.ENOENT
 	}
 	var st unix.Statx_t
-	in, err := b.child(p, q.Name, &st)
+	var r *fop.LookupReply
+	err = b.readChild(p, q.Name, &st, func(in *inode) (err error) {
+		r = &fop.LookupReply{Iatt: b.iatt(in, &st)}
+		if r.Xattrs, err = b.want(in, q.Want); err != nil {
+			return err
+		}
+		return b.content(in, q.Content, r)
+	})
 	if err != nil {
 		return nil, staleDir(p, err)
-	}
-	defer b.put(in)
-	r := &fop.LookupReply{Iatt: b.iatt(in, &st)}
-	if r.Xattrs, err = b.want(in, q.Want); err != nil {
-		return nil, err
-	}
-	if err := b.content(in, q.Content, r); err != nil {
-		return nil, err
 	}
 	if r.Parent, err = b.before(p); err != nil {
 		return nil, err
 	}
 	return r, nil
+}
+
+// readChild calls read with the inode that name in p refers to. That may go meanwhile, and ESTALE would tell a client
+// that p is gone. So the name is looked at again.
+func (b *brick) readChild(p *inode, name string, st *unix.Statx_t, read func(*inode) error) error {
+	for range raceTries {
+		in, err := b.child(p, name, st)
+		if err != nil {
+			return err
+		}
+		err = read(in)
+		b.put(in)
+		if err != syscall.ESTALE {
+			return err
+		}
+	}
+	return syscall.EIO // ENOENT would hide a name that is there
 }
 
 func (b *brick) lookupGFID(q *fop.LookupReq) (*fop.LookupReply, error) {
@@ -107,6 +123,9 @@ func (b *brick) want(in *inode, names []string) ([]fop.Xattr, error) {
 	var out []fop.Xattr
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if in.gone.Load() { // its marks may never have been read
+		return nil, syscall.ESTALE
+	}
 	b.load(in)
 	for _, n := range names {
 		v, ok, err := b.value(in, n)

@@ -3,6 +3,7 @@ package posix
 import (
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -95,5 +96,64 @@ func TestOpenDuringUnlink(t *testing.T) {
 	n := 0
 	if err := eachName(b.parkDir, func(string) error { n++; return nil }); err != nil || n != 0 {
 		t.Errorf("%d files are left in unlink/, %v", n, err)
+	}
+}
+
+// whileReplaced runs ask, which is about the file "f" in the root. When ask has found that, another file takes the
+// name. Both have a dirty mark. It returns the other one's GFID.
+func whileReplaced(t *testing.T, ask func(b *brick)) fop.GFID {
+	b := serve(t, filepath.Join(t.TempDir(), "b"))
+	mknod := func(g fop.GFID) {
+		sure(b.Mknod(ctx, &fop.MknodReq{Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg, Mode: 0o644,
+			Copy: &fop.Copy{Content: []byte("data")},
+			Mark: []fop.Xattr{{Name: fop.DirtyXattr, Value: []byte{3: 1, 11: 0}}}}))
+	}
+	old, other := fop.NewGFID(), fop.NewGFID()
+	mknod(old)
+	b.table.evict(old, fop.TypeReg)
+	in := sure(b.get(old))
+	defer b.put(in)
+	pins := func() int {
+		b.table.mu.Lock()
+		defer b.table.mu.Unlock()
+		return in.refs
+	}
+	var wg sync.WaitGroup
+	in.mu.Lock() // ask waits for it, and so does the unlink at its end
+	wg.Go(func() { ask(b) })
+	for pins() < 2 {
+		runtime.Gosched()
+	}
+	wg.Go(func() { sure(b.Unlink(ctx, &fop.UnlinkReq{Parent: fop.RootGFID, Name: "f"})) })
+	for !in.gone.Load() {
+		runtime.Gosched()
+	}
+	other[15] = old[15] + 1 // the unlink holds the stripe of old
+	mknod(other)
+	in.mu.Unlock()
+	wg.Wait()
+	return other
+}
+
+// A file goes while it is looked up or listed. ESTALE would tell the client that the directory is gone.
+func TestReplacedDuringLookup(t *testing.T) {
+	want := []string{fop.DirtyXattr}
+	var found *fop.LookupReply
+	var listed *fop.ReaddirpReply
+	var err error
+	for _, q := range []fop.LookupReq{{Want: want}, {Content: 10}} {
+		q.Parent, q.Name = fop.RootGFID, "f"
+		g := whileReplaced(t, func(b *brick) { found, err = b.Lookup(ctx, &q) })
+		if err != nil || found.Iatt.GFID != g || len(found.Xattrs) != len(q.Want) {
+			t.Errorf("Lookup %+v: %+v, %v", q, found, err)
+		}
+	}
+	g := whileReplaced(t, func(b *brick) {
+		d := sure(b.Opendir(ctx, &fop.OpendirReq{GFID: fop.RootGFID})).Dir
+		defer d.Close()
+		listed, err = d.Readdirp(ctx, &fop.ReaddirpReq{Size: 1, Plus: true, Want: want})
+	})
+	if err != nil || listed.Entries[0].Iatt.GFID != g || len(listed.Entries[0].Xattrs) != 1 {
+		t.Errorf("Readdirp: %+v, %v", listed, err)
 	}
 }
