@@ -180,7 +180,9 @@ const errExists = brickErr("handle exists")
 
 // makeAtHandle makes the object at its handle, then links it to its name. It holds the GFID's stripe until the end, so
 // that no other request finds the handle before.
-func (b *brick) makeAtHandle(n *newNode) (in *inode, err error) {
+//
+// The inode enters the table last. It may take the place of an open file without a name, which a failure must leave.
+func (b *brick) makeAtHandle(n *newNode) (_ *inode, err error) {
 	unlock := b.gfids.lock(b.gfids.of(n.gfid))
 	defer unlock()
 	var rb [relLen]byte
@@ -196,32 +198,28 @@ func (b *brick) makeAtHandle(n *newNode) (in *inode, err error) {
 		if n.fd >= 0 {
 			unix.Close(n.fd)
 		}
-		if in != nil {
-			in.gone.Store(true)
-			b.charge(in, 0)
-			b.table.drop(in)
-			b.put(in)
-		}
 	}()
-	tmp := &inode{gfid: n.gfid, typ: n.typ, fd: n.fd, path: b.dotPath + "/" + rel, relAt: len(b.dotPath) + 1}
-	if err := b.dress(tmp, n); err != nil {
+	in := &inode{gfid: n.gfid, typ: n.typ, fd: n.fd, path: b.dotPath + "/" + rel, relAt: len(b.dotPath) + 1}
+	if err := b.dress(in, n); err != nil {
 		return nil, err
 	}
 	var st unix.Statx_t
-	if err := b.stat(tmp, &st); err != nil {
+	if err := b.stat(in, &st); err != nil {
 		return nil, err
 	}
-	in = tmp
+	if err := unix.Linkat(b.dot, rel, n.p.fd, n.name, 0); err != nil {
+		return nil, err
+	}
 	in.id, in.fd = identOf(&st), -1
 	if n.fd >= 0 {
 		in.opens.Store(1)
 	}
-	b.table.add(in)
 	b.charge(in, costOf(&st))
 	st.Nlink = 2
 	n.made = b.iatt(in, &st)
 	in.setLast(n.made, 0)
-	return in, unix.Linkat(b.dot, rel, n.p.fd, n.name, 0)
+	b.table.add(in)
+	return in, nil
 }
 
 // makeObject makes the bare object at rel beneath .glusterfs. errExists: the GFID is in use.

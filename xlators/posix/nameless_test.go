@@ -51,3 +51,19 @@ func TestNamelessFilesOutlastProcess(t *testing.T) {
 		t.Errorf("unlink/ has %v, %v", left, err)
 	}
 }
+
+// A file without a name is open, and a creation with its GFID fails. The file is still found.
+func TestRefusedCreationLeavesNamelessFile(t *testing.T) {
+	b := serve(t, filepath.Join(t.TempDir(), "b"))
+	g := mkfile(t, b, fop.RootGFID, "f", "data")
+	defer sure(b.Open(ctx, &fop.OpenReq{GFID: g})).File.Close()
+	sure(b.Unlink(ctx, &fop.UnlinkReq{Parent: fop.RootGFID, Name: "f"}))
+	mkfile(t, b, fop.RootGFID, "f", "other")
+	_, err := b.Mknod(ctx, &fop.MknodReq{Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg})
+	if err != syscall.EEXIST {
+		t.Fatalf("Mknod: %v, want EEXIST", err)
+	}
+	if r, err := b.Stat(ctx, &fop.StatReq{GFID: g}); err != nil || r.Iatt.Size != 4 {
+		t.Errorf("the open file: %+v, %v", r, err)
+	}
+}
