@@ -175,21 +175,29 @@ func (b *brick) completeDir(p *inode, name string, g fop.GFID, st *unix.Statx_t)
 
 // setDirHandle points g's handle to name in parent, and replaces an older one in one step. g's stripe is held.
 func (b *brick) setDirHandle(g, parent fop.GFID, name string) error {
-	rel := string(appendRel(nil, g))
-	target := handleTarget(parent, name)
-	err := b.inHandleDir(g, func() error { return unix.Symlinkat(target, b.dot, rel) })
-	if err != syscall.EEXIST {
+	if err := b.stageHandle(g, parent, name); err != nil {
 		return err
 	}
-	tmp := g.String() + ".handle"
-	if err := unix.Symlinkat(target, b.staging, tmp); err != nil {
-		return err
+	return b.placeHandle(g)
+}
+
+// stagedSuffix follows the GFID in the name of a directory's next handle, in staging.
+const stagedSuffix = ".handle"
+
+// stageHandle makes g's next handle, to name in parent. g's stripe is held.
+func (b *brick) stageHandle(g, parent fop.GFID, name string) error {
+	target, staged := handleTarget(parent, name), g.String()+stagedSuffix
+	err := unix.Symlinkat(target, b.staging, staged)
+	if err == syscall.EEXIST && unix.Unlinkat(b.staging, staged, 0) == nil { // one that placeHandle could not move
+		err = unix.Symlinkat(target, b.staging, staged)
 	}
-	if err := unix.Renameat(b.staging, tmp, b.dot, rel); err != nil {
-		_ = unix.Unlinkat(b.staging, tmp, 0)
-		return err
-	}
-	return nil
+	return err
+}
+
+// placeHandle makes the staged handle of g its handle. g's stripe is held.
+func (b *brick) placeHandle(g fop.GFID) error {
+	staged, rel := g.String()+stagedSuffix, string(appendRel(nil, g))
+	return b.inHandleDir(g, func() error { return unix.Renameat(b.staging, staged, b.dot, rel) })
 }
 
 // inHandleDir calls f, which makes a handle of g; if its directory is missing, that is

@@ -91,7 +91,41 @@ func TestCrashInUnlink(t *testing.T) {
 	}
 }
 
-// rename of a directory: renamed, but the handle is the old one.
+// renames of directories stop before their handles are replaced. Healing goes by GFID: it would take all beneath them
+// for gone, and make a second directory with the GFID. Then the first one could not even be removed.
+func TestStartFinishesRenameDir(t *testing.T) {
+	b := serve(t, filepath.Join(t.TempDir(), "b"))
+	a, c := mkdir(t, b, fop.RootGFID, "a"), mkdir(t, b, fop.RootGFID, "c")
+	x, y := mkdir(t, b, fop.RootGFID, "x"), mkdir(t, b, fop.RootGFID, "y")
+	sub := mkdir(t, b, a, "sub")
+	dot := b.dot
+	b.dot = -1 // no handle can be changed
+	sure(b.Rename(ctx, &fop.RenameReq{OldParent: fop.RootGFID, OldName: "a", NewParent: c, NewName: "moved"}))
+	sure(b.Rename(ctx, &fop.RenameReq{OldParent: fop.RootGFID, OldName: "c", NewParent: x, NewName: "moved"}))
+	sure(b.Rename(ctx, &fop.RenameReq{OldParent: fop.RootGFID, OldName: "x", NewParent: fop.RootGFID, NewName: "y",
+		Flags: fop.RenameExchange}))
+	b.dot = dot
+	// This rename stops before it begins.
+	must(t, os.Symlink(handleTarget(fop.RootGFID, "y"), b.dotPath+"/staging/"+sub.String()+".handle"))
+	b = reopen(t, b)
+	for _, g := range []fop.GFID{sub, a, c, x, y} {
+		if _, err := b.Stat(ctx, &fop.StatReq{GFID: g}); err != nil {
+			t.Errorf("Stat: %v", err)
+		}
+	}
+	_, err := b.Mkdir(ctx, &fop.MkdirReq{Parent: fop.RootGFID, Name: "healed", GFID: y, Mode: 0755})
+	if err != syscall.EEXIST {
+		t.Errorf("Mkdir with the GFID of a renamed directory: %v, want EEXIST", err)
+	}
+	if _, err := b.Rmdir(ctx, &fop.RmdirReq{Parent: fop.RootGFID, Name: "x"}); err != nil {
+		t.Errorf("Rmdir: %v", err)
+	}
+	if left := sure(os.ReadDir(b.dotPath + "/staging")); len(left) > 0 {
+		t.Errorf("staging has %v", left)
+	}
+}
+
+// rename of a directory by GlusterFS: renamed, but the handle is the old one.
 func TestCrashInRenameDir(t *testing.T) {
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	a, c := mkdir(t, b, fop.RootGFID, "a"), mkdir(t, b, fop.RootGFID, "c")

@@ -41,8 +41,8 @@
 //   - unlink: the handle, then the name. Stopped between: a name without a handle; its next lookup makes the handle
 //     anew.
 //   - rmdir: the directory, then its handle. Stopped between: a handle to nothing, which answers ESTALE.
-//   - rename of a directory: the rename, then the handle is replaced. Stopped between: the next lookup of the new name
-//     replaces it.
+//   - rename of a directory: the new handle is made in .glusterfs/staging, then the rename, then the handle is
+//     replaced. Stopped before that: the start replaces it, if the directory has its new name.
 //   - rename over a last name: the replaced file's handle is parked in .glusterfs/unlink, then the rename. Stopped
 //     between: the start removes that handle, and the name that is still there gets a new one at its next lookup.
 //

@@ -1,6 +1,7 @@
 package posix
 
 import (
+	"cmp"
 	"context"
 	"syscall"
 
@@ -120,7 +121,10 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 			last, undo = true, func() { b.unpark(m.target) }
 		}
 	}
-	b.recordNewName(m.in, m.to, m.newName)
+	if err := b.recordNewName(m.in, m.to, m.newName); err != nil {
+		undo()
+		return replaced, err
+	}
 	flags := uint(m.flags)
 	if m.target == nil { // an inode that was replaced unseen would keep its handle, and its room, for ever
 		flags = unix.RENAME_NOREPLACE
@@ -136,37 +140,42 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 		}
 		return replaced, staleDir(m.to, err)
 	}
-	b.finishMove(m.in, m.from, m.oldName, m.to, m.newName)
+	b.finishMove(m.in, m.from, m.oldName)
 	if m.target != nil {
 		replaced = b.replaced(m, replaced, last)
 	}
 	return replaced, nil
 }
 
-// recordNewName records the name that a non-directory is about to get.
-func (b *brick) recordNewName(in, p *inode, name string) {
-	if in.typ != fop.TypeDir {
-		b.addPath(in, p.gfid, name)
+// recordNewName records the name that in is about to get: of a non-directory in gfid2path, of a directory in a staged
+// handle.
+func (b *brick) recordNewName(in, p *inode, name string) error {
+	if in.typ == fop.TypeDir {
+		return b.stageHandle(in.gfid, p.gfid, name)
 	}
+	b.addPath(in, p.gfid, name)
+	return nil
 }
 
-// forgetName forgets a name that a non-directory had or was to get.
+// forgetName undoes recordNewName.
 func (b *brick) forgetName(in, p *inode, name string) {
-	if in.typ != fop.TypeDir {
-		b.delPath(in, p.gfid, name)
+	if in.typ == fop.TypeDir {
+		_ = unix.Unlinkat(b.staging, in.gfid.String()+stagedSuffix, 0) // else the next start does
+		return
 	}
+	b.delPath(in, p.gfid, name)
 }
 
 // finishMove takes the old name out of the records after the rename: of a non-directory in gfid2path, of a directory in
 // its handle.
-func (b *brick) finishMove(in, from *inode, oldName string, to *inode, newName string) {
+func (b *brick) finishMove(in, from *inode, oldName string) {
 	if in.typ != fop.TypeDir {
 		b.delPath(in, from.gfid, oldName)
 		return
 	}
-	if err := b.setDirHandle(in.gfid, to.gfid, newName); err != nil {
-		b.log.Error("the handle of a renamed directory is stale; the next start's first lookup of the name corrects it",
-			"gfid", in.gfid, "error", err)
+	if err := b.placeHandle(in.gfid); err != nil {
+		b.log.Error("the handle of a renamed directory is stale; the next start corrects it", "gfid", in.gfid,
+			"error", err)
 	}
 }
 
@@ -193,15 +202,17 @@ func (b *brick) replaced(m *move, a fop.Iatt, last bool) fop.Iatt {
 
 // exchange swaps two names.
 func (b *brick) exchange(m *move) error {
-	b.recordNewName(m.in, m.to, m.newName)
-	b.recordNewName(m.target, m.from, m.oldName)
-	if err := unix.Renameat2(m.from.fd, m.oldName, m.to.fd, m.newName, unix.RENAME_EXCHANGE); err != nil {
+	err := cmp.Or(b.recordNewName(m.in, m.to, m.newName), b.recordNewName(m.target, m.from, m.oldName))
+	if err == nil {
+		err = unix.Renameat2(m.from.fd, m.oldName, m.to.fd, m.newName, unix.RENAME_EXCHANGE)
+	}
+	if err != nil {
 		b.forgetName(m.in, m.to, m.newName)
 		b.forgetName(m.target, m.from, m.oldName)
 		return err
 	}
-	b.finishMove(m.in, m.from, m.oldName, m.to, m.newName)
-	b.finishMove(m.target, m.to, m.newName, m.from, m.oldName)
+	b.finishMove(m.in, m.from, m.oldName)
+	b.finishMove(m.target, m.to, m.newName)
 	b.after(m.target, timeC, m.t)
 	return nil
 }

@@ -204,6 +204,9 @@ func (b *brick) skeleton(root int) (err error) {
 	if err := b.inheritParked(); err != nil {
 		return fmt.Errorf("go through unlink: %w", err)
 	}
+	if err := b.finishRenames(); err != nil {
+		return fmt.Errorf("finish renames of directories: %w", err)
+	}
 	if err := b.emptyStaging(); err != nil {
 		return fmt.Errorf("empty staging: %w", err)
 	}
@@ -264,6 +267,43 @@ func (b *brick) rootHandle() error {
 			b.dotPath, rootRel, b.dir)
 	}
 	return nil
+}
+
+// finishRenames places the staged handles of directories that have their new names already. One of them may lead
+// through another, so staging is gone through until none is placed.
+func (b *brick) finishRenames() (err error) {
+	for placed := true; placed && err == nil; {
+		placed = false
+		err = eachName(b.staging, func(name string) error {
+			g, err := fop.ParseGFID(strings.TrimSuffix(name, stagedSuffix))
+			if err != nil || !b.stagedHandleLeadsTo(g) {
+				return nil
+			}
+			placed = true
+			return b.placeHandle(g)
+		})
+	}
+	return err
+}
+
+// stagedHandleLeadsTo reports whether g has a staged handle, and is where that says.
+func (b *brick) stagedHandleLeadsTo(g fop.GFID) bool {
+	var buf [maxTarget]byte
+	n, err := unix.Readlinkat(b.staging, g.String()+stagedSuffix, buf[:])
+	if err != nil {
+		return false
+	}
+	parent, name, err := parseTarget(string(buf[:n]))
+	if err != nil {
+		return false
+	}
+	p, err := b.getDir(parent)
+	if err != nil {
+		return false
+	}
+	defer b.put(p)
+	has, err := b.gfidAt(p.fd, name)
+	return err == nil && has == g
 }
 
 // emptyStaging removes directories whose creation was cut short, with their handles, and handles that did not reach
