@@ -152,6 +152,9 @@ func TestCrashInRenameOver(t *testing.T) {
 	g := mkfile(t, b, fop.RootGFID, "replaced", "data")
 	must(t, os.Rename(handlePath(b, g), b.dotPath+"/unlink/"+g.String()))
 	b = reopen(t, b)
+	if _, err := b.Stat(ctx, &fop.StatReq{GFID: g}); err != nil { // as a healer asks
+		t.Errorf("Stat before the lookup: %v", err)
+	}
 	if a, err := lookup(b, fop.RootGFID, "replaced"); err != nil || a.GFID != g || a.Nlink != 1 || a.Size != 4 {
 		t.Errorf("Lookup: %+v, %v", a, err)
 	}

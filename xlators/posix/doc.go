@@ -44,7 +44,7 @@
 //   - rename of a directory: the new handle is made in .glusterfs/staging, then the rename, then the handle is
 //     replaced. Stopped before that: the start replaces it, if the directory has its new name.
 //   - rename over a last name: the replaced file's handle is parked in .glusterfs/unlink, then the rename. Stopped
-//     between: the start removes that handle, and the name that is still there gets a new one at its next lookup.
+//     between: the start puts that handle back.
 //
 // Times in trusted.glusterfs.mdata reach the disk with the creation of an object. Later changes do so within a second,
 // and before any Fsync or Release with Sync is answered. A killed brick forgets at most a second of timestamps, as a

@@ -50,10 +50,10 @@ func ReleaseNameless(x xlator.Xlator) (gone []fop.GFID) {
 }
 
 // inheritParked goes through the files that were unlinked while open in an earlier process. It holds them as if they
-// were open, or else removes them.
+// were open, or else removes them. One that still has a name gets its handle back.
 func (b *brick) inheritParked() error {
 	return eachName(b.parkDir, func(name string) error {
-		if b.keepNameless && b.holdParked(name) {
+		if b.restoreParked(name) || b.keepNameless && b.holdParked(name) {
 			return nil
 		}
 		if err := unix.Unlinkat(b.parkDir, name, 0); err != syscall.EISDIR {
@@ -61,6 +61,15 @@ func (b *brick) inheritParked() error {
 		}
 		return nil
 	})
+}
+
+// restoreParked makes what has that name in unlink/ a handle again, if its removal was cut short. Without one, a healer
+// would take the file for gone. It reports whether it has.
+func (b *brick) restoreParked(name string) bool {
+	var st unix.Statx_t
+	g, err := b.gfidAt(b.parkDir, name)
+	return err == nil && statAt(b.parkDir, name, &st) == nil && typeOf(&st) != fop.TypeDir && st.Nlink > 1 &&
+		unix.Renameat2(b.parkDir, name, b.dot, string(appendRel(nil, g)), unix.RENAME_NOREPLACE) == nil
 }
 
 // holdParked holds what has that name in unlink/, and reports whether it does. A file that still has a name is not
