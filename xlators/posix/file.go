@@ -74,6 +74,9 @@ func (b *brick) openFile(in *inode, flags int) (*file, error) {
 	// seen by it.
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
+	if in.gone.Load() { // the handle may be that of another inode with its GFID by now
+		return nil, syscall.ESTALE
+	}
 	fd, err := unix.Openat(b.dot, in.rel(), flags, 0)
 	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 {
 		flags &^= unix.O_DIRECT

@@ -50,6 +50,9 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	defer unlockName()
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
+	if in.gone.Load() { // as in openFile
+		return syscall.ESTALE
+	}
 	var st unix.Statx_t
 	if err := b.stat(in, &st); err != nil {
 		return err

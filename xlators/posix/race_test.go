@@ -157,3 +157,27 @@ func TestReplacedDuringLookup(t *testing.T) {
 		t.Errorf("Readdirp: %+v, %v", listed, err)
 	}
 }
+
+// An Open or a Link has found a file. That goes, and another one comes with its GFID, as by a migration. The table
+// would know nothing of an open or a name that the second one got in place of the first.
+func TestGFIDComesBackDuringOpen(t *testing.T) {
+	b := serve(t, filepath.Join(t.TempDir(), "b"))
+	g := mkfile(t, b, fop.RootGFID, "f", "first")
+	in := sure(b.get(g))
+	defer b.put(in)
+	sure(b.Unlink(ctx, &fop.UnlinkReq{Parent: fop.RootGFID, Name: "f"}))
+	sure(b.Mknod(ctx, &fop.MknodReq{Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg, Mode: 0o644}))
+	if f, err := b.openFile(in, syscall.O_RDWR); err == nil {
+		b.table.repin(in)
+		defer f.Close()
+		sure(f.Writev(ctx, &fop.WritevReq{Data: []byte("second")}))
+		if r := sure(b.Setattr(ctx, &fop.SetattrReq{GFID: g})); r.Pre.Size != r.Post.Size {
+			t.Errorf("the table has the size %d, the disk %d", r.Pre.Size, r.Post.Size)
+		}
+	} else if err != syscall.ESTALE {
+		t.Errorf("open: %v", err)
+	}
+	if _, err := b.link(in, b.root, "other", nil); err != syscall.ESTALE {
+		t.Errorf("link: %v, want ESTALE", err)
+	}
+}
