@@ -10,8 +10,8 @@
 // between leaves a link too many, never one too few.
 //
 // Intercepts: Xattrop; State for fop.AskPending and fop.AskBlamed; Opendir of the lists (fop.IndexPending and its
-// like); Create, Mkdir, Mknod and Symlink with a Mark; Unlink, Rmdir and Rename (unlinked.go). Release is taken apart:
-// the child makes durable, then each item's marks go by Xattrop.
+// like); Create, Mkdir, Mknod and Symlink with a Mark; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
+// apart: the child makes durable, then each item's marks go by Xattrop.
 //
 // Invariant: while a change to a watched xattr is under way, its link is there and is not removed. When several changes
 // of one inode overlap, their answers do not tell which came last. So the last to return reads the values again before

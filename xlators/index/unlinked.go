@@ -26,6 +26,21 @@ func (s *linkSet) clearBlame(g fop.GFID) {
 	}
 }
 
+// Link implements xlator.Entries. A file that had no name blames again what its marks say.
+func (x *Index) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	r, err := x.Child.Link(ctx, q)
+	if err != nil || r.Iatt.Nlink != 1 {
+		return r, err
+	}
+	if marks, err := x.Child.Getxattr(ctx, &fop.GetxattrReq{Req: q.Req, GFID: q.GFID, Internal: true}); err == nil {
+		s := x.sets[Pending]
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.noteBlame(q.GFID, marks.Xattrs, false)
+	}
+	return r, nil
+}
+
 // Unlink implements xlator.Entries.
 func (x *Index) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	r, err := x.Child.Unlink(ctx, q)

@@ -50,3 +50,24 @@ func TestUnlinkedBlamesNoBrick(t *testing.T) {
 		})
 	}
 }
+
+// TestLinkedAgainBlames: an open file that blames a brick loses its name and gets another. That brick needs it again.
+func TestLinkedAgainBlames(t *testing.T) {
+	const key = "trusted.afr.v-client-1"
+	ctx, x, g := t.Context(), over(t, t.TempDir()), fop.NewGFID()
+	c, err := x.Create(ctx, &fop.CreateReq{Parent: fop.RootGFID, Name: "f", GFID: g,
+		Mark: []fop.Xattr{{Name: key, Value: []byte{3: 1, 11: 0}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.File.Close()
+	if _, err := x.Unlink(ctx, &fop.UnlinkReq{Parent: fop.RootGFID, Name: "f"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := x.Link(ctx, &fop.LinkReq{GFID: g, Parent: fop.RootGFID, Name: "again"}); err != nil {
+		t.Fatal(err)
+	}
+	if got := x.sets[Pending].blamed(); !slices.Equal(got, []string{key}) {
+		t.Errorf("blamed: %q", got)
+	}
+}
