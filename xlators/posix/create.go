@@ -270,8 +270,8 @@ func mdataAt(t fop.Time) mdata { return mdata{t, t, t} }
 func openNew(at int, rel string, flags int, mode uint32) (int, error) {
 	flags = flags&fileFlags | unix.O_CREAT | unix.O_EXCL | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	fd, err := unix.Openat(at, rel, flags, mode)
-	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 { // not every filesystem has it
-		fd, err = unix.Openat(at, rel, flags&^unix.O_DIRECT, mode)
+	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 { // not every filesystem has it, and the file is made by then
+		fd, err = unix.Openat(at, rel, flags&^(unix.O_DIRECT|unix.O_EXCL), mode)
 	}
 	return fd, err
 }

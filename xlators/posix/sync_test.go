@@ -202,3 +202,15 @@ func TestRefusedMkdir(t *testing.T) {
 		t.Errorf("mtime %d, want 2000", got)
 	}
 }
+
+// A filesystem without O_DIRECT refuses the open only after it has made the file.
+func TestNewFileWithoutDirectIO(t *testing.T) {
+	dir := t.TempDir()
+	command(t, "mount", "-t", "ramfs", "none", dir)
+	defer command(t, "umount", dir)
+	fd, err := openNew(unix.AT_FDCWD, dir+"/f", unix.O_RDWR|unix.O_DIRECT, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	unix.Close(fd)
+}
