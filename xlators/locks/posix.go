@@ -85,11 +85,15 @@ func (t *posixTable) conflict(k *plock) *plock {
 
 // set replaces what k.owner holds in k's range by k: splitting, and merging with
 // neighbours of the same type, as fcntl(2) says. It returns what was there.
+//
+// A client that undoes k would revive a lock which its program gave up while the connection was lost. So what that
+// client has not reclaimed is not returned.
 func (t *posixTable) set(k plock) (was []fop.LkRange) {
 	var out []plock
 	asked := k
 	for _, g := range t.granted {
-		if g.owner == k.owner && g.flock == k.flock && g.start <= asked.end && asked.start <= g.end {
+		unclaimed := g.lost && g.client == k.client
+		if g.owner == k.owner && g.flock == k.flock && g.start <= asked.end && asked.start <= g.end && !unclaimed {
 			was = append(was, fop.LkRange{Type: g.typ, Start: max(g.start, asked.start),
 				End: shownEnd(min(g.end, asked.end))})
 		}
