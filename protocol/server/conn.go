@@ -379,6 +379,11 @@ func (c *conn) beat(now time.Time) {
 		c.abort(fmt.Errorf("the client was silent for %v", limit))
 		return
 	}
+	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
+	if c.full.Load() && c.w.Idle(now) > cfg.FrameTimeout {
+		c.abort(fmt.Errorf("the client did not take its answers within %v", cfg.FrameTimeout))
+		return
+	}
 	if c.r.Stuck(now) > cfg.FrameTimeout {
 		c.abort(fmt.Errorf("the client did not finish a frame within %v", cfg.FrameTimeout))
 		return

@@ -6,7 +6,8 @@
 // A connection begins with the preamble and the client's Hello, which must name the brick and volume that are served
 // here. A second connection of the same client instance ends its first one. It is let in when the first one is cleaned
 // up, so that the client can have its locks again. A connection is closed, with one logged reason, if it breaks the
-// protocol, is silent for Config.IdleTimeout, or does not finish a frame that it began.
+// protocol, is silent for Config.IdleTimeout, or does not finish a frame that it began. While it is not read, it is
+// closed if it takes no answers for Config.FrameTimeout.
 //
 // Each call runs on a goroutine of its own, at most Config.MaxInFlight per connection;
 // above that the connection is not read. Calls that wait for a lock do not count. A
