@@ -3,9 +3,11 @@ package afr
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -55,7 +57,59 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		}
 	}
 	defer f.in.BeginLockInOrder()()
-	return f.askForLock(ctx, q, set.First)
+	for {
+		reply, err := f.askForLock(ctx, q, set.First)
+		on, held := errors.AsType[lockedOn](err)
+		if !held {
+			return reply, err
+		}
+		if err := f.awaitFree(ctx, int(on), q); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// A child that was away when a lock was taken grants it to a program that waits. If the waiter kept that, the holder
+// could not change its lock, or each would wait for the other. So a waiter keeps some children only for unlockLag while
+// it waits for another one. Then it gives them back, waits for that child, and begins anew.
+
+// unlockLag is how much later than the first child the others may get an unlock, without a waiter losing its turn.
+const unlockLag = 100 * time.Millisecond
+
+// lockedOn is the error of a request that has waited for this child for unlockLag.
+type lockedOn int
+
+func (lockedOn) Error() string { return "another program has the lock on a later brick" }
+func (lockedOn) Unwrap() error { return syscall.EAGAIN }
+
+// waitBriefly is lkOn for a request that may wait, and that an earlier child has granted.
+func (f *file) waitBriefly(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
+	now := *q
+	now.Cmd = fop.LkSet
+	if reply, err := f.lkOn(ctx, i, &now); fop.Errno(err) != syscall.EAGAIN {
+		return reply, err
+	}
+	brief, stop := context.WithTimeout(ctx, unlockLag)
+	defer stop()
+	reply, err := f.lkOn(brief, i, q)
+	if err != nil && brief.Err() != nil && ctx.Err() == nil {
+		return nil, lockedOn(i)
+	}
+	return reply, err
+}
+
+// awaitFree waits until child i grants a lock, and gives it back. A fault of the child is left to the next try.
+// Exception: ENOLCK, with which a child refuses to wait. The next try would end here again.
+func (f *file) awaitFree(ctx context.Context, i int, q *fop.LkReq) error {
+	var replies [changelog.MaxReplicas]*fop.LkReply
+	reply, err := f.lkOn(ctx, i, q)
+	if err == nil {
+		replies[i] = reply
+		f.takeBack(ctx, q, &replies)
+	} else if refusesLock(err) || fop.Errno(err) == syscall.ENOLCK {
+		return err
+	}
+	return nil
 }
 
 // askForLock takes or tests a lock on the live children. Of those that are left, next picks the ones to ask at once.
@@ -70,7 +124,11 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	var reply *fop.LkReply
 	var errs []error
 	for left := v.Up; left != 0; left &^= next(left) {
-		answers := replicas.Ask(next(left), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
+		ask := f.lkOn
+		if q.Cmd == fop.LkWait && have != 0 {
+			ask = f.waitBriefly
+		}
+		answers := replicas.Ask(next(left), func(i int) (*fop.LkReply, error) { return ask(ctx, i, q) })
 		for i, a := range answers.Each {
 			if a.Err == nil {
 				have, replies[i], reply = have|changelog.Of(i), a.Reply, a.Reply

@@ -156,3 +156,48 @@ func TestOneOfTwoGetsTheLock(t *testing.T) {
 		}
 	})
 }
+
+// TestWaiterKeepsNoBrick: a lock is taken while the first brick is away. A program that waits for it must not keep that
+// brick meanwhile. The holder could not change its lock, and with F_SETLKW each would wait for the other.
+func TestWaiterKeepsNoBrick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		a, b := bs.client(t, 1, nil), bs.client(t, 2, nil)
+		defer a.Close()
+		defer b.Close()
+		mine, g := create(t, a, "f")
+		defer mine.Close()
+		other, err := b.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.File.Close()
+		lk := func(f xlator.File, cmd fop.LkCmd, typ fop.LkType) error {
+			_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: cmd, Type: typ, Owner: 1, End: 9})
+			return err
+		}
+		a.links[0].SetDown(true)
+		if err := lk(mine, fop.LkSet, fop.LkWrite); err != nil {
+			t.Fatal(err)
+		}
+		a.links[0].SetDown(false)
+		got := make(chan error, 1)
+		go func() { got <- lk(other.File, fop.LkWait, fop.LkWrite) }()
+		time.Sleep(time.Minute)
+		if err := lk(mine, fop.LkSet, fop.LkRead); err != nil {
+			t.Errorf("the holder of a write lock makes it a read lock: %v", err)
+		}
+		if time.Sleep(time.Minute); len(got) > 0 {
+			t.Error("both have the lock")
+		}
+		if err := lk(mine, fop.LkSet, fop.LkUnlock); err != nil {
+			t.Error(err)
+		}
+		if err := <-got; err != nil {
+			t.Errorf("the waiter: %v", err)
+		}
+		if err := lk(mine, fop.LkSet, fop.LkRead); fop.Errno(err) != syscall.EAGAIN {
+			t.Errorf("a lock that the waiter has got: %v", err)
+		}
+	})
+}
