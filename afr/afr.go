@@ -56,7 +56,8 @@ type replicate struct {
 	group  *replicas.Group
 	leases *lease.Table
 	reader *read.Reader
-	single singleCopies
+	single fileSet // open on one copy only
+	locked fileSet // through which programs have taken locks
 	slow   slowness
 }
 

@@ -426,6 +426,7 @@ func copyAll(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlat
 // Close closes on all bricks.
 func (f *file) Close() error {
 	f.r.single.forget(f)
+	f.r.locked.forget(f)
 	f.mu.Lock()
 	f.closed = true
 	f.closeAll()

@@ -157,6 +157,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	if q.Cmd != fop.LkGet {
 		f.dropOlder(ctx, q, g.All()&^have)
 		f.noteLock(q, have)
+		f.r.locked.add(f)
 	}
 	return reply, nil
 }
@@ -177,6 +178,9 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	defer f.noteLock(q, 0)
 	answers := replicas.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
 	errs := answers.Errs()
+	f.tellMissed(f.r.group.All()&^answers.OK()&^saidMoved(errs), func(c xlator.File) {
+		c.Lk(context.WithoutCancel(ctx), q)
+	})
 	if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 		return nil, errs[k]
 	}
@@ -190,6 +194,25 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, err
 	}
 	return answers.Of(answers.OK().Lowest()), nil
+}
+
+// tellMissed is for children that have missed that locks were given up. A child that is away notes that, and does not
+// take them again. But f may not be open there, while the locks were taken through another file. So tell gets each file
+// that has been used for locks on the inode.
+func (f *file) tellMissed(missed set, tell func(c xlator.File)) {
+	if missed == 0 {
+		return
+	}
+	for _, through := range f.r.locked.of(f.in.GFID()) {
+		through.mu.Lock()
+		files := through.files
+		through.mu.Unlock()
+		for i := range missed.Each {
+			if files[i] != nil {
+				tell(files[i])
+			}
+		}
+	}
 }
 
 // dropRefused is for locks that the children in did have given up, and those in moved have not, for a mover's mark. If
@@ -288,16 +311,9 @@ func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
 	if q.Type != fop.LkRead || missed == 0 {
 		return
 	}
-	f.mu.Lock()
-	files := f.files
-	f.mu.Unlock()
 	unlock := *q
 	unlock.Cmd, unlock.Type = fop.LkSet, fop.LkUnlock
-	for i := range missed.Each {
-		if files[i] != nil {
-			files[i].Lk(context.WithoutCancel(ctx), &unlock) // a child that is away notes it
-		}
-	}
+	f.tellMissed(missed, func(c xlator.File) { c.Lk(context.WithoutCancel(ctx), &unlock) })
 }
 
 // takeBack undoes a lock that not enough children granted, on those that did, with replies: its owner has what it had
@@ -342,6 +358,7 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	}
 	ctx = context.WithoutCancel(ctx)
 	answers := replicas.Ask(on, func(i int) (*fop.Empty, error) { return files[i].Flush(ctx, q) })
+	f.tellMissed(f.r.group.All()&^answers.OK()&^saidMoved(answers.Errs()), func(c xlator.File) { c.Flush(ctx, q) })
 	if on != 0 && answers.OK() == 0 {
 		return nil, answers.Worst()
 	}

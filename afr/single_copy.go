@@ -17,15 +17,15 @@ import (
 // name lives only where it is open. So before this client removes a name, it opens such a file on all copies. If
 // another client removes the last name, the file is gone: ESTALE.
 
-// singleCopies are the files that are open on one copy only.
-type singleCopies struct {
+// A fileSet has open files by their inodes.
+type fileSet struct {
 	count atomic.Int64 // of files
 
 	mu    sync.Mutex
 	files map[fop.GFID]map[*file]struct{} // guarded by mu
 }
 
-func (s *singleCopies) add(f *file) {
+func (s *fileSet) add(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := f.in.GFID()
@@ -35,12 +35,14 @@ func (s *singleCopies) add(f *file) {
 	if s.files[g] == nil {
 		s.files[g] = map[*file]struct{}{}
 	}
-	s.files[g][f] = struct{}{}
-	s.count.Add(1)
+	if _, there := s.files[g][f]; !there {
+		s.files[g][f] = struct{}{}
+		s.count.Add(1)
+	}
 }
 
 // forget takes f out, if it is there.
-func (s *singleCopies) forget(f *file) {
+func (s *fileSet) forget(f *file) {
 	if s.count.Load() == 0 {
 		return
 	}
@@ -56,7 +58,7 @@ func (s *singleCopies) forget(f *file) {
 	}
 }
 
-func (s *singleCopies) of(g fop.GFID) []*file {
+func (s *fileSet) of(g fop.GFID) []*file {
 	if s.count.Load() == 0 {
 		return nil
 	}

@@ -140,3 +140,33 @@ func TestDowngradeWithoutABrick(t *testing.T) {
 		t.Errorf("a read lock beside a read lock: %v", err)
 	}
 }
+
+// TestUnlockThroughAnotherFile: a process gives up its lock through a file that it opened while a brick was away. The
+// lock does not come back with the brick.
+func TestUnlockThroughAnotherFile(t *testing.T) {
+	req := fop.Req{Caller: &fop.Caller{}}
+	for name, giveUp := range map[string]func(*locker) error{
+		"unlock":    func(l *locker) error { return l.lock(fop.LkUnlock) },
+		"downgrade": func(l *locker) error { return l.lock(fop.LkRead) },
+		"close": func(l *locker) error {
+			_, err := l.Flush(context.Background(), &fop.FlushReq{Req: req, Owner: 1})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := lockers(t)
+			settle()
+			must(t, a.lock(fop.LkWrite))
+			a.ways[0].set(true)
+			settle()
+			second, err := a.top.Open(t.Context(), &fop.OpenReq{Req: req, GFID: a.gfid, Flags: syscall.O_RDWR})
+			must(t, err)
+			defer second.File.Close()
+			must(t, giveUp(&locker{File: second.File}))
+			a.ways[0].set(false)
+			if err := b.lock(fop.LkRead); err != nil {
+				t.Errorf("a read lock, while no program has a write lock: %v", err)
+			}
+		})
+	}
+}

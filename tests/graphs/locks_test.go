@@ -64,6 +64,8 @@ func (w *way) set(cut bool) {
 type locker struct {
 	xlator.File
 	ways []*way
+	top  xlator.Xlator
+	gfid fop.GFID
 }
 
 func (l *locker) lock(typ fop.LkType) error {
@@ -111,6 +113,7 @@ func lockers(t *testing.T) (a, b *locker) {
 		}
 		t.Cleanup(func() { top.Close() })
 		awaitRoot(t, top)
+		l.top, l.gfid = top, g
 		req := fop.Req{Caller: &fop.Caller{}}
 		if flags&syscall.O_CREAT != 0 {
 			r, err := top.Create(t.Context(), &fop.CreateReq{Req: req, Parent: fop.RootGFID, Name: "f", GFID: g,
