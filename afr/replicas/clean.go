@@ -15,10 +15,10 @@ const FreshFor = fop.PromiseTime
 // Cleanliness remembers that a moment ago all bricks were up, and no copy in the set was known to have missed anything.
 // While that holds, one brick answers for all.
 type Cleanliness struct {
-	until    atomic.Int64  // unix nanoseconds up to which it is believed
-	ended    atomic.Uint64 // how often the belief was ended
-	outdated atomic.Uint64 // how often the answers under way ceased to count: see Moment
-	wanted   atomic.Int64  // unix nanoseconds of the last call of Now
+	until    atomic.Pointer[time.Time] // up to when it is believed; nil: it is not
+	ended    atomic.Uint64             // how often the belief was ended
+	outdated atomic.Uint64             // how often the answers under way ceased to count: see Moment
+	wanted   xlator.Instant            // when Now was called last
 	// again has the bricks asked at once. Else each file that programs look at in the first quarter of a second after a
 	// pause would cost a request to every brick.
 	again chan struct{}
@@ -34,15 +34,25 @@ const ofInterest = 2 * time.Second
 
 // Now reports whether the whole set is clean.
 func (c *Cleanliness) Now() bool {
-	t := time.Now().UnixNano()
-	before := c.wanted.Swap(t)
-	if t < c.until.Load() {
+	t, before := time.Now(), c.wanted.Get()
+	c.wanted.Set(t)
+	if c.left(t) > 0 {
 		return true
 	}
-	if t-before > int64(ofInterest) {
+	if t.Sub(before) > ofInterest {
 		c.askAgain()
 	}
 	return false
+}
+
+// left returns for how long after now the belief lasts. The machine's clock may be set back, and its monotonic clock
+// stands still while it sleeps. Either would outlast the bricks' promise, so the belief ends by whichever is first.
+func (c *Cleanliness) left(now time.Time) time.Duration {
+	until := c.until.Load()
+	if until == nil {
+		return 0
+	}
+	return min(until.Sub(now), until.Round(0).Sub(now)) // Round strips the monotonic reading
 }
 
 func (c *Cleanliness) askAgain() {
@@ -53,7 +63,7 @@ func (c *Cleanliness) askAgain() {
 }
 
 // Believe notes that the set is clean until then.
-func (c *Cleanliness) Believe(until time.Time) { c.until.Store(until.UnixNano()) }
+func (c *Cleanliness) Believe(until time.Time) { c.until.Store(&until) }
 
 // Epoch changes when something may have been missed that a brick would have called back for.
 func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
@@ -81,7 +91,7 @@ func (m Moment) Outdated() bool { return m.of.outdated.Load() != m.outdated }
 // disbelieve ends the belief. Bricks call back only for the first file of which a copy misses something. So no answer
 // counts that was asked for under the belief, whichever file it is about.
 func (c *Cleanliness) disbelieve() {
-	if c.until.Swap(0) != 0 {
+	if c.until.Swap(nil) != nil {
 		c.outdated.Add(1)
 	}
 }
@@ -112,7 +122,7 @@ func (g *Group) KeepClean(done <-chan struct{}, every time.Duration) {
 // pollClean asks the bricks whether the set is clean, if that was of interest lately.
 func (g *Group) pollClean() {
 	c, start := &g.Clean, time.Now()
-	if start.UnixNano()-c.wanted.Load() > int64(ofInterest) || c.until.Load()-start.UnixNano() > int64(FreshFor/2) {
+	if start.Sub(c.wanted.Get()) > ofInterest || c.left(start) > FreshFor/2 {
 		return
 	}
 	ended := c.ended.Load()

@@ -9,6 +9,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // node is an inode that the kernel knows. There are two questions about it, and each has three answers.
@@ -34,10 +35,10 @@ type node struct {
 	lookups uint64 // how often the kernel was told of it; guarded by nodeTable.mu
 	used    uint64 // when that was last, on nodeTable.uses; guarded by nodeTable.mu
 
-	// noXattrs is until when it is known to have no xattrs, in Unix nanoseconds.
-	noXattrs atomic.Int64
+	// noXattrs is until when it is known to have no xattrs.
+	noXattrs xlator.Instant
 	// noCapability is the same for the one xattr that the kernel may ask for before each write.
-	noCapability atomic.Int64
+	noCapability xlator.Instant
 	// gotXattr is set once this mount gave it one. An answer that it has none may have been asked for before.
 	gotXattr atomic.Bool
 	// locked is set once a program took a POSIX lock on it.
@@ -205,9 +206,9 @@ func (n *node) learn(a *fop.Iatt, age, keep time.Duration) {
 	}
 	n.mu.Unlock()
 	if a.Flags&fop.IattNoXattrs != 0 && !n.gotXattr.Load() {
-		n.noXattrs.Store(then.Add(keep).UnixNano())
+		n.noXattrs.Set(then.Add(keep))
 	} else {
-		n.noXattrs.Store(0)
+		n.noXattrs.Clear()
 	}
 }
 
@@ -273,19 +274,19 @@ func (n *node) newest() fop.Iatt {
 // lacksXattr reports whether it is known, without asking, that n has no xattr of this name.
 func (n *node) lacksXattr(name string) bool {
 	return n.hasNoXattrs() && !fop.IsVirtual(name) ||
-		name == capability && time.Now().UnixNano() < n.noCapability.Load()
+		name == capability && time.Now().Before(n.noCapability.Get())
 }
 
 // hasNoXattrs reports whether xattr questions can be answered without asking.
 func (n *node) hasNoXattrs() bool {
-	until := n.noXattrs.Load()
-	return until != 0 && time.Now().UnixNano() < until
+	until := n.noXattrs.Get()
+	return !until.IsZero() && time.Now().Before(until)
 }
 
 // forgetXattrs is called when n may have been given xattrs.
 func (n *node) forgetXattrs() {
-	n.noXattrs.Store(0)
-	n.noCapability.Store(0)
+	n.noXattrs.Clear()
+	n.noCapability.Clear()
 }
 
 // nodeTable maps node ids to nodes and back.

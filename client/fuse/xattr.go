@@ -60,7 +60,7 @@ func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) 
 	r, err := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid, Name: name})
 	if name == capability && len(dest) == 0 && fop.Errno(err) == syscall.ENODATA {
 		// Before a write the kernel asks for the size only, and lets no program set xattrs meanwhile.
-		n.noCapability.Store(asked.Add(b.opts.AttrTimeout).UnixNano())
+		n.noCapability.Set(asked.Add(b.opts.AttrTimeout))
 	}
 	if err != nil {
 		return 0, status(err)

@@ -14,7 +14,7 @@ import (
 const (
 	defaultMemory = 256 // MiB
 	leastMemory   = 192 // changes on their way take up to 64 MiB
-	nodeBytes     = 768 // about what the bridge and the translators keep for an inode that the kernel knows
+	nodeBytes     = 832 // about what the bridge and the translators keep for an inode that the kernel knows
 )
 
 func (o *Options) quarter() int64 { return int64(o.MemoryLimit) << 20 / 4 }

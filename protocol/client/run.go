@@ -80,7 +80,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
 	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]int{}
-	s.clock.Store(time.Now().UnixNano())
+	s.clock.Set(time.Now())
 	if err := s.handshake(); err != nil {
 		s.w.Close()
 		return nil, err

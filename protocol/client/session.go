@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,8 +28,8 @@ type session struct {
 	// reason is why the connection ended.
 	reason error
 
-	// clock is the time (Unix, nanoseconds) of watch's last tick: when calls began, roughly.
-	clock atomic.Int64
+	// clock is the time of watch's last tick: when calls began, roughly.
+	clock xlator.Instant
 
 	mu      sync.Mutex
 	lastID  uint64
@@ -47,8 +46,8 @@ type pendingCall struct {
 	err     error
 
 	op    wire.Op
-	since int64 // session.clock when it was sent
-	idles bool  // see transfer.idles
+	since time.Time // session.clock when it was sent
+	idles bool      // see transfer.idles
 
 	buf []byte // where a payload goes
 }
@@ -100,7 +99,7 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 		return nil, 0, syscall.E2BIG
 	}
 	p = calls.Get().(*pendingCall)
-	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Load(), t.idles
+	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Get(), t.idles
 	id, others, err := s.register(p)
 	if err != nil {
 		head.Free()

@@ -38,11 +38,11 @@ func allowance(op wire.Op) time.Duration {
 // late returns how long the oldest call has waited that is above its allowance; 0: none is. doubt: a call
 // without an allowance has waited for a while. It may wait for another client, or the disk hangs. A call
 // that idles does not count.
-func (s *session) late(now int64) (waited time.Duration, op wire.Op, doubt bool) {
+func (s *session) late(now time.Time) (waited time.Duration, op wire.Op, doubt bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.pending {
-		w, most := time.Duration(now-p.since), allowance(p.op)*s.c.frameTimeout
+		w, most := now.Sub(p.since), allowance(p.op)*s.c.frameTimeout
 		if w > waited && p.op != 0 && most > 0 && w > most {
 			waited, op = w, p.op
 		}
@@ -80,11 +80,11 @@ func askDisk(ctx context.Context, s *session) error {
 
 // tellSlow tells of calls that take too long.
 func (s *session) tellSlow(now time.Time, e *examiner) {
-	s.clock.Store(now.UnixNano())
+	s.clock.Set(now)
 	if s.c.frameTimeout <= 0 || s.c.cur.Load() != s {
 		return
 	}
-	waited, op, doubt := s.late(now.UnixNano())
+	waited, op, doubt := s.late(now)
 	switch {
 	case waited > 0:
 		s.c.watchers.Tell(xlator.Event{Kind: xlator.ChildSlow,

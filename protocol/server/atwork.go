@@ -16,8 +16,8 @@ const lately = 100 * time.Millisecond
 // them (fop.AskAtWork). What gofs does by itself has a negative pid. The zero value has
 // seen none.
 type programs struct {
-	calls atomic.Int64 // being performed, without the ones that may wait for locks
-	last  atomic.Int64 // when one came or ended, in nanoseconds since 1970
+	calls atomic.Int64   // being performed, without the ones that may wait for locks
+	last  xlator.Instant // when one came or ended
 }
 
 // begin is called when a call begins. counts: end is to be called after it.
@@ -25,7 +25,7 @@ func (p *programs) begin(op wire.Op, caller *fop.Caller) (counts bool) {
 	if caller.PID < 0 {
 		return false
 	}
-	p.last.Store(time.Now().UnixNano())
+	p.last.Set(time.Now())
 	if mayWait(op) {
 		return false
 	}
@@ -35,11 +35,11 @@ func (p *programs) begin(op wire.Op, caller *fop.Caller) (counts bool) {
 
 func (p *programs) end() {
 	p.calls.Add(-1)
-	p.last.Store(time.Now().UnixNano())
+	p.last.Set(time.Now())
 }
 
 func (p *programs) atWork() bool {
-	return p.calls.Load() > 0 || time.Since(time.Unix(0, p.last.Load())) < lately
+	return p.calls.Load() > 0 || time.Since(p.last.Get()) < lately
 }
 
 // state handles State, and answers fop.AskAtWork itself.

@@ -41,7 +41,7 @@ type conn struct {
 	idle atomic.Int32  // workers that wait for work, or are about to
 	full atomic.Bool   // the reader waits for calls to end
 
-	called atomic.Int64 // when it was last told that another client waits for it, Unix nanoseconds
+	called xlator.Instant // when it was last told that another client waits for it
 
 	mu       sync.Mutex
 	why      error // the first reason to end
@@ -357,7 +357,7 @@ func (c *conn) bye(why string) {
 // upcall sends an event, without waiting.
 func (c *conn) upcall(e *xlator.Event) {
 	if e.Kind == xlator.Yield {
-		c.called.Store(time.Now().UnixNano())
+		c.called.Set(time.Now())
 	}
 	head := c.s.pool.Get(wire.HeaderSize)
 	head.B = wire.Events.Append(head.B, e)
@@ -372,7 +372,7 @@ const calledTimeout = 6 * time.Second
 func (c *conn) beat(now time.Time) {
 	cfg := &c.s.cfg
 	idle, limit := c.r.Idle(now), cfg.IdleTimeout
-	if c.called.Load() > now.Add(-idle).UnixNano() {
+	if c.called.Get().After(now.Add(-idle)) {
 		limit = min(limit, calledTimeout)
 	}
 	if idle > limit && !c.full.Load() {

@@ -5,6 +5,8 @@ import (
 	"io"
 	"sync/atomic"
 	"time"
+
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // readBuffer is how much one read(2) may fetch: many small frames, or the beginning
@@ -23,31 +25,38 @@ type Reader struct {
 
 	payload int // bytes of the current frame's payload not yet taken
 
-	last  atomic.Int64  // when bytes arrived last, Unix nanoseconds
-	since atomic.Int64  // when the reader began to wait for the rest of a frame; 0: it does not
-	bytes atomic.Uint64 // read in all
+	last  xlator.Instant // when bytes arrived last
+	since xlator.Instant // when the reader began to wait for the rest of a frame; not set: it does not
+	bytes atomic.Uint64  // read in all
 }
 
 // NewReader reads from src and takes memory from pool.
 func NewReader(src io.Reader, pool *Pool) *Reader {
 	r := &Reader{src: src, pool: pool, buf: make([]byte, readBuffer)}
-	r.last.Store(time.Now().UnixNano())
+	r.last.Set(time.Now())
 	return r
 }
 
 // Idle returns for how long nothing arrived.
 func (r *Reader) Idle(now time.Time) time.Duration {
-	return time.Duration(now.UnixNano() - r.last.Load())
+	return now.Sub(r.last.Get())
 }
 
 // Stuck returns for how long the reader has been waiting for the rest of a frame that
 // has begun; 0 if it is not.
 func (r *Reader) Stuck(now time.Time) time.Duration {
-	since := r.since.Load()
-	if since == 0 {
+	since := r.since.Get()
+	if since.IsZero() {
 		return 0
 	}
-	return time.Duration(now.UnixNano() - since)
+	return now.Sub(since)
+}
+
+// beginWait notes that the reader waits for the rest of a frame, unless it does so already.
+func (r *Reader) beginWait() {
+	if r.since.Get().IsZero() {
+		r.since.Set(time.Now())
+	}
 }
 
 // Bytes returns how many bytes were read so far.
@@ -64,7 +73,7 @@ func (r *Reader) Next() (Header, *Buf, error) {
 	}
 	for r.w-r.r < HeaderSize {
 		if r.w > r.r {
-			r.since.CompareAndSwap(0, time.Now().UnixNano())
+			r.beginWait()
 		}
 		if err := r.fill(); err != nil {
 			if err == io.EOF && r.w > r.r {
@@ -78,7 +87,7 @@ func (r *Reader) Next() (Header, *Buf, error) {
 		return Header{}, nil, err
 	}
 	r.r += HeaderSize
-	r.since.Store(0)
+	r.since.Clear()
 	r.payload = int(h.Payload)
 	if h.Message == 0 {
 		return h, nil, nil
@@ -107,7 +116,7 @@ func (r *Reader) Payload(p []byte) error {
 func (r *Reader) Discard() error {
 	for r.payload > 0 {
 		if r.r == r.w {
-			r.since.CompareAndSwap(0, time.Now().UnixNano())
+			r.beginWait()
 			if err := r.fill(); err != nil {
 				return unexpected(err)
 			}
@@ -116,7 +125,7 @@ func (r *Reader) Discard() error {
 		r.r += n
 		r.payload -= n
 	}
-	r.since.Store(0)
+	r.since.Clear()
 	return nil
 }
 
@@ -128,7 +137,7 @@ func (r *Reader) full(p []byte) error {
 	if n == len(p) {
 		return nil
 	}
-	r.since.Store(time.Now().UnixNano())
+	r.since.Set(time.Now())
 	for n < len(p) {
 		if len(p)-n >= readBuffer/2 {
 			k, err := r.src.Read(p[n:])
@@ -146,7 +155,7 @@ func (r *Reader) full(p []byte) error {
 		r.r += k
 		n += k
 	}
-	r.since.Store(0)
+	r.since.Clear()
 	return nil
 }
 
@@ -174,7 +183,7 @@ func (r *Reader) fill() error {
 
 func (r *Reader) arrived(n int) {
 	if n > 0 {
-		r.last.Store(time.Now().UnixNano())
+		r.last.Set(time.Now())
 		r.bytes.Add(uint64(n))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 const (
@@ -33,8 +34,8 @@ type Writer struct {
 	dst    io.WriteCloser
 	gather bool // SendTogether lets others run first
 
-	sent  atomic.Int64  // when something was written last, Unix nanoseconds
-	bytes atomic.Uint64 // written in all
+	sent  xlator.Instant // when something was written last
+	bytes atomic.Uint64  // written in all
 
 	mu     sync.Mutex
 	busy   bool  // a goroutine is writing, and writes or hands on what is queued
@@ -67,13 +68,13 @@ type frame struct {
 // NewWriter writes to dst, which it closes at the first error.
 func NewWriter(dst io.WriteCloser) *Writer {
 	w := &Writer{dst: dst, gather: tuning.Gather.On()}
-	w.sent.Store(time.Now().UnixNano())
+	w.sent.Set(time.Now())
 	return w
 }
 
 // Idle returns for how long nothing was written.
 func (w *Writer) Idle(now time.Time) time.Duration {
-	return time.Duration(now.UnixNano() - w.sent.Load())
+	return now.Sub(w.sent.Get())
 }
 
 // Bytes returns how many bytes were written so far.
@@ -238,7 +239,7 @@ func (w *Writer) write() {
 		clear(iov)
 		w.iov = iov
 	}
-	w.sent.Store(time.Now().UnixNano())
+	w.sent.Set(time.Now())
 	w.bytes.Add(uint64(n))
 	for i, f := range w.batch {
 		f.head.Free()

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -108,5 +109,18 @@ func TestGlossary(t *testing.T) {
 	}
 	if n := strings.Count(string(text), "\n| ") - 1; n > 50 {
 		t.Errorf("docs/glossary.md has %d words, more than 50", n)
+	}
+}
+
+// TestNoWaitByTheCalendar: Unix nanoseconds jump when the machine's clock is set, and so would a wait or a promise that
+// is counted in them. xlator.Instant does not. The exceptions show dates to people.
+func TestNoWaitByTheCalendar(t *testing.T) {
+	dates := []string{"server/metrics/metrics.go", "xlators/iostats/top.go"}
+	names, text := files(t, ".go")
+	for _, name := range names {
+		isTest := strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, "tests/")
+		if !isTest && !slices.Contains(dates, name) && strings.Contains(text[name], ".UnixNano()") {
+			t.Errorf("%s counts in Unix nanoseconds; use xlator.Instant", name)
+		}
 	}
 }

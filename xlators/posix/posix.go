@@ -29,11 +29,11 @@ type brick struct {
 	gfid2path bool
 	syncs     syncs
 	reserve   reserve
-	left      atomic.Int64 // bytes that clients may add before the disk is asked for its room again
-	full      atomic.Int64 // when it had none for clients, in Unix seconds
-	removed   atomic.Int64 // when a file went with its data, in Unix nanoseconds
-	usage     *usage       // nil: the brick has no limit
-	disk      uint64       // fop.StatfsReply.Disk
+	left      atomic.Int64   // bytes that clients may add before the disk is asked for its room again
+	full      atomic.Int64   // when it had none for clients, in Unix seconds
+	removed   xlator.Instant // when a file went with its data
+	usage     *usage         // nil: the brick has no limit
+	disk      uint64         // fop.StatfsReply.Disk
 	fileModes modes
 	dirModes  modes
 	root      *inode     // pinned until Close

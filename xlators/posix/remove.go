@@ -98,7 +98,7 @@ func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) 
 	in.gone.Store(true)
 	b.charge(in, 0)
 	b.table.drop(in)
-	b.removed.Store(time.Now().UnixNano())
+	b.removed.Set(time.Now())
 	st.Nlink = 1 // as if the handle were left
 	in.changed()
 	b.touchGone(in, t)
@@ -175,7 +175,7 @@ func (b *brick) discardParked(in *inode) {
 	if b.ended.Load() {
 		return // the next start decides: see nameless.go
 	}
-	b.removed.Store(time.Now().UnixNano())
+	b.removed.Set(time.Now())
 	// A file that migrated away and back is another inode with the same GFID, and may be parked there by now.
 	var st unix.Statx_t
 	if statAt(b.parkDir, in.gfid.String(), &st) == nil && identOf(&st) != in.id {

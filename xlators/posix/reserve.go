@@ -92,7 +92,7 @@ func (b *brick) room(c *fop.Caller, n int) error {
 			return nil
 		}
 		now := time.Now()
-		if now.UnixNano()-b.removed.Load() < int64(removalTime) { // XFS frees a removed file's blocks some time after
+		if now.Sub(b.removed.Get()) < removalTime { // XFS frees a removed file's blocks some time after
 			time.Sleep(removalTime / 100)
 			continue
 		}

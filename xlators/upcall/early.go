@@ -33,10 +33,9 @@ type early struct {
 	calling map[fop.GFID]int
 	// searches are under way, and began while there were inodes in of. Guarded by mu.
 	searches map[*search]bool
-	held     atomic.Int64 // Unix nanoseconds until when no client may begin to answer early
-	// warnedUntil is until when, in Unix nanoseconds, a client that was lost may have changes that it has not blamed
-	// this brick for yet.
-	warnedUntil atomic.Int64
+	held     xlator.Instant // until when no client may begin to answer early
+	// warnedUntil is until when a client that was lost may have changes that it has not blamed this brick for yet.
+	warnedUntil xlator.Instant
 }
 
 // earlyPatience is how long a client is waited for that may answer early. Mostly its silence ends that before: after 5
@@ -153,7 +152,7 @@ func (e *early) has(client uint64) bool {
 // other bricks, so that old answers come from this one (replica 2, seed 17009182). So all clients are told, before
 // they get any such answer. They ask all bricks then, and the others still wait.
 func (x *Upcall) warn() {
-	x.early.warnedUntil.Store(time.Now().Add(earlyPatience).UnixNano())
+	x.early.warnedUntil.Set(time.Now().Add(earlyPatience))
 	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
 }
 
@@ -161,7 +160,7 @@ func (x *Upcall) warn() {
 // clients wanted to see g a moment ago: each look would call it back.
 func (x *Upcall) grantEarly(q *fop.Req, g fop.GFID) bool {
 	client := clientOf(q)
-	if client == 0 || time.Now().UnixNano() < x.early.held.Load() || x.keepers.wasCalled(g) {
+	if client == 0 || time.Now().Before(x.early.held.Get()) || x.keepers.wasCalled(g) {
 		return false
 	}
 	return x.early.begin(g, client)
@@ -170,7 +169,7 @@ func (x *Upcall) grantEarly(q *fop.Req, g fop.GFID) bool {
 // HoldEarly has all clients wait for this brick for so long; 0: they may answer early again. It returns when the brick
 // has all that programs were told of.
 func (x *Upcall) HoldEarly(ctx context.Context, d time.Duration) {
-	if x.early.held.Store(time.Now().Add(d).UnixNano()); d == 0 {
+	if x.early.held.Set(time.Now().Add(d)); d == 0 {
 		return
 	}
 	x.early.mu.Lock()

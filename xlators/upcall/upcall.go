@@ -174,7 +174,7 @@ func (x *Upcall) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, e
 			x.mu.Lock()
 			r.Breaks = x.blames + x.breaks
 			x.mu.Unlock()
-			if time.Now().UnixNano() < x.early.warnedUntil.Load() {
+			if time.Now().Before(x.early.warnedUntil.Get()) {
 				r.Count++
 			}
 		}
