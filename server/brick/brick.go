@@ -18,6 +18,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -194,6 +195,12 @@ func brickID(text string) (id string) {
 	if g, err := volfile.Parse(text); err == nil {
 		id, _ = g.Nodes[0].Get("brick-id")
 	}
+	return id
+}
+
+// withoutDisk is a volfile's brick-id without the number that replace-brick and reset-brick add. Marks name a brick so.
+func withoutDisk(id string) string {
+	id, _, _ = strings.Cut(id, "#")
 	return id
 }
 

@@ -27,7 +27,7 @@ func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
 func (b *process) blameNameless(ctx context.Context, id string) bool {
 	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
 	for _, g := range posix.InheritedNameless(b.xlators.posix) {
-		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+id, blame) != nil {
+		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+withoutDisk(id), blame) != nil {
 			return false
 		}
 	}
