@@ -31,8 +31,14 @@ type rollbackCheck struct {
 	shared bool   // the brick is in a shared process
 }
 
-// brick names the brick in the record. The record of another brick does not count.
+// brick names the brick in the record.
 func (c *rollbackCheck) brick() string { return c.volume + " " + c.id }
+
+// counts tells whether a record says how old this disk may be. With force, reset-brick takes a backup as it is, and
+// only its root is healed. So the record from before a reset counts, too, unless the directory was emptied.
+func (c *rollbackCheck) counts(s served) bool {
+	return s.Brick == c.brick() || withoutDisk(s.Brick) == withoutDisk(c.brick()) && !c.onDisk().IsZero()
+}
 
 // isOtherBrick tells whether the directory is no brick, or another one. Then posix says so when it starts.
 func (c *rollbackCheck) isOtherBrick() bool {
@@ -71,7 +77,7 @@ func (c *rollbackCheck) onDisk() time.Time {
 	return t
 }
 
-// readRecord returns the content of the file, zero if it is not of this brick.
+// readRecord returns the content of the file, zero if it does not count.
 func (c *rollbackCheck) readRecord() (served, error) {
 	var s served
 	text, err := os.ReadFile(c.file)
@@ -81,7 +87,7 @@ func (c *rollbackCheck) readRecord() (served, error) {
 	if err != nil {
 		return s, fmt.Errorf("read until when the brick served: %w", err)
 	}
-	if json.Unmarshal(text, &s) != nil || s.Brick != c.brick() {
+	if json.Unmarshal(text, &s) != nil || !c.counts(s) {
 		return served{}, nil // a torn record is as good as none
 	}
 	return s, nil
@@ -102,8 +108,8 @@ func (c *rollbackCheck) check() error {
 			has = t.UTC().Format(time.DateTime)
 		}
 		return fmt.Errorf("brick %s served until %s, but its disk says %s: it was restored from a backup, or lost "+
-			"what it had confirmed, and its old content would be taken for the truth. Fill it anew with gofs volume "+
-			"reset-brick; if all copies were restored together, remove %s",
+			"what it had confirmed, and its old content would be taken for the truth. Empty it, and fill it anew "+
+			"with gofs volume reset-brick; if all copies were restored together, remove %s",
 			c.dir, s.Until.UTC().Format(time.DateTime), has, c.file)
 	}
 	return nil
@@ -115,7 +121,7 @@ func (c *rollbackCheck) record() error {
 	if c.file == "" || t.IsZero() {
 		return nil
 	}
-	if s, err := c.readRecord(); err == nil && s.Until.Equal(t) {
+	if s, err := c.readRecord(); err == nil && s.Brick == c.brick() && s.Until.Equal(t) {
 		return nil
 	}
 	if err := c.syncHealthFile(); err != nil {

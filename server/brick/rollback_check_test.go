@@ -53,6 +53,11 @@ func TestRollbackCheck(t *testing.T) {
 	note()
 	says("2026-11-20 10:00:00 +0000")
 	check("yesterday's backup", false)
+	c.id = "v-client-0#1"
+	check("yesterday's backup after reset-brick commit force", false)
+	c.id = "v-client-1"
+	check("another brick at this path", true)
+	c.id = "v-client-0"
 	os.Remove(disk)
 	check("a backup from before the first check", false)
 	c.id = "v-client-0#1"
