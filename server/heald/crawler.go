@@ -290,7 +290,11 @@ func (c *crawler) count(t *tally, g fop.GFID, r heal.Outcome, err error) {
 // portion is how many bytes of entries are read from a directory at once.
 const portion = 64 << 10
 
-// walk heals every name below the root, directories before what is in them.
+// listTries is how often a directory is listed, if the brick is lost each time.
+const listTries = 3
+
+// walk heals every name below the root, directories before what is in them. A directory that cannot be listed counts as
+// failed, and keeps no other one from being healed.
 func (c *crawler) walk(ctx context.Context, t *tally) error {
 	c.heal(ctx, t, fop.RootGFID, true)
 	level := []fop.GFID{fop.RootGFID}
@@ -298,14 +302,14 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 		var next []fop.GFID
 		err := c.each(ctx, t, true, func(yield func(fop.GFID) error) error {
 			for _, dir := range level {
-				if err := c.entries(ctx, dir, func(g fop.GFID, isDir bool) error {
-					if isDir {
-						next = append(next, g)
-					}
-					return yield(g)
-				}); err != nil {
-					return err
+				below, err := c.directory(ctx, dir, yield)
+				if ctx.Err() != nil {
+					return ctx.Err()
 				}
+				if err != nil && !fop.IsGone(err) {
+					c.count(t, dir, heal.Outcome{Why: "it cannot be listed"}, err)
+				}
+				next = append(next, below...)
 			}
 			return nil
 		})
@@ -317,12 +321,28 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 	return nil
 }
 
+// directory yields what a directory names, and returns the directories among that. No mark would bring a healer to the
+// rest of the walk. So a brick that is lost is waited for.
+func (c *crawler) directory(ctx context.Context, dir fop.GFID, yield func(fop.GFID) error) ([]fop.GFID, error) {
+	for try := 1; ; try++ {
+		var below []fop.GFID
+		err := c.entries(ctx, dir, func(g fop.GFID, isDir bool) error {
+			if isDir {
+				below = append(below, g)
+			}
+			return yield(g)
+		})
+		if !fop.IsDown(err) || try == listTries {
+			return below, err
+		}
+		for c.away(ctx) {
+		}
+	}
+}
+
 // entries yields the inodes that a directory names on the brick.
 func (c *crawler) entries(ctx context.Context, dir fop.GFID, yield func(g fop.GFID, isDir bool) error) error {
 	r, err := c.s.children[c.child].Opendir(ctx, &fop.OpendirReq{Req: asHealer, GFID: dir})
-	if fop.IsGone(err) {
-		return nil
-	}
 	if err != nil {
 		return err
 	}

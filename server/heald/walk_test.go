@@ -1,0 +1,92 @@
+package heald
+
+import (
+	"context"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// tree is a brick with two directories. The first listing of the first one fails. The second has a file whose copies
+// differ without a mark.
+type tree struct {
+	*index
+	fails error
+}
+
+var failingDir, goodDir, unmarked = gfid(1), gfid(2), gfid(3)
+
+// newTree makes a set over a tree.
+func newTree(t *testing.T, fails error) (*set, *tree) {
+	x := &tree{&index{pending: map[fop.GFID]heal.Kind{unmarked: heal.Healed}, dirty: true}, fails}
+	s := newTestSet(t, x.index)
+	s.children[0], s.engine = x, x
+	return s, x
+}
+
+func (x *tree) Pending(context.Context, int, func(fop.GFID) error) error { return nil }
+
+func (x *tree) Removexattr(context.Context, *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	return nil, syscall.ENODATA // fop.ForeignXattr
+}
+
+func (x *tree) Opendir(_ context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	d := &listing{}
+	switch q.GFID {
+	case fop.RootGFID:
+		d.entries = []fop.Dirent{{Iatt: fop.Iatt{GFID: failingDir, Type: fop.TypeDir}},
+			{Iatt: fop.Iatt{GFID: goodDir, Type: fop.TypeDir}}}
+	case failingDir:
+		d.err, x.fails = x.fails, nil
+	case goodDir:
+		d.entries = []fop.Dirent{{Iatt: fop.Iatt{GFID: unmarked, Type: fop.TypeReg}}}
+	}
+	return &xlator.OpendirReply{Dir: d}, nil
+}
+
+type listing struct {
+	xlator.Dir
+	entries []fop.Dirent
+	err     error
+}
+
+func (d *listing) Readdirp(context.Context, *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	return &fop.ReaddirpReply{Entries: d.entries, EOF: true}, d.err
+}
+
+func (d *listing) Close() error { return nil }
+
+// A directory that is removed while it is listed, or cannot be read, keeps heal full from no other one.
+func TestFullHealGoesOn(t *testing.T) {
+	for fails, failed := range map[error]int{syscall.ESTALE: 0, syscall.EIO: 1} {
+		s, _ := newTree(t, fails)
+		s.crawlers[0].wake(true)
+		if r, _ := s.crawlers[0].crawl(t.Context()); r.Healed != 1 || r.Failed != failed {
+			t.Errorf("after %q: healed %d, failed %d; want 1, %d", fails, r.Healed, r.Failed, failed)
+		}
+	}
+}
+
+// A heal full that loses its brick is done when that is back.
+func TestFullHealOutlivesConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newTree(t, syscall.ENOTCONN)
+		s.event(0, xlator.Event{Kind: xlator.ChildUp})
+		s.event(1, xlator.Event{Kind: xlator.ChildUp})
+		s.crawlers[0].wake(true)
+		s.start(t.Context())
+		defer s.close()
+		synctest.Wait()
+		s.event(0, xlator.Event{Kind: xlator.ChildDown})
+		s.event(0, xlator.Event{Kind: xlator.ChildUp})
+		time.Sleep(time.Hour)
+		if st := s.crawlers[0].stats(); st.Healed != 1 {
+			t.Errorf("the file is not healed; the first crawl says %+v", st.Crawls[0])
+		}
+	})
+}
