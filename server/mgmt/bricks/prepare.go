@@ -164,6 +164,9 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 				brick.Host, brick.Path)
 		}
 	}
+	if err := checkNames(s, v, own); err != nil {
+		return "", err
+	}
 	var done []*prepared
 	for _, brick := range own {
 		p := &prepared{volumeID: v.ID, brick: brick, path: brick.Path}
@@ -180,6 +183,24 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	}
 	b.prepared.byOrder[q.Order] = preparation{done, time.Now()}
 	return "", nil
+}
+
+// checkNames refuses a new brick of v that would have the volfile and the pid file of another one, and never run. These
+// are named as in GlusterFS: /data/b/1 and /data/b-1 both give data-b-1.
+func checkNames(s *store.State, v *store.Volume, fresh []store.Brick) error {
+	all := fresh
+	if was := s.Volumes[v.Name]; was != nil && was.ID == v.ID {
+		all = slices.Concat(was.Bricks, fresh)
+	}
+	for _, b := range fresh {
+		for _, other := range all {
+			if other.Path != b.Path && volfiles.BrickID(v, &other) == volfiles.BrickID(v, &b) {
+				return mgmt.Errorf("Bricks %s and %s differ only in slashes and dashes, and would have the same "+
+					"volfile; name another directory", b.Name(), other.Name())
+			}
+		}
+	}
+	return nil
 }
 
 // prepare makes, checks and marks the directory. What it has done before an error is noted in p.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -63,5 +64,26 @@ func TestPreparationsThatMeet(t *testing.T) {
 	prepare(ctx, late)
 	if err := prepare(ctx, volume("50000000-0000-4000-8000-000000000000")); err != nil {
 		t.Errorf("the next try of a command that was given up: %v", err)
+	}
+}
+
+// Two bricks of a volume whose paths differ only in slashes and dashes would have one volfile and one pid file.
+func TestPathsWithOneName(t *testing.T) {
+	dir := t.TempDir()
+	log := slog.New(slog.DiscardHandler)
+	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	if err := os.Mkdir(dir+"/brick", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	v := &store.Volume{Name: "v", ID: "10000000-0000-4000-8000-000000000000", Bricks: []store.Brick{
+		{Node: p.Self(), Host: "here", Path: dir + "/brick/1"}, {Node: p.Self(), Host: "here", Path: dir + "/brick-1"}}}
+	_, err = New(p, nil, nil, mgmt.Routes{}, log).tryPrepare(v, &mgmt.PrepareReq{Order: v.ID, Force: true})
+	if err == nil || !strings.Contains(err.Error(), "slashes and dashes") {
+		t.Errorf("bricks with the volfiles %s and %s: %v", specOf(v, &v.Bricks[0]).VolfileID,
+			specOf(v, &v.Bricks[1]).VolfileID, err)
 	}
 }
