@@ -154,6 +154,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	defer c.mu.Unlock()
 	c.crawls[len(c.crawls)-1] = r
 	c.splits = t.splits
+	c.full = c.full || full && ctx.Err() != nil // for set.takeOver
 	if full && err == nil && t.failed+t.left+t.others == 0 {
 		c.notForeign(ctx)
 	}

@@ -135,6 +135,9 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 	for name, s := range old {
 		if next[name] != s {
 			s.close()
+			if next[name] != nil {
+				next[name].takeOver(s)
+			}
 		}
 	}
 	for name, s := range next {

@@ -74,6 +74,7 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 			s.log.Error("the set cannot be woken", "error", err)
 			return
 		}
+		next.takeOver(s)
 		next.start(d.ctx)
 		d.mu.Lock()
 		d.sets[name] = next

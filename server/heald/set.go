@@ -224,6 +224,20 @@ func (s *set) close() {
 	})
 }
 
+// takeOver begins anew each heal full that the closed set old has not ended. No mark would lead to the rest.
+func (s *set) takeOver(old *set) {
+	for _, was := range old.crawlers {
+		was.mu.Lock()
+		full := was.full
+		was.mu.Unlock()
+		for _, c := range s.crawlers {
+			if full && s.bricks[c.child] == old.bricks[was.child] {
+				c.wake(true)
+			}
+		}
+	}
+}
+
 func (s *set) closeChildren() error {
 	var errs []error
 	for _, c := range s.children {

@@ -2,12 +2,15 @@ package heald
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -87,6 +90,47 @@ func TestFullHealOutlivesConnection(t *testing.T) {
 		time.Sleep(time.Hour)
 		if st := s.crawlers[0].stats(); st.Healed != 1 {
 			t.Errorf("the file is not healed; the first crawl says %+v", st.Crawls[0])
+		}
+	})
+}
+
+// slowTree is a tree whose first comparison lasts until its set is closed.
+type slowTree struct {
+	*tree
+	begun bool
+}
+
+func (x *slowTree) Compare(ctx context.Context, g fop.GFID) (heal.Outcome, error) {
+	if !x.begun {
+		x.begun = true
+		<-ctx.Done()
+	}
+	return x.tree.Compare(ctx, g)
+}
+
+func (x *slowTree) Watch(f func(xlator.Event)) { f(xlator.Event{Kind: xlator.ChildUp}) }
+
+// Another option, or another brick anywhere in the volume, makes a set anew. That ends no heal full.
+func TestFullHealOutlivesSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, bricks := newTree(t, nil)
+		x := &slowTree{tree: bricks}
+		d := &Daemon{sets: map[string]*set{}, cfg: Config{Log: slog.New(slog.DiscardHandler),
+			Client: func(xlator.Env, xlator.Options, []xlator.Xlator) (xlator.Xlator, error) { return x, nil },
+			Engine: func(*volfile.Node, []xlator.Xlator, *slog.Logger) (Engine, error) { return x, nil }}}
+		defer d.closeAll()
+		if err := d.use(t.Context(), setVolfile); err != nil {
+			t.Fatal(err)
+		}
+		d.setsOf("v")[0].crawlers[0].wake(true)
+		synctest.Wait()
+		faster := strings.Replace(setVolfile, "option volume v", "option volume v\noption shd-max-threads 8", 1)
+		if err := d.use(t.Context(), faster); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		if d.setsOf("v")[0].crawlers[0].stats().Healed != 1 {
+			t.Error("the file is not healed")
 		}
 	})
 }
