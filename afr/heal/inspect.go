@@ -24,6 +24,8 @@ type State struct {
 	Type                  fop.FileType // TypeUnknown: no child has it
 	// Gone: all children that were reached say that there is no such inode.
 	Gone bool
+	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
+	Unheard changelog.Set
 }
 
 // Worst is the condition of the class that is worst.
@@ -39,11 +41,11 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	}
 	if c.m.Replied == 0 {
 		if c.missing != 0 {
-			return State{Gone: true}, nil
+			return State{Gone: true, Unheard: h.unheard(c)}, nil
 		}
 		return State{}, errDown
 	}
-	s := State{Type: c.typ()}
+	s := State{Type: c.typ(), Unheard: h.unheard(c)}
 	// The last copy of a file without a name cannot be healed, and would be listed until it is closed.
 	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isNameless() && (last || c.waits()) {
 		return s, nil

@@ -129,9 +129,8 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	r := &mgmt.HealInfo{}
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
-		look, err := c.s.engine.Inspect(ctx, g)
-		worst := look.Worst()
-		if err != nil || look.Gone || worst < heal.Needs || q.Split && worst != heal.Split || seen[g] {
+		worst := c.condition(ctx, g)
+		if worst < heal.Needs || q.Split && worst != heal.Split || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
 		seen[g] = true
@@ -158,6 +157,16 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 		return nil, err
 	}
 	return r, nil
+}
+
+// condition returns how it stands with an inode in the brick's index. An administrator who sees nothing pending stops
+// the next server. So an inode needs healing if this brick cannot show its marks.
+func (c *crawler) condition(ctx context.Context, g fop.GFID) heal.Condition {
+	look, err := c.s.engine.Inspect(ctx, g)
+	if err != nil || look.Unheard.Has(c.child) {
+		return max(look.Worst(), heal.Needs)
+	}
+	return look.Worst()
 }
 
 // resolve ends split-brains: of one file, or of all that the index lists.

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
@@ -329,5 +330,34 @@ func TestSlowBrickIsGivenUp(t *testing.T) {
 	s.event(1, xlator.Event{Kind: xlator.ChildUp})
 	if x.ejected != 1 {
 		t.Error("it was given up when it came back")
+	}
+}
+
+// unreadable is an index of inodes that Inspect always judges the same.
+type unreadable struct {
+	*index
+	state heal.State
+	err   error
+}
+
+func (x *unreadable) Inspect(context.Context, fop.GFID) (heal.State, error) { return x.state, x.err }
+
+// An inode whose marks the brick cannot read is not taken for healed.
+func TestInfoOfFailingDisk(t *testing.T) {
+	x := &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Failed}}
+	for name, c := range map[string]struct {
+		engine *unreadable
+		want   int
+	}{
+		"no brick answers":       {&unreadable{x, heal.State{}, syscall.ENOTCONN}, 1},
+		"the other one lacks it": {&unreadable{x, heal.State{Gone: true, Unheard: changelog.Of(0)}, nil}, 1},
+		"the other has no marks": {&unreadable{x, heal.State{Unheard: changelog.Of(0)}, nil}, 1},
+		"it has gone from here":  {&unreadable{x, heal.State{Gone: true, Unheard: changelog.Of(1)}, nil}, 0},
+	} {
+		s := newTestSet(t, x)
+		s.engine = c.engine
+		if r, err := s.crawlers[0].info(t.Context(), &mgmt.HealInfoAsk{}); err != nil || r.Total != c.want {
+			t.Errorf("%s: %+v, %v; want %d pending", name, r, err, c.want)
+		}
 	}
 }
