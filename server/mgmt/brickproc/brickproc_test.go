@@ -11,8 +11,10 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -354,5 +356,30 @@ func TestEndedRebalanceLeavesNoFiles(t *testing.T) {
 		if _, err := os.Lstat(file); err == nil {
 			t.Errorf("%s is left", file)
 		}
+	}
+}
+
+// logLines counts the lines of a log.
+type logLines struct{ atomic.Int64 }
+
+func (l *logLines) Write(line []byte) (int, error) {
+	l.Add(1)
+	time.Sleep(time.Millisecond) // else a loop without a pause would stop the test's clock
+	return len(line), nil
+}
+
+// A brick is not wanted any more, and its pid file cannot be read. That is logged now and then, not all the time.
+func TestLastingErrorOfUnwantedBrick(t *testing.T) {
+	s, lines := newSite(t), &logLines{}
+	s.cfg.RunDir, s.cfg.Log = os.DevNull, slog.New(slog.NewTextHandler(lines, nil))
+	synctest.Test(t, func(t *testing.T) {
+		sup := New(s.cfg)
+		defer sup.Close()
+		sup.Want([]Spec{spec("/a")})
+		sup.Want(nil)
+		time.Sleep(10 * time.Second)
+	})
+	if n := lines.Load(); n == 0 || n > 100 {
+		t.Errorf("it has logged %d lines in 10 s", n)
 	}
 }

@@ -121,7 +121,7 @@ func (s *Supervisor) supervise(k *supervision) {
 				log.Info("the brick has stopped")
 			}
 		}
-		if k.isWanted() && !s.pause(k, backoff) {
+		if (k.isWanted() || err != nil) && !s.pause(k, backoff) { // else a lasting error would fill the log
 			return
 		}
 		backoff = min(2*backoff, mostBackoff)
