@@ -63,15 +63,15 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		if !held {
 			return reply, err
 		}
-		if err := f.awaitFree(ctx, int(on), q); err != nil {
-			return nil, err
+		if reply, err := f.awaitTurn(ctx, int(on), q); reply != nil || err != nil {
+			return reply, err
 		}
 	}
 }
 
 // A child that was away when a lock was taken grants it to a program that waits. If the waiter kept that, the holder
 // could not change its lock, or each would wait for the other. So a waiter keeps some children only for unlockLag while
-// it waits for another one. Then it gives them back, waits for that child, and begins anew.
+// it waits for another one. Then it gives them back, and waits for that child alone.
 
 // unlockLag is how much later than the first child the others may get an unlock, without a waiter losing its turn.
 const unlockLag = 100 * time.Millisecond
@@ -98,18 +98,27 @@ func (f *file) waitBriefly(ctx context.Context, i int, q *fop.LkReq) (*fop.LkRep
 	return reply, err
 }
 
-// awaitFree waits until child i grants a lock, and gives it back. A fault of the child is left to the next try.
+// awaitTurn waits until child i grants a lock. A holder that takes it again and again would pass the waiter over for
+// ever, if that gave it back now. So it is kept while all children are asked without waiting.
+//
+// Neither a reply nor an error: the lock was given back, or the child has a fault. That is left to the next try.
 // Exception: ENOLCK, with which a child refuses to wait. The next try would end here again.
-func (f *file) awaitFree(ctx context.Context, i int, q *fop.LkReq) error {
-	var replies [changelog.MaxReplicas]*fop.LkReply
+func (f *file) awaitTurn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
 	reply, err := f.lkOn(ctx, i, q)
-	if err == nil {
-		replies[i] = reply
-		f.takeBack(ctx, q, &replies)
-	} else if refusesLock(err) || fop.Errno(err) == syscall.ENOLCK {
-		return err
+	if refusesLock(err) || fop.Errno(err) == syscall.ENOLCK {
+		return nil, err
+	} else if err != nil {
+		return nil, nil
 	}
-	return nil
+	now := *q
+	now.Cmd = fop.LkSet
+	if _, err := f.askForLock(ctx, &now, set.First); err == nil {
+		return reply, nil
+	}
+	var replies [changelog.MaxReplicas]*fop.LkReply
+	replies[i] = reply
+	f.takeBack(ctx, q, &replies)
+	return nil, nil
 }
 
 // askForLock takes or tests a lock on the live children. Of those that are left, next picks the ones to ask at once.

@@ -201,3 +201,48 @@ func TestWaiterKeepsNoBrick(t *testing.T) {
 		}
 	})
 }
+
+// TestWaiterGetsItsTurn: a program whose client lacks the first brick takes a lock again and again, each time for a
+// second. A program that waits for it must not be passed over for ever.
+func TestWaiterGetsItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		a, b := bs.client(t, 1, nil), bs.client(t, 2, nil)
+		defer a.Close()
+		defer b.Close()
+		mine, g := create(t, a, "f")
+		defer mine.Close()
+		other, err := b.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.File.Close()
+		time.Sleep(time.Minute)
+		a.links[0].SetDown(true)
+		for _, l := range append(a.links, b.links...) {
+			l.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Delay: time.Millisecond} })
+		}
+		lk := func(f xlator.File, typ fop.LkType) {
+			if _, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: fop.LkWait, Type: typ, Owner: 1, End: 9}); err != nil {
+				t.Error(err)
+			}
+		}
+		lk(mine, fop.LkWrite)
+		got := make(chan bool, 1)
+		go func() {
+			lk(other.File, fop.LkWrite)
+			lk(other.File, fop.LkUnlock)
+			got <- true
+		}()
+		for range 100 {
+			time.Sleep(time.Second)
+			lk(mine, fop.LkUnlock)
+			lk(mine, fop.LkWrite)
+		}
+		if len(got) == 0 {
+			t.Error("the waiter was passed over 100 times")
+		}
+		lk(mine, fop.LkUnlock)
+		<-got
+	})
+}
