@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"syscall"
@@ -94,27 +95,25 @@ func (f *openFile) awaitLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, e
 }
 
 // endWait notes what became of a lock that was waited for on p. If the file has moved since, closing p would take the
-// lock away.
+// lock away. After a wait in vain it would take the older lock away, which replication has restored through p.
 func (f *openFile) endWait(ctx context.Context, p *handle, q *fop.LkReq, err error) error {
 	changing := f.s.changing(f.gfid)
 	changing.RLock()
 	defer changing.RUnlock()
-	if err != nil {
-		if q.Flock { // it gave up what it had while it waited
-			none := *q
-			none.Type = fop.LkUnlock
-			f.s.held.Record(f.gfid, f.number, &none)
-		}
-		return err
+	if err == nil {
+		f.s.held.Record(f.gfid, f.number, q)
+	} else if q.Flock { // it gave up what it had while it waited
+		none := *q
+		none.Type = fop.LkUnlock
+		f.s.held.Record(f.gfid, f.number, &none)
 	}
-	f.s.held.Record(f.gfid, f.number, q)
 	f.mu.Lock()
 	f.at.refs++
 	at := f.at
 	f.mu.Unlock()
 	defer f.release(at)
 	if at == p {
-		return nil
+		return err
 	}
-	return f.takeLocks(ctx, at)
+	return cmp.Or(err, f.takeLocks(ctx, at))
 }

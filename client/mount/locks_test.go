@@ -1,0 +1,54 @@
+package mount
+
+import (
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/afr"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// TestWaiterKeepsItsReadLock: a program waits to make its read lock a write lock. The first brick has granted that when
+// the graph is replaced. The read lock is restored through the old handle, and must not go with it.
+func TestWaiterKeepsItsReadLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bricks := []xlator.Xlator{newBrick(t), newBrick(t), newBrick(t)}
+		graph := func() xlator.Xlator {
+			x, err := afr.New(xlator.Env{Name: "v-replicate-0", Log: quiet()},
+				xlator.Options{"afr-pending-xattr": "v-client-0,v-client-1,v-client-2"},
+				[]xlator.Xlator{on(bricks[0]), on(bricks[1]), on(bricks[2])})
+			must(t, err)
+			return x
+		}
+		s := newGraphSwitch(graph(), quiet())
+		defer s.Close()
+		f, g := create(t, s, "f")
+		defer f.Close()
+		must(t, lk(t, f, 1, fop.LkSet, fop.LkRead, 0, 10))
+		var others []xlator.File
+		for _, b := range bricks {
+			o, err := b.Open(t.Context(), &fop.OpenReq{Req: asRoot, GFID: g, Flags: syscall.O_RDWR})
+			must(t, err)
+			others = append(others, o.File)
+		}
+		for _, o := range others[1:] {
+			must(t, lk(t, o, 2, fop.LkSet, fop.LkRead, 0, 10))
+		}
+		var waiter sync.WaitGroup
+		waiter.Go(func() { lk(t, f, 1, fop.LkWait, fop.LkWrite, 0, 10) })
+		synctest.Wait()
+		s.install(graph())
+		time.Sleep(time.Minute)
+		if err := lk(t, others[0], 3, fop.LkSet, fop.LkWrite, 0, 10); err != syscall.EAGAIN {
+			t.Errorf("on the first brick, a lock that conflicts with the read lock: %v", err)
+		}
+		for _, o := range others {
+			o.Close()
+		}
+		waiter.Wait()
+	})
+}
