@@ -2,6 +2,7 @@ package server
 
 import (
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -74,8 +75,8 @@ func (c *conn) put(h *handle) {
 	}
 }
 
-// closeHandle is called by the reader. A file with locks is closed at once, so that a later request on the connection
-// finds them released. Others are closed in the background: freeing the blocks of a removed file takes long.
+// closeHandle is called by the reader. Freeing the blocks of a removed file takes long, so files are closed in the
+// background. One with locks is waited for, so that a later request on the connection finds them released.
 func (c *conn) closeHandle(id uint64) {
 	c.mu.Lock()
 	h := c.handles[id]
@@ -90,8 +91,22 @@ func (c *conn) closeHandle(id uint64) {
 	c.mu.Unlock()
 	switch {
 	case last && locked:
-		h.close()
+		c.closeAndWait(h)
 	case last:
 		c.calls.Go(h.close)
+	}
+}
+
+// closeAndWait closes h, and waits for that for a while. A client that is not read for long would be dropped as silent.
+// The locks go first, before the blocks are freed.
+func (c *conn) closeAndWait(h *handle) {
+	closed := make(chan struct{})
+	c.calls.Go(func() {
+		defer close(closed)
+		h.close()
+	})
+	select {
+	case <-closed:
+	case <-time.After(c.s.cfg.IdleTimeout / 10):
 	}
 }
