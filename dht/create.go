@@ -64,16 +64,23 @@ func (n *newName) makeFile(ctx context.Context, do func(sub xlator.Xlator, h fop
 			d.inodes.set(n.gfid, &knownInode{cached: target})
 			return target, nil
 		}
-		if fop.IsFull(err) && !n.full {
-			n.full = true
-			if _, found := n.lookup(ctx); fop.Errno(found) == syscall.ENOENT { // else it came after the deed
-				continue
-			}
+		if n.findsFull(ctx, err) {
+			continue
 		}
 		if err := n.prepareAgain(ctx, err); err != nil {
 			return 0, err
 		}
 	}
+}
+
+// findsFull reports whether a try that failed with err is the first that found no room, and has made nothing.
+func (n *newName) findsFull(ctx context.Context, err error) bool {
+	if !fop.IsFull(err) || n.full {
+		return false
+	}
+	n.full = true
+	_, found := n.lookup(ctx)
+	return fop.Errno(found) == syscall.ENOENT // else the error came after the deed
 }
 
 // newFileRoom is how much room a subvolume must have to get a file whose hashed one has none at all.
@@ -118,7 +125,8 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.Entry
 	})
 }
 
-// makeNode has a new inode made on its hashed subvolume: do does it there, with the header h.
+// makeNode has a new inode made on its hashed subvolume: do does it there, with the header h. If that has no
+// room at all, the inode goes where a file would.
 func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, name string, g fop.GFID,
 	do func(sub xlator.Xlator, h fop.Req) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	h := *q
@@ -139,6 +147,13 @@ func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, 
 		if err == nil {
 			d.inodes.set(g, &knownInode{cached: hashed})
 			return d.entryReply(r, nil)
+		}
+		if d.inodes.get(g) == nil && n.findsFull(ctx, err) { // a file that is there gets its names where it is
+			_, err = n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
+				r, err = do(sub, h)
+				return err
+			})
+			return d.entryReply(r, err)
 		}
 		if err := n.prepareAgain(ctx, err); err != nil {
 			return nil, err

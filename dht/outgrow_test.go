@@ -370,3 +370,31 @@ func TestOutgrownFileIsRecalled(t *testing.T) {
 		t.Errorf("the file is on subvolumes %v, and the mount keeps what subvolume 0 has promised", holder(t, subs, g))
 	}
 }
+
+// TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no room at all.
+func TestNodesOnFull(t *testing.T) {
+	subs := []xlator.Xlator{diskSubs(t, xlator.Options{"reserve": "100%"})[0], diskSubs(t, nil)[0]}
+	d := newDHT(t, subs)
+	for _, typ := range []fop.FileType{fop.TypeLink, fop.TypeFifo, fop.TypeReg} {
+		name, g := nameOn(d, fop.RootGFID, 0, "n"), fop.NewGFID()
+		var err error
+		if typ == fop.TypeLink {
+			_, err = d.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g, Target: "x"})
+		} else {
+			_, err = d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g, Type: typ,
+				Mode: 0o644})
+		}
+		if err != nil {
+			t.Errorf("type %v: %v", typ, err)
+			continue
+		}
+		fresh := newDHT(t, subs)
+		r, err := fresh.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name})
+		must(t, err)
+		if at := holder(t, subs, g); r.Iatt.GFID != g || r.Iatt.Type != typ || !slices.Equal(at, []int{1}) {
+			t.Errorf("type %v: another client finds type %v, on subvolumes %v", typ, r.Iatt.Type, at)
+		}
+		_, err = fresh.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})
+		must(t, err)
+	}
+}
