@@ -44,6 +44,7 @@ type fileCopy struct {
 	src, dst xlator.File
 	follows  bool   // all was copied, and the bricks note what changes since
 	note     uint64 // what they answered to fop.TellFollow
+	reserved bool   // the file had room for all of its size, when that was asked last
 }
 
 func (m *migration) openCopy(ctx context.Context) (*fileCopy, error) {
@@ -164,7 +165,13 @@ func (c *fileCopy) sizeNow(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return int64(r.Iatt.Size), nil
+	return c.sizeOf(&r.Iatt), nil
+}
+
+// sizeOf returns the size in the file's newest attributes, and notes whether the file has room for all of it.
+func (c *fileCopy) sizeOf(a *fop.Iatt) int64 {
+	c.reserved = a.Blocks*512 >= a.Size
+	return int64(a.Size)
 }
 
 // catchUp copies in rounds what programs have changed since all was copied.
@@ -204,8 +211,10 @@ func (c *fileCopy) copyAll(ctx context.Context, size int64, rest Rest) error {
 	if err != nil {
 		return err
 	}
-	if err := c.reserve(ctx, size, data); err != nil {
-		return err
+	if size > 0 && !slices.Equal(data, []fop.Span{{End: size}}) {
+		if err := c.reserve(ctx, fop.Span{End: size}); err != nil {
+			return err
+		}
 	}
 	if err := c.copy(ctx, data, rest); err != nil {
 		return err
@@ -213,13 +222,13 @@ func (c *fileCopy) copyAll(ctx context.Context, size int64, rest Rest) error {
 	return c.resize(ctx, size)
 }
 
-// reserve gives the new inode all its room, if the file has that. What a program has reserved by fallocate looks like a
-// hole, and the program relies on writing there without ENOSPC.
-func (c *fileCopy) reserve(ctx context.Context, size int64, data []fop.Span) error {
-	if size == 0 || int64(c.m.file.Blocks)*512 < size || slices.Equal(data, []fop.Span{{End: size}}) {
+// reserve gives the new inode room for s, if the file has all its room. What a program has reserved by fallocate looks
+// like a hole, and the program relies on writing there without ENOSPC.
+func (c *fileCopy) reserve(ctx context.Context, s fop.Span) error {
+	if !c.reserved {
 		return nil
 	}
-	_, err := c.dst.Fallocate(ctx, &fop.FallocateReq{Req: c.m.on(c.m.to), Len: size})
+	_, err := c.dst.Fallocate(ctx, &fop.FallocateReq{Req: c.m.on(c.m.to), Off: s.Off, Len: s.End - s.Off})
 	if fop.Errno(err) == syscall.EOPNOTSUPP {
 		return nil
 	}
@@ -228,7 +237,7 @@ func (c *fileCopy) reserve(ctx context.Context, size int64, data []fop.Span) err
 
 // copyRest copies what has changed since copyAhead, or everything. Nothing changes any more.
 func (c *fileCopy) copyRest(ctx context.Context) error {
-	size := int64(c.m.file.Size)
+	size := c.sizeOf(&c.m.file)
 	if c.follows {
 		if spans, err := c.changed(ctx, fop.AskChanged); err == nil {
 			_, err := c.copyChanged(ctx, spans, size)
@@ -298,7 +307,7 @@ func (c *fileCopy) dataIn(ctx context.Context, s fop.Span) (data []fop.Span, err
 }
 
 // punch makes holes in the copy where s has no data. It returns those that have to be written as zeros, since the disk
-// cannot make them.
+// cannot make them. Room that the file has reserved there is reserved again.
 func (c *fileCopy) punch(ctx context.Context, s fop.Span, data []fop.Span) (zeros []fop.Span, err error) {
 	for _, d := range append(slices.Clone(data), fop.Span{Off: s.End}) {
 		hole := fop.Span{Off: s.Off, End: d.Off}
@@ -310,7 +319,12 @@ func (c *fileCopy) punch(ctx context.Context, s fop.Span, data []fop.Span) (zero
 			Len: hole.End - hole.Off, Mode: unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE})
 		if fop.Errno(err) == syscall.EOPNOTSUPP {
 			zeros = append(zeros, hole)
-		} else if err != nil {
+			continue
+		}
+		if err == nil {
+			err = c.reserve(ctx, hole)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

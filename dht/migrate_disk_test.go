@@ -203,3 +203,38 @@ func TestFullInTheMiddle(t *testing.T) {
 		t.Errorf("the full subvolume keeps %d bytes", r.Iatt.Size)
 	}
 }
+
+// TestRoomReservedWhileCopied: what a program reserves while its file is copied is reserved on the new subvolume, too.
+func TestRoomReservedWhileCopied(t *testing.T) {
+	const size = 32 << 20
+	for when, is := range map[string]func(q any) bool{
+		"before the first round": func(q any) bool { _, ok := q.(*fop.OpenReq); return ok },
+		"in the first round":     func(q any) bool { _, ok := q.(*fop.ReadvReq); return ok },
+		"after the last round":   func(q any) bool { _, ok := q.(*fop.EntrylkReq); return ok },
+	} {
+		t.Run(when, func(t *testing.T) {
+			subs := diskSubs(t, nil)
+			d := newDHT(t, subs)
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			name, g := misplacedWith(t, d, dir, 100)
+			f := open(t, d, g)
+			defer f.Close()
+			w, done := newWatched(t, subs, xlator.Options{"copied-ahead-size": "0"}), false
+			w.program = func(_ fop.Fop, q any) (a faults.Action) {
+				if !done && is(q) {
+					_, err := f.Fallocate(ctx, &fop.FallocateReq{Req: req(), Len: size})
+					a.Err, done = fop.Errno(err), true
+				}
+				return a
+			}
+			if moved, _, err := w.Migrate(ctx, dir, name, nil); !moved {
+				t.Fatal(err)
+			}
+			s, err := d.Stat(ctx, &fop.StatReq{Req: req(), GFID: g})
+			must(t, err)
+			if s.Iatt.Size != size || s.Iatt.Blocks*512 < size {
+				t.Errorf("%d bytes have %d blocks", s.Iatt.Size, s.Iatt.Blocks)
+			}
+		})
+	}
+}
