@@ -170,8 +170,9 @@ func (m *smallMigration) look(ctx context.Context, names []string) {
 		r := got[0].Reply.(*fop.LookupReply)
 		f.migration = migration{d: m.d, own: m.own, gfid: r.Iatt.GFID, from: m.from, to: m.to,
 			file: r.Iatt, links: []fop.Link{{Parent: m.dir, Name: f.name}}, locked: true}
-		size += r.Iatt.Size
-		f.left = size > smallTogether || !canMigrateSmall(r)
+		if f.left = size+r.Iatt.Size > smallTogether || !canMigrateSmall(r); !f.left {
+			size += r.Iatt.Size
+		}
 	})
 }
 

@@ -586,3 +586,17 @@ func TestTwinOfMigratingNode(t *testing.T) {
 		t.Errorf("of %v there is %v", names, seen)
 	}
 }
+
+// TestSmallAfterLarge: small files migrate together, also if a large one comes before them in their group.
+func TestSmallAfterLarge(t *testing.T) {
+	d := newDHT(t, newSubs(t, 2))
+	dir := dirs(t, d, fop.RootGFID, "dir")
+	large, _ := misplacedWith(t, d, dir, smallTogether+1)
+	was, small := nameOn(d, dir, 0, "f"), nameOn(d, dir, 1, "small")
+	make1(t, d, dir, was, fop.NewGFID(), false)
+	must(t, move1(d, dir, was, small))
+	moved, _, others := d.MigrateSmall(ctx, dir, Group{0, 1, []string{large, small}})
+	if moved != 1 || !slices.Equal(others, []string{large}) {
+		t.Errorf("%d have moved, %v are left", moved, others)
+	}
+}
