@@ -219,3 +219,22 @@ func TestTimesBeforeEpoch(t *testing.T) {
 		t.Errorf("the reply has the atime %v and the mtime %v", r.Post.Atime, r.Post.Mtime)
 	}
 }
+
+// A file migrates in a directory whose mtime is 0, as in images that are built reproducibly, or earlier. It stays so.
+func TestMoverKeepsEarliestTimes(t *testing.T) {
+	for _, old := range []fop.Time{{}, {Sec: -1000}} {
+		d := newDHT(t, diskSubs(t, nil))
+		dir := dirs(t, d, fop.RootGFID, "dir")
+		name, _ := misplacedWith(t, d, dir, 100)
+		_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: dir, Valid: fop.SetMtime, Mtime: old})
+		must(t, err)
+		if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved {
+			t.Fatal(err)
+		}
+		r, err := d.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir})
+		must(t, err)
+		if r.Iatt.Mtime != old {
+			t.Errorf("the mtime %v has become %v", old, r.Iatt.Mtime)
+		}
+	}
+}

@@ -117,6 +117,9 @@ func (a *Iatt) MergeTimes(b *Iatt) {
 // in different orders and must agree. So an older change does not move it back. But an mtime that a program has set
 // into the future ends with the next change.
 func MtimeAfter(ctime, mtime, t Time) Time {
+	if t == Unnoticed { // it is later than an mtime of 0
+		return mtime
+	}
 	if t.Before(ctime) {
 		return mtime.Later(t)
 	}
