@@ -122,3 +122,35 @@ func TestLinkWhileMigratedToAndFro(t *testing.T) {
 		t.Errorf("there is %v", seen)
 	}
 }
+
+// TestCopyRangeOfLostFile: a client could not open a file again on the brick, since it has migrated. Reading finds it.
+// So copy_file_range has its caller read and write.
+func TestCopyRangeOfLostFile(t *testing.T) {
+	for _, lost := range []syscall.Errno{syscall.EBADFD, syscall.ESTALE} {
+		subs := newSubs(t, 2)
+		mover := newDHT(t, subs)
+		dir := dirs(t, mover, fop.RootGFID, "dir")
+		name, g := misplacedWith(t, mover, dir, 3)
+		user := ruled(t, subs, 1, func(sub int, _ fop.Fop, q any) (a faults.Action) {
+			switch q.(type) {
+			case *fop.ReadvReq, *fop.CopyRangeReq:
+				if sub == 0 {
+					a.Err = lost
+				}
+			}
+			return a
+		})
+		f := open(t, user, g)
+		defer f.Close()
+		_, _, dst := fileOn(t, user, dir, 0, "copy", 0)
+		if moved, _, err := mover.Migrate(ctx, dir, name, nil); !moved {
+			t.Fatal(err)
+		}
+		if _, err := f.CopyFileRange(ctx, &fop.CopyRangeReq{Req: req(), Len: 3}, dst); fop.Errno(err) != syscall.EXDEV {
+			t.Errorf("copying: %v, want EXDEV", err)
+		}
+		if got := content(t, f); got != "xxx" {
+			t.Errorf("%q is read", got)
+		}
+	}
+}

@@ -298,7 +298,7 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 		return nil, syscall.EXDEV
 	}
 	r, err := from.CopyFileRange(ctx, q, to.File)
-	if fop.IsMoved(err) || fop.IsFull(err) {
+	if fop.IsMoved(err) || isLost(err) || fop.IsFull(err) {
 		err = syscall.EXDEV // the caller reads and writes, and so finds out where they are, or has the file moved
 	}
 	return r, err
