@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"context"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -117,6 +118,21 @@ func TestProgramsWaitForLittle(t *testing.T) {
 	}
 }
 
+// A forgetful brick does not know now and then what has changed in a file. Rules of package faults are not asked about
+// that request.
+type forgetful struct {
+	xlator.Pass
+	rng *rand.Rand
+}
+
+func (b *forgetful) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	r, err := b.Child.State(ctx, q)
+	if (q.Ask == fop.TakeChanged || q.Ask == fop.AskChanged) && b.rng.IntN(3) == 0 {
+		return nil, syscall.ENODATA
+	}
+	return r, err
+}
+
 // TestMigrateWhileChanged: whatever a program does to a file while it is copied, the new one has the same content. Now
 // and then a brick does not know any more what has changed.
 func TestMigrateWhileChanged(t *testing.T) {
@@ -157,13 +173,11 @@ func TestMigrateWhileChanged(t *testing.T) {
 		for range 5 {
 			change()
 		}
-		w := newWatched(t, subs, xlator.Options{"copied-ahead-size": "0"})
+		w := newWatched(t, []xlator.Xlator{&forgetful{xlator.Pass{Child: subs[0]}, rng},
+			&forgetful{xlator.Pass{Child: subs[1]}, rng}}, xlator.Options{"copied-ahead-size": "0"})
 		w.program = func(op fop.Fop, q any) (a faults.Action) {
 			if rng.IntN(4) == 0 {
 				change()
-			}
-			if s, ok := q.(*fop.StateReq); ok && s.Ask == fop.TakeChanged && rng.IntN(5) == 0 {
-				a.Err, a.After = syscall.ENODATA, rng.IntN(2) == 0
 			}
 			return a
 		}
