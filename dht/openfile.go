@@ -243,8 +243,7 @@ func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply,
 // append before the rest.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	r, err := f.write(ctx, q)
-	appends := f.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
-	for err == nil && r.N > 0 && r.N < len(q.Data) && !appends {
+	for err == nil && r.N > 0 && r.N < len(q.Data) && !f.appends(q) {
 		rest := *q
 		rest.Off, rest.Data, rest.More = q.Off+int64(r.N), q.Data[r.N:], nil
 		more, err := f.write(ctx, &rest)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -396,5 +398,56 @@ func TestNodesOnFull(t *testing.T) {
 		}
 		_, err = fresh.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})
 		must(t, err)
+	}
+}
+
+// A directory cannot go to another subvolume than its hashed one. It is made there although that takes no more files.
+// With one subvolume the volume is full then.
+func TestDirectoryOnFull(t *testing.T) {
+	var disk unix.Statfs_t
+	must(t, unix.Statfs(t.TempDir(), &disk))
+	full := xlator.Options{"reserve": fmt.Sprint(disk.Bavail * uint64(disk.Frsize) * 3 / 2)}
+	d := newDHT(t, []xlator.Xlator{diskSubs(t, full)[0], diskSubs(t, nil)[0]})
+	dir := dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "dir"))
+	make1(t, d, dir, nameOn(d, dir, 0, "f"), fop.NewGFID(), false)
+	_, err := newDHT(t, diskSubs(t, full)[:1]).Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "dir",
+		GFID: fop.NewGFID(), Mode: 0o755})
+	if !fop.IsFull(err) {
+		t.Errorf("mkdir on the only subvolume: %v", err)
+	}
+}
+
+// stingy is a subvolume whose files take one byte of each write.
+type stingy struct{ xlator.Pass }
+
+func (s *stingy) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	r, err := s.Child.Open(ctx, q)
+	if err == nil {
+		r.File = &stingyFile{r.File}
+	}
+	return r, err
+}
+
+type stingyFile struct{ xlator.File }
+
+func (f *stingyFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	first := *q
+	first.Data = q.Data[:1]
+	return f.File.Writev(ctx, &first)
+}
+
+// A short append is not continued, also if the program has set O_APPEND after the open.
+func TestShortAppendEnds(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, []xlator.Xlator{&stingy{xlator.Pass{Child: subs[0]}}, subs[1]}), fop.NewGFID()
+	make1(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "f"), g, false)
+	f := open(t, d, g)
+	defer f.Close()
+	for flags, want := range map[uint32]int{0: 4, syscall.O_APPEND: 1} {
+		r, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("line"), Flags: flags})
+		must(t, err)
+		if r.N != want {
+			t.Errorf("with flags %#o it has written %d bytes, want %d", flags, r.N, want)
+		}
 	}
 }

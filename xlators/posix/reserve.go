@@ -1,6 +1,7 @@
 package posix
 
 import (
+	"bytes"
 	"fmt"
 	"path/filepath"
 	"strconv"
@@ -19,6 +20,9 @@ const fullAgain = 60
 
 // removalTime is how long the disk's filesystem may take to give back the room of a removed file.
 const removalTime = 200 * time.Millisecond
+
+// layoutXattr has the range of hashes that a directory has on this brick (dht/layout).
+const layoutXattr = "trusted.glusterfs.dht"
 
 // newInode is about what a new inode takes of a disk, in bytes.
 const newInode = 4096
@@ -70,10 +74,22 @@ func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
 }
 
 // room is ENOSPC when a client that adds n bytes would take from the reserve. A healer may take from it, but not from
-// marksRoom. The disk is asked again when half of what was free may be used, so that fast writes do not pass the
-// reserve. A full disk is asked each time, so that room is used as soon as it is free.
-func (b *brick) room(c *fop.Caller, n int) error {
-	kept := b.reserve
+// marksRoom.
+func (b *brick) room(c *fop.Caller, n int) error { return b.roomBeyond(b.reserve, c, n) }
+
+// roomForDirectory is room for a Mkdir. A directory of a distributed volume must be on its name's hashed subvolume, and
+// cannot go where room is. Programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
+func (b *brick) roomForDirectory(q *fop.MkdirReq) error {
+	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
+	if layout, ok := fop.XattrOf(q.Xattrs, layoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
+		return b.room(q.Caller, newInode)
+	}
+	return b.roomBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, newInode)
+}
+
+// roomBeyond is room with the reserve kept. The disk is asked again when half of what was free may be used, so that
+// fast writes do not pass the reserve. A full disk is asked each time, so that room is used as soon as it is free.
+func (b *brick) roomBeyond(kept reserve, c *fop.Caller, n int) error {
 	if c != nil && c.PID < 0 {
 		kept = reserve{}
 	} else if b.left.Add(-int64(n)) > 0 {

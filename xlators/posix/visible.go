@@ -56,7 +56,7 @@ func clientName(name string) bool {
 
 // getErr is how a client's getxattr of an internal name fails.
 func getErr(name string) error {
-	if name == "trusted.glusterfs.dht" || strings.HasPrefix(name, "trusted.glusterfs.dht.") {
+	if name == layoutXattr || strings.HasPrefix(name, layoutXattr+".") {
 		return syscall.EOPNOTSUPP
 	}
 	return syscall.ENODATA
