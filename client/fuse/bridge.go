@@ -76,9 +76,9 @@ func DefaultOptions() Options {
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are
 // called concurrently.
 //
-// Lock order: prefetchSet.mu before prefetch.mu. Otherwise none of its locks is held while another one is taken or a
-// fop is called. The exception is dirHandle.mu, which is held across Readdirp: the kernel reads one open directory at a
-// time.
+// Lock order: prefetchSet.mu before prefetch.mu, losses.mu before Memory.mu. Otherwise none of its locks is held while
+// another one is taken or a fop is called. The exception is dirHandle.mu, which is held across Readdirp: the kernel
+// reads one open directory at a time.
 type Bridge struct {
 	gofuse.RawFileSystem // what is not implemented: ENOSYS
 	top                  xlator.Xlator
@@ -136,6 +136,7 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 		memory: opts.Memory}
 	b.mounted, b.unmounted = context.WithCancel(background)
 	b.nodes.init(opts.Root, opts.MostNodes)
+	b.losses.memory = opts.Memory
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)

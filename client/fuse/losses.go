@@ -31,6 +31,8 @@ const mostLosses = 1 << 16
 // The zero value is ready.
 type losses struct {
 	count atomic.Uint64 // of all that there were; written with mu held
+	// memory, if not nil, has those that are not told. Else fsync would succeed in the mount's next process.
+	memory *Memory
 
 	mu     sync.Mutex
 	byGFID map[fop.GFID]loss // guarded by mu; the last of each inode
@@ -51,9 +53,16 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	}
 	number := t.count.Add(1)
 	if len(t.byGFID) >= mostLosses {
-		maps.DeleteFunc(t.byGFID, func(_ fop.GFID, l loss) bool { return l.number+mostLosses/2 < number })
+		maps.DeleteFunc(t.byGFID, func(g fop.GFID, l loss) bool {
+			old := l.number+mostLosses/2 < number
+			if old {
+				t.memory.setLoss(g, 0)
+			}
+			return old
+		})
 	}
 	t.byGFID[g] = loss{errno: errno, number: number}
+	t.memory.setLoss(g, errno)
 }
 
 // last returns the last loss of an inode; its number is 0 if there is none.
@@ -79,6 +88,7 @@ func (t *losses) markTold(g fop.GFID, number uint64) {
 	if l, ok := t.byGFID[g]; ok && l.number == number {
 		l.told = true
 		t.byGFID[g] = l
+		t.memory.setLoss(g, 0)
 	}
 }
 

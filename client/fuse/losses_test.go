@@ -117,3 +117,17 @@ func TestLostChangeIsNotShown(t *testing.T) {
 		t.Errorf("stat shows mode %o, the bricks have 644", out.Mode&0o777)
 	}
 }
+
+// A loss outlives the process that saw it, until a program has heard of it.
+func TestLossOutlivesProcess(t *testing.T) {
+	s := newSurvivor(t)
+	node, fh := s.create("f", syscall.O_RDWR)
+	s.later(&unsentChange{Kind: unsentWrite}, []byte("data"))(s.nodes.get(node).gfid)(syscall.ENOSPC)
+	s.next()
+	for _, want := range []syscall.Errno{syscall.ENOSPC, 0} {
+		s.next()
+		if st := s.Fsync(nil, &gofuse.FsyncIn{InHeader: s.ask(node), Fh: fh}); st != gofuse.Status(want) {
+			t.Errorf("fsync: %v, want %v", st, gofuse.Status(want))
+		}
+	}
+}

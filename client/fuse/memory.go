@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"sync"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"golang.org/x/sys/unix"
@@ -29,7 +30,7 @@ import (
 // Records of recordSize bytes follow:
 //
 //	0  kind, written last; 0: free     16 GFID            48 end of a lock
-//	4  flags of open(2)                32 owner of a lock 56 its process
+//	4  flags of open(2), or an errno   32 owner of a lock 56 its process
 //	8  number of the open file         40 start of a lock 60 its fop.LkType; 61: 1 for flock
 //
 // Behind them is what programs were told is done, and bricks lack: see noteUnsent.
@@ -46,6 +47,7 @@ type Memory struct {
 
 	opened map[uint64]int     // guarded by mu: records of open files and directories, by number
 	locks  map[fop.GFID][]int // guarded by mu: records of locks
+	losses map[fop.GFID]int   // guarded by mu: records of losses
 }
 
 const (
@@ -69,9 +71,10 @@ const (
 	recordFile = iota + 1
 	recordDir
 	recordLock
+	recordLoss // of which no program has heard
 )
 
-// record is an open file, an open directory, or a lock.
+// record is an open file, an open directory, a lock, or a loss.
 type record struct {
 	kind   uint32
 	flags  uint32
@@ -107,7 +110,7 @@ func OpenMemory(f *os.File) (*Memory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mmap: %w", err)
 	}
-	m := &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}}
+	m := &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{}}
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
 		rand.Read(data[16:32])
@@ -126,6 +129,8 @@ func OpenMemory(f *os.File) (*Memory, error) {
 			m.opened[r.number] = m.top
 		case recordLock:
 			m.locks[r.gfid] = append(m.locks[r.gfid], m.top)
+		case recordLoss:
+			m.losses[r.gfid] = m.top
 		default:
 			m.free = append(m.free, m.top)
 		}
@@ -319,6 +324,36 @@ func (m *Memory) setLocks(g fop.GFID, t *fop.LockTable) {
 	for _, i := range old {
 		m.drop(i)
 	}
+}
+
+// setLoss records that programs have yet to hear of a loss of g; errno 0: they have heard.
+func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch i, ok := m.losses[g]; {
+	case m.data == nil:
+	case ok && errno == 0:
+		delete(m.losses, g)
+		m.drop(i)
+	case !ok && errno != 0:
+		if i := m.add(&record{kind: recordLoss, flags: uint32(errno), gfid: g}); i >= 0 {
+			m.losses[g] = i
+		}
+	}
+}
+
+// untold returns the losses of which no program has heard.
+func (m *Memory) untold() map[fop.GFID]syscall.Errno {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := map[fop.GFID]syscall.Errno{}
+	for g, i := range m.losses {
+		all[g] = syscall.Errno(m.read(i).flags)
+	}
+	return all
 }
 
 // left returns what the last process had open, and the locks of programs.

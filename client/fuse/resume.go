@@ -77,6 +77,9 @@ func (b *Bridge) takeOver() {
 	for _, r := range locks {
 		b.locks.Record(r.gfid, r.number, &r.lock)
 	}
+	for g, errno := range b.memory.untold() {
+		b.losses.add(g, errno)
+	}
 }
 
 const (

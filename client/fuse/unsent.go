@@ -199,13 +199,13 @@ func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 			return nil
 		}
 		return func(err error) {
+			if err != nil { // first, or a process that dies in between leaves neither the change nor its loss
+				b.lose(c, err)
+			}
 			if b.memory != nil {
 				b.memory.noteSent(at)
 			} else {
 				b.unsentBytes.Add(-size)
-			}
-			if err != nil {
-				b.lose(c, err)
 			}
 		}
 	}
