@@ -26,6 +26,7 @@ type replay struct {
 var (
 	errOvertaken   = fmt.Errorf("another client has written the file meanwhile: %w", syscall.EIO)
 	errContentLost = fmt.Errorf("what was written to another file before is lost: %w", syscall.EIO)
+	errNoDirectory = fmt.Errorf("the directory of the new name is gone, or was not made: %w", syscall.EIO)
 )
 
 // sendPatience is how long the changes of the last process wait for bricks. Programs wait meanwhile.
@@ -64,6 +65,9 @@ func (r *replay) next(c *unsentChange, data []byte) {
 			err = r.send(c, data)
 		}
 	}
+	if fop.IsGone(err) && r.lacksDirectory(c) {
+		err = errNoDirectory
+	}
 	if err == nil || fop.IsGone(err) {
 		return
 	}
@@ -72,6 +76,20 @@ func (r *replay) next(c *unsentChange, data []byte) {
 		r.lostContent[c.GFID] = true
 	}
 	r.b.lose(c, err)
+}
+
+// lacksDirectory reports whether c makes a name in a directory that does not exist. Its error would pass for that of a
+// file which was removed since, and needs no change any more.
+func (r *replay) lacksDirectory(c *unsentChange) bool {
+	dir := c.NewParent
+	if c.Kind == unsentCreate || c.Kind == unsentMkdir {
+		dir = c.Parent
+	}
+	if dir.IsZero() {
+		return false
+	}
+	_, err := r.b.top.Lookup(background, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Time: c.Time}}, GFID: dir})
+	return err != nil
 }
 
 // isWrittenAfter reports whether a file was written after a time. Its mtime alone may have been set so.

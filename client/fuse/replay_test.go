@@ -148,3 +148,22 @@ func TestLostUnlinkSparesWriters(t *testing.T) {
 		t.Errorf("a file that lacks nothing, opened afterwards: write fails with %v", e)
 	}
 }
+
+// After "mkdir d; cp a d/b; rm a" another client makes d. The copy has no directory then, so a stays.
+func TestReplayWithoutDirectory(t *testing.T) {
+	s := newSiteWithMemory(t)
+	a, d, b := s.file(s.a, "a"), fop.NewGFID(), fop.NewGFID()
+	s.leave(unsentChange{Kind: unsentMkdir, Parent: s.a.gfid, Mode: 0o755}, d, "d")
+	s.leave(unsentChange{Kind: unsentCreate, Parent: d, Mode: 0o644}, b, "b")
+	s.leave(unsentChange{Kind: unsentWrite}, b, "copy")
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
+	_, err := s.top.Mkdir(background, &fop.MkdirReq{Req: anyone(), Parent: s.a.gfid, Name: "d", GFID: fop.NewGFID()})
+	s.ok(status(err))
+	s.b.sendUnsent()
+	if s.contentOf(s.a, "a") == "none" {
+		t.Error("neither the file nor its copy is there")
+	}
+	if !s.b.losses.isUntold(b) {
+		t.Error("the copy does not count as lost")
+	}
+}
