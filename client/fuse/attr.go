@@ -206,6 +206,12 @@ func (b *Bridge) beforeChange(n *node, h *gofuse.InHeader) error {
 		keepsPrivileges(h.Pid) {
 		return nil
 	}
+	return b.killCurrentPrivileges(n, h)
+}
+
+// killCurrentPrivileges is killPrivileges with the mode that n has now. What the node knows may be old, and would undo
+// another client's chmod.
+func (b *Bridge) killCurrentPrivileges(n *node, h *gofuse.InHeader) error {
 	r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(h), GFID: n.gfid})
 	if err != nil {
 		return err
@@ -213,16 +219,21 @@ func (b *Bridge) beforeChange(n *node, h *gofuse.InHeader) error {
 	return b.killPrivileges(n, &r.Iatt)
 }
 
-// killPrivileges clears the set-user-id bit, and the set-group-id bit of a file that
-// its group may execute, if a says that they are set. a becomes the new attributes.
+// withoutPrivileges returns a mode without the set-user-id bit, and without the set-group-id bit if the group may
+// execute the file.
+func withoutPrivileges(mode uint32) uint32 {
+	if mode&syscall.S_IXGRP != 0 {
+		mode &^= syscall.S_ISGID
+	}
+	return mode &^ syscall.S_ISUID
+}
+
+// killPrivileges gives a file its mode withoutPrivileges, if a says that it has any. a becomes the new attributes.
 func (b *Bridge) killPrivileges(n *node, a *fop.Iatt) error {
 	if a.Type != fop.TypeReg {
 		return nil
 	}
-	mode := a.Mode &^ syscall.S_ISUID
-	if mode&syscall.S_IXGRP != 0 {
-		mode &^= syscall.S_ISGID
-	}
+	mode := withoutPrivileges(a.Mode)
 	if mode == a.Mode {
 		return nil
 	}

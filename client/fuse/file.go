@@ -157,7 +157,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	}
 	known := h.node.newest()
 	if b.killsPrivileges(in, &known) {
-		if err := b.killPrivileges(h.node, &known); err != nil {
+		if err := b.killCurrentPrivileges(h.node, &in.InHeader); err != nil {
 			return 0, status(err)
 		}
 	}

@@ -87,6 +87,6 @@ func (n *node) mapsWith(flags uint32) {
 // killsPrivileges reports whether a write to a file with the attributes a takes set-user-id and set-group-id bits away.
 // Without HANDLE_KILLPRIV_V2 the kernel takes those away that it knows of. Another client may have set them since.
 func (b *Bridge) killsPrivileges(in *gofuse.WriteIn, a *fop.Iatt) bool {
-	return a.Known() && a.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 && (in.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 ||
+	return a.Known() && withoutPrivileges(a.Mode) != a.Mode && (in.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 ||
 		b.lastPageAtRisk && in.WriteFlags&gofuse.WRITE_CACHE == 0 && !keepsPrivileges(in.Pid))
 }

@@ -144,3 +144,26 @@ func TestACLGuardsTimes(t *testing.T) {
 		t.Errorf("touch: %v", st)
 	}
 }
+
+// Another client changes the mode of a set-user-id program that a user has open. The user's write does not undo that.
+func TestWriteKeepsAnothersMode(t *testing.T) {
+	for theirs, want := range map[uint32]uint32{0o700: 0o700, 0o4700: 0o700} {
+		s := newSite(t)
+		n := s.file(s.a, "f")
+		chmod := func(mode uint32) {
+			_, err := s.top.Setattr(background,
+				&fop.SetattrReq{Req: anyone(), GFID: n.gfid, Valid: fop.SetMode, Mode: mode})
+			s.ok(status(err))
+		}
+		chmod(0o4777)
+		s.stat(n)
+		fh := s.openAs(n, syscall.O_WRONLY|syscall.O_APPEND, 2)
+		chmod(theirs)
+		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, WriteFlags: gofuse.WRITE_KILL_SUIDGID},
+			[]byte("data"))
+		s.ok(st)
+		if got := n.newest().Mode; got != want {
+			t.Errorf("after chmod %o and a write the mode is %o, want %o", theirs, got, want)
+		}
+	}
+}
