@@ -173,11 +173,11 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
 	}
 	if in.Flags&syscall.O_DIRECT == 0 {
-		kind := unsentWrite
-		if appends {
-			kind = unsentAppend
+		kind, off := unsentWrite, q.Off
+		if appends { // the kernel's end may be old, and a replay would take an earlier, equal record for this one
+			kind, off = unsentAppend, max(off, int64(known.Size))
 		}
-		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: q.Off, Mtime: known.Mtime}, data)
+		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime}, data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
 	if !past {

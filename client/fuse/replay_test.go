@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"context"
 	"syscall"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // newSiteWithMemory is newSite for tests of what a process leaves to the next one.
@@ -165,5 +167,41 @@ func TestReplayWithoutDirectory(t *testing.T) {
 	}
 	if !s.b.losses.isUntold(b) {
 		t.Error("the copy does not count as lost")
+	}
+}
+
+// neverSends answers writes early, and leaves them to the next process.
+type neverSends struct {
+	xlator.File
+	n *node
+}
+
+func (f neverSends) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	q.Later(f.n.gfid)
+	r := &fop.WritevReply{N: len(q.Data)}
+	r.Pre, r.Post = f.n.newest(), f.n.newest()
+	r.Post.Size += uint64(r.N)
+	return r, nil
+}
+
+// The kernel does not ask for a file's size before it appends, and misses what another client has appended. A record
+// that the program has written before is not taken for those that are on their way.
+func TestReplayOfEqualRecords(t *testing.T) {
+	s := newSiteWithMemory(t)
+	n := s.file(s.a, "log")
+	const flags = syscall.O_WRONLY | syscall.O_APPEND
+	fh := s.openAs(n, flags, 2)
+	s.another(n, "of another client;")
+	for i := range uint64(3) {
+		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, Flags: flags, Offset: 3 * i},
+			[]byte("ok;"))
+		s.ok(st)
+		if h := s.b.file(fh); i == 0 {
+			h.file = neverSends{h.file, n}
+		}
+	}
+	s.b.sendUnsent()
+	if got, want := s.contentOf(s.a, "log"), "of another client;ok;ok;ok;"; got != want {
+		t.Errorf("it has %q, want %q", got, want)
 	}
 }
