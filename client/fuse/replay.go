@@ -188,8 +188,8 @@ func (r *replay) rename(q fop.Req, c *unsentChange, data []byte) error {
 	case over.Iatt.GFID == c.GFID: // distribution has left both names, and so would a rename
 		_, err = top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: from, GFID: c.GFID})
 		return err
-	case r.looked[over.Iatt.GFID] != nil, isWrittenAfter(&over.Iatt, r.newest[c.GFID].Later(r.newest[over.Iatt.GFID])):
-		return errOvertaken
+	case r.looked[over.Iatt.GFID] != nil, r.newest[c.GFID].Later(r.newest[over.Iatt.GFID]).Before(over.Iatt.Ctime):
+		return errOvertaken // by ctime alone: a file that another client has put there may have any mtime
 	case r.failed[c.GFID] != nil || r.failed[over.Iatt.GFID] != nil || len(r.lostContent) > 0:
 		return errContentLost // the file may lack data, or the other one may not have been saved
 	default:

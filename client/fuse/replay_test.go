@@ -205,3 +205,19 @@ func TestReplayOfEqualRecords(t *testing.T) {
 		t.Errorf("it has %q, want %q", got, want)
 	}
 }
+
+// Another client puts a file with an old mtime in the place that a rename is to take, as rsync does. That file stays.
+func TestReplayedRenameSparesOldTimes(t *testing.T) {
+	s := newSiteWithMemory(t)
+	mine := s.file(s.a, "mine")
+	s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, mine.gfid, "mine/f")
+	theirs := s.file(s.a, "f")
+	s.another(theirs, "theirs")
+	_, err := s.top.Setattr(background,
+		&fop.SetattrReq{Req: anyone(), GFID: theirs.gfid, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 1}})
+	s.ok(status(err))
+	s.b.sendUnsent()
+	if got, lost := s.contentOf(s.a, "f"), s.b.losses.isUntold(mine.gfid); got != "theirs" || !lost {
+		t.Errorf("f has %q; the rename is lost: %v", got, lost)
+	}
+}
