@@ -130,14 +130,14 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
 	var post fop.Iatt
 	if in.Valid&gofuse.FATTR_SIZE != 0 {
-		t := &fop.TruncateReq{Req: q.Req, GFID: n.gfid, Size: in.Size}
+		t := &fop.TruncateReq{Req: b.reqForData(&in.InHeader, n), GFID: n.gfid, Size: in.Size}
 		if in.Valid&gofuse.FATTR_FH == 0 {
 			if st := b.refused(&in.InHeader, n, fop.ToWrite); !st.Ok() {
 				return st
 			}
 		} else {
 			// The right to write was had when the file was opened.
-			t.Caller = &fop.Caller{PID: int32(in.Pid), Time: q.Caller.Time}
+			t.Caller = &fop.Caller{PID: int32(in.Pid), Time: t.Caller.Time}
 		}
 		r, err := b.top.Truncate(background, t)
 		if err != nil {

@@ -43,3 +43,21 @@ func TestMtimePutBack(t *testing.T) {
 		t.Error("what was read after the write is not kept")
 	}
 }
+
+// A machine whose clock is behind empties a file, and gives it its old size. Other mounts must see another version.
+func TestTruncateShows(t *testing.T) {
+	s := newSite(t)
+	n := s.file(s.a, "f")
+	ahead := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now().Add(time.Minute))}}
+	r, err := s.top.Truncate(background, &fop.TruncateReq{Req: ahead, GFID: n.gfid, Size: 4})
+	s.ok(status(err))
+	s.stat(n)
+	for _, size := range []uint64{0, 4} {
+		in := &gofuse.SetAttrIn{}
+		in.InHeader, in.Valid, in.Size = header(n), gofuse.FATTR_SIZE|gofuse.FATTR_FH, size
+		s.ok(s.b.SetAttr(nil, in, &gofuse.AttrOut{}))
+	}
+	if n.version() == versionOf(&r.Post) {
+		t.Error("size, mtime and ctime are as before: other mounts keep the old data")
+	}
+}
