@@ -104,6 +104,9 @@ func (b *Bridge) goesPast(flags uint32) bool {
 // file was when it was opened.
 func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *gofuse.OpenOut) {
 	mixed := h.node.mixed.Swap(false)
+	if b.resumed && !h.node.opened.Swap(true) {
+		mixed = true // the pages of an earlier process are of any version
+	}
 	h.uncached = b.goesPast(h.flags)
 	h.node.mapsWith(h.flags)
 	b.losses.opened(h)

@@ -60,6 +60,8 @@ type node struct {
 	mappable atomic.Bool
 	// cached is set once the kernel asked for data to keep, or wrote through its cache.
 	cached atomic.Bool
+	// opened is set once this process opened it for the kernel, if Bridge.resumed.
+	opened atomic.Bool
 	// renewing is held while the kernel is made to forget what is old, by Bridge.renew or Bridge.notify.
 	renewing sync.Mutex
 

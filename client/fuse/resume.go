@@ -68,6 +68,7 @@ func (l *unopenedTable) drop(number uint64) {
 
 // takeOver reads what the last process left.
 func (b *Bridge) takeOver() {
+	b.resumed = true
 	open, locks := b.memory.left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
@@ -175,6 +176,7 @@ func (b *Bridge) reopen(number uint64) error {
 		}
 		n.mapsWith(l.flags)
 		n.cached.Store(true) // the kernel may have pages from the last process
+		n.mixed.Store(true)  // of any version
 		b.files.put(number, &fileHandle{node: n, file: f, flags: l.flags, uncached: b.goesPast(l.flags)})
 	}
 	b.unopened.drop(number)

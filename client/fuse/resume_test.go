@@ -300,3 +300,28 @@ func TestLocksRecorded(t *testing.T) {
 		}
 	}
 }
+
+// The next process does not know of which version the kernel's pages are. Another client may have written since, and
+// put mtime back. So they are kept neither at the first open nor at the first lock.
+func TestPagesOfLastProcess(t *testing.T) {
+	s := newSurvivor(t)
+	closed, fh := s.create("closed", syscall.O_RDWR)
+	s.Release(nil, &gofuse.ReleaseIn{InHeader: s.ask(closed), Fh: fh})
+	open, fh := s.create("open", syscall.O_RDWR)
+	s.next()
+	for _, name := range []string{"closed", "open"} {
+		s.ok("lookup", s.Lookup(nil, new(s.ask(1)), name, &gofuse.EntryOut{}))
+	}
+	for i, want := range []bool{false, true} {
+		var out gofuse.OpenOut
+		s.ok("open", s.Open(nil, &gofuse.OpenIn{InHeader: s.ask(closed)}, &out))
+		if kept := out.OpenFlags&gofuse.FOPEN_KEEP_CACHE != 0; kept != want {
+			t.Errorf("open %d keeps the pages: %v", i+1, kept)
+		}
+	}
+	dropped := false
+	s.device.Store(&device{raw: slowKernel{notice: func() { dropped = true }}})
+	if s.ok("lock", s.SetLk(nil, s.lk(open, fh, 1, syscall.F_RDLCK, 0))); !dropped {
+		t.Error("a lock keeps the pages")
+	}
+}
