@@ -25,7 +25,7 @@ import (
 //	0  magic                                     40   how many records were ever used
 //	8  length of the kernel's first request      48   the kernel's first request
 //	16 key of GFIDs                              1024 exchanges of names
-//	32 number of the newest graph
+//	32 number of the newest graph                4088 the filesystem's device number
 //
 // Records of recordSize bytes follow:
 //
@@ -64,6 +64,8 @@ const (
 	recordSize      = 64
 	// memoryRecords bounds what is remembered; files and locks beyond it are lost with the process.
 	memoryRecords = 1 << 20
+	// memoryDev is where the device number is; 0: an earlier version made the mount.
+	memoryDev = memoryHead - 8
 )
 
 // kinds of records
@@ -231,6 +233,13 @@ func (m *Memory) setFirstRequest(q []byte) {
 	if len(q) <= memoryExchanges-memoryFirst {
 		copy(m.data[memoryFirst:], q)
 		binary.NativeEndian.PutUint64(m.data[8:], uint64(len(q)))
+	}
+}
+
+// setDev keeps the filesystem's device number. A nil Memory keeps nothing.
+func (m *Memory) setDev(dev uint64) {
+	if m != nil {
+		binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
 	}
 }
 

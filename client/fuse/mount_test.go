@@ -577,3 +577,16 @@ func TestClockBehind(t *testing.T) {
 		last = now
 	}
 }
+
+// A mount was detached while a program used it, and another one has its directory. The end of the first leaves that.
+func TestUnmountLeavesOthers(t *testing.T) {
+	v := newVolume(t, fuse.DefaultOptions())
+	busy := must(os.Open(v.dir))
+	defer busy.Close()
+	check(t, "detach", syscall.Unmount(v.dir, syscall.MNT_DETACH))
+	check(t, "mount", syscall.Mount("other", v.dir, "tmpfs", 0, ""))
+	check(t, "unmount", v.mount.Unmount())
+	if err := syscall.Unmount(v.dir, 0); err != nil {
+		t.Errorf("the other mount is gone: %v", err)
+	}
+}

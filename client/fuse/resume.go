@@ -3,6 +3,7 @@ package fuse
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"sync"
@@ -420,7 +421,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	opts, _ := b.protocol(o)
 	b.takeOver()
 	b.sendUnsent()
-	m := &Mount{dir: dir}
+	m := &Mount{dir: dir, dev: binary.NativeEndian.Uint64(b.memory.data[memoryDev:])}
 	var err error
 	if m.device, err = resume(file, b, opts); err != nil {
 		return nil, fmt.Errorf("taking up the mount on %s: %w", dir, err)

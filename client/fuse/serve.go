@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"log"
 	"os"
@@ -33,6 +34,7 @@ type MountOptions struct {
 type Mount struct {
 	device *device
 	dir    string
+	dev    uint64 // the filesystem's device number; 0: not known
 }
 
 // protocol returns what go-fuse is to know of a mount, and the kernel's options for it. The caller has set
@@ -87,6 +89,8 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 		file.Close()
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
+	m.dev = devOf(dir)
+	b.memory.setDev(m.dev)
 	raiseReadAhead(dir)
 	refusePoll(dir)
 	return m, nil
@@ -120,8 +124,30 @@ func (m *Mount) HandOver() { m.device.leave() }
 
 // Unmount detaches the filesystem: programs that have files open may go on with them;
 // Wait returns when they are done.
-func (m *Mount) Unmount() error {
-	err := unix.Unmount(m.dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+func (m *Mount) Unmount() error { return detach(m.dir, m.dev) }
+
+// Unmount is Mount.Unmount for a mount that no process serves. memory is the file of its Memory.
+func Unmount(dir string, memory *os.File) error {
+	var dev [8]byte
+	memory.ReadAt(dev[:], memoryDev) // else it is not known
+	return detach(dir, binary.NativeEndian.Uint64(dev[:]))
+}
+
+// devOf returns the device number of the filesystem at dir, without a request to it; 0: not known.
+func devOf(dir string) uint64 {
+	var st unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st) != nil {
+		return 0
+	}
+	return unix.Mkdev(st.Dev_major, st.Dev_minor)
+}
+
+// detach unmounts the filesystem dev from dir. After umount -l another one may be there, which has to stay.
+func detach(dir string, dev uint64) error {
+	if now := devOf(dir); dev != 0 && now != 0 && now != dev {
+		return nil
+	}
+	err := unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	if err == unix.EINVAL {
 		return nil // not mounted any more
 	}

@@ -93,7 +93,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
-			unix.Unmount(o.MountPoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+			fuse.Unmount(o.MountPoint, memory)
 			return nil
 		}
 	}
