@@ -48,6 +48,8 @@ func TestDirectWriteSeen(t *testing.T) {
 			defer r.Close()
 			var end atomic.Bool
 			var readers sync.WaitGroup
+			defer readers.Wait()
+			defer end.Store(true) // also after a failure, or they starve all later tests
 			for range 2 {
 				readers.Go(func() {
 					for b := make([]byte, size); !end.Load(); {
@@ -66,8 +68,6 @@ func TestDirectWriteSeen(t *testing.T) {
 					break
 				}
 			}
-			end.Store(true)
-			readers.Wait()
 		})
 	}
 }
@@ -108,8 +108,11 @@ func (ctx aio) write(f *os.File, b []byte, off int64) error {
 		return errno
 	}
 	var e event
-	if _, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, uintptr(ctx), 1, 1, uintptr(unsafe.Pointer(&e)), 0,
-		0); errno != 0 {
+	errno := syscall.EINTR // any signal of the Go runtime ends the wait
+	for errno == syscall.EINTR {
+		_, _, errno = unix.Syscall6(unix.SYS_IO_GETEVENTS, uintptr(ctx), 1, 1, uintptr(unsafe.Pointer(&e)), 0, 0)
+	}
+	if errno != 0 {
 		return errno
 	}
 	if e.res < 0 {
