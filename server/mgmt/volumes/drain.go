@@ -249,11 +249,11 @@ func keptFree(v *store.Volume, total uint64) uint64 {
 }
 
 // sizeOf is how much has to be moved: the largest of the bricks of each subvolume that leaves. One that shares its
-// filesystem with a brick that stays needs no room.
+// filesystem with a brick that stays needs no room, unless that is an arbiter: it takes no data.
 func sizeOf(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string, sizes map[string]uint64) (sum uint64) {
 	stays := map[filesystem]bool{}
 	for i := range v.Bricks {
-		if b := &v.Bricks[i]; !slices.Contains(leaving, b.ID) {
+		if b := &v.Bricks[i]; !slices.Contains(leaving, b.ID) && !v.IsArbiter(i) {
 			stays[filesystemOf(b, disks)] = true
 		}
 	}

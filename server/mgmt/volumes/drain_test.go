@@ -49,6 +49,8 @@ func TestRoomForDrain(t *testing.T) {
 		{"a set has its smallest brick's room", 2, 0, "a/1 5+1, b/1 4+2, c/1 1+9, d/1 1+3", []int{0, 1}, 5, 3},
 		{"a part of each disk stays free", 1, 0, "a/1 5+1, b/1 2+60/100, c/1 1+5/100", []int{0}, 5, 50},
 		{"arbiters have none", 3, 1, "a/1 5+1, b/1 5+1, c/1 9+0, a/2 1+7, b/2 1+8, c/2 9+0", []int{0, 1, 2}, 5, 7},
+		{"it shares the disk of an arbiter", 3, 1, "a/1 5+1, b/1 5+9, c/1 1+2, b/1 5+9, c/1 1+2, a/1 5+1",
+			[]int{0, 1, 2}, 5, 2},
 	} {
 		v := &store.Volume{Replica: c.replica, Arbiter: c.arbiter}
 		disks, used := map[string]*mgmt.Disk{}, map[string]uint64{}
