@@ -58,9 +58,8 @@ func (vs *Volumes) removeSubvolumes(
 			r.Warning, err = vs.letGo(ctx, v, j, false)
 		}
 	case "force":
-		if v.Status != store.Started || !slices.ContainsFunc(leaving, func(i int) bool {
-			return v.Bricks[i].Stage != store.Starting
-		}) {
+		known := func(i int) bool { return v.Bricks[i].Stage != store.Starting }
+		if j == nil && (v.Status != store.Started || !slices.ContainsFunc(leaving, known)) {
 			return r, vs.dropUnused(ctx, v, ids)
 		}
 		if j == nil {
