@@ -80,7 +80,8 @@ func (vs *Volumes) admit(ctx context.Context, name string) (why string) {
 // oldClients lists the clients that may still change files without knowing all bricks of v. Or it says why that is not
 // known. A brick that does not run has no clients, and knows the present graph when it starts.
 func (vs *Volumes) oldClients(ctx context.Context, v *store.Volume) (clients []string, why string) {
-	for _, a := range ask(ctx, vs, v, "", mgmt.AskGraph, &mgmt.GraphAsk{Graph: v.Graph}) {
+	heard := false // from a brick that old clients know
+	for i, a := range ask(ctx, vs, v, "", mgmt.AskGraph, &mgmt.GraphAsk{Graph: v.Graph}) {
 		switch {
 		case a.Silent: // its process runs, and may well serve clients
 			return nil, fmt.Sprintf("Brick %s does not say which clients it has: %s", a.Name(), a.Error)
@@ -91,10 +92,16 @@ func (vs *Volumes) oldClients(ctx context.Context, v *store.Volume) (clients []s
 			return nil, fmt.Sprintf("Brick %s has not heard of the new bricks yet", a.Name())
 		}
 		if a.Err == nil {
+			heard = heard || v.Bricks[i].Stage != store.Starting && v.Bricks[i].Stage != store.Arriving
 			for _, name := range a.Reply.Older { // it has a connection with each brick
 				clients = append(clients, strings.TrimSuffix(name, "-"+a.ID))
 			}
 		}
+	}
+	// Bricks serve on while their daemon is away, and new ones cannot tell of clients that do not know them.
+	if !heard && nextStage(v) == store.Arriving {
+		return nil, "New bricks get files when one of the older bricks says which clients it has. None does; start " +
+			"them and their daemons"
 	}
 	slices.Sort(clients)
 	return slices.Compact(clients), ""

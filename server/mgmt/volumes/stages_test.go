@@ -1,10 +1,13 @@
 package volumes
 
 import (
+	"context"
+	"encoding/json"
 	"slices"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -16,5 +19,38 @@ func TestForceEndsDrainOfStoppedVolume(t *testing.T) {
 	_, err := s.removeBricks(t.Context(), &mgmt.RemoveReq{Name: "v", What: "force", Bricks: []string{"h:/0", "h:/1"}})
 	if v := s.volume(); err != nil || s.job() != nil || len(v.Bricks) != 4 || !slices.Equal(v.Sets, []int{1, 2}) {
 		t.Errorf("force: %v; the job is %+v, and there are %d bricks in sets %v", err, s.job(), len(v.Bricks), v.Sets)
+	}
+}
+
+// answerFor has the bricks answer of which heard says so. They know the present graph, and report these old clients.
+func (s *stand) answerFor(heard func(i int) bool, older ...string) {
+	mgmt.MemberAskBricks.Handle(s.routes, func(context.Context, *mgmt.BrickAsk) (all []mgmt.BrickAnswer, _ error) {
+		v := s.volume()
+		body, err := json.Marshal(mgmt.GraphReport{Graph: v.Graph, Older: older})
+		for i := range v.Bricks {
+			if heard(i) {
+				all = append(all, mgmt.BrickAnswer{Brick: bricks.Describe(v, i), Online: true, Body: body})
+			}
+		}
+		return all, err
+	})
+}
+
+// Bricks go on while their daemon is restarted. A new brick cannot tell of clients that do not know it.
+func TestArrivalWaitsForAnOlderBrick(t *testing.T) {
+	s := newStand(t)
+	v := s.volume()
+	after := slices.Clone(v.Bricks)
+	after[4].Stage, after[5].Stage = store.Arriving, store.Arriving
+	s.must(&store.Command{ChangeBricks: &store.ChangeBricks{Name: "v", ID: "id", Before: v.Bricks, After: after,
+		Replica: 2, Graph: 1}})
+	from := 4
+	s.answerFor(func(i int) bool { return i >= from })
+	if why := s.settle(t.Context(), s.volume()); why == "" || nextStage(s.volume()) != store.Arriving {
+		t.Errorf("only the new bricks have answered, and they get files: %q", why)
+	}
+	from = 3
+	if why := s.settle(t.Context(), s.volume()); why != "" || nextStage(s.volume()) != store.Settled {
+		t.Errorf("an older brick has answered, and the new ones get no files: %q", why)
 	}
 }
