@@ -135,7 +135,12 @@ func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (wa
 		}
 		after = append(after, b)
 	}
-	_, err = c.commit(ctx, after, func(q *store.ChangeBricks) { q.Replica, q.Arbiter = replica, 0 })
+	_, err = c.commit(ctx, after, func(q *store.ChangeBricks) {
+		q.Replica, q.Arbiter = replica, 0
+		if replica == 1 { // subvolumes get other names, and a client with the old ones cannot follow linkto files
+			q.Graph++
+		}
+	})
 	if err == nil && !gone {
 		warning = "Not all of these are known to have stopped yet:" + names + "\n"
 	}

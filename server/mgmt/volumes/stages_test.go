@@ -54,3 +54,18 @@ func TestArrivalWaitsForAnOlderBrick(t *testing.T) {
 		t.Errorf("an older brick has answered, and the new ones get no files: %q", why)
 	}
 }
+
+// Without copies subvolumes have other names. A client with the old ones could not follow a file that migrates.
+func TestJobWaitsForNamesOfSingleCopies(t *testing.T) {
+	s := newStand(t)
+	s.answerFor(func(int) bool { return true })
+	before := s.volume()
+	_, err := s.removeBricks(t.Context(), &mgmt.RemoveReq{Name: "v", What: "force", Replica: 1,
+		Bricks: []string{"h:/1", "h:/3", "h:/5"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v, j := s.volume(), (&store.Job{}); v.Graph == before.Graph {
+		t.Errorf("graph %d has both %v and %v", v.Graph, subvolumesOf(before, j), subvolumesOf(v, j))
+	}
+}
