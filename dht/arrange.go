@@ -68,7 +68,7 @@ func (d *distribute) rearrange(ctx context.Context, g fop.GFID) {
 
 func (d *distribute) arrangeNow(ctx context.Context, a *fop.Iatt, c *knownInode) {
 	g := a.GFID
-	if !d.optimize || !c.layout.Whole() || !d.allUp() {
+	if !d.optimize || !c.layout.Whole() || !d.allUp() || d.arriving.any() {
 		return
 	}
 	tried := *c

@@ -37,11 +37,12 @@ type distribute struct {
 	// copied-ahead-size).
 	copiedAhead uint64
 	// stays is false for subvolumes that are being removed (option decommissioned-bricks): they get no new files.
-	stays  []bool
-	owners atomic.Uint64
-	files  atomic.Uint64 // how many files were opened: numbers them
-	opened openFiles
-	locks  programLocks
+	stays    []bool
+	arriving arrivals
+	owners   atomic.Uint64
+	files    atomic.Uint64 // how many files were opened: numbers them
+	opened   openFiles
+	locks    programLocks
 
 	inodes   inodeTable
 	listed   listed
@@ -95,6 +96,10 @@ func (d *distribute) configure(opts xlator.Options) error {
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
 	for _, name := range d.names {
 		d.stays = append(d.stays, !slices.Contains(leaving, name))
+	}
+	d.arriving = make(arrivals, len(d.names))
+	for i, name := range d.names {
+		d.arriving[i].Store(!d.stays[i] && slices.Contains(strings.Fields(opts.Str("arriving-subvolumes", "")), name))
 	}
 	if !slices.Contains(d.stays, true) {
 		return fmt.Errorf("option decommissioned-bricks: no subvolume would be left")

@@ -15,6 +15,7 @@ type merged struct {
 	reply   *fop.LookupReply // nil: there is no copy
 	layout  layout.Layout
 	missing []int // subvolumes without a copy
+	toMake  []int // those of them that are to get one: they do not arrive
 	foreign []int // those that have another directory under the name
 	down    []int
 	// bare are copies without a layout beside one that has it. They are new, and have not got the directory's
@@ -49,6 +50,7 @@ func (d *distribute) merge(got lookups, hashed int) *merged {
 			m.add(d, i, a.Reply)
 		}
 	}
+	m.toMake = slices.DeleteFunc(slices.Clone(m.missing), d.arriving.has)
 	if m.noLayout = len(m.bare)+len(m.missing)+len(m.foreign)+len(m.down) == len(got); m.noLayout {
 		m.bare = nil
 	}
@@ -68,8 +70,8 @@ func (m *merged) add(d *distribute, i int, r *fop.LookupReply) {
 		e, err := layout.Parse(v)
 		if err != nil {
 			d.log.Error("a layout on a subvolume is not valid", "subvol", d.names[i], "gfid", r.Iatt.GFID, "err", err)
-		} else {
-			m.layout[i] = e
+		} else if m.layout[i] = e; e.InUse() {
+			d.arriving.end(i)
 		}
 	} else {
 		m.bare = append(m.bare, i)
@@ -131,7 +133,7 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 	if g == fop.RootGFID {
 		d.readCommit(m.reply.Xattrs)
 	}
-	if q.Name == "" && len(m.missing) > 0 {
+	if q.Name == "" && len(m.toMake) > 0 {
 		// Copies can be made only where it is known in which directory, and by what name.
 		if r, err := d.findByPlace(ctx, q, op, g, got); err == nil {
 			return r, nil
@@ -139,7 +141,7 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 	}
 	var why error // it could not be healed
 	switch {
-	case len(m.down) == 0 && (len(m.missing) > 0 || len(m.foreign) > 0 || m.uneven || m.marks.behind ||
+	case len(m.down) == 0 && (len(m.toMake) > 0 || len(m.foreign) > 0 || m.uneven || m.marks.behind ||
 		!m.layout.Whole()):
 		var h *merged
 		if h, why = d.healDirectory(ctx, q, op, hashed, m); why == nil {
@@ -151,7 +153,7 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 		}
 	case len(m.down) > 0:
 		why = syscall.ENOTCONN
-		if len(m.missing) > 0 && hashed >= 0 && got[hashed].Err == nil {
+		if len(m.toMake) > 0 && hashed >= 0 && got[hashed].Err == nil {
 			if h, err := d.healMissing(ctx, q, op, hashed, m); err == nil {
 				m = h
 			}

@@ -57,7 +57,8 @@
 // A rebalance (server/rebalance) gives each subvolume its range of a directory, moves the files to their hashed
 // subvolumes, and then has a linkto file for each name that is still elsewhere. The steps, their crash points, and what
 // clients do meanwhile are in relayout.go, migrate.go, migrate_small.go, migrate_node.go
-// and moved.go. A file that outgrows its subvolume migrates in the same steps (outgrow.go).
+// and moved.go. A file that outgrows its subvolume migrates in the same steps (outgrow.go). A new
+// subvolume gets nothing, not even directories, while some clients do not know it (arriving.go).
 //
 // # Crash points
 //

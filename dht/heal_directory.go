@@ -36,7 +36,7 @@ func (d *distribute) healDirectory(ctx context.Context, q *fop.LookupReq, op ope
 			return m, err
 		}
 	}
-	if len(m.missing)+len(m.foreign) > 0 && q.Name != "" { // its GFID alone does not tell where a copy belongs
+	if len(m.toMake)+len(m.foreign) > 0 && q.Name != "" { // its GFID alone does not tell where a copy belongs
 		err := d.makeCopies(ctx, q, op, hashed, m)
 		if err == nil {
 			m, err = d.mergeAgain(ctx, q, hashed, g)
@@ -93,7 +93,7 @@ func (d *distribute) writeLayout(ctx context.Context, own fop.Req, held heldLock
 	if err := held.check(ctx); err != nil {
 		return err
 	}
-	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.InodeReply, error) {
+	for _, a := range xlator.EachOf(len(d.subs), slices.Values(d.withCopies()), func(i int) (*fop.InodeReply, error) {
 		return d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: held.bind(own, i), GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: lay[i].Bytes()}}, Frozen: []fop.Link{{Parent: g}}})
 	}) {
@@ -178,10 +178,10 @@ func (d *distribute) tryAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID)
 		return err
 	}
 	down, missing := false, false
-	for _, a := range d.lookupOn(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir}) {
+	for i, a := range d.lookupOn(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: dir}) {
 		if fop.IsDown(a.Err) {
 			down = true
-		} else if a.Err != nil {
+		} else if a.Err != nil && !d.arriving.has(i) {
 			missing = true
 		}
 	}
@@ -206,7 +206,7 @@ func (d *distribute) makeCopies(ctx context.Context, q *fop.LookupReq, op operat
 			return err
 		}
 	}
-	for _, r := range xlator.EachOf(len(d.subs), slices.Values(slices.Concat(m.missing, m.foreign)),
+	for _, r := range xlator.EachOf(len(d.subs), slices.Values(slices.Concat(m.toMake, m.foreign)),
 		func(i int) (struct{}, error) {
 			return struct{}{}, d.makeCopy(ctx, q, op, i, &m.reply.Iatt)
 		}) {

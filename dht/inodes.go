@@ -18,6 +18,7 @@ func (d *distribute) where(ctx context.Context, q *fop.Req, g fop.GFID) (*knownI
 		return c, nil
 	}
 	if sub, ok := d.listed.take(g); ok {
+		d.arriving.end(sub)
 		c := &knownInode{cached: sub}
 		d.inodes.set(g, c)
 		return c, nil

@@ -31,6 +31,9 @@ func (m *migrating) Unwrap() error { return syscall.EREMCHG }
 // lookupAt looks up on subvolume i. The error is migrating if the file is leaving it, or coming there.
 func (d *distribute) lookupAt(ctx context.Context, i int, q *fop.LookupReq) (*fop.LookupReply, error) {
 	r, err := d.subs[i].Lookup(ctx, q)
+	if err == nil && r.Iatt.GFID != fop.RootGFID {
+		d.arriving.end(i)
+	}
 	if err != nil || r.Iatt.IsDir() {
 		return r, err
 	}

@@ -272,7 +272,7 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	if !d.allUp() {
 		return nil, syscall.ENOTCONN
 	}
-	others := d.except(newHashed)
+	others := slices.Values(d.withCopies(newHashed))
 	if dst != nil { // else files that were moved out of it could be back, and no name lead to them
 		if err := d.makeDurableOn(ctx, &q.Req, slices.Collect(others), dst.Iatt.GFID); err != nil {
 			return nil, err

@@ -49,7 +49,9 @@ type Brick struct {
 	Hidden bool
 	// Shunned: clients put nothing new on the brick's subvolume.
 	Shunned bool
-	Size    uint64 // bytes that it may store, unless it is an arbiter; 0: the volume is not provisioned
+	// Arriving: it is shunned, and some clients may not know it yet. It gets no copies of directories either.
+	Arriving bool
+	Size     uint64 // bytes that it may store, unless it is an arbiter; 0: the volume is not provisioned
 }
 
 // Identity is what the brick's directory is told apart by from those of the volume's other
@@ -169,7 +171,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 			addClient(g, v, i)
 		}
 	}
-	var below, shunned []string
+	var below, shunned, arriving []string
 	for _, s := range v.Subvolumes() {
 		if s.Hidden {
 			continue
@@ -181,11 +183,17 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		if v.Bricks[s.First].Shunned {
 			shunned = append(shunned, s.Name)
 		}
+		if v.Bricks[s.First].Arriving {
+			arriving = append(arriving, s.Name)
+		}
 	}
 	last := g.Add(&volfile.Node{Name: v.Name + "-dht", Type: "cluster/distribute", Subvolumes: below})
 	apply(v, last, side{})
 	if len(shunned) > 0 {
 		last.Set("decommissioned-bricks", strings.Join(shunned, " "))
+	}
+	if len(arriving) > 0 {
+		last.Set("arriving-subvolumes", strings.Join(arriving, " "))
 	}
 	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
 	if !v.squashes() {

@@ -48,7 +48,7 @@ func WithAccess(s *store.State, v *store.Volume) *volgen.Volume {
 // Brick is a brick as volgen wants it.
 func Brick(b *store.Brick) volgen.Brick {
 	return volgen.Brick{ID: b.ID, Host: b.Host, Path: b.Path, Node: b.Node, Disk: b.Disk, Hidden: b.Hidden(),
-		Shunned: b.Shunned(), Size: b.Size}
+		Shunned: b.Shunned(), Arriving: b.Stage == store.Arriving, Size: b.Size}
 }
 
 // Mounted returns the volume whose client volfile has this id; nil: none. Mounts with -o transport append that.

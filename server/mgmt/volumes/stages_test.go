@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // On a stopped volume commit advises force for a drain that has not ended. That can be done.
@@ -67,5 +70,17 @@ func TestJobWaitsForNamesOfSingleCopies(t *testing.T) {
 	}
 	if v, j := s.volume(), (&store.Job{}); v.Graph == before.Graph {
 		t.Errorf("graph %d has both %v and %v", v.Graph, subvolumesOf(before, j), subvolumesOf(v, j))
+	}
+}
+
+// Mounts are told which subvolumes arrive, and take none that leaves for such a one.
+func TestMountsKnowWhatArrives(t *testing.T) {
+	v := *newStand(t).volume()
+	v.Bricks = slices.Clone(v.Bricks)
+	v.Bricks[2].Stage, v.Bricks[3].Stage = store.Leaving, store.Leaving
+	v.Bricks[4].Stage, v.Bricks[5].Stage = store.Arriving, store.Arriving
+	text := volgen.ClientGraph(volfiles.Definition(&v)).String()
+	if !strings.Contains(text, "option arriving-subvolumes v-replicate-2\n") {
+		t.Errorf("the volfile is\n%s", text)
 	}
 }
