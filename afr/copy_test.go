@@ -76,3 +76,39 @@ func TestCopiesOfCopies(t *testing.T) {
 		})
 	}
 }
+
+// TestSourceGrowsWhileCopied: a copy goes beyond the end of its source, and a write far behind moves that end. A brick
+// that had the write first would copy more than the others.
+func TestSourceGrowsWhileCopied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		src, _ := create(t, c, "src")
+		dst, copied := create(t, c, "dst")
+		write(t, src, 0, "aaaa")
+		c.links[1].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpWritev {
+				a.Delay = time.Second
+			}
+			return a
+		})
+		done := make(chan error)
+		go func() {
+			_, err := src.Writev(ctx, &fop.WritevReq{Req: req(), Off: 100, Data: []byte("b")})
+			done <- err
+		}()
+		synctest.Wait()
+		if _, err := src.CopyFileRange(ctx, &fop.CopyRangeReq{Req: req(), Len: 8}, dst); err != nil {
+			t.Errorf("CopyFileRange: %v", err)
+		}
+		if err := <-done; err != nil {
+			t.Errorf("Writev: %v", err)
+		}
+		src.Close()
+		dst.Close()
+		c.Close()
+		if a, b := bs.content(t, 0, copied), bs.content(t, 1, copied); a != b {
+			t.Errorf("bricks 0 and 1 have %q and %q", a, b)
+		}
+	})
+}

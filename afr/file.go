@@ -363,7 +363,8 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 		return nil, err
 	}
 	r := f.r
-	reads, writes := lease.Range(q.Off, q.Off+q.Len-1), lease.Range(q.DstOff, q.DstOff+q.Len-1)
+	// A write behind the range may move the source's end, and with that how much a brick copies.
+	reads, writes := lease.Range(q.Off, math.MaxInt64), lease.Range(q.DstOff, q.DstOff+q.Len-1)
 	type half struct {
 		in      *lease.Inode
 		touches lease.Footprint
