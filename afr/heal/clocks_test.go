@@ -115,3 +115,27 @@ func TestTimeSetWhileNamesAreHealed(t *testing.T) {
 		}
 	}
 }
+
+// TestFileFromTheFuture: healing makes a file whose mtime lies ahead. Its directory does not get that time: no later
+// change would move it any more.
+func TestFileFromTheFuture(t *testing.T) {
+	r := newRig(t, 2, false, nil)
+	dir := mkdir(t, r.client, fop.RootGFID, "d")
+	future := fop.TimeOf(time.Now().AddDate(10, 0, 0))
+	r.without(0, func() {
+		ok[*fop.InodeReply](t)(r.client.Setattr(ctx, &fop.SetattrReq{Req: req(),
+			GFID: create(t, r.client, dir, "f", "text"), Valid: fop.SetMtime, Mtime: future}))
+	})
+	r.without(1, func() { create(t, r.client, dir, "other", "") })
+	r.healAll()
+	r.wantEqual()
+	q := &fop.UnlinkReq{Req: req(), Parent: dir, Name: "other"}
+	ok[*fop.RemoveReply](t)(r.client.Unlink(ctx, q))
+	got, err := r.client.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a, want := got.Iatt, q.Caller.Time; a.Mtime != want || a.Ctime != want {
+		t.Errorf("after an unlink at %v the directory has mtime %v, ctime %v", want, a.Mtime, a.Ctime)
+	}
+}

@@ -226,10 +226,20 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	return xs
 }
 
+// maker is the caller that makes a copy of an inode with the attributes a. The directory gets its time, too, and a
+// ctime in the future would stop the directory's times (fop.MtimeAfter). So an mtime that lies ahead is not taken.
+func maker(a *fop.Iatt) *fop.Caller {
+	c := &fop.Caller{PID: fop.HealerPID, UID: a.UID, GID: a.GID, Time: a.Mtime}
+	if a.Ctime.Before(a.Mtime) {
+		c.Time = a.Ctime
+	}
+	return c
+}
+
 func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a *fop.Iatt, mark []fop.Xattr) error {
 	x, g := n.h.children[i], n.decision.GFID
 	req := n.dir.held.req(i)
-	req.Caller = &fop.Caller{PID: fop.HealerPID, UID: a.UID, GID: a.GID, Time: a.Mtime}
+	req.Caller = maker(a)
 	switch a.Type {
 	case fop.TypeDir:
 		_, err := x.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: n.dir.gfid, Name: name, GFID: g, Mode: a.Mode,

@@ -317,7 +317,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			Xattrs: n.xattrs,
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
 			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
-		q.Caller = &fop.Caller{PID: fop.HealerPID, UID: a.UID, GID: a.GID, Time: a.Mtime}
+		q.Caller = maker(a)
 		if i != d.h.Arbiter {
 			q.Copy.Content = n.content
 		}
