@@ -201,6 +201,12 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 			set = append(set, y)
 		}
 	}
+	// On ext4 all xattrs share one block. One that grows may need the room of one that shrinks, so that comes first.
+	growth := func(y fop.Xattr) int {
+		was, _ := fop.XattrOf(s.xattrs[to], y.Name)
+		return len(y.Value) - len(was)
+	}
+	slices.SortStableFunc(set, func(y, z fop.Xattr) int { return growth(y) - growth(z) })
 	if len(set) > 0 {
 		if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: l.req(to), GFID: j.gfid, Xattrs: set,
 			Internal: true}); err != nil {

@@ -226,3 +226,17 @@ func TestWrongCopyIsNotGood(t *testing.T) {
 		t.Errorf("the ACL of the copy that made the quorum: %v", err)
 	}
 }
+
+// TestXattrsTradeRoom: on ext4 all xattrs of an inode share one block. One has grown into the room that another one
+// has given up.
+func TestXattrsTradeRoom(t *testing.T) {
+	r := newRigOn(t, []string{t.TempDir(), t.TempDir(), t.TempDir()}, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "text")
+	r.setXattr(g, "user.b", make([]byte, 2500))
+	r.without(0, func() {
+		r.setXattr(g, "user.b", []byte("short"))
+		r.setXattr(g, "user.a", make([]byte, 2500))
+	})
+	r.healAll()
+	r.wantEqual()
+}
