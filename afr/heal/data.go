@@ -85,7 +85,7 @@ func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repai
 
 	// 2. Copy stretch by stretch, each under a lock of its range. Between them programs write.
 	for off := int64(0); t.to != 0 && ctx.Err() == nil; {
-		next := t.next(off)
+		next := t.next(t.pastHoles(ctx, off))
 		if next.Off >= next.End {
 			break
 		}
@@ -305,7 +305,7 @@ func (t *transfer) tails(ctx context.Context, l *lock, c *copies) {
 		end -= end % window
 	}
 	for ; end < t.size && t.to != 0 && ctx.Err() == nil; end += window {
-		if !t.copyRange(ctx, l, end, min(window, t.size-end)) {
+		if end = t.pastHoles(ctx, end); end < t.size && !t.copyRange(ctx, l, end, min(window, t.size-end)) {
 			return
 		}
 	}
@@ -318,6 +318,28 @@ const (
 	scattered = 64
 	afield    = 16 * stretch
 )
+
+// pastHoles returns where, from off on, the source or a sink may have data. Without it, all zeros of a sparse file
+// would be read: hours for some terabytes. It needs no lock: what a client changes meanwhile comes to all copies, or
+// leaves a mark. A rest of afield bytes is not worth asking.
+func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
+	if t.size-off <= afield {
+		return off
+	}
+	all := t.to | changelog.Of(t.from)
+	got := on(all, func(i int) (*fop.SeekReply, error) {
+		return t.files[i].Seek(ctx, &fop.SeekReq{Req: fop.Req{Caller: caller()}, Off: off, Whence: seekData})
+	})
+	data := t.size
+	for i := range all.Each {
+		if err := got[i].Err; err == nil {
+			data = min(data, got[i].Reply.Off)
+		} else if fop.Errno(err) != syscall.ENXIO {
+			return off
+		}
+	}
+	return max(off, data-data%window)
+}
 
 // next returns what is to be healed next under one lock, from off on; empty: nothing is left.
 func (t *transfer) next(off int64) fop.Span {

@@ -8,12 +8,15 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -291,4 +294,59 @@ func TestBusy(t *testing.T) {
 	r.mount()
 	r.healAll()
 	r.wantEqual()
+}
+
+// TestHugeHoles: what is a hole on all copies is not read. Else a thin image of some terabytes would take hours.
+func TestHugeHoles(t *testing.T) {
+	const size = 1 << 40
+	for _, what := range []string{"missed", "made", "cut short"} {
+		t.Run(what, func(t *testing.T) {
+			r := newRig(t, 3, false, nil)
+			var g fop.GFID
+			fill := func() {
+				ok[*fop.InodeReply](t)(r.client.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}))
+				write(t, r.client, g, size/2+5, []byte("new"))
+				write(t, r.client, g, size-3, []byte("end"))
+			}
+			switch what {
+			case "missed":
+				g = create(t, r.client, fop.RootGFID, "f", "")
+				write(t, r.client, g, size/4, []byte("old"))
+				r.without(0, fill)
+			case "made":
+				r.without(0, func() { g = create(t, r.client, fop.RootGFID, "f", ""); fill() })
+			case "cut short":
+				g = create(t, r.client, fop.RootGFID, "f", "")
+				r.remount()
+				for i, b := range r.bricks {
+					r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+					if i > 0 {
+						write(t, b, g, size/2+5, []byte("new"))
+						write(t, b, g, size-3, []byte("end"))
+					}
+				}
+			}
+			var reads atomic.Int64
+			for _, l := range r.hlinks {
+				l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+					if (op == fop.OpReadv || op == fop.OpRchecksum) && reads.Add(1) > 1000 {
+						a.Err = syscall.ETIME
+					}
+					return a
+				})
+			}
+			r.healAll()
+			f, err := os.Open(r.dirs[0] + "/f")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			for off, want := range map[int64]string{size / 4: "\x00\x00\x00", size/2 + 5: "new", size - 3: "end"} {
+				got := make([]byte, 3)
+				if _, err := f.ReadAt(got, off); err != nil || string(got) != want {
+					t.Errorf("at %d: %q, %v; want %q", off, got, err, want)
+				}
+			}
+		})
+	}
 }
