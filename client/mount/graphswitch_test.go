@@ -157,6 +157,10 @@ func TestReplaced(t *testing.T) {
 			t.Errorf("read %q, %v", buf, err)
 		}
 	}
+	// A fop goes on with the old graph while its file is being moved in the background.
+	for end := time.Now().Add(time.Minute); second.opens.Load() < 2 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
 	if n := second.opens.Load(); n != 2 {
 		t.Errorf("%d files were opened on the new graph, want the two that can move", n)
 	}
