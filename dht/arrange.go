@@ -205,6 +205,9 @@ func (d *distribute) decideNamesOn(ctx context.Context, q *fop.Req, i int, g fop
 	if fop.Errno(err) == syscall.ENODATA { // there is one copy only
 		return nil
 	}
+	if fop.IsGone(err) && d.arriving.has(i) { // it gets no copy of the directory
+		return nil
+	}
 	return err
 }
 

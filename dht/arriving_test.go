@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"context"
 	"fmt"
 	"syscall"
 	"testing"
@@ -94,4 +95,40 @@ func TestArrivalEndsForOthersFirst(t *testing.T) {
 			}
 		}
 	}
+}
+
+// halfRenames answers as a replica set does, whose first rename comes to some bricks only.
+type halfRenames struct {
+	xlator.Xlator
+	failed *bool
+}
+
+func (h halfRenames) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	r, err := h.Xlator.Rename(ctx, q)
+	if err == nil && !*h.failed {
+		*h.failed = true
+		return nil, &fop.HalfDone{Why: syscall.EREMCHG}
+	}
+	return r, err
+}
+
+func (h halfRenames) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask != fop.TellDecideNames {
+		return h.Xlator.State(ctx, q)
+	}
+	_, err := h.Lookup(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID})
+	return &fop.StateReply{}, err
+}
+
+// A rename is tried again in a directory of which the arriving subvolume has no copy. It succeeds.
+func TestRenameRepeatedDuringArrival(t *testing.T) {
+	subs, failed := newSubs(t, 3), new(bool)
+	for i := range subs {
+		subs[i] = halfRenames{subs[i], failed}
+	}
+	d := newArriving(t, subs)
+	dir := dirs(t, d, fop.RootGFID, "d")
+	from, to := nameOn(d, dir, 0, "from"), nameOn(d, dir, 0, "to")
+	make1(t, d, dir, from, fop.NewGFID(), false)
+	must(t, move1(d, dir, from, to))
 }
