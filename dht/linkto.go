@@ -323,7 +323,10 @@ func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op oper
 	} else if err != nil {
 		return nil, err
 	}
-	if err := d.nameData(ctx, q, target, g); err != nil {
+	// With a new ctime, a file that the rename was to replace would pass for another client's (client/fuse/replay.go).
+	own := unnoticed()
+	own.Still = q.Still
+	if err := d.nameData(ctx, fop.With(q, own), target, g); err != nil {
 		if op.hasLocked(q) { // the caller is about to change the name
 			return nil, err
 		}
@@ -333,8 +336,8 @@ func (d *distribute) finishRename(ctx context.Context, q *fop.LookupReq, op oper
 	}
 	d.endMovingAfter(ctx, q, hashed, target, g)
 	// The data may have waited under a hidden name.
-	d.subs[target].Unlink(ctx, &fop.UnlinkReq{Req: ownRequest(&q.Req), Parent: q.Parent, Name: waitingName(g, q.Name),
-		GFID: g, NotLast: true})
+	d.subs[target].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: q.Parent, Name: waitingName(g, q.Name), GFID: g,
+		NotLast: true})
 	return r, nil
 }
 

@@ -351,3 +351,17 @@ func TestLinkMeetsItsOwnName(t *testing.T) {
 		}
 	}
 }
+
+// A lookup gives a file its name back, which a rename was about to replace. The file keeps its ctime: else the mount's
+// next process would take it for another client's, and give the rename up.
+func TestLookupAfterCutRenameKeepsCtime(t *testing.T) {
+	const late = 4e9
+	cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+		d := newDHT(t, subs)
+		r, err := d.Lookup(ctx, &fop.LookupReq{Req: reqAt(late), Parent: fop.RootGFID, Name: "new"})
+		must(t, err)
+		if attributesOf(t, d, r.Iatt.GFID).Ctime.Sec == late {
+			t.Error("the file has the time of the lookup")
+		}
+	})
+}
