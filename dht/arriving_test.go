@@ -73,9 +73,13 @@ func TestArrivalEndsForOthersFirst(t *testing.T) {
 	root := fop.RootGFID
 	for _, inRoot := range []bool{false, true} {
 		subs := newSubs(t, 3)
-		d, settled := newArriving(t, subs), newDHT(t, subs)
+		d := newArriving(t, subs)
 		without := dirs(t, d, root, "without")
 		dirs(t, d, root, "moves")
+		settled := newDHT(t, subs) // as the first client it would give the new subvolume a range of the root
+		if !d.arriving.any() {
+			t.Fatal("the arrival has ended too early")
+		}
 		with := root
 		if inRoot {
 			must(t, settled.FixLayout(ctx, root))
