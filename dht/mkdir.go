@@ -66,10 +66,10 @@ func (d *distribute) mkdirOnce(ctx context.Context, q *fop.MkdirReq, hash fop.Na
 		return nil, err
 	}
 	// The directory is there now. That another copy cannot be made is no error for the caller.
-	others := slices.Values(d.withCopies(hashed))
 	if d.arriving.any() { // a copy that comes later would call no client back
 		r.Iatt.Flags &^= fop.IattKept
 	}
+	others := slices.Values(d.withCopies(hashed))
 	got := xlator.EachOf(len(d.subs), others, func(i int) (*fop.EntryReply, error) {
 		r, err := d.subs[i].Mkdir(ctx, copyRequest(q, lay[i], false))
 		if fop.IsGone(err) && d.makeAllCopies(ctx, &q.Req, q.Parent) == nil { // it was away when the parent was made

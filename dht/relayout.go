@@ -7,6 +7,8 @@ import (
 	"slices"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -40,6 +42,9 @@ func (d *distribute) FixLayout(ctx context.Context, dir fop.GFID) error {
 		return syscall.ENOTCONN
 	}
 	if known := d.inodes.get(dir); known != nil {
+		if err := d.keepMDS(ctx, own, dir, known); err != nil {
+			return err
+		}
 		want, err := d.wantedLayout(ctx, &own, dir, known)
 		if err == nil && d.isFixed(known.layout) && !known.layout.SameRanges(want) {
 			err = ErrFixed
@@ -240,6 +245,41 @@ func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) e
 	_, err := d.subs[stays].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: dir, Valid: fop.SetMtime | fop.OnlyLater,
 		Mtime: a.Mtime})
 	return err
+}
+
+// keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that subvolume
+// one after the other. One that still knows it would take its copy for the right one, and undo the others' chmod.
+//
+// Copies that differ keep their marks. The next pass of the drain comes by again.
+func (d *distribute) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, known *knownInode) error {
+	if !known.isDir() || d.stays[known.mds] {
+		return nil
+	}
+	unlock, err := d.lockAttributes(ctx, &own, dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
+	if err != nil || len(m.marks.on) == 0 || m.marks.behind || m.uneven || len(m.missing)+len(m.down) > 0 {
+		return err
+	}
+	_, err = d.subs[slices.Index(d.stays, true)].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: dir, Internal: true,
+		Flags: unix.XATTR_CREATE, Xattrs: []fop.Xattr{{Name: layout.MDSXattr, Value: make([]byte, 4)}}})
+	if err != nil && fop.Errno(err) != syscall.EEXIST {
+		return err
+	}
+	for _, i := range m.marks.on {
+		if d.stays[i] {
+			continue
+		}
+		_, err := d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: dir, Internal: true,
+			Names: []string{layout.MDSXattr}})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inLockOrder lists the subvolumes in the order in which several names are locked.

@@ -365,3 +365,26 @@ func TestLookupAfterCutRenameKeepsCtime(t *testing.T) {
 		}
 	})
 }
+
+// After a drain, a client that has forgotten the subvolume changes a directory's mode. One that still knows it does not
+// undo that.
+func TestChmodWhileSubvolumeGoes(t *testing.T) {
+	for _, n := range []int{2, 3} {
+		subs := newSubs(t, n)
+		first := newDHT(t, subs)
+		name := nameOn(first, fop.RootGFID, n-1, "d")
+		dir, behind := dirs(t, first, fop.RootGFID, name), drainer(t, subs, fmt.Sprint("v-dht-client-", n-1))
+		for _, g := range []fop.GFID{fop.RootGFID, dir} {
+			must(t, behind.FixLayout(ctx, g))
+			must(t, behind.Arrange(ctx, g))
+		}
+		ahead := newDHT(t, subs[:n-1])
+		_, err := ahead.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: dir, Valid: fop.SetMode, Mode: 0o700})
+		must(t, err)
+		for _, d := range []*distribute{behind, ahead} {
+			if mode := attributesOf(t, d, dir).Mode; mode != 0o700 {
+				t.Errorf("with %d of %d subvolumes its mode is %o", len(d.subs), n, mode)
+			}
+		}
+	}
+}
