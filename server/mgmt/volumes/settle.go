@@ -98,6 +98,9 @@ func (vs *Volumes) settle(ctx context.Context, v *store.Volume) (why string) {
 		if stage == store.Going && vs.goings.overdue(v) {
 			why = ""
 		}
+		if stage == store.Arriving { // a job must wait for clients that still make no directories on the new bricks
+			graph++
+		}
 	}
 	if why != "" {
 		return why

@@ -56,6 +56,9 @@ func TestArrivalWaitsForAnOlderBrick(t *testing.T) {
 	if why := s.settle(t.Context(), s.volume()); why != "" || nextStage(s.volume()) != store.Settled {
 		t.Errorf("an older brick has answered, and the new ones get no files: %q", why)
 	}
+	if s.volume().Graph == 1 {
+		t.Error("the graph is the same: a job would not wait for clients to which the bricks still arrive")
+	}
 }
 
 // Without copies subvolumes have other names. A client with the old ones could not follow a file that migrates.
