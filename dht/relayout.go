@@ -247,8 +247,8 @@ func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) e
 	return err
 }
 
-// keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that subvolume
-// one after the other. One that still knows it would take its copy for the right one, and undo the others' chmod.
+// keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that
+// subvolume one after the other. One that still knows it would believe its copy, and undo the others' chmod.
 //
 // Copies that differ keep their marks. The next pass of the drain comes by again.
 func (d *distribute) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, known *knownInode) error {
