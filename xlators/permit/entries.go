@@ -95,6 +95,7 @@ func (v *View) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, 
 func (v *View) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	c := v.check(ctx, &q.Req)
 	c.makes(q.Parent, q.GFID, q.Xattrs, q.Mark)
+	c.givesACL(q.Mode, q.Xattrs)
 	r, err := then(&c, v.child.Create, asSquashed(&c, q))
 	if err == nil {
 		r.File = &file{child: r.File, opened: opened{view: v, gfid: q.GFID}}
@@ -116,6 +117,7 @@ func (v *View) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, err
 func (v *View) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
 	c := v.check(ctx, &q.Req)
 	c.makes(q.Parent, q.GFID, q.Xattrs, q.Mark)
+	c.givesACL(q.Mode, q.Xattrs)
 	if q.Type == fop.TypeBlk || q.Type == fop.TypeChr && q.Rdev != 0 { // device 0 is a whiteout
 		c.privileged()
 	}

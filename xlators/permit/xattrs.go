@@ -60,6 +60,14 @@ func (c *check) gives(name string) {
 	}
 }
 
+// givesACL: the request makes a file with this mode and these xattrs. An ACL sets the mode, too, and a brick leaves
+// set-group-id then. So it could make a program that lends its directory's group, which the user is not in.
+func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
+	if _, ok := fop.XattrOf(xattrs, fop.ACLAccess); ok && mode&syscall.S_ISGID != 0 {
+		c.privileged()
+	}
+}
+
 // setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
 func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
 	if internal || !isBricksOwn(name) {
@@ -120,6 +128,11 @@ func (v *View) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRepl
 	c := v.check(ctx, &q.Req)
 	for _, x := range q.Xattrs {
 		c.setsXattr(q.GFID, x.Name, q.Internal)
+	}
+	if _, ok := fop.XattrOf(q.Xattrs, fop.ACLAccess); ok { // see givesACL
+		if in := c.inode(q.GFID); in != nil && !in.IsDir() && in.Mode&syscall.S_ISGID != 0 {
+			c.require(c.user.in(in.GID), syscall.EPERM)
+		}
 	}
 	c.marks(q.GFID) // also without an xattr its times change
 	return then(&c, v.child.Setxattr, q)
