@@ -2,6 +2,7 @@ package permit
 
 import (
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -33,11 +34,24 @@ func (c *check) removes(dir fop.GFID, name string) *inode {
 	return in
 }
 
+// mayRemove reports whether the user may take one of the names of g away.
+func (c *check) mayRemove(g fop.GFID) bool {
+	return slices.ContainsFunc(c.names(g), func(l fop.Link) bool {
+		remove := *c
+		remove.removes(l.Parent, l.Name)
+		return remove.err == nil
+	})
+}
+
 // links: the request gives g another name. The rule is Linux's fs.protected_hardlinks.
+//
+// That would refuse renames of other users' files, as distribution gives a file or its linkto file a second name on the
+// way. So a request in no user's name may link what the client could rename.
 func (c *check) links(g fop.GFID) {
 	c.changes(g)
 	if in := c.inode(g); in != nil && !c.user.is(in.UID) {
-		c.require(in.Type == fop.TypeReg && c.user.may(in, fop.ToRead) && c.user.mayWrite(in), syscall.EPERM)
+		c.require(in.Type == fop.TypeReg && c.user.may(in, fop.ToRead) && c.user.mayWrite(in) ||
+			c.user.reach && c.mayRemove(g), syscall.EPERM)
 	}
 }
 

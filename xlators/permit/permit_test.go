@@ -2,6 +2,7 @@ package permit
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"syscall"
 	"testing"
@@ -139,6 +140,29 @@ func TestMarkForHealer(t *testing.T) {
 			Req: fop.Req{Caller: &fop.Caller{PID: fop.HealerPID}}, Deltas: []fop.Xattr{c.delta}})
 		if err != c.want {
 			t.Errorf("%+v adds %v: %v, want %v", c.rights, c.delta, err, c.want)
+		}
+	}
+}
+
+// Root's file gets another name only from distribution, and only where the client could rename it.
+func TestLinkOfRootsFile(t *testing.T) {
+	for _, c := range []struct {
+		dirMode uint32
+		pid     int32
+		want    error
+	}{{0o777, -1, nil}, {0o777, 1, syscall.EPERM}, {0o755, -1, syscall.EPERM}, {0o1777, -1, syscall.EPERM}} {
+		x, ctx, from, to, g := memBrick(t), t.Context(), fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+		if err := errors.Join(
+			errOf(x.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "a", GFID: from, Mode: c.dirMode})),
+			errOf(x.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "b", GFID: to, Mode: 0o777})),
+			errOf(x.Mknod(ctx, &fop.MknodReq{Req: own, Parent: from, Name: "f", GFID: g, Type: fop.TypeReg,
+				Mode: 0o644}))); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Over(x, x, Rights{Squash: SquashRoot, AnonUID: 5}).Link(ctx, &fop.LinkReq{GFID: g, Parent: to,
+			Name: "f", Req: fop.Req{Caller: &fop.Caller{UID: 7, PID: c.pid, Mount: 1, Check: true}}})
+		if err != c.want {
+			t.Errorf("directory %o, PID %d: %v, want %v", c.dirMode, c.pid, err, c.want)
 		}
 	}
 }

@@ -29,11 +29,7 @@ func (c *check) marks(g fop.GFID) {
 	c.changes(g)
 	wide := c.byReach()
 	if in := wide.inode(g); in != nil && in.Nlink > 0 && !wide.user.may(in, fop.ToWrite) {
-		wide.require(slices.ContainsFunc(c.names(g), func(l fop.Link) bool {
-			remove := wide
-			remove.removes(l.Parent, l.Name)
-			return remove.err == nil
-		}), syscall.EACCES)
+		wide.require(wide.mayRemove(g), syscall.EACCES)
 	}
 	c.err = wide.err
 }

@@ -1,0 +1,61 @@
+package dht
+
+import (
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+var rootSquash = permit.Rights{Squash: permit.SquashRoot, AnonUID: 65534, AnonGID: 65534}
+
+// newLimited makes a client to which the bricks give these rights.
+func newLimited(t *testing.T, subs []xlator.Xlator, r permit.Rights) *distribute {
+	var views []xlator.Xlator
+	for _, s := range subs {
+		views = append(views, permit.Over(s, s, r))
+	}
+	return newDHT(t, views)
+}
+
+// giveToRoot makes root the owner of a file.
+func giveToRoot(t *testing.T, d *distribute, g fop.GFID, mode uint32) {
+	t.Helper()
+	if _, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Mode: mode,
+		Valid: fop.SetUID | fop.SetGID | fop.SetMode}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A user renames root's file in his own directory, wherever the names belong and the replaced file is (3: none).
+func TestSquashedRenamesRootsFile(t *testing.T) {
+	for c := range 3 * 3 * 4 {
+		oldHashed, newHashed, replaced := c%3, c/3%3, c/9
+		subs := newSubs(t, 3)
+		server := newDHT(t, subs)
+		dir := dirs(t, server, fop.RootGFID, "dir")
+		rename := func(d *distribute, from, to string) error {
+			_, err := d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: from, NewParent: dir,
+				NewName: to})
+			return err
+		}
+		put := func(data int, name string) fop.GFID {
+			first, g, _ := fileOn(t, server, dir, data, "f", 0)
+			giveToRoot(t, server, g, 0o644)
+			if err := rename(server, first, name); err != nil {
+				t.Fatal(err)
+			}
+			return g
+		}
+		from, to := nameOn(server, dir, oldHashed, "from"), nameOn(server, dir, newHashed, "to")
+		g := put(0, from)
+		if replaced < 3 {
+			put(replaced, to)
+		}
+		err := rename(newLimited(t, subs, rootSquash), from, to)
+		if fresh := newDHT(t, subs); err != nil || len(list(t, fresh, dir)) != 1 || look(t, fresh, dir, to)[to] != g {
+			t.Errorf("names on %d and %d, replaced file on %d: %v", oldHashed, newHashed, replaced, err)
+		}
+	}
+}
