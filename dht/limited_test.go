@@ -1,6 +1,8 @@
 package dht
 
 import (
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -57,5 +59,24 @@ func TestSquashedRenamesRootsFile(t *testing.T) {
 		if fresh := newDHT(t, subs); err != nil || len(list(t, fresh, dir)) != 1 || look(t, fresh, dir, to)[to] != g {
 			t.Errorf("names on %d and %d, replaced file on %d: %v", oldHashed, newHashed, replaced, err)
 		}
+	}
+}
+
+// A squashed mount does not see root's xattrs. A file that it moved would lose them.
+func TestSquashedOutgrowsWithRootsXattr(t *testing.T) {
+	subs := newSmallSubs(t, "1MB", "8MB")
+	server := newDHT(t, subs)
+	_, g, _ := fileOn(t, server, dirs(t, server, fop.RootGFID, "dir"), 0, "f", 0)
+	if _, err := server.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g,
+		Xattrs: []fop.Xattr{{Name: "trusted.backup", Value: []byte("v")}}}); err != nil {
+		t.Fatal(err)
+	}
+	f := open(t, newLimited(t, subs, rootSquash), g)
+	defer f.Close()
+	if err := write(f, 0, strings.Repeat("x", 2<<20)); fop.Errno(err) != syscall.ENOSPC {
+		t.Errorf("writing: %v, want ENOSPC", err)
+	}
+	if _, err := server.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "trusted.backup"}); err != nil {
+		t.Errorf("the xattr afterwards: %v", err)
 	}
 }
