@@ -1,6 +1,8 @@
 package dht
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -78,5 +80,32 @@ func TestSquashedOutgrowsWithRootsXattr(t *testing.T) {
 	}
 	if _, err := server.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "trusted.backup"}); err != nil {
 		t.Errorf("the xattr afterwards: %v", err)
+	}
+}
+
+// A squashed mount cannot give a file to root's group. It finds that out before it copies: the copy would stay.
+func TestSquashedCopiesNothingInVain(t *testing.T) {
+	subs := newSmallSubs(t, "1MB", "8MB")
+	server := newDHT(t, subs)
+	dir := dirs(t, server, fop.RootGFID, "dir")
+	d := newLimited(t, subs, rootSquash)
+	for _, c := range []struct {
+		gid  uint32
+		want syscall.Errno
+	}{{0, syscall.ENOSPC}, {8, 0}} {
+		_, g, first := fileOn(t, server, dir, 0, fmt.Sprint("f", c.gid, "-"), 0)
+		_, err := server.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetGID, GID: c.gid})
+		if err := errors.Join(err, write(first, 0, "old")); err != nil {
+			t.Fatal(err)
+		}
+		f := open(t, d, g)
+		defer f.Close()
+		if _, err := f.Fallocate(ctx, &fop.FallocateReq{Req: req(), Len: 2 << 20}); fop.Errno(err) != c.want {
+			t.Errorf("group %d: %v, want %v", c.gid, err, c.want)
+		}
+		r, err := subs[1].Stat(ctx, &fop.StatReq{Req: unnoticed(), GFID: g})
+		if c.want != 0 && err == nil && r.Iatt.Size > 0 {
+			t.Errorf("%d bytes are left on the other subvolume", r.Iatt.Size)
+		}
 	}
 }

@@ -146,6 +146,13 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.held.check(ctx); err != nil {
 		return err
 	}
+	// A squashed mount may lack the right to give the new inode its attributes, e.g. root's group. Found out after the
+	// copy, that would leave the copy behind, and each refused write would copy again.
+	if m.outgrown {
+		if err := m.copyAttributes(ctx); err != nil {
+			return err
+		}
+	}
 	if m.file.Size >= m.d.copiedAhead {
 		if err := c.copyAhead(ctx); err != nil {
 			c.discard(ctx, err)
