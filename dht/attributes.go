@@ -342,12 +342,6 @@ func (d *distribute) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, 
 
 // isProgramXattr reports whether an xattr of a directory was set by a program, and belongs on all copies.
 func isProgramXattr(name string) bool {
-	if rest, ok := strings.CutPrefix(name, "trusted."); ok {
-		return !slices.ContainsFunc([]string{"glusterfs.", "afr.", "gfid", "pgfid.", "ec.", "bit-rot.", "SGI_ACL"},
-			func(p string) bool {
-				return strings.HasPrefix(rest, p)
-			})
-	}
-	return strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "system.posix_acl_") ||
-		strings.HasPrefix(name, "security.")
+	return fop.IsRootsXattr(name) || strings.HasPrefix(name, "user.") ||
+		strings.HasPrefix(name, "system.posix_acl_") || strings.HasPrefix(name, "security.")
 }

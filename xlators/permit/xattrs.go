@@ -21,13 +21,6 @@ func isBricksOwn(name string) bool {
 		name != "trusted.glusterfs.mdata" && name != fop.StoredLabel
 }
 
-// isRoots reports whether an xattr is one that root's programs set, and only they read.
-func isRoots(name string) bool {
-	rest, ok := strings.CutPrefix(name, "trusted.")
-	return ok && !slices.ContainsFunc([]string{"glusterfs.", "afr.", "gfid", "pgfid.", "ec.", "bit-rot.", "SGI_ACL"},
-		func(p string) bool { return strings.HasPrefix(rest, p) })
-}
-
 func isACL(name string) bool { return name == fop.ACLAccess || name == fop.ACLDefault }
 
 // marks: the request changes marks of g. False marks can bring old content back. So the client has to be able to change
@@ -112,7 +105,8 @@ func (c *check) getsXattr(g fop.GFID, name string) {
 
 // Getxattr implements xlator.Inodes. A list lacks what the user may not read, as it comes with the values.
 //
-// A mover takes an internal list for whole, and the file would lose the rest. So that is refused if it lacks root's.
+// A mover copies only the xattrs in an internal list, and the file would lose the others. So such a list is refused if
+// it would lack one of root's.
 func (v *View) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	c := v.check(ctx, &q.Req)
 	if q.Name != "" {
@@ -126,7 +120,7 @@ func (v *View) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrR
 		return nil, err
 	}
 	if q.Internal && !c.free && !c.user.root &&
-		slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool { return isRoots(x.Name) }) {
+		slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool { return fop.IsRootsXattr(x.Name) }) {
 		return nil, syscall.EACCES
 	}
 	r.Xattrs = c.readable(q.GFID, r.Xattrs)
