@@ -17,7 +17,8 @@ import (
 
 // Lk takes a program's lock on one child after the other, in order. Else two programs could wait for each other, or
 // both be refused. It is held if a quorum has it. A program that cannot have it keeps what it had. An unlock goes to
-// all children at once, and so does a request without a rival (lease/program_locks.go).
+// all children at once, and so does a request without a rival (lease/program_locks.go). A program that waits for a
+// later child does not keep the earlier ones for long (waitBriefly, awaitTurn).
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
@@ -59,11 +60,11 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	defer f.in.BeginLockInOrder()()
 	for {
 		reply, err := f.askForLock(ctx, q, set.First)
-		on, held := errors.AsType[lockedOn](err)
-		if !held {
+		child, locked := errors.AsType[lockedOn](err)
+		if !locked {
 			return reply, err
 		}
-		if reply, err := f.awaitTurn(ctx, int(on), q); reply != nil || err != nil {
+		if reply, err := f.awaitTurn(ctx, int(child), q); reply != nil || err != nil {
 			return reply, err
 		}
 	}
@@ -98,8 +99,8 @@ func (f *file) waitBriefly(ctx context.Context, i int, q *fop.LkReq) (*fop.LkRep
 	return reply, err
 }
 
-// awaitTurn waits until child i grants a lock. A holder that takes it again and again would pass the waiter over for
-// ever, if that gave it back now. So it is kept while all children are asked without waiting.
+// awaitTurn waits until child i grants a lock. If the waiter gave the lock back then, a holder that takes it again and
+// again would always come first. So the waiter keeps it while all children are asked without waiting.
 //
 // Neither a reply nor an error: the lock was given back, or the child has a fault. That is left to the next try.
 // Exception: ENOLCK, with which a child refuses to wait. The next try would end here again.

@@ -36,9 +36,9 @@ type distribute struct {
 	// copiedAhead is from which size on a migrating file is copied before programs have to wait (option
 	// copied-ahead-size).
 	copiedAhead uint64
-	// stays is false for subvolumes that are being removed (option decommissioned-bricks): they get no new files.
+	// stays is false for subvolumes that leave or arrive (option decommissioned-bricks): they get no new files.
 	stays    []bool
-	arriving arrivals
+	arriving arrivals // option arriving-subvolumes
 	owners   atomic.Uint64
 	files    atomic.Uint64 // how many files were opened: numbers them
 	opened   openFiles

@@ -15,7 +15,7 @@ type merged struct {
 	reply   *fop.LookupReply // nil: there is no copy
 	layout  layout.Layout
 	missing []int // subvolumes without a copy
-	toMake  []int // those of them that are to get one: they do not arrive
+	toMake  []int // those of them that are to get one: all but the arriving ones
 	foreign []int // those that have another directory under the name
 	down    []int
 	// bare are copies without a layout beside one that has it. They are new, and have not got the directory's

@@ -87,7 +87,7 @@
 // changed. A lock dies with its connection: held_lock.go says what keeps its client from going on.
 //
 // Two names are locked in the order of (subvolume, directory, name). Healing may need one lock more, out of that order,
-// and so waits for it for a second at most.
+// and so waits for it for a second at most. An operation that needs the healing tries a few times (busy.go).
 //
 // In memory: inodeShard.mu and the other mutexes are held alone, and not across calls to a subvolume.
 //

@@ -146,8 +146,8 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.held.check(ctx); err != nil {
 		return err
 	}
-	// A squashed mount may lack the right to give the new inode its attributes, e.g. root's group. Found out after the
-	// copy, that would leave the copy behind, and each refused write would copy again.
+	// A squashed mount may lack the right to give the new inode its attributes, e.g. root's group. A refusal after the
+	// copy would leave the data behind, and each refused write would copy again. So the attributes come first.
 	if m.outgrown {
 		if err := m.copyAttributes(ctx); err != nil {
 			return err

@@ -250,7 +250,7 @@ func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) e
 // keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that
 // subvolume one after the other. One that still knows it would believe its copy, and undo the others' chmod.
 //
-// Copies that differ keep their marks. The next pass of the drain comes by again.
+// While the copies differ, the xattr stays where it is. The next pass of the drain comes by again.
 func (d *distribute) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, known *knownInode) error {
 	if !known.isDir() || d.stays[known.mds] {
 		return nil

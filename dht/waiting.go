@@ -73,7 +73,7 @@ func (d *distribute) endWaiting(ctx context.Context, own *fop.Req, dir fop.GFID,
 // on the directory's names before, and make them durable.
 func (d *distribute) dropReplaced(ctx context.Context, own *fop.Req, dir fop.GFID, data leftover) error {
 	g, others := data.Iatt.GFID, slices.Collect(d.except(data.sub))
-	if led, err := d.isOnAny(ctx, own, others, g); led || err != nil {
+	if linked, err := d.isOnAny(ctx, own, others, g); linked || err != nil {
 		return err
 	}
 	if err := d.decideNames(ctx, own, dir, ""); err != nil {
@@ -82,7 +82,7 @@ func (d *distribute) dropReplaced(ctx context.Context, own *fop.Req, dir fop.GFI
 	if err := d.makeDurableOn(ctx, own, others, dir); err != nil {
 		return err
 	}
-	if led, err := d.isOnAny(ctx, own, others, g); led || err != nil {
+	if linked, err := d.isOnAny(ctx, own, others, g); linked || err != nil {
 		return err
 	}
 	_, err := d.subs[data.sub].Unlink(ctx, &fop.UnlinkReq{Req: *own, Parent: dir, Name: data.Name, GFID: g})

@@ -97,7 +97,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	if err != nil {
 		return status(err)
 	}
-	b.nodes.noticeLoss(&r.Iatt, asked)
+	b.nodes.noticeRollback(&r.Iatt, asked)
 	b.attrOut(n, &r.Iatt, out)
 	return gofuse.OK
 }

@@ -110,7 +110,7 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 		// Node id 0 says nothing about the inode: for "." and "..", and where the
 		// attributes are not known, or not any more.
 		if e.Iatt.Nlink > 0 && e.Off != afterDot && e.Off != afterDotDot && h.current(b, e) {
-			b.nodes.noticeLoss(&e.Iatt, h.asked)
+			b.nodes.noticeRollback(&e.Iatt, h.asked)
 			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
 			if shut {
 				entry.SetEntryTimeout(0) // see Lookup

@@ -38,7 +38,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if err != nil {
 		return status(err)
 	}
-	b.nodes.noticeLoss(&r.Iatt, asked)
+	b.nodes.noticeRollback(&r.Iatt, asked)
 	b.entryOut(&r.Iatt, 0, out)
 	if !r.Iatt.IsDir() {
 		b.prefetch(dir, q.Req)

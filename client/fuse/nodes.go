@@ -242,9 +242,10 @@ func (n *node) notOlder(a *fop.Iatt) *fop.Iatt {
 // mostLag is how long one copy may lack a change that another one has told of.
 const mostLag = time.Second
 
-// noticeLoss is called with an answer that was asked for at a time. If it is older than what was known long before, the
-// bricks have lost a change, as with their power. notOlder would prefer what they have lost for ever.
-func (t *nodeTable) noticeLoss(a *fop.Iatt, asked time.Time) {
+// noticeRollback is called with an answer, and the time when it was asked for. Bricks may go back to an older state, as
+// after a loss of power, and notOlder would prefer the newer one for ever. So attributes are forgotten if they are
+// newer than the answer, and were known mostLag before the question.
+func (t *nodeTable) noticeRollback(a *fop.Iatt, asked time.Time) {
 	n := t.find(a.GFID)
 	if n == nil {
 		return

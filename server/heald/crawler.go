@@ -41,7 +41,7 @@ type crawler struct {
 	healed, written atomic.Int64 // since the start: inodes, bytes
 
 	mu     sync.Mutex
-	full   bool              // guarded by mu; the next crawl is of all names
+	full   bool              // guarded by mu; the next crawl is of all names; of a closed set: one is still due
 	crawls []mgmt.Crawl      // guarded by mu; the last ones, oldest first; the last may be running
 	busy   map[fop.GFID]bool // guarded by mu; being healed now
 	splits map[fop.GFID]bool // guarded by mu; found in split-brain by the last crawl

@@ -224,7 +224,8 @@ func (s *set) close() {
 	})
 }
 
-// takeOver begins anew each heal full that the closed set old has not ended. No mark would lead to the rest.
+// takeOver is called with the closed set that s replaces. No mark would lead a healer to what an unfinished heal full
+// has not reached. So each of those begins anew.
 func (s *set) takeOver(old *set) {
 	for _, was := range old.crawlers {
 		was.mu.Lock()

@@ -19,13 +19,13 @@ var modes = map[string]mode{"lazy": {2, 15}, "normal": {8, 4}, "aggressive": {24
 
 // pace is how fast files may be moved. Its methods are safe for concurrent use.
 type pace struct {
-	mu     sync.Mutex
-	how    mgmt.Throttle // guarded by mu
-	goOn   chan struct{} // guarded by mu; closed when it is not paused any more; nil: it is not
-	other  chan struct{} // guarded by mu; closed when the mode or the limit changes
-	next   time.Time     // guarded by mu; when the next bytes may go, if their rate is limited
-	asked  time.Time     // guarded by mu; when beside was found out
-	beside bool          // guarded by mu; programs are at work
+	mu      sync.Mutex
+	how     mgmt.Throttle // guarded by mu
+	goOn    chan struct{} // guarded by mu; closed when it is not paused any more; nil: it is not
+	changed chan struct{} // guarded by mu; closed when the mode or the limit changes
+	next    time.Time     // guarded by mu; when the next bytes may go, if their rate is limited
+	asked   time.Time     // guarded by mu; when beside was found out
+	beside  bool          // guarded by mu; programs are at work
 }
 
 func (p *pace) set(how mgmt.Throttle) {
@@ -36,10 +36,10 @@ func (p *pace) set(how mgmt.Throttle) {
 	defer p.mu.Unlock()
 	if how.Mode != p.how.Mode || how.BytesPerSecond != p.how.BytesPerSecond {
 		// Rests by a limit that was too low would last for hours. So they end with it.
-		if p.other != nil {
-			close(p.other)
+		if p.changed != nil {
+			close(p.changed)
 		}
-		p.other, p.next = make(chan struct{}), time.Time{}
+		p.changed, p.next = make(chan struct{}), time.Time{}
 	}
 	p.how = how
 	switch {
@@ -82,7 +82,7 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	}
 
 	p.mu.Lock()
-	wait, other := time.Duration(0), p.other
+	wait, changed := time.Duration(0), p.changed
 	if p.beside {
 		wait = took * time.Duration(modes[p.how.Mode].rest)
 	}
@@ -98,7 +98,7 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	if wait > 0 {
 		select {
 		case <-time.After(wait):
-		case <-other:
+		case <-changed:
 		case <-ctx.Done():
 		}
 	}

@@ -155,8 +155,9 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 	f(&s.saved.RebalanceProgress)
 }
 
-// found counts files that were looked at. A sum of all passes would show more files than there are: the largest counts.
-func (s *state) found(files int) {
+// countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
+// the number of the pass that has found the most.
+func (s *state) countFound(files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved.Found += uint64(files)

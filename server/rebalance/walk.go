@@ -164,7 +164,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		return err
 	}
 	if len(resume) == 0 {
-		w.state.found(in.Files)
+		w.state.countFound(in.Files)
 	}
 	if len(resume) == 0 && w.cfg.DryRun {
 		w.note(in, relayout)

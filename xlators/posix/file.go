@@ -25,7 +25,7 @@ type file struct {
 	fd     int
 	direct bool // fd has O_DIRECT
 	append bool // opened with O_APPEND
-	syncs  bool // opened with O_DSYNC or O_SYNC
+	dsync  bool // opened with O_DSYNC or O_SYNC
 
 	mu    sync.Mutex
 	plain int // a descriptor without O_DIRECT, for I/O that is not aligned; -1: none yet; guarded by mu
@@ -34,7 +34,7 @@ type file struct {
 // newFile takes over the pin of in and fd.
 func (b *brick) newFile(in *inode, fd, flags int) *file {
 	return &file{b: b, in: in, fd: fd, direct: flags&unix.O_DIRECT != 0, append: flags&unix.O_APPEND != 0,
-		syncs: flags&unix.O_DSYNC != 0, plain: -1}
+		dsync: flags&unix.O_DSYNC != 0, plain: -1}
 }
 
 // Open implements xlator.Inodes. EISDIR: a directory; ELOOP: a symlink; ENXIO: another
@@ -221,7 +221,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	}
 	defer f.written(claimed)
 	n, err := f.pwrite(q.Data, q.Off, q.Flags)
-	if err != nil && (f.syncs || q.Flags&unix.O_DSYNC != 0) {
+	if err != nil && (f.dsync || q.Flags&unix.O_DSYNC != 0) {
 		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
 	}
 	if err != nil && n == 0 {

@@ -39,14 +39,15 @@ type keepers struct {
 	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
 	// would otherwise call each other back each time.
 	called    map[fop.GFID]time.Time
-	clearedAt time.Time // guarded by mu; when called was last cleared of what is over
+	clearedAt time.Time // guarded by mu; when old entries were last removed from called
 	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
 	// back, but nothing is flagged for them. Guarded by mu.
 	emptyAt time.Time
 	most    int // mostKept; tests have less
 	// changes counts beginnings and ends of changes.
 	changes atomic.Uint64
-	// alone says that changes went from one value to another by one client's endAlone only. Guarded by mu.
+	// alone is the latest run of changes that were all ended by one client's endAlone: the values of changes before
+	// and after it. That client knows of them, and may keep what it has read meanwhile. Guarded by mu.
 	alone struct{ client, from, to uint64 }
 }
 
@@ -70,7 +71,7 @@ const (
 	emptyAfter = 2 * fop.PromiseTime
 	// calledFor is how long an inode has no keepers after they were called back.
 	calledFor = 2 * time.Second
-	// mostCalled is from which size on keepers.called is cleared of what is over.
+	// mostCalled is the size of keepers.called from which entries older than calledFor are removed.
 	mostCalled = 1 << 12
 )
 
@@ -130,7 +131,7 @@ func (k *keepers) has(g fop.GFID, client, before uint64) bool {
 }
 
 // beginAlone begins a change of anyInode, unless another client keeps anything. Until endAlone no other client
-// becomes a keeper: that one could keep the very inode that changes, and nobody would call it back.
+// becomes a keeper: that one could keep the very inode that changes, and would get no call-back.
 func (k *keepers) beginAlone(client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

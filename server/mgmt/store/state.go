@@ -149,7 +149,7 @@ const (
 	Settled Stage = ""
 	// Starting: the bricks run, and clients do not know them before they serve.
 	Starting Stage = "starting"
-	// Arriving: clients know the subvolume, and put nothing there yet.
+	// Arriving: clients know the subvolume, and put nothing there yet, not even copies of directories.
 	Arriving Stage = "arriving"
 	// Leaving: what is there is moved away, and nothing new comes.
 	Leaving Stage = "leaving"

@@ -164,7 +164,7 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 // add makes after, in which added are new, the bricks of the volume.
 func (c *brickChange) add(ctx context.Context, q *mgmt.AddReq, added, after []store.Brick) (warning string, err error) {
 	vs := c.vs
-	// The commit refuses these, too, but then the bricks have marks against one that never comes.
+	// The commit refuses these, too, but by then the old bricks would blame a new one that never comes.
 	if err := cmp.Or(vs.pool.State().CheckNoJob(c.v), c.v.CheckSettled()); err != nil {
 		return "", mgmt.Errorf("%v", err)
 	}
