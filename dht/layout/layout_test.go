@@ -162,3 +162,17 @@ func TestFill(t *testing.T) {
 		t.Error("ranges that overlap were filled")
 	}
 }
+
+// TestMungeNewlines: for the C library, which GlusterFS asks, a newline is a character like any other.
+func TestMungeNewlines(t *testing.T) {
+	m, err := NewMunger(`^(.+)~$`, RsyncRegex)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, as := range map[string]string{".a\nb.c": "a\nb", ".a.b\nc.d": "a.b\nc", ".a.\n": "a", ".a.b\nc": "a",
+		".a.b\n.": ".a.b\n.", "x\n.a.b": "x\n.a.b", "a\nb~": "a\nb", "a~\nb": "a~\nb"} {
+		if got, want := m.Hash(name), Hash(as); got != want {
+			t.Errorf("%q hashes as %08x, want that of %q, %08x", name, got, as, want)
+		}
+	}
+}
