@@ -34,8 +34,12 @@ const (
 )
 
 // hashedDecides reports whether a name that is missing on its hashed subvolume is on no other one.
+//
+// The hashed copy alone does not tell. In GlusterFS's rebalance a copy gets the commit hash when its own files have
+// left, perhaps before others have come. So all ranges that are known must have it.
 func (d *distribute) hashedDecides(lay layout.Layout, hashed int) bool {
-	return d.optimize && hashed >= 0 && lay[hashed].Commit != layout.NoCommit && lay[hashed].Commit == d.commit.Load()
+	c := lay.Commit()
+	return d.optimize && hashed >= 0 && c != layout.NoCommit && c == d.commit.Load()
 }
 
 // arranged reports whether that holds for all names of a directory.
