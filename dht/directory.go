@@ -131,7 +131,7 @@ func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op o
 	}
 	g := m.reply.Iatt.GFID
 	if g == fop.RootGFID {
-		d.readCommit(m.reply.Xattrs)
+		d.readCommit(got)
 	}
 	if q.Name == "" && len(m.toMake) > 0 {
 		// Copies can be made only where it is known in which directory, and by what name.

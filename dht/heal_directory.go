@@ -144,7 +144,7 @@ func (d *distribute) healRoot(ctx context.Context, q *fop.Req) error {
 			return a.Err
 		}
 	}
-	d.readCommit(got[0].Reply.Xattrs)
+	d.readCommit(got)
 	m := d.merge(got, 0)
 	if !m.layout.Whole() {
 		if _, err := d.healDirectory(ctx, root, operation{}, 0, m); err != nil {

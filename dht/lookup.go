@@ -408,11 +408,17 @@ func (d *distribute) fillHole(ctx context.Context, q *fop.Req, dir fop.GFID, has
 	return 0, d.unhealed(dir)
 }
 
-// readCommit takes the volume's commit hash from the root.
-func (d *distribute) readCommit(xs []fop.Xattr) {
-	if v, ok := fop.XattrOf(xs, layout.CommitHashXattr); ok {
+// readCommit takes the volume's commit hash from the first copy of the root that has one. A subvolume that was added
+// after GlusterFS's last rebalance has none. With 0 in its place, directories would pass for arranged that are not.
+func (d *distribute) readCommit(root lookups) {
+	for _, a := range root {
+		if a.Err != nil {
+			continue
+		}
+		v, _ := fop.XattrOf(a.Reply.Xattrs, layout.CommitHashXattr)
 		if n, err := strconv.ParseUint(string(bytes.TrimRight(v, "\x00")), 10, 32); err == nil {
 			d.commit.Store(uint32(n))
+			return
 		}
 	}
 }

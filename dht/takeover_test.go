@@ -75,3 +75,17 @@ func TestGlusterFSRebalanceEndedOnOneNode(t *testing.T) {
 		})
 	}
 }
+
+// TestCommitHashOnSomeRoots: GlusterFS's fix-layout changes ranges, and only the volume's commit hash tells of it.
+// A subvolume that was added later lacks that, and may be the first one that answers.
+func TestCommitHashOnSomeRoots(t *testing.T) {
+	checkOldIsThere(t, func(t *testing.T) (xlator.Xlator, fop.GFID, fop.GFID) {
+		subs, dir, file := leftByRebalance(t, [2]uint32{0, 0})
+		_, err := subs[0].Removexattr(ctx, &fop.RemovexattrReq{Req: unnoticed(), GFID: fop.RootGFID, Internal: true,
+			Names: []string{layout.CommitHashXattr}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return newDHT(t, subs), dir, file
+	})
+}
