@@ -167,6 +167,9 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	if err := checkNames(s, v, own); err != nil {
 		return "", err
 	}
+	if err := checkTakeOver(v, q, self); err != nil {
+		return "", err
+	}
 	var done []*prepared
 	for _, brick := range own {
 		p := &prepared{volumeID: v.ID, brick: brick, path: brick.Path}
