@@ -26,6 +26,7 @@ type asked struct {
 	blames map[string][]mgmt.Blame // guarded by mu; by name of the brick's directory
 	older  []string                // guarded by mu; clients of every brick that have an old graph
 	graph  uint64                  // guarded by mu; that all bricks have heard of
+	wanted uint64                  // guarded by mu; the highest graph for whose clients a brick was asked
 	refuse string                  // guarded by mu; why nothing is marked
 	silent bool                    // guarded by mu; nobody says which clients there are
 	marks  []string                // guarded by mu; "a v-client-2": a was told that v-client-2 has nothing
@@ -51,6 +52,11 @@ func (a *asked) answer(path, method string, args json.RawMessage) (json.RawMessa
 		}
 		return json.RawMessage("{}"), err
 	case mgmt.AskGraph.Name:
+		var q mgmt.GraphAsk
+		if err := json.Unmarshal(args, &q); err != nil {
+			return nil, err
+		}
+		a.wanted = max(a.wanted, q.Graph)
 		if a.silent {
 			return nil, context.DeadlineExceeded
 		}
@@ -546,6 +552,21 @@ func TestRaiseWhileSubvolumeArrives(t *testing.T) {
 	a.set(func() {
 		if len(a.marks) > 0 {
 			t.Errorf("marked were %s", strings.Join(a.marks, ", "))
+		}
+	})
+}
+
+// A program that writes right after add-brick finds the new room: the command waits for the clients.
+func TestAddWaitsForClientsOfSettledGraph(t *testing.T) {
+	n, a := changing(t, 155, 1, 0)
+	a.set(func() { a.graph = 100 })
+	if err := n.add(0, "b"); err != nil {
+		t.Fatal(err)
+	}
+	const settled = 2 // the first graph is 0, and 1 has the arriving brick
+	a.set(func() {
+		if a.wanted != settled {
+			t.Errorf("the command has waited for clients of graph %d, want %d", a.wanted, settled)
 		}
 	})
 }

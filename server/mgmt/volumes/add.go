@@ -106,6 +106,8 @@ func (vs *Volumes) addSubvolumes(
 	}
 	if why := vs.awaitSettled(ctx, v.Name); why != "" {
 		warning += why + "\n"
+	} else {
+		vs.awaitClients(ctx, v.Name)
 	}
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
 }

@@ -68,6 +68,27 @@ func (vs *Volumes) awaitSettled(ctx context.Context, name string) (why string) {
 	}
 }
 
+// awaitClients waits until all clients have the volume's present graph, or for as long as a command may take. Else a
+// program could find the volume full right after the command that has made it larger.
+func (vs *Volumes) awaitClients(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, admitting)
+	defer cancel()
+	for {
+		v, err := vs.pool.Volume(name)
+		if err != nil || v.Status != store.Started {
+			return
+		}
+		if clients, why := vs.oldClients(ctx, v); len(clients) == 0 && why == "" {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(admitPause):
+		}
+	}
+}
+
 // nextStage is the stage that the next step ends; store.Settled: there is none.
 func nextStage(v *store.Volume) store.Stage {
 	for _, stage := range []store.Stage{store.Going, store.Arriving, store.Starting} {
