@@ -285,7 +285,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// The replicas that have the directory refuse. The others would be a quorum, and give it a second name (rebalanced
 	// replica 2, seed 634). So it is with a file's content: healing would replace it by the earlier inode's (11533).
-	if (before.missed || before.equals) && (made == fop.TypeDir || mknod != nil && mknod.Copy != nil) {
+	withContent := mknod != nil && mknod.Copy != nil
+	if (before.missed || before.equals) && (made == fop.TypeDir || withContent) {
+		return nil, syscall.EEXIST
+	}
+	// Most replicas would refuse, unless the earlier inode is just being removed. Then one that keeps it would go
+	// unblamed, as if it had only missed a link, and serve it for the file (rebalanced replica 3, seed 755).
+	if before.linked && withContent {
 		return nil, syscall.EEXIST
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.

@@ -935,3 +935,35 @@ func TestLinktoMadeWhileOneGoes(t *testing.T) {
 		}
 	})
 }
+
+// A mover makes a small file with its content, while an old linkto file with that GFID is being removed. Two bricks
+// have that when they are asked, and only brick 0 when the file is made. Its empty inode must not pass for a copy of
+// the file (rebalanced replica 3, seed 755).
+func TestContentMadeWhileLinktoGoes(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "old", g)))
+		s.do(c, "mkdir d")
+		time.Sleep(time.Minute)                                 // the leases end
+		s.whileAway(c, 0, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		remove := func(i int) {
+			s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "old"})
+		}
+		remove(1)
+		c.links[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpMknod {
+				remove(2)
+			}
+			return a
+		})
+		q := linktoRequest(fop.RootGFID, "new", g)
+		q.Copy = &fop.Copy{Content: []byte("content")}
+		if _, err := c.Mknod(ctx, q); fop.Errno(err) != syscall.EEXIST {
+			s.t.Errorf("mknod: %v; the mover has to hear that the GFID is in use", err)
+		}
+		remove(0)
+		remove(2)
+	})
+}
