@@ -1,0 +1,351 @@
+package upcall
+
+import (
+	"context"
+	"math"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Fops that read make their client a keeper, and fops that change call the other keepers back. keepers.go has the
+// table, and what always holds.
+
+// clientOf returns the client that makes a request; 0: the brick's own process does.
+func clientOf(q *fop.Req) uint64 {
+	if q.Caller == nil {
+		return 0
+	}
+	return q.Caller.Client
+}
+
+// keep makes the client of a request a keeper of g, if it asks for that. It returns keepers.changes afterwards.
+func (x *Upcall) keep(q *fop.Req, g fop.GFID) (before uint64) {
+	if q.Keep && !g.IsZero() {
+		x.endPromises(x.keepers.makeRoom())
+		x.keepers.add(g, clientOf(q))
+	}
+	return x.keepers.changes.Load()
+}
+
+// endPromises has clients forget all that they keep: they hear of the break when they next ask for promises. A client
+// that is idle does not ask, but may have files open that the brick does not know. The event has it open these here.
+func (x *Upcall) endPromises(clients []uint64) {
+	if len(clients) == 0 {
+		return
+	}
+	x.mu.Lock()
+	x.breaks++
+	x.mu.Unlock()
+	for _, c := range clients {
+		x.w.Tell(xlator.Event{Kind: xlator.Recall, Client: c})
+	}
+}
+
+// keepFound is keep for an inode that was found with others, since keepers.changes was before, and is a. If it was
+// changed meanwhile, it is not flagged: the client asks again when it needs it.
+func (x *Upcall) keepFound(q *fop.Req, a *fop.Iatt, before uint64) {
+	if !q.Keep || !a.Known() || a.Nlink == 0 {
+		return
+	}
+	x.keep(q, a.GFID)
+	x.toldSince(q, before, a)
+}
+
+// told flags what the reply to a change says of inodes that the client keeps.
+func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) { x.toldSince(q, recalled-1, as...) }
+
+// toldSince is told for what was read after keepers.changes was before. Another request may have made the client a
+// keeper since: that does not count.
+func (x *Upcall) toldSince(q *fop.Req, before uint64, as ...*fop.Iatt) {
+	if !q.Keep {
+		return
+	}
+	for _, a := range as {
+		if a.Known() && x.keepers.has(a.GFID, clientOf(q), before) {
+			a.Flags |= fop.IattKept
+		}
+	}
+}
+
+// announce calls back the keepers of g before client changes it. end must follow, unless it fails.
+func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error {
+	callees := x.keepers.begin(g, client)
+	early := x.early.others(g, client)
+	for _, c := range early {
+		if !slices.Contains(callees, c) {
+			callees = append(callees, c)
+		}
+	}
+	if len(callees) == 0 {
+		return nil
+	}
+	cs := x.callbacksTo(callees, xlator.Recall, g)
+	if !x.callToYield(ctx, cs, len(early) > 0) {
+		x.keepers.end(g, client)
+		return syscall.EINTR
+	}
+	x.keepers.dismiss(g, callees)
+	return nil
+}
+
+// changed does a fop that changes the inodes gs. Zero GFIDs do not count.
+func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), gs ...fop.GFID) (R, error) {
+	client := clientOf(q)
+	for _, g := range gs {
+		if g.IsZero() || x.keepers.prepared(g, client) {
+			continue
+		}
+		if err := x.announce(ctx, client, g); err != nil {
+			var none R
+			return none, err
+		}
+		defer x.keepers.end(g, client)
+	}
+	return do()
+}
+
+// changedNames does a fop that changes directories, and the inodes that names in them lead to. These are looked up only
+// if another client may have to be called back.
+func changedNames[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), names ...fop.Link) (R,
+	error) {
+	gs := make([]fop.GFID, 0, 4)
+	for _, at := range names {
+		gs = append(gs, at.Parent)
+	}
+	if x.keepers.beginAlone(clientOf(q)) {
+		defer x.keepers.endAlone(clientOf(q))
+	} else {
+		for _, at := range names {
+			gs = append(gs, x.named(ctx, q, at))
+		}
+	}
+	return changed(ctx, x, q, do, gs...)
+}
+
+// named returns the inode that a name leads to; zero: there is none.
+func (x *Upcall) named(ctx context.Context, q *fop.Req, at fop.Link) fop.GFID {
+	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: at.Parent, Name: at.Name})
+	if err != nil {
+		return fop.GFID{}
+	}
+	return r.Iatt.GFID
+}
+
+func (x *Upcall) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
+	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+		return nil, err
+	}
+	before := x.keep(&q.Req, q.GFID)
+	r, err := x.Child.Stat(ctx, q)
+	if err == nil {
+		x.toldSince(&q.Req, before, &r.Iatt)
+	}
+	return r, err
+}
+
+// Create begins the changes of the new file, if it comes with a lock.
+func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	x.keep(&q.Req, q.GFID)
+	if q.Lock != nil {
+		x.keepers.begin(q.GFID, clientOf(&q.Req)) // no client knows it yet
+		defer x.keepers.end(q.GFID, clientOf(&q.Req))
+	}
+	r, err := changed(ctx, x, &q.Req, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) }, q.Parent)
+	if err != nil {
+		return nil, err
+	}
+	if q.Lock != nil {
+		x.keepers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
+	}
+	x.told(&q.Req, &r.Iatt, &r.PostDir)
+	if q.Lock != nil && q.Lock.Early && x.grantEarly(&q.Req, q.GFID) {
+		r.Iatt.Flags |= fop.IattEarly
+	}
+	r.File = &file{xlator.PassFile{Child: r.File}, x, q.GFID}
+	return r, nil
+}
+
+// makes does a fop that makes the inode g, or gives it one more name.
+func (x *Upcall) makes(ctx context.Context, q *fop.Req, parent, g fop.GFID,
+	do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
+	before := x.keep(q, g)
+	r, err := changed(ctx, x, q, do, parent, g)
+	if err == nil {
+		x.toldSince(q, before, &r.Iatt, &r.PostDir)
+	}
+	return r, err
+}
+
+func (x *Upcall) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
+}
+
+func (x *Upcall) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Mknod(ctx, q) })
+}
+
+func (x *Upcall) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
+}
+
+func (x *Upcall) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Link(ctx, q) })
+}
+
+// unnamed ends the keeping of a file that has lost its last name. Else files that a client makes and removes would
+// add up to mostKept. A request without Keep may be a translator's own, of which the client's cache hears nothing.
+// Directories stay: distribution makes a copy again if another one cannot be removed, and the client keeps its names.
+func (x *Upcall) unnamed(q *fop.Req, a *fop.Iatt) {
+	if q.Keep && a.Known() && !a.IsDir() && a.Nlink == 0 {
+		x.keepers.dismiss(a.GFID, []uint64{clientOf(q)})
+	}
+}
+
+// removes does a fop that takes a name away.
+func (x *Upcall) removes(ctx context.Context, q *fop.Req, parent fop.GFID, name string,
+	do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
+	r, err := changedNames(ctx, x, q, do, fop.Link{Parent: parent, Name: name})
+	if err == nil {
+		x.told(q, &r.Iatt, &r.PostDir)
+		x.unnamed(q, &r.Iatt)
+	}
+	return r, err
+}
+
+func (x *Upcall) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	return x.removes(ctx, &q.Req, q.Parent, q.Name, func() (*fop.RemoveReply, error) { return x.Child.Unlink(ctx, q) })
+}
+
+func (x *Upcall) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	return x.removes(ctx, &q.Req, q.Parent, q.Name, func() (*fop.RemoveReply, error) { return x.Child.Rmdir(ctx, q) })
+}
+
+func (x *Upcall) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	r, err := changedNames(ctx, x, &q.Req, func() (*fop.RenameReply, error) { return x.Child.Rename(ctx, q) },
+		fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName})
+	if err == nil {
+		x.told(&q.Req, &r.Iatt, &r.PostOldDir, &r.PostNewDir, &r.Replaced)
+		x.unnamed(&q.Req, &r.Replaced)
+	}
+	return r, err
+}
+
+// inode does a fop that changes one inode.
+func (x *Upcall) inode(ctx context.Context, q *fop.Req, g fop.GFID,
+	do func() (*fop.InodeReply, error)) (*fop.InodeReply, error) {
+	r, err := changed(ctx, x, q, do, g)
+	if err == nil {
+		x.told(q, &r.Post)
+	}
+	return r, err
+}
+
+// Setattr calls no keeper back for an access time: each reader of a file would call all others back.
+func (x *Upcall) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	if q.Valid == fop.SetAtime|fop.Accessed {
+		return x.Child.Setattr(ctx, q)
+	}
+	return x.inode(ctx, &q.Req, q.GFID, func() (*fop.InodeReply, error) { return x.Child.Setattr(ctx, q) })
+}
+
+func (x *Upcall) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	return x.inode(ctx, &q.Req, q.GFID, func() (*fop.InodeReply, error) { return x.Child.Truncate(ctx, q) })
+}
+
+func (x *Upcall) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	return x.inode(ctx, &q.Req, q.GFID, func() (*fop.InodeReply, error) { return x.Child.Setxattr(ctx, q) })
+}
+
+func (x *Upcall) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	return x.inode(ctx, &q.Req, q.GFID, func() (*fop.InodeReply, error) { return x.Child.Removexattr(ctx, q) })
+}
+
+// Release ends the changes that dirty marks announced, whether the marks are undone or stay.
+func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	r, err := x.Child.Release(ctx, q)
+	for i := range q.Items {
+		if it := &q.Items[i]; !it.NoUnlock {
+			// An int may have 32 bits. A bad client's numbers must not wrap around, and count as marks that are added.
+			n := int64(min(leaseMarks(&q.Req, it.Undo), 0)) - int64(it.MarksLeft)
+			x.keepers.countMarks(it.GFID, clientOf(&q.Req), int(max(n, math.MinInt32)))
+			x.early.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.keepers)
+		}
+	}
+	return r, err
+}
+
+// Opendir makes the client a keeper of the names, which it is about to list.
+func (x *Upcall) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+		return nil, err
+	}
+	before := x.keep(&q.Req, q.GFID)
+	r, err := x.Child.Opendir(ctx, q)
+	if err == nil {
+		x.toldSince(&q.Req, before, &r.Iatt)
+		r.Dir = &dir{r.Dir, x, q.GFID}
+	}
+	return r, err
+}
+
+// A dir is an open directory.
+type dir struct {
+	xlator.Dir
+	x    *Upcall
+	gfid fop.GFID
+}
+
+// Readdirp makes the client a keeper of the inodes that it lists with attributes.
+func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	if err := d.x.see(ctx, &q.Req, d.gfid); err != nil {
+		return nil, err
+	}
+	before := d.x.keepers.changes.Load()
+	s := d.x.early.beginSearch(clientOf(&q.Req))
+	defer s.end()
+	r, err := d.Dir.Readdirp(ctx, q)
+	if err == nil && q.Plus {
+		s.hide(r.Entries)
+		for i := range r.Entries {
+			d.x.keepFound(&q.Req, &r.Entries[i].Iatt, before)
+		}
+	}
+	return r, err
+}
+
+// A file is an open file.
+type file struct {
+	xlator.PassFile
+	x    *Upcall
+	gfid fop.GFID
+}
+
+func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	r, err := changed(ctx, f.x, &q.Req, func() (*fop.WritevReply, error) { return f.Child.Writev(ctx, q) }, f.gfid)
+	if err == nil {
+		f.x.told(&q.Req, &r.Post)
+	}
+	return r, err
+}
+
+func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
+	return f.x.inode(ctx, &q.Req, f.gfid, func() (*fop.InodeReply, error) { return f.Child.Fallocate(ctx, q) })
+}
+
+// CopyFileRange hands the child its own file.
+func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
+	d, ok := dst.(*file)
+	if !ok {
+		return nil, syscall.EXDEV
+	}
+	r, err := changed(ctx, f.x, &q.Req, func() (*fop.CopyRangeReply, error) {
+		return f.Child.CopyFileRange(ctx, q, d.Child)
+	}, d.gfid)
+	if err == nil {
+		f.x.told(&q.Req, &r.Post)
+	}
+	return r, err
+}
