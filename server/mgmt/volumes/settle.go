@@ -50,40 +50,51 @@ func (g *goings) overdue(v *store.Volume) bool {
 // awaitSettled takes steps until no subvolume comes or goes, or for as long as a command may take. Then it says what
 // the next step waits for.
 func (vs *Volumes) awaitSettled(ctx context.Context, name string) (why string) {
-	ctx, cancel := context.WithTimeout(ctx, admitting)
-	defer cancel()
-	for {
-		v, err := vs.pool.Volume(name)
-		if err != nil || nextStage(v) == store.Settled {
-			return ""
+	return vs.repeat(ctx, name, func(ctx context.Context, v *store.Volume) (why string, done bool) {
+		if nextStage(v) == store.Settled {
+			return "", true
 		}
-		if why = vs.settle(ctx, v); why == "" {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-			return why
-		case <-time.After(admitPause):
-		}
-	}
+		return vs.settle(ctx, v), false
+	})
 }
 
 // awaitClients waits until all clients have the volume's present graph, or for as long as a command may take. Else a
 // program could find the volume full right after the command that has made it larger.
 func (vs *Volumes) awaitClients(ctx context.Context, name string) {
+	vs.repeat(ctx, name, func(ctx context.Context, v *store.Volume) (why string, done bool) {
+		if v.Status != store.Started {
+			return "", true
+		}
+		clients, why := vs.oldClients(ctx, v)
+		if len(clients) > 0 {
+			why = whenClients(clients)
+		}
+		return why, why == ""
+	})
+}
+
+// repeat takes a step, each time with the volume as it is then, until the step is done or the volume is deleted. A
+// step that says why it waits is repeated after a pause. A client that never answers would hold the command for ever.
+// So repeat ends after admitting, and returns that reason.
+func (vs *Volumes) repeat(ctx context.Context, name string,
+	step func(context.Context, *store.Volume) (why string, done bool)) string {
 	ctx, cancel := context.WithTimeout(ctx, admitting)
 	defer cancel()
 	for {
 		v, err := vs.pool.Volume(name)
-		if err != nil || v.Status != store.Started {
-			return
+		if err != nil {
+			return ""
 		}
-		if clients, why := vs.oldClients(ctx, v); len(clients) == 0 && why == "" {
-			return
+		why, done := step(ctx, v)
+		if done {
+			return ""
+		}
+		if why == "" {
+			continue
 		}
 		select {
 		case <-ctx.Done():
-			return
+			return why
 		case <-time.After(admitPause):
 		}
 	}
