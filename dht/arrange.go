@@ -38,14 +38,18 @@ const (
 // The hashed copy alone does not tell. In GlusterFS's rebalance a copy gets the commit hash when its own files have
 // left, perhaps before others have come. So all ranges that are known must have it.
 func (d *distribute) hashedDecides(lay layout.Layout, hashed int) bool {
-	c := lay.Commit()
-	return d.optimize && hashed >= 0 && c != layout.NoCommit && c == d.commit.Load()
+	return d.optimize && hashed >= 0 && d.hasCommitHash(lay)
 }
 
 // arranged reports whether that holds for all names of a directory.
 func (d *distribute) arranged(lay layout.Layout) bool {
+	return lay.Whole() && d.hasCommitHash(lay)
+}
+
+// hasCommitHash reports whether all known ranges of a layout have the volume's commit hash.
+func (d *distribute) hasCommitHash(lay layout.Layout) bool {
 	c := lay.Commit()
-	return lay.Whole() && c != layout.NoCommit && c == d.commit.Load()
+	return c != layout.NoCommit && c == d.commit.Load()
 }
 
 // arrangeSoon arranges directory a, of which all copies were just seen, unless that failed a moment ago.
