@@ -159,8 +159,8 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	return r, nil
 }
 
-// condition returns how it stands with an inode in the brick's index. An administrator who sees nothing pending stops
-// the next server. So an inode needs healing if this brick cannot show its marks.
+// condition returns how it stands with an inode in the brick's index. After an empty heal info the next server may be
+// stopped, with the only good copy. So an inode needs healing if this brick cannot show its marks.
 func (c *crawler) condition(ctx context.Context, g fop.GFID) heal.Condition {
 	look, err := c.s.engine.Inspect(ctx, g)
 	if err != nil || look.Unheard.Has(c.child) {
