@@ -176,3 +176,18 @@ func TestMungeNewlines(t *testing.T) {
 		}
 	}
 }
+
+func FuzzRsyncGroup(f *testing.F) {
+	compiled, err := compile(RsyncRegex)
+	if err != nil {
+		f.Fatal(err)
+	}
+	for _, name := range []string{"", ".", "..", "...", "..a", "...a", ".a.b", ".a.b.", "a.b.c", ".\xff.\n", ".ä.ö.ü"} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		if got, want := rsyncGroup(name), compiled(name); got != want {
+			t.Errorf("of %q the group is %q, want %q", name, got, want)
+		}
+	})
+}
