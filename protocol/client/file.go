@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -227,7 +228,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		waits := q.Cmd == fop.LkWait && q.Type != fop.LkUnlock
 		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true, idles: waits})
 	}
-	if fop.IsDown(err) && q.Cmd != fop.LkGet && q.Type == fop.LkUnlock {
+	if fop.IsDown(err) && f.givesUp(q) {
 		locked := len(f.c.locks.On(f.gfid)) > 0
 		if f.c.locks.Record(f.gfid, f.id, q); locked && f.c.awaitRestore() {
 			r, err = on(ctx, &f.opened, &wire.Lk, q, transfer{keep: true})
@@ -247,6 +248,21 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 	f.c.locks.Record(f.gfid, f.id, q)
 	return r, nil
+}
+
+// givesUp reports whether q only gives up what its owner has. An unlock does, and so does a read lock with which
+// replication undoes a write lock. A program's own read lock does not count: after an error the program would still
+// rely on its write lock.
+func (f *file) givesUp(q *fop.LkReq) bool {
+	switch {
+	case q.Cmd == fop.LkGet:
+		return false
+	case q.Type == fop.LkRead && !q.ByProgram():
+		return slices.ContainsFunc(f.c.locks.On(f.gfid), func(h fop.HeldLock) bool {
+			return h.Owner == q.Owner && h.Flock == q.Flock && h.Start <= q.Start && q.End <= h.End
+		})
+	}
+	return q.Type == fop.LkUnlock
 }
 
 // CopyFileRange copies on the brick, if dst is on the same one.

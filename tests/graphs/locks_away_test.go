@@ -141,6 +141,27 @@ func TestDowngradeWithoutABrick(t *testing.T) {
 	}
 }
 
+// TestUpgradeUndoneWithoutBrick: a brick has turned a read lock into a write lock, and is lost before replication can
+// undo that. The write lock does not come back with the brick.
+func TestUpgradeUndoneWithoutBrick(t *testing.T) {
+	a, b := lockers(t)
+	settle()
+	r, err := a.bricks[0].Open(t.Context(), &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: a.gfid,
+		Flags: syscall.O_RDWR})
+	must(t, err)
+	defer r.File.Close()
+	first := &locker{File: r.File}
+	must(t, first.lock(fop.LkRead))
+	must(t, first.lock(fop.LkWrite))
+	a.ways[0].set(true)
+	first.Lk(t.Context(), &fop.LkReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Cmd: fop.LkSet, Type: fop.LkRead,
+		Owner: 1, End: 1 << 62})
+	a.ways[0].set(false)
+	if err := b.lock(fop.LkRead); err != nil {
+		t.Errorf("a read lock beside a read lock: %v", err)
+	}
+}
+
 // TestUnlockThroughAnotherFile: a process gives up its lock through a file that it opened while a brick was away. The
 // lock does not come back with the brick.
 func TestUnlockThroughAnotherFile(t *testing.T) {

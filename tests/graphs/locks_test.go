@@ -63,9 +63,10 @@ func (w *way) set(cut bool) {
 // A locker is an open file of a replica 3 volume, and the way of its client to each brick.
 type locker struct {
 	xlator.File
-	ways []*way
-	top  xlator.Xlator
-	gfid fop.GFID
+	ways   []*way
+	bricks []xlator.Xlator // the client's translator at the end of each way
+	top    xlator.Xlator
+	gfid   fop.GFID
 }
 
 func (l *locker) lock(typ fop.LkType) error {
@@ -104,6 +105,7 @@ func lockers(t *testing.T) (a, b *locker) {
 				x, err := client.NewDialer(w.dial)(env, opts, subvols)
 				if err == nil {
 					x.Watch(func(e xlator.Event) { w.events <- e.Kind })
+					l.bricks = append(l.bricks, x)
 				}
 				return x, err
 			}}
