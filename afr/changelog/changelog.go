@@ -43,7 +43,7 @@ const DirtyKey = fop.DirtyXattr
 
 // KeyPrefix begins the name of each pending xattr; the rest is a pending name
 // (<volume>-client-<N>, the blamed brick's brick-id).
-const KeyPrefix = "trusted.afr."
+const KeyPrefix = fop.MarkPrefix
 
 // Counters is the value of trusted.afr.*: three BE32 counters, data, metadata, entry.
 type Counters [classes]uint32

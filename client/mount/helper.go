@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const usageHint = "\nUsage:\nman 8 mount.gofs"
@@ -166,7 +167,7 @@ func (o *Options) Check() error {
 	if st, err := os.Stat(o.MountPoint); err != nil || !st.IsDir() {
 		return &Exit{ExitFailure, "ERROR: Mount point does not exist\nPlease specify a mount point" + usageHint}
 	}
-	if n, err := unix.Getxattr(o.MountPoint, "trusted.glusterfs.volume-id", nil); err == nil && n > 0 {
+	if n, err := unix.Getxattr(o.MountPoint, fop.VolumeIDXattr, nil); err == nil && n > 0 {
 		return &Exit{ExitRefused, "ERROR: " + o.MountPoint + " is in use as a brick of a gluster volume"}
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 
 // Xattr names of distribution.
 const (
-	Xattr           = "trusted.glusterfs.dht"
-	LinktoXattr     = "trusted.glusterfs.dht.linkto"     // value: subvolume name and a NUL
+	Xattr           = fop.LayoutXattr
+	LinktoXattr     = fop.LinktoXattr                    // value: subvolume name and a NUL
 	MDSXattr        = "trusted.glusterfs.dht.mds"        // BE32, negative: attributes differ
 	CommitHashXattr = "trusted.glusterfs.dht.commithash" // ASCII decimal and a NUL, on the root
 	// ChangedXattr is gofs's own, beside a negative MDSXattr: when this copy had a change of owner or mode that others

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/brickid"
 	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A crashMarker tells that the machine lost power, or the disk its filesystem, while the brick served. Then all is lost
@@ -52,7 +53,7 @@ func newCrashMarker(dir string) (*crashMarker, error) {
 	return &crashMarker{dir: dir, now: fmt.Sprintf("boot %s\nmount %s\n", strings.TrimSpace(string(boot)), mount)}, nil
 }
 
-func (m *crashMarker) file() string { return filepath.Join(m.dir, ".glusterfs", servesFile) }
+func (m *crashMarker) file() string { return filepath.Join(m.dir, fop.HiddenDir, servesFile) }
 
 // crashed reports whether the brick served under another boot or mount and did not stop in order. recorded tells that
 // the file is already as write would make it.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"path"
-	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -24,19 +23,13 @@ func pathOf(brick string, g fop.GFID) string {
 		if up == fop.RootGFID {
 			return "/" + name
 		}
-		parent, base, ok := nameIn(handle(brick, up))
+		parent, base, ok := nameIn(fop.HandlePath(brick, up))
 		if !ok {
 			break
 		}
 		up, name = parent, path.Join(base, name)
 	}
 	return "<gfid:" + g.String() + ">"
-}
-
-// handle is where the brick keeps the inode g.
-func handle(brick string, g fop.GFID) string {
-	s := g.String()
-	return filepath.Join(brick, ".glusterfs", s[:2], s[2:4], s)
 }
 
 // nameIn returns a name of the inode with this handle. The handle of a directory is a symbolic link to its name. Other
@@ -53,7 +46,7 @@ func nameIn(handle string) (parent fop.GFID, base string, ok bool) {
 		return fop.GFID{}, "", false
 	}
 	for key := range bytes.SplitSeq(list[:n], []byte{0}) {
-		if !strings.HasPrefix(string(key), "trusted.gfid2path.") {
+		if !strings.HasPrefix(string(key), fop.PathXattrPrefix) {
 			continue
 		}
 		value := make([]byte, 512)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/brickid"
 	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // rollbackCheck keeps a brick from serving when its disk was set back to an older state: it was restored from a backup,
@@ -46,7 +47,7 @@ func (c *rollbackCheck) isOtherBrick() bool {
 	if err != nil || id != "" && id != c.id {
 		return true
 	}
-	_, err = unix.Lgetxattr(c.dir, "trusted.glusterfs.volume-id", nil)
+	_, err = unix.Lgetxattr(c.dir, fop.VolumeIDXattr, nil)
 	return err != nil
 }
 
@@ -61,7 +62,7 @@ type served struct {
 const recordEvery, sharedRecordEvery = 5 * time.Second, 5 * time.Minute
 
 func (c *rollbackCheck) healthFile() string {
-	return filepath.Join(c.dir, ".glusterfs", "health_check")
+	return filepath.Join(c.dir, fop.HiddenDir, "health_check")
 }
 
 // onDisk returns the time of the last health check on the brick's disk, zero if there is none.

@@ -135,7 +135,7 @@ func (s *set) quiet() bool {
 		return false
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {
-		indices := filepath.Join(c.dir(), ".glusterfs", "indices")
+		indices := filepath.Join(c.dir(), fop.HiddenDir, "indices")
 		return listsInodes(indices+"/xattrop") || listsInodes(indices+"/dirty")
 	})
 }

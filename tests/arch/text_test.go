@@ -124,3 +124,25 @@ func TestNoWaitByTheCalendar(t *testing.T) {
 		}
 	}
 }
+
+// TestDiskNames: a name of the on-disk format stands in xlators/fop/disk.go only. Tests spell it again, so that they
+// notice a change. So do volfile/volgen and brickid, which may not import the nouns.
+func TestDiskNames(t *testing.T) {
+	const home = "xlators/fop/disk.go"
+	names, text := files(t, ".go")
+	literals := regexp.MustCompile(`= ("[^"]+")`).FindAllStringSubmatch(text[home], -1)
+	if len(literals) == 0 {
+		t.Fatalf("%s has no names; the test looks at the wrong place", home)
+	}
+	for _, name := range names {
+		if name == home || strings.HasSuffix(name, "_test.go") ||
+			in(filepath.Dir(name), "tests/... xlators/xlatortest volfile/volgen brickid") {
+			continue
+		}
+		for _, literal := range literals {
+			if strings.Contains(text[name], literal[1]) {
+				t.Errorf("%s spells %s again: use the constant of %s", name, literal[1], home)
+			}
+		}
+	}
+}

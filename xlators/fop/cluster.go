@@ -58,9 +58,6 @@ func Wrap32(old, delta []byte) []byte {
 	return sum
 }
 
-// DirtyXattr is the mark that replication stores with a lock: a change may be under way on this copy.
-const DirtyXattr = "trusted.afr.dirty"
-
 // XattropReq changes counters in xattrs atomically (against other xattrops of the
 // inode) and returns the new values. A missing xattr counts as zeros; a zero delta
 // of a missing xattr reads zeros and stores nothing.

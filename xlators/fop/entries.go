@@ -181,6 +181,3 @@ type RenameReply struct {
 	PostNewDir Iatt
 	Replaced   Iatt // of the object that lost its name, if any (Nlink 0: it is gone)
 }
-
-// LinktoXattr is on a linkto file, and names the subvolume with the data. Bricks know such a file by it, and its mode.
-const LinktoXattr = "trusted.glusterfs.dht.linkto"

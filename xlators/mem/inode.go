@@ -175,7 +175,7 @@ func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, erro
 
 // refusal is the error for a program that sets an internal xattr.
 func refusal(name string) error {
-	if strings.HasPrefix(name, "trusted.gfid2path.") {
+	if strings.HasPrefix(name, fop.PathXattrPrefix) {
 		return syscall.EOPNOTSUPP
 	}
 	return syscall.EPERM

@@ -100,9 +100,9 @@ func (in *inode) stat() fop.Iatt {
 }
 
 func internalXattr(name string) bool {
-	return strings.HasPrefix(name, "trusted.afr.") || strings.HasPrefix(name, "trusted.glusterfs.") ||
+	return strings.HasPrefix(name, fop.MarkPrefix) || strings.HasPrefix(name, "trusted.glusterfs.") ||
 		strings.HasPrefix(name, "trusted.ec.") ||
-		name == "trusted.gfid" || strings.HasPrefix(name, "trusted.gfid2path.") ||
+		name == fop.GFIDXattr || strings.HasPrefix(name, fop.PathXattrPrefix) ||
 		strings.HasPrefix(name, "trusted.pgfid.")
 }
 

@@ -11,14 +11,14 @@ import (
 
 // isMark reports whether replication or distribution keep their state in an xattr. Clients do both, and so set them.
 func isMark(name string) bool {
-	return strings.HasPrefix(name, "trusted.afr.") || strings.HasPrefix(name, "trusted.glusterfs.dht") ||
+	return strings.HasPrefix(name, fop.MarkPrefix) || strings.HasPrefix(name, fop.LayoutXattr) ||
 		name == fop.AdoptedXattr
 }
 
 // isBricksOwn reports whether an xattr says what an inode or a brick is. A wrong one would damage the brick.
 func isBricksOwn(name string) bool {
-	return strings.HasPrefix(name, "trusted.gfid") || strings.HasPrefix(name, "trusted.glusterfs.") && !isMark(name) &&
-		name != "trusted.glusterfs.mdata" && name != fop.StoredLabel
+	return strings.HasPrefix(name, fop.GFIDXattr) || strings.HasPrefix(name, "trusted.glusterfs.") && !isMark(name) &&
+		name != fop.TimesXattr && name != fop.StoredLabel
 }
 
 func isACL(name string) bool { return name == fop.ACLAccess || name == fop.ACLDefault }

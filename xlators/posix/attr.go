@@ -201,7 +201,7 @@ func (b *brick) load(in *inode) {
 			if n != fop.ACLDefault {
 				continue
 			}
-		} else if n != xattrMdata && !cachedName(n) {
+		} else if n != fop.TimesXattr && !cachedName(n) {
 			continue
 		}
 		v, err := b.getx(in, n, buf[:])
@@ -212,7 +212,7 @@ func (b *brick) load(in *inode) {
 			return
 		}
 		switch n {
-		case xattrMdata:
+		case fop.TimesXattr:
 			in.md, in.hasMd = decodeMdata(v)
 		case fop.ACLDefault:
 			in.defACL = append([]byte(nil), v...)
@@ -280,7 +280,7 @@ func readx(buf []byte, get func([]byte) (int, error)) ([]byte, error) {
 
 func (b *brick) setx(in *inode, name string, v []byte, flags int) error {
 	err := b.setxOnce(in, name, v, flags)
-	if err == syscall.ENOSPC && !strings.HasPrefix(name, prefixPath) {
+	if err == syscall.ENOSPC && !strings.HasPrefix(name, fop.PathXattrPrefix) {
 		return b.setxInPlaceOfPaths(in, name, v, flags)
 	}
 	return err

@@ -16,7 +16,7 @@ import (
 // complete puts right what name in p lacks. That is its handle, or its GFID if another program made it or the present
 // one is not valid. The name's stripe is held. ENOENT: it is too young to adopt; EIO: another inode has its GFID.
 func (b *brick) complete(p *inode, name string) error {
-	if p.gfid == fop.RootGFID && name == dotName {
+	if p.gfid == fop.RootGFID && name == fop.HiddenDir {
 		return syscall.ENOENT
 	}
 	var st unix.Statx_t
@@ -54,11 +54,11 @@ func (b *brick) adopt(p *inode, name string, st *unix.Statx_t) (fop.GFID, error)
 		return g, err
 	}
 	// An invalid GFID leads nowhere: no other object refers to it.
-	if err := unix.Lremovexattr(path, xattrGFID); err != nil && err != syscall.ENODATA {
+	if err := unix.Lremovexattr(path, fop.GFIDXattr); err != nil && err != syscall.ENODATA {
 		return g, err
 	}
 	md := mdata{timeOf(st.Ctime), timeOf(st.Mtime), timeOf(st.Atime)}
-	if err := unix.Lsetxattr(path, xattrMdata, md.encode(), 0); err != nil {
+	if err := unix.Lsetxattr(path, fop.TimesXattr, md.encode(), 0); err != nil {
 		return g, err
 	}
 	if err := unix.Lsetxattr(path, fop.AdoptedXattr, []byte("1"), 0); err != nil {
@@ -70,7 +70,7 @@ func (b *brick) adopt(p *inode, name string, st *unix.Statx_t) (fop.GFID, error)
 			return g, err
 		}
 	}
-	if err := unix.Lsetxattr(path, xattrGFID, g[:], unix.XATTR_CREATE); err != nil {
+	if err := unix.Lsetxattr(path, fop.GFIDXattr, g[:], unix.XATTR_CREATE); err != nil {
 		return g, err
 	}
 	b.log.Info("adopted an object without a GFID", "parent", p.gfid, "name", name, "gfid", g)

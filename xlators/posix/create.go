@@ -281,7 +281,7 @@ func (b *brick) dress(in *inode, n *newNode) error {
 	if err := chownNew(in, b.dot, &n.owner); err != nil {
 		return err
 	}
-	if err := b.setNew(in, xattrGFID, n.gfid[:]); err != nil {
+	if err := b.setNew(in, fop.GFIDXattr, n.gfid[:]); err != nil {
 		return err
 	}
 	if n.copy != nil && n.fd >= 0 { // before xattrs: writing takes capabilities away
@@ -323,12 +323,12 @@ func fill(fd int, mode uint32, c *fop.Copy) error {
 // is.
 func (b *brick) dressAny(in *inode, md mdata, acl []byte, xattrs, mark []fop.Xattr) error {
 	in.md, in.hasMd, in.bare, in.loaded = md, true, true, true
-	if v, ok := fop.XattrOf(xattrs, xattrMdata); ok {
+	if v, ok := fop.XattrOf(xattrs, fop.TimesXattr); ok {
 		if m, ok := decodeMdata(v); ok {
 			in.md = m
 		}
 	}
-	if err := b.setNew(in, xattrMdata, in.md.encode()); err != nil {
+	if err := b.setNew(in, fop.TimesXattr, in.md.encode()); err != nil {
 		return err
 	}
 	if acl != nil {
@@ -338,7 +338,7 @@ func (b *brick) dressAny(in *inode, md mdata, acl []byte, xattrs, mark []fop.Xat
 	}
 	for _, x := range xattrs {
 		switch x.Name {
-		case xattrMdata, xattrGFID:
+		case fop.TimesXattr, fop.GFIDXattr:
 			continue
 		}
 		if err := b.setNew(in, x.Name, x.Value); err != nil {

@@ -3,6 +3,8 @@ package posix
 import (
 	"sync"
 	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const (
@@ -59,7 +61,7 @@ func (b *brick) writeMdata(in *inode) {
 	}
 	in.dirty = false
 	if !in.gone.Load() && in.hasMd {
-		_ = b.setx(in, xattrMdata, in.md.encode(), 0)
+		_ = b.setx(in, fop.TimesXattr, in.md.encode(), 0)
 	}
 }
 

@@ -92,7 +92,7 @@ func TestGfid2path(t *testing.T) {
 		{d2, "f1x", "701cd1455119e51b"}, {root, "big", "fd913bbfc43e6a69"},
 	} {
 		key, v := gfid2path(c.parent, c.name)
-		if key != prefixPath+c.want || string(v) != c.parent.String()+"/"+c.name {
+		if key != fop.PathXattrPrefix+c.want || string(v) != c.parent.String()+"/"+c.name {
 			t.Errorf("gfid2path(%s) = %s %q, want %s", c.name, key, v, c.want)
 		}
 	}
@@ -183,10 +183,10 @@ func TestOnDisk(t *testing.T) {
 	f := mkfile(t, b, d, "f", "data")
 	g := f.String()
 
-	if got := disk(t, dir, xattrGFID); got != "00000000000000000000000000000001" {
+	if got := disk(t, dir, fop.GFIDXattr); got != "00000000000000000000000000000001" {
 		t.Errorf("root's trusted.gfid %s", got)
 	}
-	if got := disk(t, dir+"/d1", xattrGFID); got != hex.EncodeToString(d[:]) {
+	if got := disk(t, dir+"/d1", fop.GFIDXattr); got != hex.EncodeToString(d[:]) {
 		t.Errorf("directory's trusted.gfid %s, want %s", got, d)
 	}
 	if l, err := os.Readlink(handlePath(b, d)); err != nil || l != handleTarget(fop.RootGFID, "d1") {
@@ -203,10 +203,10 @@ func TestOnDisk(t *testing.T) {
 	}
 
 	b.dirty.all()
-	if got, want := disk(t, dir+"/d1/f", xattrMdata), mdataHex(200, 200, 100); got != want {
+	if got, want := disk(t, dir+"/d1/f", fop.TimesXattr), mdataHex(200, 200, 100); got != want {
 		t.Errorf("mdata of a file created at 100, written at 200:\n%s, want\n%s", got, want)
 	}
-	if got, want := disk(t, dir+"/d1", xattrMdata), mdataHex(100, 100, 100); got != want {
+	if got, want := disk(t, dir+"/d1", fop.TimesXattr), mdataHex(100, 100, 100); got != want {
 		t.Errorf("mdata of the directory %s", got)
 	}
 
@@ -345,7 +345,7 @@ func TestCopyLeavesTimesOfDirectory(t *testing.T) {
 			d := mkdir(t, b, fop.RootGFID, "d")
 			if !c.mdata { // as when GlusterFS's features.ctime is off
 				must(t, b.Close())
-				must(t, unix.Lremovexattr(dir+"/d", xattrMdata))
+				must(t, unix.Lremovexattr(dir+"/d", fop.TimesXattr))
 				b = serve(t, dir)
 			}
 			was, err := lookup(b, fop.RootGFID, "d")

@@ -10,11 +10,6 @@ import (
 )
 
 const (
-	xattrGFID     = "trusted.gfid"
-	xattrVolumeID = "trusted.glusterfs.volume-id"
-	xattrMdata    = "trusted.glusterfs.mdata"
-	prefixPath    = "trusted.gfid2path."
-
 	relLen     = len("xx/yy/") + 36 // of a handle's path beneath .glusterfs
 	targetHead = len("../../xx/yy/") + 36 + 1
 	// maxTarget is what GlusterFS takes for a directory handle's target at most.
@@ -73,9 +68,9 @@ func gfid2path(parent fop.GFID, name string) (key string, value []byte) {
 	for i := range sum {
 		sum[i] = byte(h >> (56 - 8*i))
 	}
-	k := make([]byte, len(prefixPath)+16)
-	copy(k, prefixPath)
-	hex.Encode(k[len(prefixPath):], sum[:])
+	k := make([]byte, len(fop.PathXattrPrefix)+16)
+	copy(k, fop.PathXattrPrefix)
+	hex.Encode(k[len(fop.PathXattrPrefix):], sum[:])
 	return string(k), value
 }
 

@@ -100,7 +100,7 @@ func (b *brick) setxInPlaceOfPaths(in *inode, name string, v []byte, flags int) 
 		return err
 	}
 	names, _ := b.listx(in)
-	paths := slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefixPath) })
+	paths := slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, fop.PathXattrPrefix) })
 	var dropped []fop.Xattr
 	for ; len(paths) > fewPaths && err == syscall.ENOSPC; paths = paths[1:] {
 		if was, e := b.getx(in, paths[0], make([]byte, 512)); e == nil && b.removex(in, paths[0]) == nil {

@@ -24,7 +24,7 @@ func (b *brick) links(in *inode) ([]fop.Link, error) {
 	}
 	var out []fop.Link
 	for _, n := range names {
-		if !strings.HasPrefix(n, prefixPath) {
+		if !strings.HasPrefix(n, fop.PathXattrPrefix) {
 			continue
 		}
 		v, err := b.getx(in, n, nil)

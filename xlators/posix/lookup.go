@@ -143,7 +143,7 @@ func (b *brick) want(in *inode, names []string) ([]fop.Xattr, error) {
 // in.mu is held.
 func (b *brick) value(in *inode, name string) (v []byte, there bool, err error) {
 	if in.loaded {
-		if name == xattrMdata && in.hasMd {
+		if name == fop.TimesXattr && in.hasMd {
 			return in.md.encode(), true, nil
 		}
 		if cachedName(name) {

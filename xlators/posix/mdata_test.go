@@ -23,7 +23,7 @@ func TestTimesBegin(t *testing.T) {
 		t.Fatal(err)
 	}
 	var buf [64]byte
-	n, err := unix.Lgetxattr(dir, xattrMdata, buf[:])
+	n, err := unix.Lgetxattr(dir, fop.TimesXattr, buf[:])
 	if m, ok := decodeMdata(buf[:max(n, 0)]); err != nil || !ok || m.ctime != late.Caller.Time ||
 		m.mtime != late.Caller.Time {
 		t.Errorf("the times of the root are %+v, %v, want the client's, %v", m, err, late.Caller.Time)

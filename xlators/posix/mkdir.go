@@ -126,7 +126,7 @@ func (b *brick) dressDir(q *fop.MkdirReq, tmp string, o *owner, acl []byte, t fo
 		err = unix.Fchmod(fd, o.mode)
 	}
 	if err == nil {
-		err = b.setNew(in, xattrGFID, q.GFID[:])
+		err = b.setNew(in, fop.GFIDXattr, q.GFID[:])
 	}
 	if err == nil {
 		err = b.dressAny(in, mdataAt(t), acl, q.Xattrs, q.Mark)

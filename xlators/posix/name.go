@@ -7,10 +7,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-const (
-	dotName    = ".glusterfs"
-	anonPrefix = ".glusterfs-anonymous-inode-"
-)
+const anonPrefix = ".glusterfs-anonymous-inode-"
 
 // checkName refuses what is not a base name. EINVAL; ENAMETOOLONG over 255 bytes.
 func checkName(name string) error {
@@ -26,10 +23,10 @@ func checkName(name string) error {
 // hidden reports whether name in the directory g is the brick's own. That is .glusterfs, or the directory where AFR's
 // healing parks inodes, which only internal callers may use.
 func hidden(g fop.GFID, name string, c *fop.Caller) bool {
-	if g != fop.RootGFID || len(name) < len(dotName) || name[:len(dotName)] != dotName {
+	if g != fop.RootGFID || len(name) < len(fop.HiddenDir) || name[:len(fop.HiddenDir)] != fop.HiddenDir {
 		return false
 	}
-	if name == dotName {
+	if name == fop.HiddenDir {
 		return true
 	}
 	return strings.HasPrefix(name, anonPrefix) && (c == nil || c.PID >= 0)

@@ -20,7 +20,7 @@ func (b *brick) paths(in *inode) ([]string, error) {
 	}
 	var out []string
 	for _, n := range names {
-		if !strings.HasPrefix(n, prefixPath) {
+		if !strings.HasPrefix(n, fop.PathXattrPrefix) {
 			continue
 		}
 		v, err := b.getx(in, n, nil)

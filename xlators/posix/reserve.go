@@ -21,9 +21,6 @@ const fullAgain = 60
 // removalTime is how long the disk's filesystem may take to give back the room of a removed file.
 const removalTime = 200 * time.Millisecond
 
-// layoutXattr has the range of hashes that a directory has on this brick (dht/layout).
-const layoutXattr = "trusted.glusterfs.dht"
-
 // newInode is about what a new inode takes of a disk, in bytes.
 const newInode = 4096
 
@@ -81,7 +78,7 @@ func (b *brick) room(c *fop.Caller, n int) error { return b.roomBeyond(b.reserve
 // cannot go where room is. Programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
 func (b *brick) roomForDirectory(q *fop.MkdirReq) error {
 	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
-	if layout, ok := fop.XattrOf(q.Xattrs, layoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
+	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
 		return b.room(q.Caller, newInode)
 	}
 	return b.roomBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, newInode)

@@ -122,7 +122,7 @@ func (b *brick) proveHandle(g fop.GFID, rel string) error {
 		return syscall.ESTALE
 	case err == syscall.ENODATA || err == errBadGFID:
 		b.log.Error("a file has lost its GFID; its handle tells it", "gfid", g, "error", err)
-		return unix.Lsetxattr(procPath(b.dot)+"/"+rel, xattrGFID, g[:], 0)
+		return unix.Lsetxattr(procPath(b.dot)+"/"+rel, fop.GFIDXattr, g[:], 0)
 	}
 	return err
 }
@@ -218,7 +218,7 @@ func openDir(at int, name string) (fd int, st unix.Statx_t, g fop.GFID, err erro
 		return -1, st, g, err
 	}
 	if err = statFd(fd, &st); err == nil {
-		g, err = readGFID(func(buf []byte) (int, error) { return unix.Fgetxattr(fd, xattrGFID, buf) })
+		g, err = readGFID(func(buf []byte) (int, error) { return unix.Fgetxattr(fd, fop.GFIDXattr, buf) })
 	}
 	if err != nil {
 		unix.Close(fd)
@@ -334,7 +334,7 @@ func (e brickErr) Error() string { return string(e) }
 
 // coldDir pins the directory name in p, which the table does not know.
 func (b *brick) coldDir(p *inode, name string) (*inode, error) {
-	if p.gfid == fop.RootGFID && name == dotName {
+	if p.gfid == fop.RootGFID && name == fop.HiddenDir {
 		return nil, syscall.ENOENT
 	}
 	fd, st, g, err := openDir(p.fd, name)
@@ -408,7 +408,7 @@ func (b *brick) coldFile(p *inode, name string, st *unix.Statx_t) (*inode, error
 // device or a fifo must not be.
 func (b *brick) gfidAt(fd int, name string) (fop.GFID, error) {
 	path := procPath(fd) + "/" + name
-	return readGFID(func(buf []byte) (int, error) { return unix.Lgetxattr(path, xattrGFID, buf) })
+	return readGFID(func(buf []byte) (int, error) { return unix.Lgetxattr(path, fop.GFIDXattr, buf) })
 }
 
 // procPath is a path to what fd refers to.

@@ -23,7 +23,7 @@ func (b *brick) open(dir, volumeID, brickID string) error {
 		return fmt.Errorf("option directory %q is not an absolute path", dir)
 	}
 	b.dir = filepath.Clean(dir)
-	b.dotPath = b.dir + "/" + dotName
+	b.dotPath = b.dir + "/" + fop.HiddenDir
 	fd, err := unix.Open(b.dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC|unix.O_NOATIME, 0)
 	switch err {
 	case nil:
@@ -72,18 +72,18 @@ func (b *brick) checkVolume(fd int, volumeID string) error {
 		return fmt.Errorf("option volume-id %q is not a UUID", volumeID)
 	}
 	var buf [17]byte
-	n, err := unix.Fgetxattr(fd, xattrVolumeID, buf[:])
+	n, err := unix.Fgetxattr(fd, fop.VolumeIDXattr, buf[:])
 	switch {
 	case err == syscall.ENODATA:
 		return fmt.Errorf("directory %s is not a brick: it has no %s, which volume creation sets; if its filesystem "+
 			"is not mounted, mount it; a new or emptied disk is filled with gofs volume reset-brick: "+
-			"%w", b.dir, xattrVolumeID, err)
+			"%w", b.dir, fop.VolumeIDXattr, err)
 	case errors.Is(err, syscall.EOPNOTSUPP):
 		return fmt.Errorf("the filesystem of %s does not support extended attributes; use XFS or ext4: %w", b.dir, err)
 	case err != nil:
-		return fmt.Errorf("read %s of %s: %w", xattrVolumeID, b.dir, err)
+		return fmt.Errorf("read %s of %s: %w", fop.VolumeIDXattr, b.dir, err)
 	case n != 16:
-		return fmt.Errorf("%s of %s is %d bytes, want 16", xattrVolumeID, b.dir, n)
+		return fmt.Errorf("%s of %s is %d bytes, want 16", fop.VolumeIDXattr, b.dir, n)
 	}
 	if has := fop.GFID(buf[:16]); has != want {
 		return fmt.Errorf("brick %s belongs to volume %s, not to %s", b.dir, has, want)
@@ -93,7 +93,7 @@ func (b *brick) checkVolume(fd int, volumeID string) error {
 
 // noteForeign records that a directory had files before it was a brick.
 func (b *brick) noteForeign(fd int) error {
-	if _, err := unix.Fgetxattr(fd, xattrGFID, nil); err != syscall.ENODATA {
+	if _, err := unix.Fgetxattr(fd, fop.GFIDXattr, nil); err != syscall.ENODATA {
 		_, err := unix.Fgetxattr(fd, fop.ForeignXattr, nil)
 		b.foreign = err == nil
 		return nil // claimRoot returns the error
@@ -103,7 +103,7 @@ func (b *brick) noteForeign(fd int) error {
 		return fmt.Errorf("read brick directory %s: %w", b.dir, err)
 	}
 	if !slices.ContainsFunc(names, func(e os.DirEntry) bool {
-		return e.Name() != dotName &&
+		return e.Name() != fop.HiddenDir &&
 			e.Name() != "lost+found"
 	}) {
 		return nil
@@ -123,7 +123,7 @@ func (b *brick) claimRoot(fd int) error {
 	if err := b.noteForeign(fd); err != nil {
 		return err
 	}
-	err := unix.Fsetxattr(fd, xattrGFID, fop.RootGFID[:], unix.XATTR_CREATE)
+	err := unix.Fsetxattr(fd, fop.GFIDXattr, fop.RootGFID[:], unix.XATTR_CREATE)
 	switch {
 	case err == nil:
 		return nil
@@ -136,7 +136,7 @@ func (b *brick) claimRoot(fd int) error {
 	case err != syscall.EEXIST:
 		return fmt.Errorf("set trusted.gfid of %s: %w", b.dir, err)
 	}
-	g, err := readGFID(func(buf []byte) (int, error) { return unix.Fgetxattr(fd, xattrGFID, buf) })
+	g, err := readGFID(func(buf []byte) (int, error) { return unix.Fgetxattr(fd, fop.GFIDXattr, buf) })
 	if err != nil {
 		return fmt.Errorf("trusted.gfid of %s: %w", b.dir, err)
 	}
@@ -166,17 +166,17 @@ func (b *brick) chownRoot(opts xlator.Options) error {
 // skeleton makes what is missing in .glusterfs, the way GlusterFS does, and empties
 // unlink and staging.
 func (b *brick) skeleton(root int) (err error) {
-	if err := mkdirAt(root, dotName, 0700); err != nil {
+	if err := mkdirAt(root, fop.HiddenDir, 0700); err != nil {
 		return err
 	}
-	if b.dot, err = unix.Openat(root, dotName, dirFlags, 0); err != nil {
+	if b.dot, err = unix.Openat(root, fop.HiddenDir, dirFlags, 0); err != nil {
 		return err
 	}
 	if err := unix.Flock(b.dot, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return fmt.Errorf("another process serves this brick already: %w", err)
 	}
-	if err := endInheritance(filepath.Join(b.dir, dotName)); err != nil {
-		return fmt.Errorf("take the default ACL and the set-group-id bit from %s: %w", dotName, err)
+	if err := endInheritance(filepath.Join(b.dir, fop.HiddenDir)); err != nil {
+		return fmt.Errorf("take the default ACL and the set-group-id bit from %s: %w", fop.HiddenDir, err)
 	}
 	const hex = "0123456789abcdef"
 	for i := range 256 {

@@ -89,9 +89,10 @@ func TestStartErrors(t *testing.T) {
 		{"missing", filepath.Join(dir, "none"), "", "does not exist"},
 		{"file", file, "", "not a directory"},
 		{"no volume id", dir, id.String(), "is not a brick"},
-		{"wrong volume id", brick("a", xattrVolumeID, other[:]), id.String(), "belongs to volume " + other.String()},
-		{"wrong gfid", brick("b", xattrGFID, other[:]), "", "not a brick's root"},
-		{"bad volume id", brick("c", xattrVolumeID, other[:]), "xyz", "not a UUID"},
+		{"wrong volume id", brick("a", fop.VolumeIDXattr, other[:]), id.String(),
+			"belongs to volume " + other.String()},
+		{"wrong gfid", brick("b", fop.GFIDXattr, other[:]), "", "not a brick's root"},
+		{"bad volume id", brick("c", fop.VolumeIDXattr, other[:]), "xyz", "not a UUID"},
 		{"no xattrs", "/proc", "", "extended attributes"},
 	} {
 		_, err := start(c.dir, "volume-id", c.volume)
@@ -102,7 +103,7 @@ func TestStartErrors(t *testing.T) {
 			t.Errorf("%s: error %v, want one with %q", c.name, err, c.want)
 		}
 	}
-	ok := brick("ok", xattrVolumeID, id[:])
+	ok := brick("ok", fop.VolumeIDXattr, id[:])
 	b, err := start(ok, "volume-id", id.String())
 	if err != nil {
 		t.Fatal(err)
@@ -257,7 +258,7 @@ func TestForeignObjects(t *testing.T) {
 	if err != nil || a.Size != 7 || a.Nlink != 1 || a.Mode != 0640 {
 		t.Fatalf("Lookup: %+v, %v", a, err)
 	}
-	if disk(t, dir+"/ff", xattrMdata) == "" {
+	if disk(t, dir+"/ff", fop.TimesXattr) == "" {
 		t.Error("no mdata")
 	}
 	if k, _ := gfid2path(fop.RootGFID, "ff"); disk(t, dir+"/ff", k) == "" {
@@ -290,7 +291,7 @@ func TestDuplicateGFID(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, g := range map[string]fop.GFID{"copy": g, "dcopy": d} {
-		if err := unix.Lsetxattr(dir+"/"+name, xattrGFID, g[:], 0); err != nil {
+		if err := unix.Lsetxattr(dir+"/"+name, fop.GFIDXattr, g[:], 0); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := lookup(b, fop.RootGFID, name); fop.Errno(err) != syscall.EIO {
@@ -366,8 +367,8 @@ func TestWrongHandles(t *testing.T) {
 	b.Close()
 	must(t, os.Remove(handlePath(b, y)))
 	must(t, os.Link(dir+"/x", handlePath(b, y)))
-	must(t, unix.Lremovexattr(dir+"/lost", xattrGFID))
-	must(t, unix.Lsetxattr(dir+"/torn", xattrGFID, []byte("seven b"), 0))
+	must(t, unix.Lremovexattr(dir+"/lost", fop.GFIDXattr))
+	must(t, unix.Lsetxattr(dir+"/torn", fop.GFIDXattr, []byte("seven b"), 0))
 	must(t, os.Remove(handlePath(b, gone)))
 
 	b = serve(t, dir)
@@ -400,7 +401,7 @@ func TestWrongHandlesByName(t *testing.T) {
 	must(t, os.Remove(handlePath(b, y)))
 	must(t, os.Link(dir+"/x", handlePath(b, y)))
 	for _, name := range []string{"/torn", "/d"} {
-		must(t, unix.Lsetxattr(dir+name, xattrGFID, make([]byte, 16), 0))
+		must(t, unix.Lsetxattr(dir+name, fop.GFIDXattr, make([]byte, 16), 0))
 	}
 	b = serve(t, dir)
 	if a, err := lookup(b, fop.RootGFID, "y"); err != nil || a.GFID != y {

@@ -39,7 +39,7 @@ func (b *brick) somePath(in *inode) string {
 	if paths, err := b.paths(in); err == nil {
 		return paths[0]
 	}
-	return "/" + dotName + "/" + string(appendRel(nil, in.gfid))
+	return "/" + fop.HiddenDir + "/" + string(appendRel(nil, in.gfid))
 }
 
 // realName finds the name in a directory that equals the one asked for but for the case. An exactly equal one is

@@ -56,7 +56,7 @@ func clientName(name string) bool {
 
 // getErr is how a client's getxattr of an internal name fails.
 func getErr(name string) error {
-	if name == layoutXattr || strings.HasPrefix(name, layoutXattr+".") {
+	if name == fop.LayoutXattr || strings.HasPrefix(name, fop.LayoutXattr+".") {
 		return syscall.EOPNOTSUPP
 	}
 	return syscall.ENODATA
@@ -64,7 +64,7 @@ func getErr(name string) error {
 
 // setErr is how a client's setxattr or removexattr of an internal name fails.
 func setErr(name string) error {
-	if strings.HasPrefix(name, prefixPath) {
+	if strings.HasPrefix(name, fop.PathXattrPrefix) {
 		return syscall.EOPNOTSUPP
 	}
 	return syscall.EPERM

@@ -76,7 +76,7 @@ func one(name string, v []byte) *fop.GetxattrReply {
 
 // flushIf writes the times to the disk if name is the xattr that holds them.
 func (b *brick) flushIf(in *inode, name string) {
-	if name == xattrMdata {
+	if name == fop.TimesXattr {
 		b.writeMdata(in)
 	}
 }
@@ -132,7 +132,7 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 			if err := b.setx(in, x.Name, x.Value, int(q.Flags)); err != nil {
 				return err
 			}
-			if x.Name == xattrMdata {
+			if x.Name == fop.TimesXattr {
 				if m, ok := decodeMdata(x.Value); ok {
 					in.md, in.hasMd, in.dirty = m, true, false
 				}
@@ -156,7 +156,7 @@ func maySet(name string, internal bool) error {
 		return syscall.EINVAL
 	case len(name) > 255:
 		return syscall.ERANGE
-	case name == xattrGFID:
+	case name == fop.GFIDXattr:
 		return syscall.EPERM
 	case !internal && internalName(name) && name != fop.Label:
 		return setErr(name)
@@ -178,7 +178,7 @@ func (b *brick) Removexattr(_ context.Context, q *fop.RemovexattrReq) (*fop.Inod
 			if err := b.removex(in, n); err != nil && !(q.Internal && err == syscall.ENODATA) {
 				return err
 			}
-			if n == xattrMdata {
+			if n == fop.TimesXattr {
 				in.hasMd, in.dirty = false, false
 			}
 		}
@@ -201,7 +201,7 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, f func(in *inode) error)
 	b.load(in)
 	if in.dirty && in.hasMd { // f may make the table read the disk's times again
 		in.dirty = false
-		_ = b.setx(in, xattrMdata, in.md.encode(), 0)
+		_ = b.setx(in, fop.TimesXattr, in.md.encode(), 0)
 	}
 	err = f(in)
 	in.mu.Unlock()

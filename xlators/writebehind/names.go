@@ -178,7 +178,7 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 // mayBeReserved reports whether bricks, replication or distribution may refuse a name as one of their own. Lookups find
 // such a name free, so the change would be answered, and lost.
 func mayBeReserved(name string) bool {
-	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, ".glusterfs")
+	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, fop.HiddenDir)
 }
 
 // slowDown returns when the bricks lack fewer changes of names in a directory than they may.

@@ -16,20 +16,14 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // LookTime is how long a node may look at all that its bricks hold.
 const LookTime = 100 * time.Second
 
-// What distribution keeps on bricks (dht/layout).
-const (
-	// linktoAttr marks a linkto file. It is a name only: the file is on another subvolume.
-	linktoAttr = "trusted.glusterfs.dht.linkto"
-	// layoutAttr is a directory's range of hashes: 16 bytes, of which the last 8 are zero if it has none.
-	layoutAttr = "trusted.glusterfs.dht"
-	// hiddenPrefix begins names that programs do not see.
-	hiddenPrefix = ".gofs-dht-"
-)
+// hiddenPrefix begins the names that distribution keeps on bricks, and that programs do not see.
+const hiddenPrefix = ".gofs-dht-"
 
 // fewNames is how many files are named of those that are left.
 const fewNames = 10
@@ -153,7 +147,7 @@ func (b *Bricks) eachEntry(
 				return nil
 			case err != nil:
 				return mgmt.Errorf("Cannot look into %s, reason: %s", filepath.Join(brick.Path, path), reason(err))
-			case path == ".glusterfs":
+			case path == fop.HiddenDir:
 				return fs.SkipDir
 			}
 			return f(brick, path, d)
@@ -167,7 +161,7 @@ func (b *Bricks) eachEntry(
 
 // hasRange tells whether clients make files in this copy of a directory.
 func hasRange(root, path string) bool {
-	v, err := xattr.LGet(filepath.Join(root, path), layoutAttr)
+	v, err := xattr.LGet(filepath.Join(root, path), fop.LayoutXattr)
 	return err == nil && len(v) == 16 && binary.BigEndian.Uint64(v[8:]) != 0
 }
 
@@ -180,6 +174,6 @@ func isLinkto(root, path string, d fs.DirEntry) bool {
 	if err != nil || info.Mode() != fs.ModeSticky {
 		return false
 	}
-	_, err = xattr.LGet(filepath.Join(root, path), linktoAttr)
+	_, err = xattr.LGet(filepath.Join(root, path), fop.LinktoXattr)
 	return err == nil
 }

@@ -30,13 +30,8 @@ import (
 // A directory is made, checked and marked as a volume's brick before the volume is in the configuration. So whatever
 // can fail has failed before. If the command fails on another node, all nodes take back what they did.
 
-// Extended attributes of a brick's root.
-const (
-	volumeIDAttr = "trusted.glusterfs.volume-id" // 16 bytes
-	gfidAttr     = "trusted.gfid"
-	testAttr     = "trusted.glusterfs.test"
-	marksPrefix  = "trusted.afr." // and what they are about: counters of data, metadata, names; 32 bits each
-)
+// testAttr is set on a brick's root, to see whether its filesystem has xattrs.
+const testAttr = "trusted.glusterfs.test"
 
 // prepared is what was done to one brick's directory, to be undone.
 type prepared struct {
@@ -314,9 +309,9 @@ func (p *prepared) checkSame(force bool) error {
 	if err != nil {
 		return err
 	}
-	id, err := xattr.LGet(p.path, volumeIDAttr)
+	id, err := xattr.LGet(p.path, fop.VolumeIDXattr)
 	if err != nil && !errors.Is(err, xattr.ENOATTR) {
-		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", volumeIDAttr, reason(err))
+		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", fop.VolumeIDXattr, reason(err))
 	}
 	own, _ := fop.ParseGFID(p.volumeID)
 	name, err := brickid.Read(p.path)
@@ -345,14 +340,14 @@ func (p *prepared) checkSame(force bool) error {
 
 // content returns the name of something that dir holds, "" if it is as good as empty.
 func content(dir string) (string, error) {
-	for _, d := range []string{dir, filepath.Join(dir, ".glusterfs")} {
+	for _, d := range []string{dir, filepath.Join(dir, fop.HiddenDir)} {
 		list, err := os.ReadDir(d)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", mgmt.Errorf("Cannot look into %s, reason: %s", d, reason(err))
 		}
 		for _, e := range list {
 			name := e.Name()
-			if d == dir && (name == ".glusterfs" || name == "lost+found") || d != dir &&
+			if d == dir && (name == fop.HiddenDir || name == "lost+found") || d != dir &&
 				strings.HasPrefix(name, brickid.File) {
 				continue // perhaps left by a command that was cut short
 			}
@@ -390,8 +385,8 @@ func (p *prepared) clearRoot() error {
 // looked at. And the brick blames itself, for clients that reach none of the bricks that blame it.
 func (p *prepared) mustHeal() error {
 	for name, mark := range map[string][]byte{
-		marksPrefix + "dirty":    {11: 1}, // names
-		marksPrefix + p.brick.ID: {3: 1, 7: 1, 11: 1},
+		fop.MarkPrefix + "dirty":    {11: 1}, // names
+		fop.MarkPrefix + p.brick.ID: {3: 1, 7: 1, 11: 1},
 	} {
 		if err := xattr.LSet(p.path, name, mark); err != nil {
 			return mgmt.Errorf("Failed to set extended attributes %s, reason: %s", name, reason(err))
@@ -410,16 +405,16 @@ func (p *prepared) mark() error {
 	if err := xattr.LRemove(b.Path, testAttr); err != nil {
 		return mgmt.Errorf("Removing test extended attribute failed, reason: %s", reason(err))
 	}
-	before, err := xattr.LGet(b.Path, volumeIDAttr)
+	before, err := xattr.LGet(b.Path, fop.VolumeIDXattr)
 	if err != nil && !errors.Is(err, xattr.ENOATTR) {
-		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", volumeIDAttr, reason(err))
+		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", fop.VolumeIDXattr, reason(err))
 	}
 	p.before = before
 	id, err := fop.ParseGFID(p.volumeID)
 	if err != nil {
 		return mgmt.Errorf("%s is not a volume id", p.volumeID)
 	}
-	err = os.Mkdir(filepath.Join(b.Path, ".glusterfs"), 0o600)
+	err = os.Mkdir(filepath.Join(b.Path, fop.HiddenDir), 0o600)
 	p.madeMeta = err == nil
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return mgmt.Errorf("Failed to create the directory %s/.glusterfs, reason: %s", b.Path, reason(err))
@@ -434,8 +429,8 @@ func (p *prepared) mark() error {
 			return err
 		}
 	}
-	if err := xattr.LSet(b.Path, volumeIDAttr, id[:]); err != nil {
-		return mgmt.Errorf("Failed to set extended attributes %s, reason: %s", volumeIDAttr, reason(err))
+	if err := xattr.LSet(b.Path, fop.VolumeIDXattr, id[:]); err != nil {
+		return mgmt.Errorf("Failed to set extended attributes %s, reason: %s", fop.VolumeIDXattr, reason(err))
 	}
 	p.marked = true
 	return nil
@@ -445,7 +440,7 @@ func (p *prepared) mark() error {
 // since.
 func (p *prepared) undo(log *slog.Logger) {
 	var errs []error
-	if now, err := xattr.LGet(p.path, volumeIDAttr); p.marked && err == nil {
+	if now, err := xattr.LGet(p.path, fop.VolumeIDXattr); p.marked && err == nil {
 		if id, _ := fop.ParseGFID(p.volumeID); !bytes.Equal(now, id[:]) {
 			return
 		}
@@ -454,12 +449,12 @@ func (p *prepared) undo(log *slog.Logger) {
 		errs = append(errs, brickid.Write(p.path, p.name))
 	}
 	if p.madeMeta {
-		errs = append(errs, os.Remove(filepath.Join(p.path, ".glusterfs")))
+		errs = append(errs, os.Remove(filepath.Join(p.path, fop.HiddenDir)))
 	}
 	if p.marked && p.before == nil {
-		errs = append(errs, xattr.LRemove(p.path, volumeIDAttr))
+		errs = append(errs, xattr.LRemove(p.path, fop.VolumeIDXattr))
 	} else if p.marked {
-		errs = append(errs, xattr.LSet(p.path, volumeIDAttr, p.before))
+		errs = append(errs, xattr.LSet(p.path, fop.VolumeIDXattr, p.before))
 	}
 	if p.made {
 		errs = append(errs, os.Remove(p.path))
@@ -473,7 +468,7 @@ func (p *prepared) undo(log *slog.Logger) {
 // was deleted or that another machine knows.
 func checkUnused(dir string) error {
 	for d := dir; d != "/"; d = filepath.Dir(d) {
-		for _, attr := range []string{volumeIDAttr, gfidAttr} {
+		for _, attr := range []string{fop.VolumeIDXattr, fop.GFIDXattr} {
 			_, err := xattr.LGet(d, attr)
 			switch {
 			case err == nil && d == dir:
@@ -513,14 +508,14 @@ func checkRoot(v *store.Volume, host, dir string) error {
 		}
 		return mgmt.Errorf("Failed to find brick directory %s for volume %s. Reason : %s", dir, v.Name, reason(err))
 	}
-	got, err := xattr.LGet(dir, volumeIDAttr)
+	got, err := xattr.LGet(dir, fop.VolumeIDXattr)
 	if errors.Is(err, xattr.ENOATTR) {
 		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s. If its disk is not "+
 			"mounted, mount it; a new or emptied one is filled with volume start force and volume reset-brick",
-			volumeIDAttr, dir, reason(err))
+			fop.VolumeIDXattr, dir, reason(err))
 	}
 	if err != nil {
-		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s", volumeIDAttr, dir,
+		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s", fop.VolumeIDXattr, dir,
 			reason(err))
 	}
 	if want, _ := fop.ParseGFID(v.ID); !bytes.Equal(got, want[:]) {

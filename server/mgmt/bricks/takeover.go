@@ -17,8 +17,7 @@ import (
 // under other names would be ignored then, and a stale copy pass for a good one. So such bricks are refused.
 
 const (
-	pendingIndex = ".glusterfs/indices/xattrop"
-	markPrefix   = "trusted.afr."
+	pendingIndex = fop.HiddenDir + "/indices/xattrop"
 	// fewPending is how many pending inodes of a brick are looked at. Their marks name the same few bricks.
 	fewPending = 1000
 )
@@ -67,15 +66,14 @@ func blamedBy(path, gfid string) (ids []string) {
 	if err != nil {
 		return nil // the file of which the others are links
 	}
-	gfid = g.String()
-	handle := filepath.Join(path, ".glusterfs", gfid[:2], gfid[2:4], gfid)
+	handle := fop.HandlePath(path, g)
 	list, get := xattr.LList, xattr.LGet
-	if _, err := xattr.LGet(handle, "trusted.gfid"); err != nil { // a directory's handle is a symbolic link to it
+	if _, err := xattr.LGet(handle, fop.GFIDXattr); err != nil { // a directory's handle is a symbolic link to it
 		list, get = xattr.List, xattr.Get
 	}
 	names, _ := list(handle) // an inode that is gone blames no brick
 	for _, name := range names {
-		id, isMark := strings.CutPrefix(name, markPrefix)
+		id, isMark := strings.CutPrefix(name, fop.MarkPrefix)
 		if !isMark || name == fop.DirtyXattr {
 			continue
 		}

@@ -79,13 +79,13 @@ func remove(x *store.Discard) error {
 	if err != nil {
 		return errForeign
 	}
-	id, err := xattr.LGet(x.Path, volumeIDAttr)
+	id, err := xattr.LGet(x.Path, fop.VolumeIDXattr)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case errors.Is(err, xattr.ENOATTR):
 		if entries, err := os.ReadDir(x.Path); err != nil || len(entries) > 1 ||
-			len(entries) == 1 && entries[0].Name() != dotName {
+			len(entries) == 1 && entries[0].Name() != fop.HiddenDir {
 			return errForeign
 		}
 	case err != nil:
@@ -93,7 +93,7 @@ func remove(x *store.Discard) error {
 	case !bytes.Equal(id, want[:]):
 		return errForeign
 	}
-	_, err = os.Lstat(filepath.Join(x.Path, dotName, servedDir))
+	_, err = os.Lstat(filepath.Join(x.Path, fop.HiddenDir, servedDir))
 	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) {
 		return errForeign
 	}

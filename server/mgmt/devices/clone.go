@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/brickid"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const (
-	dotName = ".glusterfs"
 	// inodesDir has each copied inode under the number of its original, until the clone is finished. Names are hard
 	// links to these, so no table of inodes is needed in memory.
-	inodesDir = dotName + "/gofs-cloning"
+	inodesDir = fop.HiddenDir + "/gofs-cloning"
 	// resting is how long a file must be unchanged to be drafted. Two changes in one tick of the clock have one ctime.
 	resting = 2 * time.Second
 )
@@ -58,7 +58,7 @@ func (c *cloning) draft(ctx context.Context) error {
 
 // eachFile calls do for the regular files in the source's .glusterfs, which may come and go meanwhile.
 func (c *cloning) eachFile(ctx context.Context, do func(path string, st *unix.Stat_t) error) error {
-	return filepath.WalkDir(filepath.Join(c.from, dotName), func(path string, e fs.DirEntry, err error) error {
+	return filepath.WalkDir(filepath.Join(c.from, fop.HiddenDir), func(path string, e fs.DirEntry, err error) error {
 		var st unix.Stat_t
 		if err == nil && e.Type().IsRegular() && unix.Lstat(path, &st) == nil {
 			err = do(path, &st)
@@ -98,7 +98,7 @@ func (c *cloning) finish() error {
 //
 // A stopped brick may have lost power before, and forgotten changes. Its crash marker says so for the clone too.
 func (c *cloning) ofProcess(rel string) bool {
-	name, ok := strings.CutPrefix(rel, "/"+dotName+"/")
+	name, ok := strings.CutPrefix(rel, "/"+fop.HiddenDir+"/")
 	if c.stopped && name == brickid.ServesFile {
 		return false
 	}
@@ -118,7 +118,7 @@ func (c *cloning) copyAny(ctx context.Context, from, to, rel string) error {
 	} else if err == nil {
 		err = c.copyName(ctx, from, to, &st)
 	}
-	if errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(rel, "/"+dotName+"/indices/") {
+	if errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(rel, "/"+fop.HiddenDir+"/indices/") {
 		return nil // also a frozen brick drops entries whose marks are gone
 	}
 	return err
@@ -245,7 +245,7 @@ func (c *cloning) copyAttributes(from, to string, st *unix.Stat_t) error {
 	}
 	for _, name := range names {
 		value, err := xattr.LGet(from, name)
-		if err == nil && name != volumeIDAttr {
+		if err == nil && name != fop.VolumeIDXattr {
 			name, value = c.renamed(name, value)
 			err = xattr.LSet(to, name, value)
 		}
@@ -259,8 +259,8 @@ func (c *cloning) copyAttributes(from, to string, st *unix.Stat_t) error {
 // renamed returns an xattr as the clone needs it. Marks name bricks and linkto files name subvolumes, both after their
 // volume. With the source's names a stale copy would count as good.
 func (c *cloning) renamed(name string, value []byte) (string, []byte) {
-	if number, ok := strings.CutPrefix(name, "trusted.afr."+c.source+"-client-"); ok {
-		return "trusted.afr." + c.name + "-client-" + number, value
+	if number, ok := strings.CutPrefix(name, fop.MarkPrefix+c.source+"-client-"); ok {
+		return fop.MarkPrefix + c.name + "-client-" + number, value
 	}
 	for _, kind := range []string{"-client-", "-replicate-"} {
 		number, ok := strings.CutPrefix(string(value), c.source+kind)

@@ -22,12 +22,12 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const (
 	// markFile is in a device's directory and holds its ID. Without it the disk is not mounted, or is another one.
-	markFile     = ".gofs-device"
-	volumeIDAttr = "trusted.glusterfs.volume-id"
+	markFile = ".gofs-device"
 	// looking is the pause between two comparisons of the disks with a state that does not change.
 	looking = 2 * time.Second
 )
@@ -207,6 +207,6 @@ func (ds *Devices) strays(d *store.Device) (out []string, err error) {
 }
 
 func isBrick(dir string) bool {
-	_, err := xattr.LGet(dir, volumeIDAttr)
+	_, err := xattr.LGet(dir, fop.VolumeIDXattr)
 	return err == nil
 }

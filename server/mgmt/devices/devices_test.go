@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const ours, theirs = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
@@ -34,7 +35,7 @@ func sh(t *testing.T, dir, script string) {
 }
 
 func TestRemoveNeedsProof(t *testing.T) {
-	const served, unmarked = "mkdir -p .glusterfs/staging; touch f", "setfattr -x " + volumeIDAttr + " ."
+	const served, unmarked = "mkdir -p .glusterfs/staging; touch f", "setfattr -x " + fop.VolumeIDXattr + " ."
 	for name, c := range map[string]struct {
 		id, script   string
 		unused, kept bool
@@ -78,7 +79,7 @@ func TestCloning(t *testing.T) {
 	sh(t, c.to, `grep old rests; grep new changes; [ ! -e goes ]; [ "$(ls .glusterfs)" = aa ]
 		[ rests -ef .glusterfs/aa/bb/rests ]; [ $(stat -c %h rests) = 2 ]
 		getfattr -n trusted.afr.w-client-1 rests; getfattr -d -m linkto rests | grep w-replicate-1
-		getfattr -e hex -n `+volumeIDAttr+" . | grep 2222; "+deep+"[ -e deep ]")
+		getfattr -e hex -n `+fop.VolumeIDXattr+" . | grep 2222; "+deep+"[ -e deep ]")
 }
 
 // A brick that runs has the crash marker too. Only that of a stopped one tells that something may be forgotten.

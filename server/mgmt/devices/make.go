@@ -91,6 +91,6 @@ func makeRoot(dir, volumeID string, gid uint32) error {
 	if gid != 0 {
 		mode = 0o775 | fs.ModeSetgid
 	}
-	return errors.Join(makeProject(dir), xattr.LSet(dir, volumeIDAttr, id[:]), os.Lchown(dir, 0, int(gid)),
+	return errors.Join(makeProject(dir), xattr.LSet(dir, fop.VolumeIDXattr, id[:]), os.Lchown(dir, 0, int(gid)),
 		os.Chmod(dir, mode), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
 }

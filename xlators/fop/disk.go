@@ -1,0 +1,37 @@
+package fop
+
+import "path/filepath"
+
+// The names on a brick's disk that several packages use. docs/disk-format.md has the layouts of their values.
+// TestDiskNames (tests/arch) keeps other packages from spelling them again.
+const (
+	// HiddenDir is in a brick's root, and has its handles and its index.
+	HiddenDir = ".glusterfs"
+
+	// GFIDXattr is an inode's GFID, 16 bytes.
+	GFIDXattr = "trusted.gfid"
+	// PathXattrPrefix begins an xattr for each name of a file. The value is its directory's GFID, and the name.
+	PathXattrPrefix = "trusted.gfid2path."
+	// TimesXattr has an inode's times, as the clients' clocks gave them.
+	TimesXattr = "trusted.glusterfs.mdata"
+	// VolumeIDXattr is on a brick's root: the ID of its volume, 16 bytes.
+	VolumeIDXattr = "trusted.glusterfs.volume-id"
+
+	// MarkPrefix begins each mark of replication: three counters of 32 bits, for data, metadata and names.
+	MarkPrefix = "trusted.afr."
+	// DirtyXattr is the mark that replication stores with a lock: a change may be under way on this copy.
+	DirtyXattr = MarkPrefix + "dirty"
+
+	// LayoutXattr is a directory's hash range on one subvolume: 16 bytes, of which the last 8 are zero if it has none.
+	// The names of distribution's other xattrs begin with it.
+	LayoutXattr = "trusted.glusterfs.dht"
+	// LinktoXattr is on a linkto file, and names the subvolume with the data. Bricks know such a file by it,
+	// and by its mode.
+	LinktoXattr = LayoutXattr + ".linkto"
+)
+
+// HandlePath returns the path of g's handle in the brick whose root is the directory brick.
+func HandlePath(brick string, g GFID) string {
+	s := g.String()
+	return filepath.Join(brick, HiddenDir, s[:2], s[2:4], s)
+}
