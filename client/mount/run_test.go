@@ -56,11 +56,11 @@ func (d *daemon) routes() mgmt.Routes {
 	return r
 }
 
-func (d *daemon) volfile(_ context.Context, q *mgmt.VolfileReq) (*mgmt.TextReply, error) {
+func (d *daemon) volfile(_ context.Context, q *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
 	if q.Name != "demo" {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Volume " + q.Name + " does not exist"}
 	}
-	return &mgmt.TextReply{Text: `volume demo-client-0
+	return &mgmt.VolfileReply{Text: `volume demo-client-0
     type protocol/client
     option remote-host 127.0.0.1
     option remote-subvolume /brick

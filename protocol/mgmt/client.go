@@ -293,7 +293,8 @@ func (c *Client) Subscribe(ctx context.Context, volume string) (<-chan struct{},
 // Watch calls f with the volfile of a volume: first with the present one, and then whenever the text differs. It
 // returns ctx's error when ctx ends. It tries the addresses in turn, for ever, so that it outlives daemons; of a name
 // with several addresses it tries each. dial connects to them; nil: Dial does. down, if not nil, is told of every
-// failure. If f returns true, it cannot use the text yet, and gets it again after a while.
+// failure. If f returns true, it cannot use the text yet, and gets it again after a while. A daemon that lags
+// behind is left for the next one (see watched.fetch).
 func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f func(text string) (again bool),
 	down func(error)) error {
 	if len(addrs) == 0 {
@@ -302,13 +303,13 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 	if dial == nil {
 		dial = func(ctx context.Context, _, addr string) (*Client, error) { return Dial(ctx, addr) }
 	}
-	last := ""
+	w, last := &watched{volume: strings.TrimPrefix(volume, "/")}, ""
 	const least, most = 250 * time.Millisecond, 5 * time.Second
 	for wait, i := least, 0; ctx.Err() == nil; i++ {
 		addr := addrs[i%len(addrs)]
 		for _, at := range endpointsSoon(ctx, addr) {
 			dial := func(ctx context.Context) (*Client, error) { return dial(ctx, addr, at) }
-			err := watchOne(ctx, dial, volume, func(text string) (again bool) {
+			err := watchOne(ctx, dial, w, func(text string) (again bool) {
 				if text == last {
 					return false
 				}
@@ -338,16 +339,42 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 // errAgain: the text could not be used yet.
 var errAgain = errors.New("the volfile is to be asked for again")
 
+// watched is a volfile that Watch follows.
+type watched struct {
+	volume string
+	newest VolfileReply
+}
+
+// fetch returns the volfile that c's daemon has. A daemon that was cut off, or has just started, would take changes
+// back: a mount would write to a brick that was removed. So another text from earlier in the log counts only if it is
+// the leader's. Example: after cluster recover the log may be shorter.
+func (w *watched) fetch(ctx context.Context, c *Client) (string, error) {
+	r, err := c.volfileSoon(ctx, &VolfileReq{Name: w.volume})
+	if err != nil {
+		return "", err
+	}
+	if r.Index < w.newest.Index {
+		if r.Text == w.newest.Text {
+			return r.Text, nil
+		}
+		if r, err = c.volfileSoon(ctx, &VolfileReq{Name: w.volume, Current: true}); err != nil {
+			return "", fmt.Errorf("the daemon has an older volfile than the one in use: %w", err)
+		}
+	}
+	w.newest = *r
+	return r.Text, nil
+}
+
 // watchOne watches through one connection until it breaks.
-func watchOne(ctx context.Context, dial func(context.Context) (*Client, error), volume string,
+func watchOne(ctx context.Context, dial func(context.Context) (*Client, error), w *watched,
 	f func(text string) (again bool)) error {
-	c, changed, err := subscribed(ctx, dial, volume)
+	c, changed, err := subscribed(ctx, dial, w.volume)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	for {
-		text, err := c.volfileSoon(ctx, volume)
+		text, err := w.fetch(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -387,13 +414,13 @@ func endpointsSoon(ctx context.Context, addr string) []string {
 }
 
 // volfileSoon is Volfile with a limit.
-func (c *Client) volfileSoon(ctx context.Context, volume string) (string, error) {
+func (c *Client) volfileSoon(ctx context.Context, q *VolfileReq) (*VolfileReply, error) {
 	if c.isLocal() { // there is no other daemon to turn to, and a busy one would be asked for ever
-		return c.Volfile(ctx, volume)
+		return Volfile.Call(ctx, c, q)
 	}
 	ctx, cancel := context.WithTimeout(ctx, watchDial)
 	defer cancel()
-	return c.Volfile(ctx, volume)
+	return Volfile.Call(ctx, c, q)
 }
 
 // isLocal tells whether c is connected to a socket in the run directory, as a node's own processes are.

@@ -25,11 +25,11 @@ type fake struct {
 
 func (f *fake) routes() Routes {
 	r := Routes{}
-	Volfile.Handle(r, func(_ context.Context, q *VolfileReq) (*TextReply, error) {
+	Volfile.Handle(r, func(_ context.Context, q *VolfileReq) (*VolfileReply, error) {
 		if q.Name != "v" {
 			return nil, &Error{Code: CodeNoVolume, Message: "Volume " + q.Name + " does not exist"}
 		}
-		return &TextReply{f.volfile}, nil
+		return &VolfileReply{Text: f.volfile}, nil
 	})
 	Portmap.Handle(r, func(ctx context.Context, _ *NameReq) (*Place, error) {
 		select {

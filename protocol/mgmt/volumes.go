@@ -41,7 +41,7 @@ var (
 // What mounts, bricks and heal daemons ask the daemon.
 var (
 	// Volfile asks for a volume's client volfile, or by its volfile id for a brick's; see Client.Volfile.
-	Volfile = Method[VolfileReq, *TextReply]{"volfile", Anyone}
+	Volfile = Method[VolfileReq, *VolfileReply]{"volfile", Anyone}
 	// Subscribe asks to be told when a volfile changes; see Client.Subscribe.
 	Subscribe = Method[NameReq, None]{"subscribe", Anyone}
 	// Portmap asks where the brick with this path, on the daemon's node, serves. Code CodeOffline: it does not run now;
@@ -57,9 +57,18 @@ type VolfileReq struct {
 	// Dir is the directory of the volume that is to be mounted, if that is known. Bricks refuse one that the machine
 	// may not use with an errno; the daemon says why.
 	Dir string `json:"dir,omitempty"`
+	// Current: the daemon answers when it knows all that the pool's leader does. Without a leader it refuses.
+	Current bool `json:"current,omitempty"`
 }
 
-// TextReply is a volfile.
+// VolfileReply is a volfile.
+type VolfileReply struct {
+	Text string `json:"text"`
+	// Index is the log entry that made the configuration which Text is from; 0: the daemon is of an earlier version.
+	Index uint64 `json:"index,omitempty"`
+}
+
+// TextReply is a text.
 type TextReply struct {
 	Text string `json:"text"`
 }

@@ -80,10 +80,10 @@ func (d *daemon) routes() mgmt.Routes {
 	r := mgmt.Routes{}
 	// It is how a watcher asks whether the daemon is there.
 	mgmt.NodeInfo.Handle(r, func(context.Context, *mgmt.None) (*mgmt.Node, error) { return &mgmt.Node{}, nil })
-	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.VolfileReq) (*mgmt.TextReply, error) {
+	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return &mgmt.TextReply{Text: d.text}, nil
+		return &mgmt.VolfileReply{Text: d.text}, nil
 	})
 	return r
 }

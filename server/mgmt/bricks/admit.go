@@ -55,17 +55,25 @@ func admitted(ctx context.Context, s *store.State, v *store.Volume, dir string) 
 }
 
 // volfile answers mgmt.Volfile.
-func (b *Bricks) volfile(ctx context.Context, q *mgmt.VolfileReq) (*mgmt.TextReply, error) {
-	s := b.pool.State()
+func (b *Bricks) volfile(ctx context.Context, q *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
+	if q.Current {
+		if err := b.MayWatch(ctx, q.Name); err != nil {
+			return nil, err
+		}
+		if err := b.pool.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	s, index := b.pool.StateAndIndex()
 	if b.fromServer(ctx) {
 		text, err := volfiles.Find(s, b.pool.Self(), q.Name)
-		return &mgmt.TextReply{Text: text}, err
+		return &mgmt.VolfileReply{Text: text, Index: index}, err
 	}
 	d, err := admitted(ctx, s, volfiles.Mounted(s, q.Name), q.Dir)
 	if err != nil {
 		return nil, err
 	}
-	return &mgmt.TextReply{Text: volgen.ClientGraph(d).String()}, nil
+	return &mgmt.VolfileReply{Text: volgen.ClientGraph(d).String(), Index: index}, nil
 }
 
 // MayWatch is mgmt.Conn.MayWatch.

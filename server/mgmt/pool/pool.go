@@ -143,6 +143,9 @@ func (p *Pool) State() *store.State { return p.store.State() }
 // Index is the log entry that made the present State.
 func (p *Pool) Index() uint64 { return p.store.Index() }
 
+// StateAndIndex is State and Index of one moment.
+func (p *Pool) StateAndIndex() (*store.State, uint64) { return p.store.StateAndIndex() }
+
 // Changed returns a channel that is closed when the State is no longer the present one. Take it before State.
 func (p *Pool) Changed() <-chan struct{} { return p.store.Changed() }
 

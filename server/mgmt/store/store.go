@@ -130,6 +130,12 @@ func (s *Store) State() *State { return s.shown.Load().state }
 // nodes knows more.
 func (s *Store) Index() uint64 { return s.shown.Load().index }
 
+// StateAndIndex is State and Index of one moment.
+func (s *Store) StateAndIndex() (*State, uint64) {
+	v := s.shown.Load()
+	return v.state, v.index
+}
+
 // Changed returns a channel that is closed when the state is no longer the one of now.
 // Take it before State to miss nothing.
 func (s *Store) Changed() <-chan struct{} {
