@@ -5,7 +5,8 @@
 // nodes walk at the same time, each for its own subvolumes.
 //
 // The node's daemon starts it, asks how far it is (mgmt.AskRebalance), and ends it. A state file holds what was done
-// and where the walk is. So a process that is started again goes on there (state.go).
+// and where the walk is. So a process that is started again goes on there (state.go). It works only while the
+// daemon answers.
 package rebalance
 
 import (
@@ -18,6 +19,7 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -86,32 +88,72 @@ func Run(ctx context.Context, cfg Config) error {
 			return false
 		}, nil)
 	})
-	p.work(ctx, volfiles)
+	attended := make(chan bool)
+	wg.Go(func() { p.followDaemon(ctx, attended) })
+	p.work(ctx, volfiles, attended)
 	if err := s.save(); err != nil {
 		cfg.Log.Error("the state cannot be saved: a process that follows begins further back", "error", err)
 	}
 	return nil
 }
 
-// work walks with the newest volfile. When there is another one it goes on with that.
-func (p *process) work(ctx context.Context, volfiles <-chan string) {
+const (
+	// aloneFor is how long the work goes on without the daemon. One that is restarted is back by then.
+	aloneFor = 5 * time.Second
+	// askDaemon is the pause between two questions whether the daemon is there.
+	askDaemon = time.Second
+)
+
+// followDaemon sends false when the daemon has been silent for too long, and true when it is back. Only the daemon
+// tells of a stop or a pause. Without it the process would go on moving files after these.
+func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
+	was, heard := true, time.Now()
+	for sleep(ctx, askDaemon) == nil {
+		if p.daemonAnswers(ctx) {
+			heard = time.Now()
+		}
+		if is := time.Since(heard) < aloneFor; is != was {
+			was = is
+			p.cfg.Log.Warn("the daemon went or came; the work rests without it", "answers", is)
+			select {
+			case attended <- is:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+func (p *process) daemonAnswers(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, aloneFor)
+	defer cancel()
+	c, err := mgmt.Dial(ctx, p.cfg.Daemon)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	return mgmt.NodeInfo.Do(ctx, c, nil) == nil
+}
+
+// work walks with the newest volfile, while the daemon is there. When there is another volfile it goes on with that.
+func (p *process) work(ctx context.Context, volfiles <-chan string, attended <-chan bool) {
 	var walking sync.WaitGroup
-	stop := func() {}
+	stop, text, may := func() {}, "", true
 	for {
 		select {
 		case <-ctx.Done():
-			stop()
-			walking.Wait()
+		case text = <-volfiles:
+		case may = <-attended:
+		}
+		stop()
+		walking.Wait()
+		if ctx.Err() != nil {
 			return
-		case text := <-volfiles:
-			stop()
-			walking.Wait()
-			if p.state.isOver() {
-				continue
-			}
-			var walk context.Context
-			walk, stop = context.WithCancel(ctx)
-			walking.Go(func() { p.walkWith(walk, text) })
+		}
+		if may && text != "" && !p.state.isOver() {
+			walk, cancel := context.WithCancel(ctx)
+			with := text
+			stop = cancel
+			walking.Go(func() { p.walkWith(walk, with) })
 		}
 	}
 }

@@ -4,10 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // running calls f with a connection to a process that keeps its files in dir, and finds no daemon.
@@ -49,4 +52,75 @@ func TestPauseOutlivesProcess(t *testing.T) {
 			}
 		})
 	}
+}
+
+// absent is a brick that never connects. It tells when its graph is closed.
+type absent struct {
+	xlator.Xlator
+	events chan<- string
+}
+
+func (absent) Watch(func(xlator.Event)) {}
+
+func (a absent) Close() error {
+	a.events <- "closed"
+	return nil
+}
+
+// playDaemon hands out a volfile at a socket until end is called.
+func playDaemon(t *testing.T, socket string) (end func()) {
+	l, err := mgmt.ListenAdmin(socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := mgmt.Routes{}
+	mgmt.NodeInfo.Handle(r, func(context.Context, *mgmt.None) (*mgmt.Node, error) { return &mgmt.Node{}, nil })
+	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
+		return &mgmt.VolfileReply{Text: "volume a\n type test/absent\nend-volume\n" +
+			"volume b\n type test/memory\nend-volume\n" +
+			"volume v\n type cluster/distribute\n subvolumes a b\nend-volume\n"}, nil
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { mgmt.ServeAdmin(ctx, l, r, slog.New(slog.DiscardHandler)) })
+	return func() { cancel(); wg.Wait() }
+}
+
+// Only the node's daemon can tell a process that its job was stopped. So a process works only while that answers.
+func TestNoWorkWithoutDaemon(t *testing.T) {
+	dir, events := t.TempDir(), make(chan string, 100)
+	cfg := Config{Daemon: filepath.Join(dir, "daemon"), VolfileID: "v", PidFile: filepath.Join(dir, "pid"), Job: "job",
+		Socket: filepath.Join(dir, "socket"), StateFile: filepath.Join(dir, "state"),
+		Log: slog.New(slog.DiscardHandler)}
+	cfg.Types = map[string]xlator.New{"test/memory": mem.New,
+		"test/absent": func(xlator.Env, xlator.Options, []xlator.Xlator) (xlator.Xlator, error) {
+			events <- "built"
+			return absent{subvolumes(t, 1)[0], events}, nil
+		}}
+	await := func(want string) {
+		t.Helper()
+		select {
+		case got := <-events:
+			if got != want {
+				t.Fatalf("the graph is %s, want %s", got, want)
+			}
+		case <-time.After(30 * time.Second):
+			t.Fatalf("the graph is not %s", want)
+		}
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	end := playDaemon(t, cfg.Daemon)
+	wg.Go(func() {
+		if err := Run(ctx, cfg); err != nil {
+			t.Error(err)
+		}
+	})
+	await("built")
+	end()
+	await("closed")
+	defer playDaemon(t, cfg.Daemon)()
+	await("built")
 }
