@@ -29,8 +29,10 @@ func (d *Daemon) routes() mgmt.Routes {
 	mgmt.AskStatus.Handle(r, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) { return d.status(), nil })
 	mgmt.AskHeal.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.HealAsk) error {
 		c, err := d.connected(ctx, &q.HealBrick)
-		if err == nil {
-			c.wake(q.Full)
+		if err == nil && q.Full {
+			c.orderFull()
+		} else if err == nil {
+			c.wake(false)
 		}
 		return err
 	}))

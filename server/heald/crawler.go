@@ -72,6 +72,7 @@ func (c *crawler) run(ctx context.Context) {
 	rest, notBefore := leastRest, time.Now()
 	owed := false     // what is only dirty is not counted as pending, and may have been in use
 	var ask time.Time // when to ask whether the brick had files before it was one, and some are left to be gone through
+	first := true
 	for {
 		forced := owed
 		select {
@@ -89,6 +90,10 @@ func (c *crawler) run(ctx context.Context) {
 		if up, all := c.s.connected(c.child); !up || all < 2 {
 			continue
 		}
+		if first && c.fullIsDue() { // the brick serves, so its disk is mounted
+			c.wake(true)
+		}
+		first = false
 		if !time.Now().Before(ask) {
 			if foreign, known := c.foreign(ctx); foreign {
 				c.wake(true)
@@ -155,6 +160,9 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	c.crawls[len(c.crawls)-1] = r
 	c.splits = t.splits
 	c.full = c.full || full && ctx.Err() != nil // for set.takeOver
+	if full && !c.full {
+		c.fullHasEnded()
+	}
 	if full && err == nil && t.failed+t.left+t.others == 0 {
 		c.notForeign(ctx)
 	}

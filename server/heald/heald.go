@@ -5,8 +5,8 @@
 // node (volgen.HealGraph) and keeps it running. For each of these bricks one crawler
 // works through the brick's index: at the start, when the brick's count of pending inodes
 // is not zero, when a brick of the set comes back, every cluster.heal-timeout, and when
-// asked to. A brick that lost power is confirmed first (confirm.go). Nothing is remembered between runs: the
-// index is on the bricks.
+// asked to. A brick that lost power is confirmed first (confirm.go). What has to outlive a run is on the bricks: the
+// index, and that a heal full is due (full.go).
 package heald
 
 import (

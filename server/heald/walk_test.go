@@ -3,6 +3,8 @@ package heald
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -133,4 +136,34 @@ func TestFullHealOutlivesSet(t *testing.T) {
 			t.Error("the file is not healed")
 		}
 	})
+}
+
+// A heal full that was not finished is done by the next heal daemon. The one after that has none to do.
+func TestFullHealOutlivesDaemon(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, ".glusterfs"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Replace(setVolfile, "/b", dir, 1)
+	for i, want := range []int64{0, 1, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			_, bricks := newTree(t, nil)
+			x := &slowTree{tree: bricks, begun: i > 0}
+			d := &Daemon{sets: map[string]*set{}, cfg: Config{Log: slog.New(slog.DiscardHandler),
+				Client: func(xlator.Env, xlator.Options, []xlator.Xlator) (xlator.Xlator, error) { return x, nil },
+				Engine: func(*volfile.Node, []xlator.Xlator, *slog.Logger) (Engine, error) { return x, nil }}}
+			defer d.closeAll()
+			if err := d.use(t.Context(), text); err != nil {
+				t.Fatal(err)
+			}
+			q := &mgmt.HealAsk{HealBrick: mgmt.HealBrick{Volume: "v", Brick: "h1:" + dir}, Full: i == 0}
+			if _, err := mgmt.AskHeal.Here(t.Context(), d.routes(), q); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if got := d.setsOf("v")[0].crawlers[0].stats().Healed; got != want {
+				t.Errorf("heal daemon no. %d has healed %d files, want %d", i+1, got, want)
+			}
+		})
+	}
 }
