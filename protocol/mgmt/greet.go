@@ -14,7 +14,7 @@ type Member struct {
 	UUID string
 	// Boot counts the daemon's starts in its lower 32 bits, and above them how often it was
 	// taken into the pool anew. One that shows a lower number than before runs on an old
-	// copy of its state.
+	// copy of its state. The lowest bits are random, and tell two starts from one copy apart.
 	Boot uint64
 	Key  []byte // the pool's secret, 32 bytes
 }

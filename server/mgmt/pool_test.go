@@ -568,6 +568,9 @@ func TestRestoredFromBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if err := os.Remove(filepath.Join(n[2].dir, "raft.db.old")); err != nil { // that of its time alone
+		t.Fatal(err)
+	}
 	n[2].start()
 	eventually(t, func() string {
 		if v := n[2].volumes(); !reflect.DeepEqual(v, []string{"v"}) {

@@ -2,6 +2,8 @@ package mgmt
 
 import (
 	"context"
+	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -60,4 +62,42 @@ func TestWatchAtStaleDaemon(t *testing.T) {
 		return ""
 	})
 	await("ping-timeout 78")
+}
+
+// In a pool of two the node that decides is put back to a backup. Its log would go on differently from the other one's.
+// So the other one does not follow it, and can take over with all that was changed since.
+func TestOnlyVoterRestored(t *testing.T) {
+	n := testNodes(t, 162, 2)
+	a, b := n[0], n[1]
+	mustProbe(t, a, b)
+	a.kill()
+	backup := t.TempDir()
+	if err := os.CopyFS(backup, os.DirFS(a.dir)); err != nil {
+		t.Fatal(err)
+	}
+	a.start()
+	eventually(t, func() string {
+		if err := b.create("v", 1, b.brick("v")); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	a.kill()
+	if err := errors.Join(os.RemoveAll(a.dir), os.CopyFS(a.dir, os.DirFS(backup))); err != nil {
+		t.Fatal(err)
+	}
+	a.start()
+	if err := b.set("v", "network.ping-timeout", "9"); err == nil || !strings.HasPrefix(err.Error(), mgmt.NoQuorum) {
+		t.Fatalf("a change at the node that knows more: %v", err)
+	}
+	err := b.do(func(ctx context.Context, c *mgmt.Client) error { return mgmt.ClusterRecover.Do(ctx, c, nil) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() string {
+		if len(a.volumes()) == 0 {
+			return "the restored node lacks the volume"
+		}
+		return ""
+	})
 }

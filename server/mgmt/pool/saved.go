@@ -2,6 +2,7 @@ package pool
 
 import (
 	"crypto/rand"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ type savedFile struct {
 	Pool string `json:"pool"`
 	Key  []byte `json:"key"`  // the pool's first secret
 	Life int    `json:"life"` // see store.Node
-	Boot uint32 `json:"boot"` // starts of this daemon in this life
+	Boot uint32 `json:"boot"` // starts of this daemon in this life; see nextBoot
 	// Later is store.Secrets.Later. The state goes back to older ones while the log is read again; this does not.
 	Later [][]byte `json:"later,omitempty"`
 	// Seeds are where other daemons listened, IP:port.
@@ -82,9 +83,24 @@ func openSaved(dir, uuid string, log *slog.Logger) (*saved, error) {
 	if p.f.Seen == nil {
 		p.f.Seen = map[string]uint64{}
 	}
-	p.f.Boot++
+	p.f.Boot = nextBoot(p.f.Boot)
 	return p, p.write()
 }
+
+// chanceBits is how many of the lower bits of savedFile.Boot are random.
+const chanceBits = 12
+
+// nextBoot is savedFile.Boot after one more start. A copy that was made while the daemon was stopped counts to the same
+// number as the start that followed it. So random bits below the count tell the two starts apart.
+func nextBoot(boot uint32) uint32 {
+	var chance [4]byte
+	rand.Read(chance[:]) // never fails
+	return (boot>>chanceBits+1)<<chanceBits | binary.BigEndian.Uint32(chance[:])>>(32-chanceBits)
+}
+
+// sameCount tells whether two boot numbers count the same starts. Exception: without a count a number says nothing.
+// Example: earlier versions count in the random bits.
+func sameCount(a, b uint64) bool { return a>>chanceBits == b>>chanceBits && uint32(a)>>chanceBits > 0 }
 
 // write makes the file what f is. mu is held, or p is not shared yet.
 func (p *saved) write() error {
@@ -197,15 +213,16 @@ func (p *saved) logSetAside() error {
 	return err
 }
 
-// meet notes the boot number that a node has shown. ErrOutdated: it has shown a higher one before.
+// meet notes the boot number that a node has shown. ErrOutdated: it has shown a higher one before, or another one
+// with the same count.
 func (p *saved) meet(uuid string, boot uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch seen := p.f.Seen[uuid]; {
-	case boot < seen:
-		return mgmt.ErrOutdated
 	case boot == seen:
 		return nil
+	case boot < seen, sameCount(boot, seen):
+		return mgmt.ErrOutdated
 	}
 	p.f.Seen[uuid] = boot
 	return p.write()
