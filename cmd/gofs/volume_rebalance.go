@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -80,12 +81,7 @@ func (c *cli) volumeRebalance(ctx context.Context, args []string) error {
 		q = &mgmt.RebalanceReq{Name: q.Name, What: mgmt.OrderStatus}
 		j, err = c.awaitJob(ctx, j, func(*mgmt.Job) {})
 	}
-	if c.xml && err != nil && refused(err) {
-		x := newXML(err)
-		x.leaf("cliOp", "volRebalance")
-		return x.print(c.stdout)
-	}
-	if done, err := c.report(j, err, func() error { return rebalanceXML(j, q.What).print(c.stdout) }); done {
+	if done, err := c.reportJob(j, q.What, err); done {
 		return err
 	}
 	if err != nil {
@@ -111,6 +107,17 @@ func (c *cli) volumeRebalance(ctx context.Context, args []string) error {
 		fmt.Fprintln(c.stdout, success)
 	}
 	return nil
+}
+
+// reportJob is report for volume rebalance. Unlike other commands of GlusterFS, this one fails with --xml, too.
+func (c *cli) reportJob(j *mgmt.Job, what string, err error) (done bool, _ error) {
+	if c.xml && !c.json && err != nil && refused(err) {
+		x := newXML(err)
+		x.leaf("cliOp", "volRebalance")
+		x.leaf("output", err)
+		return true, cmp.Or[error](x.print(c.stdout), failure{1})
+	}
+	return c.report(j, err, func() error { return rebalanceXML(j, what).print(c.stdout) })
 }
 
 // stopText is what is said after a job was stopped.
