@@ -88,7 +88,7 @@ func (c *cli) volumeRebalance(ctx context.Context, args []string) error {
 		return fmt.Errorf("volume rebalance: %s: failed: %w", q.Name, err)
 	}
 	success := "volume rebalance: " + q.Name + ": success"
-	if j.DryRun && q.What == mgmt.OrderStatus {
+	if j.DryRun && (q.What == mgmt.OrderStatus || q.What == mgmt.OrderStop) {
 		c.printDryRun(j)
 		return nil
 	}
@@ -275,10 +275,16 @@ func jobXML(x *xmlText, j *mgmt.Job) {
 	x.open("aggregate")
 	progressXML(x, j, &j.Total)
 	x.close("aggregate")
+	if j.DryRun {
+		x.leaf("estimate", strconv.FormatFloat(j.Estimate.Seconds(), 'f', 2, 64))
+	}
 }
 
 func progressXML(x *xmlText, j *mgmt.Job, n *mgmt.JobNode) {
 	code, text := jobStatus(j.Kind, n.State)
+	if j.DryRun { // else a script would take its files for moved ones
+		text = "dry run " + text
+	}
 	failed, skipped := failures(j, n)
 	x.leaf("files", n.Files)
 	x.leaf("size", n.Bytes)

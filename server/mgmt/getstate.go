@@ -147,7 +147,7 @@ func (d *daemon) writeVolume(ctx context.Context, w *bufio.Writer, at string, v 
 func (d *daemon) writeJob(ctx context.Context, put func(key string, value any), v *store.Volume) {
 	j, status := d.volumes.Job(ctx, v), "started"
 	switch {
-	case j == nil:
+	case j == nil || j.DryRun:
 		j, status = &mgmt.Job{ID: fop.GFID{}.String()}, "not_started"
 	case j.State == mgmt.RebalanceCompleted || j.State == mgmt.RebalanceFailed || j.State == mgmt.JobStopped:
 		status = string(j.State)
