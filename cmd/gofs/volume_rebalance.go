@@ -304,19 +304,32 @@ func taskName(j *mgmt.Job) string {
 	return "Rebalance"
 }
 
-// watchJob prints the progress of a volume's job until that ends, also of bricks that are drained.
+// watchJob prints the progress of a volume's job until that ends, also of bricks that are drained. XML and JSON have
+// only the end. A script must not go on after half of the work, so a job that was stopped or has failed is a failure.
 func (c *cli) watchJob(ctx context.Context, vol string) error {
 	var before *mgmt.Job
 	j, err := c.awaitJob(ctx, &mgmt.Job{Volume: vol}, func(j *mgmt.Job) {
-		c.printWatched(j, before)
+		if !c.xml && !c.json {
+			c.printWatched(j, before)
+		}
 		before = j
 	})
-	if err != nil && refused(err) {
+	done, unsaid := c.reportJob(j, mgmt.OrderStatus, err)
+	switch {
+	case unsaid != nil:
+		return unsaid
+	case done:
+	case err != nil:
 		return fmt.Errorf("volume rebalance: %s: failed: %w", vol, err)
-	} else if err == nil && j.DryRun {
+	case j.DryRun:
 		c.printDryRun(j)
+	default:
+		c.printReasons(j)
 	}
-	return err
+	if j.State != mgmt.RebalanceCompleted {
+		return failure{1}
+	}
+	return nil
 }
 
 // awaitJob asks for a job again and again until it ends. Each answer goes to show.
