@@ -144,6 +144,9 @@ func stopped(s mgmt.RebalanceState) mgmt.RebalanceState {
 
 // describeJob asks the nodes how far a job is. For those that do not answer there is what they last reported.
 func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Job) *mgmt.Job {
+	if j.Active() && v.Status != store.Started {
+		return vs.summary(v, j, nil, "It goes on when the volume is started")
+	}
 	waiting := ""
 	if j.State == store.JobWaits {
 		waiting = vs.whyNotBegun(ctx, v, j)
