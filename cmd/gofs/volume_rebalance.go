@@ -208,9 +208,25 @@ func (c *cli) printJob(j *mgmt.Job) {
 			} else {
 				fmt.Fprintln(c.stdout, "The estimated time for rebalance to complete is not known yet.")
 			}
+			c.printRates(j)
 		}
 	}
 	c.printReasons(j)
+}
+
+// printRates prints on standard error how fast each node has been that is at work, and how long it will take.
+func (c *cli) printRates(j *mgmt.Job) {
+	for _, n := range j.Nodes {
+		if n.State != mgmt.RebalanceRuns || n.Files == 0 || n.Took < time.Second {
+			continue
+		}
+		left, seconds := "not known yet", n.Took.Seconds()
+		if n.Left > 0 {
+			left = strings.TrimSpace(clock(n.Left))
+		}
+		fmt.Fprintf(c.stderr, "%s: %.1f files/s, %s/s, time left %s\n", n.Host, float64(n.Files)/seconds,
+			human(uint64(float64(n.Bytes)/seconds)), left)
+	}
 }
 
 // printReasons prints on standard error what a job waits for, and what went wrong.
