@@ -26,7 +26,29 @@ type state struct {
 	since time.Time // guarded by mu; when this process began to count time
 	stale time.Time // guarded by mu; when it was last saved
 	// paused: no time is counted, else the time that is left would be told wrongly.
-	paused bool // guarded by mu
+	paused bool  // guarded by mu
+	here   share // guarded by mu
+}
+
+// A share is how far the walk is within a directory. Its files count as found only at its end, which may be hours away.
+type share struct {
+	files     int // of the directory
+	misplaced int // of those
+	tried     int // of the misplaced ones
+}
+
+// beginShare notes that files of a directory are moved from now on.
+func (s *state) beginShare(files, misplaced int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.here = share{files: files, misplaced: misplaced}
+}
+
+// countTried counts misplaced files of that directory that have moved, or could not.
+func (s *state) countTried(files int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.here.tried += files
 }
 
 // saved is the state file.
@@ -160,6 +182,7 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 func (s *state) countFound(files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.here = share{}
 	s.saved.Found += uint64(files)
 	s.saved.Scanned = max(s.saved.Scanned, s.saved.Found)
 }
@@ -244,6 +267,9 @@ func (s *state) progress() *mgmt.RebalanceProgress {
 	s.countTimeLocked()
 	p := s.saved.RebalanceProgress
 	p.Problems = slices.Clone(p.Problems)
+	if h := s.here; h.misplaced > 0 {
+		p.Scanned = max(p.Scanned, s.saved.Found+uint64(h.files)*uint64(h.tried)/uint64(h.misplaced))
+	}
 	if p.State == mgmt.RebalanceRuns && p.Scanned > 0 && p.Total > p.Scanned {
 		p.Left = time.Duration(float64(p.Took) * float64(p.Total-p.Scanned) / float64(p.Scanned))
 	}

@@ -213,7 +213,7 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dh
 			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ }) // else a drain would end without that file
 			w.state.problem("/"+path.Join(names...), err)
 		}
-		w.moveFiles(ctx, dir, names, in.Misplaced)
+		w.moveFiles(ctx, dir, names, in)
 	}
 	if ctx.Err() != nil { // the next process begins with this directory
 		return nil, ctx.Err()
@@ -297,13 +297,16 @@ func sleep(ctx context.Context, d time.Duration) error {
 const together = 64
 
 // moveFiles moves files of a directory to where they belong: small ones many at a time, then the others.
-func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, misplaced []dht.Group) {
+func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in *dht.Contents) {
 	var parts []dht.Group
-	for _, g := range misplaced {
+	misplaced := 0
+	for _, g := range in.Misplaced {
+		misplaced += len(g.Names)
 		for some := range slices.Chunk(g.Names, together) {
 			parts = append(parts, dht.Group{From: g.From, To: g.To, Names: some})
 		}
 	}
+	w.state.beginShare(in.Files, misplaced)
 	var mu sync.Mutex
 	var others []string
 	atOnce := w.pace.mode().atOnce
@@ -342,6 +345,7 @@ func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
 func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g dht.Group) (others []string) {
 	begin := time.Now()
 	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
+	w.state.countTried(len(g.Names) - len(others))
 	w.state.count(func(p *mgmt.RebalanceProgress) {
 		p.Files += uint64(moved)
 		p.Bytes += size
@@ -361,6 +365,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if ctx.Err() != nil {
 		return
 	}
+	w.state.countTried(1)
 	if !moved && err == nil {
 		if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
 			err = fmt.Errorf("%w: %s", errTwice, strings.Join(on, ", "))

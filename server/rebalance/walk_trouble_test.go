@@ -321,3 +321,32 @@ func TestScannedOnce(t *testing.T) {
 		}
 	})
 }
+
+// A volume with all files in one directory shows its progress before the end. The time left follows from that.
+func TestProgressWithinDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const files = 3 * together
+		subs := subvolumes(t, 2)
+		x := volume(t, subs[:1], nil)
+		for i := range files {
+			made, err := x.Create(t.Context(), &fop.CreateReq{Req: program, Parent: fop.RootGFID,
+				Name: fmt.Sprint("f", i), GFID: fop.NewGFID(), Mode: 0o644, Flags: syscall.O_WRONLY})
+			if err != nil {
+				t.Fatal(err)
+			}
+			made.File.Writev(t.Context(), &fop.WritevReq{Req: program, Data: []byte{1}})
+			made.File.Close()
+		}
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0")
+		p.throttle(mgmt.Throttle{Mode: "lazy", BytesPerSecond: 1})
+		x, ended := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-0"}), make(chan error, 1)
+		go func() { ended <- walk(t, t.Context(), p, x) }()
+		time.Sleep(10 * time.Second)
+		if now := p.state.progress(); now.Files == 0 || now.Files == files || now.Scanned != now.Files {
+			t.Errorf("%d of %d files have moved, and %d were looked at", now.Files, files, now.Scanned)
+		}
+		if err := <-ended; err != nil || p.state.progress().Scanned != files {
+			t.Errorf("walk: %v; looked at %d of %d files", err, p.state.progress().Scanned, files)
+		}
+	})
+}
