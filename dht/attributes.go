@@ -317,14 +317,15 @@ func (d *distribute) copyXattrs(ctx context.Context, q *fop.Req, g fop.GFID, fro
 	return nil
 }
 
-// takeMarksBack subtracts the marks of m, if all copies are equal now. What was added since stays. The first copy keeps
-// the mds xattr.
+// takeMarksBack subtracts the marks of m, if all copies are equal now. What was added since stays. One copy keeps the
+// mds xattr: the first that stays, or the work of keepMDS would be undone.
 func (d *distribute) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, m *merged) {
 	if !m.marks.behind || len(m.down)+len(m.missing) > 0 {
 		return
 	}
 	own := ownRequest(q)
 	own.Caller.Time = m.reply.Iatt.Ctime
+	keeper := max(0, slices.IndexFunc(m.marks.on, func(i int) bool { return d.stays[i] }))
 	for k, i := range m.marks.on {
 		r, err := d.subs[i].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropWrap32,
 			Deltas: []fop.Xattr{{Name: layout.MDSXattr, Value: binary.BigEndian.AppendUint32(nil,
@@ -333,7 +334,7 @@ func (d *distribute) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, 
 			continue
 		}
 		gone := []string{layout.ChangedXattr, layout.XattrsChangedXattr}
-		if k > 0 {
+		if k != keeper {
 			gone = append(gone, layout.MDSXattr)
 		}
 		d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: gone, Internal: true})

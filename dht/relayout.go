@@ -250,7 +250,7 @@ func (d *distribute) keepTimes(ctx context.Context, own fop.Req, dir fop.GFID) e
 // keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that
 // subvolume one after the other. One that still knows it would believe its copy, and undo the others' chmod.
 //
-// While the copies differ, the xattr stays where it is. The next pass of the drain comes by again.
+// EAGAIN: the copies differ, and the xattr still has to say which one is right. A drain that went on could end so.
 func (d *distribute) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, known *knownInode) error {
 	if !known.isDir() || d.stays[known.mds] {
 		return nil
@@ -261,8 +261,14 @@ func (d *distribute) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, kno
 	}
 	defer unlock()
 	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
-	if err != nil || len(m.marks.on) == 0 || m.marks.behind || m.uneven || len(m.missing)+len(m.down) > 0 {
+	switch {
+	case err != nil || len(m.marks.on) == 0:
 		return err
+	case len(m.down) > 0:
+		return syscall.ENOTCONN
+	case m.marks.behind || m.uneven || len(m.toMake) > 0:
+		return fmt.Errorf("its copies differ in owner, mode or xattrs, or one is missing; a brick may be full, or an "+
+			"xattr too large for its disk: %w", syscall.EAGAIN)
 	}
 	_, err = d.subs[slices.Index(d.stays, true)].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: dir, Internal: true,
 		Flags: unix.XATTR_CREATE, Xattrs: []fop.Xattr{{Name: layout.MDSXattr, Value: make([]byte, 4)}}})

@@ -1,0 +1,61 @@
+package dht
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// hasMDS reports whether a subvolume's copy of a directory has the mds xattr.
+func hasMDS(t *testing.T, sub xlator.Xlator, g fop.GFID) bool {
+	r, err := sub.Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g, Want: []string{layout.MDSXattr}})
+	must(t, err)
+	_, has := mdsOf(r.Xattrs)
+	return has
+}
+
+// refusingModes returns the subvolumes as a client sees them for which the last one refuses each chmod.
+func refusingModes(t *testing.T, subs []xlator.Xlator) (seen []xlator.Xlator) {
+	return ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpSetattr && i == len(subs)-1 {
+			a.Err = syscall.EIO
+		}
+		return a
+	}).subs
+}
+
+// A drain does not pass a directory whose copies differ, and whose mds xattr is still on the subvolume that leaves.
+func TestDrainWaitsForEqualCopies(t *testing.T) {
+	subs := newSubs(t, 2)
+	d := newDHT(t, subs)
+	g := dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
+	refusing := refusingModes(t, subs)
+	_, err := newDHT(t, refusing).Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
+	must(t, err)
+	if err := drainer(t, refusing, "v-dht-client-0").FixLayout(ctx, g); fop.Errno(err) != syscall.EAGAIN {
+		t.Errorf("while the copies differ: %v, want EAGAIN", err)
+	}
+	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	if mode := attributesOf(t, subs[1], g).Mode; hasMDS(t, subs[0], g) || !hasMDS(t, subs[1], g) || mode != 0o700 {
+		t.Errorf("the copy that stays has the mode %o, or is not the only one with the mds xattr", mode)
+	}
+}
+
+// A copy misses a chmod after the drain has passed. The mds xattr does not go back to the subvolume that leaves.
+func TestMissedChangeAfterDrain(t *testing.T) {
+	subs := newSubs(t, 3)
+	d := newDHT(t, subs)
+	g := dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
+	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	d = drainer(t, refusingModes(t, subs), "v-dht-client-0")
+	_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
+	must(t, err)
+	attributesOf(t, drainer(t, subs, "v-dht-client-0"), g)
+	if hasMDS(t, subs[0], g) || !hasMDS(t, subs[1], g) {
+		t.Error("the mds xattr is not on the first copy that stays")
+	}
+}
