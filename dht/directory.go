@@ -121,6 +121,38 @@ func (m *merged) right(got lookups, marked newest) int {
 	return right
 }
 
+// passOverDrained turns the answers about a directory's drained copies into ENOENT, if it has no other copy.
+//
+// After remove-brick commit, clients forget the subvolume one after the other. Those that have forgotten it leave its
+// copies alone. From such a copy a lookup would undo their rmdir or rename. Exception: the name still belongs on a
+// subvolume that leaves, as when an rmdir was cut short before the drain came to the parent.
+func (d *distribute) passOverDrained(got lookups, hashed int) {
+	if hashed < 0 || !d.stays[hashed] {
+		return
+	}
+	var drained []int
+	for i, a := range got {
+		switch {
+		case fop.IsGone(a.Err) || a.Err == nil && !a.Reply.Iatt.IsDir():
+		case a.Err == nil && d.isDrained(i, a.Reply):
+			drained = append(drained, i)
+		default:
+			return
+		}
+	}
+	for _, i := range drained {
+		got[i].Reply, got[i].Err = nil, syscall.ENOENT
+	}
+}
+
+// isDrained reports whether a directory's copy is as a drain leaves it: with an empty range, and without the mds xattr.
+func (d *distribute) isDrained(i int, r *fop.LookupReply) bool {
+	v, _ := fop.XattrOf(r.Xattrs, layout.Xattr)
+	e, err := layout.Parse(v)
+	_, counts := mdsOf(r.Xattrs)
+	return !d.stays[i] && err == nil && !e.InUse() && !counts
+}
+
 // answerDirectory answers a lookup of a directory from its copies, and heals it as far as subvolumes are there. ups is
 // what distribute.ups was before the copies were asked.
 func (d *distribute) answerDirectory(ctx context.Context, q *fop.LookupReq, op operation, hashed int, ups uint64,

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"maps"
 	"syscall"
 	"testing"
 
@@ -57,5 +58,48 @@ func TestMissedChangeAfterDrain(t *testing.T) {
 	attributesOf(t, drainer(t, subs, "v-dht-client-0"), g)
 	if hasMDS(t, subs[0], g) || !hasMDS(t, subs[1], g) {
 		t.Error("the mds xattr is not on the first copy that stays")
+	}
+}
+
+// After a drain one client still knows the subvolume, and another one does not. The first brings no directory back.
+func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
+	root := fop.RootGFID
+	for _, optimize := range []string{"on", "off"} {
+		for on := range 3 {
+			subs := newSubs(t, 3)
+			d, m := newDHT(t, subs), drainer(t, subs, "v-dht-client-2")
+			gone, moved := nameOn(d, root, on, "gone"), nameOn(d, root, on, "moved")
+			all := []fop.GFID{root, dirs(t, d, root, gone), dirs(t, d, root, moved)}
+			for _, g := range all {
+				must(t, m.FixLayout(ctx, g))
+				must(t, m.Arrange(ctx, g))
+			}
+			late, err := New(xlator.Env{Name: "v-dht"},
+				xlator.Options{"decommissioned-bricks": "v-dht-client-2", "lookup-optimize": optimize}, subs)
+			must(t, err)
+			defer late.Close()
+			look(t, late, root, gone, moved)
+			early := newDHT(t, subs[:2])
+			if rmdir(early, root, gone) != 0 || move1(early, root, moved, "new") != nil {
+				t.Fatal("the directories cannot be changed")
+			}
+			late.Stat(ctx, &fop.StatReq{Req: req(), GFID: all[1]})
+			seen, want := look(t, late, root, gone, moved, "new"), tree{"new": all[2]}
+			if left := list(t, early, root); !maps.Equal(seen, want) || !maps.Equal(left, want) {
+				t.Errorf("lookup-optimize %s, made on %d: found %v, listed %v, want %v", optimize, on, seen, left, want)
+			}
+		}
+	}
+}
+
+// A mkdir is cut short in a directory that the drain has not reached. Its only copy, on the leaving subvolume, counts.
+func TestMkdirCutShortOnLeavingSubvolume(t *testing.T) {
+	subs := newSubs(t, 2)
+	name, g := nameOn(newDHT(t, subs), fop.RootGFID, 1, "d"), fop.NewGFID()
+	_, err := subs[1].Mkdir(ctx, copyRequest(&fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g},
+		layout.Entry{}, true))
+	must(t, err)
+	if look(t, drainer(t, subs, "v-dht-client-1"), fop.RootGFID, name)[name] != g {
+		t.Error("it is not found")
 	}
 }

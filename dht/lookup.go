@@ -131,6 +131,7 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 	if err := firstMoved(got); err != nil {
 		return nil, err
 	}
+	d.passOverDrained(got, hashed)
 
 	// Of several files under the name the one counts that the hashed subvolume has, or leads to. The others were
 	// replaced (rebalanced replica 3, seed 60193).
@@ -267,7 +268,9 @@ func (d *distribute) findLed(ctx context.Context, q *fop.LookupReq, linktos []in
 // While it is not known which is the hashed one, the file may have come to any (rebalanced replica 3, seed 11003982).
 func (d *distribute) lookAgain(ctx context.Context, q *fop.LookupReq, op operation, hashed int) error {
 	if hashed < 0 || op.refused {
-		for _, a := range d.lookupOn(ctx, q) {
+		got := d.lookupOn(ctx, q)
+		d.passOverDrained(got, hashed)
+		for _, a := range got {
 			if !fop.IsGone(a.Err) && fop.Errno(a.Err) != syscall.ENODATA {
 				return cmp.Or[error](a.Err, syscall.EREMCHG)
 			}
