@@ -47,6 +47,7 @@ type distribute struct {
 	inodes   inodeTable
 	listed   listed
 	absent   absences
+	twice    namesTwice
 	streaks  streaks
 	rootDone atomic.Bool // the root's layout was seen or written
 	disks    disks

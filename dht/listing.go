@@ -28,7 +28,7 @@ type dir struct {
 	absent []bool       // guarded by mu: subvolumes that were away when the directory was opened
 	away   []bool       // guarded by mu: those that went away while they were listed
 	ledTo  []bool       // guarded by mu: subvolumes to which linkto files lead
-	// listed are the files that were listed: hashes of their names, with their offsets. Two subvolumes may have the
+	// listed are the entries that were listed: hashes of their names, with their offsets. Two subvolumes may have the
 	// same name after an interrupted change, or if the file migrates meanwhile; it is listed once. Guarded by mu.
 	listed map[uint64]uint64
 	seed   maphash.Seed
@@ -140,6 +140,15 @@ func decodeOff(y uint64, n int) (x uint64, id int) {
 }
 
 func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	r, err := x.next(ctx, q)
+	if err == nil {
+		x.d.listAsLookedUp(ctx, &q.Req, x.gfid, r.Entries)
+	}
+	return r, err
+}
+
+// next returns the next entries, as the subvolumes have them.
+func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	n := len(x.dirs)
@@ -355,15 +364,16 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 				continue
 			}
 			e.Off = encodeOff(e.Off, i, len(x.dirs))
-			if !e.Iatt.IsDir() || x.hashed(e.Name) < 0 {
-				name := maphash.String(x.seed, e.Name)
-				if was, twice := x.listed[name]; twice && was != e.Off {
-					continue
+			name := maphash.String(x.seed, e.Name)
+			if was, twice := x.listed[name]; twice && was != e.Off {
+				if _, on := decodeOff(was, len(x.dirs)); on != i && !e.Iatt.IsDir() {
+					x.d.noteTwice(ctx, x.gfid, e.Name)
 				}
-				x.listed[name] = e.Off
-				if !e.Iatt.IsDir() && x.lay.Search(x.d.munger.Hash(e.Name)) != i {
-					x.misplaced[e.Name] = struct{}{}
-				}
+				continue
+			}
+			x.listed[name] = e.Off
+			if !e.Iatt.IsDir() && x.lay.Search(x.d.munger.Hash(e.Name)) != i {
+				x.misplaced[e.Name] = struct{}{}
 			}
 			if x.needsLookup(i, &e) {
 				e.Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}

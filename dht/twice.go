@@ -1,0 +1,69 @@
+package dht
+
+import (
+	"context"
+	"sync"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Files with one name may be on two subvolumes, if they were put on bricks past the volume. A listing meets that of the
+// earlier subvolume first, while a lookup prefers the hashed one. So a listing that meets a name again notes it, and
+// from then on the name is listed as it is looked up.
+//
+// The first listing of a large directory may have handed out the other file by then. To prevent that, each listing
+// would need a lookup for each file that was renamed.
+
+// mostTwice bounds the memory for such names. Those beyond are listed once, but not logged or looked up.
+const mostTwice = 4096
+
+// namesTwice are the names that are known to be on several subvolumes.
+type namesTwice struct {
+	mu    sync.Mutex
+	names map[fop.Link]struct{} // guarded by mu
+}
+
+// add reports whether the name is new, and there was room for it.
+func (t *namesTwice) add(l fop.Link) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, known := t.names[l]; known || len(t.names) == mostTwice {
+		return false
+	}
+	if t.names == nil {
+		t.names = map[fop.Link]struct{}{}
+	}
+	t.names[l] = struct{}{}
+	return true
+}
+
+// among returns the places of such names among entries of directory dir.
+func (t *namesTwice) among(dir fop.GFID, es []fop.Dirent) (places []int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for k := range es {
+		if _, known := t.names[fop.Link{Parent: dir, Name: es[k].Name}]; known {
+			places = append(places, k)
+		}
+	}
+	return places
+}
+
+// noteTwice is told a name that a listing has met again. Mostly its file has only migrated meanwhile.
+func (d *distribute) noteTwice(ctx context.Context, dir fop.GFID, name string) {
+	if on := d.FilesNamed(ctx, dir, name); len(on) > 1 && d.twice.add(fop.Link{Parent: dir, Name: name}) {
+		d.log.Warn("each of these subvolumes has a file with this name, and programs see one only; copy what you "+
+			"need from the others, and remove it there", "parent", dir, "name", name, "subvols", on)
+	}
+}
+
+// listAsLookedUp gives entries whose name is on several subvolumes the file that a lookup finds.
+func (d *distribute) listAsLookedUp(ctx context.Context, q *fop.Req, dir fop.GFID, es []fop.Dirent) {
+	for _, k := range d.twice.among(dir, es) {
+		e := &es[k]
+		r, err := d.find(ctx, &fop.LookupReq{Req: *q, Parent: dir, Name: e.Name}, operation{})
+		if err == nil && r.Iatt.GFID != e.Iatt.GFID {
+			*e = fop.Dirent{Name: e.Name, Off: e.Off, Iatt: fop.Iatt{GFID: r.Iatt.GFID, Type: r.Iatt.Type}}
+		}
+	}
+}
