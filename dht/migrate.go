@@ -104,6 +104,9 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, 
 		}
 		return true, m.file.Size, nil
 	case syscall.ENOSPC, syscall.EDQUOT:
+		if fop.Errno(err) == syscall.ENOSPC && m.xattrsTooLarge(ctx) {
+			return false, 0, ErrXattrs
+		}
 		return false, 0, ErrFull
 	case syscall.EAGAIN:
 		return false, 0, ErrInUse

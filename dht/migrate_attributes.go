@@ -48,6 +48,27 @@ func (m *migration) copyXattrs(ctx context.Context) error {
 	return err
 }
 
+// largeXattrs is from how many bytes on a file's xattrs may be why it cannot migrate: half a block of ext4.
+const largeXattrs = 2048
+
+// xattrsTooLarge reports whether the file's xattrs explain an ENOSPC: they are large, and the new subvolume has room.
+// On ext4 all xattrs of an inode share one block, and what does not fit is refused as if the disk were full.
+func (m *migration) xattrsTooLarge(ctx context.Context) bool {
+	xs, _ := m.xattrsOn(ctx, m.from) // after an error there are none
+	size := 0
+	for _, x := range xs {
+		size += len(x.Name) + len(x.Value) + xattrEntry
+	}
+	if size < largeXattrs {
+		return false
+	}
+	room := m.d.askRoom(ctx, &m.own)[m.to]
+	return room != nil && !m.d.fullWith(room, occupied(&m.file))
+}
+
+// xattrEntry is what ext4 needs for an xattr besides its name and value.
+const xattrEntry = 16
+
 // xattrsOn returns what migratingXattrs makes of the xattrs that the file has on subvolume i.
 func (m *migration) xattrsOn(ctx context.Context, i int) ([]fop.Xattr, error) {
 	r, err := m.d.subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: m.own, GFID: m.gfid, Internal: true})

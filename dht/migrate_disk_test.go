@@ -238,3 +238,42 @@ func TestRoomReservedWhileCopied(t *testing.T) {
 		})
 	}
 }
+
+// TestXattrsLeaveNoRoomForMarks: on ext4 all xattrs of a file share one block. If a mover's marks do not fit in, it
+// says so, and the file stays whole.
+func TestXattrsLeaveNoRoomForMarks(t *testing.T) {
+	subs := diskSubs(t, nil)
+	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{"min-free-disk": "0%", "min-free-inodes": "0%"}, subs)
+	must(t, err)
+	defer x.Close()
+	d, stayed := x.(*distribute), 0
+	for size := 3500; size < 4100; size += 20 {
+		dir := dirs(t, d, fop.RootGFID, fmt.Sprint("dir", size))
+		name, g := misplacedWith(t, d, dir, 100)
+		big := fop.Xattr{Name: "user.big", Value: make([]byte, size)}
+		if _, err := d.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{big}}); err != nil {
+			break
+		}
+		d.MigrateSmall(ctx, dir, Group{0, 1, []string{name}})
+		_, _, err := d.Migrate(ctx, dir, name, nil)
+		if err == nil {
+			continue
+		}
+		if stayed++; !strings.Contains(err.Error(), "extended attributes") {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+		f := open(t, d, g)
+		if got, mode := content(t, f), attributesOf(t, d, g).Mode; len(got) != 100 || mode != 0o644 {
+			t.Errorf("%d bytes: the file has %q, and the mode %o", size, got, mode)
+		}
+		f.Close()
+		_, err = d.Removexattr(ctx, &fop.RemovexattrReq{Req: req(), GFID: g, Names: []string{big.Name}})
+		must(t, err)
+		if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved {
+			t.Errorf("%d bytes, after their removal: %v", size, err)
+		}
+	}
+	if stayed == 0 {
+		t.Skip("this filesystem has room for more xattrs than ext4")
+	}
+}

@@ -16,7 +16,8 @@ import (
 type Migrator interface {
 	// Migrate moves the file with a name to the name's hashed subvolume, while programs use it. If that is full, and
 	// the file's own is being removed, the file goes where room is. The size is 0 and moved false if it is there
-	// already, or is a directory. Errors: ErrInUse, ErrFull, ErrNames; others tell of bricks. rest may be nil.
+	// already, or is a directory. Errors: ErrInUse, ErrFull, ErrNames, ErrXattrs; others tell of bricks. rest may be
+	// nil.
 	Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64, err error)
 	// BeginMoves keeps clients from arranging directory dir until end is called: they would make linkto files for what
 	// is about to move. Several movers may be at work there.
@@ -57,6 +58,8 @@ var (
 	ErrFull  = errors.New("the subvolume where the file belongs has no room")
 	ErrNames = errors.New("its names are changing, or it has more hard links than its brick has noted; if this " +
 		"lasts, replace it by a copy")
+	ErrXattrs = errors.New("its extended attributes leave no room for the marks of a move, as ext4 keeps about 4 KiB " +
+		"for a file; remove or shorten one (getfattr -d -m - FILE lists them)")
 )
 
 // ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.

@@ -376,7 +376,8 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 		case moved:
 			p.Files++
 			p.Bytes += size
-		case errors.Is(err, dht.ErrInUse), errors.Is(err, dht.ErrFull), errors.Is(err, dht.ErrNames):
+		case errors.Is(err, dht.ErrInUse), errors.Is(err, dht.ErrFull), errors.Is(err, dht.ErrNames),
+			errors.Is(err, dht.ErrXattrs):
 			p.Skipped++
 		case err != nil:
 			p.Failed++
