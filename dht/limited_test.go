@@ -1,8 +1,10 @@
 package dht
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
@@ -107,5 +109,33 @@ func TestSquashedCopiesNothingInVain(t *testing.T) {
 		if c.want != 0 && err == nil && r.Iatt.Size > 0 {
 			t.Errorf("%d bytes are left on the other subvolume", r.Iatt.Size)
 		}
+	}
+}
+
+// A read-only client cannot end a dead mover's migration. It reads the right content, or gets EIO and logs what to do.
+func TestReadOnlyAfterDeadMover(t *testing.T) {
+	for left, dead := 0, true; dead; left++ {
+		subs := newSubs(t, 2)
+		server := newDHT(t, subs)
+		dir := dirs(t, server, fop.RootGFID, "dir")
+		name, g := misplacedWith(t, server, dir, 3)
+		m := newMortal(t, subs, 1, left)
+		m.Migrate(ctx, dir, name, nil)
+		dead = m.die()
+		d := newLimited(t, subs, permit.Rights{ReadOnly: true})
+		var log bytes.Buffer
+		d.log = slog.New(slog.NewTextHandler(&log, nil))
+		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name}); err != nil {
+			if fop.Errno(err) != syscall.EIO || !strings.Contains(log.String(), "a mount that may write") {
+				t.Errorf("after %d requests: %v; the log: %s", left, err, &log)
+			}
+			look(t, newLimited(t, subs, permit.Rights{Server: true, ReadOnly: true}), dir, name)
+		}
+		r, err := d.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		must(t, err)
+		if got := content(t, r.File); got != "xxx" {
+			t.Errorf("after %d requests it has %q", left, got)
+		}
+		r.File.Close()
 	}
 }

@@ -205,8 +205,11 @@ func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migratin
 		if d.hasArrived(ctx, m) {
 			return nil
 		}
-		d.log.Warn("a file's migration was cut short, and cannot be ended", "gfid", m.gfid, "subvol", d.names[m.from],
-			"op_errno", fop.Errno(err))
+		what := "a file's migration was cut short, and cannot be ended"
+		if fop.Errno(err) == syscall.EROFS {
+			what += " by a read-only client; stat the file on a server's mount, or on a mount that may write"
+		}
+		d.log.Warn(what, "gfid", m.gfid, "subvol", d.names[m.from], "op_errno", fop.Errno(err))
 		return syscall.EIO // whatever the disk says: the program has not asked for a change
 	}
 	return err
