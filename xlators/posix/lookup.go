@@ -140,9 +140,9 @@ func (b *brick) want(in *inode, names []string) ([]fop.Xattr, error) {
 }
 
 // value returns a copy of one xattr, if it is there, without asking the disk where it can.
-// in.mu is held.
+// Exception: a directory's hash range, which administrators set with setfattr on the brick. in.mu is held.
 func (b *brick) value(in *inode, name string) (v []byte, there bool, err error) {
-	if in.loaded {
+	if in.loaded && !(in.typ == fop.TypeDir && name == fop.LayoutXattr) {
 		if name == fop.TimesXattr && in.hasMd {
 			return in.md.encode(), true, nil
 		}

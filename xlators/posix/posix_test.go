@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
@@ -82,4 +84,32 @@ func TestConformance(t *testing.T) {
 	xlatortest.Run(t, func(t *testing.T) xlator.Xlator {
 		return serve(t, filepath.Join(mnt, strconv.Itoa(int(n.Add(1)))))
 	})
+}
+
+// TestRangeByHand: a hash range that is set or removed with setfattr counts at once, as with GlusterFS.
+func TestRangeByHand(t *testing.T) {
+	dir := filepath.Join(xfs(t), "brick")
+	b := serve(t, dir)
+	check := func(want string) {
+		t.Helper()
+		r, err := b.Lookup(t.Context(), &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID,
+			Want: []string{fop.LayoutXattr}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := fop.XattrOf(r.Xattrs, fop.LayoutXattr); string(got) != want {
+			t.Errorf("the range is %q, want %q", got, want)
+		}
+	}
+	check("")
+	for _, value := range []string{"sixteen bytes, 1", "sixteen bytes, 2"} {
+		if err := syscall.Setxattr(dir, fop.LayoutXattr, []byte(value), 0); err != nil {
+			t.Fatal(err)
+		}
+		check(value)
+	}
+	if err := syscall.Removexattr(dir, fop.LayoutXattr); err != nil {
+		t.Fatal(err)
+	}
+	check("")
 }
