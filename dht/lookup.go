@@ -135,7 +135,7 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 
 	// Of several files under the name the one counts that the hashed subvolume has, or leads to. The others were
 	// replaced (rebalanced replica 3, seed 60193).
-	file, dirs, led := -1, 0, -1
+	file, dirs, led, twice := -1, 0, -1, false
 	var linktos []int
 	var unknown error // why some subvolume could not say
 	if hashed >= 0 && got[hashed].Err == nil {
@@ -155,10 +155,16 @@ func (d *distribute) findEverywhere(ctx context.Context, q *fop.LookupReq, op op
 		default:
 			if _, is := d.linkto(a.Reply); is {
 				linktos = append(linktos, i)
-			} else if file < 0 || i == led {
+				continue
+			}
+			twice = twice || file >= 0 && got[file].Reply.Iatt.GFID != a.Reply.Iatt.GFID
+			if file < 0 || i == led {
 				file = i
 			}
 		}
+	}
+	if twice {
+		d.noteTwice(ctx, q.Parent, q.Name)
 	}
 	switch {
 	case dirs > 0 && file >= 0:

@@ -44,6 +44,9 @@ type Migrator interface {
 	// FilesNamed lists the subvolumes that have a file with a name. Programs see one of them only. More than one comes
 	// from files that were put on bricks past the volume.
 	FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string)
+	// NamesTwice lists the names in dir of which this client has met several files, for example in Arrange. They may
+	// have one only by now.
+	NamesTwice(dir fop.GFID) []string
 	// Inodes is how many inodes these subvolumes have; 0: not known.
 	Inodes(ctx context.Context, subvolumes []string) uint64
 }

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -49,7 +50,20 @@ func (t *namesTwice) among(dir fop.GFID, es []fop.Dirent) (places []int) {
 	return places
 }
 
-// noteTwice is told a name that a listing has met again. Mostly its file has only migrated meanwhile.
+// NamesTwice implements Migrator.
+func (d *distribute) NamesTwice(dir fop.GFID) (names []string) {
+	d.twice.mu.Lock()
+	defer d.twice.mu.Unlock()
+	for l := range d.twice.names {
+		if l.Parent == dir {
+			names = append(names, l.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// noteTwice is told a name that a listing or lookup has met twice. Mostly its file has only migrated meanwhile.
 func (d *distribute) noteTwice(ctx context.Context, dir fop.GFID, name string) {
 	if on := d.FilesNamed(ctx, dir, name); len(on) > 1 && d.twice.add(fop.Link{Parent: dir, Name: name}) {
 		d.log.Warn("each of these subvolumes has a file with this name, and programs see one only; copy what you "+

@@ -198,10 +198,14 @@ func (s *state) problem(path string, err error) {
 	}
 }
 
-// remark remembers what a person should know about a file or directory.
+// remark remembers what a person should know about a file or directory, once.
 func (s *state) remark(path string, err error) {
+	line := fmt.Sprintf("%s: %v", path, err)
 	s.count(func(p *mgmt.RebalanceProgress) {
-		if p.Problems = append(p.Problems, fmt.Sprintf("%s: %v", path, err)); len(p.Problems) > mostProblems {
+		if slices.Contains(p.Problems, line) {
+			return
+		}
+		if p.Problems = append(p.Problems, line); len(p.Problems) > mostProblems {
 			p.Problems = p.Problems[1:]
 		}
 	})

@@ -165,6 +165,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 	}
 	if len(resume) == 0 {
 		w.state.countFound(in.Files)
+		w.tellNamesTwice(ctx, dir, names)
 	}
 	if len(resume) == 0 && w.cfg.DryRun {
 		w.note(in, relayout)
@@ -219,6 +220,24 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dh
 		return nil, ctx.Err()
 	}
 	return in, nil
+}
+
+// tellNamesTwice tells of the names in a directory that have several files. One of these may have moved without
+// an error, and programs may see another one than before.
+func (w *walker) tellNamesTwice(ctx context.Context, dir fop.GFID, names []string) {
+	for _, name := range w.volume.NamesTwice(dir) {
+		if err := w.checkOnce(ctx, dir, name); err != nil {
+			w.state.remark("/"+path.Join(append(slices.Clone(names), name)...), err)
+		}
+	}
+}
+
+// checkOnce returns errTwice, with the subvolumes, if several have a file with a name.
+func (w *walker) checkOnce(ctx context.Context, dir fop.GFID, name string) error {
+	if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
+		return fmt.Errorf("%w: %s", errTwice, strings.Join(on, ", "))
+	}
+	return nil
 }
 
 // note counts what a rebalance of a directory would do.
@@ -367,9 +386,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	}
 	w.state.countTried(1)
 	if !moved && err == nil {
-		if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
-			err = fmt.Errorf("%w: %s", errTwice, strings.Join(on, ", "))
-		}
+		err = w.checkOnce(ctx, dir, name)
 	}
 	w.state.count(func(p *mgmt.RebalanceProgress) {
 		switch {

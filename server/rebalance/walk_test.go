@@ -301,6 +301,36 @@ func TestNameTwice(t *testing.T) {
 	}
 }
 
+// TestNameTwiceInDrain: the subvolume that leaves has one of two files with a name. Programs may see the other one
+// afterwards. So a person is told, whichever subvolume the name belongs on.
+func TestNameTwiceInDrain(t *testing.T) {
+	subs := subvolumes(t, 3)
+	volume(t, subs, nil)
+	const names = 8
+	for i := range names {
+		for _, s := range subs[:2] {
+			if _, err := s.Mknod(t.Context(), &fop.MknodReq{Req: program, Parent: fop.RootGFID,
+				Name: fmt.Sprint("f", i), GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	const leaves = "v-dht-client-0"
+	x := volume(t, subs, xlator.Options{"decommissioned-bricks": leaves})
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, leaves)
+	m, _ := dht.MigratorOf(x)
+	if err := (&walker{process: p, volume: m, top: x}).directory(t.Context(), fop.RootGFID, nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	told := p.state.progress().Problems
+	for i := range names {
+		want := fmt.Sprintf("/f%d: %v", i, errTwice)
+		if !slices.ContainsFunc(told, func(line string) bool { return strings.HasPrefix(line, want) }) {
+			t.Errorf("the problems are %q, without %q", told, want)
+		}
+	}
+}
+
 // TestLayoutByHand: ranges that were set by hand stay, and a person is told. Broken ones are dealt anew.
 func TestLayoutByHand(t *testing.T) {
 	subs := subvolumes(t, 2)
