@@ -11,7 +11,7 @@ import (
 // A mode of cluster.rebal-throttle.
 type mode struct {
 	atOnce int // files that are moved at the same time
-	// rest is how many times as long as a file took its worker rests, while programs are at work.
+	// rest is how many times as long as some work took the mover rests, while programs are at work.
 	rest int
 }
 
@@ -24,6 +24,7 @@ type pace struct {
 	goOn    chan struct{} // guarded by mu; closed when it is not paused any more; nil: it is not
 	changed chan struct{} // guarded by mu; closed when the mode or the limit changes
 	next    time.Time     // guarded by mu; when the next bytes may go, if their rate is limited
+	rested  time.Time     // guarded by mu; when the rests for all work so far are over
 	asked   time.Time     // guarded by mu; when beside was found out
 	beside  bool          // guarded by mu; programs are at work
 }
@@ -39,7 +40,7 @@ func (p *pace) set(how mgmt.Throttle) {
 		if p.changed != nil {
 			close(p.changed)
 		}
-		p.changed, p.next = make(chan struct{}), time.Time{}
+		p.changed, p.next, p.rested = make(chan struct{}), time.Time{}, time.Time{}
 	}
 	p.how = how
 	switch {
@@ -84,7 +85,7 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 	p.mu.Lock()
 	wait, changed := time.Duration(0), p.changed
 	if p.beside {
-		wait = took * time.Duration(modes[p.how.Mode].rest)
+		wait = p.queueRest(took * time.Duration(modes[p.how.Mode].rest))
 	}
 	if rate := p.how.BytesPerSecond; rate > 0 {
 		if now := time.Now(); p.next.Before(now) {
@@ -102,6 +103,18 @@ func (p *pace) rest(ctx context.Context, took time.Duration, size uint64, atWork
 		case <-ctx.Done():
 		}
 	}
+}
+
+// longestQueue bounds how long a worker waits for the rests of others. Their work may have been long only because it
+// waited for a lock.
+const longestQueue = 10 * time.Second
+
+// queueRest returns how long a worker has to wait that owes a rest; mu is held. If each rested for itself, the many
+// workers on large files would keep the bricks busy all the time. So rests follow one another.
+func (p *pace) queueRest(owed time.Duration) time.Duration {
+	wait := min(max(time.Until(p.rested), 0), longestQueue) + owed
+	p.rested = time.Now().Add(wait)
+	return wait
 }
 
 // awaitResume returns when the work is not paused, or ctx has ended.

@@ -2,6 +2,8 @@ package rebalance
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +25,32 @@ func TestThrottleActsAtOnce(t *testing.T) {
 			if p.rest(t.Context(), 0, 1<<20, idle); time.Since(begin) != want {
 				t.Errorf("it goes on after %v, want %v", time.Since(begin), want)
 			}
+		}
+	})
+}
+
+// TestWorkersShareTheirTime: beside programs, many workers together get no more of the time than a mode gives one.
+func TestWorkersShareTheirTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pace
+		p.set(mgmt.Throttle{Mode: "normal"})
+		const piece, all = 10 * time.Millisecond, time.Minute
+		ctx, stop := context.WithTimeout(t.Context(), all)
+		defer stop()
+		var pieces atomic.Int64
+		var workers sync.WaitGroup
+		for range 32 {
+			workers.Go(func() {
+				for ctx.Err() == nil {
+					time.Sleep(piece)
+					pieces.Add(1)
+					p.rest(ctx, piece, 0, func(context.Context) bool { return true })
+				}
+			})
+		}
+		workers.Wait()
+		if share := float64(pieces.Load()) * float64(piece) / float64(all); share < 0.2 || share > 0.3 {
+			t.Errorf("they have worked for %.2f of the time, want a quarter", share)
 		}
 	})
 }
