@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"syscall"
 	"time"
@@ -31,6 +32,8 @@ const (
 	arrangeAgain = time.Minute
 	// rearrangeAgain is how often listings may ask for it.
 	rearrangeAgain = 100 * time.Millisecond
+	// arrangedAtOnce is for how many names a mover has to wait, at most.
+	arrangedAtOnce = 1000
 )
 
 // hashedDecides reports whether a name that is missing on its hashed subvolume is on no other one.
@@ -139,36 +142,78 @@ func (d *distribute) distrust(ctx context.Context, g fop.GFID) error {
 }
 
 // arrange puts all names of a directory in their places, and notes that in the layout.
+//
+// In a large directory that takes minutes. A mover would wait for it, and then need none of the linkto files. So many
+// names are put in place in parts first, and the lock is given up after each. Only then does one look at all count.
 func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout) error {
-	q := unnoticed()
+	tooMany, err := d.arrangeUpTo(ctx, g, lay, arrangedAtOnce)
+	if tooMany == nil {
+		return err
+	}
+	for part := range slices.Chunk(tooMany, arrangedAtOnce) {
+		if err := d.arrangePart(ctx, g, lay, part); err != nil {
+			return err
+		}
+	}
+	_, err = d.arrangeUpTo(ctx, g, lay, math.MaxInt)
+	return err
+}
+
+// lockAlone locks a directory for this client to arrange it, or returns errOthers.
+func (d *distribute) lockAlone(ctx context.Context, g fop.GFID) (*inodeLock, error) {
 	alone, err := d.lockArrange(ctx, g, fop.LockTry, fop.LkWrite)
 	if fop.Errno(err) == syscall.EAGAIN {
-		return errOthers
-	} else if err != nil {
+		return nil, errOthers
+	}
+	return alone, err
+}
+
+// arrangePart puts some names of a directory in their places.
+func (d *distribute) arrangePart(ctx context.Context, g fop.GFID, lay layout.Layout, names []string) error {
+	alone, err := d.lockAlone(ctx, g)
+	if err != nil {
 		return err
+	}
+	defer alone.unlock(ctx)
+	return d.putAllInPlace(ctx, new(unnoticed()), g, lay, names)
+}
+
+// arrangeUpTo arranges a directory under one lock. If more than most names are misplaced, it only returns these.
+func (d *distribute) arrangeUpTo(ctx context.Context, g fop.GFID, lay layout.Layout, most int) (tooMany []string,
+	err error) {
+	q := unnoticed()
+	alone, err := d.lockAlone(ctx, g)
+	if err != nil {
+		return nil, err
 	}
 	defer alone.unlock(ctx)
 	held := heldLocks{&alone.heldLock}
 	commit := d.commit.Load()
 	if err := d.decideNames(ctx, &q, g, ""); err != nil {
-		return err
+		return nil, err
 	}
 	names, needless, err := d.misplaced(ctx, &q, g, lay)
 	if err != nil {
-		return err
+		return nil, err
+	} else if len(names) > most {
+		return names, nil
 	}
 	halfMoved, err := d.halfMoved(ctx, &q, g, lay, needless)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, name := range append(names, halfMoved...) {
-		if err := d.putInPlace(ctx, &q, g, lay, name); err != nil {
-			return err
-		}
+	if err := d.putAllInPlace(ctx, &q, g, lay, append(names, halfMoved...)); err != nil {
+		return nil, err
 	}
 	if err := d.dropNeedless(ctx, &q, held, g, needless); err != nil {
-		return err
+		return nil, err
 	}
+	return nil, d.noteArranged(ctx, q, held, g, lay, commit)
+}
+
+// noteArranged writes a commit hash into a directory's layout, if that still has the ranges of lay.
+func (d *distribute) noteArranged(ctx context.Context, q fop.Req, held heldLocks, g fop.GFID, lay layout.Layout,
+	commit uint32) error {
 	now := lay.WithCommit(commit)
 	lock, err := d.lockLayout(ctx, &q, g)
 	if err != nil {
@@ -344,6 +389,17 @@ func (d *distribute) misplaced(ctx context.Context, q *fop.Req, g fop.GFID, lay 
 	}
 	slices.Sort(out)
 	return out, needless, nil
+}
+
+// putAllInPlace is putInPlace for several names, until one fails.
+func (d *distribute) putAllInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout,
+	names []string) error {
+	for _, name := range names {
+		if err := d.putInPlace(ctx, q, g, lay, name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // putInPlace looks a name up on all subvolumes, which puts a linkto file on the hashed one, and checks that it is

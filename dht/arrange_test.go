@@ -1,0 +1,55 @@
+package dht
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// TestArrangingGivesWay: a mover has died in a large directory, and a client has begun to arrange that. The next mover
+// does not wait until each name has a linkto file. Without a mover the client comes to its end.
+func TestArrangingGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := newSubs(t, 2)
+		user := newDHT(t, subs[:1])
+		dir := dirs(t, user, fop.RootGFID, "dir")
+		const names = 3 * arrangedAtOnce
+		for i := range names {
+			make1(t, user, dir, fmt.Sprint("f", i), fop.NewGFID(), false)
+		}
+		mover := drainer(t, subs, "v-dht-client-0")
+		must(t, mover.FixLayout(ctx, dir))
+		lay, err := mover.layoutOf(ctx, new(unnoticed()), dir)
+		must(t, err)
+
+		var linktos atomic.Int64
+		client := ruled(t, subs, 7, func(_ int, op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpMknod {
+				linktos.Add(1)
+				a.Delay = time.Millisecond
+			}
+			return a
+		})
+		var arranging sync.WaitGroup
+		arranging.Go(func() { client.arrange(ctx, dir, lay) })
+		time.Sleep(10 * time.Millisecond)
+		end, err := mover.BeginMoves(ctx, dir)
+		must(t, err)
+		if n := linktos.Load(); n == 0 || n > arrangedAtOnce {
+			t.Errorf("the mover has waited for %d linkto files, want 1 to %d", n, arrangedAtOnce)
+		}
+		arranging.Wait()
+		end()
+
+		must(t, client.arrange(ctx, dir, lay))
+		if n := linktos.Load(); n != names {
+			t.Errorf("%d of %d names have got a linkto file", n, names)
+		}
+	})
+}
