@@ -49,6 +49,8 @@ func (s *state) countTried(files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.here.tried += files
+	// The counts of a large directory would go with a process that dies. A failure costs no more than these.
+	s.saveIfDueLocked()
 }
 
 // saved is the state file.
@@ -154,6 +156,11 @@ func (s *state) arrive(at []string) error {
 	for _, name := range at {
 		s.saved.At = append(s.saved.At, []byte(name))
 	}
+	return s.saveIfDueLocked()
+}
+
+// saveIfDueLocked is saveLocked, unless that was done a short while ago.
+func (s *state) saveIfDueLocked() error {
 	if time.Since(s.stale) < saveEvery {
 		return nil
 	}

@@ -364,11 +364,11 @@ func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
 func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g dht.Group) (others []string) {
 	begin := time.Now()
 	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
-	w.state.countTried(len(g.Names) - len(others))
 	w.state.count(func(p *mgmt.RebalanceProgress) {
 		p.Files += uint64(moved)
 		p.Bytes += size
 	})
+	w.state.countTried(len(g.Names) - len(others))
 	w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
 	w.pace.awaitResume(ctx)
 	return others

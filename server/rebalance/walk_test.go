@@ -146,6 +146,17 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 	}
 }
 
+// TestCountsWithinDirectoryAreSaved: a process that is killed after long work in one directory has saved its counts.
+func TestCountsWithinDirectoryAreSaved(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "state")
+	s := newProcess(t, file, mgmt.Drain).state
+	s.count(func(p *mgmt.RebalanceProgress) { p.Files = 64 })
+	s.countTried(64)
+	if got := newProcess(t, file, mgmt.Drain).state.progress().Files; got != 64 {
+		t.Errorf("the next process counts on from %d files, want 64", got)
+	}
+}
+
 // misplaced counts the files below dir that do not belong where they are.
 func misplaced(t *testing.T, x xlator.Xlator, dir fop.GFID, names []string) int {
 	t.Helper()
