@@ -35,6 +35,9 @@ func growSteps(n sizes) []volumeStep {
 	return []volumeStep{
 		{"rebalance: 10,000 files of 4 KiB", growSmall},
 		{fmt.Sprintf("rebalance: %d MiB in %d files", n.large, largeFiles), growLarge(n.large)},
+		{"throttle normal: beside small files", besideRebalance(fillSmall)},
+		{"throttle normal: beside large files", besideRebalance(fillLarge(n.large))},
+		{fmt.Sprintf("drain: %d files", 10*n.names), drainMany(n.names)},
 		{fmt.Sprintf("3 subvolumes: ls -l of %d", n.names), listMany(n.names)},
 		{fmt.Sprintf("memory: %d inodes", 10*n.names), knowMany(10 * n.names)},
 	}
@@ -225,9 +228,8 @@ func growLarge(size int) func(replicated, func(string, float64, string)) error {
 			return err
 		}
 		defer g.remove()
-		if err := sh("mkdir %[1]s/d && cd %[1]s/d && "+
-			"for i in {1..%[2]d}; do head -c %[3]dM /dev/urandom >f$i; done && sha256sum f* >%[4]s/sums",
-			g.dir(), largeFiles, size/largeFiles, work); err != nil {
+		if err := cmp.Or(fillLarge(size)(g.dir()+"/d"), sh("cd %s/d && sha256sum f* >%s/sums", g.dir(),
+			work)); err != nil {
 			return err
 		}
 		m, err := g.rebalance()

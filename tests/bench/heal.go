@@ -323,7 +323,7 @@ func healBudget(s replicated, row func(string, float64, string)) error {
 	if s.name() != "gofs" {
 		return nil
 	}
-	alone, err := creates(s, "alone", nil)
+	alone, err := creates(s.dir()+"/alone", nil)
 	if err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func healBudget(s replicated, row func(string, float64, string)) error {
 	if was == 0 {
 		return errors.New("it was healed before anything could be measured")
 	}
-	meanwhile, err := creates(s, "meanwhile", func() bool { return pending("xattrop") < missedDirs*perDir/50 })
+	meanwhile, err := creates(s.dir()+"/meanwhile", func() bool { return pending("xattrop") < missedDirs*perDir/50 })
 	if err != nil {
 		return err
 	}
@@ -350,7 +350,7 @@ func healBudget(s replicated, row func(string, float64, string)) error {
 	if err := healed(s, healLimit); err != nil {
 		return err
 	}
-	after, err := creates(s, "after", nil)
+	after, err := creates(s.dir()+"/after", nil)
 	if err != nil {
 		return err
 	}
@@ -358,8 +358,8 @@ func healBudget(s replicated, row func(string, float64, string)) error {
 	return sameTree("budget")
 }
 
-// creates makes files for a while, or until over says so, and returns how many a second.
-func creates(s replicated, name string, over func() bool) (float64, error) {
+// creates makes files below dir for a while, or until over says so, and returns how many a second.
+func creates(dir string, over func() bool) (float64, error) {
 	var made atomic.Int64
 	var stop atomic.Bool
 	start := time.Now()
@@ -371,7 +371,7 @@ func creates(s replicated, name string, over func() bool) (float64, error) {
 		}
 		stop.Store(true)
 	}()
-	err := makeFiles(filepath.Join(s.dir(), name), 1<<20, &made, &stop)
+	err := makeFiles(dir, 1<<20, &made, &stop)
 	<-done
 	return float64(made.Load()) / time.Since(start).Seconds(), err
 }

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// These steps are about gofs's jobs. GlusterFS has nothing to compare: it starts an interrupted job from the beginning.
+
+// job returns the volume's rebalance or drain.
+func (g *grown) job() (mgmt.Job, error) {
+	var reply struct{ Result []mgmt.Job }
+	text, err := exec.Command("bash", "-c", g.cli()+" --json job list").Output()
+	if err == nil {
+		err = json.Unmarshal(text, &reply)
+	}
+	for _, j := range reply.Result {
+		if j.Volume == "g" && j.ID != "" {
+			return j, nil
+		}
+	}
+	return mgmt.Job{}, cmp.Or(err, fmt.Errorf("the volume has no job: %s", text))
+}
+
+// awaitMoved waits until that job has moved more than so many files.
+func (g *grown) awaitMoved(files uint64) (mgmt.Job, error) {
+	for begin := time.Now(); time.Since(begin) < enoughMoving; time.Sleep(100 * time.Millisecond) {
+		if j, err := g.job(); err != nil || j.Total.Files > files {
+			return j, err
+		} else if j.State != mgmt.RebalanceRuns && j.Waiting == "" && time.Since(begin) > 5*time.Second {
+			return j, fmt.Errorf("the job is %q after %d files", j.State, j.Total.Files)
+		}
+	}
+	return mgmt.Job{}, fmt.Errorf("no more than %d files have moved in %v", files, enoughMoving)
+}
+
+func fillSmall(dir string) error { return makeFiles(dir, grownDirs, nil) }
+
+// fillLarge makes so many MiB in large files.
+func fillLarge(size int) func(dir string) error {
+	return func(dir string) error {
+		return sh("mkdir %[1]s && cd %[1]s && for i in {1..%[2]d}; do head -c %[3]dM /dev/urandom >f$i; done", dir,
+			largeFiles, size/largeFiles)
+	}
+}
+
+// besideRebalance measures how fast files are made while others move, against before and after. fill makes those that
+// move. The volume has the same bricks in all three times.
+func besideRebalance(fill func(dir string) error) func(replicated, func(string, float64, string)) error {
+	return func(s replicated, row func(string, float64, string)) error {
+		if s.name() != "gofs" {
+			return nil
+		}
+		g, err := newGrown(s, copies, 1)
+		if err != nil {
+			return err
+		}
+		defer g.remove()
+		if err := fill(g.dir() + "/old"); err != nil {
+			return err
+		}
+		if err := sh("%s volume add-brick g %s force && %[1]s volume rebalance g fix-layout start && "+
+			"%[1]s volume rebalance g watch", g.cli(), g.nextSet()); err != nil {
+			return err
+		}
+		alone, err := creates(g.dir()+"/alone", nil)
+		if err != nil {
+			return err
+		}
+		if err := sh("%s volume rebalance g start /old", g.cli()); err != nil {
+			return err
+		}
+		before, err := g.awaitMoved(0)
+		if err != nil {
+			return err
+		}
+		meanwhile, err := creates(g.dir()+"/meanwhile", nil)
+		if err != nil {
+			return err
+		}
+		now, err := g.job()
+		if err != nil || now.State != mgmt.RebalanceRuns {
+			return cmp.Or(err, errors.New("the rebalance has ended before the programs did"))
+		}
+		if err := sh("%s volume rebalance g watch", g.cli()); err != nil {
+			return err
+		}
+		after, err := creates(g.dir()+"/after", nil)
+		row("moved meanwhile", float64(now.Total.Files-before.Total.Files)/foreground.Seconds(), "files/s")
+		row("speed kept", 2*meanwhile/(alone+after), "")
+		return err
+	}
+}
+
+// drainMany drains a brick with ten times so many files, a tenth of them in one directory. The mover is killed there,
+// where going on takes longest: the next one lists that directory again.
+func drainMany(names int) func(replicated, func(string, float64, string)) error {
+	return func(s replicated, row func(string, float64, string)) error {
+		if s.name() != "gofs" {
+			return nil
+		}
+		g, err := newGrown(s, "", 1)
+		if err != nil {
+			return err
+		}
+		defer g.remove()
+		if err := eventually("umount %s", g.dir()); err != nil {
+			return err
+		}
+		if err := sh("%s volume stop g", g.cli()); err != nil {
+			return err
+		}
+		brick := work + "/b0/set0"
+		if err := fillBrick(brick, append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...)); err != nil {
+			return err
+		}
+		drain := fmt.Sprintf("remove-brick g %s:%s", address, brick)
+		if err := sh("%s volume start g && %[1]s volume add-brick g %s force && %[1]s volume %[3]s start", g.cli(),
+			g.nextSet(), drain); err != nil {
+			return err
+		}
+		begin := time.Now()
+		before, err := g.awaitMoved(uint64(names / 20))
+		if err != nil {
+			return err
+		}
+		row("", float64(before.Total.Files)/time.Since(begin).Seconds(), "moved/s")
+		mover := pidWith(g, g.mover())
+		if mover == 0 {
+			return errors.New("the mover is gone")
+		}
+		peak := peakMemory(mover)
+		if err := syscall.Kill(mover, syscall.SIGKILL); err != nil {
+			return err
+		}
+		begin = time.Now()
+		if _, err := g.awaitMoved(before.Total.Files + 1000); err != nil {
+			return err
+		}
+		row("1,000 more are counted after a kill", time.Since(begin).Seconds(), "s")
+		if _, err := g.awaitMoved(uint64(names / 5)); err != nil {
+			return err
+		}
+		row("mover's peak memory", max(peak, peakMemory(pidWith(g, g.mover()))), "MiB")
+		return sh("%s volume %s stop", g.cli(), drain)
+	}
+}
+
+// fillBrick makes directories with so many empty files each on a brick that does not run. Through a mount a million
+// would take much longer. A walk comes to the first directory first.
+func fillBrick(dir string, files []int) error {
+	disk, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
+	if err != nil {
+		return err
+	}
+	brick, err := dht.New(xlator.Env{Name: "g-dht"}, nil, []xlator.Xlator{disk}) // directories get their hash ranges
+	if err != nil {
+		return errors.Join(err, disk.Close())
+	}
+	defer brick.Close()
+	ctx, req := context.Background(), fop.Req{Caller: &fop.Caller{}}
+	if _, err := brick.Lookup(ctx, &fop.LookupReq{Req: req, GFID: fop.RootGFID}); err != nil {
+		return err
+	}
+	for d, n := range files {
+		parent := fop.NewGFID()
+		_, err := brick.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: fop.RootGFID, Name: fmt.Sprint(d), GFID: parent,
+			Mode: 0o755})
+		for i := 0; i < n && err == nil; i++ {
+			_, err = brick.Mknod(ctx, &fop.MknodReq{Req: req, Parent: parent, Name: fmt.Sprint("name", i),
+				GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
