@@ -14,10 +14,11 @@ import (
 )
 
 var (
-	endureTime = flag.Duration("enduretime", 0, "TestEndurance goes on for so long, with large files and trees")
-	endureTree = flag.Int("enduretree", large.files, "how many files TestEndurance's large tree has")
-	endureSeed = flag.Uint64("endureseed", 0, "TestEndurance's seed; 0: a new one")
-	endureOnly = flag.String("endureonly", "", "the only programs that TestEndurance runs, such as tree,fio")
+	endureTime  = flag.Duration("enduretime", 0, "TestEndurance goes on for so long, with large files and trees")
+	endureTree  = flag.Int("enduretree", large.files, "how many files TestEndurance's large tree has")
+	endureImage = flag.String("endureimage", large.image, "the size of TestEndurance's large image, up to 4g")
+	endureSeed  = flag.Uint64("endureseed", 0, "TestEndurance's seed; 0: a new one")
+	endureOnly  = flag.String("endureonly", "", "the only programs that TestEndurance runs, such as tree,fio")
 )
 
 // TestEndurance adds a replica set to a volume, rebalances it, and drains another set, again and again, while real
@@ -31,7 +32,7 @@ func TestEndurance(t *testing.T) {
 	lay.size = "2G"
 	if *endureTime > 0 {
 		lay.size, amount = "8G", large
-		amount.files = *endureTree
+		amount.files, amount.image = *endureTree, *endureImage
 	}
 	if *endureOnly != "" {
 		amount.programs = strings.Split(*endureOnly, ",")
