@@ -49,6 +49,7 @@ type distribute struct {
 	absent   absences
 	twice    namesTwice
 	streaks  streaks
+	isMover  atomic.Bool // MigratorOf was called
 	rootDone atomic.Bool // the root's layout was seen or written
 	disks    disks
 	growth   chan struct{} // holds one while a file moves that has outgrown its subvolume

@@ -126,8 +126,10 @@ func (m *merged) right(got lookups, marked newest) int {
 // After remove-brick commit, clients forget the subvolume one after the other. Those that have forgotten it leave its
 // copies alone. From such a copy a lookup would undo their rmdir or rename. Exception: the name still belongs on a
 // subvolume that leaves, as when an rmdir was cut short before the drain came to the parent.
+//
+// A mover ends before the commit. So a copy that it meets alone is no such rest, and may be all that is left of files.
 func (d *distribute) passOverDrained(got lookups, hashed int) {
-	if hashed < 0 || !d.stays[hashed] {
+	if hashed < 0 || !d.stays[hashed] || d.isMover.Load() {
 		return
 	}
 	var drained []int

@@ -103,3 +103,19 @@ func TestMkdirCutShortOnLeavingSubvolume(t *testing.T) {
 		t.Error("it is not found")
 	}
 }
+
+// TestOnlyCopyOnLeavingSubvolume: a directory's only copy is on a subvolume that leaves, and looks drained. The mover
+// gives it back to the others. Else what is in it would be out of reach, and the drain would never end.
+func TestOnlyCopyOnLeavingSubvolume(t *testing.T) {
+	subs, root := newSubs(t, 2), fop.RootGFID
+	name, g := nameOn(newDHT(t, subs), root, 0, "d"), fop.NewGFID()
+	_, err := subs[1].Mkdir(ctx, copyRequest(&fop.MkdirReq{Req: req(), Parent: root, Name: name, GFID: g},
+		layout.Entry{}, false))
+	must(t, err)
+	m, _ := MigratorOf(drainer(t, subs, "v-dht-client-1"))
+	must(t, m.FixLayout(ctx, root))
+	must(t, m.Arrange(ctx, root))
+	if err := m.FixLayout(ctx, g); err != nil {
+		t.Errorf("the mover cannot go into the directory: %v", err)
+	}
+}

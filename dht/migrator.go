@@ -68,10 +68,15 @@ var (
 // ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
 var ErrFixed = errors.New("its hash ranges were set by hand with setfattr, and stay as they are")
 
-// MigratorOf returns x as a Migrator, if it is a distribute translator.
+// MigratorOf returns x as a Migrator, if it is a distribute translator. It is a mover's from then on, and believes
+// copies of directories that a mount would not (passOverDrained).
 func MigratorOf(x xlator.Xlator) (Migrator, bool) {
-	m, ok := x.(Migrator)
-	return m, ok
+	d, ok := x.(*distribute)
+	if !ok {
+		return nil, false
+	}
+	d.isMover.Store(true)
+	return d, true
 }
 
 // FilesNamed implements Migrator. A file that is on the move does not count.
