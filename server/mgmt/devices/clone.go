@@ -97,13 +97,22 @@ func (c *cloning) finish() error {
 // ofProcess tells whether a path below a brick says which brick it is, or what its process does. A clone has its own.
 //
 // A stopped brick may have lost power before, and forgotten changes. Its crash marker says so for the clone too.
+// It may also have been killed within a rename or an unlink. Then the clone's first start needs the handles that were
+// on their way.
 func (c *cloning) ofProcess(rel string) bool {
 	name, ok := strings.CutPrefix(rel, "/"+fop.HiddenDir+"/")
 	if c.stopped && name == brickid.ServesFile {
 		return false
 	}
-	return ok && (strings.HasPrefix(name, brickid.File) || name == "health_check" || name == "unlink" ||
-		name == servedDir)
+	if ok && (name == "unlink" || name == servedDir) {
+		return !c.stopped || isEmpty(c.from+rel)
+	}
+	return ok && (strings.HasPrefix(name, brickid.File) || name == "health_check")
+}
+
+func isEmpty(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return err == nil && len(entries) == 0
 }
 
 // copyAny copies what is at from. rel is its path below the brick.

@@ -94,3 +94,21 @@ func TestCloneKeepsCrashMarker(t *testing.T) {
 		sh(t, c.to, check)
 	}
 }
+
+// A brick that was killed may have handles in staging and unlink. Its next start puts them in place, and so must the
+// first start of its clone.
+func TestCloneKeepsUnplacedHandles(t *testing.T) {
+	const dirs = "mkdir -p .glusterfs/{staging,unlink}; "
+	for script, check := range map[string]string{
+		"ln -s ../../00/00/root/renamed .glusterfs/staging/h": "[ -L .glusterfs/staging/h ]",
+		"touch f; ln f .glusterfs/unlink/h":                   "[ f -ef .glusterfs/unlink/h ]",
+		"touch f":                                             "[ ! -e .glusterfs/staging ]", // it has not served
+	} {
+		c := &cloning{source: "v", name: "w", progress: &progress{}, stopped: true,
+			to: newBrick(t, theirs, ""), from: newBrick(t, ours, dirs+script)}
+		if err := errors.Join(c.draft(t.Context()), c.copy(t.Context()), c.finish()); err != nil {
+			t.Fatal(err)
+		}
+		t.Run(script, func(t *testing.T) { sh(t, c.to, check) })
+	}
+}
