@@ -114,8 +114,7 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 	}
 	plan := func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
 		if old := s.Volumes[v.Name]; old != nil {
-			if !hasSize(old, q.Size) || old.Replica != v.Replica || old.Arbiter != v.Arbiter ||
-				old.Provision.Source != "" || old.Status != store.Started || q.ID != "" && q.ID != old.ID {
+			if !hasSize(old, q.Size) || !alike(old, v) || old.Status != store.Started || q.ID != "" && q.ID != old.ID {
 				return nil, exists(v.Name)
 			}
 			return nil, nil
@@ -135,6 +134,16 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 		return nil, err
 	}
 	return p.serving(ctx, v.Name)
+}
+
+// alike tells whether two provisioned volumes were asked for with the same copies, devices, group and source.
+func alike(a, b *store.Volume) bool {
+	same := func(x, y []string) bool {
+		return slices.Equal(slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y)))
+	}
+	p, q := a.Provision, b.Provision
+	return a.Replica == b.Replica && a.Arbiter == b.Arbiter && same(p.Tags, q.Tags) && same(p.Zones, q.Zones) &&
+		p.StrictZones == q.StrictZones && p.GID == q.GID && p.Source == q.Source
 }
 
 // hasSize tells whether v is what a request for size makes. The last of several sets may have been rounded up.
