@@ -69,29 +69,29 @@ func (s *Server) mux() *http.ServeMux {
 	for pattern, h := range map[string]handler{
 		"POST /clusters":            s.createCluster,
 		"GET /clusters":             s.listClusters,
-		"GET /clusters/{id}":        of(s.cluster, s.clusterInfo),
-		"POST /clusters/{id}/flags": of(s.cluster, s.setFlags),
-		"DELETE /clusters/{id}":     of(s.cluster, s.deleteCluster),
+		"GET /clusters/{id}":        of(s, s.cluster, s.clusterInfo),
+		"POST /clusters/{id}/flags": of(s, s.cluster, s.setFlags),
+		"DELETE /clusters/{id}":     of(s, s.cluster, s.deleteCluster),
 
 		"POST /nodes":            s.addNode,
-		"GET /nodes/{id}":        of(s.node, s.nodeInfo),
-		"POST /nodes/{id}/state": of(s.node, s.setNodeState),
-		"POST /nodes/{id}/tags":  of(s.node, s.setNodeTags),
-		"DELETE /nodes/{id}":     of(s.node, s.deleteNode),
+		"GET /nodes/{id}":        of(s, s.node, s.nodeInfo),
+		"POST /nodes/{id}/state": of(s, s.node, s.setNodeState),
+		"POST /nodes/{id}/tags":  of(s, s.node, s.setNodeTags),
+		"DELETE /nodes/{id}":     of(s, s.node, s.deleteNode),
 
 		"POST /devices":            s.addDevice,
-		"GET /devices/{id}":        of(s.device, s.deviceInfo),
-		"POST /devices/{id}/state": of(s.device, s.setDeviceState),
-		"POST /devices/{id}/tags":  of(s.device, s.setDeviceTags),
-		"GET /devices/{id}/resync": of(s.device, resync),
-		"DELETE /devices/{id}":     of(s.device, s.deleteDevice),
+		"GET /devices/{id}":        of(s, s.device, s.deviceInfo),
+		"POST /devices/{id}/state": of(s, s.device, s.setDeviceState),
+		"POST /devices/{id}/tags":  of(s, s.device, s.setDeviceTags),
+		"GET /devices/{id}/resync": of(s, s.device, resync),
+		"DELETE /devices/{id}":     of(s, s.device, s.deleteDevice),
 
 		"POST /volumes":             s.createVolume,
 		"GET /volumes":              s.listVolumes,
-		"GET /volumes/{id}":         of(s.volume, s.volumeInfo),
-		"POST /volumes/{id}/expand": of(s.volume, s.expandVolume),
-		"POST /volumes/{id}/clone":  of(s.volume, s.cloneVolume),
-		"DELETE /volumes/{id}":      of(s.volume, s.deleteVolume),
+		"GET /volumes/{id}":         of(s, s.volume, s.volumeInfo),
+		"POST /volumes/{id}/expand": of(s, s.volume, s.expandVolume),
+		"POST /volumes/{id}/clone":  of(s, s.volume, s.cloneVolume),
+		"DELETE /volumes/{id}":      of(s, s.volume, s.deleteVolume),
 
 		"GET /operations":    s.queue.count,
 		"GET /blockvolumes":  always(map[string][]string{"blockvolumes": {}}, nil),
@@ -111,9 +111,18 @@ func always(answer any, err error) handler {
 }
 
 // of makes a handler for what the id in the path names.
-func of[T any](find func(id string) *T, h func(*http.Request, *T) (any, error)) handler {
+//
+// Clients take "Id not found" for a delete that is done, and would leave the volume behind. So only a state that lacks
+// nothing of the leader's gives that answer.
+func of[T any](s *Server, find func(id string) *T, h func(*http.Request, *T) (any, error)) handler {
 	return func(r *http.Request) (any, error) {
-		if found := find(strings.ToLower(r.PathValue("id"))); found != nil {
+		id := strings.ToLower(r.PathValue("id"))
+		if find(id) == nil {
+			if err := s.Pool.CatchUp(r.Context()); err != nil {
+				return nil, err
+			}
+		}
+		if found := find(id); found != nil {
 			return h(r, found)
 		}
 		return nil, refuse(http.StatusNotFound, "Id not found")

@@ -16,6 +16,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // heketiClient sends what heketi-cli 10 does with --server http://HOST:8080/, whose last slash doubles the first of
@@ -175,4 +177,24 @@ func TestHeketiWithAuthentication(t *testing.T) {
 	c.secret = ""
 	c.ask("GET /clusters", "401 Required authorization token not found")
 	c.ask("GET /hello", "200 Hello from Heketi")
+}
+
+// Kubernetes takes "Id not found" for a delete that is done. A daemon that has missed a volume must not say so.
+func TestHeketiAtStaleDaemon(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	p := withDevices(t, "1G")
+	stale := p.nodes[0]
+	stale.kill()
+	v, err := call(p.nodes[1], mgmt.VolumeProvision,
+		&mgmt.ProvisionReq{Name: "v", Size: 1 << 20, Placement: mgmt.Placement{Replica: 1}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.nodes[1].kill()
+	p.nodes[2].kill()
+	p.sh(`echo '{"port": "8080", "jwt": {"admin": {"key": "K"}}}' >%s/h`, p.dir)
+	stale.flags = []string{"--heketi-config", p.dir + "/h"}
+	stale.start()
+	c := &heketiClient{p, "K"}
+	c.ask("DELETE /volumes/"+strings.ReplaceAll(v.ID, "-", ""), "500", "majority")
 }
