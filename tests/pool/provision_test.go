@@ -268,6 +268,18 @@ func TestCloneWhileWritten(t *testing.T) {
 	p.healed("copy")
 }
 
+// The clone of an emptied brick would be an empty copy that nobody blames. A stopped volume has no process to notice.
+func TestCloneOfEmptiedBrick(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.addDevice("d1", "size", "32M")
+	n.must("volume", "create", "v", "size", "1M", "none")
+	n.must("volume", "stop", "v")
+	p.sh("b=$(echo %s/v-*) && rm -r $b && mkdir $b", n.path("d1"))
+	n.refuses("no brick of volume v", "volume clone v w")
+	p.eventually(time.Minute, p.drift)
+}
+
 // TestForgottenFreeze: the daemon that clones dies while the bricks are frozen. Programs wait, and see no error.
 func TestForgottenFreeze(t *testing.T) {
 	t.Parallel() // it waits most of the time

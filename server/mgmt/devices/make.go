@@ -1,6 +1,7 @@
 package devices
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -65,6 +66,9 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != b.Node {
 		return fmt.Errorf("volume %s was changed meanwhile", q.Source)
 	}
+	if err := checkSource(source, source.Bricks[i].Path); err != nil {
+		return err
+	}
 	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume,
 		stopped: source.Status != store.Started, progress: ds.progressOf(r)}
 	switch q.Step {
@@ -76,6 +80,17 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 		return c.finish()
 	}
 	return fmt.Errorf("%q is no step", q.Step)
+}
+
+// checkSource refuses a directory that has lost the mark of its volume. Its clone would have a mark, and pass for a
+// good copy.
+func checkSource(v *store.Volume, dir string) error {
+	want, _ := fop.ParseGFID(v.ID)
+	if id, err := xattr.LGet(dir, fop.VolumeIDXattr); err != nil || !bytes.Equal(id, want[:]) {
+		return fmt.Errorf("%s is no brick of volume %s, or cannot be read; if it was emptied, fill it with volume "+
+			"start force and volume reset-brick", dir, v.Name)
+	}
+	return nil
 }
 
 // makeRoot makes the empty directory of a brick, durably.
