@@ -251,3 +251,25 @@ func TestOldCopyAwayAfterSubvolumesRenamed(t *testing.T) {
 		}
 	}
 }
+
+// A linkto file has got the mark of an earlier migration, from a stale replica. The file keeps its mode (rebalanced
+// replica 2, seed 1766).
+func TestStaleMarkOnLinkto(t *testing.T) {
+	for _, mark := range [][]byte{{0}, {0, 0, 0o1600 >> 8, 0o1600 & 0xff}} {
+		subs := newSubs(t, 2)
+		d := newDHT(t, subs)
+		dir, g := dirs(t, d, fop.RootGFID, "dir"), fop.NewGFID()
+		was, name := nameOn(d, dir, 1, "f"), nameOn(d, dir, 0, "g")
+		make1(t, d, dir, was, g, false)
+		must(t, move1(d, dir, was, name))
+		want := attributesOf(t, d, g).Mode
+		_, err := subs[0].Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: g, Internal: true,
+			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mark}}})
+		must(t, err)
+		r, err := newDHT(t, subs).Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
+		must(t, err)
+		if r.Iatt.Mode != want {
+			t.Errorf("with the mark %v its mode is %o, want %o", mark, r.Iatt.Mode, want)
+		}
+	}
+}

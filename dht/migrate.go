@@ -468,6 +468,11 @@ func (m *migration) settle(ctx context.Context) error {
 	if _, link := d.linkto(now); link {
 		return m.undo(ctx)
 	}
+	// The old inode's mark may come from a stale replica, and tell a wrong mode (rebalanced replica 2, seed 1766).
+	// A file that has lost the mark of its arrival has got its sticky bit before, so finish gives it none.
+	if _, arrives := fop.XattrOf(now.Xattrs, layout.ArrivedXattr); !arrives {
+		m.file.Mode &^= syscall.S_ISVTX
+	}
 	if _, err := d.subs[m.to].Release(ctx, &fop.ReleaseReq{Req: m.on(m.to), Sync: true}); err != nil {
 		return err
 	}
