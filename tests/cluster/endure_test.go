@@ -98,7 +98,15 @@ func (e *endurance) shrink(await func(status ...string)) {
 	}
 	e.must(remove("start")...)
 	await(remove("status")...)
-	e.must(remove("commit")...)
+	if _, err := e.try(remove("commit")...); err != nil {
+		// A brick that was killed in the drain's last moment still has what the others have given up.
+		if !strings.Contains(err.Error(), "not all bricks are healed") {
+			e.t.Fatal(err)
+		}
+		e.t.Log("the commit waits for healing")
+		e.whole()
+		e.must(remove("commit")...)
+	}
 	for _, b := range e.bricks[:set] {
 		if n := files(e.t, b); n > 0 {
 			e.t.Fatalf("the drained brick %s has %d files", b, n)

@@ -116,13 +116,16 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 	for _, id := range nodes {
 		left = append(left, answers[id]...)
 	}
-	if len(left) > 0 {
-		return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status says "+
-			"why. Stop and start it again to move them, or use 'force' to lose them", strings.Join(left[:min(3,
-			len(left))],
-			", "), v.Name)
+	if len(left) == 0 {
+		return nil
 	}
-	return nil
+	some := strings.Join(left[:min(3, len(left))], ", ")
+	if vs.healing(ctx, v) != nil { // a brick that was away has missed that files and hash ranges left it
+		return mgmt.Errorf("Files are left on the bricks, such as %s, and not all bricks are healed. Try again when "+
+			"gofs volume heal %s info shows nothing", some, v.Name)
+	}
+	return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status says "+
+		"why. Stop and start it again to move them, or use 'force' to lose them", some, v.Name)
 }
 
 // nodesWith lists the nodes of the bricks with these IDs.
