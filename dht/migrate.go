@@ -79,7 +79,7 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, 
 	}
 	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID, from: from, to: to, file: r.Iatt, rest: rest,
 		foundAs: []fop.Link{{Parent: parent, Name: name}}}
-	if stats := d.room(ctx, &own); to < len(stats) && d.fullWith(stats[to], occupied(&r.Iatt)) {
+	if m.lacksRoom(ctx) {
 		if m.outgrown = !d.stays[from]; m.outgrown { // else the subvolume could not be removed
 			m.to = d.roomiest(d.askRoom(ctx, &own), from, occupied(&r.Iatt))
 		}
@@ -112,6 +112,17 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, 
 		return false, 0, ErrInUse
 	}
 	return false, 0, err
+}
+
+// lacksRoom reports whether the new subvolume would be full with the file. A dead mover's copy of it would count twice,
+// and a large file could never follow. So only what that copy lacks needs room.
+func (m *migration) lacksRoom(ctx context.Context) bool {
+	stats, need := m.d.room(ctx, new(ownRequest(&fop.Req{}))), occupied(&m.file)
+	if m.to >= len(stats) || !m.d.fullWith(stats[m.to], need) {
+		return false
+	}
+	r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
+	return err != nil || m.d.fullWith(stats[m.to], need-min(need, occupied(&r.Iatt)))
 }
 
 // run does all steps. EAGAIN: the file is in use, or has changed too much meanwhile.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
@@ -449,5 +450,27 @@ func TestShortAppendEnds(t *testing.T) {
 		if r.N != want {
 			t.Errorf("with flags %#o it has written %d bytes, want %d", flags, r.N, want)
 		}
+	}
+}
+
+// TestRoomOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
+// copied does not keep the next mover from moving the file.
+func TestRoomOfDeadMoversCopy(t *testing.T) {
+	for left, dead := 0, true; dead; left++ {
+		synctest.Test(t, func(t *testing.T) {
+			subs := newSmallSubs(t, "2MB", "2MB")
+			d := newDHT(t, subs)
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			was, _, f := fileOn(t, d, dir, 1, "f", 0)
+			must(t, write(f, 0, strings.Repeat("x", 1<<20)))
+			name := nameOn(d, dir, 0, "g")
+			must(t, move1(d, dir, was, name))
+			m := newMortal(t, subs, 1, left)
+			m.Migrate(ctx, dir, name, nil)
+			dead = m.die()
+			if _, _, err := newDHT(t, subs).Migrate(ctx, dir, name, nil); err != nil {
+				t.Errorf("after %d requests of the first mover: %v", left, err)
+			}
+		})
 	}
 }
