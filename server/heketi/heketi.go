@@ -117,12 +117,14 @@ func always(answer any, err error) handler {
 func of[T any](s *Server, find func(id string) *T, h func(*http.Request, *T) (any, error)) handler {
 	return func(r *http.Request) (any, error) {
 		id := strings.ToLower(r.PathValue("id"))
-		if find(id) == nil {
+		found := find(id)
+		if found == nil {
 			if err := s.Pool.CatchUp(r.Context()); err != nil {
 				return nil, err
 			}
+			found = find(id)
 		}
-		if found := find(id); found != nil {
+		if found != nil {
 			return h(r, found)
 		}
 		return nil, refuse(http.StatusNotFound, "Id not found")

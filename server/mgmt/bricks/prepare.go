@@ -385,7 +385,7 @@ func (p *prepared) clearRoot() error {
 // looked at. And the brick blames itself, for clients that reach none of the bricks that blame it.
 func (p *prepared) mustHeal() error {
 	for name, mark := range map[string][]byte{
-		fop.MarkPrefix + "dirty":    {11: 1}, // names
+		fop.DirtyXattr:              {11: 1}, // names
 		fop.MarkPrefix + p.brick.ID: {3: 1, 7: 1, 11: 1},
 	} {
 		if err := xattr.LSet(p.path, name, mark); err != nil {
