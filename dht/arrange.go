@@ -143,8 +143,9 @@ func (d *distribute) distrust(ctx context.Context, g fop.GFID) error {
 
 // arrange puts all names of a directory in their places, and notes that in the layout.
 //
-// In a large directory that takes minutes. A mover would wait for it, and then need none of the linkto files. So many
-// names are put in place in parts first, and the lock is given up after each. Only then does one look at all count.
+// In a large directory that takes minutes. A mover would wait for it, and then need none of the linkto files. So the
+// names are put in place in parts, and the lock is given up after each. A mover may have worked in between. So a last
+// pass lists the directory again, and writes the commit hash under the same lock.
 func (d *distribute) arrange(ctx context.Context, g fop.GFID, lay layout.Layout) error {
 	tooMany, err := d.arrangeUpTo(ctx, g, lay, arrangedAtOnce)
 	if tooMany == nil {

@@ -127,7 +127,8 @@ func (m *merged) right(got lookups, marked newest) int {
 // copies alone. From such a copy a lookup would undo their rmdir or rename. Exception: the name still belongs on a
 // subvolume that leaves, as when an rmdir was cut short before the drain came to the parent.
 //
-// A mover ends before the commit. So a copy that it meets alone is no such rest, and may be all that is left of files.
+// Exception: a mover ends before the commit, so a copy that it meets alone was not removed by any client. If it passed
+// over that copy, the drain would never end.
 func (d *distribute) passOverDrained(got lookups, hashed int) {
 	if hashed < 0 || !d.stays[hashed] || d.isMover.Load() {
 		return

@@ -268,7 +268,8 @@ func TestCloneWhileWritten(t *testing.T) {
 	p.healed("copy")
 }
 
-// The clone of an emptied brick would be an empty copy that nobody blames. A stopped volume has no process to notice.
+// The clone of an emptied brick would be an empty copy that no replica blames. A stopped volume has no process to
+// notice.
 func TestCloneOfEmptiedBrick(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]

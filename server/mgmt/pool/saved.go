@@ -103,7 +103,7 @@ func nextBoot(boot uint32) uint32 {
 }
 
 // sameCount tells whether two boot numbers count the same starts. Exception: an earlier version's number says nothing.
-// Example: after a downgrade it counts in the random bits.
+// Example: it counts in the random bits, so that its number has no count yet, or has earlierBits after a downgrade.
 func sameCount(a, b uint64) bool {
 	return a>>chanceBits == b>>chanceBits && uint32(a)>>chanceBits > 0 && (a|b)&earlierBits == 0
 }
