@@ -253,7 +253,7 @@ func (d *distribute) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare [
 }
 
 // evenOutReturned has a directory looked up if a subvolume has come back since that was done last. Its copy may be
-// behind. A change would make it the newest, and a new file would inherit from it.
+// behind, and a new file would inherit from it.
 func (d *distribute) evenOutReturned(ctx context.Context, q *fop.Req, g fop.GFID) {
 	if c := d.inodes.get(g); c != nil && c.isDir() && c.ups != d.ups.Load() {
 		d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: lookupWant})

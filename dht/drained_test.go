@@ -61,6 +61,32 @@ func TestMissedChangeAfterDrain(t *testing.T) {
 	}
 }
 
+// The mds xattr moves away from a copy, and back to it during a chmod by a client that knew of neither move. The chmod
+// stays (rebalanced arbiter, seeds 25747 and 27881).
+func TestChmodWhileMDSMovesBack(t *testing.T) {
+	subs := newSubs(t, 2)
+	var g fop.GFID
+	var back *distribute // the second mover, until it has done its work
+	d := newDHT(t, ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (none faults.Action) {
+		if op == fop.OpSetattr && i == 1 && back != nil {
+			if err := back.FixLayout(ctx, g); err != nil {
+				t.Error(err)
+			}
+			back = nil
+		}
+		return none
+	}).subs)
+	g = dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
+	attributesOf(t, d, g)
+	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	back = drainer(t, subs, "v-dht-client-1")
+	_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
+	must(t, err)
+	if mode := attributesOf(t, newDHT(t, subs), g).Mode; mode != 0o700 {
+		t.Errorf("after chmod 700 the mode is %o", mode)
+	}
+}
+
 // After a drain one client still knows the subvolume, and another one does not. The first brings no directory back.
 func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
 	root := fop.RootGFID

@@ -106,7 +106,9 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 		return zero, err
 	}
 	if c.isDir() {
-		d.evenOutReturned(ctx, q, g)
+		// A change that comes first to another copy than the mds may be evened out, and that copy may become the mds.
+		// So a lookup finds the mds anew, and evens out copies that are behind. The change itself reports any error.
+		d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: lookupWant})
 		if now := d.inodes.get(g); now != nil {
 			c = now
 		}
