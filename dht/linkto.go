@@ -66,6 +66,11 @@ func (d *distribute) makeLinkto(ctx context.Context, q *fop.Req, sub, target int
 	if !own.Hash.Known {
 		own.Hash = d.hashOf(name)
 	}
+	// One replica may make the file anew where the others link an earlier one, and their times would differ. So linkto
+	// files have one time. Exception: a rename, which a lookup may finish unnoticed, has to leave its time here.
+	if !moving {
+		own.Caller.Time = fop.Unnoticed
+	}
 	xs := d.linktoXattrs(target, parent, name, moving)
 	r, err := d.subs[sub].Mknod(ctx, &fop.MknodReq{Req: own, Parent: parent, Name: name, GFID: a.GFID,
 		Type: fop.TypeReg,

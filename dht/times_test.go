@@ -238,3 +238,23 @@ func TestMoverKeepsEarliestTimes(t *testing.T) {
 		}
 	}
 }
+
+// A program's link and a mover make linkto files with the same times. A replica set may end up with a copy of each, and
+// no mark that says so (rebalanced arbiter, seed 23987).
+func TestLinktoFilesHaveOneTime(t *testing.T) {
+	subs := newSubs(t, 2)
+	d, g := newDHT(t, subs), fop.NewGFID()
+	make1(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "f"), g, false)
+	program := fop.Req{Caller: &fop.Caller{PID: 9, Time: fop.Time{Sec: 1 << 32}}}
+	_, err := d.Link(ctx, &fop.LinkReq{Req: program, GFID: g, Parent: fop.RootGFID,
+		Name: nameOn(d, fop.RootGFID, 1, "l")})
+	must(t, err)
+	linkto, err := subs[1].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g})
+	must(t, err)
+	if got := linkto.Iatt.Mtime; got != fop.Unnoticed {
+		t.Errorf("the linkto file's mtime is %v, and a mover's has %v", got, fop.Unnoticed)
+	}
+	if got := attributesOf(t, d, fop.RootGFID).Mtime; got != program.Caller.Time {
+		t.Errorf("the directory's mtime is %v, want that of the link", got)
+	}
+}
