@@ -230,12 +230,12 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 		}
 		return &fop.StateReply{}, nil
 	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen, fop.AskOthersOpen:
-		// A lock is on a quorum of bricks, an open directory on one.
 		answers := replicas.Ask(r.group.View().Up, ask)
-		if ok := answers.OK(); !r.group.Quorum.Met(ok) || q.Ask == fop.AskOpen && ok != r.group.All() {
+		if !r.group.Quorum.Met(answers.OK()) {
 			return nil, answers.Worst()
 		}
-		all := &fop.StateReply{}
+		// A lock is on a quorum of bricks, an open directory on one. That may be a brick which has not answered.
+		all := &fop.StateReply{Yes: q.Ask == fop.AskOpen && answers.OK() != r.group.All()}
 		for _, a := range answers.Each {
 			all.Yes = all.Yes || a.Err == nil && a.Reply.Yes
 		}

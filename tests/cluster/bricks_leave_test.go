@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -62,6 +63,43 @@ func TestBricksLeaveWhileOneIsSilent(t *testing.T) {
 	time.Sleep(2 * time.Second) // the clients use the new list
 	close(committed)
 	<-over
+}
+
+// TestCommitWaitsForHealing: a brick misses a whole drain, and so keeps its files. The commit is refused, with the
+// advice to wait for healing, and works after that.
+func TestCommitWaitsForHealing(t *testing.T) {
+	t.Parallel()
+	c := start(t, twoArbiters)
+	m := c.mount("")
+	c.sh("cd %s && for i in $(seq 20); do echo $i > f$i; done && sync .", m.dir)
+	remove := func(what string) []string {
+		return slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:3], []string{what})
+	}
+	// The drain begins when the mount knows of it. By then the brick is dead, and cannot start without its directory.
+	syscall.Kill(m.pid, syscall.SIGSTOP)
+	defer syscall.Kill(m.pid, syscall.SIGCONT)
+	c.must(remove("start")...)
+	release := c.hold(1)
+	c.sh("mv %[1]s %[1]s.away", c.bricks[1])
+	release()
+	syscall.Kill(m.pid, syscall.SIGCONT)
+	c.waitFor(2*time.Minute, func() error { return ended(c.must(remove("status")...)) })
+	c.sh("mv %[1]s.away %[1]s", c.bricks[1])
+	c.must("volume", "start", "v", "force")
+	c.waitOnline()
+
+	if _, err := c.try(remove("commit")...); err == nil || !strings.Contains(err.Error(), "not all bricks are healed") {
+		t.Fatalf("commit before healing: %v", err)
+	}
+	c.must("volume", "set", "v", "cluster.self-heal-daemon", "on")
+	c.waitFor(2*time.Minute, func() error {
+		_, err := c.try(remove("commit")...)
+		return err
+	})
+	if n := files(t, c.bricks[1]); n > 0 {
+		t.Errorf("the drained brick has %d files", n)
+	}
+	c.sh("cd %s && for i in $(seq 20); do test $(cat f$i) = $i || exit 1; done", m.dir)
 }
 
 // TestNamelessFilesStay removes drained bricks while programs have files open there that have no name any more. They

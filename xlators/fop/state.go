@@ -52,7 +52,8 @@ const (
 	AskChanged
 	// AskProgramLocks: does a program hold or await a lock of it? → Yes; Locks: those that are held
 	AskProgramLocks
-	// AskOpen: does a client have the directory, or file, open? → Yes
+	// AskOpen: does a client have the directory, or file, open? → Yes. A replica set says so, too, if one of
+	// its bricks cannot be asked.
 	AskOpen
 	// TakeChanged is AskChanged, and the brick begins a new note: each change is told once. If the answer is lost,
 	// changes are: then TellFollow has to follow.
