@@ -25,7 +25,7 @@ import (
 //
 // Crash points: the next client that meets one of the two finds out from the new one whether step 5 was done. If so, it
 // does step 6. Else it takes the marks away, and the old file is the file as before (settle). A copy that was
-// begun stays behind in the new linkto file, until the file migrates there after all.
+// begun stays behind in the new linkto file, until a mover comes to the file again.
 
 // errStays: another name of the file belongs where the file is, or it has none any more.
 var errStays = errors.New("the file stays")
@@ -115,14 +115,42 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, 
 }
 
 // lacksRoom reports whether the new subvolume would be full with the file. A dead mover's copy of it would count twice,
-// and a large file could never follow. So only what that copy lacks needs room.
+// and a large file could never follow. So only what that copy lacks needs room. If that is too much, the copy would
+// take its room for ever, and is emptied.
 func (m *migration) lacksRoom(ctx context.Context) bool {
 	stats, need := m.d.room(ctx, new(ownRequest(&fop.Req{}))), occupied(&m.file)
 	if m.to >= len(stats) || !m.d.fullWith(stats[m.to], need) {
 		return false
 	}
 	r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
-	return err != nil || m.d.fullWith(stats[m.to], need-min(need, occupied(&r.Iatt)))
+	if err != nil || occupied(&r.Iatt) == 0 {
+		return true
+	}
+	if !m.d.fullWith(stats[m.to], need-min(need, occupied(&r.Iatt))) {
+		return false
+	}
+	m.emptyDeadCopy(ctx)
+	return true
+}
+
+// emptyDeadCopy empties the new inode, unless another mover is at work on it. If that fails, the next walk tries again.
+func (m *migration) emptyDeadCopy(ctx context.Context) {
+	dead := &migration{d: m.d, own: m.own, gfid: m.gfid, from: m.from, to: m.to} // with locks of its own
+	defer dead.unlockAll(ctx)
+	if dead.lockMover(ctx) == nil && dead.lockFile(ctx, dead.to, moverDomain, fop.LockTry) == nil {
+		dead.emptyNewInode(ctx)
+	}
+}
+
+// emptyNewInode gives the room of a copy back, unless the new inode is the file by now. Locks 1 and 3 are held.
+func (m *migration) emptyNewInode(ctx context.Context) {
+	r, err := m.lookupDecided(ctx, m.to)
+	if err != nil {
+		return
+	}
+	if _, link := m.d.linkto(r); link {
+		m.d.subs[m.to].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.to), GFID: m.gfid})
+	}
 }
 
 // run does all steps. EAGAIN: the file is in use, or has changed too much meanwhile.

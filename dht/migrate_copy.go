@@ -78,16 +78,8 @@ func (c *fileCopy) close() {
 // discard empties the new inode when the migration is called off because of why. Else a disk that the copy has filled
 // would stay full. After other errors the inode may be the file, or out of reach; the next try empties it.
 func (c *fileCopy) discard(ctx context.Context, why error) {
-	if !fop.IsFull(why) && !errors.Is(why, errLocked) && ctx.Err() == nil {
-		return
-	}
-	ctx = context.WithoutCancel(ctx)
-	r, err := c.m.lookupDecided(ctx, c.m.to)
-	if err != nil {
-		return
-	}
-	if _, link := c.m.d.linkto(r); link {
-		c.resize(ctx, 0)
+	if fop.IsFull(why) || errors.Is(why, errLocked) || ctx.Err() != nil {
+		c.m.emptyNewInode(context.WithoutCancel(ctx))
 	}
 }
 

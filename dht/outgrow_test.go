@@ -474,3 +474,44 @@ func TestRoomOfDeadMoversCopy(t *testing.T) {
 		})
 	}
 }
+
+// TestDeadMoversCopyGoes: a mover dies at each step, and then programs fill the new subvolume. The next mover leaves
+// the file where it is, and gives the room of the copy back.
+func TestDeadMoversCopyGoes(t *testing.T) {
+	content, copies := strings.Repeat("x", 1<<20), 0
+	for left, dead := 0, true; dead; left++ {
+		synctest.Test(t, func(t *testing.T) {
+			subs := newSmallSubs(t, "2MB", "2MB")
+			d := newDHT(t, subs)
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			was, g, f := fileOn(t, d, dir, 1, "f", 0)
+			must(t, write(f, 0, content))
+			name := nameOn(d, dir, 0, "g")
+			must(t, move1(d, dir, was, name))
+			_, _, filler := fileOn(t, d, dir, 0, "filler", 0)
+			m := newMortal(t, subs, 1, left)
+			m.Migrate(ctx, dir, name, nil)
+			dead = m.die()
+			must(t, write(filler, 0, content[:900<<10]))
+			sizeOnNew := func() uint64 {
+				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g})
+				must(t, err)
+				return r.Iatt.Size
+			}
+			before := sizeOnNew()
+			if _, _, err := newDHT(t, subs).Migrate(ctx, dir, name, nil); err == ErrFull && before > 0 {
+				if copies++; sizeOnNew() != 0 {
+					t.Errorf("after %d requests of the first mover %d bytes stay", left, sizeOnNew())
+				}
+			}
+			end := make([]byte, 10)
+			r, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Off: 1<<20 - 3, Buf: end})
+			if err != nil || string(end[:r.N]) != "xxx" {
+				t.Errorf("after %d requests of the first mover the file has lost its end: %v", left, err)
+			}
+		})
+	}
+	if copies == 0 {
+		t.Error("no mover has left a copy")
+	}
+}
