@@ -17,6 +17,8 @@ type Contents struct {
 	// Misplaced are the files that belong on other subvolumes.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
+	// Room is how many bytes all files take on the disks, and RoomToMove how many the misplaced ones do.
+	Room, RoomToMove uint64
 	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
 	Stuck []error
 
@@ -76,10 +78,13 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 			case e.Iatt.IsDir():
 				dirs[e.Name] = e.Iatt.GFID
 			default:
+				links := uint64(max(e.Iatt.Nlink, 1))
 				out.Files++
+				out.Room += occupied(&e.Iatt) / links
 				if to := lay.Search(d.munger.Hash(e.Name)); to != i && to >= 0 {
 					away[to].Names = append(away[to].Names, e.Name)
-					out.Bytes += e.Iatt.Size / uint64(max(e.Iatt.Nlink, 1))
+					out.Bytes += e.Iatt.Size / links
+					out.RoomToMove += occupied(&e.Iatt) / links
 				}
 			}
 		})

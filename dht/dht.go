@@ -28,6 +28,7 @@ type distribute struct {
 	spread      int
 	weighted    bool
 	byGFID      bool    // rotate layouts by GFID, not by path
+	isMover     bool    // MoverOption
 	minFree     float64 // option min-free-disk as a share, 0..1
 	minFreeSize uint64  // … or in bytes
 	minInodes   float64 // option min-free-inodes as a share, 0..1
@@ -49,7 +50,6 @@ type distribute struct {
 	absent   absences
 	twice    namesTwice
 	streaks  streaks
-	isMover  atomic.Bool // MigratorOf was called
 	rootDone atomic.Bool // the root's layout was seen or written
 	disks    disks
 	growth   chan struct{} // holds one while a file moves that has outgrown its subvolume
@@ -117,6 +117,9 @@ func (d *distribute) configure(opts xlator.Options) error {
 		return err
 	}
 	if d.ensuresDurability, err = opts.Bool("ensure-durability", true); err != nil {
+		return err
+	}
+	if d.isMover, err = opts.Bool(MoverOption, false); err != nil {
 		return err
 	}
 	if d.byGFID, err = opts.Bool("randomize-hash-range-by-gfid", false); err != nil {

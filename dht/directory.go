@@ -130,7 +130,7 @@ func (m *merged) right(got lookups, marked newest) int {
 // Exception: a mover ends before the commit, so a copy that it meets alone was not removed by any client. If it passed
 // over that copy, the drain would never end.
 func (d *distribute) passOverDrained(got lookups, hashed int) {
-	if hashed < 0 || !d.stays[hashed] || d.isMover.Load() {
+	if hashed < 0 || !d.stays[hashed] || d.isMover {
 		return
 	}
 	var drained []int

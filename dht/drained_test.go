@@ -138,7 +138,8 @@ func TestOnlyCopyOnLeavingSubvolume(t *testing.T) {
 	_, err := subs[1].Mkdir(ctx, copyRequest(&fop.MkdirReq{Req: req(), Parent: root, Name: name, GFID: g},
 		layout.Entry{}, false))
 	must(t, err)
-	m, _ := MigratorOf(drainer(t, subs, "v-dht-client-1"))
+	m := drainer(t, subs, "v-dht-client-1")
+	m.isMover = true
 	must(t, m.FixLayout(ctx, root))
 	must(t, m.Arrange(ctx, root))
 	if err := m.FixLayout(ctx, g); err != nil {

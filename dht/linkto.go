@@ -14,7 +14,7 @@ import (
 
 // hiddenPrefix begins names of dht's own, which programs do not see. They are there while a rename is under way, or was
 // cut short: of a linkto file before it takes another's place, and of data that waits for its name, or for its removal.
-const hiddenPrefix = ".gofs-dht-"
+const hiddenPrefix = fop.HiddenPrefix
 
 func hidden(name string) bool { return strings.HasPrefix(name, hiddenPrefix) }
 

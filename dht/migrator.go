@@ -47,8 +47,8 @@ type Migrator interface {
 	// NamesTwice lists the names in dir of which this client has met several files, for example in Arrange. They may
 	// have one only by now.
 	NamesTwice(dir fop.GFID) []string
-	// Inodes is how many inodes these subvolumes have; 0: not known.
-	Inodes(ctx context.Context, subvolumes []string) uint64
+	// Used is how many inodes and bytes are in use on the disks of these subvolumes; 0: not known.
+	Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64)
 }
 
 // A Rest is called after each piece of a large file's first copy, with how long that took and how large it was. It may
@@ -68,14 +68,16 @@ var (
 // ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
 var ErrFixed = errors.New("its hash ranges were set by hand with setfattr, and stay as they are")
 
-// MigratorOf returns x as a Migrator, if it is a distribute translator. It is a mover's from then on, and believes
-// copies of directories that a mount would not (passOverDrained).
+// MoverOption is "on" for the translator of a rebalance process, and is in no volfile. That one believes copies of
+// directories that a mount would not (passOverDrained).
+const MoverOption = "mover"
+
+// MigratorOf returns x as a Migrator, if it is a distribute translator.
 func MigratorOf(x xlator.Xlator) (Migrator, bool) {
 	d, ok := x.(*distribute)
 	if !ok {
 		return nil, false
 	}
-	d.isMover.Store(true)
 	return d, true
 }
 
@@ -109,15 +111,16 @@ func (d *distribute) Away() (names []string) {
 	return names
 }
 
-// Inodes implements Migrator.
-func (d *distribute) Inodes(ctx context.Context, subvolumes []string) (sum uint64) {
+// Used implements Migrator.
+func (d *distribute) Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64) {
 	own := ownRequest(&fop.Req{})
 	for i, s := range d.askRoom(ctx, &own) {
 		if s != nil && slices.Contains(subvolumes, d.names[i]) {
-			sum += s.Files - min(s.Ffree, s.Files)
+			inodes += s.Files - min(s.Ffree, s.Files)
+			bytes += (s.Blocks - min(s.Bfree, s.Blocks)) * s.Frsize
 		}
 	}
-	return sum
+	return inodes, bytes
 }
 
 // Plan implements Migrator. It does not look the directory up as programs do, for that would heal it.

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -14,6 +15,10 @@ import (
 //
 // The first listing of a large directory may have handed out the other file by then. To prevent that, each listing
 // would need a lookup for each file that was renamed.
+
+// ErrTwice says what to do about such a name. Only a person knows which of the files is wanted.
+var ErrTwice = errors.New("each of these bricks has a file with this name, and programs see one only; copy what you " +
+	"need from the others, and remove it there")
 
 // mostTwice bounds the memory for such names. Those beyond are listed once, but not logged or looked up.
 const mostTwice = 4096
@@ -66,8 +71,7 @@ func (d *distribute) NamesTwice(dir fop.GFID) (names []string) {
 // noteTwice is told a name that a listing or lookup has met twice. Mostly its file has only migrated meanwhile.
 func (d *distribute) noteTwice(ctx context.Context, dir fop.GFID, name string) {
 	if on := d.FilesNamed(ctx, dir, name); len(on) > 1 && d.twice.add(fop.Link{Parent: dir, Name: name}) {
-		d.log.Warn("each of these subvolumes has a file with this name, and programs see one only; copy what you "+
-			"need from the others, and remove it there", "parent", dir, "name", name, "subvols", on)
+		d.log.Warn(ErrTwice.Error(), "parent", dir, "name", name, "subvols", on)
 	}
 }
 

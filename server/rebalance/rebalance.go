@@ -164,7 +164,9 @@ func (p *process) walkWith(ctx context.Context, text string) {
 	types := maps.Clone(p.cfg.Types)
 	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator,
 		error) {
-		x, err := dht.New(env, opts, subvols)
+		moving := xlator.Options{dht.MoverOption: "on"}
+		maps.Copy(moving, opts)
+		x, err := dht.New(env, moving, subvols)
 		if err == nil {
 			m, _ = dht.MigratorOf(x)
 		}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -28,6 +29,7 @@ type state struct {
 	// paused: no time is counted, else the time that is left would be told wrongly.
 	paused bool  // guarded by mu
 	here   share // guarded by mu
+	large  int   // guarded by mu; how many large files are being copied
 }
 
 // A share is how far the walk is within a directory. Its files count as found only at its end, which may be hours away.
@@ -35,13 +37,16 @@ type share struct {
 	files     int // of the directory
 	misplaced int // of those
 	tried     int // of the misplaced ones
+
+	room, roomToMove uint64 // as in dht.Contents
+	roomSeen         uint64 // of room: what saved.RoomSeen has counted already
 }
 
 // beginShare notes that files of a directory are moved from now on.
-func (s *state) beginShare(files, misplaced int) {
+func (s *state) beginShare(in *dht.Contents, misplaced int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.here = share{files: files, misplaced: misplaced}
+	s.here = share{files: in.Files, misplaced: misplaced, room: in.Room, roomToMove: in.RoomToMove}
 }
 
 // countTried counts misplaced files of that directory that have moved, or could not.
@@ -65,6 +70,11 @@ type saved struct {
 	Before uint64 `json:"before"`
 	// Found is how many files this pass has looked at.
 	Found uint64 `json:"found"`
+	// Room is how many bytes the files take on the disks, and RoomSeen how many of these were looked at.
+	Room     uint64 `json:"room"`
+	RoomSeen uint64 `json:"roomSeen"`
+	// Copying is the part of Took in which large files were copied.
+	Copying time.Duration `json:"copying"`
 	// Idle is how many passes in a row, before this one, have neither moved a file nor failed to.
 	Idle int `json:"idle"`
 	// Lasting is how many files were not moved for a reason that only a person can take away.
@@ -118,6 +128,9 @@ func (s *state) countTimeLocked() {
 	now := time.Now()
 	if s.saved.State == mgmt.RebalanceRuns && !s.paused {
 		s.saved.Took += now.Sub(s.since)
+		if s.large > 0 {
+			s.saved.Copying += now.Sub(s.since)
+		}
 	}
 	s.since = now
 }
@@ -186,11 +199,12 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 
 // countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
 // the number of the pass that has found the most.
-func (s *state) countFound(files int) {
+func (s *state) countFound(in *dht.Contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.saved.RoomSeen += in.Room - min(s.here.roomSeen, in.Room)
 	s.here = share{}
-	s.saved.Found += uint64(files)
+	s.saved.Found += uint64(in.Files)
 	s.saved.Scanned = max(s.saved.Scanned, s.saved.Found)
 }
 
@@ -200,7 +214,7 @@ func (s *state) problem(path string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved.Last = fmt.Sprintf("%s: %v", path, err)
-	if errors.Is(err, errTwice) {
+	if errors.Is(err, dht.ErrTwice) {
 		s.saved.Lasting++
 	}
 }
@@ -281,8 +295,8 @@ func (s *state) progress() *mgmt.RebalanceProgress {
 	if h := s.here; h.misplaced > 0 {
 		p.Scanned = max(p.Scanned, s.saved.Found+uint64(h.files)*uint64(h.tried)/uint64(h.misplaced))
 	}
-	if p.State == mgmt.RebalanceRuns && p.Scanned > 0 && p.Total > p.Scanned {
-		p.Left = time.Duration(float64(p.Took) * float64(p.Total-p.Scanned) / float64(p.Scanned))
+	if p.State == mgmt.RebalanceRuns {
+		p.Left = s.timeLeftLocked(p.Scanned)
 	}
 	return &p
 }

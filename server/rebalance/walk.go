@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -42,17 +41,15 @@ func (w *walker) walk(ctx context.Context) error {
 	if err := w.awaitAll(ctx); err != nil {
 		return err
 	}
-	total := w.volume.Inodes(ctx, w.cfg.Subvolumes)
-	if w.cfg.Directory != "" {
-		total = 0 // how many of them are there is not known
-	}
-	w.state.count(func(p *mgmt.RebalanceProgress) { p.Total = total })
 	for {
 		top, names, err := w.begin(ctx)
 		if fop.IsGone(err) {
 			return nil // a program has removed it
 		} else if err != nil {
 			return err
+		}
+		if !w.state.isMeasured() {
+			w.state.setExtent(w.measure(ctx, top, names))
 		}
 		at, pass := w.state.position()
 		if err := w.directory(ctx, top, names, at[min(len(names), len(at)):]); err != nil {
@@ -74,10 +71,6 @@ func (w *walker) walk(ctx context.Context) error {
 		w.state.nextPass()
 	}
 }
-
-// errTwice: only a person knows which of the files is wanted.
-var errTwice = errors.New("each of these bricks has a file with this name, and programs see one only; copy what you " +
-	"need from the others, and remove it there")
 
 // awaitAll waits until all subvolumes are connected, and says which are not.
 func (w *walker) awaitAll(ctx context.Context) error {
@@ -164,7 +157,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		return err
 	}
 	if len(resume) == 0 {
-		w.state.countFound(in.Files)
+		w.state.countFound(in)
 		w.tellNamesTwice(ctx, dir, names)
 	}
 	if len(resume) == 0 && w.cfg.DryRun {
@@ -232,10 +225,10 @@ func (w *walker) tellNamesTwice(ctx context.Context, dir fop.GFID, names []strin
 	}
 }
 
-// checkOnce returns errTwice, with the subvolumes, if several have a file with a name.
+// checkOnce returns dht.ErrTwice, with the subvolumes, if several have a file with a name.
 func (w *walker) checkOnce(ctx context.Context, dir fop.GFID, name string) error {
 	if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
-		return fmt.Errorf("%w: %s", errTwice, strings.Join(on, ", "))
+		return fmt.Errorf("%w: %s", dht.ErrTwice, strings.Join(on, ", "))
 	}
 	return nil
 }
@@ -325,7 +318,7 @@ func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in
 			parts = append(parts, dht.Group{From: g.From, To: g.To, Names: some})
 		}
 	}
-	w.state.beginShare(in.Files, misplaced)
+	w.state.beginShare(in, misplaced)
 	var mu sync.Mutex
 	var others []string
 	atOnce := w.pace.mode().atOnce
@@ -376,11 +369,16 @@ func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g dht.Group) (othe
 
 func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string) {
 	begin := time.Now()
-	var rested atomic.Bool // between the pieces of a large file
+	var firstPiece sync.Once
+	var endLarge func() // nil: the file is not copied in pieces
 	moved, size, err := w.volume.Migrate(ctx, dir, name, func(took time.Duration, bytes uint64) {
-		rested.Store(true)
+		firstPiece.Do(func() { endLarge = w.state.beginLarge() })
 		w.pace.rest(ctx, took, bytes, w.volume.AtWork)
+		w.state.countCopied(bytes)
 	})
+	if endLarge != nil {
+		endLarge()
+	}
 	if ctx.Err() != nil {
 		return
 	}
@@ -403,7 +401,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if err != nil {
 		w.state.problem("/"+path.Join(append(slices.Clone(names), name)...), err)
 	}
-	if !rested.Load() {
+	if endLarge == nil { // else it has rested between the pieces
 		w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
 	}
 	w.pace.awaitResume(ctx) // not between pieces: the file's locks would be kept

@@ -91,11 +91,16 @@ func newProcess(t *testing.T, stateFile string, kind mgmt.RebalanceKind, names .
 
 func walk(t *testing.T, ctx context.Context, p *process, x xlator.Xlator) error {
 	t.Helper()
+	return newWalker(t, p, x).walk(ctx)
+}
+
+func newWalker(t *testing.T, p *process, x xlator.Xlator) *walker {
+	t.Helper()
 	m, ok := dht.MigratorOf(x)
 	if !ok {
 		t.Fatal("not a distribute translator")
 	}
-	return (&walker{process: p, volume: m, top: x}).walk(ctx)
+	return &walker{process: p, volume: m, top: x}
 }
 
 // stopping is a subvolume that calls stop after some files have come to it.
@@ -301,7 +306,7 @@ func TestNameTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := p.state.progress()
-	want := fmt.Sprintf("/f: %v: %s", errTwice, strings.Join(names, ", "))
+	want := fmt.Sprintf("/f: %v: %s", dht.ErrTwice, strings.Join(names, ", "))
 	if !slices.Equal(done.Problems, []string{want}) {
 		t.Errorf("the problems are %q, want %q", done.Problems, want)
 	}
@@ -335,7 +340,7 @@ func TestNameTwiceInDrain(t *testing.T) {
 	}
 	told := p.state.progress().Problems
 	for i := range names {
-		want := fmt.Sprintf("/f%d: %v", i, errTwice)
+		want := fmt.Sprintf("/f%d: %v", i, dht.ErrTwice)
 		if !slices.ContainsFunc(told, func(line string) bool { return strings.HasPrefix(line, want) }) {
 			t.Errorf("the problems are %q, without %q", told, want)
 		}

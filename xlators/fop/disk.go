@@ -28,6 +28,8 @@ const (
 	// LinktoXattr is on a linkto file, and names the subvolume with the data. Bricks know such a file by it,
 	// and by its mode.
 	LinktoXattr = LayoutXattr + ".linkto"
+	// HiddenPrefix begins the names that gofs's distribution keeps on bricks, and that programs do not see.
+	HiddenPrefix = ".gofs-dht-"
 )
 
 // HandlePath returns the path of g's handle in the brick whose root is the directory brick.

@@ -22,9 +22,6 @@ import (
 // LookTime is how long a node may look at all that its bricks hold.
 const LookTime = 100 * time.Second
 
-// hiddenPrefix begins the names that distribution keeps on bricks, and that programs do not see.
-const hiddenPrefix = ".gofs-dht-"
-
 // fewNames is how many files are named of those that are left.
 const fewNames = 10
 
@@ -35,7 +32,7 @@ func (b *Bricks) left(ctx context.Context, q *mgmt.LeftReq) ([]string, error) {
 	err := b.eachEntry(ctx, q, func(brick *store.Brick, path string, d fs.DirEntry) error {
 		name := brick.Host + ":" + filepath.Join(brick.Path, path)
 		switch {
-		case d.IsDir() && strings.HasPrefix(d.Name(), hiddenPrefix):
+		case d.IsDir() && strings.HasPrefix(d.Name(), fop.HiddenPrefix):
 		case d.IsDir() && hasRange(brick.Path, path):
 			out = append(out, "new ones in "+name)
 		case !d.IsDir() && !isLinkto(brick.Path, path, d):
