@@ -70,6 +70,8 @@ type Node struct {
 	Host    string `json:"host"` // its --address, or "" for all of the machine's
 	Version string `json:"version"`
 	Key     string `json:"key"` // the fingerprint of its key
+	// Leaderless: it knows no leader of its pool, and so may have missed changes of the configuration.
+	Leaderless bool `json:"leaderless,omitempty"`
 }
 
 // Peer is one node of the pool as the daemon that was asked sees it.

@@ -6,7 +6,7 @@
 //
 // The node's daemon starts it, asks how far it is (mgmt.AskRebalance), and ends it. A state file holds what was done
 // and where the walk is. So a process that is started again goes on there (state.go). It works only while the
-// daemon answers.
+// daemon answers, and knows a leader of the pool.
 package rebalance
 
 import (
@@ -104,17 +104,20 @@ const (
 	askDaemon = time.Second
 )
 
-// followDaemon sends false when the daemon has been silent for too long, and true when it is back. Only the daemon
-// tells of a stop or a pause. Without it the process would go on moving files after these.
+// followDaemon sends true when the daemon can tell of a stop or a pause, and false when it could not for too long.
+// Without it the process would go on moving files after these.
 func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
-	was, heard := true, time.Now()
-	for sleep(ctx, askDaemon) == nil {
-		if p.daemonAnswers(ctx) {
+	var heard time.Time
+	for was := false; ctx.Err() == nil; sleep(ctx, askDaemon) {
+		if p.daemonAttends(ctx) {
 			heard = time.Now()
 		}
 		if is := time.Since(heard) < aloneFor; is != was {
-			was = is
-			p.cfg.Log.Warn("the daemon went or came; the work rests without it", "answers", is)
+			if was = is; is {
+				p.cfg.Log.Info("the daemon answers, and knows a leader of the pool")
+			} else {
+				p.cfg.Log.Warn("the work rests, as the daemon is silent or knows no leader of the pool")
+			}
 			select {
 			case attended <- is:
 			case <-ctx.Done():
@@ -123,7 +126,8 @@ func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
 	}
 }
 
-func (p *process) daemonAnswers(ctx context.Context) bool {
+// daemonAttends reports whether the daemon answers, and hears of orders that are given at other nodes.
+func (p *process) daemonAttends(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, aloneFor)
 	defer cancel()
 	c, err := mgmt.Dial(ctx, p.cfg.Daemon)
@@ -131,13 +135,14 @@ func (p *process) daemonAnswers(ctx context.Context) bool {
 		return false
 	}
 	defer c.Close()
-	return mgmt.NodeInfo.Do(ctx, c, nil) == nil
+	node, err := mgmt.NodeInfo.Call(ctx, c, nil)
+	return err == nil && !node.Leaderless
 }
 
 // work walks with the newest volfile, while the daemon is there. When there is another volfile it goes on with that.
 func (p *process) work(ctx context.Context, volfiles <-chan string, attended <-chan bool) {
 	var walking sync.WaitGroup
-	stop, text, may := func() {}, "", true
+	stop, text, may := func() {}, "", false
 	for {
 		select {
 		case <-ctx.Done():

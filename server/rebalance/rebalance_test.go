@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,13 +69,15 @@ func (a absent) Close() error {
 }
 
 // playDaemon hands out a volfile at a socket until end is called.
-func playDaemon(t *testing.T, socket string) (end func()) {
+func playDaemon(t *testing.T, socket string, leaderless *atomic.Bool) (end func()) {
 	l, err := mgmt.ListenAdmin(socket)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := mgmt.Routes{}
-	mgmt.NodeInfo.Handle(r, func(context.Context, *mgmt.None) (*mgmt.Node, error) { return &mgmt.Node{}, nil })
+	mgmt.NodeInfo.Handle(r, func(context.Context, *mgmt.None) (*mgmt.Node, error) {
+		return &mgmt.Node{Leaderless: leaderless.Load()}, nil
+	})
 	mgmt.Volfile.Handle(r, func(context.Context, *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
 		return &mgmt.VolfileReply{Text: "volume a\n type test/absent\nend-volume\n" +
 			"volume b\n type test/memory\nend-volume\n" +
@@ -86,7 +89,8 @@ func playDaemon(t *testing.T, socket string) (end func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// Only the node's daemon can tell a process that its job was stopped. So a process works only while that answers.
+// Only the node's daemon can tell a process that its job was stopped. So a process works only while that answers,
+// and is not cut off from the pool.
 func TestNoWorkWithoutDaemon(t *testing.T) {
 	dir, events := t.TempDir(), make(chan string, 100)
 	cfg := Config{Daemon: filepath.Join(dir, "daemon"), VolfileID: "v", PidFile: filepath.Join(dir, "pid"), Job: "job",
@@ -112,7 +116,8 @@ func TestNoWorkWithoutDaemon(t *testing.T) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	end := playDaemon(t, cfg.Daemon)
+	var leaderless atomic.Bool
+	end := playDaemon(t, cfg.Daemon, &leaderless)
 	wg.Go(func() {
 		if err := Run(ctx, cfg); err != nil {
 			t.Error(err)
@@ -121,6 +126,10 @@ func TestNoWorkWithoutDaemon(t *testing.T) {
 	await("built")
 	end()
 	await("closed")
-	defer playDaemon(t, cfg.Daemon)()
+	defer playDaemon(t, cfg.Daemon, &leaderless)()
+	await("built")
+	leaderless.Store(true)
+	await("closed")
+	leaderless.Store(false)
 	await("built")
 }

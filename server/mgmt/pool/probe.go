@@ -20,7 +20,7 @@ const stateVersion = 2
 // node answers mgmt.NodeInfo.
 func (p *Pool) node(context.Context, *mgmt.None) (*mgmt.Node, error) {
 	return &mgmt.Node{UUID: p.uuid, Host: p.cfg.Address, Version: p.cfg.Version,
-		Key: p.key.Fingerprint()}, nil
+		Key: p.key.Fingerprint(), Leaderless: !p.Led()}, nil
 }
 
 func (p *Pool) list(context.Context, *mgmt.None) ([]mgmt.Peer, error) { return p.List(), nil }
