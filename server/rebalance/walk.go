@@ -95,7 +95,14 @@ func (w *walker) awaitAll(ctx context.Context) error {
 }
 
 // notConnected says what to do about subvolumes that are away. The daemon puts in the names of their bricks.
+//
+// A replica set is away as soon as it has no quorum. Its removal would lose the files on a brick that is left.
 func (w *walker) notConnected(subvolumes []string) string {
+	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") {
+		return fmt.Sprintf("It goes on when these replica sets have a quorum: %s. For each brick that is lost for "+
+			"good, give: gofs volume replace-brick %s BRICK NEW-BRICK commit force", strings.Join(subvolumes, ", "),
+			w.cfg.VolfileID)
+	}
 	return fmt.Sprintf("It goes on when these bricks can be used: %s. If they are lost for good, stop it, and give: "+
 		"gofs volume remove-brick %s %s force", strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
 }
