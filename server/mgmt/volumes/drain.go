@@ -109,7 +109,7 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 	nodes := vs.nodesWith(v, ids)
 	q := &mgmt.LeftReq{Volume: v.Name, Bricks: ids}
 	answers, errs := pool.Each(ctx, vs.pool, nodes, bricks.LookTime, mgmt.MemberLeft, q)
-	if err := vs.pool.FirstRefusal(nodes, errs, pool.Prevalidation); err != nil {
+	if err := vs.pool.FirstRefusal(nodes, errs.Reached(), pool.Prevalidation); err != nil {
 		return err
 	}
 	var left []string
@@ -117,6 +117,10 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 		left = append(left, answers[id]...)
 	}
 	if len(left) == 0 {
+		if err := vs.pool.FirstRefusal(nodes, errs, pool.Prevalidation); err != nil {
+			return mgmt.Errorf("%v, so that files may be left on its bricks; those that answer have none. Start it, "+
+				"or use 'force' if it is lost for good: what only it has is lost then", err)
+		}
 		return nil
 	}
 	some := strings.Join(left[:min(3, len(left))], ", ")

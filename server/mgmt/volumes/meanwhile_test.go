@@ -190,3 +190,21 @@ func TestThrottleOfEndedJob(t *testing.T) {
 		t.Errorf("throttle: %v; the option is %q", err, mode)
 	}
 }
+
+// A node is away at the commit of a drain. The refusal names 'force' only after the other bricks were found empty.
+func TestCommitWithoutNode(t *testing.T) {
+	s := newStand(t)
+	var left []string
+	mgmt.MemberLeft.Handle(s.routes, func(context.Context, *mgmt.LeftReq) ([]string, error) { return left, nil })
+	v := only(s.volume(), s.volume().Bricks[0], store.Brick{Node: "lost", ID: "v-client-1"})
+	v.Status = store.Stopped // else the bricks are asked about healing
+	ids := []string{"v-client-0", "v-client-1"}
+	err := s.checkDrained(t.Context(), v, ids)
+	if text := fmt.Sprint(err); !strings.Contains(text, "Host lost not connected") || !strings.Contains(text, "force") {
+		t.Errorf("with an empty brick: %v", err)
+	}
+	left = []string{"h:/0/file"}
+	if err := s.checkDrained(t.Context(), v, ids); !strings.Contains(fmt.Sprint(err), left[0]) {
+		t.Errorf("with a file on the brick that answers: %v", err)
+	}
+}
