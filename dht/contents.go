@@ -23,6 +23,8 @@ type Contents struct {
 	Stuck []error
 
 	waiting []leftover // data of renames that were cut short, or are under way
+	// unsized are the misplaced files that were listed without their sizes, by subvolume. Bytes lacks them.
+	unsized map[int][]fop.GFID
 }
 
 // Dir is a directory in another one.
@@ -61,7 +63,7 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 // contents is Contents for the layout lay, whatever the directory has.
 func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, subvolumes []string,
 	lay layout.Layout) (*Contents, error) {
-	out, dirs := &Contents{}, map[string]fop.GFID{}
+	out, dirs := &Contents{unsized: map[int][]fop.GFID{}}, map[string]fop.GFID{}
 	for _, name := range subvolumes {
 		i := slices.Index(d.names, name)
 		if i < 0 {
@@ -85,6 +87,9 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 					away[to].Names = append(away[to].Names, e.Name)
 					out.Bytes += e.Iatt.Size / links
 					out.RoomToMove += occupied(&e.Iatt) / links
+					if e.Iatt.Nlink == 0 {
+						out.unsized[i] = append(out.unsized[i], e.Iatt.GFID)
+					}
 				}
 			}
 		})
@@ -108,6 +113,18 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 		return 1
 	})
 	return out, nil
+}
+
+// addUnsized adds to in.Bytes what the listings did not tell. A replica set lists no sizes while a brick is away, or
+// anything is to be healed. A file that cannot be asked counts as empty.
+func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
+	for i, sub := range d.subs {
+		for _, g := range in.unsized[i] {
+			if r, err := sub.Stat(ctx, &fop.StatReq{Req: *own, GFID: g}); err == nil {
+				in.Bytes += r.Iatt.Size / uint64(max(r.Iatt.Nlink, 1))
+			}
+		}
+	}
 }
 
 // isSurelyLinkto is isLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a

@@ -135,6 +135,18 @@ func (u unsureDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Readd
 	return r, err
 }
 
+// A dry run tells the bytes that would move also if a subvolume lists no sizes.
+func TestPlanWithoutSizes(t *testing.T) {
+	subs := newSubs(t, 2)
+	_, _, f := fileOn(t, newDHT(t, subs), fop.RootGFID, 0, "f", syscall.O_RDWR)
+	must(t, write(f, 0, "seven b"))
+	f.Close()
+	d := drainer(t, []xlator.Xlator{unsure{subs[0]}, subs[1]}, "v-dht-client-0")
+	if in, _, err := d.Plan(ctx, fop.RootGFID, "", d.names[:1]); err != nil || in.Bytes != 7 {
+		t.Errorf("the plan is %+v, %v; want 7 bytes", in, err)
+	}
+}
+
 // wantOnlyEntry checks that the root is listed with one entry, which has just these attributes.
 func wantOnlyEntry(t *testing.T, d *distribute, want fop.Iatt) {
 	t.Helper()

@@ -142,5 +142,9 @@ func (d *distribute) Plan(ctx context.Context, dir fop.GFID, path string, subvol
 		want = m.layout
 	}
 	in, err := d.contents(ctx, &own, dir, subvolumes, want)
-	return in, relayout, err
+	if err != nil {
+		return nil, false, err
+	}
+	d.addUnsized(ctx, &own, in)
+	return in, relayout, ctx.Err()
 }
