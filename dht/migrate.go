@@ -494,6 +494,9 @@ func (m *migration) settle(ctx context.Context) error {
 		return m.settleNode(ctx)
 	}
 	now, err := m.lookupDecided(ctx, m.to)
+	if fop.IsDown(err) && !emptied && m.giveUpHalfMade(ctx, m.to, m.links) { // no program has used the new inode
+		now, err = m.lookupDecided(ctx, m.to)
+	}
 	gone := fop.IsGone(err)
 	if err != nil && !gone {
 		return fmt.Errorf("a file was about to migrate to %s: %w", d.names[m.to], err)

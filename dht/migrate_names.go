@@ -99,6 +99,21 @@ func (m *migration) decideLinks(ctx context.Context, sub int) error {
 	return nil
 }
 
+// giveUpHalfMade has subvolume i give up an inode under these names that only one of its replicas has. The caller knows
+// that the file is whole on another subvolume. false: nothing was asked.
+//
+// A node may die with a brick and a mover, when one of the two other replicas has made or removed an inode. These
+// cannot tell that from a file that one has lost. Programs and movers would get ENOTCONN until the node is back.
+func (m *migration) giveUpHalfMade(ctx context.Context, i int, links []fop.Link) (asked bool) {
+	if !m.d.isUp(i) {
+		return false
+	}
+	for _, l := range links {
+		m.d.decideNamesOn(ctx, &m.own, i, l.Parent, l.Name) // an error may be about other names
+	}
+	return len(links) > 0
+}
+
 // makeName gives the new subvolume a linkto file for a name.
 func (m *migration) makeName(ctx context.Context, l fop.Link) error {
 	sub := m.d.subs[m.to]
@@ -131,6 +146,9 @@ func (m *migration) makeName(ctx context.Context, l fop.Link) error {
 		own.Caller.UID, own.Caller.GID = m.file.UID, m.file.GID
 		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: own, Parent: l.Parent, Name: l.Name, GFID: m.gfid, Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.d.linktoXattr(m.from)}})
+		if fop.IsDown(err) && try == 0 && m.giveUpHalfMade(ctx, m.to, []fop.Link{l}) {
+			continue
+		}
 		if fop.Errno(err) == syscall.ESTALE && try < copyTries { // it lacks a copy of the directory
 			err = m.d.makeAllCopies(ctx, &m.own, l.Parent)
 		}

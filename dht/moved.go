@@ -186,6 +186,27 @@ func (d *distribute) outdate(dir fop.GFID) {
 // awaitMigration returns when a file has changed its subvolume. If the client that moved it has died, this one ends the
 // migration.
 func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migrating) error {
+	err := d.awaitOrSettle(ctx, q, m)
+	if fop.IsDown(err) && d.isUp(m.from) && d.repeatRemoval(ctx, m) {
+		return d.awaitOrSettle(ctx, q, m)
+	}
+	return err
+}
+
+// repeatRemoval is giveUpHalfMade for the old copy of a file, if that file has arrived on another subvolume.
+func (d *distribute) repeatRemoval(ctx context.Context, m *migrating) (asked bool) {
+	left := &migration{d: d, own: unnoticed(), gfid: m.gfid, from: m.from}
+	for i := range d.except(m.from) {
+		r, err := left.lookupDecided(ctx, i)
+		if err == nil && d.comesFrom(i, r) == m.from && !isMigrating(&r.Iatt, r.Xattrs) {
+			return left.giveUpHalfMade(ctx, m.from, xlator.LinksOn(ctx, d.subs[i], left.own.Caller, m.gfid))
+		}
+	}
+	return false
+}
+
+// awaitOrSettle is one try of awaitMigration.
+func (d *distribute) awaitOrSettle(ctx context.Context, q *fop.Req, m *migrating) error {
 	left := &migration{d: d, own: unnoticed(), gfid: m.gfid, from: m.from}
 	defer left.unlockAll(ctx)
 	l, err := d.lockInode(ctx, m.from, q.Caller, m.gfid, migrationDomain, fop.LockWait, fop.LkWrite)

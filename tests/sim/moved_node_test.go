@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A node dies with its mover and a brick of each set. One of the other replicas has made the new inode, or removed the
+// old one, and the other has not. Programs read the file, and another mover ends the work, while the node stays away.
+func TestNodeDiesWithMover(t *testing.T) {
+	for _, sets := range []string{"rebalanced replica 3", "rebalanced arbiter"} {
+		for k := range 8 {
+			missed, lags, small := []fop.Fop{fop.OpMknod, fop.OpUnlink}[k%2], 1+k/2%2, k/4 == 1
+			t.Run(fmt.Sprintf("%s, replica %d misses %v, small %v", sets, lags, missed, small), func(t *testing.T) {
+				script(t, kind(sets), func(s *sim) { s.nodeDiesWithMover(missed, lags, small) })
+			})
+		}
+	}
+}
+
+func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
+	time.Sleep(time.Minute) // on bricks that have just started, a stand-in takes the name (dht: leaveName)
+	c := s.connect(0)
+	defer c.Close()
+	name, g := s.createOnFirstSet(c, "text")
+	drain := xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)}
+	next := s.connectWith(911, drain)
+	defer next.Close()
+	next.links[0].hold()
+	next.links[3].hold()
+	time.Sleep(10 * time.Second) // the leases end
+
+	mover := s.connectWith(910, drain)
+	defer mover.Close()
+	m, _ := dht.MigratorOf(mover.volume)
+	fixed := m.FixLayout(ctx, fop.RootGFID)
+	for _, i := range []int{lags, 3 + lags} {
+		mover.links[i].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == missed {
+				time.AfterFunc(50*time.Millisecond, mover.crash)
+				a.Wait = make(chan struct{})
+			}
+			return a
+		})
+	}
+	if small {
+		m.MigrateSmall(ctx, fop.RootGFID, dht.Group{From: 0, To: 1, Names: []string{name}})
+	} else {
+		m.Migrate(ctx, fop.RootGFID, name, nil)
+	}
+	c.links[0].hold()
+	c.links[3].hold()
+	time.Sleep(10 * time.Second)
+
+	if text, err := s.read(c, g); text != "text" {
+		s.t.Errorf("a program reads %q, %v", text, err)
+	}
+	m, _ = dht.MigratorOf(next.volume)
+	fixed = errors.Join(fixed, m.FixLayout(ctx, fop.RootGFID))
+	_, _, moved := m.Migrate(ctx, fop.RootGFID, name, nil)
+	if err := errors.Join(fixed, moved, m.Arrange(ctx, fop.RootGFID)); err != nil {
+		s.t.Errorf("the next mover: %v", err)
+	}
+	if text, err := s.read(c, g); text != "text" || s.copyOf(4, g) == nil {
+		s.t.Errorf("after the next mover a program reads %q, %v; or the file has not moved", text, err)
+	}
+}
