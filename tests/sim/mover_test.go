@@ -26,7 +26,7 @@ func (s *sim) moving(prey []int, stop <-chan struct{}, rng *rand.Rand) {
 			return
 		case <-time.After(time.Duration(rng.IntN(int(s.paced(time.Second))))):
 		}
-		opts := xlator.Options{}
+		opts := xlator.Options{dht.MoverOption: "on"}
 		if k := rng.IntN(s.conf.sets + 1); k < s.conf.sets {
 			opts["decommissioned-bricks"] = setName(&s.conf, k)
 		}
