@@ -19,6 +19,8 @@ type Contents struct {
 	Bytes     uint64 // in the misplaced files
 	// Room is how many bytes all files take on the disks, and RoomToMove how many the misplaced ones do.
 	Room, RoomToMove uint64
+	// Needless is how many linkto files are on another subvolume than their name's. Rearrange removes them.
+	Needless int
 	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
 	Stuck []error
 
@@ -77,6 +79,9 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 			case hidden(e.Name):
 			case !isMigrating(&e.Iatt, e.Xattrs) && d.isSurelyLinkto(ctx, own, i, dir, e):
 				// A linkto file that a dead mover has left marked counts: only its mark may know the file's sticky bit.
+				if lay.Search(d.munger.Hash(e.Name)) != i {
+					out.Needless++
+				}
 			case e.Iatt.IsDir():
 				dirs[e.Name] = e.Iatt.GFID
 			default:

@@ -31,6 +31,9 @@ type Migrator interface {
 	// Arrange has each name of dir found through its hashed subvolume. If other movers are at work there, it leaves
 	// that to the last one.
 	Arrange(ctx context.Context, dir fop.GFID) error
+	// Rearrange is Arrange, also if that was done before. Needless linkto files had to stay then if a program was
+	// listing dir, or a brick was away.
+	Rearrange(ctx context.Context, dir fop.GFID) error
 	// Contents lists what directory dir has on some subvolumes. It ends renames that were cut short there first.
 	Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*Contents, error)
 	// AtWork reports whether programs are at work on the volume, or were a moment ago.

@@ -147,6 +147,16 @@ func (d *distribute) healDirectories(ctx context.Context, own *fop.Req, dir fop.
 
 // Arrange implements Migrator: it does step 4.
 func (d *distribute) Arrange(ctx context.Context, dir fop.GFID) error {
+	return d.arrangeUnless(ctx, dir, d.arranged)
+}
+
+// Rearrange implements Migrator.
+func (d *distribute) Rearrange(ctx context.Context, dir fop.GFID) error {
+	return d.arrangeUnless(ctx, dir, func(layout.Layout) bool { return false })
+}
+
+// arrangeUnless does step 4, unless done says of the directory's layout that this is not needed.
+func (d *distribute) arrangeUnless(ctx context.Context, dir fop.GFID, done func(layout.Layout) bool) error {
 	if d.single() || !d.optimize {
 		return nil
 	}
@@ -155,7 +165,7 @@ func (d *distribute) Arrange(ctx context.Context, dir fop.GFID) error {
 		return err
 	}
 	lay, err := d.layoutOf(ctx, &own, dir)
-	if err != nil || d.arranged(lay) {
+	if err != nil || done(lay) {
 		return err
 	}
 	if !lay.Whole() || !d.allUp() {

@@ -147,7 +147,9 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 			}
 		} else if len(resume) > 0 {
 			in, err = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
-		} else if in, err = w.filesOf(ctx, dir, names); err == nil {
+		} else if in, err = w.filesOf(ctx, dir, names); err == nil && in.Needless > 0 {
+			err = w.volume.Rearrange(ctx, dir)
+		} else if err == nil {
 			err = w.volume.Arrange(ctx, dir)
 		}
 		return err

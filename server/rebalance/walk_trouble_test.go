@@ -361,3 +361,37 @@ func TestAdviceForLostBricks(t *testing.T) {
 		}
 	}
 }
+
+// Files that move while their directory is listed leave linkto files behind. The next rebalance removes these.
+func TestNextRebalanceRemovesLinktoFiles(t *testing.T) {
+	synctest.Test(t, nextRebalanceRemovesLinktoFiles)
+}
+
+func nextRebalanceRemovesLinktoFiles(t *testing.T) {
+	subs, names := subvolumes(t, 2), []string{"v-dht-client-0", "v-dht-client-1"}
+	time.Sleep(time.Minute) // a brick that has just started takes each directory for listed
+	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
+	rebalance := func() (needless int) {
+		x := volume(t, subs, nil)
+		w := newWalker(t, newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, names...), x)
+		if err := w.walk(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		in, err := w.volume.Contents(t.Context(), fop.RootGFID, names)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return in.Needless
+	}
+	listing, err := subs[0].Opendir(t.Context(), &fop.OpendirReq{Req: program, GFID: fop.RootGFID})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if rebalance() == 0 {
+		t.Fatal("no linkto file was left for the listing")
+	}
+	listing.Dir.Close()
+	if n := rebalance(); n > 0 {
+		t.Errorf("%d linkto files stay", n)
+	}
+}
