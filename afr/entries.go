@@ -246,6 +246,9 @@ func (r *replicate) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) 
 // errTooFewToLink: too few replicas have both the inode that mknod links and a good copy of the directory.
 var errTooFewToLink = fmt.Errorf("too few bricks can link the inode: %w", replicas.ErrDown)
 
+// errTooFewToMake: too few replicas have both a good copy of the directory and no earlier inode with mknod's GFID.
+var errTooFewToMake = fmt.Errorf("too few bricks can make the inode anew: %w", replicas.ErrDown)
+
 // makeEntry is Mkdir, Mknod, Symlink and Link: fop f with request q. made is the type of the new inode. mark, if
 // there is one, puts into a child's request what is to be stored on the inode.
 func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p place, g fop.GFID, made fop.FileType,
@@ -297,6 +300,14 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
 	if before.linked && !before.missed && !r.group.Quorum.Met(before.marks.Replied&r.goodCopies(held[0])) {
 		return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: errTooFewToLink}
+	}
+	// A data brick with an earlier inode would make a quorum with the arbiter, and no good copy would store data.
+	// Healing removes such a file. So that brick takes no part (rebalanced arbiter, seed 37578).
+	if r.group.Arbiter >= 0 && made == fop.TypeReg {
+		t.excluded = before.holding & r.group.Storing()
+	}
+	if t.excluded != 0 && !r.group.Quorum.Met(r.goodCopies(held[0])&^t.excluded) {
+		return nil, &replicas.Unhealed{GFID: p.dir, Whole: true, Why: errTooFewToMake}
 	}
 	// An earlier inode may blame other replicas. If mknod came to one of these only, the two would be in split-brain.
 	// So it blames itself first (rebalanced replica 3, seed 1000000726).

@@ -72,3 +72,27 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 		s.t.Errorf("after the next mover a program reads %q, %v; or the file has not moved", text, err)
 	}
 }
+
+// Data brick 0 has missed that a linkto file went, and data brick 1 has no room. A new one with that GFID would have
+// its only good copy on the arbiter, and healing would remove it. So it is not made (rebalanced arbiter, seed 37578).
+func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir d")
+		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)))
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, 0, func() { s.do(c, "rm l") })
+		c.links[1].misbehave(noRoom(false))
+		d := s.path(c, "d")
+		if _, err := c.Mknod(ctx, linktoRequest(d, "f", g)); err == nil {
+			t.Error("the linkto file was made")
+		}
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: "f"}); !fop.IsGone(err) {
+			t.Errorf("a lookup of its name: %v", err)
+		}
+		c.links[1].misbehave(nil)
+		p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
+	})
+}
