@@ -59,3 +59,12 @@ type RebalanceProgress struct {
 	// Problems are the last files that could not be moved, each with the reason.
 	Problems []string `json:"problems"`
 }
+
+// TimeLeft is RebalanceProgress.Left for work that goes on at its pace so far: done of all has taken so long. Both are
+// in one unit, such as files or bytes. The result is 0 if nothing is done yet, or nothing is left.
+func TimeLeft(took time.Duration, done, all uint64) time.Duration {
+	if done == 0 || all <= done {
+		return 0
+	}
+	return time.Duration(float64(took) * float64(all-done) / float64(done))
+}

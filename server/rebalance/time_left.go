@@ -5,6 +5,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -74,7 +75,8 @@ func (s *state) setExtent(all extent) {
 	s.saved.Total, s.saved.Room = all.files, all.room
 }
 
-// beginLarge notes that one more large file is being copied, until end is called.
+// beginLarge counts the time as that of copying, until end is called. Else one image's hour would be expected again for
+// each small file that is left.
 func (s *state) beginLarge() (end func()) {
 	add := func(n int) {
 		s.mu.Lock()
@@ -86,7 +88,8 @@ func (s *state) beginLarge() (end func()) {
 	return func() { add(-1) }
 }
 
-// countCopied counts a piece of a large file. It stands for its part of the directory's files that stay, too.
+// countCopied counts a piece of a large file, or no time left could be told before its directory is done. The piece
+// stands for its part of the directory's files that stay, too.
 func (s *state) countCopied(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,13 +103,5 @@ func (s *state) countCopied(bytes uint64) {
 // timeLeftLocked is how long the work will take, when so many files were looked at; 0: not known. mu is held.
 func (s *state) timeLeftLocked(scanned uint64) time.Duration {
 	v := &s.saved
-	return atSamePace(v.Copying, v.RoomSeen, v.Room) + atSamePace(v.Took-v.Copying, scanned, v.Total)
-}
-
-// atSamePace is how long the rest of all takes, if done has taken so long; 0 if that cannot be told.
-func atSamePace(took time.Duration, done, all uint64) time.Duration {
-	if done == 0 || all <= done {
-		return 0
-	}
-	return time.Duration(float64(took) * float64(all-done) / float64(done))
+	return mgmt.TimeLeft(v.Copying, v.RoomSeen, v.Room) + mgmt.TimeLeft(v.Took-v.Copying, scanned, v.Total)
 }

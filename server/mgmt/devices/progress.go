@@ -22,9 +22,7 @@ const fileBytes = 64 << 10
 func (p *progress) report(now time.Time) mgmt.RebalanceProgress {
 	r := mgmt.RebalanceProgress{State: mgmt.RebalanceRuns, Files: p.files.Load(), Bytes: p.bytes.Load(),
 		Total: p.allFiles.Load(), Took: now.Sub(p.began)}
-	if done, all := r.Files*fileBytes+r.Bytes, r.Total*fileBytes+p.allBytes.Load(); done > 0 && done < all {
-		r.Left = time.Duration(float64(r.Took) * float64(all-done) / float64(done))
-	}
+	r.Left = mgmt.TimeLeft(r.Took, r.Files*fileBytes+r.Bytes, r.Total*fileBytes+p.allBytes.Load())
 	return r
 }
 

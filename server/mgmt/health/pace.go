@@ -52,7 +52,7 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 		done := top.entries - left
 		j.Total.State, j.Total.Total, j.Total.Scanned = j.State, uint64(top.entries), uint64(done)
 		if done > 0 {
-			j.Total.Left = time.Duration(float64(max(h.Time.Sub(top.at), 0)) * float64(left) / float64(done))
+			j.Total.Left = mgmt.TimeLeft(max(h.Time.Sub(top.at), 0), j.Total.Scanned, j.Total.Total)
 		}
 		out = append(out, j)
 	}
