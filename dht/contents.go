@@ -121,7 +121,7 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 }
 
 // addUnsized adds to in.Bytes what the listings did not tell. A replica set lists no sizes while a brick is away, or
-// anything is to be healed. A file that cannot be asked counts as empty.
+// anything is to be healed, and a dry run would tell 0 bytes. A file that cannot be asked counts as empty.
 func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
 	for i, sub := range d.subs {
 		for _, g := range in.unsized[i] {

@@ -194,6 +194,7 @@ func (d *distribute) awaitMigration(ctx context.Context, q *fop.Req, m *migratin
 }
 
 // repeatRemoval is giveUpHalfMade for the old copy of a file, if that file has arrived on another subvolume.
+// Else an old copy that only one replica still has would keep programs from the file until the third brick is back.
 func (d *distribute) repeatRemoval(ctx context.Context, m *migrating) (asked bool) {
 	left := &migration{d: d, own: unnoticed(), gfid: m.gfid, from: m.from}
 	for i := range d.except(m.from) {

@@ -453,6 +453,16 @@ func TestShortAppendEnds(t *testing.T) {
 	}
 }
 
+// renamedAway makes an open file on subvolume 1, with a name that belongs on subvolume 0.
+func renamedAway(t *testing.T, d *distribute, dir fop.GFID, content string) (string, fop.GFID, xlator.File) {
+	t.Helper()
+	was, g, f := fileOn(t, d, dir, 1, "f", 0)
+	must(t, write(f, 0, content))
+	name := nameOn(d, dir, 0, "g")
+	must(t, move1(d, dir, was, name))
+	return name, g, f
+}
+
 // TestRoomOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
 // copied does not keep the next mover from moving the file.
 func TestRoomOfDeadMoversCopy(t *testing.T) {
@@ -461,10 +471,7 @@ func TestRoomOfDeadMoversCopy(t *testing.T) {
 			subs := newSmallSubs(t, "2MB", "2MB")
 			d := newDHT(t, subs)
 			dir := dirs(t, d, fop.RootGFID, "dir")
-			was, _, f := fileOn(t, d, dir, 1, "f", 0)
-			must(t, write(f, 0, strings.Repeat("x", 1<<20)))
-			name := nameOn(d, dir, 0, "g")
-			must(t, move1(d, dir, was, name))
+			name, _, _ := renamedAway(t, d, dir, strings.Repeat("x", 1<<20))
 			m := newMortal(t, subs, 1, left)
 			m.Migrate(ctx, dir, name, nil)
 			dead = m.die()
@@ -484,10 +491,7 @@ func TestDeadMoversCopyGoes(t *testing.T) {
 			subs := newSmallSubs(t, "2MB", "2MB")
 			d := newDHT(t, subs)
 			dir := dirs(t, d, fop.RootGFID, "dir")
-			was, g, f := fileOn(t, d, dir, 1, "f", 0)
-			must(t, write(f, 0, content))
-			name := nameOn(d, dir, 0, "g")
-			must(t, move1(d, dir, was, name))
+			name, g, f := renamedAway(t, d, dir, content)
 			_, _, filler := fileOn(t, d, dir, 0, "filler", 0)
 			m := newMortal(t, subs, 1, left)
 			m.Migrate(ctx, dir, name, nil)
