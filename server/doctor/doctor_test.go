@@ -105,6 +105,22 @@ func TestExamine(t *testing.T) {
 	}
 }
 
+// The commit of a drain is refused while a node of its bricks is away. Other nodes do not matter.
+func TestDrainThatCannotBeCommitted(t *testing.T) {
+	for leaving, want := range map[string]string{
+		"a:/v": "gofs volume remove-brick v a:/v commit",
+		"b:/v": "systemctl restart gofsd",
+	} {
+		s := healthy()
+		s.away(1)
+		s.Jobs = []mgmt.Job{{Volume: "v", Kind: "drain", Bricks: []string{leaving}, State: mgmt.RebalanceCompleted}}
+		Examine(s.Health)
+		if f := s.Findings[len(s.Findings)-1]; f.Check != "job-waits" || f.Remedies[0].Command != want {
+			t.Errorf("%s leaves: %+v, want first %q", leaving, f, want)
+		}
+	}
+}
+
 func TestSetsOnOneDiskCountOnce(t *testing.T) {
 	s := healthy()
 	s.v.Sets = append(s.v.Sets, s.v.Sets[0])

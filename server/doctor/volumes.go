@@ -140,8 +140,33 @@ func (e *exam) jobs() {
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
 				remedy("Go on", "gofs volume rebalance %s resume", j.Volume))
 		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
-			e.find(mgmt.Notice, "job-waits", at, job+" is complete.",
-				remedy("Take the bricks out", command+" commit", words...))
+			commit := remedy("Take the bricks out", command+" commit", words...)
+			if silent := e.silentHosts(j.Volume, j.Bricks); silent != nil {
+				commit.When = "Then take the bricks out"
+				e.find(mgmt.Notice, "job-waits", at,
+					job+" is complete, but files may be left on "+some(silent)+", which cannot be asked.",
+					startDaemon(some(silent)), commit,
+					remedy("Only if gone for good: what no other brick has is lost", command+" force", words...))
+			} else {
+				e.find(mgmt.Notice, "job-waits", at, job+" is complete.", commit)
+			}
 		}
 	}
+}
+
+// silentHosts lists the nodes that have some of these bricks of a volume, and do not answer. The commit of a drain is
+// refused without them.
+func (e *exam) silentHosts(volume string, bricks []string) (hosts []string) {
+	for _, n := range e.Nodes {
+		if n.Answers {
+			continue
+		}
+		for v, b := range e.bricks {
+			if v.Name == volume && b.NodeID == n.UUID && slices.Contains(bricks, b.Name()) {
+				hosts = append(hosts, n.Host)
+				break
+			}
+		}
+	}
+	return hosts
 }
