@@ -30,6 +30,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	f.StringVar(&cfg.StateFile, "state-file", "", "`file` that says where an earlier process was")
 	f.StringVar(&cfg.Job, "job", "", "`UUID` of the job")
 	f.StringVar(&cfg.Throttle.Mode, "throttle", "normal", "lazy, normal or aggressive")
+	f.Uint64Var(&cfg.Throttle.BytesPerSecond, "limit", 0, "`bytes` that may move in a second; 0: any number")
 	kind := f.String("kind", string(mgmt.Rebalance), "fix-layout, rebalance or drain")
 	subvolumes := f.String("subvolumes", "", "`names` of the subvolumes whose files are moved, with commas")
 	f.StringVar(&cfg.Directory, "directory", "", "`path` in the volume of the only directory that is rebalanced")

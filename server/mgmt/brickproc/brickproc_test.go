@@ -40,7 +40,7 @@ func fakeBrick(args []string) error {
 	f := flag.NewFlagSet("brick", flag.ContinueOnError)
 	v := map[string]*string{}
 	for _, name := range []string{"daemon", "volfile-id", "volume", "volume-id", "brick-path", "listen", "pid-file",
-		"socket", "log-file", "job", "kind", "subvolumes", "throttle", "state-file"} {
+		"socket", "log-file", "job", "kind", "subvolumes", "throttle", "limit", "state-file"} {
 		v[name] = f.String(name, "", "")
 	}
 	port := f.Int("port", 0, "")
@@ -283,7 +283,7 @@ func TestRebalance(t *testing.T) {
 	s := newSite(t)
 	s.cfg.JobDir = filepath.Join(s.cfg.RunDir, "jobs")
 	part := Part{Job: "job", Number: 1, Kind: "drain", Subvolumes: "v-client-0,v-client-3",
-		Throttle: "lazy"}
+		Throttle: "lazy", Limit: 4096}
 	spec := Spec{Kind: Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
 	first := New(s.cfg)
 	first.Want([]Spec{spec})
@@ -293,7 +293,7 @@ func TestRebalance(t *testing.T) {
 	pid := first.State(t.Context(), spec.Path).PID
 	args, err := os.ReadFile(filepath.Join(s.cfg.JobDir, "job-1.state"))
 	for _, want := range []string{"--job job", "--kind drain", "--subvolumes v-client-0,v-client-3",
-		"--throttle lazy"} {
+		"--throttle lazy", "--limit 4096"} {
 		if !strings.Contains(string(args), want) {
 			t.Errorf("the arguments lack %s: %s, %v", want, args, err)
 		}

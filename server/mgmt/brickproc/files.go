@@ -34,6 +34,7 @@ type Part struct {
 	Kind       string // one of mgmt's RebalanceKind
 	Subvolumes string // whose files it moves, with commas between them
 	Throttle   string // at first: lazy, normal or aggressive
+	Limit      uint64 // at first: bytes per second; 0: none
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it only counts
 }

@@ -144,6 +144,9 @@ func (s *Supervisor) rebalanceArguments(spec *Spec) []string {
 	args := []string{"rebalance", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID, "--port",
 		strconv.Itoa(s.cfg.Port), "--job", p.Job, "--kind", p.Kind, "--subvolumes", p.Subvolumes, "--throttle",
 		p.Throttle, "--state-file", filepath.Join(s.cfg.JobDir, p.String()+stateSuffix)}
+	if p.Limit > 0 {
+		args = append(args, "--limit", strconv.FormatUint(p.Limit, 10))
+	}
 	if p.Directory != "" {
 		args = append(args, "--directory", p.Directory)
 	}

@@ -47,9 +47,9 @@ func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
 
 // part is part i of a job as a process.
 func part(v *store.Volume, j *store.Job, i int) brickproc.Spec {
-	p := brickproc.Part{Job: j.ID, Number: i, Kind: j.Kind,
-		Subvolumes: strings.Join(j.Parts[i].Subvolumes, ","), Throttle: Throttle(v, j).Mode, Directory: j.Directory,
-		DryRun: j.DryRun}
+	throttle := Throttle(v, j)
+	p := brickproc.Part{Job: j.ID, Number: i, Kind: j.Kind, Subvolumes: strings.Join(j.Parts[i].Subvolumes, ","),
+		Throttle: throttle.Mode, Limit: throttle.BytesPerSecond, Directory: j.Directory, DryRun: j.DryRun}
 	return brickproc.Spec{Kind: brickproc.Rebalance, Volume: v.Name, VolfileID: v.Name, Part: p,
 		Path: brickproc.PartPath(&p)}
 }
