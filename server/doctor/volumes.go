@@ -141,11 +141,11 @@ func (e *exam) jobs() {
 				remedy("Go on", "gofs volume rebalance %s resume", j.Volume))
 		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
 			commit := remedy("Take the bricks out", command+" commit", words...)
-			if silent := e.silentHosts(j.Volume, j.Bricks); silent != nil {
+			if away := e.hostsAway(j.Volume, j.Bricks); away != nil {
 				commit.When = "Then take the bricks out"
 				e.find(mgmt.Notice, "job-waits", at,
-					job+" is complete, but files may be left on "+some(silent)+", which cannot be asked.",
-					startDaemon(some(silent)), commit,
+					job+" is complete, but files may be left on "+some(away)+", which cannot be asked.",
+					startDaemon(some(away)), commit,
 					remedy("Only if gone for good: what no other brick has is lost", command+" force", words...))
 			} else {
 				e.find(mgmt.Notice, "job-waits", at, job+" is complete.", commit)
@@ -154,9 +154,9 @@ func (e *exam) jobs() {
 	}
 }
 
-// silentHosts lists the nodes that have some of these bricks of a volume, and do not answer. The commit of a drain is
-// refused without them.
-func (e *exam) silentHosts(volume string, bricks []string) (hosts []string) {
+// hostsAway lists the nodes that have some of these bricks of a volume, and do not answer. Advice to commit a drain
+// would lead to a refusal while one is away. A brick's state does not tell that: in a stopped volume all are stopped.
+func (e *exam) hostsAway(volume string, bricks []string) (hosts []string) {
 	for _, n := range e.Nodes {
 		if n.Answers {
 			continue
