@@ -76,7 +76,7 @@ bench: deps build
 # Replication and distribution in simulation: faults, crashes, loss of power, several clients (see
 # docs/simulation.md). "make test" runs the first 2,000 seeds of each kind of set.
 SEEDS ?= 20000
-FROM  ?= 0
+FROM  ?= 100000000
 sim:
 	$(GO) test -c -o bin/sim.test ./tests/sim
 	bin/sim.test -test.timeout 0 -test.parallel 5 -test.v -all -runs $(SEEDS) -from $(FROM) -progress 10s

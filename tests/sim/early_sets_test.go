@@ -21,18 +21,14 @@ import (
 //
 // In TestReplication clients share their directories, and so most names are not answered early.
 func TestEarlyNamesDisturbed(t *testing.T) {
-	from, to := *fromFlag, *fromFlag+max(*runsFlag/20, 1)
-	if *seedFlag >= 0 {
-		from, to = *seedFlag, *seedFlag+1
-	}
-	for seed := from; seed < to; seed++ {
+	eachSeed(t, max(*runsFlag/20, 1), func(seed uint64) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			earlyScriptOn(t, "distributed replica 3", func(s *sim, writer, other *client) {
-				s.seed = seed
+				s.seed = int64(seed)
 				s.disturbBuilder(writer, other)
 			})
 		})
-	}
+	})
 }
 
 func (s *sim) disturbBuilder(writer, other *client) {

@@ -22,7 +22,7 @@ var (
 	seedFlag     = flag.Int64("seed", -1, "run only this seed")
 	repeatFlag   = flag.Int("repeat", 1, "how often to run -seed")
 	runsFlag     = flag.Int64("runs", usualRuns, "how many seeds per configuration")
-	fromFlag     = flag.Int64("from", 0, "the first seed")
+	fromFlag     = flag.Int64("from", earlySeeds, "the first seed")
 	progressFlag = flag.Duration("progress", 0, "tell how far it is that often")
 	requestsFlag = flag.Bool("requests", false, "show each request to a brick, too, of -seed that fails")
 	allFlag      = flag.Bool("all", false, "run as many seeds as -runs says also of the scripts")
@@ -109,21 +109,25 @@ func newCampaign(t *testing.T, c config) *campaign {
 	if c.slow && testing.Short() {
 		n.seeds = nil
 	}
-	for i := range *runsFlag {
-		n.seeds = append(n.seeds, *fromFlag+i)
-	}
-	if c.distributed() && c.replicas() > 1 && *fromFlag == 0 {
-		for i := range *runsFlag / 20 {
-			n.seeds = append(n.seeds, fallingSeeds+i)
+	n.add(*fromFlag, *runsFlag)
+	if *fromFlag == earlySeeds { // the usual run has a few seeds of other ranges, too
+		n.add(0, *runsFlag/20)
+		if c.replicas() > 1 {
+			n.add(strictSeeds, *runsFlag/100)
 		}
-	}
-	if c.replicas() > 1 && *fromFlag == 0 {
-		for i := range *runsFlag / 100 {
-			n.seeds = append(n.seeds, strictSeeds+i)
+		if c.replicas() > 1 && c.distributed() {
+			n.add(fallingSeeds, *runsFlag/20)
 		}
 	}
 	n.total = len(n.seeds)
 	return n
+}
+
+// add appends count seeds, from first on. It is for a campaign that has not begun.
+func (n *campaign) add(first, count int64) {
+	for i := range count {
+		n.seeds = append(n.seeds, first+i)
+	}
 }
 
 // next returns a seed that was not begun yet, if there is one, and not enough have failed.

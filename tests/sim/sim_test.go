@@ -313,11 +313,7 @@ const shown = 60
 
 func (s *sim) run() {
 	rng := rand.New(rand.NewPCG(uint64(s.seed), 1))
-	s.keeps = s.more && rand.New(rand.NewPCG(uint64(s.seed), 8)).IntN(3) > 0
-	s.early = s.keeps && rand.New(rand.NewPCG(uint64(s.seed), 9)).IntN(3) > 0
-	if s.strict = s.seed >= strictSeeds && s.seed < fallingSeeds; s.strict {
-		s.keeps, s.early = true, true
-	}
+	s.chooseClients()
 	s.small = s.conf.moves && s.conf.replicas() == 1 && rand.New(rand.NewPCG(uint64(s.seed), 7)).IntN(3) == 0
 	for i := range s.conf.bricks {
 		var opts xlator.Options
@@ -396,7 +392,21 @@ func (s *sim) run() {
 	s.finish()
 }
 
-// strictSeeds is the first seed in which clients have option strict-write-ordering. It ends with fallingSeeds.
+// chooseClients decides by the seed whether clients answer from memory, answer early, and keep a strict order.
+func (s *sim) chooseClients() {
+	if s.seed >= earlySeeds && s.seed < fallingSeeds {
+		s.keeps, s.early, s.strict = true, true, s.seed >= strictSeeds
+		return
+	}
+	s.keeps = s.more && rand.New(rand.NewPCG(uint64(s.seed), 8)).IntN(3) > 0
+	s.early = s.keeps && rand.New(rand.NewPCG(uint64(s.seed), 9)).IntN(3) > 0
+}
+
+// earlySeeds is the first seed in which all clients answer from memory and answer early, as mounts do by default.
+// Before it, and from fallingSeeds on, clients answer early in 4 of 9 seeds.
+const earlySeeds = 100_000_000
+
+// strictSeeds is the first seed in which clients also have option strict-write-ordering. It ends with fallingSeeds.
 const strictSeeds = 400_000_000
 
 // fallingSeeds is the first seed in which bricks of a distributed volume end, and lose power. Their journals take time,
