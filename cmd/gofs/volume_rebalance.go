@@ -236,6 +236,10 @@ func (c *cli) printReasons(j *mgmt.Job) {
 	}
 	var said []string // several nodes may meet the same problem
 	for _, n := range j.Nodes {
+		if len(n.PassedTo) > 0 {
+			fmt.Fprintf(c.stderr, "%s: it was lost, and the rest of its work went to %s\n", n.Host,
+				strings.Join(n.PassedTo, ", "))
+		}
 		if n.Error != "" {
 			fmt.Fprintf(c.stderr, "%s: %s\n", n.Host, n.Error)
 		}

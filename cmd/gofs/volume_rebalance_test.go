@@ -24,3 +24,13 @@ func TestRatesOfNodes(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", &got, want)
 	}
 }
+
+// A lost node's row says "completed", which alone would hide that others still do its work.
+func TestLostNodeIsExplained(t *testing.T) {
+	var got strings.Builder
+	c := &cli{stdout: io.Discard, stderr: &got}
+	c.printJob(&mgmt.Job{Nodes: []mgmt.JobNode{{Host: "a", PassedTo: []string{"b", "c"}}, {Host: "b"}}})
+	if want := "a: it was lost, and the rest of its work went to b, c\n"; got.String() != want {
+		t.Errorf("got\n%swant\n%s", &got, want)
+	}
+}

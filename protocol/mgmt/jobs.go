@@ -78,6 +78,8 @@ const JobStopped RebalanceState = "stopped"
 type JobNode struct {
 	Host   string `json:"hostname,omitempty"` // localhost for the daemon's own
 	NodeID string `json:"node,omitempty"`
+	// PassedTo names the nodes that took over this node's work when it was lost. Its own row counts as completed then.
+	PassedTo []string `json:"passedTo,omitempty"`
 	RebalanceProgress
 }
 

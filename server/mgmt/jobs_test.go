@@ -256,6 +256,19 @@ func TestPartOfLostNode(t *testing.T) {
 		}
 		return ""
 	})
+	j, err := c.rebalance(mgmt.OrderStatus)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range j.Nodes {
+		var want []string
+		if row.Host == b.host {
+			want = []string{a.host, c.host}
+		}
+		if !slices.Equal(row.PassedTo, want) {
+			t.Errorf("the work of %s went to %q, want %q", row.Host, row.PassedTo, want)
+		}
+	}
 }
 
 // A job that is stopped while it waits has no parts. It has not completed for that.

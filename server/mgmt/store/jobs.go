@@ -98,6 +98,23 @@ type Part struct {
 	Progress Progress `json:"progress"`
 }
 
+// PassedTo lists the UUIDs of the nodes that got subvolumes of a node's parts when that was lost.
+func (j *Job) PassedTo(node string) (nodes []string) {
+	for i, lost := range j.Parts {
+		if lost.Node != node || !lost.Passed {
+			continue
+		}
+		later := j.Parts[i+1:]
+		for _, s := range lost.Subvolumes {
+			next := slices.IndexFunc(later, func(p Part) bool { return slices.Contains(p.Subvolumes, s) })
+			if next >= 0 && !slices.Contains(nodes, later[next].Node) {
+				nodes = append(nodes, later[next].Node)
+			}
+		}
+	}
+	return nodes
+}
+
 // Progress is how far a part was when its node last reported.
 type Progress struct {
 	Ended   bool          `json:"ended,omitempty"`

@@ -182,6 +182,9 @@ func (vs *Volumes) summary(
 	out.Total.State = mgmt.RebalanceCompleted
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
+		for _, node := range j.PassedTo(n.NodeID) {
+			n.PassedTo = append(n.PassedTo, vs.pool.NameOf(node))
+		}
 		switch {
 		case j.State == store.JobStopped && len(j.Parts) == 0: // it had not begun
 			n.State = mgmt.JobStopped
