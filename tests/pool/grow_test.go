@@ -2,15 +2,47 @@ package pool
 
 import (
 	"fmt"
+	"io"
+	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
 
 // someMoved matches a status table in which a node has moved files.
 var someMoved = regexp.MustCompile(`(?m)^ +\S+ +[1-9]\d* .*in progress`)
+
+// writeTree makes a tree of small files, large files and symbolic links, and copies it to the mount.
+func (p *pool) writeTree() {
+	p.t.Helper()
+	p.sh("mkdir %[1]s/tree && cd %[1]s/tree && for d in $(seq 8); do mkdir $d && ln -s 1 $d/link && "+
+		"head -c 1500000 /dev/urandom > $d/large && for f in $(seq 25); do seq $f 999 > $d/$f; done; done && "+
+		"cp -a . %[2]s/tree && sync -f %[2]s", p.dir, p.mnt)
+}
+
+// compareTree checks that the mount still has what writeTree copied.
+func (p *pool) compareTree() {
+	p.t.Helper()
+	p.sh("diff -r --no-dereference %s/tree %s/tree", p.dir, p.mnt)
+}
+
+// bricksOn names a brick on each node, in the directory dir of its bricks.
+func bricksOn(dir string, nodes ...*node) (names []string) {
+	for _, n := range nodes {
+		names = append(names, n.addr+":"+n.path("bricks/"+dir))
+	}
+	return names
+}
+
+// addSet adds a replica set to the volume "vol".
+func (n *node) addSet(dir string, nodes ...*node) {
+	n.p.t.Helper()
+	n.must(slices.Concat([]string{"volume", "add-brick", "vol"}, bricksOn(dir, nodes...), []string{"force"})...)
+}
 
 // TestDrainWithoutNode: a node dies in the middle of a drain, with its mover and a brick of each replica set. The other
 // nodes end the drain while a program works. The node comes back, is healed, and the drained bricks are removed.
@@ -28,18 +60,10 @@ func drainWithoutNode(p *pool, dead int) {
 	p.probeAll()
 	p.create("vol")
 	p.mount("vol")
-	p.sh("mkdir %[1]s/tree && cd %[1]s/tree && for d in $(seq 8); do mkdir $d && ln -s 1 $d/link && "+
-		"head -c 1500000 /dev/urandom > $d/large && for f in $(seq 25); do seq $f 999 > $d/$f; done; done && "+
-		"cp -a . %[2]s/tree && sync -f %[2]s", p.dir, p.mnt)
-	bricks := func(dir string) (names []string) {
-		for _, n := range p.nodes {
-			names = append(names, n.addr+":"+n.path("bricks/"+dir))
-		}
-		return names
-	}
+	p.writeTree()
 	admin := p.nodes[(dead+1)%3]
 	remove := func(what string) []string {
-		return slices.Concat([]string{"volume", "remove-brick", "vol"}, bricks("vol"), []string{what})
+		return slices.Concat([]string{"volume", "remove-brick", "vol"}, bricksOn("vol", p.nodes...), []string{what})
 	}
 	awaitStatus := func(is func(table string) bool) {
 		p.t.Helper()
@@ -50,7 +74,7 @@ func drainWithoutNode(p *pool, dead int) {
 			return ""
 		})
 	}
-	admin.must(slices.Concat([]string{"volume", "add-brick", "vol"}, bricks("new"), []string{"force"})...)
+	admin.addSet("new", p.nodes...)
 	end := p.work()
 	admin.must(remove("start")...)
 	admin.must("volume", "rebalance", "vol", "throttle", "aggressive", "1MB")
@@ -65,11 +89,125 @@ func drainWithoutNode(p *pool, dead int) {
 	})
 	awaitStatus(func(table string) bool { return strings.Count(table, "completed") == len(p.nodes) })
 	end()
-	p.sh("diff -r --no-dereference %s/tree %s/tree", p.dir, p.mnt)
+	p.compareTree()
 
 	p.nodes[dead].start()
 	p.connected()
 	p.healed("vol")
 	admin.must(remove("commit")...)
-	p.sh("diff -r --no-dereference %s/tree %s/tree", p.dir, p.mnt)
+	p.compareTree()
+}
+
+// metrics returns the node's page of metrics, as a program on that node gets it; nil: there is none.
+func (n *node) metrics() []byte {
+	var nc net.Conn
+	if inside(n.ns, func() (err error) { nc, err = net.Dial("tcp", n.addr+":24009"); return err }) != nil {
+		return nil
+	}
+	defer nc.Close()
+	nc.SetDeadline(time.Now().Add(30 * time.Second))
+	io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n")
+	page, _ := io.ReadAll(nc)
+	return page
+}
+
+// awaitRebalanceRunning waits until the metrics of the nodes say, in their order, whether each has a part to do.
+func (p *pool) awaitRebalanceRunning(want string) {
+	p.t.Helper()
+	gauge := regexp.MustCompile(`(?m)^gofs_rebalance_running\{.*\} (\d)$`)
+	p.eventually(time.Minute, func() string {
+		got := ""
+		for _, n := range p.nodes {
+			if m := gauge.FindSubmatch(n.metrics()); m != nil {
+				got += string(m[1])
+			} else {
+				got += "-"
+			}
+		}
+		if got != want {
+			return fmt.Sprintf("gofs_rebalance_running of the nodes is %s, want %s", got, want)
+		}
+		return ""
+	})
+}
+
+// TestJobFromOtherNodes: two nodes move files, and the third has only arbiters. A job is watched there, stopped at
+// another node, and begun again at a third. Each node's metrics tell of its own part.
+func TestJobFromOtherNodes(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	a, b, c := p.nodes[0], p.nodes[1], p.nodes[2]
+	p.probeAll()
+	p.create("vol")
+	a.addSet("second", b, a, c)
+	p.mount("vol")
+	p.writeTree()
+	c.addSet("third", a, b, c)
+	defer p.work()()
+	a.must("volume", "rebalance", "vol", "start")
+	a.must("volume", "rebalance", "vol", "throttle", "aggressive", "1KB")
+	p.awaitRebalanceRunning("110")
+
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		out, _, err := c.try("volume", "rebalance", "vol", "watch")
+		if err == nil || !strings.Contains(out, "stopped:") {
+			t.Errorf("watching a job that is stopped: %v\n%s", err, out)
+		}
+	})
+	b.must("volume", "rebalance", "vol", "stop")
+	watcher.Wait()
+	p.awaitRebalanceRunning("000")
+	p.compareTree()
+
+	c.must("volume", "rebalance", "vol", "start")
+	p.eventually(2*time.Minute, func() string { // a command of the tests ends after 30 s
+		out, _, err := b.try("volume", "rebalance", "vol", "watch")
+		if err != nil || !strings.Contains(out, "completed:") {
+			return fmt.Sprint(err, "\n", out)
+		}
+		return ""
+	})
+	p.awaitRebalanceRunning("000")
+	p.compareTree()
+}
+
+// TestOutgrowWithoutNode: a file outgrows its replica set while a node is dead. It moves to the other set, its program
+// gets no error, and the node's bricks are healed when it is back.
+func TestOutgrowWithoutNode(t *testing.T) {
+	t.Parallel()
+	for dead, name := range []string{"first data bricks", "second data bricks", "arbiters"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			outgrowWithoutNode(newPool(t, 3), dead)
+		})
+	}
+}
+
+func outgrowWithoutNode(p *pool, dead int) {
+	for _, n := range p.nodes {
+		n.ownDisk("320M")
+		p.sh("fallocate -l $(($(df -B1 --output=avail %[1]s | tail -1) - 20*1024*1024)) %[1]s/others", n.path("bricks"))
+	}
+	p.probeAll()
+	p.create("vol")
+	admin := p.nodes[(dead+1)%3]
+	p.mount("vol")
+	p.sh("head -c 40M /dev/urandom > %[1]s/want && head -c 1M %[1]s/want > %[2]s/file && sync %[2]s/file", p.dir, p.mnt)
+	admin.addSet("../roomy", p.nodes...)
+	admin.must("volume", "rebalance", "vol", "fix-layout", "start")
+	admin.must("volume", "rebalance", "vol", "watch")
+
+	p.nodes[dead].end()
+	p.sh("tail -c +1048577 %[1]s/want >> %[2]s/file && sync %[2]s/file && cmp %[1]s/want %[2]s/file", p.dir, p.mnt)
+
+	p.nodes[dead].start()
+	p.connected()
+	p.healed("vol")
+	for _, n := range p.nodes[:2] {
+		p.sh("cmp %s/want %s", p.dir, n.path("roomy/file"))
+		if s, err := os.Stat(n.path("bricks/vol/file")); err == nil && s.Size() > 0 {
+			p.t.Errorf("node %d keeps %d bytes of the old copy", n.number, s.Size())
+		}
+	}
 }
