@@ -212,8 +212,10 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 		if err == nil {
 			return d.entryReply(r, nil)
 		}
-		if err := n.prepareAgain(ctx, err); err != nil {
-			return n.linkedBefore(ctx, q.GFID, err)
+		if err = n.prepareAgain(ctx, err); err != nil {
+			if r, err = n.linkedBefore(ctx, q.GFID, err); r != nil || err != nil {
+				return r, err
+			}
 		}
 	}
 }
@@ -221,11 +223,19 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 // linkedBefore answers a link that failed with err. If it was tried before, its own linkto file may be the name: the
 // file has migrated to the subvolume where that was, and is one inode with it. Or some replicas have made the link,
 // and healing has kept it (rebalanced replica 3, seed 44791).
+//
+// A mover may have removed that name as a leftover since, and EEXIST would be wrong (rebalanced replica 2, seed
+// 100004271). Both results are nil then: the link can be tried again.
 func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (*fop.EntryReply, error) {
-	if fop.Errno(err) == syscall.EEXIST && (n.led || n.halfMade) {
-		if there, e := n.lookup(ctx); e == nil && there.Iatt.GFID == g {
-			return n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
-		}
+	if fop.Errno(err) != syscall.EEXIST || !n.led && !n.halfMade {
+		return nil, err
+	}
+	switch there, found := n.lookup(ctx); {
+	case found == nil && there.Iatt.GFID == g:
+		return n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
+	case fop.Errno(found) == syscall.ENOENT && n.taken < takenTries:
+		n.taken, n.led = n.taken+1, false
+		return nil, nil
 	}
 	return nil, err
 }
