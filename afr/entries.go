@@ -268,7 +268,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	t := r.changeNames(held[0])
 	mknod, _ := any(q).(*fop.MknodReq)
 	if mknod != nil {
-		t.makes = made
+		t.makes, t.made = made, g
 		unlock, err := r.lockEarlierInode(ctx, mknod)
 		if err != nil {
 			return nil, err
@@ -296,6 +296,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	// unblamed, as if it had only missed a link, and serve it for the file (rebalanced replica 3, seed 755).
 	if before.linked && withContent {
 		return nil, syscall.EEXIST
+	}
+	if withContent && !q.Header().ByProgram() && r.group.Quorum.Divides() {
+		t.vetoing = r.group.All() &^ before.holding
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
 	if before.linked && !before.missed && !r.group.Quorum.Met(before.marks.Replied&r.goodCopies(held[0])) {
@@ -326,6 +329,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 			return nil, err
 		}
 		left := r.undoNew(ctx, t, held[0], made) | t.doubtful
+		if left&t.outvoted != 0 {
+			t.leaveToHealer()
+		}
 		if links || made == fop.TypeDir { // distribution can make these again without harm
 			return nil, err
 		}

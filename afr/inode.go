@@ -115,8 +115,33 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 		}
 	}
 	t := &transaction{r: r, class: changelog.Metadata, frozen: placesOf(q.Frozen)}
-	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), sending(r, q, xlator.Xlator.Setxattr,
-		func(_ int, q *fop.SetxattrReq) { q.Frozen = nil }))
+	send := sending(r, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) { q.Frozen = nil })
+	if q.Flags != 0 {
+		send = overruling(t, send, sending(r, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) {
+			q.Frozen, q.Flags = nil, 0
+		}))
+	}
+	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), send)
+}
+
+// overruling is send for a change that a brick refuses because it has an xattr, or lacks it. force makes the change in
+// either case.
+//
+// Good copies differ about an xattr if a client has died while it changed that. Where one brick is a quorum, the change
+// stands, and the refusing brick would be blamed without a fault. If it served alone next, that would be a split-brain
+// (rebalanced replica 2, seed 100003642). So it gets the change by force.
+func overruling(t *transaction, send, force sender[*fop.InodeReply]) sender[*fop.InodeReply] {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[*fop.InodeReply] {
+		answers := send(ctx, to, header)
+		errs, quorum := answers.Errs(), t.r.group.Quorum
+		refusing := (failedWith(errs, syscall.EEXIST) | failedWith(errs, syscall.ENODATA)) & t.good
+		if refusing != 0 && quorum.Divides() && quorum.Met(answers.OK()&t.good) {
+			for i, a := range force(ctx, refusing, header).Each {
+				answers.Set(i, a)
+			}
+		}
+		return answers
+	}
 }
 
 func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
@@ -125,7 +150,14 @@ func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fo
 			return nil, syscall.EPERM
 		}
 	}
-	return changeAttrs(ctx, r, q, q.GFID, xlator.Xlator.Removexattr)
+	t := &transaction{r: r, class: changelog.Metadata}
+	send := sending(r, q, xlator.Xlator.Removexattr, nil)
+	if len(q.Names) == 1 { // as programs ask; a copy that lacks the xattr needs only the new ctime
+		send = overruling(t, send, sending(r, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
+			q.Names = nil
+		}))
+	}
+	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), send)
 }
 
 // Xattrop changes counters of the translators above on all copies.

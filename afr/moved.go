@@ -2,7 +2,7 @@ package afr
 
 import (
 	"context"
-	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -37,19 +37,34 @@ func insist[R any](ctx context.Context, t *transaction, send sender[R], header f
 	if refusing == 0 || !t.r.group.Quorum.Met(made) {
 		return
 	}
-	if !t.file.IsZero() {
-		// A replica that has removed the last name has no good copy, though it has missed nothing. So blame counts.
-		s, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: t.file})
-		if err != nil {
-			return
-		}
-		t.staleInFile = s.Marks.Blamed(changelog.Metadata)
-	}
-	if made&t.current() == 0 {
+	if !t.file.IsZero() && t.findStale(ctx, t.file) != nil || made&t.current() == 0 {
 		return
 	}
 	for i, a := range send(ctx, refusing, func(i int) fop.Req { return t.unguarded(header(i)) }).Each {
-		answers.Results[slices.Index(answers.Children, i)], errs[i] = a, a.Err
+		answers.Set(i, a)
+		errs[i] = a.Err
+	}
+}
+
+// findStale notes in staleInFile the replicas that have missed a change of g's attributes. A replica that has removed
+// the last name has no good copy, though it has missed nothing. So blame counts.
+func (t *transaction) findStale(ctx context.Context, g fop.GFID) error {
+	s, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g})
+	if err == nil {
+		t.staleInFile = s.Marks.Blamed(changelog.Metadata)
+	}
+	return err
+}
+
+// doubtMakers finds out whether the replicas in makers have missed that a file arrived, if mknod has made its linkto
+// file there.
+//
+// A brick that has the file itself refuses that, in spite of insist. Where one brick is a quorum it would be blamed,
+// with the only copy of the data. So its refusal counts if the makers are stale: see missedMigration (rebalanced
+// replica 2, seed 100003777).
+func (t *transaction) doubtMakers(ctx context.Context, makers set, errs []error) {
+	if t.r.group.Quorum.Divides() && makers != 0 && saidMoved(errs) != 0 {
+		t.findStale(ctx, t.made) // after an error no replica is known to be stale, and the quorum decides
 	}
 }
 
@@ -89,11 +104,4 @@ func (t *transaction) current() set {
 }
 
 // saidMoved returns the children whose error says that the inode or the name belongs on another subvolume.
-func saidMoved(errs []error) (s set) {
-	for i, err := range errs {
-		if fop.IsMoved(err) {
-			s |= changelog.Of(i)
-		}
-	}
-	return s
-}
+func saidMoved(errs []error) set { return failedWith(errs, syscall.EREMCHG) }

@@ -51,6 +51,10 @@ type transaction struct {
 
 	// makes is the type of the inode that mknod makes: see outvoted and tied.
 	makes fop.FileType
+	// made is the GFID of that inode: see doubtMakers.
+	made fop.GFID
+	// vetoing are replicas whose EEXIST makes mknod fail on all, although the others are a quorum: see countInodes.
+	vetoing set
 	// file is the inode that a link or an unlink names, or zero. Bricks refuse these while it migrates: see insist.
 	file fop.GFID
 
@@ -69,7 +73,8 @@ type transaction struct {
 	tied bool
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage
-	// staleInFile are replicas that have missed a change of file's attributes. Only insist asks for that.
+	// staleInFile are replicas that have missed a change of the attributes of file, or of made. That is found out only
+	// after a refusal for a mover (moved.go).
 	staleInFile set
 }
 
@@ -121,12 +126,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	if t.makes != fop.TypeUnknown {
-		fresh, old := freshAndOld(t.makes, answers)
-		t.outvoted = minority(t.r.group.All().Len(), fresh, old)
-		t.tied = t.outvoted == 0 && fresh != 0 && old != 0
-		for i := range t.outvoted.Each {
-			errs[i] = syscall.ESTALE
-		}
+		t.doubtMakers(ctx, answers.OK(), errs)
+		countInodes(t, answers, errs)
 	}
 
 	for i, a := range answers.Each {
@@ -195,6 +196,34 @@ func linksDiffer[R any](answers replicas.Answers[R]) bool {
 func whyNotAsked(errs []error) error {
 	return cmp.Or[error](replicas.Worst(slices.DeleteFunc(slices.Clone(errs), fop.IsGone)), replicas.Worst(errs),
 		replicas.ErrDown)
+}
+
+// countInodes finds out on which replicas mknod has given the name to the right inode. The others are outvoted, and get
+// ESTALE in errs.
+//
+// Another client may make a linkto file with the same GFID just then, and come first on one brick of two. That brick
+// would be blamed without a fault, and lack the file if it had to serve alone. So its refusal outvotes the other one
+// (rebalanced replica 2, seed 100002956).
+func countInodes[R any](t *transaction, answers replicas.Answers[R], errs []error) {
+	fresh, old := freshAndOld(t.makes, answers)
+	t.outvoted = minority(t.r.group.All().Len(), fresh, old)
+	if failedWith(errs, syscall.EEXIST)&t.vetoing&t.good != 0 {
+		t.outvoted = fresh | old
+	}
+	t.tied = t.outvoted == 0 && fresh != 0 && old != 0
+	for i := range t.outvoted.Each {
+		errs[i] = syscall.ESTALE
+	}
+}
+
+// failedWith returns the children whose error has that errno.
+func failedWith(errs []error, errno syscall.Errno) (s set) {
+	for i, err := range errs {
+		if fop.Errno(err) == errno {
+			s |= changelog.Of(i)
+		}
+	}
+	return s
 }
 
 // freshAndOld returns the replicas on which mknod made an inode, and those on which it did not. A brick that has the

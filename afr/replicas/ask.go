@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -70,6 +71,9 @@ func (a Answers[R]) Of(i int) (reply R) {
 	}
 	return reply
 }
+
+// Set replaces the answer of child i, which was asked.
+func (a Answers[R]) Set(i int, r xlator.Result[R]) { a.Results[slices.Index(a.Children, i)] = r }
 
 // Errs returns the errors, by child; nil: it succeeded, or was not asked.
 func (a Answers[R]) Errs() []error {
