@@ -297,8 +297,10 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if before.linked && withContent {
 		return nil, syscall.EEXIST
 	}
-	if withContent && !q.Header().ByProgram() && r.group.Quorum.Divides() {
-		t.vetoing = r.group.All() &^ before.holding
+	// A mover's new inode, be it a small file, a symlink or a FIFO, must not give way to a linkto file on one brick.
+	isNode := !links && made != fop.TypeReg && made != fop.TypeDir
+	if (withContent || isNode) && !q.Header().ByProgram() && r.group.Quorum.Divides() {
+		t.makes, t.made, t.vetoing = made, g, r.group.All()&^before.holding
 	}
 	// A replica that lacks a linked inode does not count (outvoted), nor does one that is stale in the directory.
 	if before.linked && !before.missed && !r.group.Quorum.Met(before.marks.Replied&r.goodCopies(held[0])) {

@@ -159,9 +159,12 @@ func (r *replicate) staleCopies(h heldPlace) set { return r.group.All() &^ r.goo
 // checkEmpty looks into the good copies of a directory that is about to go, if a copy of it is stale. That copy may be
 // empty only because it missed what others have, and would let the directory go. Unhealed: the good copies disagree,
 // and the empty ones are no quorum.
+//
+// Where one brick is a quorum, a dead client may have left a name on one good copy only. That would keep the directory,
+// and be blamed without a fault. So there the copies are looked into after a dead client, too, and have to agree.
 func (r *replicate) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) error {
-	good := r.goodCopies(h)
-	if good == r.group.All() {
+	good, divides := r.goodCopies(h), r.group.Quorum.Divides()
+	if good == r.group.All() && !(divides && h.lease.Undecided(changelog.Entry)) {
 		return nil
 	}
 	answers := replicas.Ask(good, func(i int) (bool, error) { return r.isEmpty(ctx, q, i, h.dir) })
@@ -176,7 +179,7 @@ func (r *replicate) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) err
 		return answers.Worst()
 	case empty == 0:
 		return syscall.ENOTEMPTY
-	case empty == answers.OK() || r.group.Quorum.Met(empty):
+	case empty == answers.OK() || !divides && r.group.Quorum.Met(empty):
 		return nil
 	}
 	return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}

@@ -473,6 +473,9 @@ func (t *transaction) judge(errs []error) error {
 	if t.dataOnly && g.Arbiter >= 0 && !t.targets.Has(g.Arbiter) && !unsure {
 		errs[g.Arbiter] = replicas.Worst(errs) // the arbiter agrees with any refusal
 	}
+	if t.makes != fop.TypeUnknown && t.done != 0 && t.missedMigration(errs) {
+		return syscall.EREMCHG // also if the brick with the file is stale in the directory, and has no say below
+	}
 	name := ""
 	if names := t.namesIn(0); len(names) > 0 {
 		name = names[0]

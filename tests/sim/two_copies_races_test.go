@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -25,6 +26,13 @@ func (s *sim) wantBlameless(i int, g fop.GFID) {
 	if blame := s.copyOf(1-i, g).pending[i]; !blame.IsZero() {
 		s.t.Errorf("brick %d is blamed: %v", i, blame)
 	}
+}
+
+// leadingLinkto is linktoRequest with the xattr that names a subvolume. Bricks refuse that where the file itself is.
+func leadingLinkto(parent fop.GFID, name string, g fop.GFID) *fop.MknodReq {
+	q := linktoRequest(parent, name, g)
+	q.Xattrs = []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("other\x00")}}
+	return q
 }
 
 // beforeMknod calls f once, before the client's next mknod comes to any brick.
@@ -121,12 +129,104 @@ func TestLinktoMadeWhileFileArrives(t *testing.T) {
 			p.check(mover.Mknod(ctx, linktoRequest(d, "f", g)))
 			p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o644}))
 		})
-		q := linktoRequest(fop.RootGFID, "l", g)
-		q.Xattrs = []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("other\x00")}}
-		if _, err := c.Mknod(ctx, q); !fop.IsMoved(err) {
+		if _, err := c.Mknod(ctx, leadingLinkto(fop.RootGFID, "l", g)); !fop.IsMoved(err) {
 			t.Errorf("mknod: %v; the client has to hear that the file is here", err)
 		}
 		s.wantBlameless(0, g)
 		mover.links[1].release()
 	})
+}
+
+// Brick 1 has missed that a file arrived, and brick 0 a name in another directory. A linkto file is asked for there.
+// The client hears that the file is here; ENOTCONN would reach a program while both bricks are up.
+func TestLinktoBesideFileOnStaleDirectory(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir d", "mkdir e")
+		d, e := s.path(c, "d"), s.path(c, "e")
+		time.Sleep(time.Minute) // the leases end
+		s.whileAway(c, 1, func() {
+			p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
+			p.check(c.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o644}))
+		})
+		time.Sleep(time.Minute)
+		s.blameFor(e, 1, 0, changelog.Entry)
+		if _, err := c.Mknod(ctx, leadingLinkto(e, "l", g)); !fop.IsMoved(err) {
+			t.Errorf("mknod: %v", err)
+		}
+	})
+}
+
+// A mover makes a FIFO or a symlink, while another client's linkto file with that GFID has come to brick 0 only. The
+// mover hears EEXIST. Else healing would put the empty linkto file in the place of a symlink that was acknowledged.
+func TestNodeMadeWhileLinktoComes(t *testing.T) {
+	for name, makeNode := range map[string]func(*client, fop.GFID) (*fop.EntryReply, error){
+		"fifo": func(c *client, g fop.GFID) (*fop.EntryReply, error) {
+			return c.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "n", GFID: g,
+				Type: fop.TypeFifo, Mode: 0o644})
+		},
+		"symlink": func(c *client, g fop.GFID) (*fop.EntryReply, error) {
+			return c.Symlink(ctx, &fop.SymlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "n", GFID: g,
+				Target: "t"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			script(t, kind("replica 2"), func(s *sim) {
+				mover, other, g := s.connect(0), s.connect(1), fop.NewGFID()
+				defer mover.Close()
+				defer other.Close()
+				s.do(mover, "mkdir d")
+				d := s.path(mover, "d")
+				time.Sleep(time.Minute) // the leases end
+				other.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+					if op == fop.OpMknod {
+						a.Wait = after(800 * time.Millisecond)
+					}
+					return a
+				})
+				var linking sync.WaitGroup
+				linking.Go(func() { other.Mknod(ctx, leadingLinkto(d, "l", g)) })
+				time.Sleep(100 * time.Millisecond)
+				if _, err := makeNode(mover, g); fop.Errno(err) != syscall.EEXIST {
+					t.Errorf("the mover hears %v", err)
+				}
+				linking.Wait()
+				s.wantBlameless(0, fop.RootGFID)
+				s.wantBlameless(1, d)
+			})
+		})
+	}
+}
+
+// A client has died when its new name had come to brick 0 only. That directory is removed, or another is renamed over
+// it. The bricks agree on the name first: else brick 0 would refuse, and show the directory again when it serves alone.
+func TestDirectoryGoesBesideCutName(t *testing.T) {
+	for name, remove := range map[string]func(c *client, parent fop.GFID) (any, error){
+		"rmdir": func(c *client, parent fop.GFID) (any, error) {
+			return c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: parent, Name: "d"})
+		},
+		"rename": func(c *client, parent fop.GFID) (any, error) {
+			return c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: parent, OldName: "x", NewParent: parent,
+				NewName: "d"})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			script(t, kind("replica 2"), func(s *sim) {
+				c := s.connect(0)
+				defer c.Close()
+				s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x")
+				parent, d := s.path(c, "p"), s.path(c, "p/d")
+				time.Sleep(time.Minute) // the leases end
+				(&earlyProgram{t: s.t, c: c}).check(s.bricks[0].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d,
+					Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644}))
+				s.leaveDirty(d)
+				if _, err := remove(c, parent); fop.Errno(err) != syscall.ENOTEMPTY {
+					t.Errorf("got %v, want ENOTEMPTY", err)
+				}
+				s.wantBlameless(0, parent)
+			})
+		})
+	}
 }
