@@ -351,8 +351,11 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	// An earlier inode may blame the only new copy, and the two would be in split-brain. So where the new copies are no
 	// quorum, the earlier ones blame themselves (rebalanced replica 3, seed 14332).
+	//
+	// Where one brick is a quorum, a blamed copy would serve alone unless it knows of the blame. Its earlier inode
+	// knew, but may have been removed since (rebalanced replica 2, seed 100048327).
 	blamers := t.done &^ missed
-	if !r.group.Quorum.Met(blamers) {
+	if !r.group.Quorum.Met(blamers) || r.group.Quorum.Divides() {
 		blamers = t.done
 	}
 	r.leases.BlameNew(ctx, held[0].lease, g, missedByNew(made), missed, blamers)

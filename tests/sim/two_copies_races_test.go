@@ -230,3 +230,29 @@ func TestDirectoryGoesBesideCutName(t *testing.T) {
 		})
 	}
 }
+
+// A mover makes a small file while an old linkto file with that GFID is being removed. Brick 0 still has that when it
+// is asked, and is blamed; then it makes a new inode. That must know of the blame, or it would serve alone, and blame
+// brick 1 in turn (rebalanced replica 2, seed 100048327).
+func TestNewCopyKnowsItsBlame(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		mover, g := s.connect(0), fop.NewGFID()
+		defer mover.Close()
+		p := &earlyProgram{t: s.t, c: mover}
+		s.do(mover, "mkdir d", "mkdir e")
+		d := s.path(mover, "d")
+		p.check(mover.Mknod(ctx, linktoRequest(d, "old", g)))
+		time.Sleep(time.Minute)                                         // the leases end
+		s.whileAway(mover, 0, func() { s.do(mover, "touch e/missed") }) // the set is not clean
+		remove := func(i int) { s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: d, Name: "old"}) }
+		remove(1)
+		s.blameFor(d, 1, 0, changelog.Entry)
+		beforeMknod(mover, func() { remove(0) })
+		q := linktoRequest(fop.RootGFID, "new", g)
+		q.Copy = &fop.Copy{Content: []byte("content")}
+		p.check(mover.Mknod(ctx, q))
+		if !s.copyOf(1, g).pending[0].IsZero() && s.copyOf(0, g).pending[0].IsZero() {
+			t.Error("brick 0 is blamed, and does not know it")
+		}
+	})
+}
