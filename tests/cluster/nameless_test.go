@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -52,6 +53,14 @@ func TestNamelessFileOutlastsRestarts(t *testing.T) {
 		closed.Close()
 		add(kept, fmt.Sprintf("brick %d has ended; ", i))
 		e.must("volume", "start", "v", "force")
+		// The healer may reach the brick before the mount does. The brick would miss the next write then.
+		e.waitFor(time.Minute, func() error {
+			log, err := os.ReadFile(e.dir + "/log/m0.log")
+			if n := bytes.Count(log, fmt.Appendf(nil, "child=v-client-%d up=true", i)); n < 2 {
+				return fmt.Errorf("the mount has connected to brick %d %d times; %v", i, n, err)
+			}
+			return nil
+		})
 		e.whole()
 	}
 	add(kept, "the end")
