@@ -185,3 +185,49 @@ func (r *replicate) lockEarlierInode(ctx context.Context, q *fop.MknodReq) (unlo
 		r.Inodelk(ctx, lock) // where that fails, the lock has gone with its connection
 	}, nil
 }
+
+// outvote finds out on which replicas mknod has given the name to the right inode. The others are outvoted, and get
+// ESTALE in errs.
+//
+// Another client may make a linkto file with the same GFID just then, and come first on one brick of two. That brick
+// would be blamed without a fault, and lack the file if it had to serve alone. So its refusal outvotes the other one
+// (rebalanced replica 2, seed 100002956).
+func outvote[R any](t *transaction, answers replicas.Answers[R], errs []error) {
+	fresh, old := freshAndOld(t.makes, answers)
+	t.outvoted = minority(t.r.group.All().Len(), fresh, old)
+	if failedWith(errs, syscall.EEXIST)&t.vetoing&t.good != 0 {
+		t.outvoted = fresh | old
+	}
+	t.tied = t.outvoted == 0 && fresh != 0 && old != 0
+	for i := range t.outvoted.Each {
+		errs[i] = syscall.ESTALE
+	}
+}
+
+// freshAndOld returns the replicas on which mknod made an inode, and those on which it did not. A brick that has the
+// GFID already gives that inode one more name. Example: it has missed that a FIFO migrated away, and now gets the
+// linkto file for its new name.
+func freshAndOld[R any](made fop.FileType, answers replicas.Answers[R]) (fresh, old set) {
+	for i, a := range answers.Each {
+		r, ok := any(a.Reply).(*fop.EntryReply)
+		switch {
+		case a.Err != nil || !ok:
+		case r.Iatt.Nlink > 1 || r.Iatt.Type != made:
+			old |= changelog.Of(i)
+		default:
+			fresh |= changelog.Of(i)
+		}
+	}
+	return fresh, old
+}
+
+// minority returns one of the sets if more than half of n replicas are in the other one.
+func minority(n int, a, b set) set {
+	switch {
+	case 2*a.Len() > n:
+		return b
+	case 2*b.Len() > n:
+		return a
+	}
+	return 0
+}

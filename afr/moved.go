@@ -56,13 +56,13 @@ func (t *transaction) findStale(ctx context.Context, g fop.GFID) error {
 	return err
 }
 
-// doubtMakers finds out whether the replicas in makers have missed that a file arrived, if mknod has made its linkto
-// file there.
+// findStaleMakers finds out whether the replicas in makers have missed that a file arrived, if mknod has made its
+// linkto file there.
 //
 // A brick that has the file itself refuses that, in spite of insist. Where one brick is a quorum it would be blamed,
 // with the only copy of the data. So its refusal counts if the makers are stale: see missedMigration (rebalanced
 // replica 2, seed 100003777).
-func (t *transaction) doubtMakers(ctx context.Context, makers set, errs []error) {
+func (t *transaction) findStaleMakers(ctx context.Context, makers set, errs []error) {
 	if t.r.group.Quorum.Divides() && makers != 0 && saidMoved(errs) != 0 {
 		t.findStale(ctx, t.made) // after an error no replica is known to be stale, and the quorum decides
 	}
