@@ -6,6 +6,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
+// raceTries is how often an operation on a name begins anew because another client changed the name meanwhile. Most
+// creates and unlinks take no lock, so a busy name loses several races in a row. Example: a lock file. A lost race
+// must not count against a small limit such as busyTries: programs would get errors from a healthy volume.
+const raceTries = 64
+
 // Healing gives up after healPatience if another client holds a directory's name or layout. A mover that has lost a
 // brick holds them for longer, and programs would get errors from a healthy volume. So a step that needs the healing
 // returns EAGAIN, and whileBusy tries it again.

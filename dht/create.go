@@ -233,7 +233,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (*fop
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
 		return n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
-	case fop.Errno(found) == syscall.ENOENT && n.taken < takenTries:
+	case fop.Errno(found) == syscall.ENOENT && n.taken < raceTries:
 		n.taken, n.led = n.taken+1, false
 		return nil, nil
 	}
@@ -323,10 +323,6 @@ func (n *newName) isOwn(there *fop.LookupReply) bool { return there.Iatt.GFID ==
 // copyTries is how often an operation is tried again after missing copies of its directory were made.
 const copyTries = 3
 
-// takenTries is how often a name that was there, and then was not, is tried again. Other clients may make and remove
-// it.
-const takenTries = 10
-
 // prepareAgain puts right what kept a subvolume from making the name. nil: it can be tried again; else the error for
 // the caller.
 func (n *newName) prepareAgain(ctx context.Context, err error) error {
@@ -343,7 +339,7 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 	case e == syscall.EEXIST: // perhaps by a linkto file that leads nowhere: looking removes that
 		there, found := n.lookup(ctx)
 		switch {
-		case fop.Errno(found) == syscall.ENOENT && n.taken < takenTries:
+		case fop.Errno(found) == syscall.ENOENT && n.taken < raceTries:
 			n.taken, n.copies = n.taken+1, 0
 			return nil
 		case fop.Errno(found) == syscall.ENOENT: // a disk does not let it go

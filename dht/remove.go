@@ -24,7 +24,7 @@ func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveR
 // run tries until the name is gone, or cannot be removed.
 func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 	d, q := u.d, &u.q
-	for range renameTries {
+	for range raceTries {
 		r, err := untilSettled(ctx, d, &q.Req, []fop.GFID{q.Parent}, func(try int) (*fop.RemoveReply, error) {
 			d.clearLastingMarks(ctx, try, u.files...)
 			return u.once(ctx)

@@ -10,10 +10,6 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// renameTries is how often an operation on a name starts anew because another client changed the name meanwhile.
-// Creating a name takes no lock.
-const renameTries = 64
-
 // Rename renames a file (move) or a directory (renameDir).
 func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if d.single() {
@@ -35,7 +31,7 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	// The rename's own lookup may note the absence, too (rebalanced replica 3, seed 4719).
 	defer d.absent.forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
 	var before earlierTry
-	for try := range renameTries {
+	for try := range raceTries {
 		r, err := whileBusy(func() (*fop.RenameReply, error) { return d.renameSettled(ctx, q, &before) })
 		if fop.Errno(err) == syscall.ENOENT && !before.begun.IsZero() {
 			r, err = d.wasRenamed(ctx, q, before.begun)

@@ -116,7 +116,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 
 // keepBothNames is the rename between two names of one file, which changes nothing. The new name may be left by a
 // rename that was cut short on one replica, and would vanish later. So the replicas agree on it first (rebalanced
-// replica 3, seed 3385). EAGAIN: it has gone.
+// replica 3, seed 3385). EREMCHG: it has gone, or is another file's; the rename begins anew.
 func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
 	own := ownRequest(&m.q.Req)
 	decide := &fop.StateReq{Req: own, GFID: m.q.NewParent, Ask: fop.TellDecideNames, Only: m.q.NewName}
@@ -126,7 +126,7 @@ func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
 	}
 	r, err := m.d.subs[m.data].Lookup(ctx, look)
 	if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.src.Iatt.GFID {
-		return nil, syscall.EAGAIN
+		return nil, syscall.EREMCHG
 	} else if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ var raceTests = []test{
 	{"concurrent appends", nil, (*fs).testRaceAppend},
 	{"concurrent renames of one name", nil, (*fs).testRaceRename},
 	{"concurrent creates, lookups and unlinks", nil, (*fs).testRaceChurn},
+	{"lookups of a name that is replaced", nil, (*fs).testRaceReplace},
 }
 
 // each calls f(0) ... f(n-1) at once and waits for all.
@@ -180,4 +181,35 @@ func (s *fs) testRaceChurn() {
 	}
 	_, err := s.rmdir(root, "d")
 	s.ok(err, "Rmdir of what was emptied")
+}
+
+// testRaceReplace: programs publish a file by renaming it over the last one. A lookup must always find one of them.
+func (s *fs) testRaceReplace() {
+	const writers, readers, times = 4, 4, 30
+	s.file(root, "f", "")
+	q := s.fixed()
+	publish := func(draft string) error {
+		_, err := s.x.Mknod(s.ctx(), &fop.MknodReq{Req: q, Parent: root, Name: draft, GFID: fop.NewGFID(),
+			Type: fop.TypeReg, Mode: 0644})
+		if err == nil {
+			_, err = s.x.Rename(s.ctx(), &fop.RenameReq{Req: q, OldParent: root, OldName: draft, NewParent: root,
+				NewName: "f"})
+		}
+		return err
+	}
+	each(writers+readers, func(i int) {
+		for range times {
+			if i < writers {
+				if err := publish(fmt.Sprint("draft", i)); err != nil {
+					s.Errorf("replacing: %v", err)
+				}
+				continue
+			}
+			for range writers {
+				if _, err := s.x.Lookup(s.ctx(), &fop.LookupReq{Req: q, Parent: root, Name: "f"}); err != nil {
+					s.Errorf("Lookup: %v", err)
+				}
+			}
+		}
+	})
 }

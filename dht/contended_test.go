@@ -1,0 +1,83 @@
+package dht
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// lostRaces is how often in a row another client is faster in these tests. Busy names, such as lock files, see that.
+const lostRaces = 20
+
+// A rival is a client that makes and removes the name "f" in the root.
+type rival struct {
+	t *testing.T
+	d *distribute
+}
+
+func (r rival) make() {
+	_, err := r.d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: 0o644})
+	must(r.t, err)
+}
+
+func (r rival) remove() {
+	_, err := r.d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+	must(r.t, err)
+}
+
+// newRivals returns a client, and its rival. Before each request of the client to the hashed subvolume of "f",
+// meanwhile is called.
+func newRivals(t *testing.T, meanwhile func(r rival, q any)) (*linked, rival) {
+	subs := newSubs(t, 2)
+	other := rival{t, newDHT(t, subs)}
+	client, h := connect(t, subs, 1), req()
+	hashed, err := client.hashedOf(ctx, &h, fop.RootGFID, "f")
+	must(t, err)
+	client.links[hashed].SetRule(func(_ fop.Fop, q any) faults.Action {
+		meanwhile(other, q)
+		return faults.Action{}
+	})
+	return client, other
+}
+
+// A rename between two names of one file looks at the new name again. It begins anew if another file has it by then.
+func TestRenameToItselfOutlastsRival(t *testing.T) {
+	lost := 0
+	client, other := newRivals(t, func(r rival, q any) {
+		// The second look is the one that asks for no xattrs.
+		if look, is := q.(*fop.LookupReq); is && look.Name == "f" && look.Want == nil && lost < lostRaces {
+			lost++
+			r.remove()
+			r.make()
+		}
+	})
+	other.make()
+	_, err := client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "f",
+		NewParent: fop.RootGFID, NewName: "f"})
+	if err != nil || lost != lostRaces {
+		t.Errorf("rename after %d lost races: %v", lost, err)
+	}
+}
+
+// The name is taken whenever it is to be made, and free whenever it is looked at. No disk has failed.
+func TestCreateOutlastsRival(t *testing.T) {
+	lost, taken := 0, false
+	client, _ := newRivals(t, func(r rival, q any) {
+		if _, creates := q.(*fop.CreateReq); creates && lost < lostRaces {
+			lost, taken = lost+1, true
+			r.make()
+		} else if _, looks := q.(*fop.LookupReq); looks && taken {
+			taken = false
+			r.remove()
+		}
+	})
+	r, err := client.Create(ctx, &fop.CreateReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+		Mode: 0o644, Flags: syscall.O_RDWR | syscall.O_EXCL})
+	if err != nil || lost != lostRaces {
+		t.Fatalf("create after %d lost races: %v", lost, err)
+	}
+	must(t, r.File.Close())
+}
