@@ -39,7 +39,7 @@ type transaction struct {
 	removesNames bool
 	// removedDir is the lease on the names of a directory that the fop removes, or nil.
 	removedDir *lease.Lease
-	// excluded are replicas that take no part: see unlinkTarget and makeEntry.
+	// excluded are replicas that take no part: see unlinkTarget and newEntry.prepare.
 	excluded set
 	// deferred are replicas that get the fop only once the others' successes make a quorum with one of them. They
 	// have the only good copy of what the fop removes. If they cannot be had, they keep it.
