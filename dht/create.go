@@ -213,7 +213,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			return d.entryReply(r, nil)
 		}
 		if err = n.prepareAgain(ctx, err); err != nil {
-			if r, err = n.linkedBefore(ctx, q.GFID, err); r != nil || err != nil {
+			if r, again, err := n.linkedBefore(ctx, q.GFID, err); !again {
 				return r, err
 			}
 		}
@@ -225,19 +225,19 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 // and healing has kept it (rebalanced replica 3, seed 44791).
 //
 // A mover may have removed that name as a leftover since, and EEXIST would be wrong (rebalanced replica 2, seed
-// 100004271). Both results are nil then: the link can be tried again.
-func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (*fop.EntryReply, error) {
+// 100004271). Then the link is to be tried again.
+func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *fop.EntryReply, again bool, _ error) {
 	if fop.Errno(err) != syscall.EEXIST || !n.led && !n.halfMade {
-		return nil, err
+		return nil, false, err
 	}
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
-		return n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
+		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
 	case fop.Errno(found) == syscall.ENOENT && n.taken < raceTries:
 		n.taken, n.led = n.taken+1, false
-		return nil, nil
+		return nil, true, nil
 	}
-	return nil, err
+	return r, false, err
 }
 
 // entryReply finishes the reply of a subvolume that made a name.
