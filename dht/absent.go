@@ -10,7 +10,11 @@ import (
 
 // absentFor is how long a name that was on no subvolume is taken to be on none but its hashed one. Another client may
 // have made it there meanwhile; to make it on another subvolume it would have put a linkto file there first.
-const absentFor = time.Second
+//
+// Bricks notice that the name's range has left them, but not that it has left and come back. The name may have been
+// made elsewhere in between (rebalanced arbiter, seed 100010591). That takes two jobs, so this time must be shorter
+// than the pause between jobs. A program's create follows its lookup within about one round trip.
+const absentFor = 50 * time.Millisecond
 
 // absences are names that were just looked for on all subvolumes in vain. Programs do so before they make a file.
 type absences struct {

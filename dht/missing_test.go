@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -155,6 +156,39 @@ func TestRmdirInVainAfterNewLayout(t *testing.T) {
 		}
 		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: file}); err != nil {
 			t.Errorf("the file: %v", err)
+		}
+	})
+}
+
+// A name is looked for in vain. Another client makes it under the next job's layout, and a third job brings the first
+// layout back. The first client does not make the name a second time (rebalanced arbiter, seed 100010591).
+func TestAbsenceEndsBetweenJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const betweenJobs = 100 * time.Millisecond
+		subs := newSubs(t, 2)
+		d := newDHT(t, subs)
+		dir := dirs(t, d, fop.RootGFID, "dir")
+		drain := func(name string) (end func()) {
+			mover := drainer(t, subs, name)
+			must(t, mover.FixLayout(ctx, dir))
+			end, err := mover.BeginMoves(ctx, dir) // or clients would arrange the directory
+			must(t, err)
+			return end
+		}
+		end := drain("v-dht-client-1")
+		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "f"}); !fop.IsGone(err) {
+			t.Fatal(err)
+		}
+		end()
+		end = drain("v-dht-client-0")
+		make1(t, newDHT(t, subs), dir, "f", fop.NewGFID(), false)
+		end()
+		time.Sleep(betweenJobs)
+		defer drain("v-dht-client-1")()
+		_, err := d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(),
+			Type: fop.TypeFifo})
+		if fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("making it again: %v, want EEXIST", err)
 		}
 	})
 }
