@@ -103,10 +103,10 @@ func (n *newEntry) prepare(ctx context.Context) error {
 	if n.mknod != nil || mayBeVetoed {
 		t.makes, t.made = n.made, n.gfid
 	}
-	// A data brick with an earlier inode would make a quorum with the arbiter, and no good copy would store data.
-	// Healing removes such a file. So that brick takes no part (rebalanced arbiter, seed 37578).
-	if r.group.Arbiter >= 0 && n.made == fop.TypeReg {
-		t.excluded = n.before.holding & r.group.Storing()
+	// A data brick that is blamed for an earlier inode would make a quorum with the arbiter. No good copy would store
+	// data then. So that brick takes no part, also if it only may have one (rebalanced arbiter, seeds 37578, 100012936).
+	if r.group.Arbiter >= 0 && n.made == fop.TypeReg && n.before.anew {
+		t.excluded = n.before.differing & r.group.Storing()
 	}
 	if t.excluded != 0 && !r.group.Quorum.Met(r.goodCopies(n.at)&^t.excluded) {
 		return n.unhealed(errTooFewToMake)

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -94,5 +95,34 @@ func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 		}
 		c.links[1].misbehave(nil)
 		p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
+	})
+}
+
+// One data brick cannot say whether it has an earlier inode, and the other one fails to make the file. The first would
+// be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
+func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c, g := s.connect(0), fop.NewGFID()
+		defer c.Close()
+		s.do(c, "mkdir d")
+		time.Sleep(time.Minute)                                 // the leases end
+		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		c.links[0].misbehave(noRoom(false))
+		c.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if look, is := q.(*fop.LookupReq); is && look.GFID == g {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		q := linktoRequest(fop.RootGFID, "f", g)
+		q.Copy = &fop.Copy{Content: []byte("content")}
+		if _, err := c.Mknod(ctx, q); err == nil {
+			t.Error("the file was made")
+		}
+		c.links[0].misbehave(nil) // one failing disk alone does not keep it from being made
+		if _, err := c.Mknod(ctx, q); err != nil {
+			t.Errorf("with one good data brick: %v", err)
+		}
+		c.links[1].misbehave(nil)
 	})
 }
