@@ -104,7 +104,7 @@ func (n *newEntry) prepare(ctx context.Context) error {
 		t.makes, t.made = n.made, n.gfid
 	}
 	// A data brick that is blamed for an earlier inode would make a quorum with the arbiter. No good copy would store
-	// data then. So that brick takes no part, also if it only may have one (rebalanced arbiter, seeds 37578, 100012936).
+	// data then. So it takes no part, also if it only may have one (rebalanced arbiter, seeds 37578, 100012936).
 	if r.group.Arbiter >= 0 && n.made == fop.TypeReg && n.before.anew {
 		t.excluded = n.before.differing & r.group.Storing()
 	}
