@@ -212,7 +212,10 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 			return d.removeReply(r, nil)
 		}
 	}
-	d.remakeCopies(ctx, &q.Req, q.Parent, q.Name, &there.Iatt, removed)
+	if len(removed) > 0 {
+		lay := d.prepareRemake(ctx, &q.Req, there.Iatt.GFID, removed)
+		d.remakeCopies(ctx, &q.Req, fop.Link{Parent: q.Parent, Name: q.Name}, &there.Iatt, removed, lay)
+	}
 	return nil, failed
 }
 
@@ -230,22 +233,23 @@ func (d *distribute) checkAlike(g fop.GFID) error {
 	return c.why
 }
 
+// prepareRemake comes before remakeCopies, and returns the layout for it. The new copies of directory g on subs will
+// lack ACLs and other xattrs, and would be taken for the newest. So the other copies note that first.
+func (d *distribute) prepareRemake(ctx context.Context, q *fop.Req, g fop.GFID, subs []int) layout.Layout {
+	d.noteMissed(ctx, q, g, slices.Collect(d.except(subs...)), slices.Concat(attrsChanged, xattrsChanged))
+	return d.layoutBeforeRemoval(ctx, q, g)
+}
+
 // remakeCopies makes copies of a directory again after they were removed in vain. A disk may refuse that once: it is
 // tried again, since without its hashed copy the directory would be gone for programs (seed 100181 of the distributed
 // simulation).
-func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, parent fop.GFID, name string, a *fop.Iatt,
-	subs []int) {
+func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, at fop.Link, a *fop.Iatt, subs []int,
+	lay layout.Layout) {
 	own := ownRequest(q)
 	own.Caller.UID, own.Caller.GID = a.UID, a.GID
-	if len(subs) == 0 {
-		return
-	}
-	// The new copies lack ACLs and other xattrs, and would be taken for the newest.
-	d.noteMissed(ctx, q, a.GFID, slices.Collect(d.except(subs...)), slices.Concat(attrsChanged, xattrsChanged))
 	defer d.evenOut(ctx, q, a.GFID)
-	lay := d.layoutBeforeRemoval(ctx, q, a.GFID)
 	for i, r := range xlator.EachOf(len(d.subs), slices.Values(subs), func(i int) (*fop.EntryReply, error) {
-		mk := &fop.MkdirReq{Req: own, Parent: parent, Name: name, GFID: a.GFID, Mode: a.Mode}
+		mk := &fop.MkdirReq{Req: own, Parent: at.Parent, Name: at.Name, GFID: a.GFID, Mode: a.Mode}
 		if i < len(lay) {
 			mk.Xattrs = []fop.Xattr{{Name: layout.Xattr, Value: lay[i].Bytes()}}
 		}

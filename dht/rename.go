@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -304,19 +305,7 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		}
 	}
 	if failed != nil {
-		back := &fop.RenameReq{Req: ownRequest(&q.Req), OldParent: q.NewParent, OldName: q.NewName,
-			NewParent: q.OldParent, NewName: q.OldName}
-		for i, a := range xlator.EachOf(len(d.subs), slices.Values(done), func(i int) (*fop.RenameReply, error) {
-			return d.subs[i].Rename(ctx, back)
-		}) {
-			if a.Err != nil {
-				d.log.Error("a directory has two names: its rename failed and could not be taken back", "subvol",
-					d.names[i], "op_errno", fop.Errno(a.Err))
-			}
-		}
-		if dst != nil {
-			d.remakeCopies(ctx, &q.Req, q.NewParent, q.NewName, &dst.Iatt, done)
-		}
+		d.renameBack(ctx, q, dst, done)
 		return nil, failed
 	}
 	// Later renames rely on this one: else copies could end up below each other. It has happened in any case.
@@ -342,6 +331,32 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	r.Iatt.Atime, r.Iatt.Mtime, r.Iatt.Nlink = src.Iatt.Atime, src.Iatt.Mtime, src.Iatt.Nlink
 	showDir(&r.Iatt)
 	return r, nil
+}
+
+// renameBack takes back the rename q of a directory on the subvolumes in done. dst is the directory that it has
+// replaced there, or nil.
+//
+// Crash point: between the two steps no subvolume may have dst, as the one that failed may have done the rename. That
+// empty directory is lost then. So all that can wait for a subvolume comes before (rebalanced arbiter, seed 100013544).
+// An exchange would take one step, but could leave the renamed directory with hidden names only.
+func (d *distribute) renameBack(ctx context.Context, q *fop.RenameReq, dst *fop.LookupReply, done []int) {
+	var lay layout.Layout
+	if dst != nil {
+		lay = d.prepareRemake(ctx, &q.Req, dst.Iatt.GFID, done)
+	}
+	back := &fop.RenameReq{Req: ownRequest(&q.Req), OldParent: q.NewParent, OldName: q.NewName,
+		NewParent: q.OldParent, NewName: q.OldName}
+	for i, a := range xlator.EachOf(len(d.subs), slices.Values(done), func(i int) (*fop.RenameReply, error) {
+		return d.subs[i].Rename(ctx, back)
+	}) {
+		if a.Err != nil {
+			d.log.Error("a directory has two names: its rename failed and could not be taken back", "subvol",
+				d.names[i], "op_errno", fop.Errno(a.Err))
+		}
+	}
+	if dst != nil {
+		d.remakeCopies(ctx, &q.Req, fop.Link{Parent: q.NewParent, Name: q.NewName}, &dst.Iatt, done, lay)
+	}
 }
 
 // mayBeMovedBack reports whether some subvolume has directory g under the old name of q, or cannot say.

@@ -2,9 +2,11 @@ package dht
 
 import (
 	"fmt"
+	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -41,5 +43,41 @@ func TestExchangeAcrossSubvolumes(t *testing.T) {
 	}
 	if err := exchange(namesOn[0][0], namesOn[0][1]); err != nil {
 		t.Errorf("exchange on one subvolume: %v", err)
+	}
+}
+
+// A directory's rename over another one fails after the deed on the second subvolume, and is taken back on the first.
+// No subvolume has the replaced directory then. It would be lost if the client died, so its copy is made at once
+// (rebalanced arbiter, seed 100013544).
+func TestReplacedDirectoryIsBackAtOnce(t *testing.T) {
+	c := connect(t, newSubs(t, 2), 1)
+	name := nameOn(c.distribute, fop.RootGFID, 0, "new")
+	dirs(t, c, fop.RootGFID, "old")
+	replaced := dirs(t, c, fop.RootGFID, name)
+	var mu sync.Mutex
+	var sinceBack []fop.Fop // guarded by mu; from the rename that takes the first one back
+	for i, l := range c.links {
+		l.SetRule(func(op fop.Fop, q any) (a faults.Action) {
+			mu.Lock()
+			defer mu.Unlock()
+			rename, is := q.(*fop.RenameReq)
+			if is && rename.NewName == "old" || sinceBack != nil {
+				sinceBack = append(sinceBack, op)
+			} else if is && i == 1 {
+				a = faults.Action{Err: syscall.EIO, After: true}
+			}
+			return a
+		})
+	}
+	if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "old",
+		NewParent: fop.RootGFID, NewName: name}); err == nil {
+		t.Fatal("the rename has succeeded")
+	}
+	if len(sinceBack) < 2 || sinceBack[1] != fop.OpMkdir {
+		t.Errorf("requests from the rename back on: %v; the second is to be the mkdir", sinceBack)
+	}
+	if r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil ||
+		r.Iatt.GFID != replaced {
+		t.Errorf("the new name: %v, %v; want the directory that had it", r, err)
 	}
 }
