@@ -359,7 +359,11 @@ func (d *distribute) leadsToFile(ctx context.Context, q *fop.Req, parent fop.GFI
 		return a.Err == nil && isMoving(a.Reply.Xattrs, parent, e.Name)
 	})
 	for i, a := range got {
-		if fop.IsGone(a.Err) && moving { // its data may not have the name yet
+		lacksName := fop.IsGone(a.Err)
+		if a.Err == nil { // a stale linkto file may have the name (rebalanced arbiter, seed 100025361)
+			_, lacksName = d.linkto(a.Reply)
+		}
+		if lacksName && moving { // the data may not have the name yet
 			a.Reply, a.Err = d.subs[i].Lookup(ctx, &fop.LookupReq{Req: byName.Req, GFID: e.Iatt.GFID, Want: lookupWant})
 		}
 		if fop.IsGone(a.Err) {

@@ -81,3 +81,26 @@ func TestReplacedDirectoryIsBackAtOnce(t *testing.T) {
 		t.Errorf("the new name: %v, %v; want the directory that had it", r, err)
 	}
 }
+
+// A file's rename was cut short when its new linkto file was made. The data's subvolume has a stale linkto file under
+// the new name. The directory is not empty (rebalanced arbiter, seed 100025361).
+func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
+	d, h, g := newDHT(t, newSubs(t, 2)), req(), fop.NewGFID()
+	dir := dirs(t, d, fop.RootGFID, "dir")
+	make1(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "old"), g, false)
+	name := nameOn(d, dir, 1, "new")
+	must(t, d.makeLinkto(ctx, &h, 1, 0, dir, name, &fop.Iatt{GFID: g}, true))
+	_, err := d.subs[0].Mknod(ctx, &fop.MknodReq{Req: ownRequest(&h), Parent: dir, Name: name, GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{d.linktoXattr(1)}})
+	must(t, err)
+	_, err = d.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: fop.RootGFID, Name: "dir"})
+	if fop.Errno(err) != syscall.ENOTEMPTY {
+		t.Errorf("rmdir: %v, want ENOTEMPTY", err)
+	}
+	if got := list(t, d, dir)[name]; got != g {
+		t.Errorf("the new name is listed as %v, want %v", got, g)
+	}
+	if got := look(t, d, dir, name)[name]; got != g {
+		t.Errorf("the new name is %v, want %v", got, g)
+	}
+}
