@@ -179,12 +179,37 @@ func (m *migration) checkNames(ctx context.Context) error {
 		if slices.Contains(m.links, l) {
 			continue
 		}
-		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: l.Name,
-			GFID: m.gfid}); err != nil && !fop.IsGone(err) {
+		if err := m.dropFormerName(ctx, l); err != nil && !fop.IsGone(err) {
 			return err
 		}
 	}
 	return nil
+}
+
+// dropFormerName takes a name from the new inode that the file does not have any more.
+//
+// Another file may have the name, by a rename that was cut short. Without a linkto file on the name's hashed subvolume,
+// lookups would not find that file. So a stand-in takes the name there (rebalanced arbiter, seed 100025810).
+func (m *migration) dropFormerName(ctx context.Context, l fop.Link) error {
+	if !hidden(l.Name) {
+		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+		if err == nil && hashed == m.to && m.mayBeElsewhere(ctx, l) {
+			err = m.replaceOldLinkto(ctx, l)
+		}
+		if err != nil && !fop.IsGone(err) {
+			return err
+		}
+	}
+	_, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: l.Name, GFID: m.gfid})
+	return err
+}
+
+// mayBeElsewhere reports whether another subvolume than the new one has the name, or cannot say.
+func (m *migration) mayBeElsewhere(ctx context.Context, l fop.Link) bool {
+	got := m.d.lookupOn(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	return slices.ContainsFunc(slices.Delete(got, m.to, m.to+1), func(a xlator.Result[*fop.LookupReply]) bool {
+		return !fop.IsGone(a.Err) || fop.IsUndecided(a.Err)
+	})
 }
 
 func (m *migration) checkNamesOnOld(ctx context.Context) error {

@@ -104,3 +104,27 @@ func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
 		t.Errorf("the new name is %v, want %v", got, g)
 	}
 }
+
+// A rename over a file with two names was cut short: the name's linkto file is still the replaced file's. That file
+// migrates to the linkto file's subvolume. The name is still found (rebalanced arbiter, seed 100025810).
+func TestMigrationKeepsLinktoOfRenamedFile(t *testing.T) {
+	subs, h := newSubs(t, 2), ownRequest(new(req()))
+	d, replaced, renamed := newDHT(t, subs), fop.NewGFID(), fop.NewGFID()
+	dir, other := dirs(t, d, fop.RootGFID, "dir"), dirs(t, d, fop.RootGFID, "other")
+	name, old, second := nameOn(d, dir, 0, "f"), nameOn(d, dir, 1, "old"), nameOn(d, other, 1, "second")
+	make1(t, d, dir, old, renamed, false)
+	make1(t, d, other, second, replaced, false)
+	_, err := d.Link(ctx, &fop.LinkReq{Req: req(), GFID: replaced, Parent: dir, Name: name})
+	must(t, err)
+	_, err = subs[1].Rename(ctx, &fop.RenameReq{Req: h, OldParent: dir, OldName: old, NewParent: dir, NewName: name})
+	must(t, err)
+
+	mover := drainer(t, subs, "v-dht-client-1")
+	must(t, mover.FixLayout(ctx, other))
+	if moved, _, err := mover.Migrate(ctx, other, second, nil); !moved {
+		t.Fatalf("the replaced file stays: %v", err)
+	}
+	if got := look(t, newDHT(t, subs), dir, name)[name]; got != renamed {
+		t.Errorf("the name is %v, want %v", got, renamed)
+	}
+}
