@@ -2,6 +2,7 @@ package read
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/gofs/gofs/afr/changelog"
@@ -96,9 +97,13 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 
 // readConsistent returns what the preferred child of those in good says: at once if all of them say the same, else
 // asked anew. A child that cannot answer any more is left out.
+//
+// If none answers, an inode that is gone from one child counts before another child's failing disk. The name is looked
+// up again then, and programs get no EIO (rebalanced arbiter, seed 100026083).
 func (r *Reader) readConsistent(ctx context.Context, q *fop.LookupReq, s *Survey, good set,
 	same func(i, k int) bool) (*fop.LookupReply, error) {
 	g := s.Iatt.GFID
+	var gone error
 	for {
 		i := r.group.Prefer(g, good)
 		agreed := good != changelog.Of(i) || s.Marks.Replied == good // if only i replied, its answer is of one moment
@@ -115,9 +120,11 @@ func (r *Reader) readConsistent(ctx context.Context, q *fop.LookupReq, s *Survey
 			return reply, nil
 		case !replicas.TryAnother(err):
 			return nil, err
+		case fop.IsGone(err):
+			gone = err
 		}
 		if good &^= changelog.Of(i); good == 0 {
-			return nil, err
+			return nil, cmp.Or(gone, err)
 		}
 	}
 }

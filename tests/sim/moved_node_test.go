@@ -126,3 +126,31 @@ func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
 		c.links[1].misbehave(nil)
 	})
 }
+
+// The copies of a file differ, as it is being changed, and a lookup asks for them again. By then one brick has another
+// inode under the name, and the other one's disk fails. The name is looked up anew (rebalanced arbiter, 100026083).
+func TestLookupOfReplacedFileBesideFailingDisk(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d", "touch f")
+		g := s.path(c, "f")
+		time.Sleep(time.Minute)                                 // the leases end
+		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		s.bricks[0].Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o400})
+		answers := []syscall.Errno{syscall.ESTALE, syscall.EIO} // the bricks are asked one after the other
+		for _, l := range c.links[:2] {
+			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if look, is := q.(*fop.LookupReq); is && look.GFID == g && len(answers) > 0 {
+					a.Err, answers = answers[0], answers[1:]
+				}
+				return a
+			})
+		}
+		_, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+		if err != nil || len(answers) > 0 {
+			t.Errorf("lookup: %v; answers that were not asked for: %v", err, answers)
+		}
+		s.do(c, "rm f")
+	})
+}
