@@ -153,6 +153,9 @@ func (n *newEntry) firstMarks(i int) []fop.Xattr {
 // takeBack removes what is left of a fop that failed with err. It returns the error for the caller.
 func (n *newEntry) takeBack(ctx context.Context, err error) error {
 	t := n.t
+	if n.links && fop.IsHalfDone(err) && n.wasLinked(ctx) {
+		return syscall.EEXIST
+	}
 	if n.links && n.r.mayHaveName(ctx, t.doubtful, n.at.place) {
 		return err
 	}
@@ -168,6 +171,25 @@ func (n *newEntry) takeBack(ctx context.Context, err error) error {
 		return n.unhealed(errTooFewToLink)
 	}
 	return t.afterUndo(ctx, err, left)
+}
+
+// wasLinked reports whether the file had the name before a link that no replica is known to have made. A good copy
+// that has refused the link tells. Else distribution would take the name for the link's own work, and report success
+// (rebalanced arbiter, seed 100043050).
+func (n *newEntry) wasLinked(ctx context.Context) bool {
+	t := n.t
+	if t.done != 0 {
+		return false
+	}
+	refused := t.good & t.targets &^ t.doubtful
+	for _, a := range replicas.AskFop(ctx, n.r.group, refused, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: n.at.dir, Name: n.at.names[0]}
+	}).Each {
+		if a.Err == nil && a.Reply.Iatt.GFID == n.gfid {
+			return true
+		}
+	}
+	return false
 }
 
 // blameMissed blames the replicas that lack the inode after a fop that succeeded, or whose copy is not as it should be.

@@ -154,3 +154,27 @@ func TestLookupOfReplacedFileBesideFailingDisk(t *testing.T) {
 		s.do(c, "rm f")
 	})
 }
+
+// A file is linked to a name that it has. One brick refuses for the layout, and the others' disks fail. Distribution
+// would take a link that is half done for its own, and report success (rebalanced arbiter, seed 100043050).
+func TestLinkToOwnNameIsNotHalfDone(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "touch f")
+		g := s.path(c, "f")
+		time.Sleep(time.Minute) // the leases end
+		for i, errno := range []syscall.Errno{syscall.EREMCHG, syscall.EIO, syscall.EIO} {
+			c.links[i].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpLink {
+					a.Err = errno
+				}
+				return a
+			})
+		}
+		_, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"})
+		if fop.Errno(err) != syscall.EEXIST {
+			t.Errorf("link: %v, want EEXIST", err)
+		}
+	})
+}
