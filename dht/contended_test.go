@@ -17,11 +17,7 @@ type rival struct {
 	d *distribute
 }
 
-func (r rival) make() {
-	_, err := r.d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
-		Type: fop.TypeReg, Mode: 0o644})
-	must(r.t, err)
-}
+func (r rival) make() { make1(r.t, r.d, fop.RootGFID, "f", fop.NewGFID(), false) }
 
 func (r rival) remove() {
 	_, err := r.d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
