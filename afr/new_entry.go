@@ -72,7 +72,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 		}
 	}))
 	if err != nil {
-		return nil, n.takeBack(ctx, err)
+		return nil, n.undo(ctx, err)
 	}
 	n.blameMissed(ctx)
 	r.allowEarly(n.at.lease, n.req, &reply.PostDir)
@@ -143,15 +143,16 @@ func (n *newEntry) unhealed(why error) error {
 	return &replicas.Unhealed{GFID: n.at.dir, Whole: true, Why: why}
 }
 
-// firstMarks returns the marks with which replica i makes its copy of the inode.
+// firstMarks returns the marks with which replica i makes its copy of the inode. A client may die before it can store
+// blame by a request of its own. Then an earlier inode on another replica would pass for a good copy.
 func (n *newEntry) firstMarks(i int) []fop.Xattr {
 	blamed := n.before.lacking(n.t.absent()) | n.before.blamedBy(i)
 	return slices.Concat(n.r.group.Blame(missedByNew(n.made), blamed), n.r.blameTakenOver(n.before, blamed),
 		dirtyMark(n.before.equals))
 }
 
-// takeBack removes what is left of a fop that failed with err. It returns the error for the caller.
-func (n *newEntry) takeBack(ctx context.Context, err error) error {
+// undo removes what is left of a fop that failed with err. It returns the error for the caller.
+func (n *newEntry) undo(ctx context.Context, err error) error {
 	t := n.t
 	if n.links && fop.IsHalfDone(err) && n.wasLinked(ctx) {
 		return syscall.EEXIST
@@ -182,9 +183,7 @@ func (n *newEntry) wasLinked(ctx context.Context) bool {
 		return false
 	}
 	refused := t.good & t.targets &^ t.doubtful
-	for _, a := range replicas.AskFop(ctx, n.r.group, refused, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: n.at.dir, Name: n.at.names[0]}
-	}).Each {
+	for _, a := range n.r.lookAfterFailure(ctx, refused, n.at.place).Each {
 		if a.Err == nil && a.Reply.Iatt.GFID == n.gfid {
 			return true
 		}

@@ -142,7 +142,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 	if err := t.judge(errs); err != nil {
 		if t.appends && fop.IsFull(err) {
-			err = takeBack(ctx, t, answers, header, err)
+			err = undoAppend(ctx, t, answers, header, err)
 		}
 		return none, t.forAnotherTry(ctx, err, errs)
 	}
@@ -208,9 +208,9 @@ func failedWith(errs []error, errno syscall.Errno) (s set) {
 	return s
 }
 
-// takeBack cuts off what replicas have appended, in whole or in part, while others had no room. Else a client that
+// undoAppend cuts off what replicas have appended, in whole or in part, while others had no room. Else a client that
 // appends it again would have it twice. err is the error for that client; HalfDone: something may be left.
-func takeBack[R any](ctx context.Context, t *transaction, answers replicas.Answers[R], header func(i int) fop.Req,
+func undoAppend[R any](ctx context.Context, t *transaction, answers replicas.Answers[R], header func(i int) fop.Req,
 	err error) error {
 	left := false
 	for i, a := range answers.Each {

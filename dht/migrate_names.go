@@ -204,7 +204,8 @@ func (m *migration) dropFormerName(ctx context.Context, l fop.Link) error {
 	return err
 }
 
-// mayBeElsewhere reports whether another subvolume than the new one has the name, or cannot say.
+// mayBeElsewhere reports whether another subvolume than the new one has the name, or cannot say. A name that is nowhere
+// else needs no stand-in, which would only be litter. In doubt it gets one: a missing one would hide a file.
 func (m *migration) mayBeElsewhere(ctx context.Context, l fop.Link) bool {
 	got := m.d.lookupOn(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
 	return slices.ContainsFunc(slices.Delete(got, m.to, m.to+1), func(a xlator.Result[*fop.LookupReply]) bool {

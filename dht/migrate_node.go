@@ -177,7 +177,8 @@ func (m *migration) hasName(ctx context.Context, sub int, l fop.Link) (bool, err
 	return err == nil && r.Iatt.GFID == m.gfid, err
 }
 
-// standIn has a linkto file with a GFID of its own take a name on subvolume sub, in one step. It leads to target.
+// standIn has a stand-in take a name on subvolume sub, in one step: a linkto file with a GFID of its own. It leads to
+// target.
 func (m *migration) standIn(ctx context.Context, sub, target int, l fop.Link) error {
 	g := fop.NewGFID()
 	mknod := &fop.MknodReq{Req: m.own, Parent: l.Parent, Name: hiddenName(g), GFID: g, Type: fop.TypeReg,
