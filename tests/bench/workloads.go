@@ -164,7 +164,23 @@ func record(dir, workload string) (*server, error) {
 		return nil, nil
 	}
 	file := filepath.Join(dir, strings.NewReplacer(" ", "-", ":", "", "/", "").Replace(workload)+".perf")
-	return startServer("perf.log", "perf", "record", "-a", "-g", "-F", "999", "-o", file)
+	// Short workloads would be over before perf has begun. So its command, which it starts last, is waited for.
+	cmd := exec.Command("perf", "record", "-q", "-a", "-g", "-F", "999", "-o", file, "--",
+		"sh", "-c", "echo; exec sleep infinity")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	recorder := &server{cmd}
+	if _, err := out.Read(make([]byte, 1)); err != nil {
+		recorder.stop()
+		return nil, fmt.Errorf("perf ended before it recorded %s: %w", workload, err)
+	}
+	return recorder, nil
 }
 
 // small runs f for each file of each thread, the threads at once.
