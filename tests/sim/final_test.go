@@ -147,7 +147,10 @@ func (s *sim) checkBricks() {
 	seen := map[fop.GFID]bool{}
 	todo := []fop.GFID{fop.RootGFID}
 	anywhere := map[fop.GFID]bool{} // named on some brick
-	disputed := map[fop.GFID]bool{} // see noteDisputed
+	disputed := map[fop.GFID]bool{} // see noteDisputed and noteHalfRemoved
+	for _, g := range s.record.halfRemoved {
+		disputed[g] = true
+	}
 	for len(todo) > 0 {
 		g := todo[0]
 		if todo = todo[1:]; seen[g] {

@@ -96,6 +96,8 @@ type record struct {
 	mu   sync.Mutex
 	ops  map[string][]porcupine.Operation // guarded by mu; by register
 	logs []appended                       // guarded by mu
+	// halfRemoved are sharers' files that a removal which failed has left on some bricks only. Guarded by mu.
+	halfRemoved []fop.GFID
 
 	openRenames atomic.Int64 // sharers' renames that were begun, and neither acknowledged nor refused
 }
@@ -294,6 +296,7 @@ func (s *sharer) name() (say, error) {
 	case 2:
 		var unsent unsent
 		r, err := s.c.Unlink(ctx, &fop.UnlinkReq{Req: reqLater(unsent.later), Parent: p.dir, Name: p.name})
+		s.noteHalfRemoved(p, err)
 		var t touch
 		if err == nil {
 			t = touch{took, short(r.Iatt.GFID).String()}
@@ -334,6 +337,7 @@ func (s *sharer) renameName(from, to place, call int64) (say, error) {
 	s.s.record.openRenames.Add(1)
 	r, err := s.c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: from.dir, OldName: from.name, NewParent: to.dir,
 		NewName: to.name})
+	s.noteHalfRemoved(to, err)
 	if err == nil || fop.Errno(err) == syscall.ENOENT {
 		s.s.record.openRenames.Add(-1)
 	}
@@ -354,6 +358,32 @@ func (s *sharer) renameName(from, to place, call int64) (say, error) {
 	return what, err2
 }
 
+// noteHalfRemoved looks at the disks after an unlink of p, or a rename over it, that ended with err. The file may have
+// lost its only good copy, which is no split-brain: healing ends the removal. The directory's good copies do not always
+// tell that, as the brick that lost the file may be blamed for other names later (arbiter, seed 100010173).
+func (s *sharer) noteHalfRemoved(p place, err error) {
+	if err == nil || fop.Errno(err) == syscall.ENOENT || s.s.conf.distributed() {
+		return
+	}
+	look := func(b *brick, q fop.LookupReq) (*fop.LookupReply, error) {
+		b.journal.mu.Lock()
+		defer b.journal.mu.Unlock()
+		q.Req = req()
+		return b.journal.inodes.Lookup(ctx, &q)
+	}
+	for _, b := range s.s.bricks {
+		found, err := look(b, fop.LookupReq{Parent: p.dir, Name: p.name})
+		if err == nil && slices.ContainsFunc(s.s.bricks, func(other *brick) bool {
+			r, err := look(other, fop.LookupReq{GFID: found.Iatt.GFID})
+			return fop.IsGone(err) || err == nil && r.Iatt.Nlink == 0
+		}) {
+			s.s.record.mu.Lock()
+			s.s.record.halfRemoved = append(s.s.record.halfRemoved, found.Iatt.GFID)
+			s.s.record.mu.Unlock()
+		}
+	}
+}
+
 // mayBeIdle reports whether a sharer's rename may have found one file under both names. Then it has replaced nothing,
 // the file has several names, and another rename was not acknowledged: sharers link to other names only.
 func (r *record) mayBeIdle(reply *fop.RenameReply) bool {
@@ -365,6 +395,7 @@ func (s *sharer) linkName(from place, call int64) (say, error) {
 	to, register := s.at("h", sharedLinks)
 	if s.rng.IntN(2) == 0 {
 		r, err := s.c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: to.dir, Name: to.name})
+		s.noteHalfRemoved(to, err)
 		var t touch
 		if err == nil {
 			t = touch{took, short(r.Iatt.GFID).String()}
