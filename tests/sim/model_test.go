@@ -370,6 +370,8 @@ type inode struct {
 	data  *history[string]
 	attrs *history[attrs]
 
+	madeAt place // of a directory: its first name
+
 	mu     sync.Mutex
 	unsent bool  // guarded by mu: its owner was told that it is made, and the bricks do not have it yet
 	sent   point // guarded by mu: when that ended
@@ -389,6 +391,13 @@ func (in *inode) making(later fop.Later) fop.Later {
 			in.unsent, in.sent = false, now()
 		}
 	}
+}
+
+// wasMadeEarly reports whether the making of the inode was answered before the bricks had it.
+func (in *inode) wasMadeEarly() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.unsent || in.sent != point{}
 }
 
 // unsentSince reports whether the bricks may not have had the inode at some time since p. Another client learns of it

@@ -247,6 +247,7 @@ func adding(in *inode) change[fop.GFID] {
 func (o *owner) mkdir() (say, error) {
 	p := o.somewhere(true)
 	in := newInode(gfid(o.rng), fop.TypeDir, o, 0o755)
+	in.madeAt = p
 	o.s.add(in)
 	return says("mkdir %v = %s", p, short(in.gfid)), o.names.at(p).doLater(adding(in), func(later fop.Later) error {
 		return o.placed(p, func() error {
@@ -689,10 +690,28 @@ func (o *owner) lookup() (say, error) {
 	if q, ok := pick(o.rng, x.mine(fop.TypeReg)); ok && o.rng.IntN(2) == 0 {
 		p = q
 	}
+	if o.c != x.c && !o.findsEarlyDir(p.dir) {
+		return say{}, nil
+	}
 	since := o.since(x)
 	r, err := o.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
 	what := says("lookup %v", p)
 	return what, x.seen(p, since, r, err, o.s)
+}
+
+// findsEarlyDir looks a directory up by its name, if its mkdir was answered early. Bricks call its maker back for that
+// name only. A lookup by a GFID from the model, which no other client could know, would miss new files in it (arbiter,
+// seed 100015280). false: the directory was not found where it was made.
+func (o *owner) findsEarlyDir(dir fop.GFID) bool {
+	in := o.s.inode(dir)
+	if in == nil || !in.wasMadeEarly() {
+		return true
+	}
+	if !o.findsEarlyDir(in.madeAt.dir) {
+		return false
+	}
+	r, err := o.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: in.madeAt.dir, Name: in.madeAt.name})
+	return err == nil && r.Iatt.GFID == dir
 }
 
 // seen checks what a lookup of one of the owner's names said.
