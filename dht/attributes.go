@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -183,11 +185,15 @@ func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID)
 	return unlock, nil
 }
 
+// errCopyLeftOut says that a copy did not answer while a directory was evened out. It may be behind still, and must not
+// become the only one (checkAlike; distributed, seed 100034651).
+var errCopyLeftOut = fmt.Errorf("a copy of the directory did not answer: %w", syscall.ENOTCONN)
+
 // evenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
-// then an empty range. So if that is cut short, the next lookup does it again.
+// then an empty range. So if that is cut short, the next lookup does it again. errCopyLeftOut: the others are equal.
 func (d *distribute) evenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
 	err := d.tryEvenOut(ctx, q, g)
-	if err != nil {
+	if err != nil && !errors.Is(err, errCopyLeftOut) {
 		d.log.Warn("a directory's attributes could not be evened out", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	return err
@@ -229,7 +235,10 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 		if now.right(got, now.marks.attrs) == attrs && now.right(got, now.marks.xattrs) == xattrs && unchanged(attrs) &&
 			unchanged(xattrs) || try == copyTries {
 			d.takeMarksBack(ctx, q, g, m)
-			return d.endBare(ctx, q, g, m.bare)
+			if err = d.endBare(ctx, q, g, m.bare); err == nil && len(m.down) > 0 {
+				return errCopyLeftOut
+			}
+			return err
 		}
 		m = now
 	}

@@ -82,6 +82,34 @@ func TestReplacedDirectoryIsBackAtOnce(t *testing.T) {
 	}
 }
 
+// A copy has missed a chmod, and does not answer just while the copies are evened out. A rename over the directory
+// must not begin: if it failed there, the copy with the old mode would be the only one (distributed, seed 100034651).
+func TestDirectoryWithCopyLeftOutIsNotReplaced(t *testing.T) {
+	c := connect(t, newSubs(t, 2), 1)
+	name := nameOn(c.distribute, fop.RootGFID, 0, "new")
+	dirs(t, c, fop.RootGFID, "old")
+	g := dirs(t, c, fop.RootGFID, name)
+	c.links[1].SetRule(func(op fop.Fop, q any) (a faults.Action) {
+		look, _ := q.(*fop.LookupReq)
+		if op == fop.OpSetattr || op == fop.OpRename || look != nil && look.GFID == g {
+			a.Err = syscall.EIO
+		}
+		return a
+	})
+	_, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o711})
+	must(t, err)
+	if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "old",
+		NewParent: fop.RootGFID, NewName: name}); err == nil {
+		t.Fatal("the rename has succeeded")
+	}
+	c.links[1].SetRule(nil)
+	r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name})
+	must(t, err)
+	if r.Iatt.Mode != 0o711 {
+		t.Errorf("the mode is %o, want 711", r.Iatt.Mode)
+	}
+}
+
 // A file's rename was cut short when its new linkto file was made. The data's subvolume has a stale linkto file under
 // the new name. The directory is not empty (rebalanced arbiter, seed 100025361).
 func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
