@@ -190,7 +190,8 @@ func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID)
 var errCopyLeftOut = fmt.Errorf("a copy of the directory did not answer: %w", syscall.ENOTCONN)
 
 // evenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
-// then an empty range. So if that is cut short, the next lookup does it again. errCopyLeftOut: the others are equal.
+// then an empty range. So if that is cut short, the next lookup does it again. It returns errCopyLeftOut if only
+// the copies that answered were made equal.
 func (d *distribute) evenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
 	err := d.tryEvenOut(ctx, q, g)
 	if err != nil && !errors.Is(err, errCopyLeftOut) {

@@ -27,7 +27,7 @@ func main() {
 		"which of xfs, gluster, tuned, gofs, strict, plain, tls, in order")
 	jsonFile := flag.String("json", "", "also write the result here")
 	gofs := flag.String("gofs", "bin/gofs", "the gofs binary")
-	profile := flag.String("profile", "", "a directory for what perf records during each workload")
+	profile := flag.String("profile", "", "a directory for what perf records during small, tree, everyday, fio, 0.5 ms")
 	var n sizes
 	flag.IntVar(&n.large, "large", 4096, "MiB in large files that move or stay; memory has to hold three times as much")
 	flag.IntVar(&n.names, "names", 100000, "how many names are listed on three subvolumes")

@@ -96,7 +96,7 @@ type record struct {
 	mu   sync.Mutex
 	ops  map[string][]porcupine.Operation // guarded by mu; by register
 	logs []appended                       // guarded by mu
-	// halfRemoved are sharers' files that a removal which failed has left on some bricks only. Guarded by mu.
+	// halfRemoved are sharers' files that some brick lacked when their removal failed. Guarded by mu.
 	halfRemoved []fop.GFID
 
 	openRenames atomic.Int64 // sharers' renames that were begun, and neither acknowledged nor refused
@@ -361,6 +361,8 @@ func (s *sharer) renameName(from, to place, call int64) (say, error) {
 // noteHalfRemoved looks at the disks after an unlink of p, or a rename over it, that ended with err. The file may have
 // lost its only good copy, which is no split-brain: healing ends the removal. The directory's good copies do not always
 // tell that, as the brick that lost the file may be blamed for other names later (arbiter, seed 100010173).
+//
+// A file that a brick has never got is noted, too. Only the check for split-brain leaves these files out.
 func (s *sharer) noteHalfRemoved(p place, err error) {
 	if err == nil || fop.Errno(err) == syscall.ENOENT || s.s.conf.distributed() {
 		return
