@@ -277,9 +277,8 @@ func (r *replicate) lookAfterFailure(ctx context.Context, s set, p place) replic
 // replica 3, seed 75750). It must be a new file: nothing else has its GFID. left may still have it.
 func (r *replicate) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) (left set) {
 	return notRemoved(replicas.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
-		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), &fop.UnlinkReq{
-			Req: fop.Req{Caller: replicas.Internal, Session: h.lease.Session(i)}, Parent: h.dir, Name: h.names[0],
-			GFID: g})
+		return r.group.Children[i].Unlink(context.WithoutCancel(ctx),
+			&fop.UnlinkReq{Req: h.undoing(i), Parent: h.dir, Name: h.names[0], GFID: g})
 	}))
 }
 

@@ -222,7 +222,7 @@ func (n *newEntry) blameMissed(ctx context.Context) {
 // get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
 func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
 	return notRemoved(replicas.Ask(t.done|t.outvoted, func(i int) (*fop.RemoveReply, error) {
-		req := fop.Req{Caller: replicas.Internal, Session: h.lease.Session(i)}
+		req := h.undoing(i)
 		if made == fop.TypeDir {
 			q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}
 			return r.group.Children[i].Rmdir(context.WithoutCancel(ctx), q)
@@ -230,4 +230,10 @@ func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, ma
 		q := &fop.UnlinkReq{Req: req, Parent: h.dir, Name: h.names[0]}
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), q)
 	}))
+}
+
+// undoing is the header of a request that takes a new name away from replica i. With a time of its own, a mover's
+// failed try would make the directory look changed.
+func (h heldPlace) undoing(i int) fop.Req {
+	return fop.Req{Caller: &fop.Caller{PID: replicas.Internal.PID, Time: fop.Unnoticed}, Session: h.lease.Session(i)}
 }

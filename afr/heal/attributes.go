@@ -228,7 +228,9 @@ func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal
 	own := j.withoutContent(c).Has(from)
 	late := changed
 	for i := range equal.Each {
-		if !own && (i != j.h.Arbiter || c.typ() != fop.TypeReg) && !sameTimes(&c.iatt[i], &c.iatt[from]) {
+		// An arbiter gets no writes, so its files may have other times. Exception: one just made by healing has none.
+		mayDiffer := i == j.h.Arbiter && c.typ() == fop.TypeReg && c.iatt[i].Mtime != fop.Unnoticed
+		if !own && !mayDiffer && !sameTimes(&c.iatt[i], &c.iatt[from]) {
 			late |= changelog.Of(i)
 		}
 	}

@@ -92,7 +92,9 @@ func only(i int) set {
 	return changelog.Of(i)
 }
 
-func caller() *fop.Caller { return &fop.Caller{PID: fop.HealerPID} }
+// caller is the sender of the healer's requests. They move no time: a healer may die before it has put one back, and
+// the next one would hand it on to all copies (TestMoversLeaveTimes). Times are set as such, when the rest is done.
+func caller() *fop.Caller { return &fop.Caller{PID: fop.HealerPID, Time: fop.Unnoticed} }
 
 // Kind is how the healing of an inode ended; of several, the greatest counts.
 type Kind int

@@ -522,8 +522,8 @@ func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFI
 	}
 }
 
-// noteTimes gives an inode on child i its ctime back, which linking or renaming changed. That is the latest of the good
-// copies, as one may have missed names or data. Distribution takes a directory's mtime from its latest copy.
+// noteTimes gives an inode on child i the ctime of the link or rename that it had missed. That is the latest of the
+// good copies, as one may have missed names or data. Distribution takes a directory's mtime from its latest copy.
 func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	c := n.copiesOf(ctx, g)
 	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changelog.Metadata)

@@ -226,13 +226,10 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	return xs
 }
 
-// maker is the caller that makes a copy of an inode with the attributes a. The directory gets its time, too, and a
-// ctime in the future would stop the directory's times (fop.MtimeAfter). So an mtime that lies ahead is not taken.
+// maker is the caller that makes a copy of an inode with the attributes a.
 func maker(a *fop.Iatt) *fop.Caller {
-	c := &fop.Caller{PID: fop.HealerPID, UID: a.UID, GID: a.GID, Time: a.Mtime}
-	if a.Ctime.Before(a.Mtime) {
-		c.Time = a.Ctime
-	}
+	c := caller()
+	c.UID, c.GID = a.UID, a.GID
 	return c
 }
 

@@ -333,8 +333,8 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 		return nil
 	}
 
-	// Making and removing names has changed the directory's times: all copies get those of one. A client could set them
-	// meanwhile, and that would be undone on some copies. So the inode's lock is needed, too, and it comes first
+	// Copies that had missed names have old times: all copies get those of one. A client could set them meanwhile, and
+	// that would be undone on some copies. So the inode's lock is needed, too, and it comes first
 	// (rebalanced replica 3, seed 12466).
 	now := d.h.look(ctx, d.held, d.gfid)
 	if !now.oneTime() {
@@ -370,16 +370,23 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 
 // rightTimes returns the child in equal whose copy of the directory has the right times; -1: there is none. An
 // arbiter's are taken only if there is no other.
+//
+// A voter may have missed the last change of a client that died. With its times, backups would miss that change, too.
+// So the copy counts that was changed last. In a split-brain each copy has names of its own, and the mtime decides.
 func (d *dirHealing) rightTimes(now *copies, equal set) int {
-	from := (d.voters & equal &^ only(d.h.Arbiter)).Lowest()
-	if from < 0 {
-		from = (d.voters & equal).Lowest()
+	among := d.voters & equal
+	if withData := among &^ only(d.h.Arbiter); withData != 0 && d.direction.Doubt != changelog.Split {
+		among = withData
 	}
-	if from >= 0 && d.direction.Doubt == changelog.Split { // all copies were changed: the last change counts
-		for i := range equal.Each {
-			if now.iatt[from].Mtime.Before(d.first.iatt[i].Mtime) {
+	from := among.Lowest()
+	for i := range among.Each {
+		a, best := &now.iatt[i], &now.iatt[from]
+		if d.direction.Doubt == changelog.Split || a.Ctime == best.Ctime {
+			if best.Mtime.Before(a.Mtime) {
 				from = i
 			}
+		} else if best.Ctime.Before(a.Ctime) {
+			from = i
 		}
 	}
 	return from

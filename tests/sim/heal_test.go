@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -397,6 +398,59 @@ func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A client dies when its unlink has come to two bricks, so that the third is not blamed. Healing ends the unlink. The
+// directory has its time then, or backup programs would keep the file.
+func TestDirectoryHasTimeOfDeadClientsUnlink(t *testing.T) {
+	eachOrder(t, func(s *sim, missed, told, _ int) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "mkdir d", "touch d/f")
+		g := s.path(c, "d")
+		time.Sleep(time.Minute) // the leases end
+		var dying sync.WaitGroup
+		c.links[missed].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpUnlink {
+				dying.Go(func() {
+					time.Sleep(2 * s.latency)
+					c.crash()
+				})
+				time.Sleep(time.Second)
+			}
+			return a
+		})
+		q := &fop.UnlinkReq{Req: req(), Parent: g, Name: "f"}
+		c.Unlink(ctx, q)
+		dying.Wait()
+		s.healAll()
+		for _, i := range []int{missed, told} {
+			if d := s.copyOf(i, g); len(d.names) > 0 || d.iatt.Mtime != q.Caller.Time {
+				s.t.Errorf("brick %d has %v with the mtime %v, want that of the unlink", i, d, d.iatt.Mtime)
+			}
+		}
+	})
+}
+
+// An arbiter has missed that a file was made. Its copy gets the file's times: with none, it would seem
+// to have forgotten changes after a blackout.
+func TestHealedArbiterHasTimes(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.whileAway(c, 2, func() { s.do(c, "touch f", "write f text") })
+		s.clinks[2].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if m, is := q.(*fop.MknodReq); is && m.Copy != nil {
+				a.Err = syscall.EEXIST // so the healer makes it empty, as it does for single names
+			}
+			return a
+		})
+		s.healAll()
+		g := s.path(c, "f")
+		if got, want := s.copyOf(2, g).iatt, s.copyOf(0, g).iatt; got.Mtime != want.Mtime || got.Ctime != want.Ctime {
+			s.t.Errorf("the arbiter has %+v, want the times of %+v", got, want)
+		}
+	})
 }
 
 // One brick has missed that a file was made, and another one's disk has no room for a lock's mark. The first one is
