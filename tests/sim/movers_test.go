@@ -34,6 +34,18 @@ type thing struct {
 	text string
 }
 
+// newSettled makes two directories, in which the program will work beside the root.
+func (s *sim) newSettled(c *client, rng *rand.Rand) *settled {
+	v := &settled{rng: rng, names: map[place]*thing{}, dirs: []fop.GFID{fop.RootGFID, gfid(rng), gfid(rng)}}
+	for i, d := range v.dirs[1:] {
+		if _, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: fmt.Sprint("d", i), GFID: d,
+			Mode: 0o755}); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	return v
+}
+
 // change makes a random change, and says what it was.
 func (v *settled) change(s *sim, c *client) (said string, err error) {
 	places := slices.SortedFunc(maps.Keys(v.names), func(a, b place) int {
@@ -168,18 +180,12 @@ func TestMoversDie(t *testing.T) {
 func (s *sim) moversDie(seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := s.connect(0)
-	v := &settled{rng: rng, names: map[place]*thing{}, dirs: []fop.GFID{fop.RootGFID, gfid(rng), gfid(rng)}}
+	v := s.newSettled(m, rng)
 	defer func() {
 		if s.hasFailed() {
 			logTrace(s.t, s.trace)
 		}
 	}()
-	for i, d := range v.dirs[1:] {
-		if _, err := m.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: fmt.Sprint("d", i), GFID: d,
-			Mode: 0o755}); err != nil {
-			s.t.Fatal(err)
-		}
-	}
 	unsure := false
 	work := func(n int) {
 		for range n {
@@ -281,7 +287,10 @@ func (s *sim) moveUntil(id, k, lives int, begin func(), turns int, turn func()) 
 			}
 			if n == lives {
 				s.moverDied.Store(true)
-				beside.Go(c.crash)
+				beside.Go(func() {
+					time.Sleep(2 * s.latency) // else no brick would get what was sent, and replicas would seldom differ
+					c.crash()
+				})
 			}
 			if n >= lives {
 				a.Err = syscall.ENOTCONN

@@ -154,6 +154,7 @@ type sim struct {
 	start           time.Time
 	links           []*link       // all that were ever made
 	latency         time.Duration // of links, on average
+	watch           func(sent)    // sees each request to a brick; nil, or set before any client connects
 
 	mu     sync.Mutex
 	inodes []*inode            // guarded by mu; all that clients tried to make

@@ -160,6 +160,9 @@ func (l *link) misbehave(bad faults.Rule) {
 		if *requestsFlag {
 			l.sim.logf("%v", sent{l.name, op, q})
 		}
+		if l.sim.watch != nil {
+			l.sim.watch(sent{l.name, op, q})
+		}
 		if bad != nil {
 			a = bad(op, q)
 		}
