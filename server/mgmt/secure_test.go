@@ -224,11 +224,14 @@ func TestDetachedIsShutOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	renamed, _ := made.Self()
+	// A number of its old life would be refused whatever the secret. The node that was away may still let the first
+	// tries in, and remembers their number: a higher one than this would shut the real node out when it is probed.
+	nextLife := (kept.Boot>>32 + 1) << 32
 	away.start()
 	for _, at := range n[:4] {
 		eventually(t, func() string {
 			for _, as := range []*identity.Self{self, renamed} {
-				if _, err := at.as(as, 9<<32); err == nil {
+				if _, err := at.as(as, nextLife); err == nil {
 					return "with the old secret a daemon is let in at " + at.host
 				}
 			}
