@@ -2,6 +2,7 @@ package mdcache
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -127,6 +128,9 @@ func (m *memory) unopened(g fop.GFID) (files []*file) {
 	return files
 }
 
+// errClosed is the error of opening a file on the bricks that its program has closed.
+var errClosed = fmt.Errorf("the file is closed: %w", syscall.EBADF)
+
 // opened returns the file as it is open on the bricks. It is opened there if need be.
 func (f *file) opened(ctx context.Context) (xlator.File, error) {
 	child, _, err := f.openWith(ctx, 0)
@@ -141,7 +145,7 @@ func (f *file) openWith(ctx context.Context, content uint32) (child xlator.File,
 		return f.child, nil, nil
 	}
 	if f.closed {
-		return nil, nil, syscall.EBADF
+		return nil, nil, errClosed
 	}
 	r, err := f.c.Child.Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: &opener}, GFID: f.gfid, Flags: f.flags,
 		Content: content})

@@ -32,6 +32,7 @@ package mdcache
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -372,7 +373,7 @@ func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
 }
 
 // openNamed opens the inode that a name leads to on the bricks, if a program has it open, and no brick knows of that.
-// Otherwise it could be gone with the name.
+// Otherwise it could be gone with the name. A file that is closed meanwhile may go.
 func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 	if !c.someUnopened() {
 		return nil
@@ -382,7 +383,7 @@ func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 		return nil // the removal says why
 	}
 	for _, f := range c.unopened(r.Iatt.GFID) {
-		if _, err := f.opened(ctx); err != nil && !fop.IsGone(err) {
+		if _, err := f.opened(ctx); err != nil && !fop.IsGone(err) && !errors.Is(err, errClosed) {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package mdcache
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -91,6 +92,35 @@ func TestOpenDuringRemoval(t *testing.T) {
 	if _, err := opened.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)}); err != nil {
 		t.Errorf("the open file cannot be read: %v", err)
 	}
+}
+
+// A file is closed just when a rename over it has it opened on the bricks. The rename succeeds. The kernel tells of a
+// close late, so git met this when it replaced its config (TestEndurance).
+func TestCloseDuringRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, l := connect(t, newBrick(t), 1)
+		ctx, g := t.Context(), mknod(t, c, "f")
+		mknod(t, c, "new")
+		open := &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY}
+		files := []xlator.File{must(c.Open(ctx, open)).File, must(c.Open(ctx, open)).File}
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		l.SetRule(func(op fop.Fop, _ any) faults.Action {
+			if op == fop.OpOpen { // of one of them: the other one is closed before its turn
+				for _, f := range files {
+					closing.Go(func() { f.Close() })
+				}
+				files = nil
+				synctest.Wait()
+			}
+			return faults.Action{}
+		})
+		_, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "new",
+			NewParent: fop.RootGFID, NewName: "f"})
+		if err != nil || files != nil {
+			t.Errorf("the rename: %v; files that are still open: %d", err, len(files))
+		}
+	})
 }
 
 // An exchange changes the ctime of two files, and its reply tells of one. The other one's name is not remembered.
