@@ -45,7 +45,7 @@ unit:
 
 # -count=1: some tests build and run the binary, which the test cache does not see. What
 # runs whole processes has the machine to itself, but for the simulation: that needs processors and
-# nothing else, for minutes (20 to 45 on two), while the others mostly wait; so it runs beside them, and gives way.
+# nothing else, for minutes (40 to 65 on two), while the others mostly wait; so it runs beside them, and gives way.
 TEST = $(GO) test -count=1 -timeout $(TIMEOUT)
 test: deps lint
 	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/)
