@@ -92,8 +92,8 @@ func only(i int) set {
 	return changelog.Of(i)
 }
 
-// caller is the sender of the healer's requests. They move no time: a healer may die before it has put one back, and
-// the next one would hand it on to all copies (TestMoversLeaveTimes). Times are set as such, when the rest is done.
+// caller is the sender of the healer's requests. If they changed mtimes, healing could hand such a time on to all
+// copies, and backups would see a change (TestMoversLeaveTimes). So they change none, and job.times sets them last.
 func caller() *fop.Caller { return &fop.Caller{PID: fop.HealerPID, Time: fop.Unnoticed} }
 
 // Kind is how the healing of an inode ended; of several, the greatest counts.

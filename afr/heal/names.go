@@ -368,24 +368,25 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	return nil
 }
 
-// rightTimes returns the child in equal whose copy of the directory has the right times; -1: there is none. An
-// arbiter's are taken only if there is no other.
+// rightTimes returns the child in equal whose copy of the directory has the right times; -1: there is none.
 //
 // A voter may have missed the last change of a client that died. With its times, backups would miss that change, too.
-// So the copy counts that was changed last. In a split-brain each copy has names of its own, and the mtime decides.
+// So the voter with the latest ctime is taken, and an arbiter only if there is no other. Exception: in a split-brain
+// each copy has names of its own, and the latest mtime of all decides.
 func (d *dirHealing) rightTimes(now *copies, equal set) int {
-	among := d.voters & equal
-	if withData := among &^ only(d.h.Arbiter); withData != 0 && d.direction.Doubt != changelog.Split {
+	split, among := d.direction.Doubt == changelog.Split, d.voters&equal
+	if withData := among &^ only(d.h.Arbiter); withData != 0 && !split {
 		among = withData
+	}
+	later := func(a, b *fop.Iatt) bool {
+		if split || a.Ctime == b.Ctime {
+			return b.Mtime.Before(a.Mtime)
+		}
+		return b.Ctime.Before(a.Ctime)
 	}
 	from := among.Lowest()
 	for i := range among.Each {
-		a, best := &now.iatt[i], &now.iatt[from]
-		if d.direction.Doubt == changelog.Split || a.Ctime == best.Ctime {
-			if best.Mtime.Before(a.Mtime) {
-				from = i
-			}
-		} else if best.Ctime.Before(a.Ctime) {
+		if later(&now.iatt[i], &now.iatt[from]) {
 			from = i
 		}
 	}

@@ -412,10 +412,7 @@ func TestDirectoryHasTimeOfDeadClientsUnlink(t *testing.T) {
 		var dying sync.WaitGroup
 		c.links[missed].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpUnlink {
-				dying.Go(func() {
-					time.Sleep(2 * s.latency)
-					c.crash()
-				})
+				dying.Go(func() { s.crashAfterDelivery(c) })
 				time.Sleep(time.Second)
 			}
 			return a

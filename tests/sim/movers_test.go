@@ -287,10 +287,7 @@ func (s *sim) moveUntil(id, k, lives int, begin func(), turns int, turn func()) 
 			}
 			if n == lives {
 				s.moverDied.Store(true)
-				beside.Go(func() {
-					time.Sleep(2 * s.latency) // else no brick would get what was sent, and replicas would seldom differ
-					c.crash()
-				})
+				beside.Go(func() { s.crashAfterDelivery(c) })
 			}
 			if n >= lives {
 				a.Err = syscall.ENOTCONN

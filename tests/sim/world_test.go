@@ -234,6 +234,13 @@ func (c *client) crash() {
 	}
 }
 
+// crashAfterDelivery ends a client when the bricks have what it has sent. A crash at once would drop those requests,
+// and replicas would seldom differ.
+func (s *sim) crashAfterDelivery(c *client) {
+	time.Sleep(2 * s.latency)
+	c.crash()
+}
+
 func (s *sim) connect(id int) *client { return s.connectWith(id, xlator.Options{}) }
 
 // connectWith connects a client with options of its distribute translator.

@@ -128,7 +128,8 @@ func (m *memory) unopened(g fop.GFID) (files []*file) {
 	return files
 }
 
-// errClosed is the error of opening a file on the bricks that its program has closed.
+// errClosed says that a file was closed before it was opened on the bricks. A rename over it would fail with EBADF, if
+// openNamed could not tell that from other errors.
 var errClosed = fmt.Errorf("the file is closed: %w", syscall.EBADF)
 
 // opened returns the file as it is open on the bricks. It is opened there if need be.
