@@ -50,14 +50,15 @@ type part struct {
 	err   error
 }
 
-// ask asks for the entries from off on, and does not wait.
-func (h *dirHandle) ask(b *Bridge, q fop.Req, off uint64, plus bool) *part {
-	p := &part{off: off, plus: plus, asked: time.Now(), clock: b.nodes.clock.Load(), done: make(chan struct{})}
-	h.asking.Go(func() {
-		defer close(p.done)
-		p.r, p.err = h.dir.Readdirp(background, &fop.ReaddirpReq{Req: q, Off: off, Size: readdirSize, Plus: plus})
-	})
-	return p
+// newPart returns the part with the entries from off on, which is about to be asked for.
+func (b *Bridge) newPart(off uint64, plus bool) *part {
+	return &part{off: off, plus: plus, asked: time.Now(), clock: b.nodes.clock.Load(), done: make(chan struct{})}
+}
+
+// ask asks for a part, and returns when it has the answer.
+func (h *dirHandle) ask(q fop.Req, p *part) {
+	defer close(p.done)
+	p.r, p.err = h.dir.Readdirp(background, &fop.ReaddirpReq{Req: q, Off: p.off, Size: readdirSize, Plus: p.plus})
 }
 
 // close closes the directory when nothing is asked for any more.
@@ -186,7 +187,8 @@ func (h *dirHandle) current(b *Bridge, e *fop.Dirent) bool {
 func (h *dirHandle) fetch(b *Bridge, in *gofuse.ReadIn, off uint64, plus bool) error {
 	q, p := b.req(&in.InHeader), h.ahead
 	if p == nil || p.off != off || plus && !p.plus || time.Since(p.asked) > b.opts.AttrTimeout {
-		p = h.ask(b, q, off, plus)
+		p = b.newPart(off, plus)
+		h.ask(q, p)
 	}
 	h.ahead = nil
 	<-p.done
@@ -197,7 +199,9 @@ func (h *dirHandle) fetch(b *Bridge, in *gofuse.ReadIn, off uint64, plus bool) e
 	h.asked, h.clock = p.asked, p.clock
 	h.entries, h.from, h.eof, h.plus, h.fetched = p.r.Entries, off, p.r.EOF || n == 0, p.plus, time.Now()
 	if !h.eof {
-		h.ahead = h.ask(b, q, p.r.Entries[n-1].Off, plus)
+		next := b.newPart(p.r.Entries[n-1].Off, plus)
+		h.ahead = next
+		h.asking.Go(func() { h.ask(q, next) })
 	}
 	return nil
 }

@@ -31,7 +31,10 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 	}
 	parts := make([]part, len(qs))
 	b := &wire.BatchReq{Items: make([]wire.BatchItem, len(qs))}
-	size := sizeOf(qs)
+	size := 0
+	for _, q := range qs {
+		size += wire.SizeOf(q)
+	}
 	messages := c.pool.Get(size)
 	defer messages.Free()
 	messages.B = messages.B[:0]
@@ -51,7 +54,7 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 		return fail(err)
 	}
 	// Locks may have been granted, so the answer is awaited.
-	r, err := do(ctx, s, &wire.Batch, b, transfer{keep: true, size: size})
+	r, err := do(ctx, s, &wire.Batch, b, transfer{keep: true})
 	if err == nil && len(r.Items) != len(qs) {
 		err = fmt.Errorf("answer of the brick to %d requests has %d: %w", len(qs), len(r.Items), syscall.EIO)
 	}
@@ -66,17 +69,6 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 		}
 	}
 	return out
-}
-
-// sizeOf guesses how many bytes the messages of a batch take.
-func sizeOf(qs []any) int {
-	size := len(qs) * wire.ShortMessage
-	for _, q := range qs {
-		if q, ok := q.(*fop.MknodReq); ok && q.Copy != nil {
-			size += len(q.Copy.Content)
-		}
-	}
-	return size
 }
 
 func partOf(q any) (part, error) {

@@ -226,7 +226,7 @@ type client struct {
 	frameTimeout time.Duration
 	followed     atomic.Bool // another process is expected to go on as this client
 	ejected      atomic.Bool // the brick must write to its disk before it is used again
-	pool         wire.Pool
+	pool         xlator.Pool
 	watchers     xlator.Watchers
 
 	eventMu sync.Mutex

@@ -41,7 +41,7 @@ type session struct {
 type pendingCall struct {
 	done    chan struct{} // gets one value when the fields below are set
 	h       wire.Header
-	msg     *wire.Buf
+	msg     *xlator.Buf
 	payload []byte // what came with the reply: in buf, or new memory
 	err     error
 
@@ -62,7 +62,6 @@ type transfer struct {
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
 	idles   bool    // the call waits for a program's lock: that may take days, and says nothing about the brick
-	size    int     // about how many bytes the request's message takes; 0: few
 }
 
 // do performs one call on s.
@@ -93,7 +92,7 @@ func start[Q, R any](ctx context.Context, s *session, f *wire.Fop[Q, R], q *Q, t
 
 // send sends the request of a call, whose answer p will get.
 func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pendingCall, id uint64, err error) {
-	head := s.c.pool.Head(t.size, t.send)
+	head := wire.Head(&s.c.pool, q, t.send)
 	if head.B = f.Req.Append(head.B, q); len(head.B) > wire.MaxRequest || len(t.send) > wire.MaxPayload {
 		head.Free()
 		return nil, 0, syscall.E2BIG
@@ -211,7 +210,7 @@ func (s *session) read() {
 }
 
 // reply gives a reply to the call that waits for it. It owns msg.
-func (s *session) reply(h wire.Header, msg *wire.Buf) error {
+func (s *session) reply(h wire.Header, msg *xlator.Buf) error {
 	p := s.take(h.ID)
 	if p == nil { // abandoned
 		msg.Free()
@@ -249,7 +248,7 @@ func (s *session) putBack(id uint64, p *pendingCall) {
 	s.pending[id] = p
 }
 
-func (s *session) event(msg *wire.Buf) error {
+func (s *session) event(msg *xlator.Buf) error {
 	var b []byte
 	if msg != nil {
 		b = msg.B
@@ -306,7 +305,7 @@ func (s *session) watch() {
 	}
 }
 
-func text(msg *wire.Buf) string {
+func text(msg *xlator.Buf) string {
 	if msg == nil {
 		return "no reason given"
 	}

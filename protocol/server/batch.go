@@ -53,7 +53,7 @@ func batchable[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Conte
 		if err != nil {
 			return nil, err
 		}
-		return f.Reply.Append(make([]byte, 0, wire.ShortMessage), r), nil
+		return f.Reply.Append(make([]byte, 0, wire.SizeOf(r)), r), nil
 	}
 }
 
@@ -82,6 +82,5 @@ func batch(q *request) {
 		}
 		a.Errno, a.Message = uint32(fop.Errno(err)), msg
 	}
-	q.replySize = min(size, wire.MaxReply)
 	reply(q, &wire.Batch, r, nil, nil)
 }

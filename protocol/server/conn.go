@@ -59,14 +59,12 @@ type request struct {
 	c       *conn
 	handle  handler
 	h       wire.Header
-	msg     *wire.Buf
-	payload *wire.Buf
+	msg     *xlator.Buf
+	payload *xlator.Buf
 	ctx     context.Context
 	waits   bool // it gave up its place among the calls in flight; guarded by conn.mu
 	replied bool
 	program bool // it counts in Server.programs
-	// replySize is about how many bytes the reply's message takes; 0: few, or that is not known.
-	replySize int
 
 	since      time.Time
 	caller     atomic.Pointer[fop.Caller] // once the message was parsed
@@ -151,7 +149,7 @@ func (c *conn) read() error {
 }
 
 // dispatch starts the call of one request frame. It owns msg.
-func (c *conn) dispatch(h wire.Header, msg *wire.Buf) error {
+func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 	if h.Op == wire.OpClose {
 		msg.Free()
 		c.closeHandle(h.Handle)
@@ -248,7 +246,7 @@ func (c *conn) enter(q *request) {
 }
 
 // send sends a reply, together with the replies of other calls that are nearly done.
-func (c *conn) send(h wire.Header, head *wire.Buf, payload []byte) {
+func (c *conn) send(h wire.Header, head *xlator.Buf, payload []byte) {
 	c.mu.Lock()
 	others := c.inFlight > 1
 	c.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // TestFrozenWithManyReads: a client freezes with more reads under way than the brick takes at once. Their answers
@@ -19,7 +20,7 @@ func TestFrozenWithManyReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var pool wire.Pool
+	var pool xlator.Pool
 	r, w := wire.NewReader(nc, &pool), wire.NewWriter(nc)
 	defer w.Close()
 	send := func(h wire.Header, message []byte) {

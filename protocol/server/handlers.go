@@ -93,7 +93,7 @@ func reply[Q, R any](q *request, f *wire.Fop[Q, R], r *R, err error, payload []b
 	if q.h.ID == 0 {
 		return
 	}
-	head := q.c.s.pool.Head(q.replySize, payload)
+	head := wire.Head(&q.c.s.pool, r, payload)
 	if head.B = f.Reply.Append(head.B, r); len(head.B) > wire.MaxReply {
 		head.Free()
 		q.replied = false

@@ -90,7 +90,7 @@ func (c *Config) defaults() {
 type Server struct {
 	top  xlator.Xlator
 	cfg  Config
-	pool wire.Pool
+	pool xlator.Pool
 
 	lastConn  atomic.Uint64
 	programs  programs

@@ -334,7 +334,7 @@ func TestEvents(t *testing.T) {
 func refusal(t *testing.T, l *link, h *wire.Hello) string {
 	t.Helper()
 	c := rawConn(t, l)
-	var pool wire.Pool
+	var pool xlator.Pool
 	w := wire.NewWriter(c)
 	defer w.Close()
 	c.Write([]byte(wire.Preamble))
@@ -401,7 +401,7 @@ func TestBadPeers(t *testing.T) {
 	good := connect(t, l, xlator.Options{"ping-timeout": "2"}) // pings three times as often
 	good.wait(t, xlator.ChildUp)
 	hello := func(c net.Conn) {
-		var pool wire.Pool
+		var pool xlator.Pool
 		w := wire.NewWriter(c)
 		c.Write([]byte(wire.Preamble))
 		head := pool.Get(wire.HeaderSize)
@@ -461,7 +461,7 @@ func TestSilentServer(t *testing.T) {
 			if err != nil {
 				return
 			}
-			var pool wire.Pool
+			var pool xlator.Pool
 			r := wire.NewReader(c, &pool)
 			wire.ReadPreamble(c)
 			if h, _, err := r.Next(); err == nil && h.Kind == wire.KindHello {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // stream is a WriteCloser into memory.
@@ -21,7 +23,7 @@ type stream struct {
 
 func (s *stream) Close() error { s.closed = true; return nil }
 
-func send(t testing.TB, w *Writer, pool *Pool, h Header, msg string, payload []byte) {
+func send(t testing.TB, w *Writer, pool *xlator.Pool, h Header, msg string, payload []byte) {
 	t.Helper()
 	head := pool.Get(HeaderSize)
 	head.B = append(head.B, msg...)
@@ -38,7 +40,7 @@ func TestFrames(t *testing.T) {
 	}{{"whole", func(r io.Reader) io.Reader { return r }}, {"bytes", iotest.OneByteReader}, {"halves",
 		iotest.HalfReader}, {"errors with data", iotest.DataErrReader}} {
 		t.Run(c.name, func(t *testing.T) {
-			var pool Pool
+			var pool xlator.Pool
 			s := &stream{}
 			w := NewWriter(s)
 			send(t, w, &pool, Header{Kind: KindPing}, "", nil)
@@ -105,7 +107,7 @@ func TestMalformed(t *testing.T) {
 		{"cut message", good(func(h *Header) { h.Message = 1 }), io.ErrUnexpectedEOF},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var pool Pool
+			var pool xlator.Pool
 			if _, _, err := NewReader(bytes.NewReader(c.b), &pool).Next(); !errors.Is(err, c.want) {
 				t.Errorf("Next() = %v, want %v", err, c.want)
 			}
@@ -117,7 +119,7 @@ func TestMalformed(t *testing.T) {
 // each frame arrives once and whole.
 func TestWriterGathers(t *testing.T) {
 	a, b := net.Pipe()
-	var pool Pool
+	var pool xlator.Pool
 	w := NewWriter(a)
 	defer w.Close()
 	const senders, each = 8, 200
@@ -174,7 +176,7 @@ func TestWriterGathers(t *testing.T) {
 
 func TestWriterError(t *testing.T) {
 	a, b := net.Pipe()
-	var pool Pool
+	var pool xlator.Pool
 	w := NewWriter(a)
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -196,7 +198,7 @@ func TestWriterError(t *testing.T) {
 
 func FuzzReader(f *testing.F) {
 	s := &stream{}
-	var pool Pool
+	var pool xlator.Pool
 	w := NewWriter(s)
 	send(f, w, &pool, Header{Kind: KindRequest, Op: OpWritev, ID: 1}, "message", []byte("payload"))
 	f.Add(s.Bytes())

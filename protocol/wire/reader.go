@@ -19,7 +19,7 @@ type Reader struct {
 	Most uint32 // if not 0, a longer message is an error
 
 	src  io.Reader
-	pool *Pool
+	pool *xlator.Pool
 	buf  []byte
 	r, w int // the unread bytes are buf[r:w]
 
@@ -31,7 +31,7 @@ type Reader struct {
 }
 
 // NewReader reads from src and takes memory from pool.
-func NewReader(src io.Reader, pool *Pool) *Reader {
+func NewReader(src io.Reader, pool *xlator.Pool) *Reader {
 	r := &Reader{src: src, pool: pool, buf: make([]byte, readBuffer)}
 	r.last.Set(time.Now())
 	return r
@@ -65,7 +65,7 @@ func (r *Reader) Bytes() uint64 { return r.bytes.Load() }
 // Next returns the next frame's header and its message; the caller frees the message.
 // It is nil if it is empty. The payload, if there is one, must be taken with Payload or Discard first.
 // io.EOF: the stream ended between two frames.
-func (r *Reader) Next() (Header, *Buf, error) {
+func (r *Reader) Next() (Header, *xlator.Buf, error) {
 	if r.payload > 0 {
 		if err := r.Discard(); err != nil {
 			return Header{}, nil, err

@@ -59,7 +59,7 @@ type buffersWriter interface {
 
 // frame is one frame to be written: header and message, then the payload.
 type frame struct {
-	head    *Buf
+	head    *xlator.Buf
 	payload []byte
 	wait    bool          // the sender waits even without a payload
 	done    chan struct{} // closed when it is written; nil: the sender does not wait
@@ -84,13 +84,13 @@ func (w *Writer) Bytes() uint64 { return w.bytes.Load() }
 // Writer fills in the header with h and frees head. payload is not used any more when
 // Send returns. A nil error says that the frame is written or queued, not that it will
 // arrive.
-func (w *Writer) Send(h Header, head *Buf, payload []byte) error {
+func (w *Writer) Send(h Header, head *xlator.Buf, payload []byte) error {
 	return w.send(seal(h, head, payload))
 }
 
 // SendNow is Send without a payload, and returns when the frame is written: it is for
 // the last one.
-func (w *Writer) SendNow(h Header, head *Buf) error {
+func (w *Writer) SendNow(h Header, head *xlator.Buf) error {
 	f := seal(h, head, nil)
 	f.wait = true
 	return w.send(f)
@@ -99,7 +99,7 @@ func (w *Writer) SendNow(h Header, head *Buf) error {
 // SendTogether is Send where other goroutines are about to send too. They get to run first, and
 // what they send goes out in the same write. So the peer wakes up once for all of them. This is
 // the work-around tuning.Gather.
-func (w *Writer) SendTogether(h Header, head *Buf, payload []byte) error {
+func (w *Writer) SendTogether(h Header, head *xlator.Buf, payload []byte) error {
 	w.mu.Lock()
 	alone := w.gather && w.err == nil && !w.busy
 	if alone {
@@ -143,7 +143,7 @@ func (w *Writer) sendOwned(f frame) error {
 
 // SendLazy queues a frame that is not urgent: it goes out with the next one that is
 // sent, or soon.
-func (w *Writer) SendLazy(h Header, head *Buf) error {
+func (w *Writer) SendLazy(h Header, head *xlator.Buf) error {
 	f := seal(h, head, nil)
 	w.mu.Lock()
 	if w.err == nil && !w.busy && !w.armed {
@@ -158,7 +158,7 @@ func (w *Writer) SendLazy(h Header, head *Buf) error {
 }
 
 // Post queues a frame and returns without waiting for the stream.
-func (w *Writer) Post(h Header, head *Buf) error {
+func (w *Writer) Post(h Header, head *xlator.Buf) error {
 	f := seal(h, head, nil)
 	w.mu.Lock()
 	if w.err == nil && !w.busy {
@@ -177,7 +177,7 @@ func (w *Writer) Close() error {
 }
 
 // seal completes a frame's bytes.
-func seal(h Header, head *Buf, payload []byte) frame {
+func seal(h Header, head *xlator.Buf, payload []byte) frame {
 	h.Message = uint32(len(head.B) - HeaderSize)
 	h.Payload = uint32(len(payload))
 	h.put(head.B)

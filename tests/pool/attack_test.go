@@ -117,7 +117,7 @@ func (p *pool) tryMethods(me *identity.Self, names ...string) (answered, said st
 
 // tryFops sends a Hello to the first brick, and each fop behind it without waiting.
 func (p *pool) tryFops(me *identity.Self, hello *wire.Hello) (said string) {
-	var pool wire.Pool
+	var pool xlator.Pool
 	said = p.exchange(49152, me, func(nc net.Conn) {
 		var frames closingBuffer
 		w, head := wire.NewWriter(&frames), pool.Get(wire.HeaderSize)

@@ -144,10 +144,12 @@ func (d *dir) fromMemory(t question, q *fop.ReaddirpReq) *fop.ReaddirpReply {
 	m := &d.c.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	const entryCost = 128 // what an entry counts for in q.Size, besides its name
 	r, dir := &fop.ReaddirpReply{}, m.peek(d.gfid)
+	r.Entries = make([]fop.Dirent, 0, min(len(d.list)-d.next, max(q.Size, 0)/entryCost+1))
 	for size := 0; d.next < len(d.list) && (size == 0 || size < q.Size); d.next++ {
 		e := &d.list[d.next]
-		size += len(e.name) + 128
+		size += len(e.name) + entryCost
 		a := fop.Iatt{GFID: e.gfid, Type: e.typ}
 		still := dir.holds(t) && dir.busy[e.name] == 0 && dir.names[e.name] == e.gfid
 		if in := m.peek(e.gfid); q.Plus && still && in.current(t) {

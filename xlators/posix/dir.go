@@ -30,10 +30,10 @@ type openDirectory struct {
 	in *inode // pinned until Close
 	fd int
 
-	mu   sync.Mutex // guards what follows
-	pos  uint64     // Off that rest begins at
-	rest []byte     // of buf: what getdents returned and no listing has taken yet
-	buf  []byte
+	mu   sync.Mutex  // guards what follows
+	pos  uint64      // Off that rest begins at
+	rest []byte      // of buf: what getdents returned and no listing has taken yet
+	buf  *xlator.Buf // nil: none is needed
 }
 
 // Opendir implements xlator.Inodes.
@@ -135,14 +135,15 @@ func (d *openDirectory) seek(off uint64) error {
 // fill reads the next entries.
 func (d *openDirectory) fill() (eof bool, err error) {
 	if d.buf == nil {
-		d.buf = make([]byte, direntBuf)
+		d.buf = d.b.pool.Get(direntBuf)
 	}
-	n, err := unix.Getdents(d.fd, d.buf)
+	n, err := unix.Getdents(d.fd, d.buf.B)
 	if err != nil {
 		return false, staleDir(d.in, err)
 	}
-	d.rest = d.buf[:n]
+	d.rest = d.buf.B[:n]
 	if n == 0 {
+		d.buf.Free()
 		d.buf, d.rest = nil, nil
 	}
 	return n == 0, nil

@@ -44,6 +44,7 @@ type brick struct {
 	inherited    []*inode  // pinned, and counted as open, until ReleaseNameless; set before the brick serves
 	release      sync.Once // of inherited
 
+	pool  xlator.Pool // for listings
 	table *table
 	dirty dirtyList
 	names stripes // by (parent, name): what changes a name holds its stripe

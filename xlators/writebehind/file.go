@@ -53,8 +53,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		return f.writeNow(ctx, q)
 	}
 	f.b.awaitShortLine()
-	w := &write{file: f, q: *q}
-	w.q.Data = append([]byte(nil), q.Data...) // it is the caller's
+	w := newWrite(f, q)
 	c := &change{dones: []func(error){done}, write: w, make: w.make}
 	appends := f.flags&syscall.O_APPEND != 0
 	if pre, post, ok := f.b.answer(f.gfid, c, len(q.Data), func(a *fop.Iatt) bool {
@@ -62,6 +61,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	}); ok {
 		return &fop.WritevReply{N: len(q.Data), Pre: pre, Post: post}, nil
 	}
+	w.free()
 	done(nil) // the program hears of errors now
 	return f.writeNow(ctx, q)
 }
@@ -78,17 +78,6 @@ func (f *file) writeNow(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply
 		return &r.Post, nil
 	})
 	return r, err
-}
-
-func (w *write) make(ctx context.Context) (*fop.Iatt, error) {
-	if w.file.child == nil {
-		return nil, w.file.failed
-	}
-	r, err := xlator.WriteAll(ctx, w.file.child, &w.q)
-	if err != nil {
-		return nil, err
-	}
-	return &r.Post, nil
 }
 
 // changes does a fop on the open file that changes it, when the bricks have all that was changed before.

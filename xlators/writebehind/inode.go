@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -341,6 +340,9 @@ func (b *writeBehind) makeAll(in *inode) {
 			in.bytes -= c.bytes
 			b.contentSent(c)
 			b.leaveLine(c)
+			if c.write != nil {
+				c.write.free()
+			}
 			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
 		}
 		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattEarly != 0 {
@@ -460,12 +462,6 @@ func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 	return len(in.queue) == 0 && in.touched <= at
 }
 
-// write is data on its way.
-type write struct {
-	file *file
-	q    fop.WritevReq
-}
-
 // join adds a change to the inode's last one, if that was not begun, and one request can make both. mu is held.
 func (b *writeBehind) join(in *inode, c *change) bool {
 	last := in.last()
@@ -493,33 +489,6 @@ func (last *change) joinAttrs(c *change) bool {
 	old.Caller, old.Valid = q.Caller, old.Valid|q.Valid
 	old.Mode, old.UID, old.GID, old.Atime, old.Mtime = both.Mode, both.UID, both.GID, both.Atime, both.Mtime
 	return true
-}
-
-// joinWrite adds a write to the one before it: to its data if it begins where that ends, else as a piece.
-func (last *change) joinWrite(c *change) bool {
-	if last.write == nil || c.write == nil || last.write.file != c.write.file {
-		return false
-	}
-	old, q := &last.write.q, &c.write.q
-	appends := c.write.file.flags&syscall.O_APPEND != 0
-	switch {
-	case last.bytes+len(q.Data) > most:
-		return false
-	case appends || len(old.More) == 0 && old.Off+int64(len(old.Data)) == q.Off:
-		old.Data = append(old.Data, q.Data...)
-	case len(old.More) < mostPieces && len(q.Data) < smallWrite:
-		old.More = append(old.More, fop.Piece{Off: q.Off, Data: q.Data})
-	default:
-		return false
-	}
-	old.Caller = q.Caller
-	last.bytes += len(q.Data)
-	return true
-}
-
-// pieces are all that the write has, in their order.
-func (w *write) pieces() []fop.Piece {
-	return append([]fop.Piece{{Off: w.q.Off, Data: w.q.Data}}, w.q.More...)
 }
 
 // steps is how many writes and other changes a brick has to make for cs. mu is held.

@@ -46,7 +46,8 @@ import (
 type writeBehind struct {
 	xlator.Pass
 	room   room
-	strict bool // option strict-write-ordering
+	pool   xlator.Pool // for the data of writes
+	strict bool        // option strict-write-ordering
 
 	mu sync.Mutex
 	// clock counts what may end early answers: events, and changes that are made in time. Guarded by mu.

@@ -1,4 +1,4 @@
-package wire
+package xlator
 
 import (
 	"math/bits"
@@ -35,20 +35,21 @@ func (p *Pool) Get(n int) *Buf {
 	return &Buf{B: make([]byte, n, 1<<c), pool: p}
 }
 
-// Head returns a buffer for Writer.Send with HeaderSize bytes in it. A message of so many bytes, and that payload, can
-// be added without a new allocation. A buffer that has to grow is copied, and is not used again for short messages.
-func (p *Pool) Head(message int, payload []byte) *Buf {
-	room := HeaderSize + max(message, ShortMessage)
-	if len(payload) <= copyPayload {
-		room += len(payload)
+// Append is the built-in append for a buffer, which may be nil. That would leave garbage each time b grows. So a buffer
+// without room is freed, and a larger one returned.
+func (p *Pool) Append(b *Buf, data []byte) *Buf {
+	if b == nil {
+		b = p.Get(len(data))
+		b.B = b.B[:0]
+	} else if size := len(b.B) + len(data); size > cap(b.B) {
+		larger := p.Get(size)
+		larger.B = append(larger.B[:0], b.B...)
+		b.Free()
+		b = larger
 	}
-	b := p.Get(room)
-	b.B = b.B[:HeaderSize]
+	b.B = append(b.B, data...)
 	return b
 }
-
-// ShortMessage is how many bytes most messages stay below: those without content, listings or xattrs.
-const ShortMessage = 320
 
 // Free gives b back; nothing may use b.B afterwards. A nil b is fine.
 func (b *Buf) Free() {

@@ -1,0 +1,81 @@
+package writebehind
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// write is data on its way. New memory for each would keep the garbage collector busy while a program writes a large
+// file. So the data is in buffers of writeBehind.pool.
+type write struct {
+	file *file
+	q    fop.WritevReq
+	data *xlator.Buf   // holds q.Data
+	more []*xlator.Buf // hold q.More
+}
+
+// newWrite copies a request without further pieces: its caller uses the memory again.
+func newWrite(f *file, q *fop.WritevReq) *write {
+	w := &write{file: f, q: *q}
+	w.extend(q.Data)
+	return w
+}
+
+// extend copies data to the end of the first piece.
+func (w *write) extend(data []byte) {
+	w.data = w.file.b.pool.Append(w.data, data)
+	w.q.Data = w.data.B
+}
+
+// free gives the buffers back. The write has no data afterwards.
+func (w *write) free() {
+	w.data.Free()
+	for _, b := range w.more {
+		b.Free()
+	}
+	w.data, w.more, w.q.Data, w.q.More = nil, nil, nil, nil
+}
+
+func (w *write) make(ctx context.Context) (*fop.Iatt, error) {
+	if w.file.child == nil {
+		return nil, w.file.failed
+	}
+	r, err := xlator.WriteAll(ctx, w.file.child, &w.q)
+	if err != nil {
+		return nil, err
+	}
+	return &r.Post, nil
+}
+
+// joinWrite adds a write to the one before it: to its data if it begins where that ends, else as a piece.
+func (last *change) joinWrite(c *change) bool {
+	if last.write == nil || c.write == nil || last.write.file != c.write.file {
+		return false
+	}
+	old, q := &last.write.q, &c.write.q
+	appends := c.write.file.flags&syscall.O_APPEND != 0
+	size := len(q.Data)
+	switch {
+	case last.bytes+size > most:
+		return false
+	case appends || len(old.More) == 0 && old.Off+int64(len(old.Data)) == q.Off:
+		last.write.extend(q.Data)
+		c.write.free()
+	case len(old.More) < mostPieces && size < smallWrite:
+		old.More = append(old.More, fop.Piece{Off: q.Off, Data: q.Data})
+		last.write.more = append(last.write.more, c.write.data)
+	default:
+		return false
+	}
+	old.Caller = q.Caller
+	last.bytes += size
+	return true
+}
+
+// pieces are all that the write has, in their order.
+func (w *write) pieces() []fop.Piece {
+	return append([]fop.Piece{{Off: w.q.Off, Data: w.q.Data}}, w.q.More...)
+}

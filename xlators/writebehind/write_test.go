@@ -1,0 +1,52 @@
+package writebehind
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A buffer that is freed too early, or twice, would bring one file's data into another one. Here writes of all sizes
+// wait for a slow brick, join each other, and come from memory that their caller uses again.
+func TestBuffersStayWithTheirWrites(t *testing.T) {
+	brick := newBrick(t)
+	synctest.Test(t, func(t *testing.T) {
+		b, r := over(t, brick)
+		r.delay = time.Millisecond
+		u, source := &user{t: t, b: b}, rand.NewChaCha8([32]byte{})
+		rng, memory := rand.New(source), make([]byte, 1<<17)
+		var files [3]xlator.File
+		var want [len(files)][]byte
+		for k := range files {
+			_, files[k] = u.create(0)
+			defer files[k].Close()
+		}
+		const writes = 3000
+		for range writes {
+			k, data := rng.IntN(len(files)), memory[:1+rng.IntN(1<<rng.IntN(18))]
+			source.Read(data)
+			off := len(want[k])
+			if rng.IntN(4) == 0 {
+				off = rng.IntN(off + 1)
+			}
+			if _, err := files[k].Writev(ctx, &fop.WritevReq{Req: u.req(), Off: int64(off), Data: data}); err != nil {
+				t.Fatal(err)
+			}
+			want[k] = append(want[k], data[copy(want[k][off:], data):]...)
+		}
+		for k, f := range files {
+			got := make([]byte, len(want[k]))
+			if _, err := f.Readv(ctx, &fop.ReadvReq{Req: u.req(), Buf: got}); err != nil || !bytes.Equal(got, want[k]) {
+				t.Errorf("file %d does not have what was written to it: %v", k, err)
+			}
+		}
+		if u.early != writes {
+			t.Errorf("%d of %d writes were answered early", u.early, writes)
+		}
+	})
+}
