@@ -1,6 +1,7 @@
 package writebehind
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -97,6 +98,7 @@ func (b *writeBehind) gathered(at gatherPlace, g *gathering) []*pending {
 		case <-all.C:
 			over = true
 		case <-g.start:
+			b.letJoin(at, g)
 			over = true
 		}
 		b.mu.Lock()
@@ -110,6 +112,21 @@ func (b *writeBehind) gathered(at gatherPlace, g *gathering) []*pending {
 		}
 		b.mu.Unlock()
 		return g.files // complete, as the map does not have it any more
+	}
+}
+
+// letJoin lets the files that are ready join a gathering which is to go now. Each comes on a goroutine of its own, and
+// would else go alone. Example: tar's files wait for their mkdir, and the directory's utimes already waits for them.
+func (b *writeBehind) letJoin(at gatherPlace, g *gathering) {
+	for before := 0; ; runtime.Gosched() {
+		b.mu.Lock()
+		n, d := len(g.files), b.dirs[at.dir]
+		hasAll := d == nil || n >= len(d.unsent)
+		b.mu.Unlock()
+		if hasAll || n == before {
+			return
+		}
+		before = n
 	}
 }
 
