@@ -1,8 +1,8 @@
 package tuning
 
 import (
+	"cmp"
 	"syscall"
-	"time"
 	"unsafe"
 )
 
@@ -17,15 +17,10 @@ type Reader struct {
 
 	// What the present Read is about:
 
-	buf   []byte
-	asked bool // it has asked for as long as eager says
-	n     int
-	errno syscall.Errno
+	buf []byte
+	n   int
+	err error
 }
-
-// eager is for how long Read asks again before it lets the runtime wait. A program mostly makes its next request a few
-// microseconds after the answer to the last one, and a thread that has gone to sleep takes longer to wake.
-const eager = 10 * time.Microsecond
 
 // NewReader reads from the file behind raw.
 func NewReader(raw syscall.RawConn) *Reader {
@@ -36,38 +31,30 @@ func NewReader(raw syscall.RawConn) *Reader {
 
 // Read is read(2), and waits until there is something to read.
 func (r *Reader) Read(p []byte) (n int, err error) {
-	r.buf, r.asked, r.n, r.errno = p, r.plain, 0, 0
+	r.buf = p
 	err = r.raw.Read(r.ask)
 	r.buf = nil
-	switch {
-	case err != nil:
+	if err = cmp.Or(err, r.err); err != nil {
 		return 0, err
-	case r.errno != 0:
-		return 0, r.errno
 	}
 	return r.n, nil
 }
 
 // read fills buf. false: there is nothing yet, and the runtime is to wait.
 func (r *Reader) read(fd uintptr) bool {
-	r.try(fd)
-	if r.errno == syscall.EAGAIN && !r.asked {
-		r.asked = true
-		for began := time.Now(); r.errno == syscall.EAGAIN && time.Since(began) < eager; {
-			r.try(fd)
-		}
+	if r.plain {
+		r.n, r.err = syscall.Read(int(fd), r.buf)
+	} else {
+		r.n, r.err = readUntold(fd, r.buf)
 	}
-	return r.errno != syscall.EAGAIN
+	return r.err != syscall.EAGAIN
 }
 
-// try is read(2).
-func (r *Reader) try(fd uintptr) {
-	buf, size := unsafe.Pointer(&r.buf[0]), uintptr(len(r.buf))
-	var got uintptr
-	if r.plain {
-		got, _, r.errno = syscall.Syscall(syscall.SYS_READ, fd, uintptr(buf), size)
-	} else {
-		got, _, r.errno = syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(buf), size)
+// readUntold is a read(2) of which the runtime is not told.
+func readUntold(fd uintptr, p []byte) (int, error) {
+	n, _, errno := syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
+	if errno != 0 {
+		return 0, errno
 	}
-	r.n = int(got)
+	return int(n), nil
 }

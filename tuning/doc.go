@@ -17,8 +17,7 @@
 //	gather      29  42   BenchmarkLookup/many in protocol/server; time, not processor time
 //	device     263 281   BenchmarkStat and BenchmarkSmallFiles in client/fuse, all their processor time
 //
-// Asking /dev/fuse for some more time (eager) is worth 1.3 to 2 times as many writes of 512 bytes, and less processor
-// time for each. Other work was the same within what the machine varies.
+// What eager is worth is in docs/benchmarks.md: it saves programs time, and may cost the mount more processor time.
 //
 // Without all of them, small files take 30 % more processor time of all processes, and 27 MiB less memory. That was
 // measured with the first line below, in turns with and without GOFS_PLAIN=1. Measure again with a new version of Go. A
@@ -43,6 +42,7 @@ const (
 	Processors Workaround = "processors" // each process uses a part of the machine's processors
 	Sockets    Workaround = "sockets"    // connections wake fewer threads than package net's
 	Device     Workaround = "device"     // the runtime is not told of reads from /dev/fuse
+	Eager      Workaround = "eager"      // a mount waits a moment for the next request without sleeping
 	Gather     Workaround = "gather"     // messages to a brick that come at the same time go out in one write
 	Probe      Workaround = "probe"      // a mount tests its kernel for the fault of client/fuse/lastpage.go
 )

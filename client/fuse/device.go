@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -46,11 +47,12 @@ const notifyInvalInode = 2
 // So one thread does everything as long as there is work for one only. For a small file a thread goes to sleep 12
 // times, and 16 times with go-fuse's Server (BenchmarkDevice). All methods are safe for concurrent use.
 type device struct {
-	file *os.File
-	raw  syscall.RawConn
-	in   *tuning.Reader
-	ps   *gofuse.ProtocolServer
-	gone func() // called when the filesystem is unmounted, maybe more than once
+	file  *os.File
+	raw   syscall.RawConn
+	in    *tuning.Reader
+	eager *tuning.EagerReader
+	ps    *gofuse.ProtocolServer
+	gone  func() // called when the filesystem is unmounted, maybe more than once
 
 	left atomic.Bool // another process goes on
 
@@ -58,8 +60,7 @@ type device struct {
 	idle    atomic.Int32 // workers that wait for a request
 	large   sync.Pool    // of *[]byte, with room for any message
 
-	reading sync.Mutex // held by the worker that reads the next request
-	next    *[]byte    // guarded by reading: what it reads into
+	reading sync.Mutex // held by the idle worker that reads the next request
 }
 
 // attach mounts a new FUSE filesystem on dir: mount(2), and fuse(4) for the options.
@@ -87,10 +88,9 @@ func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, er
 	if err != nil {
 		return nil, err
 	}
-	d := &device{file: file, raw: raw, in: tuning.NewReader(raw), ps: gofuse.NewProtocolServer(b, opts),
-		gone: b.unmounted}
+	d := &device{file: file, raw: raw, in: tuning.NewReader(raw), eager: tuning.NewEagerReader(raw),
+		ps: gofuse.NewProtocolServer(b, opts), gone: b.unmounted}
 	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
-	d.next = d.large.Get().(*[]byte)
 	b.device.Store(d)
 	return d, nil
 }
@@ -102,12 +102,13 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 		return nil, err
 	}
 	// The first request says what the kernel can do, and it sends no other before the answer.
-	n, err := d.read(*d.next)
+	w := d.newWorker()
+	err = w.await()
 	if err == nil && b.memory != nil {
-		b.memory.setFirstRequest((*d.next)[:n])
+		b.memory.setFirstRequest(w.request)
 	}
 	if err == nil {
-		err = d.answer((*d.next)[:n], make([]byte, smallMessage))
+		err = w.answer()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the kernel's first request: %w", err)
@@ -160,34 +161,21 @@ func (d *device) wait() {
 
 // work reads and answers requests, while another worker waits for the next.
 func (d *device) work() {
-	in, out := make([]byte, smallMessage), make([]byte, smallMessage)
+	w := d.newWorker()
 	for {
-		d.reading.Lock()
-		n, err := d.read(*d.next)
-		if err != nil { // unmounted: the other workers get the same error
-			d.reading.Unlock()
+		if w.await() != nil { // unmounted: the other workers get the same error
 			if !d.left.Load() {
 				d.gone()
 			}
 			return
 		}
-		var large *[]byte
-		q := in[:min(n, len(in))]
-		if n <= len(in) {
-			copy(q, *d.next)
-		} else {
-			large, d.next = d.next, d.large.Get().(*[]byte)
-			q = (*large)[:n]
-		}
 		if d.idle.Add(-1) == 0 {
 			d.idle.Add(1)
 			d.workers.Go(d.work)
 		}
-		d.reading.Unlock()
-
-		d.answer(q, out) // fails if the program that asked was killed
-		if large != nil {
-			d.large.Put(large)
+		w.answer() // fails if the program that asked was killed
+		for !d.left.Load() && w.read(d.eager) == nil {
+			w.answer()
 		}
 		if d.idle.Add(1) > maxIdle {
 			d.idle.Add(-1)
@@ -196,17 +184,56 @@ func (d *device) work() {
 	}
 }
 
-// read waits for a request, and fails when the filesystem is unmounted.
-func (d *device) read(p []byte) (n int, err error) {
+// A worker has the memory for one request at a time, and for its answer.
+type worker struct {
+	d       *device
+	in, out []byte  // for small requests and answers
+	request []byte  // the one that was read last
+	large   *[]byte // of device.large, if request is in it; else nil
+}
+
+func (d *device) newWorker() *worker {
+	return &worker{d: d, in: make([]byte, smallMessage), out: make([]byte, smallMessage)}
+}
+
+// await waits for a request, and fails when the filesystem is unmounted.
+func (w *worker) await() error {
+	w.d.reading.Lock()
+	defer w.d.reading.Unlock()
 	for {
-		n, err := d.in.Read(p)
-		switch {
-		case err == nil && n >= int(unsafe.Sizeof(gofuse.InHeader{})):
-			return n, nil
-		case err != nil && err != syscall.EINTR && err != syscall.ENOENT: // ENOENT: its program was killed before
-			return 0, err
+		switch err := w.read(w.d.in); err {
+		case syscall.EINTR, syscall.ENOENT, io.ErrUnexpectedEOF: // ENOENT: its program was killed before
+		default:
+			return err
 		}
 	}
+}
+
+// read reads a request. The kernel wants room for the largest one, and each request that waits would hold as much. So a
+// small one is copied out.
+func (w *worker) read(from io.Reader) error {
+	large := w.d.large.Get().(*[]byte)
+	n, err := from.Read(*large)
+	if n > len(w.in) {
+		w.request, w.large = (*large)[:n], large
+		return nil
+	}
+	w.request = append(w.in[:0], (*large)[:n]...)
+	w.d.large.Put(large)
+	if err == nil && n < int(unsafe.Sizeof(gofuse.InHeader{})) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// answer has the request done that was read last.
+func (w *worker) answer() error {
+	err := w.d.answer(w.request, w.out)
+	if w.large != nil {
+		w.d.large.Put(w.large)
+	}
+	w.request, w.large = nil, nil
+	return err
 }
 
 // answer has the request q done. out is memory for most answers.
