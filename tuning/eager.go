@@ -13,7 +13,7 @@ import (
 const (
 	// eagerFor is how long a request is waited for: a program has to wake up, and make its next call.
 	eagerFor = 50 * time.Microsecond
-	// mostSkipped bounds how many waits are left out after one in vain.
+	// mostSkipped bounds how many waits are skipped after one that got no request.
 	mostSkipped = 64
 	// pollerEvery is how often a request is left to the runtime's poller.
 	pollerEvery = 200 * time.Microsecond
@@ -25,9 +25,12 @@ const (
 // Such a wait would take the processor from other work. Three rules bound that:
 //
 //   - Goroutines that are ready run first.
-//   - After waits in vain more and more are left out. Example: all processors are busy, and the program has none.
+//   - While waits get no request, more and more are skipped. Example: the program has to wait for a processor.
 //   - The runtime looks for the bricks' answers only when no goroutine runs. One busy program would hold up the others
-//     for milliseconds. So now and then a request is left to a Reader, which gets it through the poller.
+//     for milliseconds. So now and then a request is left to a Reader, which gets it through the poller. It is
+//     waited for all the same, so that the poller need not sleep.
+//
+// Nothing is waited for while requests queue up. Then other goroutines may have to wait until the runtime preempts.
 //
 // It is safe for concurrent use, also beside a Reader of the same file.
 type EagerReader struct {
@@ -36,7 +39,7 @@ type EagerReader struct {
 
 	mu      sync.Mutex // held by the one goroutine that waits; guards what follows
 	backoff backoff
-	since   time.Time // from when on each Read has got a request; zero: the last one has not
+	since   time.Time // when the present run of successful Reads began; zero: the last one failed
 }
 
 // NewEagerReader reads from the file behind raw, which has O_NONBLOCK.
@@ -88,13 +91,13 @@ func readable(fd uintptr) bool {
 	return asked.Revents != 0
 }
 
-// backoff says which waits are left out. The zero value leaves out none.
+// backoff says which waits are skipped. The zero value skips none.
 type backoff struct {
 	left int // how many of the next ones
-	next int // how many after the next wait in vain
+	next int // how many after the next wait that gets no request
 }
 
-// skips reports whether this wait is left out, and counts it.
+// skips reports whether this wait is skipped, and counts it.
 func (b *backoff) skips() bool {
 	if b.left == 0 {
 		return false
@@ -103,7 +106,7 @@ func (b *backoff) skips() bool {
 	return true
 }
 
-// note is called after a wait. came: it was not in vain.
+// note is called after a wait. came: it got a request.
 func (b *backoff) note(came bool) {
 	if came {
 		b.next /= 2

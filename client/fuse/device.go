@@ -44,8 +44,8 @@ const notifyInvalInode = 2
 //
 // Small files are many small requests, and waking threads is much of their cost. go-fuse's Server has several threads
 // that block in read(2). Workers here wait for requests in the Go runtime's poller, as they do for the bricks' answers.
-// So one thread does everything as long as there is work for one only. For a small file a thread goes to sleep 12
-// times, and 16 times with go-fuse's Server (BenchmarkDevice). All methods are safe for concurrent use.
+// So one thread does everything as long as there is work for one only. For a small file a thread goes to sleep less
+// often than with go-fuse's Server (BenchmarkDevice). All methods are safe for concurrent use.
 type device struct {
 	file  *os.File
 	raw   syscall.RawConn
@@ -159,7 +159,8 @@ func (d *device) wait() {
 	d.file.Close()
 }
 
-// work reads and answers requests, while another worker waits for the next.
+// work reads and answers requests, while another worker waits for the next. Waking that one would cost more than most
+// requests do. So a worker that has answered takes the next request itself, if that comes soon (tuning.EagerReader).
 func (d *device) work() {
 	w := d.newWorker()
 	for {
@@ -209,8 +210,8 @@ func (w *worker) await() error {
 	}
 }
 
-// read reads a request. The kernel wants room for the largest one, and each request that waits would hold as much. So a
-// small one is copied out.
+// read reads a request. The kernel wants room for the largest one, and a request that waits for a brick would keep all
+// of that buffer. So a small one is copied out.
 func (w *worker) read(from io.Reader) error {
 	large := w.d.large.Get().(*[]byte)
 	n, err := from.Read(*large)

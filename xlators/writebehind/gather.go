@@ -115,8 +115,9 @@ func (b *writeBehind) gathered(at gatherPlace, g *gathering) []*pending {
 	}
 }
 
-// letJoin lets the files that are ready join a gathering which is to go now. Each comes on a goroutine of its own, and
-// would else go alone. Example: tar's files wait for their mkdir, and the directory's utimes already waits for them.
+// letJoin lets the files that are ready join a gathering. That goes at once if a file in it is waited for, and each
+// file comes on a goroutine of its own: each would go alone. Example: tar's files become ready together, when their
+// mkdir is done, and the directory's utimes already waits for them.
 func (b *writeBehind) letJoin(at gatherPlace, g *gathering) {
 	for before := 0; ; runtime.Gosched() {
 		b.mu.Lock()

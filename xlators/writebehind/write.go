@@ -17,7 +17,7 @@ type write struct {
 	more []*xlator.Buf // hold q.More
 }
 
-// newWrite copies a request without further pieces: its caller uses the memory again.
+// newWrite copies a request, as its caller uses the memory again. q.More has to be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
 	w.extend(q.Data)

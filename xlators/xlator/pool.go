@@ -35,7 +35,7 @@ func (p *Pool) Get(n int) *Buf {
 	return &Buf{B: make([]byte, n, 1<<c), pool: p}
 }
 
-// Append is the built-in append for a buffer, which may be nil. That would leave garbage each time b grows. So a buffer
+// Append adds data to b, which may be nil. The built-in append would leave garbage each time b grows. Here a buffer
 // without room is freed, and a larger one returned.
 func (p *Pool) Append(b *Buf, data []byte) *Buf {
 	if b == nil {

@@ -14,7 +14,7 @@
 //     connection went before it answered, and nothing else. The fop may have happened.
 //   - Cancellation: a cancelled ctx makes a waiting fop return EINTR soon. A layer that has to undo something (a mark,
 //     a lock) detaches with context.WithoutCancel until that is done. Only afr and performance layers do so.
-//   - Buffers: WritevReq.Data and ReadvReq.Buf are not touched after the method returned.
+//   - Buffers: WritevReq.Data, WritevReq.More and ReadvReq.Buf are not touched after the method returned.
 package xlator
 
 import (
