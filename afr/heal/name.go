@@ -464,10 +464,13 @@ func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool
 	if n.dir.away() == 0 || !n.dir.direction.Differ {
 		return true
 	}
+	n.lookAgain(old.gfid)
 	c := n.copiesOf(ctx, old.gfid)
 	// A child that is away here may answer there. It is about to be blamed (rebalanced replica 3, seed 655).
 	right := c.m.Replied &^ c.m.Blamed(changelog.Entry) &^ n.dir.away()
-	onlyChildStale := n.h.Urgent && !right.Has(i) && right != 0 && n.h.Quorum.Met(right|only(i))
+	// A child whose marks are not known may blame those that look right (replica 3, seed 100022475).
+	stale := c.m.Replied &^ c.m.Unread &^ right
+	onlyChildStale := n.h.Urgent && stale.Has(i) && right != 0 && n.h.Quorum.Met(right|only(i))
 	switch {
 	case n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied && n.staysRemoved(ctx, i, old.gfid):
 		return true

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -128,6 +129,45 @@ func TestCtimeOfMovedDirectory(t *testing.T) {
 func TestOldParentInThirdTurn(t *testing.T) {
 	scene{before: "mkdir p, mkdir p/d, mkdir q", withoutFirst: "mv p/d q/d", between: "touch q/x",
 		withoutSecond: "touch q/y", withoutThird: "touch p/new", want: "p p/new q q/d q/x q/y"}.play(t)
+}
+
+// Brick 0 has missed the move of a directory, and brick 1 is away with the only good copy of its old parent. The healer
+// does not hear that brick 2 is blamed there: a disk fails, or the blame comes just before its lock. It must not blame
+// brick 1, or no copy is left that is right (replica 3, seed 100022475).
+func TestOldParentKeepsItsSource(t *testing.T) {
+	for _, diskFails := range []bool{true, false} {
+		script(t, kind("replica 3"), func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir p", "mkdir p/d", "mkdir q")
+			p, q := s.path(c, "p"), s.path(c, "q")
+			time.Sleep(time.Minute) // the leases end
+			s.whileAway(c, 0, func() { s.do(c, "mv p/d q/d") })
+			time.Sleep(time.Minute)
+			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+			for _, g := range []fop.GFID{p, q} {
+				if _, err := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32,
+					Deltas: dirty}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c.links[0].misbehave(func(_ fop.Fop, request any) (a faults.Action) {
+				if l, ok := request.(*fop.LookupReq); ok && l.GFID == p && diskFails {
+					a.Err = syscall.EIO
+				}
+				if l, ok := request.(*fop.EntrylkReq); ok && l.GFID == p {
+					s.blameFor(p, 0, 2, changelog.Entry)
+					s.blameFor(p, 1, 2, changelog.Entry)
+				}
+				return a
+			})
+			c.links[1].hold()
+			c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: q, Name: "y", GFID: fop.NewGFID(), Type: fop.TypeReg})
+			if blame := s.copyOf(2, p).pending[1]; !blame.IsZero() {
+				t.Errorf("a disk fails %t: the old parent's only source is blamed, %v", diskFails, blame)
+			}
+		})
+	}
 }
 
 // The first brick has missed that a directory was moved into its former child. That child is usable.
