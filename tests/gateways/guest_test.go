@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/tests/uml"
 )
 
 // guest is a machine with a kernel of its own (User Mode Linux), since not every kernel has an NFS server, or clients
@@ -51,9 +53,9 @@ func (s *site) newGuest(name, address string) *guest {
 		s.t.Fatal(err)
 	}
 	s.sh("ip -n %s tuntap add %s mode tap && ip -n %[1]s link set dev %[2]s master lan up", s.lan, name)
-	cmd := exec.Command("nsenter", "--net=/run/netns/"+s.lan, "linux.uml", "mem=256M", "root=/dev/root",
-		"rootfstype=hostfs", "rootflags=/", "ro", "init="+init, "con=null", "con0=fd:0,fd:1", "quiet",
-		"eth0=tuntap,"+name, "umid="+name, "uml_dir="+s.dir)
+	cmd := exec.Command("nsenter", "--net=/run/netns/"+s.lan)
+	cmd.Args = append(cmd.Args, uml.Command(s.t, "mem=256M", "init="+init, "con0=fd:0,fd:1", "eth0=tuntap,"+name,
+		"umid="+name, "uml_dir="+s.dir)...)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		s.t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/uml"
 )
 
 // TestThinDiskWithQuota runs under a kernel of its own (User Mode Linux): not every kernel has device mapper and
@@ -30,9 +32,9 @@ func TestThinDiskWithQuota(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	// The guest's processes end with their namespace.
-	guest := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw", "linux.uml",
-		"mem=512M", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "init="+script, "gofs="+gofs,
-		"con=null", "con0=null,fd:1", "quiet", "ubda="+dir+"/a", "ubdb="+dir+"/b", "uml_dir="+dir)
+	guest := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw")
+	guest.Args = append(guest.Args, uml.Command(t, "mem=512M", "init="+script, "gofs="+gofs, "con0=null,fd:1",
+		"ubda="+dir+"/a", "ubdb="+dir+"/b", "uml_dir="+dir)...)
 	if out, err := guest.CombinedOutput(); !strings.Contains(string(out), "\nall is well") {
 		t.Errorf("%v\n%s", err, out)
 	}
