@@ -23,10 +23,10 @@ import (
 // names may be in one directory, too: the vote on the new one may be overruled (keepUsedDirectory).
 
 // keepStranded overrules the vote if a stranded inode needs the name that is to go. Else that inode would lose its
-// last name.
-func (n *nameHealing) keepStranded(ctx context.Context) {
+// last name. mustWait: it may have been removed instead, and would come back (replica 3, seed 100028456).
+func (n *nameHealing) keepStranded(ctx context.Context) (mustWait bool) {
 	if !n.removes || n.h.Quorum.Divides() {
-		return
+		return false
 	}
 	for i := range n.dir.copies.m.Replied.Each {
 		g := n.seen[i].GFID
@@ -37,14 +37,20 @@ func (n *nameHealing) keepStranded(ctx context.Context) {
 		if c := n.copiesOf(ctx, g); n.h.unheard(c) != 0 || c.m.Replied.Len() < 2 || n.isNeeded(ctx, g, 0, 0) {
 			continue
 		}
-		at, ok := n.nameThatStays(ctx, g, n.dirtyLinks(ctx, g))
-		if ok && at == (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
-			n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
-				"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
-			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
-			return
+		at, stays, sure := n.nameThatStays(ctx, g, n.dirtyLinks(ctx, g))
+		if !stays || at != (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
+			continue
 		}
+		if !sure {
+			n.dir.postpone("a brick cannot say whether a name was removed")
+			return true
+		}
+		n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
+			"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
+		n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
+		break
 	}
+	return false
 }
 
 // mayBeStranded reports whether an inode without a right name must not be removed from child on yet:
@@ -59,7 +65,7 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 		return false
 	}
 	links := n.dirtyLinks(ctx, g)
-	_, stays := n.nameThatStays(ctx, g, links)
+	_, stays, _ := n.nameThatStays(ctx, g, links)
 	parked := slices.ContainsFunc(links, func(l dirtyLink) bool { return Parked(l.Name) })
 	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0)
 }
@@ -97,42 +103,54 @@ func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []dirty
 
 // missedChange reports whether child i has missed a change of a name that a quorum of others took part in. Each of them
 // has recorded the name then. Without this question a removed file would come back if two bricks had missed renames of
-// it (distributed replica 3, seed 17001378). A child that cannot say counts as one without a record: a name too many is
-// better than a lost file.
-func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) bool {
-	var recorded set
-	for j := range (n.copiesOf(ctx, l.Parent).m.Replied &^ only(i)).Each {
-		n.h.indexed(ctx, j, fop.IndexNames(l.Parent), func(e *fop.Dirent) error {
+// it (distributed replica 3, seed 17001378). Not sure: the children that cannot say could complete the quorum.
+func (n *nameHealing) missedChange(ctx context.Context, i int, l fop.Link) (missed, sure bool) {
+	parent := n.copiesOf(ctx, l.Parent)
+	recorded, silent := set(0), n.h.unheard(parent)&^only(i)
+	for j := range (parent.m.Replied &^ only(i)).Each {
+		err := n.h.indexed(ctx, j, fop.IndexNames(l.Parent), func(e *fop.Dirent) error {
 			if e.Name == l.Name {
 				recorded |= only(j)
 			}
 			return nil
 		})
+		if err != nil && !fop.IsGone(err) {
+			silent |= only(j)
+		}
 	}
-	return n.h.Quorum.Met(recorded)
+	missed = n.h.Quorum.Met(recorded)
+	return missed, missed || !n.h.Quorum.Met(recorded|silent)
 }
 
 // nameThatStays returns the name that an inode without a right name keeps, if it is stranded as far as the children
-// tell that are there. Healers of both directories choose the same one. links are from dirtyLinks.
-func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dirtyLink) (fop.Link, bool) {
+// tell that are there. Healers of both directories choose the same one. links are from dirtyLinks. sure is as for
+// missedChange.
+func (n *nameHealing) nameThatStays(ctx context.Context, g fop.GFID, links []dirtyLink) (_ fop.Link, stays, sure bool) {
 	slices.SortFunc(links, func(a, b dirtyLink) int { return a.Compare(b.Link) })
 	var holders set
 	for _, l := range links {
 		holders |= only(l.child)
 	}
 	if holders.Len() < 2 {
-		return fop.Link{}, false
+		return fop.Link{}, false, true
 	}
 	first, last, isDir := links[0], links[len(links)-1], n.copiesOf(ctx, g).typ() == fop.TypeDir
 	if first.Parent == last.Parent && (!isDir || first.Name == last.Name) {
-		return fop.Link{}, false
+		return fop.Link{}, false, true
 	}
 	for _, l := range links {
-		if !Parked(l.Name) && (isDir || !n.missedChange(ctx, l.child, l.Link)) && n.isFreeFor(ctx, l.Link, g) {
-			return l.Link, true
+		if Parked(l.Name) {
+			continue
+		}
+		missed, sure := false, true
+		if !isDir {
+			missed, sure = n.missedChange(ctx, l.child, l.Link)
+		}
+		if !missed && n.isFreeFor(ctx, l.Link, g) {
+			return l.Link, true, sure
 		}
 	}
-	return fop.Link{}, false
+	return fop.Link{}, false, true
 }
 
 // isFreeFor reports whether a directory is on a quorum, and none of its sources has another inode than g under a name.

@@ -36,7 +36,9 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
-	n.keepStranded(ctx)
+	if n.keepStranded(ctx) {
+		return true
+	}
 	n.giveUpSingleCopy(ctx)
 	return n.keepUsedDirectory(ctx)
 }

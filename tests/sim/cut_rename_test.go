@@ -121,7 +121,24 @@ func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 
 // TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
 // So all bricks have the file under a wrong name, as after a rename that was cut short. It does not come back.
-func TestRemovedFileStaysAway(t *testing.T) {
+func TestRemovedFileStaysAway(t *testing.T) { removeAfterMissedRenames(t, func(*sim, fop.GFID) {}) }
+
+// The same, but a brick cannot list what it has recorded when a directory is first healed (replica 3, seed 100028456).
+func TestRemovedFileStaysAwayBesideFailingDisk(t *testing.T) {
+	removeAfterMissedRenames(t, func(s *sim, a fop.GFID) {
+		s.clinks[2].misbehave(func(_ fop.Fop, q any) (bad faults.Action) {
+			if q, ok := q.(*fop.OpendirReq); ok && q.GFID == fop.IndexNames(a) {
+				bad.Err = syscall.EIO
+			}
+			return bad
+		})
+		s.confirmer.Inode(ctx, a)
+		s.clinks[2].misbehave(nil)
+	})
+}
+
+// removeAfterMissedRenames is the course of both tests. beforeHealing gets the file's first directory.
+func removeAfterMissedRenames(t *testing.T, beforeHealing func(s *sim, a fop.GFID)) {
 	script(t, configs[1], func(s *sim) {
 		m := s.connect(0)
 		defer m.Close()
@@ -140,6 +157,7 @@ func TestRemovedFileStaysAway(t *testing.T) {
 				}
 			}
 		}
+		beforeHealing(s, s.path(m, "a"))
 		s.healAll()
 		if got, want := s.tree(m), "a a/f b b/f c c/f"; got != want {
 			t.Errorf("after healing there are %s, want %s", got, want)
