@@ -50,7 +50,7 @@ func (r *Reader) read(fd uintptr) bool {
 	return r.err != syscall.EAGAIN
 }
 
-// readUntold is a read(2) of which the runtime is not told.
+// readUntold is a read(2) of which the runtime is not told: that would wake its monitor thread. fd has O_NONBLOCK.
 func readUntold(fd uintptr, p []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
 	if errno != 0 {

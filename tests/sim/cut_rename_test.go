@@ -126,12 +126,7 @@ func TestRemovedFileStaysAway(t *testing.T) { removeAfterMissedRenames(t, func(*
 // The same, but a brick cannot list what it has recorded when a directory is first healed (replica 3, seed 100028456).
 func TestRemovedFileStaysAwayBesideFailingDisk(t *testing.T) {
 	removeAfterMissedRenames(t, func(s *sim, a fop.GFID) {
-		s.clinks[2].misbehave(func(_ fop.Fop, q any) (bad faults.Action) {
-			if q, ok := q.(*fop.OpendirReq); ok && q.GFID == fop.IndexNames(a) {
-				bad.Err = syscall.EIO
-			}
-			return bad
-		})
+		s.clinks[2].misbehave(refuseMissedNames(a))
 		s.confirmer.Inode(ctx, a)
 		s.clinks[2].misbehave(nil)
 	})
@@ -185,12 +180,7 @@ func TestRemovedOpenFileStaysAway(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			m.links[1+i].release()
 			if i == 1 {
-				s.clinks[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-					if o, is := q.(*fop.OpendirReq); is && o.GFID == fop.IndexNames(b) {
-						a.Err = syscall.EIO
-					}
-					return a
-				})
+				s.clinks[1].misbehave(refuseMissedNames(b))
 			}
 			s.confirmer.Inode(ctx, b)
 		}

@@ -324,6 +324,16 @@ func (s *sim) leaveDirtyFor(g fop.GFID, class changelog.Class) {
 	}
 }
 
+// refuseMissedNames is a rule for a link whose brick cannot list the names that others have missed in a directory.
+func refuseMissedNames(dir fop.GFID) faults.Rule {
+	return func(_ fop.Fop, q any) (a faults.Action) {
+		if o, is := q.(*fop.OpendirReq); is && o.GFID == fop.IndexNames(dir) {
+			a.Err = syscall.EIO
+		}
+		return a
+	}
+}
+
 // refuse is a rule for a link whose brick answers these fops with EIO.
 func refuse(refused ...fop.Fop) faults.Rule {
 	return func(op fop.Fop, _ any) (a faults.Action) {

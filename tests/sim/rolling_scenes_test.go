@@ -144,13 +144,8 @@ func TestOldParentKeepsItsSource(t *testing.T) {
 			time.Sleep(time.Minute) // the leases end
 			s.whileAway(c, 0, func() { s.do(c, "mv p/d q/d") })
 			time.Sleep(time.Minute)
-			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
-			for _, g := range []fop.GFID{p, q} {
-				if _, err := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32,
-					Deltas: dirty}); err != nil {
-					t.Fatal(err)
-				}
-			}
+			s.leaveDirty(p)
+			s.leaveDirty(q)
 			c.links[0].misbehave(func(_ fop.Fop, request any) (a faults.Action) {
 				if l, ok := request.(*fop.LookupReq); ok && l.GFID == p && diskFails {
 					a.Err = syscall.EIO
