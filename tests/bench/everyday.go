@@ -2,10 +2,12 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // everydaySteps are what single programs do all day long. amount scales how much each does.
@@ -14,6 +16,7 @@ func everydaySteps(prefix string, amount int) []step {
 	return []step{
 		{name: prefix + "writes of 512 bytes", unit: "writes/s", run: pieces("pieces", 0, block[:512], 20*amount)},
 		{name: prefix + "lines appended", unit: "lines/s", run: pieces("log", os.O_APPEND, line, 10*amount)},
+		{name: prefix + "two logs at once", unit: "lines/s", run: twoLogs(line, 5*amount)},
 		{name: prefix + "file replaced", unit: "files/s", run: times(amount, replaceFile)},
 		{name: prefix + "one program creates", unit: "files/s", run: times(2*amount, createAlone)},
 		{name: prefix + "sqlite commits", unit: "commits/s", run: times(3*amount/10, commits)},
@@ -53,6 +56,19 @@ func pieces(name string, flags int, piece []byte, n int) func(string) (float64, 
 			}
 		}
 		return float64(n), f.Close()
+	}
+}
+
+// twoLogs has two threads append n lines each, to a file of their own.
+func twoLogs(line []byte, n int) func(string) (float64, error) {
+	return func(dir string) (float64, error) {
+		var wg sync.WaitGroup
+		var errs [2]error
+		for i := range errs {
+			wg.Go(func() { _, errs[i] = pieces(fmt.Sprint("log", i), os.O_APPEND, line, n)(dir) })
+		}
+		wg.Wait()
+		return float64(len(errs) * n), errors.Join(errs[:]...)
 	}
 }
 

@@ -122,7 +122,8 @@ func runGroup(s system, g group, profile string, res *results) error {
 		if err != nil {
 			return err
 		}
-		start, before := time.Now(), costOf(s)
+		before := costOf(s) // that takes as long as some rows do
+		start := time.Now()
 		amount, err := run(s.dir())
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
