@@ -30,8 +30,6 @@ const (
 //     for milliseconds. So now and then a request is left to a Reader, which gets it through the poller. It is
 //     waited for all the same, so that the poller need not sleep.
 //
-// Nothing is waited for while requests queue up. Then other goroutines may have to wait until the runtime preempts.
-//
 // It is safe for concurrent use, also beside a Reader of the same file.
 type EagerReader struct {
 	raw syscall.RawConn
@@ -84,7 +82,10 @@ func (r *EagerReader) await(fd uintptr) bool {
 	return came
 }
 
-// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader.
+// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader. writeAsIdle calls it.
+//
+//go:nosplit
+//go:norace
 func readable(fd uintptr) bool {
 	asked, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
 	syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&asked)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)

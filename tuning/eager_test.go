@@ -1,7 +1,6 @@
 package tuning
 
 import (
-	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -30,17 +29,8 @@ func TestBackoff(t *testing.T) {
 // An EagerReader reads what is there, but not for ever: the runtime's poller gets its turn.
 func TestEagerReader(t *testing.T) {
 	t.Setenv("GOFS_PLAIN", "")
-	from, to, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer from.Close()
-	defer to.Close()
-	raw, err := from.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
-	eager, got := NewEagerReader(raw), make([]byte, 1)
+	from, to := newPipe(t)
+	eager, got := NewEagerReader(rawOf(t, from)), make([]byte, 1)
 	if n, err := eager.Read(got); err != syscall.EAGAIN {
 		t.Fatalf("from an empty pipe: %d bytes, %v", n, err)
 	}
@@ -56,7 +46,7 @@ func TestEagerReader(t *testing.T) {
 	if _, err := eager.Read(got); err != syscall.EAGAIN {
 		t.Fatalf("at the poller's turn: %q, %v", got, err)
 	}
-	if _, err := NewReader(raw).Read(got); err != nil || got[0] != 'b' {
+	if _, err := readerOf(t, from).Read(got); err != nil || got[0] != 'b' {
 		t.Errorf("the Reader got %q, %v", got, err)
 	}
 }

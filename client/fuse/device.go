@@ -22,6 +22,9 @@ const (
 	frame = 8 << 10
 	// smallMessage is up to which size requests and answers are in their worker's own memory.
 	smallMessage = 16 << 10
+	// mostFollowed bounds the bytes of a request and its answer for tuning.Follower. A stream's copies would else all
+	// be made on one processor.
+	mostFollowed = 32 << 10
 	// maxIdle is how many workers wait for requests at most.
 	maxIdle = 8
 )
@@ -47,12 +50,13 @@ const notifyInvalInode = 2
 // So one thread does everything as long as there is work for one only. For a small file a thread goes to sleep less
 // often than with go-fuse's Server (BenchmarkDevice). All methods are safe for concurrent use.
 type device struct {
-	file  *os.File
-	raw   syscall.RawConn
-	in    *tuning.Reader
-	eager *tuning.EagerReader
-	ps    *gofuse.ProtocolServer
-	gone  func() // called when the filesystem is unmounted, maybe more than once
+	file     *os.File
+	raw      syscall.RawConn
+	in       *tuning.Reader
+	eager    *tuning.EagerReader
+	follower *tuning.Follower
+	ps       *gofuse.ProtocolServer
+	gone     func() // called when the filesystem is unmounted, maybe more than once
 
 	left atomic.Bool // another process goes on
 
@@ -88,8 +92,12 @@ func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, er
 	if err != nil {
 		return nil, err
 	}
-	d := &device{file: file, raw: raw, in: tuning.NewReader(raw), eager: tuning.NewEagerReader(raw),
-		ps: gofuse.NewProtocolServer(b, opts), gone: b.unmounted}
+	in, err := tuning.NewReader(raw)
+	if err != nil {
+		return nil, err
+	}
+	d := &device{file: file, raw: raw, in: in, eager: tuning.NewEagerReader(raw),
+		follower: tuning.NewFollower(raw), ps: gofuse.NewProtocolServer(b, opts), gone: b.unmounted}
 	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
 	b.device.Store(d)
 	return d, nil
@@ -111,6 +119,7 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 		err = w.answer()
 	}
 	if err != nil {
+		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", err)
 	}
 	d.idle.Store(1)
@@ -134,12 +143,14 @@ func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error
 	}
 	// go-fuse has to know what the kernel can do; the kernel has the answer already.
 	if _, st := d.ps.HandleRequest([][]byte{bytes.Clone(first)}, [][]byte{make([]byte, smallMessage)}); !st.Ok() {
+		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", syscall.Errno(st))
 	}
 	m := gofuse.OutHeader{Status: notifyResend}
 	m.Length = uint32(unsafe.Sizeof(m))
 	if err := d.write(unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m))); err != nil &&
 		err != syscall.EINVAL {
+		d.in.Close()
 		return nil, fmt.Errorf("asking the kernel to send again: %w", err)
 	}
 	d.idle.Store(1)
@@ -156,6 +167,7 @@ func (d *device) leave() {
 // wait returns when the filesystem is unmounted and the last request answered.
 func (d *device) wait() {
 	d.workers.Wait()
+	d.in.Close()
 	d.file.Close()
 }
 
@@ -251,6 +263,11 @@ func (d *device) answer(q, out []byte) error {
 	}
 	if n == 0 {
 		return nil // there are requests without
+	}
+	if len(q)+n < mostFollowed {
+		if followed, err := d.follower.Answer(out[:n], h.Pid); followed {
+			return err
+		}
 	}
 	return d.write(out[:n])
 }
