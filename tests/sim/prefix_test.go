@@ -18,13 +18,25 @@ import (
 // TestPrefix: a client with option strict-write-ordering dies with a full queue. After healing the volume has the tree
 // that the client had at some moment, and not at one before its last fsync. The change after that moment may be half
 // made: a rename may have left both names.
-func TestPrefix(t *testing.T) {
+func TestPrefix(t *testing.T) { checkDeaths(t, true, (*mortal).leftPrefix) }
+
+// Without the option, each file that is left is as it was at some moment of its own. No synced file is missing that
+// still had a name.
+func TestPrefixOfEachFile(t *testing.T) { checkDeaths(t, false, (*mortal).leftPrefixOfEachFile) }
+
+// checkDeaths has a client die for each seed, on several kinds of volumes.
+func checkDeaths(t *testing.T, strict bool, isRight func(*mortal) bool) {
+	seeds := int64(usualRuns)
+	if testing.Short() {
+		seeds /= 40
+	}
 	for _, name := range []string{"replica 2", "replica 3", "arbiter", "distributed replica 3", "rebalanced arbiter"} {
 		t.Run(name, func(t *testing.T) {
-			eachSeed(t, usualRuns/20, func(seed uint64) {
+			t.Parallel()
+			eachSeed(t, seeds, func(seed uint64) {
 				script(t, kind(name), func(s *sim) {
-					s.strict = true
-					if m := s.newMortal(seed); !m.leavesPrefix() {
+					s.strict = strict
+					if m := s.newMortal(seed).liveAndDie(); !isRight(m) {
 						logTrace(t, s.trace)
 						t.Errorf("seed %d: the client left\n%v\nwhich it never had", seed, m.left)
 					}
@@ -39,7 +51,7 @@ func TestGapsWithoutStrictOrder(t *testing.T) {
 	gaps := 0
 	for seed := uint64(0); seed < 50 && gaps == 0; seed++ {
 		script(t, kind("replica 3"), func(s *sim) {
-			if !s.newMortal(seed).leavesPrefix() {
+			if !s.newMortal(seed).liveAndDie().leftPrefix() {
 				gaps++
 			}
 		})
@@ -58,6 +70,8 @@ type mortal struct {
 	states []snapshot // of the model, after each change
 	synced int        // the state of the last fsync
 	left   snapshot   // of the volume, in the end
+
+	syncedFiles []fop.GFID
 }
 
 // A snapshot has, by path, what programs see of an inode.
@@ -70,8 +84,8 @@ func (s *sim) newMortal(seed uint64) *mortal {
 	return &mortal{twins: w, c: w.clients[0], dir: fop.RootGFID}
 }
 
-// leavesPrefix is the course of one seed.
-func (m *mortal) leavesPrefix() bool {
+// liveAndDie is the course of one seed, and returns m.
+func (m *mortal) liveAndDie() *mortal {
 	m.warmUp()
 	m.doom(1 + m.rng.Int64N(150))
 	for !m.c.isDead() && len(m.states) < 150 {
@@ -87,6 +101,26 @@ func (m *mortal) leavesPrefix() bool {
 	defer reader.Close()
 	snapshotOf(reader) // lookups finish the rename of a directory that has come to one subvolume only
 	m.left = snapshotOf(reader)
+	return m
+}
+
+func (m *mortal) leftPrefixOfEachFile() bool {
+	had := map[string]bool{}
+	for _, state := range m.states {
+		for _, inode := range state {
+			had[inode] = true
+		}
+	}
+	for _, inode := range m.left {
+		if !had[inode] {
+			return false
+		}
+	}
+	last := m.states[len(m.states)-1]
+	return !slices.ContainsFunc(m.syncedFiles, func(g fop.GFID) bool { return last.has(g) && !m.left.has(g) })
+}
+
+func (m *mortal) leftPrefix() bool {
 	for k := m.synced; k < len(m.states); k++ {
 		if m.left.isBetween(m.states[k], m.states[min(k+1, len(m.states)-1)]) {
 			return true
@@ -278,7 +312,7 @@ func (m *mortal) closeFile(f *openTwin) {
 // fsync makes, writes and syncs a file. All that came before has to stay then.
 func (m *mortal) fsync() {
 	if f := m.open(); f != nil && errorOf(f.volume.Fsync(ctx, &fop.FsyncReq{Req: req()})) == nil && !m.c.isDead() {
-		m.synced = len(m.states) - 1
+		m.synced, m.syncedFiles = len(m.states)-1, append(m.syncedFiles, f.gfid)
 	}
 }
 
@@ -399,6 +433,16 @@ func (s snapshot) add(x xlator.Xlator, dir fop.GFID, path string) {
 			s.add(x, a.GFID, path+"/"+name)
 		}
 	}
+}
+
+// has reports whether an inode has a name.
+func (s snapshot) has(g fop.GFID) bool {
+	for _, inode := range s {
+		if strings.HasPrefix(inode, short(g).String()) {
+			return true
+		}
+	}
+	return false
 }
 
 // isBetween reports whether each path is as in one of two snapshots.
