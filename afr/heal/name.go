@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
@@ -21,6 +22,8 @@ type nameHealing struct {
 	// decision is what the name is to refer to; removes: to nothing.
 	decision changelog.Decision
 	removes  bool
+	// unanswered: a child with the directory has failed a question of copiesOf or linksOn. Their results lack it.
+	unanswered atomic.Bool
 
 	mu     sync.Mutex
 	looked map[fop.GFID]*copies // guarded by mu; see copiesOf
@@ -572,9 +575,23 @@ func (n *nameHealing) reference(i int) set {
 	return n.dir.copies.m.Replied &^ changelog.Of(i)
 }
 
-// linksOn returns the names of an inode on child i.
+// linksOn returns the names of an inode on child i: none if that does not have it, or does not answer.
 func (n *nameHealing) linksOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
-	return xlator.LinksOn(ctx, n.h.children[i], caller(), g)
+	r, err := n.h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: g, Ask: fop.AskLinks})
+	if err == nil {
+		return r.Links
+	}
+	if !fop.IsGone(err) {
+		n.noteUnanswered(only(i))
+	}
+	return nil
+}
+
+// noteUnanswered is called with the children that have failed a question.
+func (n *nameHealing) noteUnanswered(by set) {
+	if by&n.dir.copies.m.Replied != 0 {
+		n.unanswered.Store(true)
+	}
 }
 
 // copiesOf looks, once, on which children an inode exists, with marks and attributes.
@@ -584,6 +601,7 @@ func (n *nameHealing) copiesOf(ctx context.Context, g fop.GFID) *copies {
 	n.mu.Unlock()
 	if c == nil {
 		c = n.h.look(ctx, n.dir.held, g)
+		n.noteUnanswered(n.h.unheard(c))
 		n.mu.Lock()
 		n.looked[g] = c
 		n.mu.Unlock()

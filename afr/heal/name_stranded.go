@@ -55,7 +55,7 @@ func (n *nameHealing) keepStranded(ctx context.Context) (mustWait bool) {
 
 // mayBeStranded reports whether an inode without a right name must not be removed from child on yet:
 //
-//   - It is stranded.
+//   - It is stranded, or a child has failed a question that could have shown that (TestEachRequestOfHealingFails).
 //   - It is parked, and its only other name may be on a child that is away.
 //   - It was stranded when the caller looked, and another healer has given it a right name since. So that is asked
 //     last (TestStrandedWhileLookedAt).
@@ -67,7 +67,7 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 	links := n.dirtyLinks(ctx, g)
 	_, stays, _ := n.nameThatStays(ctx, g, links)
 	parked := slices.ContainsFunc(links, func(l dirtyLink) bool { return Parked(l.Name) })
-	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0)
+	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
 }
 
 // isLostNowhere reports whether several children have an inode, and none has lost it. Else it is not stranded.

@@ -80,9 +80,20 @@ func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
 	}
 }
 
-// useNewNameAgain is the course of TestNewNameOfCutRenameUsedAgain. blame has brick 2 blame brick 1 for directory a,
-// so that brick 0 is its only source.
+// useNewNameAgain is the course of TestNewNameOfCutRenameUsedAgain. blame is as for strand.
 func (s *sim) useNewNameAgain(m *client, blame func(a fop.GFID)) {
+	a := s.path(m, "a")
+	s.strand(m, blame)
+	s.confirmer.Inode(ctx, a)
+	s.healAll()
+	if got := s.tree(m); !strings.Contains(got, "=text") {
+		s.t.Errorf("the text is lost: %s", got)
+	}
+}
+
+// strand leaves a/x without a right name. blame has brick 2 blame brick 1 for directory a, so that brick 0 is its only
+// source.
+func (s *sim) strand(m *client, blame func(a fop.GFID)) {
 	a, b := s.path(m, "a"), s.path(m, "b")
 	s.cutRename(m, 2, 1, nil)
 	blame(a)
@@ -94,12 +105,6 @@ func (s *sim) useNewNameAgain(m *client, blame func(a fop.GFID)) {
 	time.Sleep(3 * time.Second)
 	s.clinks[0].release()
 	m.links[0].release()
-
-	s.confirmer.Inode(ctx, a)
-	s.healAll()
-	if got := s.tree(m); !strings.Contains(got, "=text") {
-		s.t.Errorf("the text is lost: %s", got)
-	}
 }
 
 // As in TestNewNameOfCutRenameUsedAgain, but old records also say that the bricks have missed changes of a/x. A
@@ -121,43 +126,46 @@ func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 
 // TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
 // So all bricks have the file under a wrong name, as after a rename that was cut short. It does not come back.
-func TestRemovedFileStaysAway(t *testing.T) { removeAfterMissedRenames(t, func(*sim, fop.GFID) {}) }
+func TestRemovedFileStaysAway(t *testing.T) { checkStaysAway(t, func(*sim, fop.GFID) {}) }
 
 // The same, but a brick cannot list what it has recorded when a directory is first healed (replica 3, seed 100028456).
 func TestRemovedFileStaysAwayBesideFailingDisk(t *testing.T) {
-	removeAfterMissedRenames(t, func(s *sim, a fop.GFID) {
+	checkStaysAway(t, func(s *sim, a fop.GFID) {
 		s.clinks[2].misbehave(refuseMissedNames(a))
 		s.confirmer.Inode(ctx, a)
 		s.clinks[2].misbehave(nil)
 	})
 }
 
-// removeAfterMissedRenames is the course of both tests. beforeHealing gets the file's first directory.
-func removeAfterMissedRenames(t *testing.T, beforeHealing func(s *sim, a fop.GFID)) {
+// checkStaysAway is the course of both tests. beforeHealing gets the file's first directory.
+func checkStaysAway(t *testing.T, beforeHealing func(s *sim, a fop.GFID)) {
 	script(t, configs[1], func(s *sim) {
 		m := s.connect(0)
 		defer m.Close()
-		s.do(m, "mkdir a", "mkdir b", "mkdir c", "touch a/x")
-		for away, step := range []struct{ from, change, healed string }{
-			{"a", "mv a/x b/x", "b"}, {"b", "mv b/x c/x", "c"}, {"c", "rm c/x", ""},
-		} {
-			s.do(m, "touch "+step.from+"/f") // the brick's copy of this directory stays dirty
-			m.links[away].hold()
-			s.do(m, step.change)
-			time.Sleep(3 * time.Second)
-			m.links[away].release()
-			if step.healed != "" { // the brick gets the new name, and keeps the old one
-				if _, err := s.confirmer.Inode(ctx, s.path(m, step.healed)); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
+		s.do(m, "mkdir a", "mkdir b")
+		s.removeAfterMissedRenames(m)
 		beforeHealing(s, s.path(m, "a"))
 		s.healAll()
 		if got, want := s.tree(m), "a a/f b b/f c c/f"; got != want {
 			t.Errorf("after healing there are %s, want %s", got, want)
 		}
 	})
+}
+
+// removeAfterMissedRenames leaves a removed file on each brick, under another name. It needs the directories a and b.
+func (s *sim) removeAfterMissedRenames(m *client) {
+	s.do(m, "mkdir c", "touch a/x")
+	for away, step := range []struct{ from, change, healed string }{
+		{"a", "mv a/x b/x", "b"}, {"b", "mv b/x c/x", "c"}, {"c", "rm c/x", ""},
+	} {
+		s.do(m, "touch "+step.from+"/f") // the brick's copy of this directory stays dirty
+		s.doWithout(m, away, step.change)
+		if step.healed != "" { // the brick gets the new name, and keeps the old one
+			if _, err := s.confirmer.Inode(ctx, s.path(m, step.healed)); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+	}
 }
 
 // Brick 1 has missed a rename of a file, and brick 2 its removal. Brick 0 still has it, since it is open. The file does

@@ -2,6 +2,7 @@ package posix
 
 import (
 	"strings"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -28,8 +29,11 @@ func (b *brick) links(in *inode) ([]fop.Link, error) {
 			continue
 		}
 		v, err := b.getx(in, n, nil)
-		if err != nil {
+		if fop.Errno(err) == syscall.ENODATA {
 			continue // it went meanwhile
+		}
+		if err != nil { // healing would take the other names for all
+			return nil, err
 		}
 		if parent, name, ok := parsePath(v); ok {
 			out = append(out, fop.Link{Parent: parent, Name: name})
