@@ -11,6 +11,8 @@ import (
 const (
 	// followAfter is how many answers in a row have to be for one thread before that is followed.
 	followAfter = 16
+	// pauseCounts is how many of these a pause takes back. Example: a program that syncs each write is not followed.
+	pauseCounts = 2
 	// moveEvery is how often the followed thread's processor is looked up.
 	moveEvery = time.Millisecond
 	// rescueAfter is when a thread that is still under SCHED_IDLE gets its usual policy back. It is above moveEvery.
@@ -113,18 +115,24 @@ func (f *Follower) rescue() {
 // balance says which answers follow their program. The zero value is ready.
 type balance struct {
 	thread    uint32        // that the last answer was for
-	inRow     int           // how many answers were for it, up to followAfter
+	answered  time.Time     // when that was
+	inRow     int           // how many answers were for it, less pauseCounts for each pause
 	saved     time.Duration // by quick answers, less what slow ones have lost
 	restUntil time.Time
 }
 
 // follows reports whether an answer for a thread follows that, and counts it.
 func (b *balance) follows(thread uint32, now time.Time) bool {
-	if thread != b.thread {
-		b.thread, b.inRow = thread, 0
+	switch {
+	case thread != b.thread:
+		b.inRow = 0
+	case now.Sub(b.answered) > quickAnswer: // the mount may have slept, and woken up on any processor
+		b.inRow = max(b.inRow-pauseCounts, 0)
+	default:
+		b.inRow = min(b.inRow+1, 2*followAfter)
 	}
-	b.inRow = min(b.inRow+1, followAfter)
-	return b.inRow == followAfter && now.After(b.restUntil)
+	b.thread, b.answered = thread, now
+	return b.inRow >= followAfter && now.After(b.restUntil)
 }
 
 // note is called after an answer that has followed. took is until the mount's thread ran again.

@@ -16,16 +16,18 @@ func TestBalance(t *testing.T) {
 	for _, c := range []struct {
 		name               string
 		threads, slowEvery int
-		least, most        int // of 10,000 answers that follow
+		pause              time.Duration // before each second request
+		least, most        int           // of 10,000 answers that follow
 	}{
-		{"one program", 1, 1000, 9900, 10000},
-		{"two programs in turns", 2, 1000, 0, 0},
-		{"a busy machine", 1, 1, 2, 10},
+		{"one program", 1, 1000, 0, 9900, 10000},
+		{"two programs in turns", 2, 1000, 0, 0, 0},
+		{"a program that syncs", 1, 1000, slow, 0, 0},
+		{"a busy machine", 1, 1, 0, 2, 10},
 	} {
 		var b balance
 		now, followed := time.Unix(0, 0), 0
 		for i := range 10000 {
-			now = now.Add(30 * time.Microsecond)
+			now = now.Add(30*time.Microsecond + time.Duration(i%2)*c.pause)
 			if !b.follows(uint32(1+i%c.threads), now) {
 				continue
 			}
@@ -59,7 +61,7 @@ func following(t *testing.T, to *os.File) (f *Follower, thread uint32) {
 		t.Skip("leaving SCHED_IDLE takes root")
 	}
 	f, thread = NewFollower(rawOf(t, to)), uint32(os.Getpid())
-	f.on, f.balance = mayLeaveIdle(), balance{thread: thread, inRow: followAfter}
+	f.on, f.balance = mayLeaveIdle(), balance{thread: thread, inRow: 2 * followAfter}
 	return f, thread
 }
 
