@@ -82,7 +82,8 @@ func (r *EagerReader) await(fd uintptr) bool {
 	return came
 }
 
-// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader. writeAsIdle calls it.
+// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader. A stack that grew in
+// writeAsIdle would end the process, so it is nosplit.
 //
 //go:nosplit
 //go:norace

@@ -99,8 +99,8 @@ func (f *Follower) write(p []byte) error {
 	return err
 }
 
-// rescue ends SCHED_IDLE for the thread that writes. That may not have got so far yet, so rescue comes again until the
-// answer is over.
+// rescue ends SCHED_IDLE for the thread that writes. Else a busy processor could keep its answer back for long. The
+// thread may not have that policy yet, so rescue comes again until the answer is over.
 func (f *Follower) rescue() {
 	if f.mu.TryLock() {
 		f.mu.Unlock()

@@ -587,7 +587,8 @@ func (n *nameHealing) linksOn(ctx context.Context, i int, g fop.GFID) []fop.Link
 	return nil
 }
 
-// noteUnanswered is called with the children that have failed a question.
+// noteUnanswered is called with the children that have failed a question. Else their silence would pass for "no such
+// name", and a stranded inode would be removed (mayBeStranded).
 func (n *nameHealing) noteUnanswered(by set) {
 	if by&n.dir.copies.m.Replied != 0 {
 		n.unanswered.Store(true)

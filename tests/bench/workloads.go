@@ -122,7 +122,7 @@ func runGroup(s system, g group, profile string, res *results) error {
 		if err != nil {
 			return err
 		}
-		before := costOf(s) // that takes as long as some rows do
+		before := costOf(s) // first, or reading /proc would count as the row's time
 		start := time.Now()
 		amount, err := run(s.dir())
 		if err != nil {

@@ -183,10 +183,7 @@ func TestRemovedOpenFileStaysAway(t *testing.T) {
 		defer open.File.Close()
 		for i, step := range [][]string{{"touch a/f", "mv a/x b/x"}, {"touch b/f", "rm b/x"}} {
 			s.do(m, step[0]) // the brick's copy of this directory stays dirty
-			m.links[1+i].hold()
-			s.do(m, step[1])
-			time.Sleep(3 * time.Second)
-			m.links[1+i].release()
+			s.doWithout(m, 1+i, step[1])
 			if i == 1 {
 				s.clinks[1].misbehave(refuseMissedNames(b))
 			}

@@ -28,7 +28,7 @@ func TestPrefixOfEachFile(t *testing.T) { checkDeaths(t, false, (*mortal).leftPr
 func checkDeaths(t *testing.T, strict bool, isRight func(*mortal) bool) {
 	seeds := int64(usualRuns)
 	if testing.Short() {
-		seeds /= 40
+		seeds /= 20
 	}
 	for _, name := range []string{"replica 2", "replica 3", "arbiter", "distributed replica 3", "rebalanced arbiter"} {
 		t.Run(name, func(t *testing.T) {
