@@ -21,7 +21,7 @@ type NameVote struct {
 	// Lives tells which children have an inode under some other name that is right.
 	Lives func(fop.GFID) Set
 	// ContentLost: a copy of the file that stored data is gone, and no copy that is left has the whole content. Of
-	// other inodes: the one copy that is left blames itself.
+	// other inodes: the one copy that is left blames itself. Of any inode: a quorum has tombstones of it.
 	ContentLost func(Seen) bool
 	// Unfinished: all copies of the file say that a change is under way, so that its creation may never have ended.
 	Unfinished func(Seen) bool

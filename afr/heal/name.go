@@ -24,6 +24,7 @@ type nameHealing struct {
 	removes  bool
 	// unanswered: a child with the directory has failed a question of copiesOf or linksOn. Their results lack it.
 	unanswered atomic.Bool
+	tombstones map[fop.GFID]tombstones // see tombstonesOf; only the vote uses it
 
 	mu     sync.Mutex
 	looked map[fop.GFID]*copies // guarded by mu; see copiesOf
@@ -32,7 +33,8 @@ type nameHealing struct {
 
 // healName makes one name refer to the same inode on all copies.
 func (d *dirHealing) healName(ctx context.Context, name string) {
-	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{}}
+	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{},
+		tombstones: map[fop.GFID]tombstones{}}
 
 	// 1. What do the copies have under it? A stale file among them must not look good.
 	if !n.look(ctx) || !n.blameOutlivedUnderName(ctx) {

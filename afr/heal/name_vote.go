@@ -19,7 +19,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		Merge:       n.dir.direction.Doubt == changelog.Split,
 		Complete:    n.dir.complete,
 		Lives:       func(g fop.GFID) set { return n.livesOn(ctx, g) },
-		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) },
+		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) || n.removedByQuorum(ctx, s.GFID) },
 		Unfinished:  func(s changelog.Seen) bool { return n.neverFinished(ctx, s) },
 	}
 	for i := range n.dir.voters.Each {
@@ -40,7 +40,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		return true
 	}
 	n.giveUpSingleCopy(ctx)
-	return n.keepUsedDirectory(ctx)
+	return n.keepUsedDirectory(ctx) || n.awaitTombstones(ctx)
 }
 
 // keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no

@@ -21,6 +21,8 @@ const (
 	looking = time.Second
 	// leastRest and mostRest bound the pause after a crawl that could not heal everything.
 	leastRest, mostRest = time.Second, time.Minute
+	// tombstoneLook is the pause between two looks at a brick's tombstones.
+	tombstoneLook = time.Minute
 	// keptCrawls is how many crawls are remembered.
 	keptCrawls = 50
 	// followed is in how many new directories healing goes on at once. There may be a million more: the index lists
@@ -120,6 +122,24 @@ func (c *crawler) run(ctx context.Context) {
 			rest = min(2*rest, mostRest)
 		}
 		notBefore = time.Now().Add(rest)
+	}
+}
+
+// dropTombstones keeps the brick's tombstones from piling up, until ctx ends. After a long outage that takes minutes,
+// so crawls do not wait for it.
+func (c *crawler) dropTombstones(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(tombstoneLook):
+		}
+		if _, up := c.s.connected(c.child); up < len(c.s.children) {
+			continue
+		}
+		if err := c.s.engine.DropTombstones(ctx, c.child); err != nil && ctx.Err() == nil {
+			c.s.log.Debug("tombstones stay until the next look", "brick", c.s.bricks[c.child], "error", err)
+		}
 	}
 }
 

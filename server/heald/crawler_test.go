@@ -33,6 +33,7 @@ type index struct {
 	waits   map[fop.GFID]fop.GFID  // guarded by mu; healed only after the other
 	dirty   bool                   // they are dirty only: not counted. guarded by mu
 	tried   int
+	drops   int // guarded by mu; calls of DropTombstones
 	ejected int
 	watch   func(xlator.Event)
 }
@@ -360,4 +361,29 @@ func TestInfoOfFailingDisk(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %d pending", name, r, err, c.want)
 		}
 	}
+}
+
+func (x *index) DropTombstones(context.Context, int) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.drops++
+	return nil
+}
+
+func TestTombstonesAreDroppedWithAllBricksUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{}
+		s := newTestSet(t, x)
+		s.start(t.Context())
+		defer s.close()
+		for i := range s.children {
+			s.event(i, xlator.Event{Kind: xlator.ChildUp})
+			time.Sleep(2 * tombstoneLook)
+			x.mu.Lock()
+			if all := i == len(s.children)-1; all != (x.drops > 0) {
+				t.Errorf("with %d bricks up, tombstones were dropped %d times", i+1, x.drops)
+			}
+			x.mu.Unlock()
+		}
+	})
 }

@@ -20,14 +20,18 @@ type index struct {
 
 	mu  sync.Mutex
 	has map[string]map[fop.GFID]bool // guarded by mu: by the name of a mark, the inodes where it may not be zero
+	// blaming are the inodes that blame some brick. Those that are gone stay, as their tombstones. Guarded by mu.
+	blaming map[fop.GFID]bool
 }
 
 // newIndex makes the index of a disk, over child.
 func newIndex(disk *journal, child xlator.Xlator) *index {
-	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{}}
+	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{},
+		blaming: map[fop.GFID]bool{}}
 	for _, g := range disk.all() {
 		if r, err := disk.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true}); err == nil {
 			x.mark(g, r.Xattrs, false)
+			x.noteBlaming(g)
 		}
 	}
 	return x
@@ -53,24 +57,55 @@ func (x *index) mark(g fop.GFID, xs []fop.Xattr, add bool) {
 	}
 }
 
+// noteBlaming is called when the disk has taken marks of an inode.
+func (x *index) noteBlaming(g fop.GFID) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	delete(x.blaming, g)
+	for key, with := range x.has {
+		if key != changelog.DirtyKey && with[g] {
+			x.blaming[g] = true
+		}
+	}
+}
+
+// inheritTombstones takes over those of the brick's last process. Its files without a name have gone with it.
+func (x *index) inheritTombstones(old *index) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	for g := range old.blaming {
+		r, err := old.disk.inodes.Stat(ctx, &fop.StatReq{GFID: g})
+		if (err != nil || r.Iatt.Nlink == 0) && !x.isThere(g) {
+			x.blaming[g] = true
+		}
+	}
+}
+
+// makeMarked has the child make inode g, which begins with these marks.
+func makeMarked[Q, R any](ctx context.Context, x *index, do func(context.Context, Q) (R, error), q Q, g fop.GFID,
+	marks []fop.Xattr) (R, error) {
+	x.mark(g, marks, true)
+	r, err := do(ctx, q)
+	if err == nil {
+		x.noteBlaming(g)
+	}
+	return r, err
+}
+
 func (x *index) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	x.mark(q.GFID, q.Mark, true)
-	return x.Child.Create(ctx, q)
+	return makeMarked(ctx, x, x.Child.Create, q, q.GFID, q.Mark)
 }
 
 func (x *index) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	x.mark(q.GFID, q.Mark, true)
-	return x.Child.Mkdir(ctx, q)
+	return makeMarked(ctx, x, x.Child.Mkdir, q, q.GFID, q.Mark)
 }
 
 func (x *index) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	x.mark(q.GFID, q.Mark, true)
-	return x.Child.Mknod(ctx, q)
+	return makeMarked(ctx, x, x.Child.Mknod, q, q.GFID, q.Mark)
 }
 
 func (x *index) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	x.mark(q.GFID, q.Mark, true)
-	return x.Child.Symlink(ctx, q)
+	return makeMarked(ctx, x, x.Child.Symlink, q, q.GFID, q.Mark)
 }
 
 func (x *index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
@@ -80,6 +115,7 @@ func (x *index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	switch {
 	case err == nil:
 		x.mark(q.GFID, r.Values, false)
+		x.noteBlaming(q.GFID)
 		x.disk.miss(q.GFID, q.EntryDelete, false)
 	case fop.IsGone(err):
 		x.mu.Lock()
@@ -153,6 +189,10 @@ func (x *index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, er
 	switch q.Ask {
 	case fop.AskBlamed:
 		r.Blamed = x.blamed()
+	case fop.AskTombstone:
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		r.Yes = x.blaming[q.GFID]
 	case fop.AskPending:
 		r.Count = uint64(len(x.listed(true)))
 	default:

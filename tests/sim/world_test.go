@@ -56,7 +56,10 @@ func (b *brick) start(j *journal, isSuspect bool) error {
 		return err
 	}
 	b.journal, b.disk = j, disk.(*faults.Faults)
-	b.index = newIndex(j, b.disk)
+	old := b.index
+	if b.index = newIndex(j, b.disk); old != nil {
+		b.index.inheritTombstones(old)
+	}
 	var x xlator.Xlator = b.index
 	if b.arbiter {
 		if x, err = arbiter.New(xlator.Env{}, nil, []xlator.Xlator{x}); err != nil {

@@ -4,13 +4,14 @@
 //
 //   - indices/xattrop/<gfid>: an inode with a non-zero xattr that begins with xattrop-pending-watchlist;
 //   - indices/dirty/<gfid>: an inode with a non-zero xattrop-dirty-watchlist;
-//   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed.
+//   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed;
+//   - indices/gofs-removed/<gfid>: an inode that was removed while it was in indices/xattrop (tombstones.go).
 //
 // Protocol: a link is added before the xattrs change and removed after they were seen to be all zero. A crash in
 // between leaves a link too many, never one too few.
 //
-// Intercepts: Xattrop; State for fop.AskPending and fop.AskBlamed; Opendir of the lists (fop.IndexPending and its
-// like); Create, Mkdir, Mknod and Symlink with a Mark; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
+// Intercepts: Xattrop; State for fop.AskPending, fop.AskBlamed and tombstones; Opendir of the lists (fop.IndexPending
+// and its like); Create, Mkdir, Mknod and Symlink; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
 // apart: the child makes durable, then each item's marks go by Xattrop.
 //
 // Invariant: while a change to a watched xattr is under way, its link is there and is not removed. When several changes
@@ -59,9 +60,10 @@ const (
 // Index is the translator. Its methods beyond xlator.Xlator are for the healer.
 type Index struct {
 	xlator.Pass
-	log     *slog.Logger
-	sets    [sets]*linkSet
-	entries *entrySet
+	log        *slog.Logger
+	sets       [sets]*linkSet
+	entries    *entrySet
+	tombstones *tombstoneSet
 }
 
 // New makes an index over one subvolume. Without a watchlist nothing is listed there.
@@ -97,7 +99,10 @@ func (x *Index) open(base string, opts xlator.Options) error {
 			return err
 		}
 	}
-	x.entries, err = newEntrySet(base, uuid)
+	if x.entries, err = newEntrySet(base, uuid); err != nil {
+		return err
+	}
+	x.tombstones, err = newTombstoneSet(base, uuid)
 	return err
 }
 
@@ -123,6 +128,9 @@ func (x *Index) closeFds() {
 	}
 	if x.entries != nil {
 		unix.Close(x.entries.base.dir)
+	}
+	if x.tombstones != nil {
+		x.tombstones.close()
 	}
 }
 
@@ -230,13 +238,20 @@ func (x *Index) allZero(ctx context.Context, q *fop.XattropReq, s *linkSet) (boo
 	return s.zeros(r.Xattrs), nil
 }
 
-// State answers fop.AskPending and fop.AskBlamed.
+// State answers fop.AskPending, fop.AskBlamed, fop.AskTombstone and fop.TellDropTombstone.
 func (x *Index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	switch q.Ask {
 	case fop.AskPending:
 		return &fop.StateReply{Count: uint64(x.sets[Pending].count())}, nil
 	case fop.AskBlamed:
 		return &fop.StateReply{Blamed: x.sets[Pending].blamed()}, nil
+	case fop.AskTombstone:
+		return &fop.StateReply{Yes: x.hasTombstone(q.GFID)}, nil
+	case fop.TellDropTombstone:
+		if err := x.tombstones.drop(q.GFID); err != nil {
+			return nil, err
+		}
+		return &fop.StateReply{}, nil
 	}
 	return x.Child.State(ctx, q)
 }
@@ -284,6 +299,7 @@ func marked[R any](x *Index, g fop.GFID, mark []fop.Xattr, make func() (R, error
 			s.end(g, outcome{})
 		}
 	}
+	_ = x.tombstones.drop(g) // one that stays means nothing while the inode is there
 	return r, nil
 }
 
@@ -325,8 +341,9 @@ func (x *Index) List(ctx context.Context, set Set, cursor uint64, max int) (gfid
 // Names returns the names in dir that some brick missed.
 func (x *Index) Names(dir fop.GFID) ([]string, error) { return x.entries.names(dir) }
 
-// Purge takes an inode that does not exist any more from all lists.
+// Purge takes an inode that does not exist any more from all lists. A pending one leaves a tombstone.
 func (x *Index) Purge(g fop.GFID) error {
+	x.leaveTombstone(g)
 	for _, s := range x.sets {
 		if err := s.purge(g); err != nil {
 			return err

@@ -176,6 +176,14 @@ func (s *linkSet) count() int {
 	return len(s.known)
 }
 
+// has reports whether g is known to have a link.
+func (s *linkSet) has(g fop.GFID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, known := s.known[g]
+	return known
+}
+
 // mayHave reports whether g may have a link.
 func (s *linkSet) mayHave(g fop.GFID) bool {
 	_, known := s.known[g]

@@ -120,7 +120,8 @@ func (f *file) Close() error { return f.child.Close() }
 // Opendir implements xlator.Inodes.
 func (v *View) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	c := v.check(ctx, &q.Req)
-	if q.GFID == fop.IndexPending || q.GFID == fop.IndexDirty || q.GFID == fop.IndexEntries {
+	switch q.GFID {
+	case fop.IndexPending, fop.IndexDirty, fop.IndexEntries, fop.IndexTombstones:
 		c.require(c.terms.Server, syscall.EPERM)
 	}
 	c.reads(q.GFID)

@@ -1,0 +1,103 @@
+package heal
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A removed file could come back with old content under a name that was never acknowledged. Example (tests/sim,
+// TestStaleCopyOutlivesTheOthers):
+//
+//  1. Brick C is away. A rename is cut short: A does it, and B does not.
+//  2. A is away. B and C write the file, and remove its old name. Their copies go, and with them their blame of A.
+//  3. A's copy looks good, and the vote on the new name would keep it as the last one.
+//
+// All marks may be those of a new file which B has lost with its power, and which has to stay. So B and C keep a
+// tombstone: the record that a copy was removed while it blamed some brick (xlators/index).
+
+// tombstones is what the children without an inode say about its removal.
+type tombstones struct {
+	on     set // these have a tombstone
+	unsure set // these are away, or fail
+}
+
+// tombstonesOf asks, once, for the tombstones of an inode. They matter only if a quorum may lack it: else each
+// acknowledged change is known to a copy that is there. A symbolic link does not change.
+func (n *nameHealing) tombstonesOf(ctx context.Context, g fop.GFID) tombstones {
+	if t, asked := n.tombstones[g]; asked {
+		return t
+	}
+	c := n.copiesOf(ctx, g)
+	if n.h.Quorum.Divides() || c.typ() == fop.TypeLink || !n.h.Quorum.Met(n.h.all()&^c.m.Replied) {
+		return tombstones{}
+	}
+	got := on(c.missing, func(i int) (*fop.StateReply, error) {
+		return n.h.children[i].State(ctx, &fop.StateReq{Req: n.dir.held.req(i), GFID: g, Ask: fop.AskTombstone})
+	})
+	t := tombstones{unsure: n.h.unheard(c)}
+	for i := range c.missing.Each {
+		switch errno := fop.Errno(got[i].Err); {
+		case errno == syscall.ENODATA || errno == syscall.EPERM: // the brick's version keeps no tombstones
+		case got[i].Err != nil:
+			t.unsure |= only(i)
+		case got[i].Reply.Yes:
+			t.on |= only(i)
+		}
+	}
+	n.tombstones[g] = t
+	return t
+}
+
+// removedByQuorum reports whether an inode must lose the vote, since a quorum has tombstones of it.
+//
+// Tombstones must never take an acknowledged name away. So they count only if a voter lacks the inode under this name,
+// where both outcomes are right. Exception: that voter has another directory there. This one may go back to its old
+// name, and a failed rename would then have removed its target.
+func (n *nameHealing) removedByQuorum(ctx context.Context, g fop.GFID) bool {
+	disputed := false
+	for i := range n.dir.voters.Each {
+		switch s := n.seen[i]; {
+		case s.GFID == g:
+		case s.Type == fop.TypeDir:
+			return false
+		default:
+			disputed = true
+		}
+	}
+	return disputed && n.dir.direction.Doubt != changelog.Split && n.h.Quorum.Met(n.tombstonesOf(ctx, g).on)
+}
+
+// awaitTombstones postpones the name if a child that cannot say may complete a quorum of tombstones. New copies of the
+// chosen inode would make its old content good.
+func (n *nameHealing) awaitTombstones(ctx context.Context) (mustWait bool) {
+	if n.decision.GFID.IsZero() || n.wrong() == 0 {
+		return false
+	}
+	if t := n.tombstonesOf(ctx, n.decision.GFID); t.unsure == 0 || !n.h.Quorum.Met(t.on|t.unsure) {
+		return false
+	}
+	n.dir.postpone("the brick that knows whether a file was removed is away")
+	return true
+}
+
+// DropTombstones has a child drop its tombstones of inodes that no child has any more, or that it has again. It gives
+// way to programs, and ends with ctx. ENOTCONN: a child cannot say what it has, so the other tombstones stay.
+func (h *Healer) DropTombstones(ctx context.Context, child int) error {
+	return h.indexed(ctx, child, fop.IndexTombstones, func(e *fop.Dirent) error {
+		defer h.turn(ctx).end()
+		switch c := h.lookUnlocked(ctx, e.Iatt.GFID); {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case h.unheard(c) != 0:
+			return errDown
+		case c.m.Replied != 0 && !c.m.Replied.Has(child):
+			return nil
+		}
+		_, err := h.children[child].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: e.Iatt.GFID,
+			Ask: fop.TellDropTombstone})
+		return err
+	})
+}

@@ -1,0 +1,81 @@
+package index
+
+import (
+	"os"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// removed makes a file with one mark, and removes it.
+func removed(t *testing.T, x *Index, mark string) fop.GFID {
+	t.Helper()
+	g := mknod(t, x, "f", fop.Xattr{Name: mark, Value: one})
+	if _, err := x.Unlink(t.Context(), &fop.UnlinkReq{Parent: fop.RootGFID, Name: "f"}); err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func purge(t *testing.T, x *Index, g fop.GFID) {
+	t.Helper()
+	if err := x.Purge(g); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantTombstone(t *testing.T, x *Index, g fop.GFID, want bool) {
+	t.Helper()
+	if r, err := x.State(t.Context(), &fop.StateReq{GFID: g, Ask: fop.AskTombstone}); err != nil || r.Yes != want {
+		t.Errorf("a tombstone: %+v, %v; want %v", r, err, want)
+	}
+}
+
+func TestTombstoneOutlivesPurgeAndProcess(t *testing.T) {
+	dir := t.TempDir()
+	x := over(t, dir)
+	g := removed(t, x, blame)
+	wantTombstone(t, x, g, true)
+	purge(t, x, g)
+	wantLinks(t, dir, "xattrop")
+	empty, err := mem.New(xlator.Env{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantTombstone(t, overChild(t, dir, empty), g, true)
+}
+
+func TestNoTombstoneWithoutBlame(t *testing.T) {
+	x := over(t, t.TempDir())
+	g := removed(t, x, dirty)
+	purge(t, x, g)
+	wantTombstone(t, x, g, false)
+}
+
+// A file that migrates away and back keeps its GFID.
+func TestTombstoneGoesWhenInodeIsMadeAgain(t *testing.T) {
+	dir := t.TempDir()
+	x := over(t, dir)
+	g := removed(t, x, blame)
+	purge(t, x, g)
+	q := &fop.MknodReq{Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg}
+	if _, err := x.Mknod(t.Context(), q); err != nil {
+		t.Fatal(err)
+	}
+	wantTombstone(t, x, g, false)
+	wantLinks(t, dir, "gofs-removed")
+}
+
+func TestTombstoneThatTheDiskRefuses(t *testing.T) {
+	dir := t.TempDir()
+	x := over(t, dir)
+	if err := os.WriteFile(x.tombstones.path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	g := removed(t, x, blame)
+	purge(t, x, g)
+	wantLinks(t, dir, "xattrop")
+	wantTombstone(t, x, g, true)
+}
