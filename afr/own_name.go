@@ -92,7 +92,7 @@ func (r *replicate) addUndecided(ctx context.Context, list []undecidedName, dir 
 		slices.ContainsFunc(list, func(n undecidedName) bool { return n.dir == dir }) {
 		return list
 	}
-	links := r.linksOf(ctx, dir, r.group.View().Up&^suspects)
+	links, _ := r.linksOf(ctx, dir, r.group.View().Up&^suspects)
 	for k, link := range links {
 		if slices.Contains(links[:k], link) {
 			continue

@@ -169,7 +169,8 @@ func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool 
 // any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
 // lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided bool) {
-	for _, l := range r.linksOf(ctx, q.GFID, r.group.View().Up) {
+	links, _ := r.linksOf(ctx, q.GFID, r.group.View().Up)
+	for _, l := range links {
 		_, err := r.decide(ctx, &fop.StateReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
 		decided = decided || err == nil
 	}
@@ -177,14 +178,15 @@ func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided
 }
 
 // linksOf returns the names of an inode on the children in s, once for each child that has them. One child alone would
-// not tell all: copies differ after a change that was cut short.
-func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link) {
-	for _, a := range replicas.Ask(s, func(i int) ([]fop.Link, error) {
-		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g), nil
-	}).Each {
+// not tell all: copies differ after a change that was cut short. heard are the children that have answered.
+func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link, heard set) {
+	answers := replicas.Ask(s, func(i int) ([]fop.Link, error) {
+		return xlator.AskLinks(ctx, r.group.Children[i], replicas.Internal, g)
+	})
+	for _, a := range answers.Each {
 		links = append(links, a.Reply...)
 	}
-	return links
+	return links, answers.OK()
 }
 
 // askEarly answers fop.AskEarly.

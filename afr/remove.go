@@ -243,7 +243,8 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 	if g.Clean.Now() {
 		return unlinkTarget{}, nil // all copies have the same names
 	}
-	answers := replicas.Ask(l.Good(changelog.Entry)&l.Members(g.View()), func(i int) (*fop.LookupReply, error) {
+	asked := l.Good(changelog.Entry) & l.Members(g.View())
+	answers := replicas.Ask(asked, func(i int) (*fop.LookupReply, error) {
 		return g.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: parent,
 			Name: name})
 	})
@@ -275,57 +276,75 @@ func (r *replicate) findTarget(ctx context.Context, l *lease.Lease, parent fop.G
 	}
 	target.excluded = answers.OK() &^ right
 	inode := answers.Of(right.Lowest()).Iatt
-	removed := fop.Link{Parent: parent, Name: name}
 	if !inode.IsDir() {
-		target.file, target.link, target.holders = inode.GFID, removed, right
+		target.file, target.link, target.holders = inode.GFID, fop.Link{Parent: parent, Name: name}, right
 	}
 	lastName, otherNames = lastName&right, otherNames&right
-	if inode.IsDir() || otherNames == 0 {
+	switch {
+	case inode.IsDir():
 		return target, nil
-	}
-	if lastName == 0 {
+	case lastName == 0:
 		target.notLast = true
 		return target, nil
+	case otherNames == 0:
+		return target, r.checkHeard(target, asked, answers.OK()|missing)
 	}
-	// Copies disagree about whether the file has other names. If one of these was acknowledged, the file lives on.
-	other, found, unsure := r.acknowledgedName(ctx, inode.GFID, otherNames, removed)
+	return r.spareLastNames(ctx, target, lastName, otherNames)
+}
+
+// checkHeard is called when no child has told of another name of the target. A child that has failed may know one. The
+// last good copy could go, and that name would lead to old content (TestEachRequestOfChangeFails).
+//
+// So a quorum has to be heard. Unhealed: it was not, and a stale copy of the directory may have to stand in.
+func (r *replicate) checkHeard(target unlinkTarget, asked, heard set) error {
+	if heard != asked && !r.group.Quorum.Met(heard) {
+		return &replicas.Unhealed{GFID: target.link.Parent, Whole: true, Why: replicas.ErrDown}
+	}
+	return nil
+}
+
+// spareLastNames is the end of findTarget if copies disagree about whether the file has other names. If one of these
+// was acknowledged, the file lives on, and the children in lastName keep their copy.
+func (r *replicate) spareLastNames(ctx context.Context, target unlinkTarget, lastName, otherNames set) (unlinkTarget,
+	error) {
+	g := r.group
+	links, heard := r.linksOf(ctx, target.file, otherNames)
+	other, found, unsure := r.acknowledgedName(ctx, target, links)
 	if !found {
 		target.staleIn = other.Parent
-		return target, nil
+		return target, r.checkHeard(target, lastName|otherNames, lastName|heard)
 	}
 	if !g.Quorum.Met(otherNames) { // the excluded copies are needed, so they get the other name first
 		return target, cmp.Or[error](unsure, &replicas.Unhealed{GFID: other.Parent, Whole: true, Why: replicas.ErrDown})
 	}
-	g.Log.Debug("a copy keeps a name that is removed", "children", lastName, "gfid", inode.GFID, "parent", parent,
-		"name", name, "other", other)
+	g.Log.Debug("a copy keeps a name that is removed", "children", lastName, "gfid", target.file, "name", target.link,
+		"other", other)
 	return unlinkTarget{excluded: target.excluded | lastName, notLast: true}, nil
 }
 
-// acknowledgedName looks for a name of g, other than removed, that may have been acknowledged: a good copy of its
-// directory has it, and no quorum lacks it. on are the children that know other names. unsure: a directory has to be
-// healed before that is certain. If none is found, name is one of the stale names, or zero.
+// acknowledgedName looks among links for another name of the target that may have been acknowledged: a good copy of its
+// directory has it, and no quorum lacks it. unsure: a directory has to be healed before that is certain. If none is
+// found, name is one of the stale names, or zero.
 //
 // Example: a rename over the name was cut short, and came to one brick of three. That brick may have the only good
-// copy of g under the name that is removed (tests/sim: arbiter, seed 1001338).
-func (r *replicate) acknowledgedName(ctx context.Context, g fop.GFID, on set, removed fop.Link) (name fop.Link,
+// copy of the file under the name that is removed (tests/sim: arbiter, seed 1001338).
+func (r *replicate) acknowledgedName(ctx context.Context, target unlinkTarget, links []fop.Link) (name fop.Link,
 	found bool, unsure error) {
-	for i := range on.Each {
-		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g) {
-			if link == removed {
-				continue
-			}
-			lacking, good, err := r.reader.WithoutName(ctx, link, g)
-			if _, can := errors.AsType[*replicas.Unhealed](err); can {
-				unsure = err
-			}
-			switch {
-			case lacking == 0:
-				return link, true, unsure
-			case lacking != good && !r.group.Quorum.Met(lacking): // good copies disagree (seed 86371)
-				return link, true, &replicas.Unhealed{GFID: link.Parent, Whole: true, Why: replicas.ErrDown}
-			}
-			name = link
+	for _, link := range links {
+		if link == target.link {
+			continue
 		}
+		lacking, good, err := r.reader.WithoutName(ctx, link, target.file)
+		if _, can := errors.AsType[*replicas.Unhealed](err); can {
+			unsure = err
+		}
+		switch {
+		case lacking == 0:
+			return link, true, unsure
+		case lacking != good && !r.group.Quorum.Met(lacking): // good copies disagree (seed 86371)
+			return link, true, &replicas.Unhealed{GFID: link.Parent, Whole: true, Why: replicas.ErrDown}
+		}
+		name = link
 	}
 	return name, false, unsure
 }
@@ -413,7 +432,8 @@ func (r *replicate) checkNamesOnStale(ctx context.Context, target unlinkTarget, 
 			linked |= changelog.Of(i)
 		}
 	}
-	if _, found, unsure := r.acknowledgedName(ctx, target.file, linked, target.link); found {
+	links, _ := r.linksOf(ctx, target.file, linked) // a child that fails is like one that is away: heal/tombstones.go
+	if _, found, unsure := r.acknowledgedName(ctx, target, links); found {
 		return unsure
 	}
 	return nil

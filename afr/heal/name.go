@@ -579,14 +579,11 @@ func (n *nameHealing) reference(i int) set {
 
 // linksOn returns the names of an inode on child i: none if that does not have it, or does not answer.
 func (n *nameHealing) linksOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
-	r, err := n.h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: g, Ask: fop.AskLinks})
-	if err == nil {
-		return r.Links
-	}
-	if !fop.IsGone(err) {
+	links, err := xlator.AskLinks(ctx, n.h.children[i], caller(), g)
+	if err != nil {
 		n.noteUnanswered(only(i))
 	}
-	return nil
+	return links
 }
 
 // noteUnanswered is called with the children that have failed a question. Else their silence would pass for "no such

@@ -47,11 +47,20 @@ func FindAll(ctx context.Context, subvols []Xlator, q *fop.FindReq) (*fop.FindRe
 	return all, nil
 }
 
-// LinksOn returns the names of an inode that x knows: none if x does not have it, or does not answer.
-func LinksOn(ctx context.Context, x Xlator, caller *fop.Caller, g fop.GFID) []fop.Link {
+// AskLinks returns the names of an inode that x knows: none, and no error, if x does not have it.
+func AskLinks(ctx context.Context, x Xlator, caller *fop.Caller, g fop.GFID) ([]fop.Link, error) {
 	r, err := x.State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller}, GFID: g, Ask: fop.AskLinks})
-	if err != nil {
-		return nil
+	switch {
+	case err == nil:
+		return r.Links, nil
+	case fop.IsGone(err):
+		return nil, nil
 	}
-	return r.Links
+	return nil, err
+}
+
+// LinksOn is AskLinks that takes an error for no names. A file could be lost if its removal relied on that.
+func LinksOn(ctx context.Context, x Xlator, caller *fop.Caller, g fop.GFID) []fop.Link {
+	links, _ := AskLinks(ctx, x, caller, g)
+	return links
 }
