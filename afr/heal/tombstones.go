@@ -53,9 +53,11 @@ func (n *nameHealing) tombstonesOf(ctx context.Context, g fop.GFID) tombstones {
 
 // removedByQuorum reports whether an inode must lose the vote, since a quorum has tombstones of it.
 //
-// Tombstones must never take an acknowledged name away. So they count only if a voter lacks the inode under this name,
-// where both outcomes are right. Exception: that voter has another directory there. This one may go back to its old
-// name, and a failed rename would then have removed its target.
+// Tombstones could take an acknowledged name away. So they count only if a voter lacks the inode under this name.
+// Both outcomes are right then.
+//
+// Exception: that voter has another directory there. Example: "mv x y" over a directory is cut short, and x goes back
+// to its old name. The failed rename would have removed y.
 func (n *nameHealing) removedByQuorum(ctx context.Context, g fop.GFID) bool {
 	disputed := false
 	for i := range n.dir.voters.Each {
@@ -70,10 +72,13 @@ func (n *nameHealing) removedByQuorum(ctx context.Context, g fop.GFID) bool {
 	return disputed && n.dir.direction.Doubt != changelog.Split && n.h.Quorum.Met(n.tombstonesOf(ctx, g).on)
 }
 
-// awaitTombstones postpones the name if a child that cannot say may complete a quorum of tombstones. New copies of the
-// chosen inode would make its old content good.
+// awaitTombstones is the last step of the vote. New copies of the chosen inode could make old content good. So the name
+// waits if a child that cannot say may complete a quorum of tombstones.
+//
+// Exception: nothing was cut short in the directory. Then the tombstones are of an earlier inode with that GFID, such
+// as a linkto file (TestOldTombstoneInRollingRestart).
 func (n *nameHealing) awaitTombstones(ctx context.Context) (mustWait bool) {
-	if n.decision.GFID.IsZero() || n.wrong() == 0 {
+	if n.decision.GFID.IsZero() || n.wrong() == 0 || !n.dir.direction.Differ {
 		return false
 	}
 	if t := n.tombstonesOf(ctx, n.decision.GFID); t.unsure == 0 || !n.h.Quorum.Met(t.on|t.unsure) {
@@ -84,16 +89,16 @@ func (n *nameHealing) awaitTombstones(ctx context.Context) (mustWait bool) {
 }
 
 // DropTombstones has a child drop its tombstones of inodes that no child has any more, or that it has again. It gives
-// way to programs, and ends with ctx. ENOTCONN: a child cannot say what it has, so the other tombstones stay.
+// way to programs, and ends with ctx. ENOTCONN: a child is away, so the other tombstones stay.
 func (h *Healer) DropTombstones(ctx context.Context, child int) error {
 	return h.indexed(ctx, child, fop.IndexTombstones, func(e *fop.Dirent) error {
 		defer h.turn(ctx).end()
 		switch c := h.lookUnlocked(ctx, e.Iatt.GFID); {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case h.unheard(c) != 0:
+		case h.unheard(c) != 0 && h.unheard(h.lookUnlocked(ctx, fop.RootGFID)) != 0:
 			return errDown
-		case c.m.Replied != 0 && !c.m.Replied.Has(child):
+		case h.unheard(c) != 0, c.m.Replied != 0 && !c.m.Replied.Has(child):
 			return nil
 		}
 		_, err := h.children[child].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: e.Iatt.GFID,

@@ -87,9 +87,9 @@ const (
 	// AskScarce: do some bricks of a replica set have the inode, but no quorum, while others lack it? → Yes. Bricks
 	// refuse this.
 	AskScarce
-	// AskTombstone: was it removed here while it blamed some brick? → Yes. Only a brick without it can tell.
+	// AskTombstone: was it removed here while it blamed some brick? → Yes. The question is for bricks that lack it.
 	AskTombstone
-	// TellDropTombstone has the brick forget that, since no brick of its set has the inode.
+	// TellDropTombstone has the brick forget that removal.
 	TellDropTombstone
 )
 

@@ -32,6 +32,7 @@ type changes struct {
 	n          int    // how many
 	began      uint64 // how many ever began since n was last 0
 	overlapped bool   // at some time n was more than 1
+	ended      bool   // one of them may have been made
 	added      bool   // the link was made by one of them
 }
 
@@ -144,6 +145,7 @@ func (s *linkSet) end(g fop.GFID, v outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.busy[g]
+	c.ended = true
 	if !c.overlapped {
 		s.noteBlame(g, v.values, true)
 	}
@@ -176,12 +178,13 @@ func (s *linkSet) count() int {
 	return len(s.known)
 }
 
-// has reports whether g is known to have a link.
+// has reports whether g is known to have a link. One for a change that may yet be abandoned does not count.
 func (s *linkSet) has(g fop.GFID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, known := s.known[g]
-	return known
+	c := s.busy[g]
+	return known && (c == nil || !c.added || c.ended)
 }
 
 // mayHave reports whether g may have a link.
@@ -196,8 +199,8 @@ func (s *linkSet) abandon(g fop.GFID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.busy[g]
-	if c.added && !c.overlapped {
-		_ = s.unlink(g) // a link too many does no harm
+	if c.added && !c.ended && c.n == 1 {
+		_ = s.unlink(g) // a link that stays becomes a tombstone, until a healer drops that
 	}
 	if c.n--; c.n == 0 {
 		delete(s.busy, g)

@@ -79,3 +79,18 @@ func TestTombstoneThatTheDiskRefuses(t *testing.T) {
 	wantLinks(t, dir, "xattrop")
 	wantTombstone(t, x, g, true)
 }
+
+// Two clients at once blame a brick for an inode that this one never had.
+func TestNoTombstoneOfWhatWasNeverThere(t *testing.T) {
+	x, g := over(t, t.TempDir()), fop.NewGFID()
+	for range 2 {
+		if err := x.sets[Pending].begin(g, []fop.Xattr{{Name: blame, Value: one}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 2 {
+		x.sets[Pending].abandon(g)
+		purge(t, x, g)
+	}
+	wantTombstone(t, x, g, false)
+}
