@@ -31,6 +31,8 @@ const (
 //     from changes that failed.
 //  3. There are no sources if too many children do not say which copies they blame, since they are away or their marks
 //     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
+//  4. For names, a stale copy's outdated blame does not count (blamedInDoubt). Else different bricks would decide the
+//     two names of a cut rename, and both could go (tests/sim: TestDenseFaults, seeds 586 and 880).
 //
 // TestDirectionKeepsWhatWasAcknowledged makes random changes, and looks for a source that lacks one.
 func (m *Matrix) Direct(k Class) Direction {
@@ -40,6 +42,8 @@ func (m *Matrix) Direct(k Class) Direction {
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
+	case k == Entry:
+		src |= m.blamedInDoubt(k)
 	}
 	d := Direction{Sources: src, Sinks: m.Replied &^ src}
 	for i := range src.Each {

@@ -158,7 +158,7 @@ func TestNobodyLeftToJudge(t *testing.T) {
 	unlink(t, r.bricks[2], d, "gone")
 	unlink(t, r.bricks[0], d, "kept")
 	all := changelog.One(changelog.Entry, changelog.Data)
-	for _, m := range [][2]int{{1, 0}, {2, 0}, {0, 1}} {
+	for _, m := range [][2]int{{1, 0}, {2, 0}, {0, 1}, {2, 1}} {
 		r.mark(m[0], d, changelog.KeyPrefix+r.keys()[m[1]], all)
 	}
 	r.hlinks[0].SetRule(func(op fop.Fop, q any) (a faults.Action) {

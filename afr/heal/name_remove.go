@@ -210,7 +210,7 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 		if err != nil {
 			return false, err
 		}
-		if st.Iatt.Nlink > 1 {
+		if st.Iatt.Nlink > 1 && !r.leavesOnlyStaleNames(ctx, s.GFID) {
 			return r.unlinkOneOfMany(ctx, at, s.GFID)
 		}
 	}
@@ -226,6 +226,13 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 		return false, nil
 	}
 	return r.n.rename(ctx, r.on, at, fop.Link{Parent: r.n.dir.gfid, Name: park}, s.GFID)
+}
+
+// leavesOnlyStaleNames reports whether a voter's other names of a file do not count. The new name of a cut rename may
+// still be voted away, and then none would be right (TestDenseFaults, seed 1006729).
+func (r *removal) leavesOnlyStaleNames(ctx context.Context, g fop.GFID) bool {
+	d := r.n.dir
+	return d.direction.Differ && d.voters.Has(r.on) && !r.h.Quorum.Divides() && !r.n.hasRightName(ctx, r.on, g, 0, true)
 }
 
 // unlinkOneOfMany takes a name away from a file that has others.

@@ -15,7 +15,8 @@ import (
 // Three things tell a stranded inode from one that was removed:
 //
 //  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.
-//  2. Two bricks have it in different directories, and their copies of these are dirty.
+//  2. Two bricks have it in different directories, which are dirty there or on a source. A brick that was away
+//     during the rename has no dirty mark (TestDenseFaults, seed 1306).
 //  3. No acknowledged change has taken one of these names away (missedChange). The other one may have been changed:
 //     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
 //
@@ -53,10 +54,33 @@ func (n *nameHealing) keepStranded(ctx context.Context) (mustWait bool) {
 	return false
 }
 
+// finishReplacing overrules the vote if it takes back a rename over a file, and the renamed file has no name to go back
+// to. That file would be lost. Example: its old directory has been removed since (TestDenseFaults, seed 7595).
+func (n *nameHealing) finishReplacing(ctx context.Context) {
+	if n.decision.GFID.IsZero() || n.decision.Type == fop.TypeDir || n.dir.direction.Doubt != changelog.Certain {
+		return
+	}
+	for i := range n.dir.voters.Each {
+		s := n.seen[i]
+		if s.GFID.IsZero() || s.GFID == n.decision.GFID || s.Type == fop.TypeDir {
+			continue
+		}
+		replaced, renamed := n.copiesOf(ctx, n.decision.GFID), n.copiesOf(ctx, s.GFID)
+		if !replaced.missing.Has(i) || !n.isLostNowhere(renamed) || renamed.iatt[i].Nlink > 1 || n.contentLost(ctx, s) {
+			continue
+		}
+		if !n.isNeeded(ctx, s.GFID, only(i), 0) && !n.unanswered.Load() {
+			n.decision = changelog.Decision{Seen: s, From: i}
+			return
+		}
+	}
+}
+
 // mayBeStranded reports whether an inode without a right name must not be removed from child on yet:
 //
 //   - It is stranded, or a child has failed a question that could have shown that (TestEachRequestOfHealingFails).
-//   - It is parked, and its only other name may be on a child that is away.
+//   - It has a name in a dirty directory, and the other name of that rename may be on a child that is away. Healing
+//     may have parked it here, or left it a stale name only (TestDenseFaults, seeds 1000530 and 1051230).
 //   - It was stranded when the caller looked, and another healer has given it a right name since. So that is asked
 //     last (TestStrandedWhileLookedAt).
 func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) bool {
@@ -66,8 +90,7 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 	}
 	links := n.dirtyLinks(ctx, g)
 	_, stays, _ := n.nameThatStays(ctx, g, links)
-	parked := slices.ContainsFunc(links, func(l dirtyLink) bool { return Parked(l.Name) })
-	return stays || parked && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
+	return stays || len(links) > 0 && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
 }
 
 // isLostNowhere reports whether several children have an inode, and none has lost it. Else it is not stranded.
@@ -78,7 +101,7 @@ func (n *nameHealing) isLostNowhere(c *copies) bool {
 	return !n.h.Quorum.Divides() && (c.m.Replied&^lost).Len() >= 2 && lost&^n.h.neverHad(c, lost) == 0
 }
 
-// A dirtyLink is a name that a child has in its dirty copy of a directory.
+// A dirtyLink is a name that a child has in a directory which is dirty there, or on a source.
 type dirtyLink struct {
 	fop.Link
 	child int
@@ -93,7 +116,11 @@ func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []dirty
 	}
 	for i := range c.m.Replied.Each {
 		for _, l := range n.linksOn(ctx, i, g) {
-			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) {
+			if c.iatt[i].Nlink == 0 {
+				continue
+			}
+			parent := n.copiesOf(ctx, l.Parent)
+			if parent.unfinished(only(i)|parent.m.Direct(changelog.Entry).Sources, changelog.Entry) {
 				links = append(links, dirtyLink{l, i})
 			}
 		}

@@ -34,6 +34,8 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	if n.keepReplacing(ctx) {
 		return true
 	}
+	n.keepOutOfCycle(ctx)
+	n.finishReplacing(ctx)
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
 	if n.keepStranded(ctx) {

@@ -14,7 +14,7 @@ const (
 	busyPause = 20 * time.Millisecond
 	// busyFor is how long that goes on.
 	busyFor = 10 * time.Second
-	// longestPause bounds the pause after a brick's refusal, which doubles each time.
+	// longestPause bounds the pause after a try without progress, which doubles each time.
 	longestPause = time.Second
 )
 
@@ -31,7 +31,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 			o.add(p)
 			return o, err
 		}
-		removed := o.NamesRemoved
+		removed, made := o.NamesRemoved, o.NamesMade
 		for _, at := range p.First {
 			err := h.exist(ctx, at.Parent, &o, 0)
 			if err == nil {
@@ -44,8 +44,9 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 		if err := pause(ctx, wait); err != nil {
 			return o, err
 		}
-		// A disk that keeps refusing would get thousands of requests. Names that have left a wrong place are progress.
-		if p.Kind == Failed && o.NamesRemoved == removed {
+		// Bricks would get thousands of requests if a disk keeps refusing, or a name waits for a brick that is away.
+		// Names that have left a wrong place are progress, and so are new ones unless a disk has refused.
+		if o.NamesRemoved == removed && (p.Kind == Failed || p.Kind == Partly && o.NamesMade == made) {
 			wait = min(2*wait, longestPause)
 		} else {
 			wait = busyPause
