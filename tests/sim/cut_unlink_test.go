@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -135,5 +136,23 @@ func TestLastGoodCopyWithTwoStaleNames(t *testing.T) {
 		if s.copyOf(2, g) == nil {
 			t.Error("the last good copy has gone")
 		}
+	})
+}
+
+// Brick 2 is stale in the directory, and brick 0 fails one lookup. The program does not notice.
+func TestUnlinkAfterFailedLookup(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "touch a/x")
+		s.withoutReplica(m, 2, func() { s.do(m, "touch a/n") })
+		var once sync.Once
+		m.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if l, is := q.(*fop.LookupReq); is && l.Name == "x" {
+				once.Do(func() { a.Err = syscall.EIO })
+			}
+			return a
+		})
+		s.do(m, "rm a/x")
 	})
 }

@@ -81,23 +81,28 @@ func TestEachRequestOfHealingFails(t *testing.T) {
 	for _, d := range damages() {
 		t.Run(d.name, func(t *testing.T) {
 			eachSeed(t, 2, func(seed uint64) {
-				for brick := range 3 {
-					for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOTCONN} {
-						for f := (failure{brick, 1, errno}); d.heal(t, seed, f); {
-							f.request++
-						}
-					}
-				}
+				eachFailure(3, func(f failure) bool { return d.heal(t, seed, f) })
 			})
 		})
 	}
 }
 
-// A failure is a brick's answer to one request of a healer. With ENOTCONN the brick is away from then on.
+// A failure is a brick's answer to one request. With ENOTCONN the brick is away from then on.
 type failure struct {
 	brick   int
 	request int64 // counted from 1
 	errno   syscall.Errno
+}
+
+// eachFailure calls run with each failure of so many bricks. false: the brick got too few requests for this one.
+func eachFailure(bricks int, run func(failure) (happened bool)) {
+	for brick := range bricks {
+		for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOTCONN} {
+			for f := (failure{brick, 1, errno}); run(f); {
+				f.request++
+			}
+		}
+	}
 }
 
 // heal makes the damage, heals it, and checks the outcome. false: the brick got too few requests for the failure.
@@ -124,7 +129,17 @@ func (d damage) heal(t *testing.T, seed uint64, f failure) (happened bool) {
 
 // healWith heals each pending inode once, and reports whether the failure has happened.
 func (s *sim) healWith(f failure) (happened bool) {
-	pending, l := s.pending(s.confirmer), s.clinks[f.brick]
+	pending := s.pending(s.confirmer)
+	return f.during(s.clinks, func() {
+		for _, g := range pending {
+			s.confirmer.Inode(ctx, g)
+		}
+	})
+}
+
+// during has one of the links fail while work runs, and reports whether that has happened.
+func (f failure) during(links []*link, work func()) (happened bool) {
+	l := links[f.brick]
 	var sent atomic.Int64
 	var leaving sync.WaitGroup
 	goesAway := f.errno == syscall.ENOTCONN
@@ -137,9 +152,7 @@ func (s *sim) healWith(f failure) (happened bool) {
 		}
 		return a
 	})
-	for _, g := range pending {
-		s.confirmer.Inode(ctx, g)
-	}
+	work()
 	l.misbehave(nil)
 	leaving.Wait()
 	if happened = sent.Load() >= f.request; happened && goesAway {

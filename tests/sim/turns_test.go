@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,36 +41,49 @@ func (s *sim) split(c *client, path string) (fop.GFID, string) {
 func (s *sim) do(c *client, commands ...string) {
 	s.t.Helper()
 	for _, command := range commands {
-		words := strings.Fields(command)
-		dir, name := s.split(c, words[1])
-		var err error
-		switch words[0] {
-		case "mkdir":
-			_, err = c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Mode: 0o755})
-		case "touch":
-			_, err = c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(),
-				Type: fop.TypeReg, Mode: 0o644})
-		case "rm":
-			_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name})
-		case "rmdir":
-			_, err = c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: dir, Name: name})
-		case "mv", "swap":
-			q := &fop.RenameReq{Req: req(), OldParent: dir, OldName: name}
-			if q.NewParent, q.NewName = s.split(c, words[2]); words[0] == "swap" {
-				q.Flags = fop.RenameExchange
-			}
-			_, err = c.Rename(ctx, q)
-		case "ln":
-			to, as := s.split(c, words[2])
-			_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.path(c, words[1]), Parent: to, Name: as})
-		case "write":
-			s.write(c, s.path(c, words[1]), words[2])
-		default:
-			s.t.Fatalf("%q is no command", command)
-		}
-		if err != nil {
+		if err := s.resolve(c, command)(); err != nil {
 			s.t.Fatalf("%s: %v", command, err)
 		}
+	}
+}
+
+// resolve looks up the paths of a command of do, and returns what runs it.
+func (s *sim) resolve(c *client, command string) func() error {
+	s.t.Helper()
+	words := strings.Fields(command)
+	dir, name := s.split(c, words[1])
+	switch words[0] {
+	case "mkdir":
+		return sending(c.Mkdir, &fop.MkdirReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Mode: 0o755})
+	case "touch":
+		return sending(c.Mknod, &fop.MknodReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(),
+			Type: fop.TypeReg, Mode: 0o644})
+	case "rm":
+		return sending(c.Unlink, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name})
+	case "rmdir":
+		return sending(c.Rmdir, &fop.RmdirReq{Req: req(), Parent: dir, Name: name})
+	case "mv", "swap":
+		q := &fop.RenameReq{Req: req(), OldParent: dir, OldName: name}
+		if q.NewParent, q.NewName = s.split(c, words[2]); words[0] == "swap" {
+			q.Flags = fop.RenameExchange
+		}
+		return sending(c.Rename, q)
+	case "ln":
+		to, as := s.split(c, words[2])
+		return sending(c.Link, &fop.LinkReq{Req: req(), GFID: s.path(c, words[1]), Parent: to, Name: as})
+	case "write":
+		g := s.path(c, words[1])
+		return func() error { return writeText(c, g, words[2]) }
+	}
+	s.t.Fatalf("%q is no command", command)
+	return nil
+}
+
+// sending returns what sends a request, and drops the reply.
+func sending[Q, R any](send func(context.Context, Q) (R, error), q Q) func() error {
+	return func() error {
+		_, err := send(ctx, q)
+		return err
 	}
 }
 

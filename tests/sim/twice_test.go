@@ -105,14 +105,19 @@ func (s *sim) create(c *client, name, content string) fop.GFID {
 
 func (s *sim) write(c *client, g fop.GFID, content string) {
 	s.t.Helper()
-	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
-	if err != nil {
+	if err := writeText(c, g, content); err != nil {
 		s.t.Fatal(err)
+	}
+}
+
+func writeText(x xlator.Xlator, g fop.GFID, content string) error {
+	r, err := x.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+	if err != nil {
+		return err
 	}
 	defer r.File.Close()
-	if _, err := r.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte(content)}); err != nil {
-		s.t.Fatal(err)
-	}
+	_, err = r.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte(content)})
+	return err
 }
 
 func (s *sim) read(c *client, g fop.GFID) (string, error) { return readFile(c, g) }

@@ -1,0 +1,81 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/cryptotest"
+	"time"
+)
+
+// An aftermath is a rename of the directory a/x to b/y that only the holder does. The others go on without that brick.
+type aftermath struct {
+	roles
+	target   bool   // there is an empty directory b/y
+	outdated string // a directory in which the absent brick has outdated blame of the lacking one, or ""
+	later    []string
+}
+
+// eachAftermath runs all of them that have these later commands, and gives check the tree after healing. The seed
+// chooses the GFIDs, and so the order in which inodes are healed.
+func eachAftermath(t *testing.T, later []string, check func(a aftermath, paths []string) bool) {
+	eachSeed(t, 2, func(seed uint64) {
+		for _, r := range allRoles() {
+			for k := range 6 {
+				a := aftermath{r, k%2 == 1, []string{"", "a", "b"}[k/2], later}
+				if a.outdated != "" && strings.Contains(strings.Join(later, " "), a.outdated+"/") {
+					continue // the two bricks blame each other there, and programs get ENOTCONN
+				}
+				t.Run(fmt.Sprintf("%+v", a), func(t *testing.T) {
+					script(t, kind("replica 3"), func(s *sim) {
+						cryptotest.SetGlobalRandom(s.t, seed)
+						if tree := a.run(s); !check(a, strings.Fields(tree)) {
+							s.t.Errorf("seed %d: there are %s", seed, tree)
+						}
+					})
+				})
+			}
+		}
+	})
+}
+
+func (a aftermath) run(s *sim) (tree string) {
+	m := s.connect(0)
+	defer m.Close()
+	s.do(m, "mkdir a", "mkdir b", "mkdir c", "mkdir a/x", "touch a/x/f", "write a/x/f text")
+	if a.target {
+		s.do(m, "mkdir b/y")
+	}
+	s.rest()
+	if a.outdated != "" {
+		s.doWithout(m, a.lacking, "touch "+a.outdated+"/other")
+	}
+	s.cutRename(m, a.absent, a.lacking, nil)
+	s.doWithout(m, a.holder, a.later...)
+	time.Sleep(time.Minute) // the leases end
+	s.healAll()
+	s.checkEqual(0)
+	return s.tree(m)
+}
+
+// The rename cannot be finished: its new parent has been moved into the directory (afr/heal/name_cycle.go).
+func TestCutRenameIntoLaterChild(t *testing.T) {
+	for _, later := range [][]string{{"mv b a/x/b"}, {"mv b c/b", "mv c a/x/c"}, {"mv b a/x/b", "touch a/x/b/n"},
+		{"mv b a/x/b", "touch a/n"}} {
+		eachAftermath(t, later, func(_ aftermath, paths []string) bool {
+			return slices.Contains(paths, "a/x/f=text") && (slices.Contains(paths, "a/x/b") ||
+				slices.Contains(paths, "a/x/c/b"))
+		})
+	}
+}
+
+// Different bricks may decide the two names. The directory keeps one, and a failed rename does not remove its target.
+func TestCutRenameAndLaterChanges(t *testing.T) {
+	for _, later := range [][]string{{}, {"touch a/n"}, {"touch b/n"}, {"touch a/x/n"}, {"touch a/n", "touch b/n"}} {
+		eachAftermath(t, later, func(a aftermath, paths []string) bool {
+			return slices.Contains(paths, "a/x/f=text") != slices.Contains(paths, "b/y/f=text") &&
+				(!a.target || slices.Contains(paths, "b/y"))
+		})
+	}
+}
