@@ -31,8 +31,8 @@ const (
 //     from changes that failed.
 //  3. There are no sources if too many children do not say which copies they blame, since they are away or their marks
 //     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
-//  4. For names, a stale copy's outdated blame does not count (blamedInDoubt). Else different bricks would decide the
-//     two names of a cut rename, and both could go (tests/sim: TestDenseFaults, seeds 586 and 880).
+//  4. If different bricks decided the two names of a cut rename, both could go. So for names, the copies of
+//     blamedInDoubt are sources, too (tests/sim: TestDenseFaults, seeds 586 and 880).
 //
 // TestDirectionKeepsWhatWasAcknowledged makes random changes, and looks for a source that lacks one.
 func (m *Matrix) Direct(k Class) Direction {
@@ -138,7 +138,7 @@ func (m *Matrix) ToShare(i, j int) (add Counters) {
 }
 
 // blamedInDoubt returns the children of fewBlame that only doubtful children blame: those that a quorum blames in turn.
-// Such a child may have lost power, and forgotten that it took its blame back. Any other child is
+// Such a child may have missed the healing, or lost power and forgotten that it took its blame back. Any other child is
 // believed: of a brick that lost power, a single child may know what it has forgotten (heal.Confirm).
 func (m *Matrix) blamedInDoubt(k Class) (s Set) {
 	var doubtful Set

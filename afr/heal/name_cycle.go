@@ -14,11 +14,12 @@ import (
 //  2. B and C acknowledge "mv b a/x/b".
 //  3. A wins the votes on a/x and b/y.
 //
-// The second rename relies on one outcome of the first. So that outcome counts: a/x stays, and A has to follow. It may
-// as well be the new name of the cut rename that stays, on a copy without a vote (TestDenseFaults, seed 3589).
+// The second rename relies on one outcome of the first. So that outcome counts: a/x stays, and A has to follow. The
+// name that stays may also be the new one, on a copy without a vote (TestDenseFaults, seed 3589).
 
 // keepOutOfCycle overrules the vote if it takes a directory's name away in favour of one below that directory. Only a
-// dirty copy can have the name by a cut rename. A child that is away would not learn of the decision.
+// dirty copy can have the name by a cut rename. A child that is away would not learn of the decision, so all have to
+// be there. Without a quorum both renames may have been acknowledged, and copies are merged instead.
 func (n *nameHealing) keepOutOfCycle(ctx context.Context) {
 	if !n.removes || n.dir.away() != 0 || n.h.Quorum.Divides() {
 		return

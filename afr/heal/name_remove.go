@@ -228,8 +228,8 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	return r.n.rename(ctx, r.on, at, fop.Link{Parent: r.n.dir.gfid, Name: park}, s.GFID)
 }
 
-// leavesOnlyStaleNames reports whether a voter's other names of a file do not count. The new name of a cut rename may
-// still be voted away, and then none would be right (TestDenseFaults, seed 1006729).
+// leavesOnlyStaleNames reports whether none of a voter's other names of a file is right. The new name of a cut rename
+// may still be voted away, and then none would be right (TestDenseFaults, seed 1006729).
 func (r *removal) leavesOnlyStaleNames(ctx context.Context, g fop.GFID) bool {
 	d := r.n.dir
 	return d.direction.Differ && d.voters.Has(r.on) && !r.h.Quorum.Divides() && !r.n.hasRightName(ctx, r.on, g, 0, true)

@@ -15,8 +15,7 @@ import (
 // Three things tell a stranded inode from one that was removed:
 //
 //  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.
-//  2. Two bricks have it in different directories, which are dirty there or on a source. A brick that was away
-//     during the rename has no dirty mark (TestDenseFaults, seed 1306).
+//  2. Two bricks have it in different directories, and their copies of these are dirty.
 //  3. No acknowledged change has taken one of these names away (missedChange). The other one may have been changed:
 //     programs are told that it is free, and may use it for something else (rebalanced replica 3, seed 1000005665).
 //
@@ -54,8 +53,8 @@ func (n *nameHealing) keepStranded(ctx context.Context) (mustWait bool) {
 	return false
 }
 
-// finishReplacing overrules the vote if it takes back a rename over a file, and the renamed file has no name to go back
-// to. That file would be lost. Example: its old directory has been removed since (TestDenseFaults, seed 7595).
+// finishReplacing is for a rename over a file that was cut short. If the vote took it back, the renamed file would be
+// lost where its old directory has been removed since. So the rename is finished then (TestDenseFaults, seed 7595).
 func (n *nameHealing) finishReplacing(ctx context.Context) {
 	if n.decision.GFID.IsZero() || n.decision.Type == fop.TypeDir || n.dir.direction.Doubt != changelog.Certain {
 		return
@@ -69,18 +68,26 @@ func (n *nameHealing) finishReplacing(ctx context.Context) {
 		if !replaced.missing.Has(i) || !n.isLostNowhere(renamed) || renamed.iatt[i].Nlink > 1 || n.contentLost(ctx, s) {
 			continue
 		}
-		if !n.isNeeded(ctx, s.GFID, only(i), 0) && !n.unanswered.Load() {
+		if n.hasLostDirectory(ctx, n.decision.From, s.GFID) && !n.isNeeded(ctx, s.GFID, only(i), 0) &&
+			!n.unanswered.Load() {
 			n.decision = changelog.Decision{Seen: s, From: i}
 			return
 		}
 	}
 }
 
+// hasLostDirectory reports whether child i has an inode in a directory that a quorum has removed, or has parked it.
+// Any other stale name may be that of a removed file (TestRemovedFileReplacesNothing).
+func (n *nameHealing) hasLostDirectory(ctx context.Context, i int, g fop.GFID) bool {
+	return slices.ContainsFunc(n.linksOn(ctx, i, g), func(l fop.Link) bool {
+		return Parked(l.Name) || n.h.Quorum.Met(n.copiesOf(ctx, l.Parent).missing)
+	})
+}
+
 // mayBeStranded reports whether an inode without a right name must not be removed from child on yet:
 //
 //   - It is stranded, or a child has failed a question that could have shown that (TestEachRequestOfHealingFails).
-//   - It has a name in a dirty directory, and the other name of that rename may be on a child that is away. Healing
-//     may have parked it here, or left it a stale name only (TestDenseFaults, seeds 1000530 and 1051230).
+//   - It is parked, or has an undecided name. A child that is away may have the name that is to stay.
 //   - It was stranded when the caller looked, and another healer has given it a right name since. So that is asked
 //     last (TestStrandedWhileLookedAt).
 func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) bool {
@@ -90,7 +97,24 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 	}
 	links := n.dirtyLinks(ctx, g)
 	_, stays, _ := n.nameThatStays(ctx, g, links)
-	return stays || len(links) > 0 && n.h.unheard(c) != 0 || n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
+	parked := slices.ContainsFunc(links, func(l dirtyLink) bool { return Parked(l.Name) })
+	if stays || n.h.unheard(c) != 0 && (parked || n.hasUndecidedName(ctx, g)) {
+		return true
+	}
+	return n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
+}
+
+// hasUndecidedName reports whether a child has an inode in a directory that is dirty on a source. That child need not
+// be dirty itself: it may have been away during the rename (TestDenseFaults, seed 1306).
+func (n *nameHealing) hasUndecidedName(ctx context.Context, g fop.GFID) bool {
+	for i := range n.copiesOf(ctx, g).m.Replied.Each {
+		for _, l := range n.linksOn(ctx, i, g) {
+			if n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry).Differ {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // isLostNowhere reports whether several children have an inode, and none has lost it. Else it is not stranded.
@@ -101,7 +125,7 @@ func (n *nameHealing) isLostNowhere(c *copies) bool {
 	return !n.h.Quorum.Divides() && (c.m.Replied&^lost).Len() >= 2 && lost&^n.h.neverHad(c, lost) == 0
 }
 
-// A dirtyLink is a name that a child has in a directory which is dirty there, or on a source.
+// A dirtyLink is a name that a child has in its dirty copy of a directory.
 type dirtyLink struct {
 	fop.Link
 	child int
@@ -116,11 +140,7 @@ func (n *nameHealing) dirtyLinks(ctx context.Context, g fop.GFID) (links []dirty
 	}
 	for i := range c.m.Replied.Each {
 		for _, l := range n.linksOn(ctx, i, g) {
-			if c.iatt[i].Nlink == 0 {
-				continue
-			}
-			parent := n.copiesOf(ctx, l.Parent)
-			if parent.unfinished(only(i)|parent.m.Direct(changelog.Entry).Sources, changelog.Entry) {
+			if c.iatt[i].Nlink > 0 && n.copiesOf(ctx, l.Parent).unfinished(only(i), changelog.Entry) {
 				links = append(links, dirtyLink{l, i})
 			}
 		}

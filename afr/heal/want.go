@@ -14,7 +14,7 @@ const (
 	busyPause = 20 * time.Millisecond
 	// busyFor is how long that goes on.
 	busyFor = 10 * time.Second
-	// longestPause bounds the pause after a try without progress, which doubles each time.
+	// longestPause bounds the pause that doubles while a brick refuses, or a name waits for one.
 	longestPause = time.Second
 )
 
@@ -46,7 +46,8 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 		}
 		// Bricks would get thousands of requests if a disk keeps refusing, or a name waits for a brick that is away.
 		// Names that have left a wrong place are progress, and so are new ones unless a disk has refused.
-		if o.NamesRemoved == removed && (p.Kind == Failed || p.Kind == Partly && o.NamesMade == made) {
+		idle := p.Kind == Partly && o.NamesMade == made && p.NamesMade+p.NamesRemoved == 0
+		if o.NamesRemoved == removed && (p.Kind == Failed || idle) {
 			wait = min(2*wait, longestPause)
 		} else {
 			wait = busyPause

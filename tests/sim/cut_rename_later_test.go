@@ -79,3 +79,56 @@ func TestCutRenameAndLaterChanges(t *testing.T) {
 		})
 	}
 }
+
+// inTurn runs one command without each of the bricks, in their order.
+func (s *sim) inTurn(m *client, bricks []int, commands ...string) {
+	for k, command := range commands {
+		s.whileAway(m, bricks[k], func() { s.do(m, command) })
+	}
+}
+
+// Bricks 0 and 1 keep stale names of a file that they have removed. Its cut rename over b/y is not finished for that.
+func TestRemovedFileReplacesNothing(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir c", "mkdir d", "touch c/l", "write c/l old", "touch b/y")
+		s.rest()
+		s.inTurn(m, []int{0, 1}, "mv c/l d/l", "mv d/l a/x")
+		s.cutRename(m, 1, 0, nil)
+		s.rest()
+		s.inTurn(m, []int{2, 2}, "rm a/x", "write b/y new")
+		s.confirmer.Inode(ctx, s.path(m, "b"))
+		s.wantHealedTree("a b b/y=new c d")
+	})
+}
+
+// Each brick has a stale name of a removed file, brick 0 by a loss of power. The file is not taken for stranded.
+func TestRemovedFileStaysAwayAfterLossOfPower(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		m, dying := s.connect(0), s.connect(1)
+		defer m.Close()
+		defer dying.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir c", "touch a/x")
+		s.rest()
+		s.do(dying, "mv a/x b/y")
+		s.crashAfterDelivery(dying)
+		s.loses(0, func() {})
+		s.rest()
+		s.do(m, "touch b/w") // brick 1 goes away with a dirty mark
+		s.inTurn(m, []int{1, 2}, "mv b/y c/z", "rm c/z")
+		s.wantHealedTree("a b b/w c")
+	})
+}
+
+// A stale copy's dirty mark does not make a removed file wait for the third brick, or programs with it.
+func TestLinksRemovedInRollingCrashes(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "mkdir a", "mkdir b", "mkdir c", "touch a/x", "ln a/x b/y", "ln a/x c/z")
+		s.rest()
+		s.do(m, "touch a/w") // brick 0 goes away with a dirty mark
+		s.inTurn(m, []int{0, 1, 2, 2}, "rm a/x", "rm b/y", "rm c/z", "touch a/n")
+	})
+}
