@@ -104,8 +104,9 @@ func (n *nameHealing) mayBeStranded(ctx context.Context, g fop.GFID, on int) boo
 	return n.isNeeded(ctx, g, only(on), 0) || n.unanswered.Load()
 }
 
-// hasUndecidedName reports whether a child has an inode in a directory that is dirty on a source. That child need not
-// be dirty itself: it may have been away during the rename (TestDenseFaults, seed 1306).
+// hasUndecidedName reports whether a child has an inode in a directory that is dirty on a source. Healing would remove
+// that inode, although an absent voter may keep the name. The child need not be dirty itself: it may have been away
+// during the rename (TestDenseFaults, seed 1306).
 func (n *nameHealing) hasUndecidedName(ctx context.Context, g fop.GFID) bool {
 	for i := range n.copiesOf(ctx, g).m.Replied.Each {
 		for _, l := range n.linksOn(ctx, i, g) {

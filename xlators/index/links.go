@@ -178,7 +178,8 @@ func (s *linkSet) count() int {
 	return len(s.known)
 }
 
-// has reports whether g is known to have a link. One for a change that may yet be abandoned does not count.
+// has reports whether g is known to have a link. An inode that was never here could get a tombstone. So the link of a
+// change that may yet be abandoned does not count.
 func (s *linkSet) has(g fop.GFID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
