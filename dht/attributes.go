@@ -96,10 +96,14 @@ func changeCopies[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.G
 	}
 	// Where a copy is missing, another client may be about to make it, and to even all of them out by what it read
 	// before this change (seed 674 of the rebalanced simulation). So the change is made again when that is over.
-	if unlock, err := d.lockAttributes(ctx, q, g); err == nil {
+	if unlock, err := whileBusy(func() (func(), error) { return d.lockAttributes(ctx, q, g) }); err == nil {
 		defer unlock()
-		if _, err := do(first); !fop.IsDown(err) {
-			did = changeOthers(ctx, d, first, do)
+		_, err := do(first)
+		if did = changeOthers(ctx, d, first, do); fop.IsDown(err) { // the others may have been evened out all the same
+			did = did[1:]
+		}
+		if len(did) == 0 {
+			return r, err
 		}
 	}
 	if len(did) == len(d.subs) {
@@ -144,7 +148,7 @@ func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did
 	return err
 }
 
-// changeOthers makes a change on all copies but the first, and returns those that have it now, the first included.
+// changeOthers makes a change on all copies but the first, and returns those that have it now: first, then others.
 func changeOthers[R any](ctx context.Context, d *distribute, first int, do func(i int) (R, error)) []int {
 	did, others := []int{first}, d.except(first)
 	got := xlator.EachOf(len(d.subs), others, do)

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/xlators/faults"
@@ -67,5 +68,32 @@ func TestClearedMarksKeepTheMode(t *testing.T) {
 	m.clearMarks(ctx, g)
 	if r, err := program.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil || r.Iatt.Mode != 0o600 {
 		t.Errorf("after chmod 600 the file is %+v, %v", r, err)
+	}
+}
+
+// A chmod cannot reach the mds, and then loses the first copy that it has changed. Another client evens all copies out
+// before the chmod has left its mark. The chmod stays (rebalanced, seed 100047695).
+func TestChmodEvenedOutBeforeItsMark(t *testing.T) {
+	subs := newSubs(t, 3)
+	m, other := newMortal(t, subs, 7, 1000), newDHT(t, subs)
+	g := dirs(t, m, fop.RootGFID, nameOn(other, fop.RootGFID, 1, "d"))
+	m.links[1].SetDown(true)
+	changed, lost := false, false
+	m.links[0].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+		changed = changed || op == fop.OpSetattr
+		if changed && !lost && op == fop.OpEntrylk {
+			lost = true
+			q := req()
+			must(t, other.evenOut(ctx, &q, g))
+		}
+		if lost {
+			a.Err = syscall.ENOTCONN
+		}
+		return a
+	})
+	_, err := m.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
+	must(t, err)
+	if mode := attributesOf(t, newDHT(t, subs), g).Mode; mode != 0o700 || !lost {
+		t.Errorf("after chmod 700 the mode is %o; the copies were evened out: %t", mode, lost)
 	}
 }
