@@ -91,6 +91,11 @@ const (
 	AskTombstone
 	// TellDropTombstone has the brick forget that removal.
 	TellDropTombstone
+	// AskMovedTo: into which directories have clients renamed from this one, both being dirty ever since? → Links,
+	// without names
+	AskMovedTo
+	// AskMovedFrom is AskMovedTo for renames into this directory.
+	AskMovedFrom
 )
 
 // ButSizeAndTimes has TellDecideAttributes leave out what follows a file's data.

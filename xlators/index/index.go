@@ -5,12 +5,13 @@
 //   - indices/xattrop/<gfid>: an inode with a non-zero xattr that begins with xattrop-pending-watchlist;
 //   - indices/dirty/<gfid>: an inode with a non-zero xattrop-dirty-watchlist;
 //   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed;
-//   - indices/gofs-removed/<gfid>: an inode that was removed while it was in indices/xattrop (tombstones.go).
+//   - indices/gofs-removed/<gfid>: an inode that was removed while it was in indices/xattrop (tombstones.go);
+//   - indices/gofs-renames/<gfid>.<gfid>: two dirty directories, the old and the new one of a rename (partners.go).
 //
 // Protocol: a link is added before the xattrs change and removed after they were seen to be all zero. A crash in
 // between leaves a link too many, never one too few.
 //
-// Intercepts: Xattrop; State for fop.AskPending, fop.AskBlamed and tombstones; Opendir of the lists (fop.IndexPending
+// Intercepts: Xattrop; State for questions about all of these lists; Opendir of the lists (fop.IndexPending
 // and its like); Create, Mkdir, Mknod and Symlink; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
 // apart: the child makes durable, then each item's marks go by Xattrop.
 //
@@ -64,6 +65,7 @@ type Index struct {
 	sets       [sets]*linkSet
 	entries    *entrySet
 	tombstones *tombstoneSet
+	moves      *moveSet
 }
 
 // New makes an index over one subvolume. Without a watchlist nothing is listed there.
@@ -102,7 +104,10 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	if x.entries, err = newEntrySet(base, uuid); err != nil {
 		return err
 	}
-	x.tombstones, err = newTombstoneSet(base, uuid)
+	if x.tombstones, err = newTombstoneSet(base, uuid); err != nil {
+		return err
+	}
+	x.moves, err = newMoveSet(base, uuid, x.sets[Dirty])
 	return err
 }
 
@@ -132,6 +137,9 @@ func (x *Index) closeFds() {
 	if x.tombstones != nil {
 		x.tombstones.close()
 	}
+	if x.moves != nil {
+		x.moves.close()
+	}
 }
 
 // Xattrop implements xlator.Cluster.
@@ -144,6 +152,7 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		x.end(ctx, began, q, nil)
 		return nil, err
 	}
+	renames := x.moves.renames.Load()
 	r, err := x.Child.Xattrop(ctx, q)
 	if fop.IsGone(err) {
 		// The inode was removed while it was marked. No client will unmark it.
@@ -156,6 +165,9 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	if err != nil {
 		x.end(ctx, began, q, nil) // the change may have been made
 		return nil, err
+	}
+	if x.areNamesClean(r.Values) {
+		x.moves.drop(q.GFID, renames)
 	}
 	x.end(ctx, began, q, r.Values)
 	if err := x.entries.remove(q.GFID, q.EntryDelete); err != nil {
@@ -238,13 +250,15 @@ func (x *Index) allZero(ctx context.Context, q *fop.XattropReq, s *linkSet) (boo
 	return s.zeros(r.Xattrs), nil
 }
 
-// State answers fop.AskPending, fop.AskBlamed, fop.AskTombstone and fop.TellDropTombstone.
+// State answers fop.AskPending, fop.AskBlamed, and the questions about tombstones and partners.
 func (x *Index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	switch q.Ask {
 	case fop.AskPending:
 		return &fop.StateReply{Count: uint64(x.sets[Pending].count())}, nil
 	case fop.AskBlamed:
 		return &fop.StateReply{Blamed: x.sets[Pending].blamed()}, nil
+	case fop.AskMovedTo, fop.AskMovedFrom:
+		return &fop.StateReply{Links: x.moves.partnersOf(q.GFID, q.Ask)}, nil
 	case fop.AskTombstone:
 		return &fop.StateReply{Yes: x.hasTombstone(q.GFID)}, nil
 	case fop.TellDropTombstone:
@@ -344,6 +358,7 @@ func (x *Index) Names(dir fop.GFID) ([]string, error) { return x.entries.names(d
 // Purge takes an inode that does not exist any more from all lists. A pending one leaves a tombstone.
 func (x *Index) Purge(g fop.GFID) error {
 	x.leaveTombstone(g)
+	x.moves.drop(g, x.moves.renames.Load())
 	for _, s := range x.sets {
 		if err := s.purge(g); err != nil {
 			return err

@@ -3,8 +3,6 @@ package index
 import (
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -16,56 +14,31 @@ import (
 // mostTombstones bounds the memory and the room on disk that a long outage takes. Later removals leave no tombstone.
 const mostTombstones = 1 << 20
 
-// tombstoneSet is the directory gofs-removed. It is made with the first tombstone: else a brick from GlusterFS could
-// not start on a full disk.
+// tombstoneSet is the directory gofs-removed.
 type tombstoneSet struct {
-	path, uuid string
-
 	mu    sync.Mutex // guards all below, and the directory's content
-	base  *base      // nil: the directory is not open
+	dir   lazyDir
 	gfids map[fop.GFID]bool
 }
 
 // newTombstoneSet reads the tombstones that there are.
 func newTombstoneSet(root, uuid string) (*tombstoneSet, error) {
-	s := &tombstoneSet{path: root + "/gofs-removed", uuid: uuid, gfids: map[fop.GFID]bool{}}
-	if unix.Access(s.path, unix.F_OK) == unix.ENOENT {
-		return s, nil
-	}
-	if err := s.open(); err != nil {
-		return nil, err
-	}
-	err := s.base.each(func(name string) {
+	s := &tombstoneSet{dir: lazyDir{path: root + "/gofs-removed", uuid: uuid}, gfids: map[fop.GFID]bool{}}
+	err := s.dir.read(func(name string) {
 		if g, err := fop.ParseGFID(name); err == nil {
 			s.gfids[g] = true
 		}
 	})
 	if err != nil {
-		s.close()
 		return nil, err
 	}
 	return s, nil
 }
 
-// open opens the directory, unless that was done before. mu is held.
-func (s *tombstoneSet) open() error {
-	if s.base != nil {
-		return nil
-	}
-	b := &base{}
-	if err := b.open(s.path, "gofs-removed-", s.uuid); err != nil {
-		return err
-	}
-	s.base = b
-	return nil
-}
-
 func (s *tombstoneSet) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.base != nil {
-		unix.Close(s.base.dir)
-	}
+	s.dir.close()
 }
 
 // add makes a tombstone. After an error it is in memory only, and lasts as long as the process.
@@ -76,10 +49,7 @@ func (s *tombstoneSet) add(g fop.GFID) error {
 		return nil
 	}
 	s.gfids[g] = true
-	if err := s.open(); err != nil {
-		return err
-	}
-	return s.base.link(s.base.dir, g.String())
+	return s.dir.add(g.String())
 }
 
 func (s *tombstoneSet) has(g fop.GFID) bool {
@@ -92,8 +62,8 @@ func (s *tombstoneSet) has(g fop.GFID) bool {
 func (s *tombstoneSet) drop(g fop.GFID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.gfids[g] && s.base != nil {
-		if err := remove(s.base.dir, g.String()); err != nil && err != unix.ENOENT {
+	if s.gfids[g] {
+		if err := s.dir.remove(g.String()); err != nil {
 			return err
 		}
 	}

@@ -40,11 +40,17 @@ func TestTombstoneOutlivesPurgeAndProcess(t *testing.T) {
 	wantTombstone(t, x, g, true)
 	purge(t, x, g)
 	wantLinks(t, dir, "xattrop")
+	wantTombstone(t, restarted(t, dir), g, true)
+}
+
+// restarted returns the index in dir as another process finds it.
+func restarted(t *testing.T, dir string) *Index {
+	t.Helper()
 	empty, err := mem.New(xlator.Env{}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantTombstone(t, overChild(t, dir, empty), g, true)
+	return overChild(t, dir, empty)
 }
 
 func TestNoTombstoneWithoutBlame(t *testing.T) {
@@ -71,7 +77,7 @@ func TestTombstoneGoesWhenInodeIsMadeAgain(t *testing.T) {
 func TestTombstoneThatTheDiskRefuses(t *testing.T) {
 	dir := t.TempDir()
 	x := over(t, dir)
-	if err := os.WriteFile(x.tombstones.path, nil, 0o600); err != nil {
+	if err := os.WriteFile(x.tombstones.dir.path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	g := removed(t, x, blame)

@@ -61,6 +61,7 @@ func (x *Index) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 
 // Rename implements xlator.Entries.
 func (x *Index) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	x.recordRename(q)
 	r, err := x.Child.Rename(ctx, q)
 	if err == nil {
 		x.noteUnlinked(&r.Replaced)
