@@ -28,7 +28,8 @@ const (
 //  1. The copies that no child blames are sources.
 //  2. If there is none, those are that fewer than a quorum may blame (fewBlame). A change is acknowledged only when a
 //     quorum blames all copies that missed it. So such a copy has missed nothing that was acknowledged: its blame comes
-//     from changes that failed.
+//     from changes that failed. A replaced brick has lost its blame, so copies that have only a Precaution against them
+//     come first.
 //  3. There are no sources if too many children do not say which copies they blame, since they are away or their marks
 //     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
 //  4. If different bricks decided the two names of a cut rename, both could go. So for names, the copies of
@@ -42,6 +43,9 @@ func (m *Matrix) Direct(k Class) Direction {
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
+		if k == Entry {
+			src = cmp.Or(src&m.onlyByPrecaution(m.Replied), src)
+		}
 	case k == Entry:
 		src |= m.blamedInDoubt(k)
 	}
@@ -92,6 +96,46 @@ const Restarted = 1 << 16
 // whose copies are not all good. The removal may come to one copy only, and take that copy's blame along.
 const SharedByQuorum = 1 << 24
 
+// Precaution returns the blame by which a healer takes a child's vote in a dirty directory. That child has missed no
+// acknowledged change. As always for a directory, Data says that any name may differ; its size tells this blame from
+// all other.
+func Precaution() Counters { return Counters{Data: precautionWeight, Entry: 1} }
+
+const precautionWeight = 1 << 8
+
+// VotersButForPrecaution returns the sources of a directory's names, as if no child had been blamed with Precaution.
+func (m *Matrix) VotersButForPrecaution() Set {
+	voters := m.Direct(Entry).Sources
+	return voters | m.onlyByPrecaution(voters)
+}
+
+// BlamedAsPrecaution returns the children whose blame in a directory has a Precaution in it.
+func (m *Matrix) BlamedAsPrecaution() (s Set) {
+	for i := range m.Replied.Each {
+		for j := range m.N {
+			if c := m.Pending[i][j]; c[Data] >= precautionWeight {
+				s |= Of(j)
+			}
+		}
+	}
+	return s
+}
+
+// onlyByPrecaution returns the children with readable marks that those in by blame for names, but only with Precaution.
+func (m *Matrix) onlyByPrecaution(by Set) Set {
+	var precaution, other Set
+	for j := range (m.Replied &^ m.Unread).Each {
+		for i := range (m.blamers(j, Entry) & by).Each {
+			if c := m.Pending[i][j]; c[Data] == precautionWeight*c[Entry] {
+				precaution |= Of(j)
+			} else {
+				other |= Of(j)
+			}
+		}
+	}
+	return precaution &^ other
+}
+
 // BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with
 // this blame. Else it and child j would be a quorum that takes j's stale copy for a good one.
 func (m *Matrix) BlameBySources(j int) (c Counters) {
@@ -128,9 +172,13 @@ func (m *Matrix) LostBlame(k Class) Set {
 }
 
 // ToShare returns what to add to child i's blame of child j, so that it is SharedByQuorum where a quorum blames j.
+//
+// Exception: j is away, and no child blames i. Then i's blame is enough. Child j may have outdated blame of i, and only
+// the copy that goes could refute that (tests/sim: TestDenseFaults, seed 3105356).
 func (m *Matrix) ToShare(i, j int) (add Counters) {
 	for k, n := range m.Pending[i][j] {
-		if n != 0 && n < SharedByQuorum && m.Quorum.Met(m.blamers(j, Class(k))) {
+		vouched := !m.Replied.Has(j) && m.Quorum.Met(m.Replied&^m.Unread) && m.blamers(i, Class(k)) == 0
+		if n != 0 && n < SharedByQuorum && (vouched || m.Quorum.Met(m.blamers(j, Class(k)))) {
 			add[k] = SharedByQuorum
 		}
 	}

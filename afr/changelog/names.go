@@ -24,6 +24,7 @@ type NameVote struct {
 	// other inodes: the one copy that is left blames itself. Of any inode: a quorum has tombstones of it.
 	ContentLost func(Seen) bool
 	// Unfinished: all copies of the file say that a change is under way, so that its creation may never have ended.
+	// Or a quorum has tombstones of it, and a copy without the name has lost its vote by a Precaution only.
 	Unfinished func(Seen) bool
 	// Only for Merge. Changed are the voters that have recorded a change of this name that others missed. Complete are
 	// the voters that have recorded all such changes in the directory.

@@ -59,6 +59,9 @@ func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 // unheard returns the children that have not said whether they have the inode.
 func (h *Healer) unheard(c *copies) set { return h.all() &^ (c.m.Replied | c.missing) }
 
+// voters returns the copies of a directory that have missed no change of names.
+func (c *copies) voters() set { return c.m.Direct(changelog.Entry).Sources }
+
 // marked reports whether anything is marked: a child is blamed, or a copy is dirty.
 func (c *copies) marked() bool {
 	return c.m.Marked(changelog.Data) || c.m.Marked(changelog.Metadata) || c.m.Marked(changelog.Entry)

@@ -50,6 +50,7 @@
 //     marks.go
 //   - a copy made from a stale one: TestMakeFromAStaleCopy, knowAll in name_make.go
 //   - a stale copy outlives those that blame it: tests/sim, TestStaleCopyOutlivesTheOthers; tombstones.go
+//   - different bricks decide the two names of a rename: tests/sim, TestCutRenameKeepsOneName; partners.go
 //   - the arbiter is the only witness: TestMakeFromTheArbiter, and last in name.go
 //   - clients rename what is looked for: TestRenamedWhileLookedFor
 //   - the only brick that is right goes away: TestNobodyLeftToJudge
@@ -67,5 +68,5 @@
 // # Locks
 //
 // The healers' lock comes first, then those that clients take, as afr takes them: tried on all bricks, else in the
-// order of the bricks (xlator.LockOn). The lock of a second directory is only tried for.
+// order of the bricks (xlator.LockOn). The lock of a second directory is only tried for, or waited for with a limit.
 package heal

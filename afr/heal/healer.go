@@ -123,6 +123,8 @@ type Outcome struct {
 	Made []fop.GFID
 	// First are names that are to be healed before: what waits belongs there, or below. Not all, if they are many.
 	First []fop.Link
+	// Weakened are other directories in which healing has left fewer good copies than a quorum (partners.go).
+	Weakened []fop.GFID
 	// Why says what is missing, if Kind is greater than Healed.
 	Why string
 }
@@ -138,6 +140,7 @@ func (o *Outcome) add(p Outcome) {
 	o.NamesRemoved += p.NamesRemoved
 	o.Made = append(o.Made, p.Made...)
 	o.First = append(o.First, p.First...)
+	o.Weakened = append(o.Weakened, p.Weakened...)
 }
 
 // mostFirst bounds Outcome.First.

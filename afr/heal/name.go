@@ -258,6 +258,12 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 // are exchanged, and then the wrong one goes. Clients may read this copy meanwhile, and would find no such name. And if
 // the disk became full halfway, the missing name would count as a removal. missing: child i has to get the inode first.
 func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
+	if n.dir.partnersWait != nil {
+		return nil
+	}
+	if wrong := n.seen[i]; wrong.Type != fop.TypeDir && n.removalOn(i).needsOtherNameFirst(ctx, wrong.GFID) {
+		return nil
+	}
 	beside := parkPrefix + n.seen[i].GFID.String() // where what is wrong waits, if it has to
 	if !n.record(ctx, i, n.reference(i), beside) {
 		return nil
@@ -505,15 +511,6 @@ func (n *nameHealing) staysRemoved(ctx context.Context, i int, dir fop.GFID) boo
 	return true
 }
 
-// noteFirst notes a name that is to be healed before this one.
-func (n *nameHealing) noteFirst(at fop.Link) {
-	n.dir.mu.Lock()
-	defer n.dir.mu.Unlock()
-	if len(n.dir.job.out.First) < mostFirst {
-		n.dir.job.out.First = append(n.dir.job.out.First, at)
-	}
-}
-
 // noteMisplacedAbove has the directories from dir upwards healed first that child i has in other places than a copy
 // that knows better. Else two directories that have become each other's parent would wait (TestParentBecomesChild).
 func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFID) {
@@ -524,7 +521,7 @@ func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFI
 			return
 		}
 		if !slices.Contains(n.linksOn(ctx, i, dir), right[0]) {
-			n.noteFirst(right[0])
+			n.dir.noteFirst(right[0])
 		}
 		dir = right[0].Parent
 	}
@@ -555,7 +552,7 @@ func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 // clear takes away what child i has in the place of what is right, and has now under the name
 // given. What lives on elsewhere goes to its place, or waits for it.
 func (n *nameHealing) clear(ctx context.Context, i int, name string) error {
-	r := &removal{h: n.h, n: n, on: i, ref: n.reference(i)}
+	r := n.removalOn(i)
 	_, err := r.remove(ctx, n.dir.gfid, name, n.seen[i], false)
 	if err == errNotEmpty {
 		r.keepDirectory()

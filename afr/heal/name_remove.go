@@ -3,6 +3,7 @@ package heal
 import (
 	"context"
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
@@ -20,12 +21,19 @@ type removal struct {
 	interrupted bool
 }
 
+// removalOn begins a removal on child i.
+func (n *nameHealing) removalOn(i int) *removal {
+	return &removal{h: n.h, n: n, on: i, ref: n.reference(i)}
+}
+
 // remove takes away a name, with all that is below it. must: the name has to become free, so that an inode that is
 // needed is parked under a name of the healer's. gone: the name is free.
 func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s changelog.Seen, must bool) (gone bool,
 	err error) {
 	c := r.n.copiesOf(ctx, s.GFID)
 	switch {
+	case r.n.dir.partnersWait != nil:
+		return false, nil
 	case r.n.dir.copies.m.Replied&^(c.m.Replied|c.missing) != 0:
 		r.n.dir.postpone("a brick cannot say whether it has an inode")
 		return false, nil
@@ -46,6 +54,9 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	}
 	if s.Type != fop.TypeDir {
 		return r.unlink(ctx, fop.Link{Parent: dir, Name: name}, s.GFID, c)
+	}
+	if !r.n.dir.leavePartners(ctx, s.GFID, c) {
+		return false, nil
 	}
 	if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
 		return false, err
@@ -206,6 +217,9 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	defer healers.release(ctx)
 	at := fop.Link{Parent: dir, Name: name}
 	if s.Type != fop.TypeDir {
+		if !must && r.needsOtherNameFirst(ctx, s.GFID) {
+			return false, nil
+		}
 		st, err := r.h.children[r.on].Stat(ctx, &fop.StatReq{Req: r.n.dir.held.req(r.on), GFID: s.GFID})
 		if err != nil {
 			return false, err
@@ -228,11 +242,50 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	return r.n.rename(ctx, r.on, at, fop.Link{Parent: r.n.dir.gfid, Name: park}, s.GFID)
 }
 
+// needsOtherNameFirst postpones the name if a voter has to get another one of file g before it loses this one. Else it
+// would have neither name of a cut rename, and might still win the second vote (TestDenseFaults, seed 5157780).
+func (r *removal) needsOtherNameFirst(ctx context.Context, g fop.GFID) (mustWait bool) {
+	if !r.isOutvoted() {
+		return false
+	}
+	d, own := r.n.dir, r.n.linksOn(ctx, r.on, g)
+	for i := range (d.voters &^ r.n.wrong()).Each {
+		for _, l := range r.n.linksOn(ctx, i, g) {
+			if !slices.Contains(own, l) && r.isAboutToGet(ctx, l, g) {
+				d.noteFirst(l)
+				mustWait = true
+			}
+		}
+	}
+	if mustWait = mustWait || r.n.unanswered.Load(); mustWait {
+		d.postpone("a file has to get the other name of its rename first")
+	}
+	return mustWait
+}
+
+// isAboutToGet reports whether the same voters are going to give the child a name of g. Two names could wait for each
+// other after a cut exchange. So a name that is being replaced waits only for one that is free.
+func (r *removal) isAboutToGet(ctx context.Context, l fop.Link, g fop.GFID) bool {
+	there := r.n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry)
+	if Parked(l.Name) || !there.Differ || there.Sources != r.n.dir.voters {
+		return false
+	}
+	if taken, _ := r.n.hasOther(ctx, only(r.on), l, g); taken && !r.n.decision.GFID.IsZero() {
+		return false
+	}
+	winner, known := r.n.foreseeVote(ctx, l)
+	return winner == g || !known
+}
+
 // leavesOnlyStaleNames reports whether none of a voter's other names of a file is right. The new name of a cut rename
 // may still be voted away, and then none would be right (TestDenseFaults, seed 1006729).
 func (r *removal) leavesOnlyStaleNames(ctx context.Context, g fop.GFID) bool {
-	d := r.n.dir
-	return d.direction.Differ && d.voters.Has(r.on) && !r.h.Quorum.Divides() && !r.n.hasRightName(ctx, r.on, g, 0, true)
+	return r.isOutvoted() && !r.n.hasRightName(ctx, r.on, g, 0, true)
+}
+
+// isOutvoted reports whether the child is a voter, and loses the name since a change was cut short.
+func (r *removal) isOutvoted() bool {
+	return r.n.dir.direction.Differ && r.n.dir.voters.Has(r.on) && !r.h.Quorum.Divides()
 }
 
 // unlinkOneOfMany takes a name away from a file that has others.
@@ -255,7 +308,7 @@ func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (don
 			if to == at {
 				continue
 			}
-			r.n.noteFirst(to)
+			r.n.dir.noteFirst(to)
 			if !r.placeIsRight(ctx, ref, to, g) {
 				continue
 			}
@@ -271,7 +324,7 @@ func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (don
 // directory, and child r.on is not.
 func (r *removal) placeIsRight(ctx context.Context, ref int, at fop.Link, g fop.GFID) bool {
 	c := r.n.copiesOf(ctx, at.Parent)
-	sources := c.m.Direct(changelog.Entry).Sources
+	sources := c.voters()
 	if !sources.Has(ref) || sources.Has(r.on) || c.broken != "" {
 		return false
 	}

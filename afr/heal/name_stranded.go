@@ -12,6 +12,8 @@ import (
 // renamed, and the other by one that has not. Then neither name is right, and the inode is stranded: healing would
 // remove what no program has removed. So one of its names stays (tests/sim: TestRenameDecidedTwice).
 //
+// partners.go prevents that, unless the rename has left no record, or no brick is good in both directories.
+//
 // Three things tell a stranded inode from one that was removed:
 //
 //  1. No brick has lost it. Each has it, or is blamed for all of it, as a brick is that never had it.

@@ -22,26 +22,30 @@ import (
 // removal was never acknowledged then. mustWait: a child that is away, or fails, has to tell.
 //
 // One stale copy may look the same after a removal that was acknowledged. Waiting for each of these would stop the
-// parent in a rolling reboot. So the name waits only if that copy was changed after the removal.
+// parent in a rolling reboot. So the name waits only if that copy may have been changed after the removal.
 func (n *nameHealing) keepUsedDirectory(ctx context.Context) (mustWait bool) {
-	if !n.dir.direction.Differ || n.h.Quorum.Divides() { // without a quorum: namesToKeep
+	if !n.dir.direction.Differ && !n.removes || n.h.Quorum.Divides() { // without a quorum: namesToKeep
 		return false
 	}
 	for i := range n.dir.copies.m.Replied.Each {
 		s := n.seen[i]
-		if s.Type != fop.TypeDir || s.GFID == n.decision.GFID {
+		if s.Type != fop.TypeDir || s.GFID == n.decision.GFID || n.removedByQuorum(ctx, s.GFID) {
 			continue
 		}
-		switch used, err := n.usedOn(ctx, s.GFID); {
+		used, err := n.usedOn(ctx, s.GFID)
+		if used != 0 {
+			used &= n.countingCopies(ctx, i)
+		}
+		switch {
 		case err != nil:
 			n.dir.postpone("a brick cannot say what is in a directory that is to go")
 			return true
-		case used&n.dir.voters != 0 || n.h.Quorum.Met(used):
+		case (used & n.dir.voters).Has(i) || n.h.Quorum.Met(used):
 			n.h.Log.Warn("healing: a directory stays whose removal was cut short, since it has got names since",
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
 			return false
-		case used.Has(i) && n.h.Quorum.Met(used|n.dir.away()) && n.isNewerThanParent(ctx, i):
+		case used.Has(i) && n.h.Quorum.Met(used|n.dir.away()) && n.mayBeChangedSinceRemoval(ctx, i):
 			n.dir.postpone("a directory has got names since its removal on one brick, and another brick is away")
 			return true
 		}
@@ -49,7 +53,25 @@ func (n *nameHealing) keepUsedDirectory(ctx context.Context) (mustWait bool) {
 	return false
 }
 
-// usedOn returns the children that have directory g under the name, and whose copy is used.
+// countingCopies returns the children whose use of the holder's directory may keep this name. Usually they have it
+// under the name, in a dirty parent.
+//
+// Exception: it has no right name, and this one is free. Then all copies count. Example: one brick has missed a rename,
+// and the rmdir of the new name was cut short (TestDenseFaults, seed 5001607).
+func (n *nameHealing) countingCopies(ctx context.Context, holder int) (s set) {
+	g := n.seen[holder].GFID
+	if n.removes && !n.isNeeded(ctx, g, 0, 0) && n.mayBeChangedSinceRemoval(ctx, holder) {
+		return n.h.all()
+	}
+	for i := range n.dir.copies.m.Replied.Each {
+		if n.dir.direction.Differ && n.seen[i].GFID == g {
+			s |= only(i)
+		}
+	}
+	return s
+}
+
+// usedOn returns the children whose copy of directory g is used.
 func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err error) {
 	c := n.copiesOf(ctx, g)
 	for i := range c.m.Replied.Each {
@@ -57,7 +79,7 @@ func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err err
 		for j := range (n.dir.voters & c.missing).Each {
 			blames = blames || c.blamedBy(j, only(i), changelog.Entry)
 		}
-		if !blames || n.seen[i].GFID != g {
+		if !blames {
 			continue
 		}
 		names, err := n.h.begins(ctx, i, n.dir.held.req(i), g)
@@ -69,6 +91,12 @@ func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err err
 		}
 	}
 	return used, nil
+}
+
+// mayBeChangedSinceRemoval reports whether child i's directory under the name may have got its names after the voters
+// removed it. If these had emptied it without child i, they would have blamed that child, and have a tombstone.
+func (n *nameHealing) mayBeChangedSinceRemoval(ctx context.Context, i int) bool {
+	return n.isNewerThanParent(ctx, i) || n.dir.direction.Differ && n.askTombstones(ctx, n.seen[i].GFID).on == 0
 }
 
 // isNewerThanParent reports whether child i's directory under the name was changed later than the parent on each voter.

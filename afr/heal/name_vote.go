@@ -20,7 +20,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		Complete:    n.dir.complete,
 		Lives:       func(g fop.GFID) set { return n.livesOn(ctx, g) },
 		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) || n.removedByQuorum(ctx, s.GFID) },
-		Unfinished:  func(s changelog.Seen) bool { return n.neverFinished(ctx, s) },
+		Unfinished:  func(s changelog.Seen) bool { return n.neverFinished(ctx, s) || n.removedByQuorum(ctx, s.GFID) },
 	}
 	for i := range n.dir.voters.Each {
 		if n.dir.changes[i][n.name] {
@@ -28,6 +28,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		}
 	}
 	n.decision = v.Decide()
+	n.keepScattered(ctx) // it foresees other votes, for which this name still counts
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
 	n.keepFileWithData(ctx)
 	n.followRenamed(ctx)
@@ -84,7 +85,7 @@ func (n *nameHealing) followRenamed(ctx context.Context) {
 	from := cmp.Or(renamed&n.dir.voters, renamed).Lowest()
 	// If a good copy of the new parent lacks the new name, that may go, too. Both names would wait for each other.
 	for _, l := range n.linksOn(ctx, from, n.decision.GFID) {
-		if n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry).Sources&^renamed != 0 {
+		if n.copiesOf(ctx, l.Parent).voters()&^renamed != 0 {
 			return
 		}
 	}
@@ -370,7 +371,7 @@ func (n *nameHealing) isRight(ctx context.Context, l fop.Link, g fop.GFID, depth
 	if !n.h.Quorum.Met(c.m.Replied) {
 		return unknown && n.isNeeded(ctx, l.Parent, 0, depth+1)
 	}
-	sources := c.m.Direct(changelog.Entry).Sources
+	sources := c.voters()
 	if sources == 0 {
 		return unknown
 	}

@@ -35,6 +35,8 @@ type dirHealing struct {
 	job  *job     // that this is a part of
 	// aside: single names are healed without the healers' lock. Another healer may be halfway through the directory.
 	aside bool
+	// partnersWait is why the directory must not be decided now, or nil: see lockWithPartners.
+	partnersWait error
 
 	// What is seen under the lock of the directory's names. Clients may have the directory between two portions. Then
 	// these are set anew (lockNames).
@@ -75,7 +77,7 @@ func (j *job) directory() *dirHealing {
 func (j *job) names(ctx context.Context) error {
 	// 1. Lock all names. Is anything marked, and do enough copies say what they know?
 	d := j.directory()
-	if err := d.lockNames(ctx); err != nil {
+	if err := d.lockWithPartners(ctx); err != nil {
 		return err
 	}
 	defer func() { d.held.release(ctx) }()
@@ -406,6 +408,15 @@ func (d *dirHealing) postponeAs(k Kind, why string) {
 	d.job.out.note(k, why)
 }
 
+// noteFirst notes a name that is to be healed before this directory.
+func (d *dirHealing) noteFirst(at fop.Link) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.job.out.First) < mostFirst {
+		d.job.out.First = append(d.job.out.First, at)
+	}
+}
+
 // blameAway blames the children that are away, before an inode goes whose removal may never have been acknowledged.
 // Such a child may have the name still. It would be believed when it is back, and with it a file whose good copies
 // have gone (arbiter, seed 7343). In the end marksAfter does the same, but only if no name has to wait.
@@ -427,11 +438,17 @@ func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
 // directory is moved. Else a child that comes back could bring back the old name there, while the others have
 // removed what the rename replaced (distributed replica 3, seed 18469).
 func (d *dirHealing) blameAwayIn(ctx context.Context, l *lock) error {
+	if d.partnersWait != nil {
+		return d.partnersWait
+	}
 	away := d.away()
 	if away == 0 || !d.direction.Differ || d.h.Quorum.Divides() {
 		return nil
 	}
-	deltas := d.h.blameDeltas(changelog.One(changelog.Data, changelog.Entry), away) // data: of any names
+	if l.sync(ctx, d.voters) == 0 { // as in partnership.blameIn
+		return errDown
+	}
+	deltas := d.h.blameDeltas(changelog.Precaution(), away)
 	return l.addMarks(ctx, l.gfid, d.copies.m.Replied, deltas)
 }
 

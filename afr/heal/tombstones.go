@@ -2,7 +2,6 @@ package heal
 
 import (
 	"context"
-	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -34,33 +33,40 @@ func (n *nameHealing) tombstonesOf(ctx context.Context, g fop.GFID) tombstones {
 	if n.h.Quorum.Divides() || c.typ() == fop.TypeLink || !n.h.Quorum.Met(n.h.all()&^c.m.Replied) {
 		return tombstones{}
 	}
+	n.tombstones[g] = n.askTombstones(ctx, g)
+	return n.tombstones[g]
+}
+
+// askTombstones asks the children that lack an inode for its tombstone.
+func (n *nameHealing) askTombstones(ctx context.Context, g fop.GFID) tombstones {
+	c := n.copiesOf(ctx, g)
 	got := on(c.missing, func(i int) (*fop.StateReply, error) {
 		return n.h.children[i].State(ctx, &fop.StateReq{Req: n.dir.held.req(i), GFID: g, Ask: fop.AskTombstone})
 	})
 	t := tombstones{unsure: n.h.unheard(c)}
 	for i := range c.missing.Each {
-		switch errno := fop.Errno(got[i].Err); {
-		case errno == syscall.ENODATA || errno == syscall.EPERM: // the brick's version keeps no tombstones
+		switch {
+		case isUnknownQuestion(got[i].Err):
 		case got[i].Err != nil:
 			t.unsure |= only(i)
 		case got[i].Reply.Yes:
 			t.on |= only(i)
 		}
 	}
-	n.tombstones[g] = t
 	return t
 }
 
 // removedByQuorum reports whether an inode must lose the vote, since a quorum has tombstones of it.
 //
 // Tombstones could take an acknowledged name away. So they count only if a voter lacks the inode under this name.
-// Both outcomes are right then.
+// Both outcomes are right then. Its vote may have been taken while this name waited for it (TestDenseFaults, seed
+// 5257648).
 //
 // Exception: that voter has another directory there. Example: "mv x y" over a directory is cut short, and x goes back
 // to its old name. The failed rename would have removed y.
 func (n *nameHealing) removedByQuorum(ctx context.Context, g fop.GFID) bool {
 	disputed := false
-	for i := range n.dir.voters.Each {
+	for i := range n.dir.copies.m.VotersButForPrecaution().Each {
 		switch s := n.seen[i]; {
 		case s.GFID == g:
 		case s.Type == fop.TypeDir:

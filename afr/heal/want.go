@@ -21,7 +21,9 @@ const (
 // Want heals what a program waits for. If the inode is missing somewhere, it is made there, with the directories above
 // it. No other name in these is looked at. whole: attributes, data and names of the inode are healed, too.
 func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, err error) {
-	end := time.Now().Add(busyFor)
+	defer func() { h.healWeakened(ctx, o.Weakened) }()
+	begin := time.Now()
+	end := begin.Add(busyFor)
 	if o, err = h.existSoon(ctx, g, end); err != nil || !whole {
 		return o, err
 	}
@@ -31,6 +33,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 			o.add(p)
 			return o, err
 		}
+		o.Weakened = append(o.Weakened, p.Weakened...)
 		removed, made := o.NamesRemoved, o.NamesMade
 		for _, at := range p.First {
 			err := h.exist(ctx, at.Parent, &o, 0)
@@ -46,11 +49,13 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 		}
 		// Bricks would get thousands of requests if a disk keeps refusing, or a name waits for a brick that is away.
 		// Names that have left a wrong place are progress, and so are new ones unless a disk has refused.
-		idle := p.Kind == Partly && o.NamesMade == made && p.NamesMade+p.NamesRemoved == 0
-		if o.NamesRemoved == removed && (p.Kind == Failed || idle) {
-			wait = min(2*wait, longestPause)
-		} else {
+		switch idle := o.NamesMade == made && p.NamesMade+p.NamesRemoved == 0; {
+		case o.NamesRemoved != removed || !idle && p.Kind != Failed:
 			wait = busyPause
+		case p.Kind == Busy: // a lock may be free at any moment: the program loses a tenth of its time at most
+			wait = max(busyPause, time.Since(begin)/10)
+		default:
+			wait = min(2*wait, longestPause)
 		}
 	}
 }
@@ -124,7 +129,7 @@ func (j *job) oneName(ctx context.Context, name string) error {
 	defer j.turn.end()
 	d := j.directory()
 	d.aside = true
-	if err := d.lockNames(ctx); err != nil {
+	if err := d.lockWithPartners(ctx); err != nil {
 		return err
 	}
 	defer func() { d.held.release(ctx) }()

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // An aftermath is a rename of the directory a/x to b/y that only the holder does. The others go on without that brick.
@@ -116,7 +118,11 @@ func TestRemovedFileStaysAwayAfterLossOfPower(t *testing.T) {
 		s.loses(0, func() {})
 		s.rest()
 		s.do(m, "touch b/w") // brick 1 goes away with a dirty mark
-		s.inTurn(m, []int{1, 2}, "mv b/y c/z", "rm c/z")
+
+		m.links[0].misbehave(refuse(fop.OpUnlink)) // else the client would heal a/x with its partner b
+		s.inTurn(m, []int{1}, "mv b/y c/z")
+		m.links[0].misbehave(nil)
+		s.inTurn(m, []int{2}, "rm c/z")
 		s.wantHealedTree("a b b/w c")
 	})
 }

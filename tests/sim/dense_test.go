@@ -4,27 +4,33 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // In TestReplication most changes reach all bricks, so that three faults seldom meet at one inode. Here one program
 // makes a few changes of a few inodes. A brick is away during each, and some are cut short.
 //
-// In the end healing has to finish. No inode may be lost whose removal was never tried, and no file may be old.
-//
-// A few seeds beyond the usual ones still fail: docs/replication.md, "Known faults".
+// In the end healing has to finish. No name may be lost whose removal was never tried, and no file may be old.
 func TestDenseFaults(t *testing.T) {
-	eachSeed(t, min(denseRuns, *runsFlag), func(seed uint64) { testDense(t, seed) })
+	eachSeed(t, min(denseRuns, *runsFlag), func(seed uint64) {
+		if testDense(t, seed); seed < denseRuns { // the usual run has seeds with all kinds of faults, too
+			testDense(t, denseAllUpSeeds+seed)
+		}
+	})
 }
 
 // These seeds have lost a file, or healing has not ended.
 func TestDenseRegressions(t *testing.T) {
-	for _, seed := range []uint64{586, 880, 1306, 2203, 3589, 7595, 1000530, 1000757, 1002507, 1006729, 1051230} {
+	for _, seed := range []uint64{586, 880, 1306, 2203, 3589, 7595, 1000530, 1000757, 1002507, 1006729, 1051230,
+		56938, 1000078, 1004057, 1051722, 1052718, 3001509, 3050858, 5001607, 5001629, 5006110, 5060853, 5066099,
+		5109121, 5157780, 5257648, 5301335, 5303498, 5456771, 3104627, 3105356} {
 		testDense(t, seed)
 	}
 }
@@ -34,6 +40,8 @@ const (
 	denseSteps = 8
 	// From denseHealerSeeds on, a healer comes to some inodes meanwhile.
 	denseHealerSeeds = 1_000_000
+	// From denseAllUpSeeds on, half of the cut changes begin with all bricks up, as when a client dies.
+	denseAllUpSeeds = 5_000_000
 )
 
 func testDense(t *testing.T, seed uint64) {
@@ -79,7 +87,11 @@ func runDense(s *sim, seed uint64) {
 		if k == 0 || slices.Contains(cuts, k-1) || d.rng.IntN(3) == 0 {
 			away = (away + 1 + d.rng.IntN(2)) % 3
 		}
-		s.withoutReplica(d.c, away, func() { d.step(away, slices.Contains(cuts, k)) })
+		if cut := slices.Contains(cuts, k); cut && seed >= denseAllUpSeeds && d.rng.IntN(2) == 0 {
+			d.cutWithAllUp()
+		} else {
+			s.withoutReplica(d.c, away, func() { d.step(away, cut) })
+		}
 		if seed >= denseHealerSeeds {
 			d.healOne()
 		}
@@ -108,15 +120,38 @@ func (d *dense) note(what string, err error) {
 
 // step makes one change. cut: one of the two bricks that are there refuses to link, rename and remove.
 func (d *dense) step(away int, cut bool) {
-	faults := fmt.Sprintf("%d away", away)
+	when := fmt.Sprintf("%d away", away)
 	if cut {
 		failing := (away + 1 + d.rng.IntN(2)) % 3
-		faults += fmt.Sprintf(", %d failing", failing)
+		when += fmt.Sprintf(", %d failing", failing)
 		d.c.links[failing].misbehave(refuse(fop.OpRename, fop.OpUnlink, fop.OpRmdir, fop.OpLink))
 		defer d.c.links[failing].misbehave(nil)
 	}
 	what, err := d.change(cut)
-	d.note(faults+": "+what, err)
+	d.note(when+": "+what, err)
+}
+
+// cutWithAllUp makes one change that comes to one brick, or two. No brick is blamed for it.
+func (d *dense) cutWithAllUp() {
+	failing := d.rng.Perm(3)[:1+d.rng.IntN(2)]
+	var sent atomic.Bool
+	for i, l := range d.c.links {
+		l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if slices.Contains([]fop.Fop{fop.OpRename, fop.OpUnlink, fop.OpRmdir, fop.OpLink}, op) {
+				sent.Store(true)
+				if slices.Contains(failing, i) {
+					a.Err = syscall.EIO
+				}
+			} else if op == fop.OpXattrop && sent.Load() {
+				a.Err = syscall.EIO
+			}
+			return a
+		})
+		defer l.misbehave(nil)
+	}
+	what, err := d.change(true)
+	d.note(fmt.Sprintf("%v failing: %s", failing, what), err)
+	time.Sleep(10 * time.Second) // the leases end
 }
 
 // healOne has the healer come to any inode, mostly while a brick is away.
@@ -272,7 +307,7 @@ func (d *dense) rename(from *denseName, in *denseInode) (what string, err error)
 func (d *dense) check() {
 	c := d.s.connect(1)
 	defer c.Close()
-	found := d.inodes[:1:1]
+	found, links := d.inodes[:1:1], map[*denseInode]int{}
 	for k := 0; k < len(found); k++ {
 		in := found[k]
 		if !in.isDir {
@@ -287,11 +322,12 @@ func (d *dense) check() {
 		}
 		for _, g := range names {
 			found = append(found, d.inode(g))
+			links[d.inode(g)]++
 		}
 	}
 	for _, in := range d.inodes {
-		if in.sure > 0 && !slices.Contains(found, in) {
-			d.s.fail("%s is lost", in.label)
+		if links[in] < in.sure {
+			d.s.fail("%s has %d names, want %d at least", in.label, links[in], in.sure)
 		}
 	}
 }

@@ -22,7 +22,11 @@ type index struct {
 	has map[string]map[fop.GFID]bool // guarded by mu: by the name of a mark, the inodes where it may not be zero
 	// blaming are the inodes that blame some brick. Those that are gone stay, as their tombstones. Guarded by mu.
 	blaming map[fop.GFID]bool
+	moves   []move // guarded by mu
 }
+
+// A move is the record of renames between two directories that have been dirty ever since.
+type move struct{ from, to fop.GFID }
 
 // newIndex makes the index of a disk, over child.
 func newIndex(disk *journal, child xlator.Xlator) *index {
@@ -81,6 +85,54 @@ func (x *index) inheritTombstones(old *index) {
 	}
 }
 
+// inheritMoves takes over those of the brick's last process.
+func (x *index) inheritMoves(old *index) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	for _, m := range old.moves {
+		x.addMove(m)
+	}
+}
+
+func (x *index) addMove(m move) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if dirty := x.has[changelog.DirtyKey]; dirty[m.from] && dirty[m.to] && !slices.Contains(x.moves, m) {
+		x.moves = append(x.moves, m)
+	}
+}
+
+func (x *index) dropMoves(dir fop.GFID) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.moves = slices.DeleteFunc(x.moves, func(m move) bool { return m.from == dir || m.to == dir })
+}
+
+// partnersOf answers fop.AskMovedTo and fop.AskMovedFrom.
+func (x *index) partnersOf(dir fop.GFID, ask fop.Question) (links []fop.Link) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, m := range x.moves {
+		if ask == fop.AskMovedFrom {
+			m = move{m.to, m.from}
+		}
+		if m.from == dir {
+			links = append(links, fop.Link{Parent: m.to})
+		}
+	}
+	return links
+}
+
+func (x *index) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	if q.OldParent != q.NewParent && !q.ByHealer() {
+		x.addMove(move{q.OldParent, q.NewParent})
+		if q.Flags == fop.RenameExchange {
+			x.addMove(move{q.NewParent, q.OldParent})
+		}
+	}
+	return x.Child.Rename(ctx, q)
+}
+
 // makeMarked has the child make inode g, which begins with these marks.
 func makeMarked[Q, R any](ctx context.Context, x *index, do func(context.Context, Q) (R, error), q Q, g fop.GFID,
 	marks []fop.Xattr) (R, error) {
@@ -117,7 +169,13 @@ func (x *index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		x.mark(q.GFID, r.Values, false)
 		x.noteBlaming(q.GFID)
 		x.disk.miss(q.GFID, q.EntryDelete, false)
+		if v, ok := fop.XattrOf(r.Values, changelog.DirtyKey); ok {
+			if dirty, _ := changelog.Parse(v); dirty[changelog.Entry] == 0 {
+				x.dropMoves(q.GFID)
+			}
+		}
 	case fop.IsGone(err):
+		x.dropMoves(q.GFID)
 		x.mu.Lock()
 		for _, with := range x.has {
 			delete(with, q.GFID)
@@ -189,6 +247,8 @@ func (x *index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, er
 	switch q.Ask {
 	case fop.AskBlamed:
 		r.Blamed = x.blamed()
+	case fop.AskMovedTo, fop.AskMovedFrom:
+		r.Links = x.partnersOf(q.GFID, q.Ask)
 	case fop.AskTombstone:
 		x.mu.Lock()
 		defer x.mu.Unlock()

@@ -243,3 +243,21 @@ func TestCutRenameAndCutRmdir(t *testing.T) {
 		})
 	}
 }
+
+// Each brick has an inode under another name. Healing ends, and leaves it one (afr/heal/name_scattered.go).
+func TestScatteredNames(t *testing.T) {
+	for _, making := range []string{"mkdir p/x", "touch p/x"} {
+		for _, last := range []string{"p", "q"} {
+			eachOrder(t, func(s *sim, a, b, _ int) {
+				c := s.connect(0)
+				defer c.Close()
+				s.do(c, "mkdir p", "mkdir q", making)
+				p := s.path(c, "p")
+				s.rest()
+				s.leaveRename(fop.RenameReq{OldParent: p, OldName: "x", NewParent: p, NewName: "y"}, a)
+				s.leaveRename(fop.RenameReq{OldParent: p, OldName: "x", NewParent: s.path(c, last), NewName: "z"}, b)
+				s.wantHealedTree("p p/x q", "p q q/z")
+			})
+		}
+	}
+}

@@ -23,10 +23,10 @@ func script(t *testing.T, c config, f func(s *sim)) {
 			s.bricks = append(s.bricks, newBrick(t, c.isArbiter(i), nil))
 		}
 		s.connectConfirmers()
-		f(s)
 		if *requestsFlag {
-			logTrace(t, s.trace)
+			defer func() { logTrace(t, s.trace) }()
 		}
+		f(s)
 	})
 }
 

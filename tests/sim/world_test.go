@@ -59,6 +59,7 @@ func (b *brick) start(j *journal, isSuspect bool) error {
 	old := b.index
 	if b.index = newIndex(j, b.disk); old != nil {
 		b.index.inheritTombstones(old)
+		b.index.inheritMoves(old)
 	}
 	var x xlator.Xlator = b.index
 	if b.arbiter {
