@@ -94,9 +94,25 @@ func (n *nameHealing) usedOn(ctx context.Context, g fop.GFID) (used set, err err
 }
 
 // mayBeChangedSinceRemoval reports whether child i's directory under the name may have got its names after the voters
-// removed it. If these had emptied it without child i, they would have blamed that child, and have a tombstone.
+// removed it. The parent's times may be of a later change. So two more signs count where the parent is dirty:
+//
+//   - The copy may have outlasted a cut removal.
+//   - The voters have no tombstone. They would, if they had emptied the directory without child i.
 func (n *nameHealing) mayBeChangedSinceRemoval(ctx context.Context, i int) bool {
-	return n.isNewerThanParent(ctx, i) || n.dir.direction.Differ && n.askTombstones(ctx, n.seen[i].GFID).on == 0
+	g := n.seen[i].GFID
+	return n.isNewerThanParent(ctx, i) ||
+		n.dir.direction.Differ && (n.copiesOf(ctx, g).wasDirty(i) || n.askTombstones(ctx, g).on == 0)
+}
+
+// wasDirty reports whether child i's copy of a directory is dirty, as a cut removal leaves it, or was so when it was
+// healed. It then blames those that lack it for any names (marksAfter). A missed mkdir would count attributes, too.
+func (c *copies) wasDirty(i int) bool {
+	for j := range c.missing.Each {
+		if blame := c.m.Pending[i][j]; blame[changelog.Data] > blame[changelog.Metadata] {
+			return true
+		}
+	}
+	return c.unfinished(only(i), changelog.Entry)
 }
 
 // isNewerThanParent reports whether child i's directory under the name was changed later than the parent on each voter.
