@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -104,6 +105,11 @@ func (ctx aio) write(f *os.File, b []byte, off int64) error {
 	const pwrite = 1
 	cb := &iocb{op: pwrite, fd: uint32(f.Fd()), buf: uint64(uintptr(unsafe.Pointer(&b[0]))), len: uint64(len(b)),
 		off: off}
+	// The collector does not see the address in cb, and could give b to others before the kernel has read it.
+	var pinned runtime.Pinner
+	pinned.Pin(&b[0])
+	pinned.Pin(cb)
+	defer pinned.Unpin()
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, uintptr(ctx), 1, uintptr(unsafe.Pointer(&cb))); errno != 0 {
 		return errno
 	}
