@@ -56,11 +56,12 @@ func (n *nameHealing) keepUsedDirectory(ctx context.Context) (mustWait bool) {
 // countingCopies returns the children whose use of the holder's directory may keep this name. Usually they have it
 // under the name, in a dirty parent.
 //
-// Exception: it has no right name, and this one is free. Then all copies count. Example: one brick has missed a rename,
-// and the rmdir of the new name was cut short (TestDenseFaults, seed 5001607).
+// Exception: it has no right name, this one is free, and it is newer than the parent. Then all copies count. Example:
+// one brick has missed a rename, and the rmdir of the new name was cut short (TestDenseFaults, seed 5001607). Weaker
+// signs would bring removed trees back (TestRenamedTreeAfterLossOfPower).
 func (n *nameHealing) countingCopies(ctx context.Context, holder int) (s set) {
 	g := n.seen[holder].GFID
-	if n.removes && !n.isNeeded(ctx, g, 0, 0) && n.mayBeChangedSinceRemoval(ctx, holder) {
+	if n.removes && !n.isNeeded(ctx, g, 0, 0) && n.isNewerThanParent(ctx, holder) {
 		return n.h.all()
 	}
 	for i := range n.dir.copies.m.Replied.Each {

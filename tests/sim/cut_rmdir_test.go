@@ -375,17 +375,23 @@ func TestCutRmdirKeepsMode(t *testing.T) {
 }
 
 // One brick has missed that a directory was renamed and removed, and another one forgets the removal with its power.
-// The directory does not come back under its old name.
+// The directory does not come back, whichever parent is healed first.
 func TestRenamedTreeAfterLossOfPower(t *testing.T) {
-	eachOrder(t, func(s *sim, first, second, third int) {
-		c := s.connect(0)
-		defer c.Close()
-		s.do(c, "mkdir a", "mkdir b", "mkdir a/d")
-		s.inTurn(c, []int{first, second}, "mkdir a/d/f", "mv a/d b/d")
-		s.rest()
-		c.links[second].hold()
-		s.do(c, "rmdir b/d/f", "rmdir b/d")
-		s.loses(third, c.links[second].release)
-		s.wantHealedTree("a b")
-	})
+	for _, parent := range []string{"a", "b"} {
+		eachOrder(t, func(s *sim, first, second, third int) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir a", "mkdir b", "mkdir a/d")
+			d := s.path(c, "a/d")
+			s.inTurn(c, []int{first, second}, "mkdir a/d/f", "mv a/d b/d")
+			s.rest()
+			c.links[second].hold()
+			s.do(c, "rmdir b/d/f", "rmdir b/d")
+			s.loses(third, c.links[second].release)
+			s.rest()
+			s.confirmer.Inode(ctx, d)
+			s.confirmer.Inode(ctx, s.path(c, parent))
+			s.wantHealedTree("a b")
+		})
+	}
 }
