@@ -60,6 +60,9 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 // once. After a rename that was cut short, each may know another one. Left behind, that name would be lost: so they
 // agree first (rebalanced replica 3, seed 11003097). A link that is under way would be lost, too, if it has not come to
 // the replica that is read. So it is waited for (seed 23132).
+//
+// One replica alone may have a stand-in under the name. Without that name settleNode would undo a migration that has
+// happened, and the file would be on two subvolumes (seed 100000448).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
 	sub := m.d.subs[m.from]
 	noted := xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid)
@@ -69,7 +72,7 @@ func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error
 	for _, l := range noted {
 		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
 		r, err := sub.Lookup(ctx, look)
-		if fop.IsGone(err) { // an undecided name is, too
+		if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.gfid { // an undecided name may look so, too
 			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent, ""); err == nil {
 				r, err = sub.Lookup(ctx, look)
 			}
