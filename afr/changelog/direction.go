@@ -104,6 +104,7 @@ func Precaution() Counters { return Counters{Data: precautionWeight, Entry: 1} }
 const precautionWeight = 1 << 8
 
 // VotersButForPrecaution returns the sources of a directory's names, as if no child had been blamed with Precaution.
+// Without such a child, a name could look undisputed, and a removed file come back in spite of its tombstones.
 func (m *Matrix) VotersButForPrecaution() Set {
 	voters := m.Direct(Entry).Sources
 	return voters | m.onlyByPrecaution(voters)

@@ -48,8 +48,8 @@ type partner struct {
 }
 
 // voters returns the children that keep their vote.
-func (dir *partner) voters(q changelog.Quorum) set {
-	if !q.Met(dir.copies.m.Replied) { // the others may have removed the directory
+func (dir *partner) voters() set {
+	if m := &dir.copies.m; !m.Quorum.Met(m.Replied) { // the others may have removed the directory
 		return 0
 	}
 	return dir.copies.voters() &^ dir.losers
@@ -79,7 +79,7 @@ func (d *dirHealing) lockWithPartners(ctx context.Context) error {
 	if why == nil && p.needsBlame() {
 		replied := d.copies.m.Replied
 		d.held.release(ctx) // else the healers of two partners could wait for each other
-		why = p.shareBlame(ctx)
+		why = p.blameLosers(ctx)
 		d.job.out.Weakened = append(d.job.out.Weakened, p.weakened()...)
 		if err := d.lockNames(ctx); err != nil {
 			return err
@@ -115,7 +115,7 @@ func (d *dirHealing) awaitPartners(ctx context.Context, p *partnership, why erro
 func (d *dirHealing) leavePartners(ctx context.Context, g fop.GFID, c *copies) bool {
 	p, why := d.h.findPartners(ctx, g, c)
 	if why == nil {
-		why = p.shareBlame(ctx)
+		why = p.blameLosers(ctx)
 	}
 	if why != nil {
 		d.awaitPartners(ctx, p, why)
@@ -224,28 +224,30 @@ func (p *partnership) applyToAll(rule func(move)) (found bool) {
 
 // votesInOldOnly reports whether the move's child could vote the old name away, and not keep the new one.
 func (p *partnership) votesInOldOnly(m move) bool {
-	return (m.from.voters(p.h.Quorum) &^ m.to.voters(p.h.Quorum)).Has(m.child)
+	return (m.from.voters() &^ m.to.voters()).Has(m.child)
 }
 
 // mayVoteInOldOnly is votesInOldOnly where only a child that is away can tell the voters of the old directory. The
 // others blame each other there, or one has missed its mkdir (TestDenseFaults, seed 5456771).
 func (p *partnership) mayVoteInOldOnly(m move) bool {
 	c := m.from.copies
-	unknown := m.from.voters(p.h.Quorum) == 0 && c.missing == p.h.neverHad(c, c.missing)
+	unknown := m.from.voters() == 0 && c.missing == p.h.neverHad(c, c.missing)
 	possible := c.m.PossibleSources(changelog.Entry) &^ c.m.BlamedAsPrecaution() // a quorum has stored that blame
-	return unknown && (possible &^ m.to.voters(p.h.Quorum)).Has(m.child)
+	return unknown && (possible &^ m.to.voters()).Has(m.child)
 }
 
-// takeOldVote is the first rule. The last voter keeps its vote.
+// takeOldVote is the first rule. A child could vote the old name away after others have voted the new one away. So it
+// loses its vote in the old directory, unless it is the last voter there.
 func (p *partnership) takeOldVote(m move) {
-	if p.votesInOldOnly(m) && m.from.voters(p.h.Quorum) != only(m.child) {
+	if p.votesInOldOnly(m) && m.from.voters() != only(m.child) {
 		m.from.losers |= only(m.child)
 	}
 }
 
-// joinVoters is the second rule.
+// joinVoters is the second rule. A child that votes in both directories could win in the old one, and lose in the new
+// one. So only children that vote in both keep a vote in either.
 func (p *partnership) joinVoters(m move) {
-	if both := m.from.voters(p.h.Quorum) & m.to.voters(p.h.Quorum); both.Has(m.child) {
+	if both := m.from.voters() & m.to.voters(); both.Has(m.child) {
 		m.from.losers |= p.h.mayVote(m.from.copies) &^ both
 		m.to.losers |= p.h.mayVote(m.to.copies) &^ both
 	}
@@ -256,28 +258,28 @@ func (h *Healer) mayVote(c *copies) set {
 	return c.voters() | h.unheard(c)&^c.m.BlamedByQuorum(changelog.Entry)
 }
 
-// needsBlame reports whether shareBlame has anything to do.
+// needsBlame reports whether blameLosers has anything to do.
 func (p *partnership) needsBlame() bool {
 	return slices.ContainsFunc(p.dirs, func(dir *partner) bool { return dir.losers != 0 })
 }
 
-// weakened returns the other partners in which shareBlame leaves fewer voters than a quorum.
+// weakened returns the other partners in which blameLosers leaves fewer voters than a quorum.
 func (p *partnership) weakened() (dirs []fop.GFID) {
 	for _, dir := range p.dirs[1:] {
-		if dir.losers != 0 && !p.h.Quorum.Met(dir.voters(p.h.Quorum)) {
+		if dir.losers != 0 && !p.h.Quorum.Met(dir.voters()) {
 			dirs = append(dirs, dir.gfid)
 		}
 	}
 	return dirs
 }
 
-// shareBlame blames the losers. The healer may die halfway, and other children decide the rest. So the directory of a
+// blameLosers blames the losers. The healer may die halfway, and other children decide the rest. So the directory of a
 // new name comes before that of the old one: then both names stay at worst.
-func (p *partnership) shareBlame(ctx context.Context) error {
+func (p *partnership) blameLosers(ctx context.Context) error {
 	return p.blameNewFirst(ctx, p.dirs, map[*partner]bool{})
 }
 
-// blameNewFirst is shareBlame for those of dirs that are not in begun.
+// blameNewFirst is blameLosers for those of dirs that are not in begun.
 func (p *partnership) blameNewFirst(ctx context.Context, dirs []*partner, begun map[*partner]bool) error {
 	for _, dir := range dirs {
 		if begun[dir] {
@@ -294,7 +296,7 @@ func (p *partnership) blameNewFirst(ctx context.Context, dirs []*partner, begun 
 	return nil
 }
 
-// blameIn is shareBlame for one directory. Its marks may have changed, so they are read again under its lock.
+// blameIn is blameLosers for one directory. Its marks may have changed, so they are read again under its lock.
 func (p *partnership) blameIn(ctx context.Context, dir *partner) error {
 	if dir.losers == 0 {
 		return nil
@@ -308,7 +310,7 @@ func (p *partnership) blameIn(ctx context.Context, dir *partner) error {
 	}
 	defer l.release(ctx)
 	c := p.h.look(ctx, l, dir.gfid)
-	if !p.h.Quorum.Met(c.m.Replied) || dir.voters(p.h.Quorum)&^c.voters() != 0 {
+	if !p.h.Quorum.Met(c.m.Replied) || dir.voters()&^c.voters() != 0 {
 		return errPartnerBusy
 	}
 	losers := dir.losers & p.h.mayVote(c)
@@ -316,7 +318,7 @@ func (p *partnership) blameIn(ctx context.Context, dir *partner) error {
 		return nil
 	}
 	// No other child could tell what the last voter forgets with its power (TestLastVoterLosesPower).
-	if voters := dir.voters(p.h.Quorum); l.sync(ctx, voters) != voters {
+	if voters := dir.voters(); l.sync(ctx, voters) != voters {
 		return errPartnerUnmarked
 	}
 	deltas := p.h.blameDeltas(changelog.Precaution(), losers)
