@@ -251,7 +251,11 @@ func (d *distribute) makeCopy(ctx context.Context, q *fop.LookupReq, op operatio
 	} else if !fop.IsGone(err) {
 		return err
 	}
-	for _, at := range xlator.LinksOn(ctx, d.subs[i], own.Caller, a.GFID) {
+	places, err := xlator.AskLinks(ctx, d.subs[i], own.Caller, a.GFID)
+	if err != nil {
+		return err
+	}
+	for _, at := range places {
 		if at != here {
 			return d.moveCopy(ctx, q, op, i, a.GFID, at, taken)
 		}

@@ -65,7 +65,10 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 // happened, and the file would be on two subvolumes (seed 100000448).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
 	sub := m.d.subs[m.from]
-	noted := xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid)
+	noted, err := xlator.AskLinks(ctx, sub, m.own.Caller, m.gfid)
+	if err != nil {
+		return nil, err
+	}
 	if len(noted) == 0 { // storage.gfid2path may be off
 		noted = m.foundAs
 	}
@@ -178,7 +181,11 @@ func (m *migration) checkNames(ctx context.Context) error {
 			return cmp.Or[error](err, syscall.EAGAIN) // the file was removed, and made again
 		}
 	}
-	for _, l := range xlator.LinksOn(ctx, m.d.subs[m.to], m.own.Caller, m.gfid) {
+	noted, err := xlator.AskLinks(ctx, m.d.subs[m.to], m.own.Caller, m.gfid)
+	if err != nil {
+		return err
+	}
+	for _, l := range noted {
 		if slices.Contains(m.links, l) {
 			continue
 		}

@@ -100,8 +100,11 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 	l := m.links[0]
 	// A linkto file may have further names, which the file had. One may be another file's by now, whose own linkto file
 	// was not made. Without any, lookups would not find that file (seed 3374).
-	for _, l := range xlator.LinksOn(ctx, sub, m.own.Caller, m.gfid) {
-		var err error
+	noted, err := xlator.AskLinks(ctx, sub, m.own.Caller, m.gfid)
+	if err != nil {
+		return err
+	}
+	for _, l := range noted {
 		if hidden(l.Name) {
 			err = m.d.dropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, m.gfid)
 		} else {
@@ -112,7 +115,6 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 		}
 	}
 	xs := []fop.Xattr{m.d.arrivedXattr(m.from)}
-	var err error
 	if m.file.Type == fop.TypeLink {
 		var r *fop.ReadlinkReply
 		if r, err = m.d.subs[m.from].Readlink(ctx, &fop.ReadlinkReq{Req: m.own, GFID: m.gfid}); err != nil {
