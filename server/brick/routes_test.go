@@ -133,10 +133,12 @@ func TestViewsAndDump(t *testing.T) {
 			End: 9})
 		waits <- err
 	}()
+	// A call is listed before its caller is decoded, and for a moment after its answer. So the lock is waited for, too.
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+		queued := mustAsk(t, cfg, mgmt.AskMetrics, mgmt.None{}).LocksWait == 1
 		v := mustAsk(t, cfg, mgmt.AskView, mgmt.ViewAsk{Kind: mgmt.ViewCallpool})
-		if len(v.Conns) == 1 && len(v.Conns[0].Calls) == 1 {
-			if c := v.Conns[0].Calls[0]; c.Fop != "LK" || c.UID != 3 || c.PID != 77 {
+		if queued && len(v.Conns) == 1 && len(v.Conns[0].Calls) == 1 {
+			if c := v.Conns[0].Calls[0]; c.Fop != "LK" || c.UID != 3 || c.PID != 77 || !c.Waiting {
 				t.Errorf("call %+v", c)
 			}
 			break
