@@ -16,7 +16,8 @@ import (
 // connectAt makes a client that looks for the brick at a place, and returns its first event.
 func connectAt(t *testing.T, at client.Place) (xlator.Xlator, xlator.Event) {
 	t.Helper()
-	resolve := func(context.Context, string, string) (client.Place, error) { return at, nil }
+	watched := make(chan struct{}) // a refusal is told once, and would be missed before Watch
+	resolve := func(context.Context, string, string) (client.Place, error) { <-watched; return at, nil }
 	x, err := client.New(resolve, nil)(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)},
 		xlator.Options{"remote-host": "127.0.0.1"}, nil)
 	if err != nil {
@@ -25,6 +26,7 @@ func connectAt(t *testing.T, at client.Place) (xlator.Xlator, xlator.Event) {
 	t.Cleanup(func() { x.Close() })
 	events := make(chan xlator.Event, 100)
 	x.Watch(func(e xlator.Event) { events <- e })
+	close(watched)
 	return x, <-events
 }
 

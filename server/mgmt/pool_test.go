@@ -455,9 +455,12 @@ func TestMajority(t *testing.T) {
 		}
 		return ""
 	})
-	if !n[0].bricks.State(t.Context(), strings.SplitN(n[0].brick("b"), ":", 2)[1]).Online {
-		t.Error("the node that was away has not started its brick")
-	}
+	eventually(t, func() string {
+		if !n[0].bricks.State(t.Context(), strings.SplitN(n[0].brick("b"), ":", 2)[1]).Online {
+			return "the node that was away has not started its brick"
+		}
+		return ""
+	})
 }
 
 // TestProbeWithoutMajority: who cannot take a node in leaves it as it was.
@@ -476,7 +479,13 @@ func TestProbeWithoutMajority(t *testing.T) {
 	// A pool of two and the rest of a pool of three do not mix, whoever asks.
 	mustProbe(t, n[4], n[3])
 	n[1].start()
-	wantPool(t, n[1], "1 voter; 3 down voter; 2 voter")
+	// A leader that had not noticed the loss has logged the probe, and its error said so. The entry is committed now.
+	eventually(t, func() string {
+		if got := n[1].pool(); strings.Replace(got, "4 down; ", "", 1) != "1 voter; 3 down voter; 2 voter" {
+			return "the pool with a majority again: " + got
+		}
+		return ""
+	})
 	for _, c := range [][2]*testNode{{n[0], n[4]}, {n[3], n[1]}} {
 		want := c[1].host + " is either already part of another cluster or having volumes configured"
 		if _, err := c[0].probe(c[1].host); err == nil || err.Error() != want {
@@ -786,6 +795,7 @@ func TestDetachLeader(t *testing.T) {
 			n := testNodes(t, 70+size, size)
 			mustProbe(t, n[0], n[1:]...)
 			wantPool(t, n[0], map[int]string{2: "2; 1 voter", 3: "2 voter; 3 voter; 1 voter"}[size])
+			wantPool(t, n[1], map[int]string{2: "1 voter; 2", 3: "1 voter; 3 voter; 2 voter"}[size])
 			if err := n[1].detach(n[0].host, false); err != nil {
 				t.Fatal(err)
 			}

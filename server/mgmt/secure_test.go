@@ -169,9 +169,12 @@ func TestNodesProveThemselves(t *testing.T) {
 		}
 		return "the node's key stays"
 	})
-	if err := greet(); err != nil {
-		t.Errorf("a node of the last release: %v", err)
-	}
+	eventually(t, func() string { // a follower applies the entry later than the leader
+		if err := greet(); err != nil {
+			return "a node of the last release: " + err.Error()
+		}
+		return ""
+	})
 }
 
 // One address that opens as many connections as it can does not keep others from the daemon.
