@@ -172,7 +172,8 @@ func (n *campaign) process() bool {
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^TestReplication$/^"+strings.ReplaceAll(n.conf.name, " ", "_")+"$",
 		"-test.timeout=0", "-worker")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=adaptivestackstart=1")
+	// With madvdontneed the memory that is freed after one seed would be faulted in again for the next.
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=adaptivestackstart=1,madvdontneed=0")
 	var errors bytes.Buffer
 	cmd.Stderr = &errors
 	in, err := cmd.StdinPipe()
