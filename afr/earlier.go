@@ -48,6 +48,21 @@ func (e earlier) blamedBy(i int) set {
 	return e.differing
 }
 
+// blamingNewCopies returns the replicas whose earlier inode blames the data of one that is to make the file anew.
+//
+// If those two were mknod's quorum, no copy would have good data, and healing would remove the file. So such replicas
+// take no part (rebalanced replica 3, seed 100029809). For blame of metadata, see newEntry.blameMissed.
+func (e earlier) blamingNewCopies() (s set) {
+	for i := range e.holding.Each {
+		for j := range (changelog.All(e.marks.N) &^ e.differing).Each {
+			if e.marks.Pending[i][j][changelog.Data] != 0 {
+				s |= changelog.Of(i)
+			}
+		}
+	}
+	return s
+}
+
 // dirtyMark returns the mark that has a healer even out the copies of a new inode; none if they cannot differ.
 func dirtyMark(mayDiffer bool) []fop.Xattr {
 	if !mayDiffer {

@@ -295,7 +295,8 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	for tries := 0; ; tries++ {
 		reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
 			func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
-		if !errors.Is(err, errTooFewToLink) || !r.reader.Healed(ctx, err, tries) { // hold has waited for all else
+		tooFew := errors.Is(err, errTooFewToLink) || errors.Is(err, errTooFewToMake)
+		if !tooFew || !r.reader.Healed(ctx, err, tries) { // hold has waited for all else
 			return reply, err
 		}
 	}

@@ -108,6 +108,9 @@ func (n *newEntry) prepare(ctx context.Context) error {
 	if r.group.Arbiter >= 0 && n.made == fop.TypeReg && n.before.anew {
 		t.excluded = n.before.differing & r.group.Storing()
 	}
+	if n.made == fop.TypeReg && r.group.Quorum.N > 2 { // only a third brick without a copy gives such blame a quorum
+		t.excluded |= n.before.blamingNewCopies()
+	}
 	if t.excluded != 0 && !r.group.Quorum.Met(r.goodCopies(n.at)&^t.excluded) {
 		return n.unhealed(errTooFewToMake)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -177,4 +178,50 @@ func TestLinkToOwnNameIsNotHalfDone(t *testing.T) {
 			t.Errorf("link: %v, want EEXIST", err)
 		}
 	})
+}
+
+// Brick 0 has missed that an inode went, and that inode blames brick 2. Brick 1 cannot make a new one with the GFID.
+// Made on the other two, it would have no good copy, and healing would remove it (rebalanced replica 3, 100029809).
+func TestEarlierInodeBlamesTheOnlyNewCopy(t *testing.T) {
+	for _, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
+		for _, full := range []bool{false, true} {
+			t.Run(fmt.Sprintf("type %d, full %t", typ, full), func(t *testing.T) {
+				script(t, kind("replica 3"), func(s *sim) { s.makeBesideBlamingInode(typ, full) })
+			})
+		}
+	}
+}
+
+// makeBesideBlamingInode is that scene. Brick 1 is full, or else stale in the directory.
+func (s *sim) makeBesideBlamingInode(typ fop.FileType, full bool) {
+	c, g := s.connect(0), fop.NewGFID()
+	defer c.Close()
+	mknod := func(dir string) error {
+		q := linktoRequest(s.path(c, dir), "f", g)
+		q.Type = typ
+		return errorOf(c.Mknod(ctx, q))
+	}
+	s.do(c, "mkdir old", "mkdir new")
+	if err := mknod("old"); err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(time.Minute) // the leases end
+	s.whileAway(c, 0, func() { s.do(c, "rm old/f") })
+	s.blameFor(g, 0, 2, changelog.Data, changelog.Metadata)
+	if full {
+		c.links[1].misbehave(noRoom(false))
+	} else {
+		s.whileAway(c, 1, func() { s.do(c, "touch new/missed") })
+	}
+	made := mknod("new")
+	if made != nil && !full {
+		s.t.Errorf("mknod with three sound bricks: %v", made)
+	}
+	c.links[1].misbehave(nil)
+	time.Sleep(time.Minute)
+	s.healAll()
+	_, found := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: s.path(c, "new"), Name: "f"})
+	if (made == nil) != (found == nil) {
+		s.t.Errorf("mknod: %v; a lookup after healing: %v", made, found)
+	}
 }
