@@ -85,6 +85,13 @@ func (t *transaction) markTie(ctx context.Context, g fop.GFID) {
 	})
 }
 
+// wentBefore reports whether mknod has made a new inode although it was to link the earlier one. Another client has
+// removed that meanwhile. A replica that missed the removal is not blamed for the inode, and would keep other times. So
+// this counts as a tie (rebalanced replica 3, seed 100030864).
+func (e earlier) wentBefore(made *fop.EntryReply) bool {
+	return e.linked && !e.missed && made.Iatt.Nlink == 1
+}
+
 // blameTakenOver returns the blame that the copies of a linked inode have of the replicas, those in except aside. A
 // replica that lacks the inode begins its copy with that. Else it could confirm a stale copy (rebalanced replica 3,
 // seed 162).

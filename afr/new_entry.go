@@ -74,6 +74,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if err != nil {
 		return nil, n.undo(ctx, err)
 	}
+	n.t.tied = n.t.tied || n.before.wentBefore(reply)
 	n.blameMissed(ctx)
 	r.allowEarly(n.at.lease, n.req, &reply.PostDir)
 	return reply, nil

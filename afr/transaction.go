@@ -69,7 +69,8 @@ type transaction struct {
 	// outvoted, of targets: those on which mknod gave the name to another inode than on most. They count as lacking
 	// the new inode, or programs would be told of the old one (rebalanced replica 3, seed 61242).
 	outvoted set
-	// tied: mknod made an inode on some replicas and linked one on others, and neither are most.
+	// tied: mknod made an inode on some replicas and linked one on others, and neither are most. See also
+	// earlier.wentBefore.
 	tied bool
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage

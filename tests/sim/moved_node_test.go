@@ -225,3 +225,44 @@ func (s *sim) makeBesideBlamingInode(typ fop.FileType, full bool) {
 		s.t.Errorf("mknod: %v; a lookup after healing: %v", made, found)
 	}
 }
+
+// All bricks have a linkto file when a client asks, which wants a second name for it. Two lose it before the mknod, and
+// make it anew. The third one's copy has other times, until it is healed (rebalanced replica 3, seed 100030864).
+func TestLinktoGoesBeforeItsSecondName(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c, other, g := s.connect(0), s.connect(1), fop.NewGFID()
+		defer c.Close()
+		defer other.Close()
+		p := &earlyProgram{t: s.t, c: c}
+		s.do(c, "mkdir old", "mkdir new")
+		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "old"), "f", g)))
+		time.Sleep(time.Minute) // the leases end
+		other.links[2].hold()
+		s.do(other, "touch old/missed") // the set is not clean
+		removed := make(chan struct{})
+		for _, l := range c.links {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpMknod {
+					a.Wait = removed
+				}
+				return a
+			})
+		}
+		time.AfterFunc(100*time.Millisecond, func() {
+			defer close(removed)
+			s.do(other, "rm old/f")
+		})
+		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "new"), "f", g)))
+		time.Sleep(time.Minute)
+		s.healAll()
+		mtimes := map[fop.Time]bool{}
+		for _, b := range s.bricks {
+			r, err := b.Stat(ctx, &fop.StatReq{Req: req(), GFID: g})
+			p.check(r, err)
+			mtimes[r.Iatt.Mtime] = true
+		}
+		if len(mtimes) != 1 {
+			t.Errorf("after healing the copies have the mtimes %v", mtimes)
+		}
+	})
+}
