@@ -470,8 +470,9 @@ func TestProbeWithoutMajority(t *testing.T) {
 	wantPool(t, n[0], "2 voter; 3 voter; 1 voter")
 	n[1].kill()
 	n[2].kill()
-	if _, err := n[0].probe(n[3].host); err == nil || !strings.HasPrefix(err.Error(), "Quorum not met") {
-		t.Errorf("probe without a majority = %v", err)
+	_, refusal := n[0].probe(n[3].host)
+	if refusal == nil || !strings.HasPrefix(refusal.Error(), "Quorum not met") {
+		t.Fatalf("probe without a majority = %v", refusal)
 	}
 	if p := n[3].pool(); p != "4 voter" {
 		t.Errorf("the node that was probed: %s", p)
@@ -481,7 +482,11 @@ func TestProbeWithoutMajority(t *testing.T) {
 	n[1].start()
 	// A leader that had not noticed the loss has logged the probe, and its error said so. The entry is committed now.
 	eventually(t, func() string {
-		if got := n[1].pool(); strings.Replace(got, "4 down; ", "", 1) != "1 voter; 3 down voter; 2 voter" {
+		got := n[1].pool()
+		if strings.Contains(refusal.Error(), "whether the change is made") {
+			got = strings.Replace(got, "4 down; ", "", 1)
+		}
+		if got != "1 voter; 3 down voter; 2 voter" {
 			return "the pool with a majority again: " + got
 		}
 		return ""
