@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/inspect"
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/inspect"
+	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/fuse"
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/xlator"

@@ -9,9 +9,9 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/server/brick"
-	"github.com/gofs/gofs/tuning"
 )
 
 // runBrick serves one brick until SIGTERM. The daemon starts it; by hand it serves

@@ -14,11 +14,11 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/rest"
 	daemon "github.com/gofs/gofs/server/mgmt"
-	"github.com/gofs/gofs/tuning"
 )
 
 // Where a daemon keeps things unless told otherwise.

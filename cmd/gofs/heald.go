@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/heald"
-	"github.com/gofs/gofs/tuning"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/client/mount"
-	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/internal/tuning"
 )
 
 const mountHelp = `Usage: mount.gofs SERVER[,SERVER...]:/VOLUME[/SUBDIR] DIRECTORY [-o OPTIONS]

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/afr"
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
-	"github.com/gofs/gofs/tuning"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/readonly"

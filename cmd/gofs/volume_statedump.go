@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gofs/gofs/inspect"
+	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 

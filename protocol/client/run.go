@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
-	"github.com/gofs/gofs/tuning"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

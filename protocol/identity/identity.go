@@ -36,7 +36,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 

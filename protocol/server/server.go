@@ -36,10 +36,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
-	"github.com/gofs/gofs/tuning"
 	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 )

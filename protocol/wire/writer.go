@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -15,8 +15,8 @@ import (
 	kernel "github.com/landlock-lsm/go-landlock/landlock/syscall"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/durable"
-	"github.com/gofs/gofs/inspect"
+	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/inspect"
 )
 
 // confinedWord has the test binary run tryConfined instead of tests: what a process gives up, it cannot get back.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/inspect"
+	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/fop"

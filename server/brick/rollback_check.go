@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/brickid"
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/inspect"
+	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/barrier"
 	"github.com/gofs/gofs/xlators/fop"

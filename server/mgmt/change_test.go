@@ -15,7 +15,7 @@ import (
 
 	"github.com/pkg/xattr"
 
-	"github.com/gofs/gofs/brickid"
+	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )

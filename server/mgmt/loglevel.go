@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/gofs/gofs/inspect"
+	"github.com/gofs/gofs/internal/inspect"
 )
 
 // levelOption is the option of the whole pool that its daemons' logs obey.

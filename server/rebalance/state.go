@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 

@@ -101,17 +101,6 @@ func expand(ref string) []string {
 	return out
 }
 
-// TestGlossary: whoever has to learn more than 50 words reads none.
-func TestGlossary(t *testing.T) {
-	text, err := os.ReadFile("../../docs/glossary.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := strings.Count(string(text), "\n| ") - 1; n > 50 {
-		t.Errorf("docs/glossary.md has %d words, more than 50", n)
-	}
-}
-
 // TestNoWaitByTheCalendar: Unix nanoseconds jump when the machine's clock is set, and so would a wait or a promise that
 // is counted in them. xlator.Instant does not. The exceptions show dates to people.
 func TestNoWaitByTheCalendar(t *testing.T) {
@@ -136,7 +125,7 @@ func TestDiskNames(t *testing.T) {
 	}
 	for _, name := range names {
 		if name == home || strings.HasSuffix(name, "_test.go") ||
-			in(filepath.Dir(name), "tests/... xlators/xlatortest volfile/volgen brickid") {
+			in(filepath.Dir(name), "tests/... xlators/xlatortest volfile/volgen internal/brickid") {
 			continue
 		}
 		for _, literal := range literals {

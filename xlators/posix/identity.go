@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gofs/gofs/brickid"
+	"github.com/gofs/gofs/internal/brickid"
 )
 
 // checkIdentity refuses a directory that is another brick than id.

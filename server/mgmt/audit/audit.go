@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/logfile"
+	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 

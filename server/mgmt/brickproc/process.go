@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/tuning"
+	"github.com/gofs/gofs/internal/tuning"
 	"golang.org/x/sys/unix"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/brickid"
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"

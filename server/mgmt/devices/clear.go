@@ -12,7 +12,7 @@ import (
 
 	"github.com/pkg/xattr"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"

@@ -14,7 +14,7 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/brickid"
+	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 )
 
 // Base is where brick ports begin unless told otherwise.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 )
 
 // Raft's timing. A leader is replaced when a majority has not heard from it for heartbeat. A node that is alone leads

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 )
 
 // savedState is state.json, written by one goroutine a little after each change: the newest state this node has seen.

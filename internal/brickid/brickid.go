@@ -18,7 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gofs/gofs/durable"
+	"github.com/gofs/gofs/internal/durable"
 )
 
 // File is its name in .glusterfs.
