@@ -57,7 +57,7 @@
 //   - two copies that served in turn: tests/sim, TestAlternate; keepChangedLater in name_vote.go
 //   - two names of one directory healed side by side: tests/sim, arbiter, seed 1001338; rename in name.go
 //
-// docs/simulation-history.md lists them all.
+// docs/replication.md lists the cases that are still open.
 //
 // # Other ways in
 //
