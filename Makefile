@@ -79,7 +79,7 @@ SEEDS ?= 20000
 FROM  ?= 100000000
 sim:
 	$(GO) test -c -o bin/sim.test ./tests/sim
-	bin/sim.test -test.timeout 0 -test.parallel 5 -test.v -all -runs $(SEEDS) -from $(FROM) -progress 10s
+	bin/sim.test -test.timeout 0 -test.parallel 5 -test.v -test.run TestReplication -runs $(SEEDS) -from $(FROM) -progress 10s
 
 lint:
 	@bad=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \

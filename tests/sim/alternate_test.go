@@ -156,7 +156,7 @@ func (t *turner) command() string {
 // TestAlternate: two bricks without a quorum take turns, and are healed only then, or not at all in between. All that
 // was done is there in the end, as if it had been done to both.
 func TestAlternate(t *testing.T) {
-	eachSeed(t, alternations, func(seed uint64) {
+	eachSeed(t, byTier(2, 50, 100), func(t *testing.T, seed uint64) {
 		script(t, configs[0], func(s *sim) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			m := s.connect(0)
@@ -210,6 +210,3 @@ func (s *sim) alone(m *client, i int, rng *rand.Rand, f func()) {
 	m.links[1-i].release()
 	s.clinks[1-i].release()
 }
-
-// alternations is how many seeds TestAlternate has.
-const alternations = 200

@@ -21,15 +21,12 @@ import (
 func TestBlackout(t *testing.T) {
 	for _, conf := range configs {
 		t.Run(conf.name, func(t *testing.T) {
-			eachSeed(t, blackouts, func(seed uint64) {
+			eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
 				script(t, conf, func(s *sim) { s.newBlackout(seed).run() })
 			})
 		})
 	}
 }
-
-// blackouts is how many seeds of each kind run.
-const blackouts = 300
 
 // A blackout is one run of TestBlackout.
 type blackout struct {

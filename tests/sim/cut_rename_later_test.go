@@ -22,7 +22,7 @@ type aftermath struct {
 // eachAftermath runs all of them that have these later commands, and gives check the tree after healing. The seed
 // chooses the GFIDs, and so the order in which inodes are healed.
 func eachAftermath(t *testing.T, later []string, check func(a aftermath, paths []string) bool) {
-	eachSeed(t, 2, func(seed uint64) {
+	eachSeed(t, 2, func(t *testing.T, seed uint64) {
 		for _, r := range allRoles() {
 			for k := range 6 {
 				a := aftermath{r, k%2 == 1, []string{"", "a", "b"}[k/2], later}
@@ -63,6 +63,7 @@ func (a aftermath) run(s *sim) (tree string) {
 
 // The rename cannot be finished: its new parent has been moved into the directory (afr/heal/name_cycle.go).
 func TestCutRenameIntoLaterChild(t *testing.T) {
+	skipIfShort(t)
 	for _, later := range [][]string{{"mv b a/x/b"}, {"mv b c/b", "mv c a/x/c"}, {"mv b a/x/b", "touch a/x/b/n"},
 		{"mv b a/x/b", "touch a/n"}} {
 		eachAftermath(t, later, func(_ aftermath, paths []string) bool {
@@ -74,6 +75,7 @@ func TestCutRenameIntoLaterChild(t *testing.T) {
 
 // Different bricks may decide the two names. The directory keeps one, and a failed rename does not remove its target.
 func TestCutRenameAndLaterChanges(t *testing.T) {
+	skipIfShort(t)
 	for _, later := range [][]string{{}, {"touch a/n"}, {"touch b/n"}, {"touch a/x/n"}, {"touch a/n", "touch b/n"}} {
 		eachAftermath(t, later, func(a aftermath, paths []string) bool {
 			return slices.Contains(paths, "a/x/f=text") != slices.Contains(paths, "b/y/f=text") &&

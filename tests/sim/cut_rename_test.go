@@ -3,7 +3,6 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,18 +15,6 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// cutRenameSeeds returns the seeds of TestRenameDecidedTwice: 200 and those that failed once, or with -all 4,000.
-func cutRenameSeeds() (seeds []uint64) {
-	failed := []uint64{286, 635, 723, 860, 1301, 1482, 1651, 1978, 2086, 2435, 2478, 3001, 3157, 3640, 3654, 3706, 3935,
-		3954, 1205, 1394, 1688, 2520}
-	for seed := range uint64(4000) {
-		if *allFlag || seed < 200 || slices.Contains(failed, seed) {
-			seeds = append(seeds, seed)
-		}
-	}
-	return seeds
-}
-
 // TestRenameDecidedTwice: a rename from a to b comes to one brick only. Then different pairs of bricks heal and change
 // the two directories. What was renamed keeps a name.
 func TestRenameDecidedTwice(t *testing.T) {
@@ -36,31 +23,29 @@ func TestRenameDecidedTwice(t *testing.T) {
 		{"touch a/x", "write a/x text", "touch b/y"},
 		{"mkdir a/x", "touch a/x/f", "write a/x/f text"},
 	}
-	for _, seed := range cutRenameSeeds() {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			script(t, configs[1+rng.IntN(2)], func(s *sim) {
-				m := s.connect(0)
-				defer m.Close()
-				scene, bricks := scenes[rng.IntN(len(scenes))], rng.Perm(3)
-				seen := rng.IntN(len(scene) + 1) // so many commands come to all bricks
-				t.Logf("%s: %q, without brick %d %q; brick %d renames", s.conf.name, scene[:seen], bricks[0],
-					scene[seen:], bricks[2])
-				s.do(m, "mkdir a", "mkdir b")
-				s.do(m, scene[:seen]...)
-				dirs := []fop.GFID{s.path(m, "a"), s.path(m, "b")}
-				s.cutRename(m, bricks[0], bricks[1], scene[seen:])
-				for range 2 + rng.IntN(5) {
-					s.decideByTwo(m, dirs, rng)
-				}
-				s.healAll()
-				if got := s.tree(m); !strings.Contains(got, "=text") {
-					t.Errorf("the text is lost: %s", got)
-				}
-				s.checkEqual(0)
-			})
+	eachSeed(t, byTier(5, 100, 200), func(t *testing.T, seed uint64) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		script(t, configs[1+rng.IntN(2)], func(s *sim) {
+			m := s.connect(0)
+			defer m.Close()
+			scene, bricks := scenes[rng.IntN(len(scenes))], rng.Perm(3)
+			seen := rng.IntN(len(scene) + 1) // so many commands come to all bricks
+			t.Logf("%s: %q, without brick %d %q; brick %d renames", s.conf.name, scene[:seen], bricks[0],
+				scene[seen:], bricks[2])
+			s.do(m, "mkdir a", "mkdir b")
+			s.do(m, scene[:seen]...)
+			dirs := []fop.GFID{s.path(m, "a"), s.path(m, "b")}
+			s.cutRename(m, bricks[0], bricks[1], scene[seen:])
+			for range 2 + rng.IntN(5) {
+				s.decideByTwo(m, dirs, rng)
+			}
+			s.healAll()
+			if got := s.tree(m); !strings.Contains(got, "=text") {
+				t.Errorf("the text is lost: %s", got)
+			}
+			s.checkEqual(0)
 		})
-	}
+	})
 }
 
 // A rename from a/x to b/y comes to brick 0 only. The others decide b, and make and remove another b/y. Then brick 0

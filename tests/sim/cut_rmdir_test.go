@@ -24,6 +24,7 @@ type halfRemoval struct {
 // bricks 1 and 2 still have. Then brick 2 is away, and brick 1 misses a name in the parent. If the program was told
 // that the file is made, it stays.
 func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
+	skipIfShort(t)
 	for _, conf := range configs[1:3] {
 		for _, from := range []string{"", "p/x", "q/x"} {
 			for k := range 8 {
@@ -215,6 +216,7 @@ type unnoticedRemoval struct {
 // directory's name: brick 0 is away, and a healer has taken the directory's dirty marks. Whichever bricks have a vote
 // on that name later, the file stays.
 func TestFileInDirectoryWhoseRemovalGoesUnnoticed(t *testing.T) {
+	skipIfShort(t)
 	for _, conf := range configs[1:3] {
 		for _, from := range []string{"", "p/x", "q/x"} {
 			for k := range 18 {

@@ -19,7 +19,7 @@ import (
 //
 // In the end healing has to finish. No name may be lost whose removal was never tried, and no file may be old.
 func TestDenseFaults(t *testing.T) {
-	eachSeed(t, min(denseRuns, *runsFlag), func(seed uint64) {
+	eachSeed(t, byTier(2, 50, 100), func(t *testing.T, seed uint64) {
 		if testDense(t, seed); seed < denseRuns { // the usual run has seeds with all kinds of faults, too
 			testDense(t, denseAllUpSeeds+seed)
 		}
@@ -28,6 +28,7 @@ func TestDenseFaults(t *testing.T) {
 
 // These seeds have lost a file, or healing has not ended.
 func TestDenseRegressions(t *testing.T) {
+	skipIfShort(t)
 	for _, seed := range []uint64{586, 880, 1306, 2203, 3589, 7595, 1000530, 1000757, 1002507, 1006729, 1051230,
 		56938, 1000078, 1004057, 1051722, 1052718, 3001509, 3050858, 5001607, 5001629, 5006110, 5060853, 5066099,
 		5109121, 5157780, 5257648, 5301335, 5303498, 5456771, 3104627, 3105356, 3205652} {

@@ -139,6 +139,7 @@ func TestOpenTruncatesEarlyFile(t *testing.T) {
 // A program makes files under one temporary name. It writes blocks of 64 KiB out of order, and disks take 30 ms for
 // each. Another client must not have to wait so long that bricks let it go on.
 func TestLongQueuesInChain(t *testing.T) {
+	skipIfShort(t)
 	for _, k := range []string{"replica 3", "distributed replica 3"} {
 		t.Run(k, func(t *testing.T) {
 			earlyScriptOn(t, k, func(s *sim, writer, reader *client) {

@@ -320,6 +320,7 @@ func (p *earlyProgram) warm(name string) fop.GFID {
 // Programs change names much faster than the bricks can. Another client would wait for all that is on its way, and for
 // changes that depend on each other one by one. So that is bounded.
 func TestUnsentNamesAreBounded(t *testing.T) {
+	skipIfShort(t)
 	for name, c := range map[string]struct {
 		rounds, most int64
 		round        func(p *earlyProgram, dir fop.GFID, i int64)

@@ -21,12 +21,10 @@ import (
 //
 // In TestReplication clients share their directories, and so most names are not answered early.
 func TestEarlyNamesDisturbed(t *testing.T) {
-	eachSeed(t, max(*runsFlag/20, 1), func(seed uint64) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			earlyScriptOn(t, "distributed replica 3", func(s *sim, writer, other *client) {
-				s.seed = int64(seed)
-				s.disturbBuilder(writer, other)
-			})
+	eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
+		earlyScriptOn(t, "distributed replica 3", func(s *sim, writer, other *client) {
+			s.seed = int64(seed)
+			s.disturbBuilder(writer, other)
 		})
 	})
 }

@@ -45,22 +45,21 @@ func staleChanges() []staleChange {
 // (TestEachRequestOfHealingFails). The same commands without a failure tell what has to be there. The seed chooses the
 // kind of volume, the stale bricks, the one that is away during the command, and the GFIDs.
 func TestEachRequestOfChangeFails(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it makes thousands of volumes")
-	}
+	skipIfShort(t)
 	kinds := []string{"replica 3", "arbiter", "distributed", "distributed replica 3"}
 	for _, c := range staleChanges() {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
-			eachSeed(t, 3, func(seed uint64) { c.test(t, kind(kinds[seed%4]), seed) })
+			eachSeed(t, 3, func(t *testing.T, seed uint64) { c.test(t, kind(kinds[seed%4]), seed) })
 		})
 	}
 }
 
-// The same for movers. Sets of replicas take minutes, and come with the later seeds of -all.
+// The same for movers. Sets of replicas take minutes, and only run on request: -seed 3.
 func TestEachRequestOfMoverFails(t *testing.T) {
+	skipIfShort(t)
 	c := staleChange{[2]string{"ln a/x b/l", "mv a/x b/z"}, "drain"}
 	kinds := []string{"rebalanced", "rebalanced", "rebalanced", "rebalanced replica 3"}
-	eachSeed(t, 3, func(seed uint64) { c.test(t, kind(kinds[seed%4]), seed) })
+	eachSeed(t, 3, func(t *testing.T, seed uint64) { c.test(t, kind(kinds[seed%4]), seed) })
 }
 
 // test fails each request of the command in turn.

@@ -75,12 +75,10 @@ func (s *sim) doWithout(m *client, brick int, commands ...string) {
 // seldom. So here each request fails in turn: alone, as from a disk, or with all after it, as when the brick goes away.
 // The seed chooses the GFIDs, and so the order in which inodes are healed.
 func TestEachRequestOfHealingFails(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it heals thousands of times")
-	}
+	skipIfShort(t)
 	for _, d := range damages() {
 		t.Run(d.name, func(t *testing.T) {
-			eachSeed(t, 2, func(seed uint64) {
+			eachSeed(t, 2, func(t *testing.T, seed uint64) {
 				eachFailure(3, func(f failure) bool { return d.heal(t, seed, f) })
 			})
 		})
@@ -94,12 +92,17 @@ type failure struct {
 	errno   syscall.Errno
 }
 
-// eachFailure calls run with each failure of so many bricks. false: the brick got too few requests for this one.
+// eachFailure calls run with each failure on so many bricks, until run reports that the brick got too few requests.
+// "make test" samples every third request, a different third on each replica. "make test-all" and replays try all.
 func eachFailure(bricks int, run func(failure) (happened bool)) {
+	stride := byTier(3, 3, 1)
+	if *seedFlag >= 0 {
+		stride = 1
+	}
 	for brick := range bricks {
-		for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOTCONN} {
-			for f := (failure{brick, 1, errno}); run(f); {
-				f.request++
+		for k, errno := range []syscall.Errno{syscall.EIO, syscall.ENOTCONN} {
+			for f := (failure{brick, int64(1 + (brick+k)%stride), errno}); run(f); {
+				f.request += int64(stride)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // The simulation would say nothing about real bricks if its index answered differently from theirs. So both get the
 // same marks, renames and removals, and have to tell a healer the same after each.
 func TestIndexAnswersAsOnDisk(t *testing.T) {
-	eachSeed(t, 50, func(seed uint64) {
+	eachSeed(t, byTier(5, 50, 100), func(t *testing.T, seed uint64) {
 		w := newIndexTwins(t, seed)
 		defer w.onDisk.Close()
 		steps := []func(){w.mkdir, w.mkdir, w.markDirty, w.markDirty, w.markDirty, w.blame, w.rename, w.rename, w.rmdir}

@@ -15,12 +15,9 @@ import (
 //
 // GlusterFS has shown a directory with a new mtime after a mover of gofs was killed (tests/exchange).
 func TestMoversLeaveTimes(t *testing.T) {
-	eachSeed(t, min(movings, *runsFlag), func(seed uint64) {
+	eachSeed(t, byTier(1, 15, 30), func(t *testing.T, seed uint64) {
 		for _, name := range []string{"rebalanced replica 2", "rebalanced arbiter"} {
 			script(t, kind(name), func(s *sim) { s.moversLeaveTimes(seed) })
-		}
-		if t.Failed() {
-			t.Logf("replay: go test ./tests/sim -run TestMoversLeaveTimes -seed %d", seed)
 		}
 	})
 }

@@ -166,12 +166,9 @@ func (v *settled) check(s *sim, c *client) {
 // one brick of each set comes and goes. Nothing is healed but what programs want. All that was done is there, and no
 // copy is wrong without being blamed.
 func TestMoversDie(t *testing.T) {
-	eachSeed(t, min(movings, *runsFlag), func(seed uint64) {
+	eachSeed(t, byTier(1, 15, 30), func(t *testing.T, seed uint64) {
 		for _, name := range []string{"rebalanced replica 3", "rebalanced arbiter"} {
 			script(t, kind(name), func(s *sim) { s.moversDie(seed) })
-		}
-		if t.Failed() {
-			t.Logf("replay: go test ./tests/sim -run TestMoversDie -seed %d", seed)
 		}
 	})
 }
@@ -301,6 +298,3 @@ func (s *sim) moveUntil(id, k, lives int, begin func(), turns int, turn func()) 
 	beside.Wait()
 	c.crash()
 }
-
-// movings is how many seeds TestMoversDie has.
-const movings = 200

@@ -81,6 +81,7 @@ func (o roles) openFile(s *sim, m *client) {
 // Copies that are removed take their blame along. The stale one must not come back, whichever bricks healing begins
 // with.
 func TestStaleCopyOutlivesTheOthers(t *testing.T) {
+	skipIfShort(t)
 	for name, course := range map[string]func(roles, *sim, *client){"renamed file": roles.renamedFile,
 		"replaced file": roles.replacedFile, "renamed directory": roles.renamedDirectory,
 		"open file": roles.openFile, "only voter": roles.onlyVoter} {

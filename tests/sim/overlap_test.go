@@ -67,7 +67,7 @@ func TestOneAfterAnother(t *testing.T) {
 		conf config
 		prey []int // with an arbiter only one copy of the data may be missed
 	}{{configs[1], []int{0, 1, 2}}, {configs[2], []int{0, 2}}, {configs[2], []int{1, 2}}} {
-		eachSeed(t, overlaps, func(seed uint64) {
+		eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
 			script(t, c.conf, func(s *sim) {
 				m, p := s.connect(0), s.newProgram(seed)
 				defer p.report()
@@ -93,7 +93,7 @@ func TestOneAfterAnother(t *testing.T) {
 // only one of three bricks is right. All that programs do succeeds, before and while the others are healed.
 func TestReplicaAdded(t *testing.T) {
 	for _, three := range configs[1:3] {
-		eachSeed(t, overlaps, func(seed uint64) {
+		eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
 			script(t, three, func(s *sim) {
 				p := s.newProgram(seed)
 				defer p.report()
@@ -219,6 +219,3 @@ func (s *sim) healSome(rng *rand.Rand) {
 		}
 	}
 }
-
-// overlaps is how many seeds TestOneAfterAnother and TestReplicaAdded have for each kind of set.
-const overlaps = 100

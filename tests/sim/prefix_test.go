@@ -26,14 +26,9 @@ func TestPrefixOfEachFile(t *testing.T) { checkDeaths(t, false, (*mortal).leftPr
 
 // checkDeaths has a client die for each seed, on several kinds of volumes.
 func checkDeaths(t *testing.T, strict bool, isRight func(*mortal) bool) {
-	seeds := int64(usualRuns)
-	if testing.Short() {
-		seeds /= 20
-	}
 	for _, name := range []string{"replica 2", "replica 3", "arbiter", "distributed replica 3", "rebalanced arbiter"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			eachSeed(t, seeds, func(seed uint64) {
+			eachSeed(t, byTier(2, 30, 60), func(t *testing.T, seed uint64) {
 				script(t, kind(name), func(s *sim) {
 					s.strict = strict
 					if m := s.newMortal(seed).liveAndDie(); !isRight(m) {

@@ -26,7 +26,7 @@ func TestRollingReboot(t *testing.T) {
 			continue
 		}
 		t.Run(conf.name, func(t *testing.T) {
-			eachSeed(t, overlaps, func(seed uint64) {
+			eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
 				script(t, conf, func(s *sim) { s.newTwins(seed).reboot() })
 			})
 		})

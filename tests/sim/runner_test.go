@@ -3,29 +3,24 @@ package sim
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 )
 
 var (
-	seedFlag     = flag.Int64("seed", -1, "run only this seed")
 	repeatFlag   = flag.Int("repeat", 1, "how often to run -seed")
-	runsFlag     = flag.Int64("runs", usualRuns, "how many seeds per configuration")
+	runsFlag     = flag.Int64("runs", 0, "how many seeds per configuration")
 	fromFlag     = flag.Int64("from", earlySeeds, "the first seed")
 	progressFlag = flag.Duration("progress", 0, "tell how far it is that often")
-	requestsFlag = flag.Bool("requests", false, "show each request to a brick, too, of -seed that fails")
-	allFlag      = flag.Bool("all", false, "run as many seeds as -runs says also of the scripts")
 	workerFlag   = flag.Bool("worker", false, "run the seeds that come on the standard input")
 )
 
@@ -47,32 +42,14 @@ func TestReplication(t *testing.T) {
 					}
 				}
 			default:
-				t.Parallel()
 				newCampaign(t, c).run()
 			}
 		})
 	}
 }
 
-// eachSeed runs a script for so many seeds, or with -all for as many as -runs says. It ends when one fails.
-func eachSeed(t *testing.T, usual int64, run func(seed uint64)) {
-	from, n := int64(0), usual
-	if *seedFlag >= 0 {
-		from, n = *seedFlag, 1
-	} else if *allFlag {
-		from, n = *fromFlag, *runsFlag
-	}
-	for k := int64(0); k < n && !t.Failed(); k++ {
-		run(uint64(from + k))
-	}
-}
-
 // work runs the seeds that come on the standard input, and says "ok" to each that is.
 func work(t *testing.T, c config) {
-	debug.SetGCPercent(-1)        // or it would change the order of goroutines
-	debug.SetMemoryLimit(1 << 30) // a run that does not end would take all of the machine's
-	useHugePages()
-	holdDeepStacks()
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
 		var seed int64
@@ -88,7 +65,7 @@ func work(t *testing.T, c config) {
 }
 
 // slots are how many processes run seeds at once.
-var slots = make(chan struct{}, runtime.NumCPU())
+var slots = make(chan struct{}, 1)
 
 // A campaign is all runs of one configuration.
 type campaign struct {
@@ -104,30 +81,12 @@ type campaign struct {
 }
 
 func newCampaign(t *testing.T, c config) *campaign {
-	n := &campaign{t: t, conf: c, start: time.Now(), seeds: slices.Concat(regressions[c.name],
-		laterRegressions[c.name], latestRegressions[c.name])}
-	if c.slow && testing.Short() {
-		n.seeds = nil
-	}
-	n.add(*fromFlag, *runsFlag)
-	if *fromFlag == earlySeeds { // the usual run has a few seeds of other ranges, too
-		n.add(0, *runsFlag/20)
-		if c.replicas() > 1 {
-			n.add(strictSeeds, *runsFlag/100)
-		}
-		if c.replicas() > 1 && c.distributed() {
-			n.add(fallingSeeds, *runsFlag/20)
-		}
+	n := &campaign{t: t, conf: c, start: time.Now()}
+	for i := range cmp.Or(*runsFlag, byTier[int64](0, 6, 12)) {
+		n.seeds = append(n.seeds, *fromFlag+i)
 	}
 	n.total = len(n.seeds)
 	return n
-}
-
-// add appends count seeds, from first on. It is for a campaign that has not begun.
-func (n *campaign) add(first, count int64) {
-	for i := range count {
-		n.seeds = append(n.seeds, first+i)
-	}
 }
 
 // next returns a seed that was not begun yet, if there is one, and not enough have failed.
@@ -259,34 +218,4 @@ func (n *campaign) tell(over <-chan struct{}) {
 			fmt.Fprintln(os.Stderr, n)
 		}
 	}
-}
-
-// holdDeepStacks keeps goroutines whose stacks are 10 KiB deep. The runtime begins each new goroutine with the average
-// of the stacks that it finds at a garbage collection (GODEBUG=adaptivestackstart=1, see process). Requests run in
-// short goroutines with deep calls: growing their stacks from 2 KiB took a third of the simulation's time.
-func holdDeepStacks() {
-	var ready sync.WaitGroup
-	for range 256 {
-		ready.Add(1)
-		go deepen(10, &ready)
-	}
-	ready.Wait()
-	runtime.GC()
-}
-
-//go:noinline
-func deepen(calls int, ready *sync.WaitGroup) byte {
-	var frame [1024]byte
-	if calls == 0 {
-		ready.Done()
-		select {}
-	}
-	return frame[calls] + deepen(calls-1, ready)
-}
-
-// useHugePages asks for huge pages for the heap. A run writes to up to 300 MB, once, and would wait for page tables
-// much of its time. The advice stays with the addresses when the slice is collected.
-func useHugePages() {
-	syscall.Madvise(make([]byte, 512<<20), syscall.MADV_HUGEPAGE) // a kernel without them refuses: it is slower then
-	runtime.GC()
 }

@@ -20,7 +20,7 @@ import (
 func TestWorkBesideSweeps(t *testing.T) {
 	for _, name := range []string{"arbiter", "distributed replica 3"} {
 		t.Run(name, func(t *testing.T) {
-			eachSeed(t, usualRuns/40, func(seed uint64) {
+			eachSeed(t, byTier(1, 16, 32), func(t *testing.T, seed uint64) {
 				script(t, kind(name), func(s *sim) {
 					s.strict = seed%4 >= 2
 					s.newMortal(seed).workBesideSweeps()

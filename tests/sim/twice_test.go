@@ -16,6 +16,7 @@ import (
 
 // script runs f over a set of which nothing happens by itself.
 func script(t *testing.T, c config, f func(s *sim)) {
+	collectGarbage()
 	synctest.Test(t, func(t *testing.T) {
 		s := &sim{t: t, conf: c, seed: 1, start: time.Now(), byGFID: map[fop.GFID]*inode{}, record: newRecord(),
 			latency: 20 * time.Microsecond}
