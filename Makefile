@@ -66,8 +66,8 @@ upgrade-test: deps
 race: deps
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...
 
-# gofs, GlusterFS and the bare disk side by side, in turns; about 6 minutes a round.
-# Also: make bench ROUNDS=1 BENCHFLAGS='-only small -systems gofs,gluster'
+# gofs, GlusterFS and the bare disk side by side, in turns; about 12 minutes a round. A full run redraws the chart and
+# the table of docs/benchmarks.md; a partial one does not: make bench ROUNDS=1 BENCHFLAGS='-only small -systems gofs,gluster'
 ROUNDS  ?= 3
 bench: deps build
 	@dist/deps.sh glusterfs-server fio

@@ -5,6 +5,10 @@
 // own making, on addresses that exist only there. Volumes are replica 2 arbiter 1.
 //
 //	go run ./tests/bench [-rounds 3] [-only REGEXP] [-systems xfs,gluster,gofs] [-json FILE] [-large MIB] [-names N]
+//
+// A full run also replaces the chart and the table of docs/benchmarks.md. To do only that, from a saved run:
+//
+//	go run ./tests/bench -redraw FILE
 package main
 
 import (
@@ -20,25 +24,61 @@ import (
 	"syscall"
 )
 
+const (
+	defaultSystems = "xfs,gluster,gofs"
+	defaultBinary  = "bin/gofs"
+)
+
+// options are the flags of a run.
+type options struct {
+	rounds                  int
+	only, systems, gofs     string
+	jsonFile, docs, profile string
+	sizes                   sizes
+	plain                   bool // GOFS_PLAIN is set
+}
+
+// full reports whether the run is fit to publish: all standard workloads and systems, on this tree's binary, with
+// nothing that slows it down.
+func (o options) full() bool {
+	return o.only == "" && o.systems == defaultSystems && o.gofs == defaultBinary && o.profile == "" && !o.plain
+}
+
 func main() {
-	rounds := flag.Int("rounds", 3, "how often each workload is run on each system")
-	only := flag.String("only", "", "run only workloads whose name matches")
-	systems := flag.String("systems", "xfs,gluster,gofs",
+	o := options{plain: os.Getenv("GOFS_PLAIN") != ""}
+	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
+	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
+	flag.StringVar(&o.systems, "systems", defaultSystems,
 		"which of xfs, gluster, tuned, gofs, strict, plain, tls, in order")
-	jsonFile := flag.String("json", "", "also write the result here")
-	gofs := flag.String("gofs", "bin/gofs", "the gofs binary")
-	profile := flag.String("profile", "", "a directory for what perf records during small, tree, everyday, fio, 0.5 ms")
-	var n sizes
-	flag.IntVar(&n.large, "large", 4096, "MiB in large files that move or stay; memory has to hold three times as much")
-	flag.IntVar(&n.names, "names", 100000, "how many names are listed on three subvolumes")
+	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
+	flag.StringVar(&o.docs, "docs", "docs", "the directory whose chart and table a full run replaces")
+	flag.StringVar(&o.gofs, "gofs", defaultBinary, "the gofs binary")
+	flag.StringVar(&o.profile, "profile", "", "a directory for perf recordings of small, tree, everyday, fio, 0.5 ms")
+	flag.IntVar(&o.sizes.large, "large", 4096, "MiB of large files to rebalance; needs three times as much memory")
+	flag.IntVar(&o.sizes.names, "names", 100000, "how many names are listed on three subvolumes")
+	saved := flag.String("redraw", "", "measure nothing; regenerate the chart and table from this saved run")
 	flag.Parse()
-	if os.Getenv("GOFS_BENCH_INSIDE") == "" {
+	var err error
+	switch {
+	case *saved != "":
+		err = redraw(*saved, o.docs)
+	case os.Getenv("GOFS_BENCH_INSIDE") == "":
 		os.Exit(reexec())
+	default:
+		err = run(o)
 	}
-	if err := run(*rounds, *only, *systems, *jsonFile, *gofs, *profile, n); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
+}
+
+func redraw(saved, docs string) error {
+	r, err := loadReport(saved)
+	if err != nil {
+		return err
+	}
+	return r.publish(docs)
 }
 
 // reexec runs this program again in namespaces of its own. Its mounts and sockets are seen by no other process, and end
@@ -67,12 +107,13 @@ func reexec() int {
 	return 0
 }
 
-func run(rounds int, only, systems, jsonFile, gofs, profile string, n sizes) error {
-	re, err := regexp.Compile(only)
+func run(o options) error {
+	rep := newReport(o)
+	re, err := regexp.Compile(o.only)
 	if err != nil {
 		return err
 	}
-	bin, err := filepath.Abs(gofs)
+	bin, err := filepath.Abs(o.gofs)
 	if err != nil {
 		return err
 	}
@@ -80,7 +121,7 @@ func run(rounds int, only, systems, jsonFile, gofs, profile string, n sizes) err
 		return err
 	}
 	var all []system
-	for _, name := range strings.Split(systems, ",") {
+	for _, name := range strings.Split(o.systems, ",") {
 		s, err := newSystem(name, bin)
 		if err != nil {
 			return err
@@ -88,19 +129,32 @@ func run(rounds int, only, systems, jsonFile, gofs, profile string, n sizes) err
 		all = append(all, s)
 	}
 	res := newResults(all)
-	for r := range rounds {
+	for r := range o.rounds {
 		for _, s := range all {
-			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", r+1, rounds, s.name())
-			if err := oneRound(s, re, profile, n, res); err != nil {
+			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", r+1, o.rounds, s.name())
+			if err := oneRound(s, re, o.profile, o.sizes, res); err != nil {
 				return fmt.Errorf("%s: %w", s.name(), err)
 			}
 		}
 	}
 	res.print(os.Stdout)
-	if jsonFile != "" {
-		return res.write(jsonFile)
+	rep.Rows = res.reportRows()
+	return o.finish(rep)
+}
+
+// finish saves the run, and publishes it if it was a full one.
+func (o options) finish(r report) error {
+	if o.jsonFile != "" {
+		if err := r.save(o.jsonFile); err != nil {
+			return err
+		}
 	}
-	return nil
+	if !r.Full {
+		fmt.Fprintf(os.Stderr, "This was not a full run, so the chart and the table in %s are unchanged.\n", o.docs)
+		return nil
+	}
+	fmt.Fprintf(os.Stderr, "Updating the chart and the table in %s.\n", o.docs)
+	return r.publish(o.docs)
 }
 
 // oneRound sets a system up from nothing, runs all workloads, and takes it down.

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 )
 
@@ -51,20 +49,20 @@ func median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// print shows medians, how many times as fast as GlusterFS gofs is, and how many times as long as the disk it takes.
+// print shows medians, how many times as fast as GlusterFS gofs is, and what encryption costs.
 func (r *results) print(w io.Writer) {
 	fmt.Fprintf(w, "%-34s", "workload (median)")
 	for _, s := range r.systems {
 		fmt.Fprintf(w, " %12s", s)
 	}
-	fmt.Fprintf(w, "  %-8s %10s %10s %10s\n", "unit", "gofs/glus.", "xfs/gofs", "tls/plain")
+	fmt.Fprintf(w, "  %-8s %10s %10s\n", "unit", "gofs/glus.", "tls/plain")
 	for _, row := range r.rows {
 		fmt.Fprintf(w, "%-34s", row)
 		for _, s := range r.systems {
 			fmt.Fprintf(w, " %12.1f", median(r.values[row][s]))
 		}
-		fmt.Fprintf(w, "  %-8s %10s %10s %10s\n", r.unit[row], r.ratio(row, "gofs", "gluster"),
-			r.ratio(row, "xfs", "gofs"), r.ratio(row, "tls", "plain"))
+		fmt.Fprintf(w, "  %-8s %10s %10s\n", r.unit[row], r.ratio(row, "gofs", "gluster"),
+			r.ratio(row, "tls", "plain"))
 	}
 }
 
@@ -77,29 +75,14 @@ func (r *results) ratio(row, one, other string) string {
 	return fmt.Sprintf("%.2f", a/b)
 }
 
-// write saves every single measurement and the ratios.
-func (r *results) write(file string) error {
-	type rowJSON struct {
-		Workload  string               `json:"workload"`
-		Unit      string               `json:"unit"`
-		Rounds    map[string][]float64 `json:"rounds"`
-		Median    map[string]float64   `json:"median"`
-		VsGluster string               `json:"gofs_vs_gluster"`
-		VsXFS     string               `json:"xfs_vs_gofs"`
-		Each      map[string]cost      `json:"cost_of_each,omitempty"` // in the last round
-	}
-	var out []rowJSON
-	for _, row := range r.rows {
-		j := rowJSON{row, r.unit[row], r.values[row], map[string]float64{}, r.ratio(row, "gofs", "gluster"),
-			r.ratio(row, "xfs", "gofs"), r.costs[row]}
+// reportRows returns every measurement, with the medians.
+func (r *results) reportRows() (rows []reportRow) {
+	for _, name := range r.rows {
+		row := reportRow{name, r.unit[name], r.values[name], map[string]float64{}, r.costs[name]}
 		for _, s := range r.systems {
-			j.Median[s] = median(r.values[row][s])
+			row.Median[s] = median(r.values[name][s])
 		}
-		out = append(out, j)
+		rows = append(rows, row)
 	}
-	b, err := json.MarshalIndent(out, "", "  ")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(file, append(b, '\n'), 0o644)
+	return rows
 }
