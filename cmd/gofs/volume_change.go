@@ -85,7 +85,7 @@ func (c *cli) volumeAddBrick(ctx context.Context, args []string) error {
 	if err := c.checkNew(ctx, q.Bricks); err != nil {
 		return err
 	}
-	if q.Replica == 2 && !c.ask(replica2Warning) {
+	if q.Replica == 2 && !q.Force && !c.ask(replica2Warning) {
 		return usage{}
 	}
 	r, err := mgmt.VolumeAddBrick.Call(ctx, c.conn, q)

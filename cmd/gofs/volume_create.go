@@ -31,7 +31,7 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	if err := checkBricks(q.Bricks, node.Host); err != nil {
 		return err
 	}
-	if q.Replica == 2 && !c.ask(replica2Warning) {
+	if q.Replica == 2 && !q.Force && !c.ask(replica2Warning) {
 		return usage{}
 	}
 	if len(q.Bricks)%max(q.Replica, 1) != 0 {
