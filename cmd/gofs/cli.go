@@ -21,6 +21,7 @@ import (
 
 // cli is one run of the command line.
 type cli struct {
+	program        string // the name that the binary was started under
 	stdin          *bufio.Reader
 	stdout, stderr io.Writer
 
@@ -110,10 +111,17 @@ const globalUsage = `
 
 `
 
-const versionText = `gofs %s
-Compatible with the bricks and the command line of glusterfs 10.3
-gofs comes with ABSOLUTELY NO WARRANTY; its license is in the file LICENSE.
-`
+// versionText is the output of --version. Tools such as Ansible and gstatus parse its first line, so through a link
+// with one of GlusterFS's names it begins with the GlusterFS version that gofs is compatible with.
+func versionText(program string) string {
+	const compatible = "glusterfs 10.3"
+	first := "gofs " + version
+	if program == "gluster" || program == "glusterfs" {
+		first = compatible + " (" + first + ")"
+	}
+	return first + "\nCompatible with the bricks and the command line of " + compatible +
+		"\ngofs comes with ABSOLUTELY NO WARRANTY; its license is in the file LICENSE.\n"
+}
 
 // options takes the global options out of args. status is -1 unless the program is to end.
 func (c *cli) options(args []string) (words []string, status int) {
@@ -150,7 +158,7 @@ func (c *cli) options(args []string) (words []string, status int) {
 			}
 			c.timeout = time.Duration(n) * time.Second
 		case "--version":
-			fmt.Fprintf(c.stdout, versionText, version)
+			fmt.Fprint(c.stdout, versionText(c.program))
 			return nil, 0
 		case "--help":
 			c.listHelp()

@@ -44,7 +44,7 @@ func run(args []string) int {
 			return runComplete(ctx, args[2:], os.Stdout)
 		}
 	}
-	c := &cli{stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}
+	c := &cli{program: filepath.Base(args[0]), stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}
 	return c.main(ctx, args[1:])
 }
 

@@ -25,7 +25,7 @@ func runMount(ctx context.Context, args []string) int {
 	switch {
 	case err != nil:
 	case o.Version:
-		fmt.Printf(versionText, version)
+		fmt.Print(versionText("mount.gofs"))
 		return 0
 	case o.Help:
 		fmt.Print(mountHelp)
