@@ -96,7 +96,7 @@ func (d *daemon) writePeers(w *bufio.Writer) {
 		if p.Connected {
 			connected = "Connected"
 		}
-		fmt.Fprintf(w, "Peer%d.primary_hostname: %s\nPeer%d.pool.Self(): %s\nPeer%d.state: %s\nPeer%d.connected: "+
+		fmt.Fprintf(w, "Peer%d.primary_hostname: %s\nPeer%d.uuid: %s\nPeer%d.state: %s\nPeer%d.connected: "+
 			"%s\nPeer%d.othernames: %s\n",
 			n, p.Host, n, p.UUID, n, p.State, n, connected, n, strings.Join(p.Others, ","))
 	}
