@@ -30,7 +30,10 @@ func (c *cli) auditList(ctx context.Context, args []string) error {
 		}
 		x.close("audit")
 		return x.print(c.stdout)
-	}); done || err != nil {
+	}); done {
+		return err
+	}
+	if err != nil {
 		return err
 	}
 	for _, node := range r.Missing {

@@ -431,7 +431,10 @@ func (c *cli) jobList(ctx context.Context, args []string) error {
 		}
 		x.close("jobs")
 		return x.print(c.stdout)
-	}); done || err != nil {
+	}); done {
+		return err
+	}
+	if err != nil {
 		return err
 	}
 	if len(jobs) == 0 {
