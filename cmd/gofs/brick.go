@@ -20,10 +20,8 @@ func runBrick(ctx context.Context, args []string) int {
 	signal.Ignore(syscall.SIGHUP) // as in runDaemon
 	var cfg brick.Config
 	f := brickFlags(&cfg)
-	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
-		return 0
-	} else if err != nil {
-		return 2
+	if status := parseFlags("brick", f, args); status >= 0 {
+		return status
 	}
 	if f.NArg() > 0 || cfg.VolfilePath == "" && (cfg.Daemon == "" || cfg.VolfileID == "" && !cfg.Shared) {
 		return fail("brick", errors.New("need --volfile, or --daemon and --volfile-id"))

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,18 +43,30 @@ type globals struct {
 
 func newLines(r io.Reader) *bufio.Reader { return bufio.NewReader(r) }
 
-// command is one command of the command line.
+// command is an entry of the command table, which drives parsing, help, completion and the manual pages.
 type command struct {
-	pattern string   // its usage
-	words   []string // that lead to it: those with which pattern begins
-	help    string   // what it does, for the help listings
-	more    []form   // other forms of it, which only the help listings show
-	local   bool     // needs no daemon
-	long    bool     // goes on until its work ends
-	run     func(c *cli, ctx context.Context, args []string) error
+	pattern  string   // its usage
+	words    []string // its name: the keywords that pattern begins with
+	help     string   // what it does, in listings such as "volume help"
+	about    string   // replaces help in --help, where help has to keep GlusterFS's wording
+	more     []form   // other forms, which appear in help but not in usage errors
+	group    group    // where gofs --help lists it
+	examples []string // command lines, without the leading "gofs"
+	featured bool     // lists of commands show its first example
+	local    bool     // needs no daemon
+	long     bool     // is exempt from --timeout
+	run      func(c *cli, ctx context.Context, args []string) error
+
+	// A command that starts a process, such as the daemon, has these instead of run.
+	process func(ctx context.Context, args []string) (status int)
+	flags   func() []form // nil if it has none
 }
 
-// form is a form of a command.
+func (cmd *command) name() string { return strings.Join(cmd.words, " ") }
+
+func (cmd *command) summary() string { return cmp.Or(cmd.about, cmd.help) }
+
+// form is the syntax of a command or flag, and its description.
 type form struct{ pattern, help string }
 
 // usage is returned for wrong arguments: an optional reason and the command's pattern
@@ -67,9 +80,9 @@ type failure struct{ status int }
 
 func (f failure) Error() string { return fmt.Sprintf("exit status %d", f.status) }
 
+// commands returns the management commands, which can be abbreviated and typed at the prompt.
 func commands() []command {
-	all := slices.Concat(
-		[]command{{pattern: "help", help: "display command options", local: true, run: (*cli).help}},
+	return named(slices.Concat(
 		globalCommands(),
 		loginCommands(),
 		peerCommands(),
@@ -77,10 +90,17 @@ func commands() []command {
 		deviceCommands(),
 		volumeCommands(),
 		brickCommands(),
-	)
+	))
+}
+
+// allCommands also includes the commands that start a process.
+func allCommands() []command { return slices.Concat(processCommands(), commands()) }
+
+// named fills in the words of each command from its pattern.
+func named(all []command) []command {
 	for i := range all {
 		for w := range strings.FieldsSeq(all[i].pattern) {
-			if !isKeyword(w) {
+			if len(all[i].words) > 0 && !isKeyword(w) { // "daemon" and "brick" are placeholders only in arguments
 				break
 			}
 			all[i].words = append(all[i].words, w)
@@ -125,6 +145,9 @@ func versionText(program string) string {
 
 // options takes the global options out of args. status is -1 unless the program is to end.
 func (c *cli) options(args []string) (words []string, status int) {
+	if wantsHelp(args) {
+		return nil, c.explain(args)
+	}
 	c.timeout = 120 * time.Second
 	c.socket = filepath.Join(defaultRunDir, mgmt.SocketName)
 	if s := os.Getenv("GOFS_SOCK"); s != "" {
@@ -160,9 +183,6 @@ func (c *cli) options(args []string) (words []string, status int) {
 		case "--version":
 			fmt.Fprint(c.stdout, versionText(c.program))
 			return nil, 0
-		case "--help":
-			c.listHelp()
-			return nil, 0
 		case "--print-logdir":
 			fmt.Fprintln(c.stdout, defaultLogDir)
 			return nil, 0
@@ -186,7 +206,11 @@ func (c *cli) options(args []string) (words []string, status int) {
 		case dryRun:
 			words = append(words, a) // of one command: others must not do what they are asked only to show
 		default:
-			return nil, c.badOption(a)
+			status = c.badOption(a)
+			if !c.suggestCommand(words) { // in "gofs deamon --port 1" the flag is not the mistake
+				suggest(c.stderr, closest(key, append(flagNames(globalFlags()), dryRun)))
+			}
+			return nil, status
 		}
 	}
 	return words, -1
@@ -202,6 +226,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 	cmd, n, problem := lookup(commands(), words)
 	if cmd == nil {
 		fmt.Fprintf(c.stdout, "%s\n%s", problem, globalUsage)
+		c.suggestCommand(words)
 		return 1
 	}
 	if slices.Contains(words, dryRun) && cmd.pattern != rebalancePattern {
@@ -219,7 +244,12 @@ func (c *cli) command(ctx context.Context, words []string) int {
 		}
 		defer c.conn.Close()
 	}
-	return c.finish(cmd, cmd.run(c, ctx, words[n:]))
+	err := cmd.run(c, ctx, words[n:])
+	status := c.finish(cmd, err)
+	if errors.As(err, new(usage)) {
+		suggest(c.stderr, cmd.intendedKeywords(words[n:]))
+	}
+	return status
 }
 
 // lookup finds the command that words begin with, and how many words that took. Each word may be cut to a prefix that

@@ -14,11 +14,17 @@ import (
 func clientCommands() []command {
 	return []command{
 		{pattern: "client invite <NAME> [<VOLNAME> [ro]]",
-			help: "let a machine mount all volumes, one, or only VOLNAME:/DIR", run: (*cli).clientInvite},
+			help:  "allow a machine to mount all volumes, one volume, or only VOLNAME:/DIR",
+			group: groupAccess, run: (*cli).clientInvite,
+			examples: []string{"client invite web1", "client invite backup1 data ro"}},
 		{pattern: "client list",
-			help: "list the machines that were invited", run: (*cli).clientList},
+			help:  "list the invited machines",
+			group: groupAccess, run: (*cli).clientList,
+			examples: []string{"client list"}},
 		{pattern: "client revoke <NAME>",
-			help: "take the invitation of a machine back, and end its mounts", run: (*cli).clientRevoke},
+			help:  "revoke a machine's access and disconnect its mounts",
+			group: groupAccess, run: (*cli).clientRevoke,
+			examples: []string{"client revoke web1"}},
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -21,9 +22,6 @@ type cluster struct {
 	peers   []string // host names, without this node
 }
 
-// globalOptions may stand anywhere among the words.
-var globalOptions = []string{"--help", "--json", "--mode=script", "--remote-host=", "--timeout=", "--version", "--xml"}
-
 // runComplete prints, one per line, what the last of words can become: gofs __complete
 // WORDS... is what the shells' scripts call.
 func runComplete(ctx context.Context, words []string, out io.Writer) int {
@@ -32,9 +30,11 @@ func runComplete(ctx context.Context, words []string, out io.Writer) int {
 	if len(words) > 0 {
 		words, last = words[:len(words)-1], words[len(words)-1]
 	}
-	words, status := c.options(words)
-	if status >= 0 {
-		return 0
+	if len(words) == 0 || processCommand(words[0]) == nil {
+		var status int
+		if words, status = c.options(words); status >= 0 {
+			return 0
+		}
 	}
 	for _, s := range complete(words, last, c.cluster(ctx)) {
 		fmt.Fprintln(out, s)
@@ -69,45 +69,57 @@ func (c *cli) cluster(ctx context.Context) func() *cluster {
 // most once, when names are needed.
 func complete(words []string, last string, ask func() *cluster) []string {
 	var all []string
-	if cmd, n, _ := lookup(commands(), words); cmd != nil {
-		all = arguments(cmd, words[n:], ask)
-	} else {
+	cmd, n, _ := lookup(allCommands(), words)
+	switch {
+	case strings.HasPrefix(last, "-"):
+		all = flagCompletions(cmd)
+	case cmd == nil:
 		all = nextWords(words)
-	}
-	if strings.HasPrefix(last, "-") {
-		all = globalOptions
+	case cmd.name() == "help":
+		all = nextWords(words[n:])
+	default:
+		all = arguments(cmd, words[n:], ask)
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(s string) bool { return !strings.HasPrefix(s, last) })
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// nextWords are the words that can follow when no command is complete yet.
+// flagCompletions returns the flags that cmd accepts, or the global ones if cmd is nil.
+func flagCompletions(cmd *command) (out []string) {
+	if cmd != nil && cmd.flags != nil {
+		return append(flagNames(cmd.flags()), "--help")
+	}
+	for _, f := range globalFlags() {
+		out = append(out, strings.TrimRightFunc(f.pattern, unicode.IsUpper)) // drop the placeholder after "="
+	}
+	return out
+}
+
+// commandsUnder returns the commands whose names continue after words, which may be abbreviated.
+func commandsUnder(words []string) []command {
+	return slices.DeleteFunc(allCommands(), func(cmd command) bool {
+		return len(cmd.words) <= len(words) || !slices.EqualFunc(cmd.words[:len(words)], words, strings.HasPrefix)
+	})
+}
+
+// nextWords returns the words that can follow an incomplete command name.
 func nextWords(words []string) (out []string) {
-	for _, cmd := range commands() {
-		if len(cmd.words) <= len(words) {
-			continue
-		}
-		fits := true
-		for i, w := range words {
-			fits = fits && strings.HasPrefix(cmd.words[i], w)
-		}
-		if fits {
-			out = append(out, cmd.words[len(words)])
-		}
+	for _, cmd := range commandsUnder(words) {
+		out = append(out, cmd.words[len(words)])
 	}
 	return out
 }
 
 // arguments are the candidates for the argument after args of cmd.
 func arguments(cmd *command, args []string, ask func() *cluster) []string {
-	if strings.Join(cmd.words, " ") == "volume set" && len(args) > 0 {
+	if cmd.name() == "volume set" && len(args) > 0 {
 		return optionArguments(args)
 	}
 	var out []string
 	var known *cluster
 	for _, f := range cmd.forms() {
-		for _, t := range tokens(strings.TrimPrefix(f.pattern, strings.Join(cmd.words, " ")), len(args)) {
+		for _, t := range tokens(strings.TrimPrefix(f.pattern, cmd.name()), len(args)) {
 			if isKeyword(t) {
 				if !slices.Contains(args, t) {
 					out = append(out, t)

@@ -59,6 +59,10 @@ func TestComplete(t *testing.T) {
 		{"volume sync server2 ", "all dist rep3", false},
 		{"completion ", "bash fish zsh", false},
 		{"volume list --x", "--xml", false},
+		{"mou", "mount", false},
+		{"daemon --work", "--workdir", false},
+		{"help volume cr", "create", false},
+		{"volume list --time", "--timeout=", false},
 		{"nosuch ", "", false},
 		{"volume nosuch x", "", false},
 	} {

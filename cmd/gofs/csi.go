@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -9,7 +10,7 @@ import (
 )
 
 // runCSI becomes the driver for Kubernetes: the program gofs-csi, beside this one or in the PATH.
-func runCSI(args []string) int {
+func runCSI(_ context.Context, args []string) int {
 	self, err := os.Executable()
 	if err != nil {
 		return fail("csi", err)

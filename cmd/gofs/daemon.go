@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -77,10 +76,8 @@ func runDaemon(ctx context.Context, args []string) int {
 	signal.Ignore(syscall.SIGHUP) // logrotate(8) may send it before the log can be opened again
 	var cfg daemon.Config
 	f, level := daemonFlags(&cfg)
-	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
-		return 0
-	} else if err != nil {
-		return 2
+	if status := parseFlags("daemon", f, args); status >= 0 {
+		return status
 	}
 	if f.NArg() > 0 {
 		return fail("daemon", fmt.Errorf("unknown argument %q", f.Arg(0)))

@@ -18,20 +18,24 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// runHeald runs a node's heal daemon.
-func runHeald(ctx context.Context, args []string) int {
-	f := flag.NewFlagSet("gofs heald", flag.ContinueOnError)
-	var cfg heald.Config
+// healdFlags defines the flags of gofs heald. Most of them set a field of cfg.
+func healdFlags(cfg *heald.Config) (f *flag.FlagSet, port *int, logPath *string) {
+	f = flag.NewFlagSet("gofs heald", flag.ContinueOnError)
 	f.StringVar(&cfg.Daemon, "daemon", "", "`socket` of the daemon to get the volfile from")
 	f.StringVar(&cfg.VolfileID, "volfile-id", "", "which volfile to ask for")
 	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` that is locked and holds the process number")
 	f.StringVar(&cfg.Socket, "socket", "", "admin `socket` for the daemon")
-	port := f.Int("port", defaultPort, "`port` of the daemons beside the bricks")
-	logPath := f.String("log-file", "-", "`file` of the log; - for standard error")
-	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
-		return 0
-	} else if err != nil {
-		return 2
+	port = f.Int("port", defaultPort, "`port` of the daemons beside the bricks")
+	logPath = f.String("log-file", "-", "`file` of the log; - for standard error")
+	return f, port, logPath
+}
+
+// runHeald runs a node's heal daemon.
+func runHeald(ctx context.Context, args []string) int {
+	var cfg heald.Config
+	f, port, logPath := healdFlags(&cfg)
+	if status := parseFlags("heald", f, args); status >= 0 {
+		return status
 	}
 	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || cfg.PidFile == "" || cfg.Socket == "" {
 		return fail("heald", errors.New("need --daemon, --volfile-id, --pid-file and --socket: the daemon starts it"))

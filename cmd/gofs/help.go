@@ -12,23 +12,49 @@ import (
 func globalCommands() []command {
 	return []command{
 		{pattern: "audit list",
-			help: "list who joined, was invited, mounted or was refused, and who changed what", run: (*cli).auditList},
+			help:  "show the audit log: joins, invitations, mounts, refusals and changes",
+			group: groupAccess, run: (*cli).auditList,
+			examples: []string{"audit list"}},
 		{pattern: "completion <bash|zsh|fish>",
-			help: "print a script that completes gofs's words in that shell", local: true, run: (*cli).completion},
+			help:  "print a shell completion script",
+			group: groupShell, local: true, run: (*cli).completion,
+			examples: []string{"completion bash"}},
 		{pattern: "doctor",
-			help: "say what is wrong with the pool, worst first, and which command mends it", run: (*cli).doctor},
+			help:  "list the pool's problems, worst first, with the commands that fix them",
+			group: groupMonitor, featured: true, run: (*cli).doctor,
+			examples: []string{"doctor", "doctor --json"}},
 		{pattern: "get-state [<daemon>] [[odir </path/to/output/dir/>] [file <filename>]] [detail|volumeoptions]",
-			help: "write what the daemon knows to a file on its machine", run: (*cli).getState},
+			help:  "write the daemon's state to a file on its server",
+			group: groupMonitor, run: (*cli).getState,
+			examples: []string{"get-state glusterd odir /var/tmp file state.txt"}},
 		{pattern: "global help",
-			help: "list global commands", local: true, run: (*cli).globalHelp},
+			help:  "list global commands",
+			group: groupShell, local: true, run: (*cli).globalHelp,
+			examples: []string{"global help"}},
+		{pattern: "help [<COMMAND>...]",
+			help:  "display command options",
+			about: "show the usage of a command, with examples",
+			group: groupShell, local: true, run: (*cli).help,
+			examples: []string{"help volume create"}},
 		{pattern: "job list",
-			help: "list long work of all volumes: rebalances, bricks that are drained, healing", run: (*cli).jobList},
+			help:  "list the rebalances, drains and heals of all volumes",
+			group: groupMonitor, run: (*cli).jobList,
+			examples: []string{"job list"}},
 		{pattern: "man <DIRECTORY>",
-			help: "write the manual pages into a directory", local: true, run: (*cli).man},
+			help:  "write the manual pages into a directory",
+			group: groupShell, local: true, run: (*cli).man,
+			examples: []string{"man ./man8"}},
 	}
 }
 
-func (c *cli) listHelp() {
+// help explains a command. Without arguments it prints the same short index as GlusterFS.
+func (c *cli) help(_ context.Context, args []string) error {
+	if len(args) > 0 {
+		if status := c.explain(args); status != 0 {
+			return failure{status}
+		}
+		return nil
+	}
 	for _, l := range [][2]string{
 		{"peer help", "display help for peer commands"},
 		{"volume help", "display help for volume commands"},
@@ -36,12 +62,8 @@ func (c *cli) listHelp() {
 	} {
 		fmt.Fprintf(c.stdout, " %-25s- %s\n", l[0], l[1])
 	}
-	fmt.Fprintln(c.stdout)
-}
-
-func (c *cli) help(context.Context, []string) error {
-	c.listHelp()
-	fmt.Fprintln(c.stdout)
+	fmt.Fprint(c.stdout, "\n\n")
+	fmt.Fprintln(c.stderr, "'--help' lists every command, and 'help COMMAND' shows its usage with examples.")
 	return nil
 }
 

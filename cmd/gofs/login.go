@@ -11,13 +11,21 @@ import (
 func loginCommands() []command {
 	return []command{
 		{pattern: "login authority",
-			help: "print the certificate by which HTTPS clients verify all nodes", run: (*cli).loginAuthority},
+			help:  "print the CA certificate that HTTPS clients need to verify the nodes",
+			group: groupAccess, run: (*cli).loginAuthority,
+			examples: []string{"login authority"}},
 		{pattern: "login create <NAME> [read-only]",
-			help: "make a token for the web page and the REST API", run: (*cli).loginCreate},
+			help:  "create a token for the web page and the REST API",
+			group: groupAccess, run: (*cli).loginCreate,
+			examples: []string{"login create anna", "login create monitoring read-only"}},
 		{pattern: "login list",
-			help: "list the logins", run: (*cli).loginList},
+			help:  "list the logins",
+			group: groupAccess, run: (*cli).loginList,
+			examples: []string{"login list"}},
 		{pattern: "login revoke <NAME>",
-			help: "end a login on all nodes", run: (*cli).loginRevoke},
+			help:  "revoke a login on all nodes",
+			group: groupAccess, run: (*cli).loginRevoke,
+			examples: []string{"login revoke anna"}},
 	}
 }
 

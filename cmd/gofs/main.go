@@ -27,21 +27,11 @@ func run(args []string) int {
 		return runMount(ctx, args[1:])
 	}
 	if len(args) > 1 {
-		switch args[1] {
-		case "daemon":
-			return runDaemon(ctx, args[2:])
-		case "brick":
-			return runBrick(ctx, args[2:])
-		case "heald":
-			return runHeald(ctx, args[2:])
-		case "rebalance":
-			return runRebalance(ctx, args[2:])
-		case "mount":
-			return runMount(ctx, args[2:])
-		case "csi":
-			return runCSI(args[2:])
-		case "__complete":
+		if args[1] == "__complete" {
 			return runComplete(ctx, args[2:], os.Stdout)
+		}
+		if cmd := processCommand(args[1]); cmd != nil && !wantsHelp(args[2:]) {
+			return cmd.process(ctx, args[2:])
 		}
 	}
 	c := &cli{program: filepath.Base(args[0]), stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}

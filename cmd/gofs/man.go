@@ -2,15 +2,12 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/client/mount"
-	daemon "github.com/gofs/gofs/server/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
@@ -59,6 +56,12 @@ func (p *page) paragraph(s string) { fmt.Fprintf(p, ".PP\n%s\n", roff(s)) }
 // item is an entry of a list with what it means.
 func (p *page) item(head, s string) { fmt.Fprintf(p, ".TP\n.B %s\n%s\n", roff(head), roff(s)) }
 
+func (p *page) items(forms []form) {
+	for _, f := range forms {
+		p.item(f.pattern, f.help)
+	}
+}
+
 // roff escapes text so that it is shown as it is.
 func roff(s string) string {
 	s = strings.NewReplacer(`\`, `\e`, "-", `\-`, "\n", " ").Replace(s)
@@ -82,28 +85,18 @@ func gofsPage() string {
 	p.paragraph("Without a command it reads commands, one per line. On a terminal lines can be edited and recalled, " +
 		"and Tab completes words, volumes and peers. Each word of a command may be cut short as long as it is unique.")
 	p.section("COMMANDS")
-	var forms []form
-	for _, cmd := range commands() {
-		forms = append(forms, cmd.forms()...)
-	}
-	slices.SortFunc(forms, func(a, b form) int { return strings.Compare(a.pattern, b.pattern) })
-	for _, f := range forms {
-		p.item(f.pattern, f.help)
+	for _, g := range groups() {
+		fmt.Fprintf(p, ".SS %s\n", g)
+		for _, cmd := range g.filter(allCommands()) {
+			p.items(cmd.forms())
+			for _, example := range cmd.examples {
+				p.WriteString(".br\n")
+				p.text("Example: gofs " + example)
+			}
+		}
 	}
 	p.section("OPTIONS")
-	for _, o := range [][2]string{
-		{"--mode=script", "Answer every question with yes, unasked."},
-		{"--xml", "Print the result as GlusterFS's XML."},
-		{"--json", "Print the result as JSON."},
-		{"--remote-host=HOST", "Ask the daemon on another host. It only answers questions: changes are for root on " +
-			"its own machine."},
-		{"--timeout=SECONDS", "How long to wait for the daemon; 120 by default."},
-		{"--gofsd-sock=PATH", "The daemon's socket. Also $GOFS_SOCK."},
-		{"--print-logdir, --print-statedumpdir", "Print where logs and dumps are."},
-		{"--version, --help", "Print the version, the beginnings of help."},
-	} {
-		p.item(o[0], o[1])
-	}
+	p.items(globalFlags())
 	p.section("VOLUME OPTIONS")
 	p.text("What volume set takes; volume get VOLUME all shows the values.")
 	for _, h := range volgen.Helps() {
@@ -133,19 +126,7 @@ func daemonPage() string {
 		"at SIGTERM; bricks and mounts go on. At SIGHUP it opens its log again.")
 	p.paragraph("Several daemons can live on one machine when each has a loopback address and directories of its own.")
 	p.section("FLAGS")
-	var cfg daemon.Config
-	f, _ := daemonFlags(&cfg)
-	f.VisitAll(func(g *flag.Flag) {
-		value, text := flag.UnquoteUsage(g)
-		head := "--" + g.Name
-		if value != "" {
-			head += " " + value
-		}
-		if g.DefValue != "" && value != "" {
-			text += " (default: " + g.DefValue + ")"
-		}
-		p.item(head, text)
-	})
+	p.items(processCommand("daemon").flags())
 	p.section("SEE ALSO")
 	p.text("gofs(8)")
 	return p.String()

@@ -6,17 +6,45 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/client/mount"
 	"github.com/gofs/gofs/internal/tuning"
 )
 
-const mountHelp = `Usage: mount.gofs SERVER[,SERVER...]:/VOLUME[/SUBDIR] DIRECTORY [-o OPTIONS]
-       mount -t gofs [-o OPTIONS] SERVER:/VOLUME DIRECTORY
-Options are those of mount.glusterfs; --foreground stays in the foreground.
-To display the version number of the mount helper: mount.gofs -V
-`
+// mountFlags describes the flags of gofs mount, followed by the mount options.
+func mountFlags() []form {
+	out := []form{
+		{"--foreground", "Stay in the foreground."},
+		{"--version", "Print the version. Also -V."},
+	}
+	for _, d := range mount.Describe() {
+		out = append(out, form{"-o " + d.Form, d.Text})
+	}
+	return out
+}
+
+// intendedMountFlags guesses what a mistyped flag or mount option among args was meant to be.
+func intendedMountFlags(args []string) []string {
+	var options []string
+	for _, d := range mount.Describe() {
+		options = append(options, flagName(d.Form))
+	}
+	for i, arg := range args {
+		list, isList := strings.CutPrefix(arg, "-o")
+		if !isList && (i == 0 || args[i-1] != "-o") {
+			continue
+		}
+		for option := range strings.SplitSeq(list, ",") {
+			// Many valid options are not described, so let the parser decide which one is wrong.
+			if _, err := mount.ParseHelperArgs([]string{"server:/volume", "/mnt", "-o", option}); err != nil {
+				return closest(flagName(option), options)
+			}
+		}
+	}
+	return intendedFlags(args, mountFlags())
+}
 
 // runMount is mount(8)'s helper, and the process that serves the mount.
 func runMount(ctx context.Context, args []string) int {
@@ -24,11 +52,12 @@ func runMount(ctx context.Context, args []string) int {
 	o, err := mount.ParseHelperArgs(args)
 	switch {
 	case err != nil:
+		defer suggest(os.Stderr, intendedMountFlags(args)) // after the error
 	case o.Version:
 		fmt.Print(versionText("mount.gofs"))
 		return 0
 	case o.Help:
-		fmt.Print(mountHelp)
+		processCommand("mount").printHelp(os.Stdout)
 		return 0
 	default:
 		defer tuning.Mount()()

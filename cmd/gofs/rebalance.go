@@ -19,10 +19,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// runRebalance runs one node's part of a volume's rebalance.
-func runRebalance(ctx context.Context, args []string) int {
-	f := flag.NewFlagSet("gofs rebalance", flag.ContinueOnError)
-	var cfg rebalance.Config
+// rebalanceFlags defines the flags of gofs rebalance. Most of them set a field of cfg.
+func rebalanceFlags(cfg *rebalance.Config) (f *flag.FlagSet, port *int, subvolumes, logPath *string) {
+	f = flag.NewFlagSet("gofs rebalance", flag.ContinueOnError)
 	f.StringVar(&cfg.Daemon, "daemon", "", "`socket` of the daemon to get the volfile from")
 	f.StringVar(&cfg.VolfileID, "volfile-id", "", "the `volume`")
 	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` that is locked and holds the process number")
@@ -31,16 +30,21 @@ func runRebalance(ctx context.Context, args []string) int {
 	f.StringVar(&cfg.Job, "job", "", "`UUID` of the job")
 	f.StringVar(&cfg.Throttle.Mode, "throttle", "normal", "lazy, normal or aggressive")
 	f.Uint64Var(&cfg.Throttle.BytesPerSecond, "limit", 0, "`bytes` that may move in a second; 0: any number")
-	kind := f.String("kind", string(mgmt.Rebalance), "fix-layout, rebalance or drain")
-	subvolumes := f.String("subvolumes", "", "`names` of the subvolumes whose files are moved, with commas")
+	f.StringVar((*string)(&cfg.Kind), "kind", string(mgmt.Rebalance), "fix-layout, rebalance or drain")
+	subvolumes = f.String("subvolumes", "", "`names` of the subvolumes whose files are moved, with commas")
 	f.StringVar(&cfg.Directory, "directory", "", "`path` in the volume of the only directory that is rebalanced")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "change nothing, and count what would move")
-	port := f.Int("port", defaultPort, "`port` of the daemons beside the bricks")
-	logPath := f.String("log-file", "-", "`file` of the log; - for standard error")
-	if err := f.Parse(args); errors.Is(err, flag.ErrHelp) {
-		return 0
-	} else if err != nil {
-		return 2
+	port = f.Int("port", defaultPort, "`port` of the daemons beside the bricks")
+	logPath = f.String("log-file", "-", "`file` of the log; - for standard error")
+	return f, port, subvolumes, logPath
+}
+
+// runRebalance runs one node's part of a volume's rebalance.
+func runRebalance(ctx context.Context, args []string) int {
+	var cfg rebalance.Config
+	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
+	if status := parseFlags("rebalance", f, args); status >= 0 {
+		return status
 	}
 	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || cfg.PidFile == "" || cfg.Socket == "" ||
 		cfg.StateFile == "" || cfg.Job == "" || *subvolumes == "" {
@@ -48,7 +52,7 @@ func runRebalance(ctx context.Context, args []string) int {
 			errors.New("need --daemon, --volfile-id, --pid-file, --socket, --state-file, --job and "+
 				"--subvolumes: the daemon starts it; see gofs volume rebalance"))
 	}
-	cfg.Kind, cfg.Subvolumes = mgmt.RebalanceKind(*kind), strings.Split(*subvolumes, ",")
+	cfg.Subvolumes = strings.Split(*subvolumes, ",")
 	log, file, err := logfile.Logger(*logPath, new(slog.LevelVar))
 	if err != nil {
 		return fail("rebalance", err)

@@ -11,22 +11,36 @@ import (
 func brickCommands() []command {
 	return []command{
 		{pattern: "volume barrier <VOLNAME> {enable|disable}",
-			help: "hold back, or let go, the answers to changes on all bricks of a volume", run: (*cli).volumeBarrier},
+			help:  "hold back or release the replies to changes on all bricks of a volume",
+			group: groupVolumes, run: (*cli).volumeBarrier,
+			examples: []string{"volume barrier data enable", "volume barrier data disable"}},
 		{pattern: "volume clear-locks <VOLNAME> <path> kind {blocked|granted|all}{inode [range]|entry " +
 			"[basename]|posix [range]}",
-			help: "take away locks on a path", run: (*cli).volumeClearLocks},
+			help:  "clear the locks on a path",
+			group: groupMonitor, run: (*cli).volumeClearLocks,
+			examples: []string{"volume clear-locks data /db/lockfile kind granted posix"}},
 		{pattern: "volume log <VOLNAME> rotate [BRICK]",
-			help: "begin new log files for the bricks of a volume, or for one", run: (*cli).volumeLog},
+			help:  "rotate the logs of a volume's bricks, or of one brick",
+			group: groupMonitor, run: (*cli).volumeLog,
+			examples: []string{"volume log data rotate"}},
 		{pattern: "volume profile <VOLNAME> {start|info [peek|incremental [peek]|cumulative|clear]|stop} [nfs]",
-			help: "show how often and how long bricks do what", run: (*cli).volumeProfile},
+			help:  "show the count and latency of file operations on each brick",
+			group: groupMonitor, run: (*cli).volumeProfile,
+			examples: []string{"volume profile data start", "volume profile data info"}},
 		{pattern: "volume statedump <VOLNAME> [[nfs|quotad] [all|mem|iobuf|callpool|priv|fd|inode|history]... | " +
 			"[client <hostname:process-id>]]",
-			help: "make bricks, or a client, write their state to files", run: (*cli).volumeStatedump},
+			help:  "dump the internal state of bricks, or of a client, to files",
+			group: groupMonitor, run: (*cli).volumeStatedump,
+			examples: []string{"volume statedump data"}},
 		{pattern: "volume sync <HOSTNAME> [all|<VOLNAME>]",
-			help: "take volumes' definitions from a peer, who has the same ones", run: (*cli).volumeSync},
+			help:  "accepted for compatibility: peers always share their volume definitions",
+			group: groupPool, run: (*cli).volumeSync,
+			examples: []string{"volume sync s2 all"}},
 		{pattern: "volume top <VOLNAME> {open|read|write|opendir|readdir|clear} [nfs|brick <brick>] [list-cnt " +
 			"<value>] | {read-perf|write-perf} [bs <size> count <count>] [brick <brick>] [list-cnt <value>]",
-			help: "show the busiest files of bricks", run: (*cli).volumeTop},
+			help:  "show the busiest files on each brick",
+			group: groupMonitor, run: (*cli).volumeTop,
+			examples: []string{"volume top data write list-cnt 10"}},
 	}
 }
 

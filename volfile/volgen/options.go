@@ -74,15 +74,15 @@ func Hint(key string) string {
 		if bare {
 			_, k, _ = strings.Cut(k, ".")
 		}
-		if d := distance(key, k); d < least {
+		if d := Distance(key, k); d < least {
 			best, least = k, d
 		}
 	}
 	return "Did you mean " + best + "?"
 }
 
-// distance is the number of letters to add, drop or replace between a and b.
-func distance(a, b string) int {
+// Distance is the edit distance between a and b: how many letters have to be inserted, deleted or replaced.
+func Distance(a, b string) int {
 	prev := make([]int, len(b)+1)
 	for j := range prev {
 		prev[j] = j

@@ -23,7 +23,7 @@ import (
 // version is that of gofs; the Makefile sets it.
 var version = "unreleased"
 
-const usage = "usage: gofs csi controller|node|mounter [FLAGS]; --help after a role lists its flags"
+const usage = "usage: gofs csi controller|node|mounter [FLAGS]; 'gofs-csi ROLE --help' lists the flags"
 
 // settings are what the arguments say.
 type settings struct {

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/gofs/gofs/server/brick"
+	"github.com/gofs/gofs/server/heald"
+	daemon "github.com/gofs/gofs/server/mgmt"
+	"github.com/gofs/gofs/server/rebalance"
+)
+
+// processCommands returns the commands that start a process. They parse their own flags, must be the first argument
+// and cannot be abbreviated.
+func processCommands() []command {
+	return named([]command{
+		{pattern: "daemon [FLAGS]",
+			help:  "run the management daemon, which every server needs",
+			group: groupRun, process: runDaemon,
+			flags: func() []form {
+				f, _ := daemonFlags(new(daemon.Config))
+				return describeFlags(f)
+			},
+			examples: []string{"daemon", "daemon --address 192.0.2.1 --metrics-allow 192.0.2.0/24"}},
+		{pattern: "mount <SERVER>[,<SERVER>...]:/<VOLUME>[/<SUBDIR>] <DIRECTORY> [-o <OPTIONS>]",
+			help:  "mount a volume; 'mount -t gofs' does the same",
+			group: groupRun, featured: true, process: runMount, flags: mountFlags,
+			examples: []string{"mount s1,s2,s3:/data /mnt/data", "mount s1:/data/projects /mnt/projects -o ro,acl"}},
+		{pattern: "csi {controller|node|mounter} [FLAGS]",
+			help:  "run the Kubernetes CSI driver ('gofs-csi ROLE --help' lists its flags)",
+			group: groupRun, process: runCSI,
+			examples: []string{"csi node --node worker1 --socket /csi/csi.sock --mounter /csi/mounter.sock"}},
+		{pattern: "brick <FLAGS>",
+			help:  "serve a brick",
+			group: groupInternal, process: runBrick,
+			flags:    func() []form { return describeFlags(brickFlags(new(brick.Config))) },
+			examples: []string{"brick --volfile brick.vol --brick-path /bricks/data --port 49152"}},
+		{pattern: "heald <FLAGS>",
+			help:  "run a node's self-heal daemon (see 'volume heal')",
+			group: groupInternal, process: runHeald,
+			flags: func() []form {
+				f, _, _ := healdFlags(new(heald.Config))
+				return describeFlags(f)
+			},
+			examples: []string{"heald --daemon gofsd.socket --volfile-id ID --pid-file shd.pid --socket shd.socket"}},
+		{pattern: "rebalance <FLAGS>",
+			help:  "run a node's share of a rebalance (see 'volume rebalance')",
+			group: groupInternal, process: runRebalance,
+			flags: func() []form {
+				f, _, _, _ := rebalanceFlags(new(rebalance.Config))
+				return describeFlags(f)
+			},
+			examples: []string{"rebalance --daemon gofsd.socket --volfile-id data --job UUID " +
+				"--subvolumes data-replicate-0 --pid-file job.pid --socket job.socket --state-file job.json"}},
+	})
+}
+
+// processCommand returns the process command with this name, or nil.
+func processCommand(name string) *command {
+	for _, cmd := range processCommands() {
+		if cmd.name() == name {
+			return &cmd
+		}
+	}
+	return nil
+}
+
+// describeFlags lists a flag set for help, completion and the manual pages.
+func describeFlags(set *flag.FlagSet) (out []form) {
+	set.VisitAll(func(f *flag.Flag) {
+		value, text := flag.UnquoteUsage(f)
+		if f.DefValue != "" && value != "" {
+			text += " (default: " + f.DefValue + ")"
+		}
+		out = append(out, form{strings.TrimSpace("--" + f.Name + " " + strings.ToUpper(value)), text})
+	})
+	return out
+}
+
+// parseFlags parses the flags of the named process command. It returns -1 if the process should run, and otherwise
+// the exit status.
+func parseFlags(name string, set *flag.FlagSet, args []string) int {
+	set.SetOutput(io.Discard)
+	err := set.Parse(args)
+	switch {
+	case err == nil:
+		return -1
+	case errors.Is(err, flag.ErrHelp): // the flag package also accepts -help
+		processCommand(name).printHelp(os.Stdout)
+		return 0
+	}
+	fmt.Fprintf(os.Stderr, "gofs %s: %v; see 'gofs %[1]s --help'\n", name, err)
+	suggest(os.Stderr, intendedFlags(args, describeFlags(set)))
+	return 2
+}
