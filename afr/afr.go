@@ -117,7 +117,7 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 		}
 		if _, err := r.group.AskState(context.Background(), i, fop.StateReq{Ask: fop.TellAck,
 			Number: e.Callback}); err != nil {
-			r.group.Log.Debug("a brick does not get an acknowledgement", "child", r.group.Names[i], "error", err)
+			r.group.Log.Debug("cannot send an acknowledgement to a brick", "child", r.group.Names[i], "error", err)
 		}
 	})
 }

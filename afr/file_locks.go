@@ -80,7 +80,7 @@ const unlockLag = 100 * time.Millisecond
 // lockedOn is the error of a request that has waited for this child for unlockLag.
 type lockedOn int
 
-func (lockedOn) Error() string { return "another program has the lock on a later brick" }
+func (lockedOn) Error() string { return "another application holds the lock on a later brick" }
 func (lockedOn) Unwrap() error { return syscall.EAGAIN }
 
 // waitBriefly is lkOn for a request that may wait, and that an earlier child has granted.
@@ -345,7 +345,7 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 		for _, qq := range q.Undo(a) {
 			qq.Caller = own
 			if _, err := c.Lk(ctx, &qq); err != nil && !fop.IsDown(err) {
-				f.r.group.Log.Info("a lock could not be given back to its owner", "child", f.r.group.Names[i], "gfid",
+				f.r.group.Log.Info("cannot restore a lock to its owner", "child", f.r.group.Names[i], "gfid",
 					f.in.GFID(), "op_errno", fop.Errno(err))
 			}
 		}

@@ -16,7 +16,7 @@ import (
 var errTooFewToLink = fmt.Errorf("too few bricks can link the inode: %w", replicas.ErrDown)
 
 // errTooFewToMake: too few replicas have both a good copy of the directory and no earlier inode with mknod's GFID.
-var errTooFewToMake = fmt.Errorf("too few bricks can make the inode anew: %w", replicas.ErrDown)
+var errTooFewToMake = fmt.Errorf("too few bricks can recreate the inode: %w", replicas.ErrDown)
 
 // A newEntry is the making of a name, with its inode or for one that is there.
 type newEntry struct {

@@ -317,7 +317,8 @@ func (r *replicate) spareLastNames(ctx context.Context, target unlinkTarget, las
 	if !g.Quorum.Met(otherNames) { // the excluded copies are needed, so they get the other name first
 		return target, cmp.Or[error](unsure, &replicas.Unhealed{GFID: other.Parent, Whole: true, Why: replicas.ErrDown})
 	}
-	g.Log.Debug("a copy keeps a name that is removed", "children", lastName, "gfid", target.file, "name", target.link,
+	g.Log.Debug("a removed entry remains on one replica",
+		"children", lastName, "gfid", target.file, "name", target.link,
 		"other", other)
 	return unlinkTarget{excluded: target.excluded | lastName, notLast: true}, nil
 }

@@ -54,16 +54,17 @@ func (r *replicate) judge(i int, reason string) {
 	case !can || !up.Has(i):
 		return
 	case !r.group.Usable(rest) || !r.knowAll(rest):
-		r.group.Log.Debug("a slow brick is waited for: the others are not enough", "child", r.group.Names[i], "reason",
+		r.group.Log.Debug("waiting for a slow brick: the others cannot continue without it",
+			"child", r.group.Names[i], "reason",
 			reason, "others", rest)
 		return
 	}
 	if blamed, err := r.group.Blamed(ctx, rest); err != nil || blamed&rest != 0 {
-		r.group.Log.Debug("a slow brick is waited for: the others have something to be healed", "child",
+		r.group.Log.Debug("waiting for a slow brick: the others have pending heals", "child",
 			r.group.Names[i], "reason", reason, "blamed", blamed, "error", err)
 		return
 	}
-	r.group.Log.Warn("a brick is slow, and the others go on without it", "child", r.group.Names[i], "reason", reason)
+	r.group.Log.Warn("a brick is slow; continuing without it", "child", r.group.Names[i], "reason", reason)
 	e.Eject(reason)
 }
 

@@ -421,7 +421,7 @@ func (t *transaction) judge(errs []error) error {
 	}
 	unsure := slices.ContainsFunc(errs, replicas.MayHaveChanged)
 	if t.done != 0 || unsure {
-		g.Log.Debug("a change came to some replicas only", "gfid", t.leases[0].GFID(), "class", t.class, "done", t.done,
+		g.Log.Debug("a change reached only some replicas", "gfid", t.leases[0].GFID(), "class", t.class, "done", t.done,
 			"good", t.good, "members", t.members, "errors", errs)
 		t.leaveToHealer()
 	}

@@ -89,7 +89,7 @@ func (d *distribute) arrangeNow(ctx context.Context, a *fop.Iatt, c *knownInode)
 	d.work.Go(func() {
 		defer close(done)
 		if err := d.arrange(d.life, g, c.layout); err != nil && err != errOthers && d.life.Err() == nil {
-			d.log.Info("a directory could not be arranged; it is tried again", "gfid", g, "op_errno", fop.Errno(err))
+			d.log.Info("cannot fix the layout of a directory; will retry", "gfid", g, "op_errno", fop.Errno(err))
 		}
 	})
 	wait := time.NewTimer(arrangePatience)
@@ -105,7 +105,7 @@ func (d *distribute) arrangeNow(ctx context.Context, a *fop.Iatt, c *knownInode)
 const arrangeDomain = "gofs.dht.arrange"
 
 // errOthers: other clients arrange the directory, or move its files.
-var errOthers = errors.New("other clients are at work in the directory")
+var errOthers = errors.New("other clients are modifying the directory")
 
 // lockArrange locks a directory for one client that arranges it, or for movers.
 func (d *distribute) lockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd, typ fop.LkType) (*inodeLock, error) {

@@ -140,7 +140,7 @@ func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did
 			continue
 		}
 		err = noted[i].Err
-		d.log.Error("a directory's copies differ and that could not be noted", "gfid", g, "op_errno", fop.Errno(err))
+		d.log.Error("cannot record that the copies of a directory differ", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	if known {
 		return nil
@@ -191,7 +191,7 @@ func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID)
 
 // errCopyLeftOut says that a copy did not answer while a directory was evened out. It may be behind still, and must not
 // become the only one (checkAlike; distributed, seed 100034651).
-var errCopyLeftOut = fmt.Errorf("a copy of the directory did not answer: %w", syscall.ENOTCONN)
+var errCopyLeftOut = fmt.Errorf("a subvolume with a copy of the directory did not respond: %w", syscall.ENOTCONN)
 
 // evenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
 // then an empty range. So if that is cut short, the next lookup does it again. It returns errCopyLeftOut if only
@@ -199,7 +199,7 @@ var errCopyLeftOut = fmt.Errorf("a copy of the directory did not answer: %w", sy
 func (d *distribute) evenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
 	err := d.tryEvenOut(ctx, q, g)
 	if err != nil && !errors.Is(err, errCopyLeftOut) {
-		d.log.Warn("a directory's attributes could not be evened out", "gfid", g, "op_errno", fop.Errno(err))
+		d.log.Warn("cannot reconcile the attributes of a directory", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	return err
 }

@@ -53,7 +53,7 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 	var stuck []error
 	for _, data := range in.waiting {
 		if err := d.endWaiting(ctx, new(unnoticed()), dir, data); err != nil {
-			stuck = append(stuck, fmt.Errorf("a rename that was cut short cannot be ended: %w", err))
+			stuck = append(stuck, fmt.Errorf("cannot recover an interrupted rename: %w", err))
 		}
 	}
 	if in, err = d.contents(ctx, &own, dir, subvolumes, lay); err == nil {
@@ -69,7 +69,7 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 	for _, name := range subvolumes {
 		i := slices.Index(d.names, name)
 		if i < 0 {
-			return nil, fmt.Errorf("the volume has no subvolume %s any more", name)
+			return nil, fmt.Errorf("the volume no longer has subvolume %s", name)
 		}
 		away := make([]Group, len(d.subs)) // by the subvolume where they belong
 		err := d.eachEntry(ctx, own, i, dir, func(e *fop.Dirent) {

@@ -74,7 +74,7 @@ type distribute struct {
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	n := len(subvols)
 	if n == 0 {
-		return nil, fmt.Errorf("cluster/distribute %s: wants at least one subvolume", env.Name)
+		return nil, fmt.Errorf("cluster/distribute %s: needs at least one subvolume", env.Name)
 	}
 	d := &distribute{name: env.Name, log: env.Log, subs: subvols, names: opts.SubvolumeNames(env.Name+"-client", n),
 		up: make([]bool, n), downs: make([]atomic.Uint64, n), growth: make(chan struct{}, 1)}
@@ -135,7 +135,7 @@ func (d *distribute) configure(opts xlator.Options) error {
 	}
 	var ok bool
 	if d.copiedAhead, ok = xlator.ParseSize(opts.Str("copied-ahead-size", "1MB")); !ok {
-		return fmt.Errorf("option copied-ahead-size: it is no size")
+		return fmt.Errorf("option copied-ahead-size: not a valid size")
 	}
 	d.minInodes, err = parsePercent("min-free-inodes", opts.Str("min-free-inodes", "5%"))
 	return err

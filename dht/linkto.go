@@ -112,7 +112,7 @@ func (d *distribute) endMoving(ctx context.Context, q *fop.Req, sub int, g, pare
 	_, err := d.subs[sub].Removexattr(ctx, &fop.RemovexattrReq{Req: ownRequest(q), GFID: g,
 		Names: []string{layout.Moving(parent, name)}, Internal: true})
 	if err != nil && !fop.IsGone(err) {
-		d.log.Info("a linkto file still says that its file is moved", "subvol", d.names[sub], "gfid", g, "op_errno",
+		d.log.Info("a linkto file is still marked as migrating", "subvol", d.names[sub], "gfid", g, "op_errno",
 			fop.Errno(err))
 	}
 }
@@ -156,7 +156,7 @@ func (d *distribute) dropLinkto(ctx context.Context, q *fop.Req, sub int, parent
 	if err == nil || fop.IsGone(err) || fop.Errno(err) == syscall.EBUSY {
 		return nil
 	}
-	d.log.Info("a stale linkto file stays", "subvol", d.names[sub], "gfid", g, "op_errno", fop.Errno(err))
+	d.log.Info("cannot remove a stale linkto file", "subvol", d.names[sub], "gfid", g, "op_errno", fop.Errno(err))
 	return err
 }
 
@@ -436,7 +436,7 @@ func (d *distribute) leadToFile(ctx context.Context, q *fop.LookupReq, op operat
 		d.endLeftMoving(ctx, q, op, hashed, file, h)
 	}
 	if err != nil {
-		d.log.Info("a linkto file could not be made", "subvol", d.names[hashed], "gfid", r.Iatt.GFID, "op_errno",
+		d.log.Info("cannot create a linkto file", "subvol", d.names[hashed], "gfid", r.Iatt.GFID, "op_errno",
 			fop.Errno(err))
 	}
 	if fop.IsMoved(err) {

@@ -213,7 +213,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	}
 	if incomplete {
 		if lost := x.d.losses(); x.d.saidIncomplete.Swap(lost) != lost {
-			x.d.log.Warn("a subvolume is away: listings lack the names that belong there, and end with "+missingNames,
+			x.d.log.Warn("a subvolume is offline: directory listings omit its entries and end with "+missingNames,
 				"gfid", x.gfid)
 		}
 		x.late = append(x.late, fop.Dirent{Name: missingNames, Off: afterMissing, Iatt: fop.Iatt{Type: fop.TypeReg}})

@@ -38,7 +38,7 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 	}
 	if q.Name == "" && q.GFID == fop.RootGFID && !d.rootDone.Load() {
 		if err := d.healRoot(ctx, &q.Req); err != nil {
-			d.log.Warn("the root's layout could not be completed; it is tried again", "op_errno", fop.Errno(err))
+			d.log.Warn("cannot complete the layout of the root directory; will retry", "op_errno", fop.Errno(err))
 		}
 	}
 	if d.single() {
@@ -232,7 +232,7 @@ func (d *distribute) decideElsewhere(ctx context.Context, q *fop.LookupReq, op o
 			return false, err
 		}
 		decided = false
-		d.log.Debug("replicas do not agree about a name", "subvol", d.names[i], "gfid", q.Parent, "name", q.Name,
+		d.log.Debug("replicas disagree about a directory entry", "subvol", d.names[i], "gfid", q.Parent, "name", q.Name,
 			"op_errno", fop.Errno(err))
 	}
 	return decided, nil

@@ -28,10 +28,10 @@ import (
 // begun stays behind in the new linkto file, until a mover comes to the file again.
 
 // errStays: another name of the file belongs where the file is, or it has none any more.
-var errStays = errors.New("the file stays")
+var errStays = errors.New("the file was not moved")
 
 // errNamesUnknown: the file has more names than its brick has noted. It is an EAGAIN, as they may just be changing.
-var errNamesUnknown = fmt.Errorf("not all names of the file are known: %w", syscall.EAGAIN)
+var errNamesUnknown = fmt.Errorf("not all hard links of the file are known: %w", syscall.EAGAIN)
 
 // migration is one file's change of its subvolume.
 type migration struct {
@@ -249,14 +249,15 @@ func (m *migration) run(ctx context.Context) error {
 		err = m.finish(ctx)
 	}
 	if err != nil {
-		m.d.log.Info("the old copy of a file that has migrated is still marked", "gfid", m.gfid, "op_errno",
+		m.d.log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
 			fop.Errno(err))
 	}
 	return nil
 }
 
 func (m *migration) warnMarked(err error) {
-	m.d.log.Warn("a file that could not migrate is marked until a client uses it next", "gfid", m.gfid, "op_errno",
+	m.d.log.Warn("a migration failed; the file remains marked as migrating until a client next accesses it",
+		"gfid", m.gfid, "op_errno",
 		fop.Errno(err))
 }
 

@@ -36,7 +36,7 @@ const (
 )
 
 // errUnknown: the bricks cannot tell what has changed in a file since it was copied.
-var errUnknown = errors.New("it is not known what has changed")
+var errUnknown = errors.New("the changed regions are unknown")
 
 // fileCopy copies a migrating file's data.
 type fileCopy struct {

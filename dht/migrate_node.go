@@ -59,7 +59,7 @@ func (m *migration) migrateNode(ctx context.Context) error {
 	}
 	m.d.inodes.set(m.gfid, &knownInode{cached: m.to})
 	if err := m.finishNode(ctx); err != nil {
-		m.d.log.Info("the old copy of a file that has migrated is still marked", "gfid", m.gfid, "op_errno",
+		m.d.log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
 			fop.Errno(err))
 	}
 	return nil

@@ -98,7 +98,8 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 		err = m.finish(ctx)
 	}
 	if err != nil {
-		d.log.Info("old copies of files that have migrated are still marked", "gfid", dir, "op_errno", fop.Errno(err))
+		d.log.Info("the old copies of migrated files are still marked as migrating",
+			"gfid", dir, "op_errno", fop.Errno(err))
 	}
 
 	for _, f := range m.files {

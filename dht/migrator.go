@@ -60,16 +60,16 @@ type Rest func(took time.Duration, bytes uint64)
 
 // Reasons why a file stays where it is.
 var (
-	ErrInUse = errors.New("a program has locked the file, or another client is moving it")
-	ErrFull  = errors.New("the subvolume where the file belongs has no room")
-	ErrNames = errors.New("its names are changing, or it has more hard links than its brick has noted; if this " +
-		"lasts, replace it by a copy")
-	ErrXattrs = errors.New("its extended attributes leave no room for the marks of a move, as ext4 keeps about 4 KiB " +
-		"for a file; remove or shorten one (getfattr -d -m - FILE lists them)")
+	ErrInUse = errors.New("an application has locked the file, or another client is moving it")
+	ErrFull  = errors.New("the target subvolume does not have enough free space")
+	ErrNames = errors.New("its names are changing, or it has more hard links than its brick has recorded; if this " +
+		"persists, replace it with a copy")
+	ErrXattrs = errors.New("its extended attributes leave no space for the migration markers (ext4 allows about 4 " +
+		"KiB per file); remove or shorten one (getfattr -d -m - FILE lists them)")
 )
 
 // ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
-var ErrFixed = errors.New("its hash ranges were set by hand with setfattr, and stay as they are")
+var ErrFixed = errors.New("its hash ranges were set manually with setfattr and are left unchanged")
 
 // MoverOption is "on" for the translator of a rebalance process, and is in no volfile. That one believes copies of
 // directories that a mount would not (passOverDrained).

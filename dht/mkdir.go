@@ -88,7 +88,8 @@ func (d *distribute) mkdirOnce(ctx context.Context, q *fop.MkdirReq, hash fop.Na
 		case fop.IsDown(err):
 			mayBeThere = mayBeThere || lay[i].InUse()
 		default:
-			d.log.Warn("a copy of a new directory could not be made", "subvol", d.names[i], "op_errno", fop.Errno(err))
+			d.log.Warn("cannot create a new directory on one subvolume",
+				"subvol", d.names[i], "op_errno", fop.Errno(err))
 			// The refusal may have come after the deed. Then two copies would have the range (seed 160243).
 			_, err = d.subs[i].Rmdir(ctx, &fop.RmdirReq{Req: ownRequest(&q.Req), Parent: q.Parent, Name: q.Name,
 				GFID: q.GFID})

@@ -227,9 +227,9 @@ func (d *distribute) awaitOrSettle(ctx context.Context, q *fop.Req, m *migrating
 		if d.hasArrived(ctx, m) {
 			return nil
 		}
-		what := "a file's migration was cut short, and cannot be ended"
+		what := "an interrupted file migration cannot be recovered"
 		if fop.Errno(err) == syscall.EROFS {
-			what += " by a read-only client; stat the file on a server's mount, or on a mount that may write"
+			what += " by a read-only client; stat the file on a server's mount, or on a writable mount"
 		}
 		d.log.Warn(what, "gfid", m.gfid, "subvol", d.names[m.from], "op_errno", fop.Errno(err))
 		return syscall.EIO // whatever the disk says: the program has not asked for a change

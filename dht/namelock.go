@@ -114,7 +114,7 @@ func (l *nameLock) unlock(ctx context.Context) {
 	q := *l.q
 	q.Cmd = fop.LockUnlock
 	if _, err := l.d.subs[l.sub].Entrylk(context.WithoutCancel(ctx), &q); err != nil && !fop.IsDown(err) {
-		l.d.log.Warn("a name could not be unlocked", "subvol", l.d.names[l.sub], "gfid", q.GFID, "op_errno",
+		l.d.log.Warn("cannot release an entry lock", "subvol", l.d.names[l.sub], "gfid", q.GFID, "op_errno",
 			fop.Errno(err))
 	}
 }

@@ -27,7 +27,7 @@ const (
 )
 
 // errLocked: a program has locked a file that is to migrate, and its client does not bring the lock.
-var errLocked = errors.New("a program has locked the file, and its machine does not answer")
+var errLocked = errors.New("an application has locked the file, and its machine is not responding")
 
 // growing does a fop that makes file g larger by need bytes at most. If the file's subvolume is full, the file moves.
 func growing[R any](ctx context.Context, d *distribute, g fop.GFID, need int64, do func() (R, error)) (R, error) {
@@ -73,7 +73,7 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	d.recall(g) // it may have moved in spite of an error
 	switch {
 	case err == nil:
-		d.log.Info("a file has outgrown its subvolume, and has moved", "gfid", g, "from", d.names[from], "to",
+		d.log.Info("moved a file that outgrew its subvolume", "gfid", g, "from", d.names[from], "to",
 			d.names[to])
 		return true
 	case errors.Is(err, errLocked), errors.Is(err, errStays):
@@ -88,7 +88,7 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 		}
 		return true
 	}
-	d.log.Warn("a file has outgrown its subvolume, and cannot move", "gfid", g, "from", d.names[from],
+	d.log.Warn("cannot move a file that has outgrown its subvolume", "gfid", g, "from", d.names[from],
 		"to", d.names[to], "op_errno", fop.Errno(err))
 	return false
 }

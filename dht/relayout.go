@@ -134,7 +134,7 @@ func (d *distribute) healDirectories(ctx context.Context, own *fop.Req, dir fop.
 		}
 		for i, a := range d.lookupOn(ctx, q) {
 			if c := d.inodes.get(r.Iatt.GFID); fop.IsGone(a.Err) && c != nil && fop.IsFull(c.why) {
-				return fmt.Errorf("%s has no room or no inodes for a copy of %q; delete some of its files: %w",
+				return fmt.Errorf("%s has no free space or inodes for a copy of %q; delete some of its files: %w",
 					d.names[i], name, syscall.EAGAIN)
 			}
 			if a.Err != nil || a.Reply.Iatt.GFID != r.Iatt.GFID {
@@ -207,7 +207,7 @@ func (d *distribute) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID
 		return syscall.ENOTCONN // a lookup makes missing copies
 	}
 	if len(m.bare) > 0 { // with a range it would pass for whole
-		return fmt.Errorf("its copy on %s has not got its attributes; an xattr may be too large for that disk: %w",
+		return fmt.Errorf("cannot set the attributes of its copy on %s; an xattr may be too large for that disk: %w",
 			d.names[m.bare[0]], syscall.EAGAIN)
 	}
 	known := d.inodes.get(dir)

@@ -262,7 +262,7 @@ func (d *distribute) remakeCopies(ctx context.Context, q *fop.Req, at fop.Link, 
 		return r, err
 	}) {
 		if r.Err != nil {
-			d.log.Error("a copy of a directory could not be made again", "subvol", d.names[i], "gfid", a.GFID,
+			d.log.Error("cannot recreate a directory on one subvolume", "subvol", d.names[i], "gfid", a.GFID,
 				"op_errno", fop.Errno(r.Err))
 		}
 	}

@@ -233,7 +233,7 @@ func (d *distribute) exchange(ctx context.Context, q *fop.RenameReq, oldHashed, 
 			continue
 		}
 		if err := d.replaceWithLinkto(ctx, &q.Req, l.hashed, data, l.parent, l.name, l.now, false); err != nil {
-			d.log.Info("a linkto file could not be made", "subvol", d.names[l.hashed], "gfid", l.now.GFID, "op_errno",
+			d.log.Info("cannot create a linkto file", "subvol", d.names[l.hashed], "gfid", l.now.GFID, "op_errno",
 				fop.Errno(err))
 		}
 	}
@@ -310,7 +310,8 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 	}
 	// Later renames rely on this one: else copies could end up below each other. It has happened in any case.
 	if err := d.makeDurableOn(ctx, &q.Req, done[1:], q.OldParent, q.NewParent); err != nil {
-		d.log.Info("a directory's new name is not durable everywhere", "gfid", src.Iatt.GFID, "op_errno",
+		d.log.Info("a directory rename could not be synced to disk on all subvolumes",
+			"gfid", src.Iatt.GFID, "op_errno",
 			fop.Errno(err))
 	}
 	if heldOf(locks).checkHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
@@ -350,7 +351,7 @@ func (d *distribute) renameBack(ctx context.Context, q *fop.RenameReq, dst *fop.
 		return d.subs[i].Rename(ctx, back)
 	}) {
 		if a.Err != nil {
-			d.log.Error("a directory has two names: its rename failed and could not be taken back", "subvol",
+			d.log.Error("a directory has two names: its rename failed and could not be rolled back", "subvol",
 				d.names[i], "op_errno", fop.Errno(a.Err))
 		}
 	}

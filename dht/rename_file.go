@@ -102,7 +102,8 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 		u, err := d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.NewParent,
 			Name: waitingName(dst.Iatt.GFID, q.NewName), GFID: dst.Iatt.GFID})
 		if err != nil {
-			d.log.Warn("a replaced file's data stays", "subvol", d.names[m.replaced], "gfid", dst.Iatt.GFID, "op_errno",
+			d.log.Warn("cannot remove the data of a replaced file",
+				"subvol", d.names[m.replaced], "gfid", dst.Iatt.GFID, "op_errno",
 				fop.Errno(err))
 		} else {
 			r.Replaced = u.Iatt

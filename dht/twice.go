@@ -17,8 +17,8 @@ import (
 // would need a lookup for each file that was renamed.
 
 // ErrTwice says what to do about such a name. Only a person knows which of the files is wanted.
-var ErrTwice = errors.New("each of these bricks has a file with this name, and programs see one only; copy what you " +
-	"need from the others, and remove it there")
+var ErrTwice = errors.New("each of these bricks has a file with this name, but applications see only one; copy what " +
+	"you need from the others, then remove them from their bricks")
 
 // mostTwice bounds the memory for such names. Those beyond are listed once, but not logged or looked up.
 const mostTwice = 4096

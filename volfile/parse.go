@@ -153,7 +153,7 @@ func (p *parser) subvolumes(rest string) error {
 			return p.errorf("subvolume %q of %q is not defined above it", name, p.cur.Name)
 		}
 		if at, ok := p.used[name]; ok {
-			return p.errorf("volume %q is already a subvolume since line %d", name, at)
+			return p.errorf("volume %q is already a subvolume at line %d", name, at)
 		}
 		p.used[name] = p.line
 		p.cur.Subvolumes = append(p.cur.Subvolumes, name)
@@ -189,7 +189,7 @@ func (p *parser) finish() (*Graph, error) {
 	for _, n := range p.g.Nodes {
 		if _, ok := p.used[n.Name]; !ok && n != top {
 			return nil, &Error{n.Line,
-				fmt.Sprintf("volume %q is below nothing; only the last volume, %q, may be the top", n.Name, top.Name)}
+				fmt.Sprintf("volume %q has no parent; only the last volume, %q, may be the top", n.Name, top.Name)}
 		}
 	}
 	return p.g, nil
@@ -249,7 +249,7 @@ func unquote(s string) (value, rest, problem string) {
 		case '\\':
 			i++
 			if i == len(s) {
-				return "", "", "the quoted value has no end"
+				return "", "", "the value has no closing quote"
 			}
 			switch s[i] {
 			case 'n':
@@ -263,5 +263,5 @@ func unquote(s string) (value, rest, problem string) {
 			b.WriteByte(s[i])
 		}
 	}
-	return "", "", "the quoted value has no end"
+	return "", "", "the value has no closing quote"
 }

@@ -59,15 +59,15 @@ func TestErrors(t *testing.T) {
 		{"no key", "volume a\noption", 2, "option without a key"},
 		{"no value", "volume a\noption k # v", 2, "option k has no value"},
 		{"same option", "volume a\noption k v\noption k v", 3, "option k is given twice"},
-		{"open quote", "volume a\noption k \"v", 2, "the quoted value has no end"},
+		{"open quote", "volume a\noption k \"v", 2, "the value has no closing quote"},
 		{"after quote", "volume a\noption k \"v\" w", 2, `"w" after the quoted value`},
 		{"backticks", "volume a\noption k `date`", 2, "shell substitution is not supported"},
 		{"undefined", "volume a\ntype x/y\nsubvolumes b", 3, `subvolume "b" of "a" is not defined above it`},
 		{"itself", "volume a\ntype x/y\nsubvolumes a", 3, "its own subvolume"},
 		{"no subvolumes", "volume a\ntype x/y\nsubvolumes", 3, "are missing"},
 		{"shared", ok + "volume b\ntype x/y\nsubvolumes a\nend-volume\nvolume c\ntype x/y\nsubvolumes a", 10,
-			"already a subvolume since line 6"},
-		{"two tops", ok + "volume b\ntype x/y\nend-volume\n", 1, `volume "a" is below nothing`},
+			"already a subvolume at line 6"},
+		{"two tops", ok + "volume b\ntype x/y\nend-volume\n", 1, `volume "a" has no parent`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse(c.text)

@@ -56,7 +56,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		t.witnesses = 0
 	}
 	if fit &= t.present; fit == 0 {
-		h.Log.Warn("most bricks have lost power, and each had missed something before: they vote on names")
+		h.Log.Warn("most bricks lost power and all had pending heals; directory entries are decided by majority")
 		return nil
 	}
 	best := fit.Lowest()
@@ -65,7 +65,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 			best = i
 		}
 	}
-	h.Log.Info("most bricks have lost power; the others are healed from one", "source", h.Names[best], "inodes",
+	h.Log.Info("most bricks lost power; healing the others from a single source", "source", h.Names[best], "inodes",
 		len(dirty))
 	t.elected = changelog.Of(best)
 	return nil

@@ -13,11 +13,11 @@ import (
 )
 
 // errNotFirst: the child waits for another one that lost power, too.
-var errNotFirst = errors.New("another brick of the set lost power too, and its healer confirms both")
+var errNotFirst = errors.New("another brick of the replica set also lost power; its heal daemon will confirm both")
 
 // ErrAlone is an error of Confirm: the children that answer are no quorum, or none of them is fit to be elected. They
 // were told to wait on for the others.
-var ErrAlone = fmt.Errorf("too few bricks of the set are there: %w", errDown)
+var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", errDown)
 
 // Confirm lets clients come to child i again after its machine lost power. Until then the brick is quarantined
 // (xlators/quarantine): it may have forgotten changes, and its own marks of them.
@@ -82,7 +82,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	}
 	// The witnesses must not forget this blame in turn, nor the changes that only they have.
 	if ok, err := h.syncAll(ctx, t.witnesses|t.elected); ok != t.witnesses|t.elected {
-		return true, fmt.Errorf("making blame durable: %w", err)
+		return true, fmt.Errorf("syncing pending counters: %w", err)
 	}
 	// i is the last: the first of them that is quarantined is the one whose healer works.
 	for k := len(h.children) - 1; k >= i; k-- {
@@ -112,7 +112,7 @@ func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err
 	})
 	for k := range h.all().Each {
 		if e := got[k].Err; e != nil {
-			err = fmt.Errorf("%s does not say whether it is quarantined: %w", h.Names[k], e)
+			err = fmt.Errorf("cannot get the quarantine state of %s: %w", h.Names[k], e)
 			continue
 		}
 		if present |= changelog.Of(k); got[k].Reply.Yes {
@@ -140,7 +140,7 @@ func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, e
 const inodesAtOnce = 32
 
 // errLetIn: a brick has not waited for the end of its confirmation.
-var errLetIn = errors.New("a brick has let clients in meanwhile")
+var errLetIn = errors.New("a brick has admitted clients in the meantime")
 
 // eachInode calls f with what the children that are present have of each inode, for several at once.
 //
@@ -277,7 +277,7 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 	})
 	for i := range speaking.Each {
 		if err := got[i].Err; err != nil && !fop.IsGone(err) {
-			return fmt.Errorf("storing blame of %v on %s: %w", l.gfid, h.Names[i], err)
+			return fmt.Errorf("storing pending counters for %v on %s: %w", l.gfid, h.Names[i], err)
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 	}
 	err := c.m.Enter(i, h.Keys, func(key string) ([]byte, bool) { return fop.XattrOf(xs, key) })
 	if err != nil {
-		c.broken = fmt.Sprintf("the marks on %s cannot be read: %v", h.Names[i], err)
+		c.broken = fmt.Sprintf("cannot read the pending counters on %s: %v", h.Names[i], err)
 	}
 }
 

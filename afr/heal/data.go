@@ -236,7 +236,7 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 			return nil
 		}
 	}
-	j.h.Log.Debug("healing what was missed only", "gfid", j.gfid, "to", t.to, "spans", len(all.All()))
+	j.h.Log.Debug("healing only the changed regions", "gfid", j.gfid, "to", t.to, "spans", len(all.All()))
 	return all
 }
 
@@ -406,11 +406,11 @@ func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 	}
 	if gone := t.to &^ same; ok && gone != 0 {
 		t.to &^= gone
-		t.j.out.note(Partly, "a brick went away")
+		t.j.out.note(Partly, "a brick went offline")
 	}
 	if !ok {
 		t.to = 0
-		t.j.out.note(Partly, "the source went away, or missed something itself")
+		t.j.out.note(Partly, "the source went offline or missed changes itself")
 	}
 	return ok && t.to != 0
 }
@@ -421,7 +421,7 @@ func (t *transfer) dropOtherSizes(now *copies, among set) {
 	for i := range (t.to & among).Each {
 		if now.iatt[i].Size != now.iatt[t.from].Size {
 			t.to &^= changelog.Of(i)
-			t.j.out.note(Partly, "a brick missed changes while it was healed")
+			t.j.out.note(Partly, "a brick missed changes while it was being healed")
 		}
 	}
 }
@@ -434,7 +434,7 @@ func (t *transfer) syncFiles(ctx context.Context) {
 	})
 	for i := range t.to.Each {
 		if got[i].Err != nil {
-			t.lose(i, "making durable", got[i].Err)
+			t.lose(i, "syncing to disk", got[i].Err)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 	// 1. The dirty marks of a client that is at work are nothing to heal. Exception: a program waits for the healing,
 	// and would fail if that client kept its lease (rebalanced replica 3, seed 13007570).
 	if !full && source < 0 && !h.Urgent && h.inUse(ctx, g) {
-		return Outcome{Kind: Busy, Why: "a client is at work on it"}, nil
+		return Outcome{Kind: Busy, Why: "a client is modifying it"}, nil
 	}
 
 	// 2. Programs go first.
@@ -54,7 +54,7 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 	case nil:
 		defer healers.release(ctx)
 	case syscall.EAGAIN:
-		return Outcome{Kind: Busy, Why: "another healer is at work on it"}, nil
+		return Outcome{Kind: Busy, Why: "another healer is working on it"}, nil
 	default:
 		return Outcome{Kind: Failed}, err
 	}
@@ -80,7 +80,7 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 	}
 
 	if err == nil && j.out.Kind <= Healed && c.blamesAny(c.missing|h.unheard(c)) {
-		j.out.note(Partly, "bricks that missed changes of it do not have it, or are away")
+		j.out.note(Partly, "the bricks that need healing do not have it or are offline")
 	}
 	return j.out, err
 }
@@ -120,7 +120,7 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		return false, nil
 	case !c.oneType() && c.madeAnew():
 		h.markParents(ctx, j.gfid, c, c.ofWrongType())
-		j.out.note(Partly, "a copy of another type has to be made anew first")
+		j.out.note(Partly, "a copy of a different file type must be recreated first")
 		return false, nil
 	case !c.oneType():
 		j.out.note(SplitBrain, "copies are of different types")
@@ -128,11 +128,11 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 	case c.waits() && c.isNameless():
 		return false, nil
 	case h.needsNameless(c):
-		j.out.note(Partly, "a copy has lost its name, and another one is away")
+		j.out.note(Partly, "one copy has lost its directory entry and another is offline")
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():
 		h.markParents(ctx, j.gfid, c, c.missing)
-		j.out.note(Partly, "it has to be made on other bricks first")
+		j.out.note(Partly, "it must be created on other bricks first")
 		return false, nil
 	}
 	return true, nil
@@ -165,13 +165,13 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 	c := j.h.look(ctx, l, j.gfid)
 	if !j.h.Quorum.Met(c.m.Replied) || c.broken != "" || !c.oneType() {
 		l.release(ctx)
-		j.out.note(Partly, "bricks came or went")
+		j.out.note(Partly, "bricks connected or disconnected")
 		return nil
 	}
 	if old := j.h.oldCopies(c); old != 0 {
 		l.release(ctx)
 		j.h.markParents(ctx, j.gfid, c, old)
-		j.out.note(Partly, "a stale copy has to get its name first")
+		j.out.note(Partly, "the directory entry of a stale copy must be healed first")
 		return nil
 	}
 	done, err := j.attributes(ctx, l, c)
@@ -208,8 +208,8 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking
 			if len(q.Deltas) == 0 {
 				continue
 			}
-			h.Log.Error("healing: a name refers to something else on a brick, although nobody is blamed for its "+
-				"directory",
+			h.Log.Error("healing: an entry refers to a different inode on one brick, although its directory has no "+
+				"pending heal",
 				"gfid", g, "parent", at.Parent, "name", at.Name, "children", lacking)
 			xlator.Wind(ctx, h.childrenIn(holders), xlator.Xlator.Xattrop, q) // else the next crawl sees it
 		}
@@ -219,19 +219,20 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking
 // doubt notes why there is no source.
 func (j *job) doubt(d changelog.Direction, k changelog.Class) {
 	if d.Doubt == changelog.Wait {
-		j.out.note(Partly, "the right copy may be on a brick that is away")
+		j.out.note(Partly, "the good copy may be on an offline brick")
 		return
 	}
-	j.out.note(SplitBrain, "all copies have missed changes of "+k.String())
+	j.out.note(SplitBrain, "all copies have missed changes to "+k.String())
 }
 
 // refused notes that a child did not do what it was asked.
 func (j *job) refused(i int, what string, err error) {
 	if fop.IsDown(err) {
-		j.out.note(Partly, "a brick went away")
+		j.out.note(Partly, "a brick went offline")
 		return
 	}
-	j.h.Log.Warn("healing: a brick refused", "child", j.h.Names[i], "gfid", j.gfid, "what", what, "error", err)
+	j.h.Log.Warn("healing: a brick returned an error",
+		"child", j.h.Names[i], "gfid", j.gfid, "what", what, "error", err)
 	j.out.note(Failed, j.h.Names[i]+": "+what+": "+err.Error())
 }
 

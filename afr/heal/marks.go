@@ -134,11 +134,11 @@ func (j *job) recordAndUnlock(ctx context.Context, l *lock, r repair) {
 	}
 	if ok := l.sync(ctx, changed); ok != changed {
 		l.release(ctx)
-		j.out.note(Failed, "what was healed could not be made durable")
+		j.out.note(Failed, "the healed changes could not be synced to disk")
 		return
 	}
 	if l.unmarkAndUnlock(ctx, r) != 0 {
-		j.out.note(Partly, "some marks could not be undone")
+		j.out.note(Partly, "some pending counters could not be cleared")
 		return
 	}
 	if !r.empty() {
@@ -166,7 +166,7 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 	for i := range l.held.Each {
 		if got[i].Err != nil || len(got[i].Reply.Errnos) != 1 || got[i].Reply.Errnos[0] != 0 {
 			failed |= changelog.Of(i)
-			l.h.Log.Debug("marks stay on a brick that could not undo them", "child", l.h.Names[i], "gfid", l.gfid,
+			l.h.Log.Debug("cannot clear the pending counters on a brick", "child", l.h.Names[i], "gfid", l.gfid,
 				"error", got[i].Err)
 		}
 	}

@@ -68,7 +68,7 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 	if first := wrong &^ last; n.isFixedOn(ctx, first) {
 		n.fixAll(ctx, last)
 	} else if !n.fixPastRefusing(ctx, first, last) {
-		n.dir.postpone("a name waits for another brick, on which it is not healed")
+		n.dir.postpone("an entry must be healed on another brick first")
 	}
 }
 
@@ -167,7 +167,7 @@ func (n *nameHealing) look(ctx context.Context) bool {
 		case fop.Errno(err) == syscall.ENOENT:
 		default:
 			n.dir.lose(i, "looking up "+n.name, err)
-			n.dir.postpone("a brick cannot say what it has under a name")
+			n.dir.postpone("the lookup of an entry failed on a brick")
 			n.markUnreadable(ctx, i, err)
 			ok = false
 		}
@@ -231,7 +231,7 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 		_, err := n.makeInode(ctx, i, n.name)
 		return err
 	case !c.missing.Has(i) && !c.m.Replied.Has(i):
-		n.dir.postpone("a brick cannot say whether it has an inode")
+		n.dir.postpone("the lookup of an inode failed on a brick")
 		return nil
 	}
 	n.dir.moves <- struct{}{}
@@ -248,7 +248,7 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 	case fop.Errno(err) == syscall.ENOENT:
 		_, err = n.linkOrMove(ctx, i, n.name)
 	case err == nil:
-		n.dir.postpone("a name changed under the healer")
+		n.dir.postpone("an entry changed during the heal")
 		return nil
 	}
 	return err
@@ -289,7 +289,7 @@ func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
 func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) bool {
 	zero := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.Counters{}.Bytes()}}
 	if n.dir.held.addMarks(ctx, n.dir.gfid, ref, zero, name) != nil || n.dir.aside && !n.markAgain(ctx, i, ref) {
-		n.dir.postpone("a name could not be recorded")
+		n.dir.postpone("an entry could not be recorded")
 		return false
 	}
 	n.dir.mu.Lock()
@@ -334,7 +334,7 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 				return done, err
 			}
 		}
-		n.dir.busy("a directory has to be moved, and a client is at work where it is")
+		n.dir.busy("a directory must be moved, but a client is modifying its current parent")
 		return false, nil
 	}
 	if n.copiesOf(ctx, g).iatt[i].Nlink == 0 && !n.blameNameless(ctx, i) {
@@ -346,7 +346,7 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 			a.Iatt.GFID == g {
 			return true, nil
 		}
-		n.dir.postpone("a name changed under the healer")
+		n.dir.postpone("an entry changed during the heal")
 		return false, nil
 	}
 	if err == nil {
@@ -369,7 +369,7 @@ func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool 
 	other, known := n.hasOther(ctx, sources&^only(i), at, n.decision.GFID)
 	if !other {
 		if !known { // a failing disk may have one (distributed replica 3, seed 33814)
-			n.dir.postpone("a brick cannot say what belongs where a directory is moved from")
+			n.dir.postpone("a brick cannot report what belongs at the old location of a moved directory")
 		}
 		return known
 	}
@@ -402,7 +402,7 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 	free, ok := n.lockInode(ctx, n.decision.Seen)
 	defer free()
 	if !ok {
-		n.dir.busy("a client is at work on the inode of a name")
+		n.dir.busy("a client is modifying the inode of an entry")
 		return false
 	}
 	c := n.h.look(ctx, n.dir.held, n.decision.GFID)
@@ -412,7 +412,7 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 	}
 	deltas := n.h.blameDeltas(n.h.blameOfNew(i, c.typ()), only(i))
 	if n.dir.held.blameWithOwn(ctx, n.decision.GFID, i, good, deltas) != nil {
-		n.dir.postpone("a mark could not be stored")
+		n.dir.postpone("a heal marker could not be stored")
 		return false
 	}
 	return true
@@ -490,7 +490,7 @@ func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool
 	case onlyChildStale || n.h.Quorum.Met(right):
 		return n.dir.blameAwayIn(ctx, old) == nil
 	}
-	n.dir.postpone("a directory has to be moved, and too few copies of where it is are right")
+	n.dir.postpone("a directory must be moved, but its current parent has too few good copies")
 	return false
 }
 
@@ -545,7 +545,7 @@ func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	_, err := n.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: n.dir.held.req(i), GFID: g, Valid: fop.SetCtime,
 		Ctime: ctime})
 	if err != nil {
-		n.h.Log.Debug("a ctime could not be put back", "child", n.h.Names[i], "gfid", g, "error", err)
+		n.h.Log.Debug("a ctime could not be restored", "child", n.h.Names[i], "gfid", g, "error", err)
 	}
 }
 

@@ -27,7 +27,7 @@ func (n *nameHealing) keepOutOfCycle(ctx context.Context) {
 	for i := range n.dir.copies.m.Replied.Each {
 		s := n.seen[i]
 		if s.Type == fop.TypeDir && n.dir.copies.unfinished(only(i), changelog.Entry) && n.isVotedIntoCycle(ctx, i) {
-			n.h.Log.Warn("healing: a name stays, since a rename that was cut short would put a directory below itself",
+			n.h.Log.Warn("healing: keeping an entry, because an interrupted rename would move a directory into itself",
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
 			return

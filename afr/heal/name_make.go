@@ -28,7 +28,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	free, ok := n.lockInode(ctx, n.decision.Seen)
 	defer free()
 	if !ok {
-		n.dir.busy("a client is at work on the inode of a name")
+		n.dir.busy("a client is modifying the inode of an entry")
 		return false, nil
 	}
 	c := n.h.look(ctx, n.dir.held, n.decision.GFID)
@@ -39,25 +39,25 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	}
 	switch {
 	case from < 0:
-		n.dir.postpone("the inode of a name is gone")
+		n.dir.postpone("the inode of an entry no longer exists")
 		return false, nil
 	case !c.missing.Has(i):
-		n.dir.postpone("an inode came or went under the healer")
+		n.dir.postpone("an inode was created or removed during the heal")
 		return false, nil
 	case c.typ() == fop.TypeReg && holders&n.h.stores() == 0:
-		n.dir.postpone("no brick that stores data has the file of a name; perhaps one that is away does")
+		n.dir.postpone("no online data brick has the file for an entry; an offline brick may have it")
 		return false, nil
 	case !n.h.knowAll(c):
-		n.dir.postpone("the brick that knows whether the copies of an inode are good is away")
+		n.dir.postpone("the brick that knows which copies of an inode are good is offline")
 		return false, nil
 	}
 	if !n.blameNewCopy(ctx, i, c) {
-		n.dir.postpone("a mark could not be stored")
+		n.dir.postpone("a heal marker could not be stored")
 		return false, nil
 	}
 	err = n.makeEmpty(ctx, i, from, name, &c.iatt[from], n.h.newMarks(c, i))
 	if fop.Errno(err) == syscall.EEXIST {
-		n.dir.postpone("a name changed under the healer")
+		n.dir.postpone("an entry changed during the heal")
 		return false, nil
 	}
 	if err == nil {
@@ -75,7 +75,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 // stays, since no such file changes its type.
 func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 	if holdsSomething(&n.copiesOf(ctx, n.decision.GFID).iatt[i]) {
-		n.dir.postpone("the copies of a name have different types, and one has data")
+		n.dir.postpone("the copies of an entry have different file types, and one holds data")
 		return nil
 	}
 	g, here := n.decision.GFID, fop.Link{Parent: n.dir.gfid, Name: n.name}
@@ -121,20 +121,20 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 			l = n.h.newLock(at.Parent)
 			l.entry = true
 			if l.take(ctx, fop.LockTry) != nil {
-				n.dir.busy("a client is at work where the inode of a name has another one")
+				n.dir.busy("a client is modifying another directory that links to the same inode")
 				return free, false
 			}
 			locks[at.Parent] = l
 			m := &n.h.look(ctx, l, at.Parent).m
 			if m.Direct(changelog.Entry).Sources&^changelog.Of(i) == 0 {
-				n.dir.postpone("only one copy is right where the inode of a name has another one")
+				n.dir.postpone("another directory that links to the same inode has only one good copy")
 				return free, false
 			}
 			blamers[at.Parent] = m.Replied &^ changelog.Of(i)
 		}
 		deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.One(changelog.Entry).Bytes()}}
 		if l.blameWithOwn(ctx, at.Parent, i, blamers[at.Parent], deltas, at.Name) != nil {
-			n.dir.postpone("blame could not be stored")
+			n.dir.postpone("pending counters could not be stored")
 			return free, false
 		}
 	}

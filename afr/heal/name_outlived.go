@@ -37,7 +37,7 @@ func (n *nameHealing) blameOutlived(ctx context.Context, i int, s changelog.Seen
 	free, ok := n.lockInode(ctx, s)
 	defer free()
 	if !ok {
-		n.dir.busy("a client is at work on the inode of a name")
+		n.dir.busy("a client is modifying the inode of an entry")
 		return false
 	}
 	n.lookAgain(s.GFID)
@@ -45,13 +45,13 @@ func (n *nameHealing) blameOutlived(ctx context.Context, i int, s changelog.Seen
 		return true
 	}
 	if n.h.unheard(n.copiesOf(ctx, s.GFID)) != 0 { // blame by a guess could spoil the last good copy
-		n.dir.postpone("the brick that knows whether a file was removed is away")
+		n.dir.postpone("the brick that knows whether a file was removed is offline")
 		return false
 	}
 	defer n.lookAgain(s.GFID)
 	deltas := n.h.blameDeltas(n.h.blameOfNew(i, fop.TypeReg), only(i))
 	if n.dir.held.addMarks(ctx, s.GFID, only(i), deltas) != nil {
-		n.dir.postpone("a mark could not be stored")
+		n.dir.postpone("a heal marker could not be stored")
 		return false
 	}
 	return true

@@ -35,12 +35,12 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	case r.n.dir.partnersWait != nil:
 		return false, nil
 	case r.n.dir.copies.m.Replied&^(c.m.Replied|c.missing) != 0:
-		r.n.dir.postpone("a brick cannot say whether it has an inode")
+		r.n.dir.postpone("the lookup of an inode failed on a brick")
 		return false, nil
 	case r.n.isNeeded(ctx, s.GFID, only(r.on), 0):
 		return r.moveAway(ctx, dir, name, s, must)
 	case r.n.mayBeStranded(ctx, s.GFID, r.on):
-		r.n.dir.postpone("a rename that was cut short may have left an inode without a right name")
+		r.n.dir.postpone("an interrupted rename may have left an inode without a valid entry")
 		return false, nil
 	case r.blamesUnheard(c) && c.iatt[r.on].Nlink == 1:
 		r.n.dir.postpone(livesOnElsewhere)
@@ -49,7 +49,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 		return false, nil
 	}
 	if r.n.dir.blameAway(ctx) != nil {
-		r.n.dir.postpone("blame could not be stored")
+		r.n.dir.postpone("pending counters could not be stored")
 		return false, nil
 	}
 	if s.Type != fop.TypeDir {
@@ -83,7 +83,7 @@ func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies
 		}
 	}
 	if r.blameLastCopy(ctx, g, c) != nil || r.leaveBlame(ctx, g, c) != nil {
-		r.n.dir.postpone("blame could not be stored")
+		r.n.dir.postpone("pending counters could not be stored")
 		return false, nil
 	}
 	_, err = x.Unlink(ctx, &q)
@@ -136,7 +136,7 @@ func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
 }
 
 // livesOnElsewhere is why a last name stays for blamesUnheard.
-const livesOnElsewhere = "a file may live on with a brick that is away, and that has missed changes of it"
+const livesOnElsewhere = "a file may still exist on an offline brick that has missed changes to it"
 
 // blamesUnheard reports whether a stale child's copy of a file blames a child that is away. Its last name has to stay.
 // That child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
@@ -159,7 +159,7 @@ func (r *removal) removed(err error) (bool, error) {
 		return true, nil
 	}
 	if fop.IsGone(err) || fop.Errno(err) == syscall.ENOTEMPTY {
-		r.n.dir.postpone("a name changed under the healer")
+		r.n.dir.postpone("an entry changed during the heal")
 		return false, nil
 	}
 	return false, err
@@ -211,7 +211,7 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	err error) {
 	healers := r.h.healersLock(s.GFID) // or another healer could take its other last name
 	if healers.take(ctx, fop.LockTry) != nil {
-		r.n.dir.postpone("another healer is at work on what a name refers to")
+		r.n.dir.postpone("another healer is working on the inode of an entry")
 		return false, nil
 	}
 	defer healers.release(ctx)
@@ -231,7 +231,7 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	if done, err := r.moveToPlace(ctx, at, s.GFID); done || err != nil {
 		return done, err
 	}
-	r.n.dir.postpone("something waits for the directory that it was moved to")
+	r.n.dir.postpone("a moved entry is waiting for its new directory to be healed")
 	if !must || dir == r.n.dir.gfid && Parked(name) {
 		return false, nil
 	}
@@ -258,7 +258,7 @@ func (r *removal) needsOtherNameFirst(ctx context.Context, g fop.GFID) (mustWait
 		}
 	}
 	if mustWait = mustWait || r.n.unanswered.Load(); mustWait {
-		d.postpone("a file has to get the other name of its rename first")
+		d.postpone("the other entry of a renamed file must be healed first")
 	}
 	return mustWait
 }
@@ -334,7 +334,7 @@ func (r *removal) placeIsRight(ctx context.Context, ref int, at fop.Link, g fop.
 }
 
 // errNotEmpty: a directory stays, since it has names that the children which removed it had missed.
-var errNotEmpty = errors.New("there are names that others missed")
+var errNotEmpty = errors.New("it contains entries that other bricks missed")
 
 // namesToKeep returns which names have to stay in a directory that is to go from the child. all: it is not known which
 // names the children that removed it had missed.
@@ -367,7 +367,7 @@ func (r *removal) keepDirectory() {
 
 // restoreDirectory makes the directory that child i has under the name anew on the children that have removed it.
 func (n *nameHealing) restoreDirectory(ctx context.Context, i int) {
-	n.h.Log.Warn("healing: a directory is back that had lost its name on some bricks, since it is not empty",
+	n.h.Log.Warn("healing: restored a directory that was missing on some bricks, because it is not empty",
 		"parent", n.dir.gfid, "name", n.name, "gfid", n.seen[i].GFID, "child", n.h.Names[i])
 	n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
 	n.fixAll(ctx, n.wrong())

@@ -30,7 +30,8 @@ func (n *nameHealing) keepScattered(ctx context.Context) {
 		}
 		names := n.scatteredNames(ctx, s.GFID)
 		if len(names) > 0 && names[0] == (fop.Link{Parent: n.dir.gfid, Name: n.name}) && !n.unanswered.Load() {
-			n.h.Log.Warn("healing: a name stays, since changes that were cut short have left each brick another one",
+			n.h.Log.Warn(
+				"healing: keeping an entry, because interrupted operations left a different name on each brick",
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision = changelog.Decision{Seen: s, From: i}
 			return

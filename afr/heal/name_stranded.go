@@ -44,10 +44,10 @@ func (n *nameHealing) keepStranded(ctx context.Context) (mustWait bool) {
 			continue
 		}
 		if !sure {
-			n.dir.postpone("a brick cannot say whether a name was removed")
+			n.dir.postpone("a brick cannot report whether an entry was removed")
 			return true
 		}
-		n.h.Log.Warn("healing: a name stays, since a rename that was cut short has left no other",
+		n.h.Log.Warn("healing: keeping an entry, because an interrupted rename left no other name",
 			"parent", n.dir.gfid, "name", n.name, "gfid", g, "child", n.h.Names[i])
 		n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
 		break

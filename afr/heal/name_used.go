@@ -38,15 +38,15 @@ func (n *nameHealing) keepUsedDirectory(ctx context.Context) (mustWait bool) {
 		}
 		switch {
 		case err != nil:
-			n.dir.postpone("a brick cannot say what is in a directory that is to go")
+			n.dir.postpone("a brick cannot list a directory that is due for removal")
 			return true
 		case (used & n.dir.voters).Has(i) || n.h.Quorum.Met(used):
-			n.h.Log.Warn("healing: a directory stays whose removal was cut short, since it has got names since",
+			n.h.Log.Warn("healing: keeping a directory whose removal was interrupted, because it has new entries",
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
 			return false
 		case used.Has(i) && n.h.Quorum.Met(used|n.dir.away()) && n.mayBeChangedSinceRemoval(ctx, i):
-			n.dir.postpone("a directory has got names since its removal on one brick, and another brick is away")
+			n.dir.postpone("a directory gained entries after it was removed on one brick, and another brick is offline")
 			return true
 		}
 	}

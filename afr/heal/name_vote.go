@@ -126,7 +126,7 @@ func (n *nameHealing) keepReplacing(ctx context.Context) (mustWait bool) {
 	switch {
 	case len(inChosen) > 0:
 	case err != nil || errChosen != nil:
-		n.dir.postpone("two directories have one name, and one of them cannot be listed")
+		n.dir.postpone("two directories have the same name, and one of them cannot be listed")
 		return true
 	default:
 		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
@@ -220,7 +220,7 @@ func (n *nameHealing) keepChangedLater(ctx context.Context) {
 	}
 	for i := range n.dir.copies.m.Replied.Each {
 		if !n.seen[i].GFID.IsZero() && n.changedAfterRemoval(ctx, i) {
-			n.h.Log.Warn("healing: a file is back that was changed on one brick after it was removed on another",
+			n.h.Log.Warn("healing: restored a file that was modified on one brick after it was removed on another",
 				"parent", n.dir.gfid, "name", n.name, "gfid", n.seen[i].GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
 			return

@@ -318,7 +318,7 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 		}
 	}
 	if d.voters != voters || same&replied != replied || d.direction.Doubt == changelog.Wait {
-		d.postpone("bricks came, went or missed something")
+		d.postpone("bricks connected, disconnected or missed changes")
 		return false, nil
 	}
 	d.copies.m.Replied = replied // a child that came meanwhile has not been compared
@@ -329,7 +329,7 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 // recorded as missed. The lock may be given up.
 func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	if d.conflict {
-		d.job.out.note(SplitBrain, "copies have different inodes under one name, and no majority")
+		d.job.out.note(SplitBrain, "the replicas have different inodes under the same name, with no majority")
 	}
 	if d.later || d.conflict {
 		return nil

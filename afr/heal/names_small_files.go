@@ -199,7 +199,7 @@ func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others [
 	})
 	for i := range sinks.Each {
 		if err := synced[i].Err; err != nil {
-			d.lose(i, "making files durable", err)
+			d.lose(i, "syncing files to disk", err)
 			for _, n := range ns {
 				n.c.m.Replied &^= changelog.Of(i) & n.sinks
 			}
@@ -374,12 +374,12 @@ func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 	}
 	for i := range where.Each {
 		if got[i].Err != nil {
-			d.postpone("some marks could not be undone")
+			d.postpone("some pending counters could not be cleared")
 			continue
 		}
 		for k, e := range got[i].Reply.Errnos {
 			if e != 0 && len(items[i][k].Undo) > 0 {
-				d.postpone("some marks could not be undone")
+				d.postpone("some pending counters could not be cleared")
 			}
 		}
 	}
@@ -389,8 +389,8 @@ func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 // children in where.
 func (d *dirHealing) syncMarks(ctx context.Context, last, where set, items [changelog.MaxReplicas][]fop.ReleaseItem) {
 	if ok, err := d.h.syncAll(ctx, last); ok != last {
-		d.h.Log.Error("healing: marks could not be made durable", "gfid", d.gfid, "error", err)
-		d.postpone("some marks could not be made durable")
+		d.h.Log.Error("healing: cannot sync pending counters to disk", "gfid", d.gfid, "error", err)
+		d.postpone("some pending counters could not be synced to disk")
 	}
 	on(where, func(i int) (*fop.ReleaseReply, error) {
 		q := &fop.ReleaseReq{Req: d.held.req(i)}

@@ -32,10 +32,10 @@ const partnerPatience = time.Second
 
 // The reasons for which a directory waits for its partners.
 var (
-	errPartnersUnknown = errors.New("a brick cannot say into which directories it has renamed")
-	errPartnersDiffer  = errors.New("no brick that is up is good in both directories of an unfinished rename")
-	errPartnerBusy     = errors.New("a client is at work in the other directory of a rename")
-	errPartnerUnmarked = errors.New("blame could not be stored in the other directory of a rename")
+	errPartnersUnknown = errors.New("a brick cannot report the target directories of its renames")
+	errPartnersDiffer  = errors.New("no online brick has good copies of both directories of an unfinished rename")
+	errPartnerBusy     = errors.New("a client is modifying the other directory of a rename")
+	errPartnerUnmarked = errors.New("pending counters could not be stored on the other directory of a rename")
 )
 
 // A partner is the old or the new directory of a recorded rename.

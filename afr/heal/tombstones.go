@@ -90,7 +90,7 @@ func (n *nameHealing) awaitTombstones(ctx context.Context) (mustWait bool) {
 	if t := n.tombstonesOf(ctx, n.decision.GFID); t.unsure == 0 || !n.h.Quorum.Met(t.on|t.unsure) {
 		return false
 	}
-	n.dir.postpone("the brick that knows whether a file was removed is away")
+	n.dir.postpone("the brick that knows whether a file was removed is offline")
 	return true
 }
 

@@ -16,14 +16,14 @@ import (
 //
 // Marks of clients are not lost meanwhile: what cannot be read stays as it is when a client adds to it (fop.Sum32).
 func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copies, source int) (o Outcome) {
-	h.Log.Error("healing: marks cannot be read", "gfid", g, "why", c.broken)
+	h.Log.Error("healing: cannot read pending counters", "gfid", g, "why", c.broken)
 	if source < 0 {
 		for k := range c.m.Pending[0][0] {
 			switch d := c.m.Direct(changelog.Class(k)); d.Doubt {
 			case changelog.Wait:
-				o.note(Partly, c.broken+", and the right copy may be on a brick that is away")
+				o.note(Partly, c.broken+", and the good copy may be on an offline brick")
 			case changelog.Split:
-				o.note(SplitBrain, c.broken+", and the others do not know whose copy is right")
+				o.note(SplitBrain, c.broken+", and the other bricks cannot identify the good copy")
 			}
 		}
 		if o.Kind == SplitBrain && h.replaceMarksOfEqual(ctx, g) {
@@ -38,7 +38,7 @@ func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copie
 	})
 	for i := range c.m.Unread.Each {
 		if err := got[i].Err; err != nil {
-			o.note(Failed, h.Names[i]+": replacing marks: "+err.Error())
+			o.note(Failed, h.Names[i]+": replacing pending counters: "+err.Error())
 		}
 	}
 	return o
@@ -88,7 +88,7 @@ func (h *Healer) replaceMarksOfEqual(ctx context.Context, g fop.GFID) bool {
 			return false
 		}
 	}
-	h.Log.Info("healing: marks that could not be read are replaced, since all copies are alike", "gfid", g)
+	h.Log.Info("healing: replaced unreadable pending counters, because all copies are identical", "gfid", g)
 	return true
 }
 

@@ -129,7 +129,7 @@ func TestUnreadableMarksNobodyKnows(t *testing.T) {
 					t.Errorf("read %q, %v, want EIO", got, err)
 				}
 				o, err := r.healer.Inode(ctx, f)
-				if err != nil || o.Kind != heal.SplitBrain || !strings.Contains(o.Why, "cannot be read") ||
+				if err != nil || o.Kind != heal.SplitBrain || !strings.Contains(o.Why, "cannot read") ||
 					!strings.Contains(o.Why, fmt.Sprint("v-client-", c.spoiled[len(c.spoiled)-1])) {
 					t.Errorf("Inode = %+v, %v", o, err)
 				}

@@ -242,7 +242,7 @@ func (t *Table) unlockNames(ctx context.Context, l *Lease, i int, names []string
 		q.Items = append(q.Items, it)
 	}
 	if _, err := t.group.Children[i].Release(context.WithoutCancel(ctx), q); err != nil && !fop.IsDown(err) {
-		t.group.Log.Warn("a lock could not be taken back", "child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
+		t.group.Log.Warn("cannot release a lock", "child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
 			fop.Errno(err))
 	}
 }

@@ -103,7 +103,8 @@ func (t *Table) count(ctx context.Context, l *Lease, on set, q *fop.XattropReq) 
 	}
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) && !fop.IsGone(a.Err) {
-			t.group.Log.Warn("a mark could not be stored", "child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
+			t.group.Log.Warn("a heal marker could not be stored",
+				"child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
 				fop.Errno(a.Err))
 		}
 	}

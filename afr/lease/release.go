@@ -60,7 +60,7 @@ func (t *Table) syncAll() set {
 	answers := t.sync(nil)
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) {
-			t.group.Log.Error("a brick could not make its data durable; what was changed stays marked", "child",
+			t.group.Log.Error("a brick could not sync its data to disk; the changes remain marked for healing", "child",
 				t.group.Names[i], "err", a.Err)
 		}
 	}
@@ -143,7 +143,7 @@ func (t *Table) unlockTogether(ls []*Lease) {
 	})
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) {
-			t.group.Log.Error("marks could not be undone; the inodes stay marked for healing", "child",
+			t.group.Log.Error("cannot clear pending counters; the inodes remain marked for healing", "child",
 				t.group.Names[i], "err", a.Err)
 		}
 	}

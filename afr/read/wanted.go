@@ -102,7 +102,7 @@ func (r *Reader) beginHealing(what want) chan struct{} {
 	w.ends[what] = end
 	r.group.Tasks.Go(func() {
 		o, err := r.Healer.Want(w.ctx, what.gfid, what.whole)
-		r.group.Log.Debug("healed what a program wants", "gfid", what.gfid, "whole", what.whole, "outcome", o, "error",
+		r.group.Log.Debug("healed on access", "gfid", what.gfid, "whole", what.whole, "outcome", o, "error",
 			err)
 		w.mu.Lock()
 		defer w.mu.Unlock()

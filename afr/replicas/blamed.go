@@ -24,7 +24,7 @@ func (g *Group) Blamed(ctx context.Context, by Set) (blamed Set, err error) {
 	})
 	for i, a := range answers.Each {
 		if a.Err != nil {
-			return 0, fmt.Errorf("%s does not say which bricks it blames: %w", g.Names[i], a.Err)
+			return 0, fmt.Errorf("cannot get the pending heals of %s: %w", g.Names[i], a.Err)
 		}
 		for j, key := range g.Keys {
 			if slices.Contains(a.Reply.Blamed, key) || slices.Contains(a.Reply.Blamed, fop.AllBlamed) {

@@ -153,8 +153,8 @@ func (g *Group) nothingPending(ctx context.Context) (breaks uint64, clean bool) 
 	})
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) && !g.Clean.unanswered.Swap(true) {
-			g.Log.Warn("a brick does not say whether anything is pending; perhaps it runs another version. "+
-				"Until it does, programs wait for all bricks at each file", "child", g.Names[i], "error", a.Err)
+			g.Log.Warn("a brick does not report whether heals are pending and may be running a different version; "+
+				"until it does, applications wait for all bricks on every file", "child", g.Names[i], "error", a.Err)
 		}
 		if a.Err != nil || a.Reply.Count != 0 {
 			return 0, false

@@ -89,7 +89,7 @@ func (g *Group) blames(m *changelog.Matrix, class changelog.Class) string {
 		}
 		switch {
 		case m.Unread.Has(i):
-			out = append(out, g.Names[i]+" has marks that cannot be read")
+			out = append(out, g.Names[i]+" has unreadable pending counters")
 		case blamed != nil:
 			out = append(out, g.Names[i]+" blames "+strings.Join(blamed, " and "))
 		}
@@ -122,7 +122,7 @@ func (g *Group) Disagreed(dir fop.GFID, name string, holders map[fop.GFID]Set) e
 
 // LogDisagreement has the log tell that a program gets an I/O error because a name leads to different inodes.
 func (g *Group) LogDisagreement(d *Disagreement) {
-	g.logIOError(ioError{d.Dir, d.Name, "name"}, "split-brain: bricks have different files under one name", func(
+	g.logIOError(ioError{d.Dir, d.Name, "name"}, "split-brain: bricks have different files under the same name", func(
 		context.Context) []any {
 		var out []string
 		for i := range g.All().Each {
@@ -149,8 +149,8 @@ func (g *Group) Explained(err error, gfid fop.GFID, name string, errs []error) e
 		}
 	}
 	said := strings.Join(out, ", ")
-	g.logIOError(ioError{gfid, name, said}, "too few bricks could do what was asked", func(context.Context) []any {
-		return []any{"bricks", said, "see", "the kernel's logs on their machines"}
+	g.logIOError(ioError{gfid, name, said}, "the operation succeeded on too few bricks", func(context.Context) []any {
+		return []any{"bricks", said, "see", "the kernel logs of their servers"}
 	})
 	return err
 }
@@ -167,7 +167,8 @@ func (g *Group) logIOError(e ioError, why string, details func(ctx context.Conte
 		if e.name != "" {
 			path += "/" + e.name
 		}
-		g.Log.Error("programs get an I/O error: "+why, append([]any{"path", path, "gfid", e.gfid}, details(ctx)...)...)
+		g.Log.Error("returning an I/O error to applications: "+
+			why, append([]any{"path", path, "gfid", e.gfid}, details(ctx)...)...)
 	})
 }
 

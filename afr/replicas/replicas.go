@@ -70,7 +70,7 @@ type View struct {
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, error) {
 	n := len(subvols)
 	if n < 2 || n > changelog.MaxReplicas {
-		return nil, fmt.Errorf("wants 2 to %d subvolumes, has %d", changelog.MaxReplicas, n)
+		return nil, fmt.Errorf("needs 2 to %d subvolumes, has %d", changelog.MaxReplicas, n)
 	}
 	g := &Group{
 		Name:     env.Name,
@@ -224,7 +224,7 @@ func (g *Group) Matrix() changelog.Matrix {
 func (g *Group) EnterMarks(m *changelog.Matrix, i int, xattrs []fop.Xattr) {
 	err := m.Enter(i, g.Keys, func(key string) ([]byte, bool) { return fop.XattrOf(xattrs, key) })
 	if err != nil {
-		g.Log.Error("the marks of a copy cannot be read", "child", g.Names[i], "error", err)
+		g.Log.Error("cannot read the pending counters of a copy", "child", g.Names[i], "error", err)
 	}
 }
 

@@ -135,7 +135,7 @@ const notifyResend = 7
 func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
 	first := b.memory.firstRequest()
 	if first == nil {
-		return nil, errors.New("the last process has not kept the kernel's first request")
+		return nil, errors.New("the previous mount process did not save the kernel's INIT request")
 	}
 	d, err := newDevice(file, b, opts)
 	if err != nil {
@@ -151,7 +151,7 @@ func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error
 	if err := d.write(unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m))); err != nil &&
 		err != syscall.EINVAL {
 		d.in.Close()
-		return nil, fmt.Errorf("asking the kernel to send again: %w", err)
+		return nil, fmt.Errorf("asking the kernel to resend requests: %w", err)
 	}
 	d.idle.Store(1)
 	d.workers.Go(d.work)

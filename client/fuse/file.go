@@ -203,7 +203,8 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		return 0, status(err)
 	}
 	if err := b.afterWrite(h.node, in, &r.Post); err != nil {
-		b.log.Warn("a set-user-id bit may be left after a write", "gfid", h.node.gfid.String(), "reason", err)
+		b.log.Warn("the setuid bit may not have been cleared after a write",
+			"gfid", h.node.gfid.String(), "reason", err)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {

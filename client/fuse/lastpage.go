@@ -43,7 +43,8 @@ func (b *Bridge) keepsLastPage() bool {
 	}
 	kept, err := probeLastPage()
 	if err != nil {
-		b.log.Info("each write takes one more request: it is not known whether the kernel keeps a file's last page",
+		b.log.Info(
+			"cannot determine whether the kernel caches the last page of a file; each write needs an extra request",
 			"reason", err)
 	}
 	return kept

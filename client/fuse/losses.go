@@ -139,7 +139,8 @@ func (t *losses) released(h *fileHandle) {
 
 // lose notes that a change, which a program believes to be done, will never come to the bricks.
 func (b *Bridge) lose(c *unsentChange, err error) {
-	b.log.Error("a change that was answered did not come to the bricks", "gfid", c.GFID.String(), "reason", err)
+	b.log.Error("write-back failed: an acknowledged change did not reach the bricks",
+		"gfid", c.GFID.String(), "reason", err)
 	for _, g := range []fop.GFID{c.GFID, c.Parent, c.NewParent} {
 		if g.IsZero() {
 			continue

@@ -106,7 +106,7 @@ func OpenMemory(f *os.File) (*Memory, error) {
 		return nil, err
 	}
 	if st.Size() < memoryHead+recordSize {
-		return nil, errors.New("the memory of the mount's last process is too short")
+		return nil, errors.New("the saved state of the previous mount process is truncated")
 	}
 	data, err := unix.Mmap(int(f.Fd()), 0, int(st.Size()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
@@ -120,7 +120,7 @@ func OpenMemory(f *os.File) (*Memory, error) {
 	case memoryMagic:
 	default:
 		unix.Munmap(data)
-		return nil, errors.New("the memory of the mount's last process is another version's")
+		return nil, errors.New("the saved state of the previous mount process is from a different version")
 	}
 	if m.gfids, err = aes.NewCipher(data[16:32]); err != nil {
 		return nil, err

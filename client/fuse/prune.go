@@ -57,7 +57,7 @@ func (b *Bridge) pruneNodes() {
 		case <-b.nodes.crowded:
 		}
 		if d := b.device.Load(); d != nil && d.prune(b.nodes.oldest()) == syscall.EINVAL {
-			b.log.Info("this kernel forgets inodes only when memory is short; lru-limit takes Linux 6.18")
+			b.log.Info("this kernel evicts inodes only under memory pressure; lru-limit requires Linux 6.18")
 			return
 		}
 	}

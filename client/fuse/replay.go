@@ -24,9 +24,9 @@ type replay struct {
 }
 
 var (
-	errOvertaken   = fmt.Errorf("another client has written the file meanwhile: %w", syscall.EIO)
-	errContentLost = fmt.Errorf("what was written to another file before is lost: %w", syscall.EIO)
-	errNoDirectory = fmt.Errorf("the directory of the new name is gone, or was not made: %w", syscall.EIO)
+	errOvertaken   = fmt.Errorf("another client has written to the file in the meantime: %w", syscall.EIO)
+	errContentLost = fmt.Errorf("an earlier write to another file was lost: %w", syscall.EIO)
+	errNoDirectory = fmt.Errorf("the parent directory was removed or never created: %w", syscall.EIO)
 )
 
 // sendPatience is how long the changes of the last process wait for bricks. Programs wait meanwhile.
@@ -39,7 +39,8 @@ func (b *Bridge) sendUnsent() {
 		r.newest[c.GFID] = r.newest[c.GFID].Later(c.Time).Later(c.Mtime)
 	})
 	if !b.memory.unsent(r.next) {
-		b.log.Error("changes that the last process had answered may be lost: its memory cannot be read")
+		b.log.Error(
+			"cannot read the saved state of the previous mount process; changes in its write-back cache may be lost")
 	}
 }
 

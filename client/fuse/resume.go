@@ -172,7 +172,7 @@ func (b *Bridge) reopen(number uint64) error {
 			return err
 		}
 		if err != nil {
-			b.log.Warn("a file that was open is lost", "gfid", l.gfid.String(), "reason", err)
+			b.log.Warn("cannot recover an open file", "gfid", l.gfid.String(), "reason", err)
 			f = lostFile{err} // the program gets the error at the next use
 		}
 		n.mapsWith(l.flags)
@@ -204,7 +204,7 @@ func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error
 			if fop.IsDown(err) {
 				return nil, err
 			}
-			return nil, fmt.Errorf("a lock is lost that was taken through it (%v): %w", err, syscall.EBADFD)
+			return nil, fmt.Errorf("a lock held on it was lost (%v): %w", err, syscall.EBADFD)
 		}
 		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.number, &k)
 		if !k.Flock {
@@ -424,7 +424,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	m := &Mount{dir: dir, dev: binary.NativeEndian.Uint64(b.memory.data[memoryDev:])}
 	var err error
 	if m.device, err = resume(file, b, opts); err != nil {
-		return nil, fmt.Errorf("taking up the mount on %s: %w", dir, err)
+		return nil, fmt.Errorf("resuming the mount on %s: %w", dir, err)
 	}
 	b.lists.Go(b.reopenAll)
 	return m, nil

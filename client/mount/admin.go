@@ -50,7 +50,7 @@ func (a *admin) run(ctx context.Context) {
 	})
 	l, err := a.listen()
 	if err != nil {
-		a.log.Info("the daemon cannot ask this mount", "reason", err)
+		a.log.Info("the daemon cannot query this mount", "reason", err)
 		return
 	}
 	mgmt.ServeAdmin(ctx, l, a.routes(), a.log)
@@ -108,10 +108,10 @@ func (a *admin) obeySignals(ctx context.Context, ch <-chan os.Signal) {
 		case sig := <-ch:
 			if sig == syscall.SIGUSR1 {
 				file, err := a.dump(nil)
-				a.log.Info("dumped the state, as asked by a signal", "file", file, "reason", err)
+				a.log.Info("received a signal; wrote a state dump", "file", file, "reason", err)
 			} else if a.file != nil {
 				if err := a.file.Reopen(false); err != nil {
-					a.log.Warn("cannot open the log again", "reason", err)
+					a.log.Warn("cannot reopen the log", "reason", err)
 				}
 			}
 		}

@@ -42,7 +42,7 @@ func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
 			return "", err
 		}
 		if round == 1 {
-			log.Info("no server answers yet, asking again", "volume", o.Volume, "until", o.deadline, "reason", err)
+			log.Info("no server is responding yet, retrying", "volume", o.Volume, "until", o.deadline, "reason", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -65,7 +65,7 @@ func (o *Options) askEach(ctx context.Context) (string, error) {
 		}
 		var said *mgmt.Error
 		if err != nil && !errors.As(err, &said) {
-			err = fmt.Errorf("%s does not answer: %w", server, err)
+			err = fmt.Errorf("%s is not responding: %w", server, err)
 		}
 		return text, err
 	})

@@ -36,7 +36,7 @@ func ParseHelperArgs(args []string) (*Options, error) {
 		case a == "-o" || a == "-t" || a == "-N":
 			v, ok := takesValue()
 			if !ok {
-				return nil, &Exit{ExitFailure, "Option " + a + " wants a value"}
+				return nil, &Exit{ExitFailure, "Option " + a + " requires a value"}
 			}
 			if a == "-o" {
 				lists = append(lists, v)
@@ -202,12 +202,12 @@ func (o *Options) remount() error {
 	}
 	if before.Fuse.Atime != o.Fuse.Atime {
 		return &Exit{ExitFailure,
-			"mount.gofs: access times cannot be changed while " + o.MountPoint +
-				" is mounted; unmount it and mount it anew"}
+			"mount.gofs: atime options cannot be changed while " + o.MountPoint +
+				" is mounted; unmount it and mount it again"}
 	}
 	if before.Fuse.SyncFlags() != o.Fuse.SyncFlags() {
 		return &Exit{ExitFailure, "mount.gofs: sync and dirsync cannot be changed while " + o.MountPoint +
-			" is mounted; unmount it and mount it anew"}
+			" is mounted; unmount it and mount it again"}
 	}
 	if err := unix.Mount("", o.MountPoint, "", o.Flags|o.Fuse.SyncFlags()|unix.MS_REMOUNT, ""); err != nil {
 		return &Exit{ExitMounted, fmt.Sprintf("mount.gofs: cannot remount %s: %v", o.MountPoint, err)}

@@ -160,8 +160,8 @@ func (o *Options) showCertificate(ctx context.Context, server string) (shown boo
 	defer cancel()
 	err = o.changeCredential(func(c *identity.Credential) error { return own.Certify(ctx, o.address(server), c) })
 	if err != nil {
-		return false, mgmt.Errorf("the certificate in %s does not let this machine in (%v): the log of the daemon "+
-			"on %s says more, and 'gofs client invite' there needs none", own, err, server)
+		return false, mgmt.Errorf("the certificate in %s was not accepted (%v): see the daemon log on %s, or run "+
+			"'gofs client invite' there to mount without a certificate", own, err, server)
 	}
 	return true, nil
 }

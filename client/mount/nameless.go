@@ -116,7 +116,7 @@ func (s *graphSwitch) copyNameless(files []*openFile) {
 // noteCopy notes what became of a try to copy f.
 func (s *graphSwitch) noteCopy(f *openFile, err error) {
 	if err != nil && s.ctx.Err() == nil && f.copyFailed() {
-		s.log.Warn("a file that was removed while a program had it open is lost when its bricks end", "gfid", f.gfid,
+		s.log.Warn("a deleted file that is still open will be lost when its bricks stop", "gfid", f.gfid,
 			"reason", err)
 	}
 }
@@ -348,7 +348,7 @@ func (c *copier) removeName(ctx context.Context, top xlator.Xlator) error {
 	if err == nil || fop.IsGone(err) {
 		return nil
 	}
-	c.s.log.Warn("a removed file keeps a hidden name; a mount removes that after the file is closed",
+	c.s.log.Warn("a deleted file remains under a hidden name; a mount will clean it up after it is closed",
 		"name", "/"+c.name(), "reason", err)
 	return err
 }
@@ -404,7 +404,7 @@ func (c *copier) begin(ctx context.Context, name string, half bool) (xlator.File
 }
 
 // errHalf: a generation has a copy of the file that is not finished. It is an ESTALE.
-var errHalf = fmt.Errorf("its copy is half made: %w", syscall.ESTALE)
+var errHalf = fmt.Errorf("its copy is incomplete: %w", syscall.ESTALE)
 
 // halfMark is the xattr that a copy has from its making until it is whole. Any client may set one of the class user.
 // With the GFID in it, it means nothing on another file, such as a backup. Programs cannot change it.

@@ -52,10 +52,10 @@ func (s *graphSwitch) sweep(ctx context.Context) {
 		removed, err := s.removeLeftover(ctx, g)
 		switch {
 		case removed:
-			s.log.Info("removed what a mount had left of a removed file", "name", "/"+removedName(g))
+			s.log.Info("cleaned up a deleted file that a mount had left behind", "name", "/"+removedName(g))
 		case err != nil && !fop.IsGone(err) && fop.Errno(err) != syscall.EROFS && ctx.Err() == nil:
-			s.log.Warn("a removed file keeps a hidden name, and takes space; a mount that may change the root removes "+
-				"it when it lists that", "name", "/"+removedName(g), "reason", err)
+			s.log.Warn("a deleted file still uses space under a hidden name; to clean it up, list the root directory "+
+				"on a mount with write access to it", "name", "/"+removedName(g), "reason", err)
 		}
 	}
 }

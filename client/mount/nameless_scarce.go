@@ -82,7 +82,7 @@ func (c *copier) healAndMove(ctx context.Context) error {
 // noteSpread notes what became of a try to spread f.
 func (s *graphSwitch) noteSpread(f *openFile, err error) {
 	if err != nil && s.ctx.Err() == nil && f.copyFailed() {
-		s.log.Warn("too few bricks have a file that was removed while a program had it open; new bricks wait until it "+
-			"is healed or closed", "gfid", f.gfid, "reason", err)
+		s.log.Warn("a deleted file that is still open is under-replicated; new bricks will wait until it is "+
+			"healed or closed", "gfid", f.gfid, "reason", err)
 	}
 }

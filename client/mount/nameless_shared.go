@@ -47,7 +47,8 @@ func (c *copier) leaveTogether(ctx context.Context) error {
 	if c.leftBehind {
 		c.awaitPaused(ctx)
 	} else if err := c.awaitOthers(ctx, ""); fop.Errno(err) == syscall.EBUSY {
-		c.s.log.Warn("a removed file was copied, and another mount has not followed; what that writes is lost",
+		c.s.log.Warn("a deleted but open file was migrated, and another mount has not switched to the new copy; that "+
+			"mount's writes will be lost",
 			"gfid", c.gfid)
 	}
 	return nil
@@ -68,8 +69,9 @@ func (c *copier) takeTurn(ctx context.Context) error {
 	failure := c.leave(ctx, func() error {
 		err := c.awaitOthers(ctx, pausedDomain)
 		if fop.Errno(err) == syscall.EBUSY {
-			c.s.log.Warn("a removed file is copied without another mount that keeps its old list of bricks; what that "+
-				"writes is lost, its locks do not count, and it gets errors when the old bricks end", "gfid", c.gfid)
+			c.s.log.Warn("migrating a deleted but open file while another mount still uses the old brick list; that "+
+				"mount's writes will be lost, its locks are ignored, and it will get errors when the old bricks stop",
+				"gfid", c.gfid)
 			err = nil
 		}
 		tried = err == nil

@@ -320,7 +320,7 @@ func TestSharedNamelessLeavesOneBehind(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.has("BAntent")
 		b.hasLeft()
-		if !strings.Contains(log.String(), "is lost") {
+		if !strings.Contains(log.String(), "will be lost") {
 			t.Errorf("the log has %q", log.String())
 		}
 	})

@@ -298,7 +298,7 @@ func (o *Options) parse(list string) error {
 		switch {
 		case opt == "", strings.HasPrefix(key, "x-"), strings.HasPrefix(key, "comment"):
 		case refused[key]:
-			return &Exit{ExitFailure, "Invalid option " + key + ": gofs does not have it"}
+			return &Exit{ExitFailure, "Invalid option " + key + ": not supported by gofs"}
 		case !hasValue:
 			f, known := flagOptions[key]
 			if unhandled[key] {
@@ -314,7 +314,7 @@ func (o *Options) parse(list string) error {
 				return &Exit{ExitFailure, "Invalid option: " + key}
 			}
 			if f != nil && !f(o, value) {
-				o.Warnings = append(o.Warnings, "mount option "+key+" ignored: it cannot be "+strconv.Quote(value))
+				o.Warnings = append(o.Warnings, "mount option "+key+" ignored: invalid value "+strconv.Quote(value))
 			}
 		}
 	}

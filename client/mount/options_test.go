@@ -52,7 +52,7 @@ func TestUsageErrors(t *testing.T) {
 		{"s:/v /mnt -o nosuch=1", 1, "Invalid option: nosuch"},
 		{"s:/v /mnt -o worm", 1, "Invalid option worm"},
 		{"s:/v /mnt -q", 1, "Illegal option -q"},
-		{"s:/v /mnt -o", 1, "wants a value"},
+		{"s:/v /mnt -o", 1, "requires a value"},
 	} {
 		_, err := ParseHelperArgs(strings.Fields(c.args))
 		var exit *Exit
@@ -112,7 +112,7 @@ func TestOptions(t *testing.T) {
 		t.Errorf("%+v, %v", o, err)
 	}
 	if want := []string{"invalid log level FOO, using INFO",
-		`mount option attribute-timeout ignored: it cannot be "abc"`}; !reflect.DeepEqual(o.Warnings, want) {
+		`mount option attribute-timeout ignored: invalid value "abc"`}; !reflect.DeepEqual(o.Warnings, want) {
 		t.Errorf("warnings %q", o.Warnings)
 	}
 }

@@ -106,7 +106,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 		text, err = o.amend(text)
 	}
 	if err != nil {
-		log.Error("no volfile", "volume", o.Volume, "reason", err)
+		log.Error("cannot fetch the volfile", "volume", o.Volume, "reason", err)
 		return o.failed(err)
 	}
 	o.conns = newConnections()
@@ -150,7 +150,7 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 		return o.failed(err)
 	}
 	defer context.AfterFunc(ctx, func() {
-		log.Info("asked to end, unmounting", "mountpoint", o.MountPoint)
+		log.Info("shutdown requested, unmounting", "mountpoint", o.MountPoint)
 		if err := m.Unmount(); err != nil {
 			log.Error("cannot unmount", "reason", err)
 		}
@@ -179,7 +179,7 @@ func (o *Options) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) 
 	m, err := b.Mount(o.MountPoint, at)
 	if err == nil && o.supervised != nil {
 		if err := sendFile(o.supervised.supervisor, m.File()); err != nil {
-			log.Warn("the mount ends if this process does", "reason", err)
+			log.Warn("the mount will not survive a crash of this process", "reason", err)
 		}
 	}
 	return m, err

@@ -277,9 +277,9 @@ func takeNewVersion(ctx context.Context, m *fuse.Mount, top xlator.Xlator, log *
 		if os.Getppid() == supervisor {
 			break
 		}
-		log.Warn("not leaving the mount: the process is gone that would start another one")
+		log.Warn("not handing over the mount: the supervisor that would start a new process has exited")
 	}
-	log.Info("leaving the mount to another process, as asked by a signal")
+	log.Info("received a signal; handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
 	time.AfterFunc(handOverTime, func() { os.Exit(handOver) })
 	top.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Programs: fop.KeepProgramLocks})

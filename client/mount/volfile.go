@@ -163,7 +163,7 @@ func (o *Options) follow(ctx context.Context, s *graphSwitch, text string, log *
 	}, func(err error) {
 		if s := fmt.Sprint(err); s != said { // told once, not at each attempt
 			said = s
-			log.Info("no daemon tells of changes of the volume", "volume", o.Volume, "reason", s)
+			log.Info("cannot watch any daemon for volume changes", "volume", o.Volume, "reason", s)
 		}
 	})
 }

@@ -37,7 +37,7 @@ func (c *cli) auditList(ctx context.Context, args []string) error {
 		return err
 	}
 	for _, node := range r.Missing {
-		fmt.Fprintf(c.stderr, "%s did not answer: what it noted is missing\n", node)
+		fmt.Fprintf(c.stderr, "%s did not respond: its events are not shown\n", node)
 	}
 	const row = "%-19s %-16s %-20s %-20s %s\n"
 	fmt.Fprintf(c.stdout, row, "Time", "Node", "Event", "From", "About")

@@ -40,7 +40,7 @@ func runBrick(ctx context.Context, args []string) int {
 		err = brick.Run(ctx, cfg)
 	}
 	if err != nil {
-		cfg.Log.Error("the brick cannot serve", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
+		cfg.Log.Error("the brick failed", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
 		return fail("brick", err)
 	}
 	return 0
@@ -57,11 +57,11 @@ func brickFlags(cfg *brick.Config) *flag.FlagSet {
 	f.StringVar(&cfg.Path, "brick-path", "", "`directory` of the brick")
 	f.StringVar(&cfg.Listen, "listen", "", "`address` to listen on (default: all)")
 	f.IntVar(&cfg.Port, "port", 0, "`port` to listen on; 0 for any free one")
-	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` that is locked and holds the process number")
+	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` to lock and write the process ID to")
 	f.StringVar(&cfg.Socket, "socket", "", "admin `socket` for the daemon")
-	f.StringVar(&cfg.ServedFile, "age-file", "", "`file` that keeps until when the brick served")
-	f.StringVar(&cfg.LogFile, "log-file", "-", "`file` of the log; - for standard error")
-	f.BoolVar(&cfg.Shared, "shared", false, "serve the bricks in --brick-path that the daemon names")
+	f.StringVar(&cfg.ServedFile, "age-file", "", "`file` that records when the brick was last online")
+	f.StringVar(&cfg.LogFile, "log-file", "-", "log `file`; - for standard error")
+	f.BoolVar(&cfg.Shared, "shared", false, "serve several bricks under --brick-path, as assigned by the daemon")
 	return f
 }
 

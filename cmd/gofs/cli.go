@@ -195,7 +195,8 @@ func (c *cli) options(args []string) (words []string, status int) {
 			}
 		case "--secure-mgmt":
 			if on, ok := volgen.Bool(value); on {
-				fmt.Fprintln(c.stderr, "secure-mgmt: this version of gofs has no TLS")
+				fmt.Fprintln(c.stderr,
+					"secure-mgmt: not supported; gofs manages encryption itself, so omit this option")
 				return nil, 255
 			} else if !ok {
 				fmt.Fprintln(c.stderr, "invalid secure-mgmt value (ignored)")

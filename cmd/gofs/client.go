@@ -53,7 +53,7 @@ func (c *cli) clientInvite(ctx context.Context, args []string) error {
 	}
 	source := host + ":" + path.Join("/", cmp.Or(q.Volume, "VOLUME"), path.Clean("/"+q.Dir))
 	fmt.Fprintf(c.stdout, "mount -t gofs -o invite=%s %s /mnt\n", r.Token, source)
-	fmt.Fprintln(c.stderr, "Run this there within an hour. Later mounts need no invitation.")
+	fmt.Fprintln(c.stderr, "Run this on the client within an hour. Later mounts need no invitation.")
 	return nil
 }
 

@@ -20,5 +20,5 @@ func runCSI(_ context.Context, args []string) int {
 			return fail("csi", syscall.Exec(path, append([]string{path}, args...), os.Environ()))
 		}
 	}
-	return fail("csi", errors.New("the driver is the program gofs-csi, which is not installed; 'make csi' builds it"))
+	return fail("csi", errors.New("the CSI driver, gofs-csi, is not installed; build it with 'make csi'"))
 }

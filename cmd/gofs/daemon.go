@@ -45,29 +45,29 @@ func httpAddress(cfg *daemon.Config, given string, usualPort int) string {
 func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 	f = flag.NewFlagSet("gofs daemon", flag.ContinueOnError)
 	f.StringVar(&cfg.Address, "address", "",
-		"`address` to listen on and to be known by (default: all of the machine's)")
-	f.StringVar(&cfg.WorkDir, "workdir", defaultWorkDir, "`directory` of the configuration")
-	f.StringVar(&cfg.RunDir, "rundir", defaultRunDir, "`directory` of sockets and pid files")
-	f.StringVar(&cfg.LogDir, "logdir", defaultLogDir, "`directory` of logs")
+		"`address` to listen on and advertise to peers (default: all addresses)")
+	f.StringVar(&cfg.WorkDir, "workdir", defaultWorkDir, "configuration `directory`")
+	f.StringVar(&cfg.RunDir, "rundir", defaultRunDir, "`directory` for sockets and pid files")
+	f.StringVar(&cfg.LogDir, "logdir", defaultLogDir, "log `directory`")
 	f.IntVar(&cfg.Port, "port", defaultPort, "management `port`; 0 for any free one")
-	f.IntVar(&cfg.BrickPorts, "brick-ports", 49152, "where the ports of bricks begin")
-	f.BoolVar(&cfg.InvitedOnly, "invited-only", false, "join a pool by 'gofs peer join' only, never by a probe")
+	f.IntVar(&cfg.BrickPorts, "brick-ports", 49152, "first `port` to assign to bricks")
+	f.BoolVar(&cfg.InvitedOnly, "invited-only", false, "refuse probes; join a pool only through 'gofs peer join'")
 	f.StringVar(&cfg.SSLDir, "ssl-dir", identity.DefaultOwnAuthority,
-		"`directory` with glusterfs.pem, .key and .ca, for clients with certificates of your own authority")
+		"`directory` with glusterfs.pem, .key and .ca, for clients with certificates from your own CA")
 	f.StringVar(&cfg.MetricsAllow, "metrics-allow", "",
-		"`addresses` and networks, by commas, that may read the metrics; * for all (default: this machine only)")
+		"comma-separated `addresses` and networks that may read the metrics; * for all (default: this machine only)")
 	f.StringVar(&cfg.Metrics, "metrics-address", "",
-		"`address:port` of http://.../metrics for Prometheus; none for no metrics (default: port 24009 of --address)")
+		"`address:port` for Prometheus metrics; none disables them (default: port 24009 of --address)")
 	f.StringVar(&cfg.Web.Address, "web-address", "",
-		"`address:port` of the web page and the REST API; none for neither (default: port 24010 of --address)")
+		"`address:port` for the web page and the REST API; none disables both (default: port 24010 of --address)")
 	f.StringVar(&cfg.Web.Certificate, "web-certificate", "",
-		"PEM `file` with the certificate for --web-address (default: one that the pool makes)")
+		"PEM `file` with the certificate for --web-address (default: one issued by the pool)")
 	f.StringVar(&cfg.Web.Key, "web-key", "", "PEM `file` with the key of --web-certificate (default: the same file)")
 	f.StringVar(&cfg.Heketi, "heketi-config", "", "heketi.json `file`: serve heketi's API with its port and keys")
 	f.BoolVar(&cfg.HeketiOpen, "heketi-disable-auth", false,
-		"let everybody who reaches heketi's port delete volumes and wipe disks, without a key")
-	level = f.String("log-level", "INFO", "`level` of the log: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")
-	f.Bool("no-daemon", true, "stay in the foreground, which is always so")
+		"disable authentication: anyone who can reach heketi's port can delete volumes and wipe disks")
+	level = f.String("log-level", "INFO", "log `level`: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")
+	f.Bool("no-daemon", true, "accepted for compatibility; the daemon always stays in the foreground")
 	return f, level
 }
 
@@ -83,7 +83,7 @@ func runDaemon(ctx context.Context, args []string) int {
 		return fail("daemon", fmt.Errorf("unknown argument %q", f.Arg(0)))
 	}
 	if cfg.Port < 0 || cfg.Port > 65535 || cfg.BrickPorts < 1 || cfg.BrickPorts > 65535 {
-		return fail("daemon", fmt.Errorf("a port is a number from 1 to 65535"))
+		return fail("daemon", fmt.Errorf("ports must be between 1 and 65535"))
 	}
 	for _, dir := range []*string{&cfg.WorkDir, &cfg.RunDir, &cfg.LogDir} {
 		abs, err := filepath.Abs(*dir)

@@ -93,7 +93,7 @@ func (c clauses) tags() mgmt.TagChange {
 func (c clauses) size(word string) (uint64, error) {
 	n, ok := xlator.ParseSize(strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(c.value(word)), "B"), "I"))
 	if c.has(word) && (!ok || n == 0) {
-		return 0, usage{fmt.Sprintf("%q is no size: write 500M, 10G or 1.5T", c.value(word))}
+		return 0, usage{fmt.Sprintf("%q is not a valid size; use a value such as 500M, 10G or 1.5T", c.value(word))}
 	}
 	return n, nil
 }
@@ -158,7 +158,8 @@ func (c *cli) deviceDrain(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return usage{}
 	}
-	fmt.Fprintln(c.stderr, "This ends when the new bricks are filled; 'gofs job list' shows how far that is.")
+	fmt.Fprintln(c.stderr,
+		"This command returns when the new bricks are fully healed; 'gofs job list' shows the progress.")
 	return c.outcome("device drain", nil, mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
 }
 
@@ -182,14 +183,14 @@ func (c *cli) deviceList(ctx context.Context, args []string) error {
 		return err
 	}
 	table, notes := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0), ""
-	fmt.Fprintln(table, "Device\tZone\tState\tSize\tPromised\tFree\tBricks\tTags")
+	fmt.Fprintln(table, "Device\tZone\tState\tSize\tAllocated\tFree\tBricks\tTags")
 	for _, d := range list {
 		name := d.Host + ":" + d.Path
 		if d.Problem != "" {
 			d.State, notes = "offline", notes+name+": "+d.Problem+"\n"
 		}
 		for _, stray := range d.Strays {
-			notes += d.Host + ":" + stray + " is a brick of no volume; remove it if its files are not needed\n"
+			notes += d.Host + ":" + stray + " does not belong to any volume; remove it if its files are not needed\n"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", name, cmp.Or(d.Zone, "-"), d.State,
 			mgmt.FormatSize(d.Size), mgmt.FormatSize(d.Promised), mgmt.FormatSize(d.Free), d.Bricks,

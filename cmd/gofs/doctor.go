@@ -34,7 +34,7 @@ func (c *cli) doctor(ctx context.Context, args []string) error {
 
 func (c *cli) findings(h *mgmt.Health) {
 	if len(h.Findings) == 0 {
-		fmt.Fprintf(c.stdout, "Nothing is wrong (nodes: %d, volumes: %d).\n", len(h.Nodes), len(h.Volumes))
+		fmt.Fprintf(c.stdout, "No problems found (nodes: %d, volumes: %d).\n", len(h.Nodes), len(h.Volumes))
 	}
 	for i, f := range h.Findings {
 		if i > 0 {

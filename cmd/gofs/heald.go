@@ -23,10 +23,10 @@ func healdFlags(cfg *heald.Config) (f *flag.FlagSet, port *int, logPath *string)
 	f = flag.NewFlagSet("gofs heald", flag.ContinueOnError)
 	f.StringVar(&cfg.Daemon, "daemon", "", "`socket` of the daemon to get the volfile from")
 	f.StringVar(&cfg.VolfileID, "volfile-id", "", "which volfile to ask for")
-	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` that is locked and holds the process number")
+	f.StringVar(&cfg.PidFile, "pid-file", "", "`file` to lock and write the process ID to")
 	f.StringVar(&cfg.Socket, "socket", "", "admin `socket` for the daemon")
-	port = f.Int("port", defaultPort, "`port` of the daemons beside the bricks")
-	logPath = f.String("log-file", "-", "`file` of the log; - for standard error")
+	port = f.Int("port", defaultPort, "management `port` of the brick servers")
+	logPath = f.String("log-file", "-", "log `file`; - for standard error")
 	return f, port, logPath
 }
 

@@ -49,9 +49,10 @@ func (c *cli) loginCreate(ctx context.Context, args []string) error {
 	}
 	fmt.Fprintln(c.stdout, r.Token)
 	if r.URL == "" {
-		fmt.Fprintln(c.stderr, "The token is shown only this once. This node serves no web page; other nodes may.")
+		fmt.Fprintln(c.stderr,
+			"The token will not be shown again. This node does not serve the web page; other nodes may.")
 	} else {
-		fmt.Fprintf(c.stderr, "The token is shown only this once. Log in with it at %s or any other node.\n", r.URL)
+		fmt.Fprintf(c.stderr, "The token will not be shown again. Log in with it at %s or any other node.\n", r.URL)
 	}
 	return nil
 }

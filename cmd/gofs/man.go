@@ -18,7 +18,7 @@ func (c *cli) man(_ context.Context, args []string) error {
 		return usage{}
 	}
 	if err := os.MkdirAll(args[0], 0o755); err != nil {
-		return fmt.Errorf("cannot make the directory: %w", err)
+		return fmt.Errorf("cannot create the directory: %w", err)
 	}
 	for name, text := range pages() {
 		path := filepath.Join(args[0], name)
@@ -72,7 +72,7 @@ func roff(s string) string {
 }
 
 func gofsPage() string {
-	p := newPage("gofs", "a filesystem across servers, and its command line")
+	p := newPage("gofs", "manage and mount a distributed filesystem")
 	p.section("SYNOPSIS")
 	for _, form := range []string{"gofs [OPTIONS] COMMAND...", "gofs daemon [FLAGS]",
 		"gofs mount SERVER:/VOLUME DIRECTORY [-o OPTIONS]", "gofs"} {
@@ -80,10 +80,11 @@ func gofsPage() string {
 		p.WriteString(".br\n")
 	}
 	p.section("DESCRIPTION")
-	p.text("gofs keeps volumes on directories (bricks) of several servers, in the format of GlusterFS and with the " +
-		"commands of gluster(8). Commands are given to the daemon on this machine.")
-	p.paragraph("Without a command it reads commands, one per line. On a terminal lines can be edited and recalled, " +
-		"and Tab completes words, volumes and peers. Each word of a command may be cut short as long as it is unique.")
+	p.text("gofs stores volumes in directories (bricks) on several servers. It uses GlusterFS's on-disk format and " +
+		"accepts the commands of gluster(8). Commands are sent to the daemon on this machine.")
+	p.paragraph("Without a command, gofs reads commands from standard input, one per line. On a terminal it offers " +
+		"line editing and history, and Tab completes commands, volumes and peers. The name of a management command " +
+		"can be abbreviated as long as it is unambiguous.")
 	p.section("COMMANDS")
 	for _, g := range groups() {
 		fmt.Fprintf(p, ".SS %s\n", g)
@@ -98,7 +99,7 @@ func gofsPage() string {
 	p.section("OPTIONS")
 	p.items(globalFlags())
 	p.section("VOLUME OPTIONS")
-	p.text("What volume set takes; volume get VOLUME all shows the values.")
+	p.text("Change these with volume set; volume get VOLUME all shows the current values.")
 	for _, h := range volgen.Helps() {
 		p.item(h.Key, h.Text+" Default: "+h.Default+".")
 	}
@@ -107,10 +108,10 @@ func gofsPage() string {
 	p.item(defaultWorkDir, "The daemon's configuration.")
 	p.item(defaultRunDir, "Sockets, pid files, dumps.")
 	p.item(defaultLogDir, "Logs.")
-	p.item("~/.gofs_history", "The commands that were given at the prompt.")
+	p.item("~/.gofs_history", "History of the interactive prompt.")
 	p.section("EXIT STATUS")
-	p.text("0 if the command was done or a question was answered with no; 1 if it failed or was wrong; 254 and 255 " +
-		"for wrong options.")
+	p.text("0 on success or if a confirmation was declined; 1 if the command failed or was invalid; 254 or 255 for " +
+		"invalid options.")
 	p.section("SEE ALSO")
 	p.text("gofs-daemon(8), mount.gofs(8)")
 	return p.String()
@@ -121,10 +122,10 @@ func daemonPage() string {
 	p.section("SYNOPSIS")
 	p.text("gofs daemon [FLAGS]")
 	p.section("DESCRIPTION")
-	p.text("Every server of a pool runs one. It keeps the configuration together with the daemons of the other " +
-		"servers, starts the bricks of its own and answers commands and mounts. It stays in the foreground and ends " +
-		"at SIGTERM; bricks and mounts go on. At SIGHUP it opens its log again.")
-	p.paragraph("Several daemons can live on one machine when each has a loopback address and directories of its own.")
+	p.text("Every server in a pool runs this daemon. It replicates the configuration with the other servers, starts " +
+		"the local bricks, and serves requests from the command line and from mounts. It stays in the foreground and " +
+		"exits on SIGTERM; bricks and mounts keep running. On SIGHUP it reopens its log.")
+	p.paragraph("Several daemons can run on one machine if each has its own loopback address and directories.")
 	p.section("FLAGS")
 	p.items(processCommand("daemon").flags())
 	p.section("SEE ALSO")
@@ -137,19 +138,19 @@ func mountPage() string {
 	p.section("SYNOPSIS")
 	p.text("mount -t gofs [-o OPTIONS] SERVER[,SERVER...]:/VOLUME[/SUBDIR] DIRECTORY")
 	p.section("DESCRIPTION")
-	p.text("mount(8) calls this program. It asks the servers in turn for the volume, connects to its bricks and " +
-		"serves the mount in a process of its own until umount(8). It keeps going while servers come and go, and " +
-		"takes over changes of the volume as they are made.")
+	p.text("mount(8) calls this program. It fetches the volume's definition from the first server that responds, " +
+		"connects to the bricks, and serves the mount from a background process until umount(8). It reconnects to " +
+		"servers automatically and applies changes to the volume without a remount.")
 	p.paragraph("In /etc/fstab:")
 	p.paragraph("server1,server2:/data /mnt/data gofs defaults,_netdev 0 0")
 	p.section("OPTIONS")
 	for _, d := range mount.Describe() {
 		p.item(d.Form, d.Text)
 	}
-	p.paragraph("The options of every filesystem (ro, noatime, nodev, noexec, nosuid and their opposites) have their " +
-		"usual meaning. Other options of mount.glusterfs are accepted without effect.")
+	p.paragraph("The generic mount options (ro, noatime, nodev, noexec, nosuid and their opposites) have their usual " +
+		"meaning. Other options of mount.glusterfs are accepted and ignored.")
 	p.section("EXIT STATUS")
-	p.text("0 when it is mounted, 1 otherwise, with a sentence on standard error.")
+	p.text("0 if the volume was mounted; otherwise 1, with the reason on standard error.")
 	p.section("SEE ALSO")
 	p.text("gofs(8), mount(8), fstab(5)")
 	return p.String()

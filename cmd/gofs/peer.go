@@ -123,8 +123,8 @@ func (c *cli) peerInvite(ctx context.Context, args []string) error {
 		return c.printJSON(r, nil)
 	}
 	fmt.Fprintln(c.stdout, r.Token)
-	fmt.Fprintln(c.stderr, "It holds for an hour, for one machine. Run there: gofs peer join HOST TOKEN, with a name "+
-		"of this machine as HOST")
+	fmt.Fprintln(c.stderr, "The token is valid for one machine, for an hour. On that machine, run: gofs peer join "+
+		"HOST TOKEN, where HOST is this server")
 	return nil
 }
 
@@ -302,9 +302,9 @@ func peerXML(x *xmlText, p *mgmt.Peer) {
 	x.close("peer")
 }
 
-const recoverQuestion = "The nodes that are not connected will have no say any more, and changes that only they know " +
-	"are lost. Use this only if they are gone for good. If one of them comes back it takes over this node's " +
-	"configuration. Do you want to proceed?"
+const recoverQuestion = "Disconnected nodes will lose their vote, and changes that only they have will be lost. Do " +
+	"this only if they are permanently lost. If one of them comes back, it will adopt this node's configuration. Do " +
+	"you want to proceed?"
 
 func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 	if len(args) > 0 {
@@ -324,7 +324,7 @@ func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("cluster recover: failed: %w", err)
 	}
-	fmt.Fprintln(c.stdout, "cluster recover: success: detach the nodes that are gone with 'peer detach HOST force'")
+	fmt.Fprintln(c.stdout, "cluster recover: success: detach the lost nodes with 'peer detach HOST force'")
 	return nil
 }
 

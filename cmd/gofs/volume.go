@@ -22,7 +22,7 @@ func volumeCommands() []command {
 			help:  "create a new volume of specified type with mentioned bricks",
 			about: "create a volume from a list of bricks, or by size",
 			group: groupVolumes, featured: true, run: (*cli).volumeCreate,
-			more: []form{{sizedPattern, "create and start a volume whose bricks the pool makes on its devices"}},
+			more: []form{{sizedPattern, "create and start a volume, with bricks allocated from the pool's devices"}},
 			examples: []string{
 				"volume create data replica 3 s1:/bricks/data s2:/bricks/data s3:/bricks/data",
 				"volume create data size 100G replica 3",
@@ -194,7 +194,7 @@ func (c *cli) volumeDelete(ctx context.Context, args []string) error {
 	}
 	what := "all information about the volume"
 	if vols, _ := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: args[0]}); len(vols) == 1 && vols[0].Size > 0 {
-		what = "ALL ITS FILES, and give its room back"
+		what = "ALL ITS FILES and free its space"
 	}
 	if !c.ask("Deleting volume will erase " + what + ". Do you want to continue?") {
 		return nil

@@ -115,17 +115,17 @@ func createOption(q *mgmt.CreateReq, word, value string) error {
 		if q.Replica == 0 {
 			return usage{"thin-arbiter option must be preceded by replica option."}
 		}
-		return usage{"this version of gofs has no thin arbiters; use replica 2 arbiter 1"}
+		return usage{"this version of gofs does not support thin arbiters; use replica 2 arbiter 1"}
 	case "transport":
 		switch value {
 		case "tcp":
 		case "rdma", "tcp,rdma":
-			return usage{"transport " + value + " is not supported; gofs speaks tcp"}
+			return usage{"transport " + value + " is not supported; use tcp"}
 		default:
 			return usage{}
 		}
 	default:
-		return usage{"this version of gofs has no disperse volumes; use replica 3, or replica 2 arbiter 1"}
+		return usage{"this version of gofs does not support disperse volumes; use replica 3, or replica 2 arbiter 1"}
 	}
 	return nil
 }

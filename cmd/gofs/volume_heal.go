@@ -173,7 +173,7 @@ func (c *cli) printHealInfo(b *mgmt.HealedBrick, kind string) {
 			fmt.Fprintln(c.stdout, e.Path+end)
 		}
 		if b.Info.More {
-			fmt.Fprintln(c.stderr, "There are more; only the first are listed. 'info summary' counts all.")
+			fmt.Fprintln(c.stderr, "The list is truncated; 'info summary' counts all entries.")
 		}
 		fmt.Fprintln(c.stdout, "Status: Connected")
 	}

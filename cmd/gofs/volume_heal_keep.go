@@ -51,7 +51,7 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) (err er
 	}
 	if err != nil {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal,
-			Message: fmt.Sprintf("%s stays in split-brain: %v", file, err)})
+			Message: fmt.Sprintf("%s is still in split-brain: %v", file, err)})
 	}
 	if c.json {
 		return c.printJSON(map[string]any{"file": file, "source": brick, "kept": kept}, nil)
@@ -91,7 +91,7 @@ func mountPrivately(ctx context.Context, text string) (dir string, umount func()
 		var out []byte
 		if out, err = exec.CommandContext(ctx, exe, "mount", "-o", "log-file="+filepath.Join(top, "log"), vol,
 			mnt).CombinedOutput(); err != nil {
-			err = fmt.Errorf("cannot mount the volume to look at the file: %w: %s", err, strings.TrimSpace(string(out)))
+			err = fmt.Errorf("cannot mount the volume to inspect the file: %w: %s", err, strings.TrimSpace(string(out)))
 		}
 	}
 	if err != nil {
@@ -130,11 +130,11 @@ func (s *splitFile) begin(source string) error {
 	case err != nil:
 		return fmt.Errorf("Lookup failed on %s:%w.", s.name, err)
 	case !st.Mode().IsRegular():
-		return fmt.Errorf("%s is not a regular file: only a file's versions can be kept; see source-brick", s.name)
+		return fmt.Errorf("%s is not a regular file, so keep-both does not apply; use source-brick", s.name)
 	}
 	status, err := xattr.Get(s.path, splitAttr+"status")
 	if err != nil {
-		return fmt.Errorf("%s: cannot ask whether it is in split-brain: %w", s.name, errors.Unwrap(err))
+		return fmt.Errorf("%s: cannot check whether it is in split-brain: %w", s.name, errors.Unwrap(err))
 	}
 	_, list, found := strings.Cut(string(status), "Choices:")
 	if !found {
@@ -142,7 +142,7 @@ func (s *splitFile) begin(source string) error {
 	}
 	s.choices = strings.Split(list, ",")
 	if !slices.Contains(s.choices, source) {
-		return fmt.Errorf("%s: the brick has no version to choose; others have: %s", s.name, list)
+		return fmt.Errorf("%s: this brick has no copy to use as the source; choose one of: %s", s.name, list)
 	}
 	return nil
 }

@@ -46,14 +46,14 @@ func (c *cli) volumeSet(ctx context.Context, args []string) error {
 func (c *cli) addGroup(q *mgmt.SetReq, name string) error {
 	set, skipped := volgen.Group(name)
 	if set == nil {
-		return fmt.Errorf("There is no group of options called %s. Groups are %s.", name,
+		return fmt.Errorf("There is no option group called %s. The groups are %s.", name,
 			strings.Join(volgen.Groups(), ", "))
 	}
 	for _, o := range set {
 		q.Options = append(q.Options, mgmt.Option{Key: o[0], Value: o[1]})
 	}
 	if len(skipped) > 0 && !c.xml && !c.json {
-		fmt.Fprintf(c.stderr, "left out, since they have no meaning in gofs: %s\n", strings.Join(skipped, ", "))
+		fmt.Fprintf(c.stderr, "skipped, because they do not apply to gofs: %s\n", strings.Join(skipped, ", "))
 	}
 	return nil
 }

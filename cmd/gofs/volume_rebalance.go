@@ -21,12 +21,12 @@ const dryRun = "--dry-run"
 // rebalanceForms are those that GlusterFS does not have.
 var rebalanceForms = []form{
 	{"volume rebalance <VOLNAME> {fix-layout start|start} [/DIRECTORY] [--dry-run]",
-		"rebalance one directory with all below it; or say what would move, and how long it takes"},
+		"rebalance one directory tree; with --dry-run, only estimate what would move and how long it would take"},
 	{"volume rebalance <VOLNAME> {pause|resume}",
-		"let programs have the disks for a while; also while bricks are drained"},
+		"pause or resume a rebalance or a brick drain"},
 	{"volume rebalance <VOLNAME> throttle {lazy|normal|aggressive} [BYTES-PER-SECOND]",
-		"say how much it may disturb programs"},
-	{"volume rebalance <VOLNAME> watch", "show the progress until it ends"},
+		"limit the impact of a rebalance on applications"},
+	{"volume rebalance <VOLNAME> watch", "show the progress until the rebalance finishes"},
 }
 
 // parseRebalance reads the arguments after the volume's name.
@@ -53,7 +53,7 @@ func parseRebalance(args []string) (*mgmt.RebalanceReq, error) {
 		if len(args) == 3 {
 			n, ok := volgen.Size(args[2])
 			if !ok {
-				return nil, usage{fmt.Sprintf("%s is no number of bytes, such as 50MB", args[2])}
+				return nil, usage{fmt.Sprintf("%s is not a valid size; use a value such as 50MB", args[2])}
 			}
 			q.BytesPerSecond = n
 		}
@@ -160,19 +160,19 @@ const mostProblems = 3
 func (c *cli) printDryRun(j *mgmt.Job) {
 	n, moves := &j.Total, ""
 	if j.Kind != string(mgmt.FixLayout) {
-		moves = fmt.Sprintf("move %d of %d files, with %s, and ", n.Files, n.Scanned, human(n.Bytes))
+		moves = fmt.Sprintf("move %d of %d files (%s) and ", n.Files, n.Scanned, human(n.Bytes))
 	}
 	if j.State != mgmt.RebalanceCompleted {
 		_, status := jobStatus("", j.State)
-		fmt.Fprintf(c.stdout, "dry run %s: %d files looked at\n", status, n.Scanned)
+		fmt.Fprintf(c.stdout, "dry run %s: %d files scanned\n", status, n.Scanned)
 	} else {
-		fmt.Fprintf(c.stdout, "Nothing was changed. This would %sgive new hash ranges to %d directories.\n", moves,
+		fmt.Fprintf(c.stdout, "Nothing was changed. This would %sassign new hash ranges to %d directories.\n", moves,
 			n.Layouts)
 	}
 	if j.State == mgmt.RebalanceCompleted && n.Files > 0 {
-		from := "as fast as the last rebalance of this volume"
+		from := "at the speed of the last rebalance of this volume"
 		if !j.Measured {
-			from = "if each node moves 200 files and 50MB a second; none was measured here yet"
+			from = "assuming 200 files and 50MB per second per node; no rebalance has been measured yet"
 		}
 		took := strings.TrimSpace(clock(max(j.Estimate, time.Second)))
 		fmt.Fprintf(c.stdout, "It would take about %s, %s.\n", took, from)
@@ -237,7 +237,7 @@ func (c *cli) printReasons(j *mgmt.Job) {
 	var said []string // several nodes may meet the same problem
 	for _, n := range j.Nodes {
 		if len(n.PassedTo) > 0 {
-			fmt.Fprintf(c.stderr, "%s: it was lost, and the rest of its work went to %s\n", n.Host,
+			fmt.Fprintf(c.stderr, "%s: the node was lost, and its remaining work was reassigned to %s\n", n.Host,
 				strings.Join(n.PassedTo, ", "))
 		}
 		if n.Error != "" {
@@ -361,7 +361,8 @@ func (c *cli) awaitJob(ctx context.Context, j *mgmt.Job, show func(j *mgmt.Job))
 			return nil, err
 		}
 		if j.ID != "" && now.ID != j.ID {
-			return nil, fmt.Errorf("volume rebalance: %s: failed: another one was started meanwhile", j.Volume)
+			return nil, fmt.Errorf("volume rebalance: %s: failed: another rebalance was started in the meantime",
+				j.Volume)
 		}
 		show(now)
 		if now.State == mgmt.RebalanceCompleted || now.State == mgmt.RebalanceFailed || now.State == mgmt.JobStopped {
@@ -397,7 +398,7 @@ func (c *cli) printWatched(j, before *mgmt.Job) {
 	if n.Total > 0 && j.State != mgmt.RebalanceCompleted {
 		text += fmt.Sprintf(" of about %d", max(n.Total, n.Scanned))
 	}
-	text += " looked at"
+	text += " scanned"
 	if n.Failed+n.Skipped > 0 {
 		text += fmt.Sprintf(", %d not moved", n.Failed+n.Skipped)
 	}

@@ -30,7 +30,7 @@ func TestLostNodeIsExplained(t *testing.T) {
 	var got strings.Builder
 	c := &cli{stdout: io.Discard, stderr: &got}
 	c.printJob(&mgmt.Job{Nodes: []mgmt.JobNode{{Host: "a", PassedTo: []string{"b", "c"}}, {Host: "b"}}})
-	if want := "a: it was lost, and the rest of its work went to b, c\n"; got.String() != want {
+	if want := "a: the node was lost, and its remaining work was reassigned to b, c\n"; got.String() != want {
 		t.Errorf("got\n%swant\n%s", &got, want)
 	}
 }

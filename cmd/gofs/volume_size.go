@@ -47,9 +47,9 @@ func parseProvision(args []string) (*mgmt.ProvisionReq, error) {
 	case err != nil:
 		return nil, err
 	case bad != nil:
-		return nil, usage{"a gid is a number"}
+		return nil, usage{"gid must be a number"}
 	case with.has("none") && with.has("replica"):
-		return nil, usage{"none means no replication: leave it out, or replica"}
+		return nil, usage{"none means no replication and cannot be combined with replica"}
 	case with.has("none"):
 		copies.Replica = 1
 	case copies.Arbiter > 0:
@@ -78,7 +78,7 @@ func (c *cli) volumeExpand(ctx context.Context, args []string) error {
 	}
 	v, err := mgmt.VolumeExpand.Call(ctx, c.conn, &mgmt.ExpandReq{Name: name, Size: size, By: by})
 	if err == nil && size > 0 && v.Size >= size+1<<20 { // less may be a set that was rounded up
-		err = mgmt.BadRequest("it has %s already, and volumes do not shrink", mgmt.FormatSize(v.Size))
+		err = mgmt.BadRequest("its size is already %s, and volumes cannot shrink", mgmt.FormatSize(v.Size))
 	}
 	return c.sized("expand", "volExpand", name, v, err)
 }

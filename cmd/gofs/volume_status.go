@@ -87,7 +87,7 @@ func service(volume, word string, replicated bool) error {
 		if !replicated {
 			return fmt.Errorf("Volume %s is not Self-heal compatible", volume)
 		}
-		return fmt.Errorf("No self-heal daemon runs for volume %s", volume)
+		return fmt.Errorf("No self-heal daemon is running for volume %s", volume)
 	case "quotad":
 		return fmt.Errorf("Volume %s does not have quota enabled", volume)
 	case "bitd":

@@ -34,9 +34,11 @@ func parseClass(parameters map[string]string) (*class, error) {
 	}
 	switch {
 	case c.parent == "" && c.onDelete != "delete":
-		return nil, invalid("onDelete is for directories of one volume; reclaimPolicy Retain keeps whole volumes")
+		return nil, invalid(
+			"onDelete applies only to subdirectory volumes; use reclaimPolicy Retain to keep whole volumes")
 	case c.parent != "" && (c.Replica != 0 || c.options != nil || c.Tags != nil || c.Zones != nil || c.StrictZones):
-		return nil, invalid("directories have the copies, bricks and options of volume %s; set them there", c.parent)
+		return nil, invalid(
+			"subdirectories inherit the replicas, bricks and options of volume %s; set them on that volume", c.parent)
 	}
 	return c, nil
 }
@@ -55,7 +57,7 @@ func (c *class) set(key, value string) (err error) {
 	case "gidmin":
 		gid, err := strconv.ParseUint(value, 10, 31)
 		if c.gid = uint32(gid); err != nil {
-			return errors.New("it must be the number of a group")
+			return errors.New("it must be a numeric group ID")
 		}
 	case "tags":
 		c.Tags = append(c.Tags, items(value)...)
@@ -82,7 +84,7 @@ func (c *class) set(key, value string) (err error) {
 		"gidmax", "snapfactor", "customepnameprefix": // they led to heketi, or were about its LVM and endpoints
 	default:
 		if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-			return errors.New("it is not known; docs/kubernetes.md of gofs lists the parameters")
+			return errors.New("unknown parameter; see docs/kubernetes.md in gofs for the list")
 		}
 	}
 	return err
@@ -108,9 +110,9 @@ func (c *class) setType(value string) error {
 func (c *class) setOption(key, value string) error {
 	switch {
 	case value == "":
-		return errors.New("option " + key + " has no value; write KEY VALUE, KEY VALUE")
+		return errors.New("option " + key + " has no value; the format is KEY VALUE, KEY VALUE")
 	case strings.HasPrefix(key, labels):
-		return errors.New("option " + key + " is the driver's own")
+		return errors.New("option " + key + " is reserved for the driver")
 	case key == "user.heketi.arbiter" && value == "true":
 		c.Replica, c.Arbiter = 3, 1
 	case key == "user.heketi.zone-checking":

@@ -77,7 +77,8 @@ func (c *controller) CreateVolume(ctx context.Context, q *csi.CreateVolumeReques
 // createDirectory reports no size: a directory has no limit of its own.
 func (c *controller) createDirectory(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
 	if q.VolumeContentSource != nil || cl.options != nil {
-		return nil, invalid("a directory of volume %s cannot be a clone or have options; use another class", cl.parent)
+		return nil, invalid("a subdirectory of volume %s cannot be a clone or have options; use another StorageClass",
+			cl.parent)
 	}
 	if _, err := c.get(ctx, cl.parent); err != nil {
 		return nil, err
@@ -106,7 +107,8 @@ func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest
 	sameCopies := source != "" || v.Replica == cmp.Or(cl.Replica, 3) && v.Arbiter == cl.Arbiter
 	if !c.is(v, claimed) || v.Source != source || !sameCopies || !fits(int64(v.Size), q.CapacityRange) {
 		return nil, status.Errorf(codes.AlreadyExists,
-			"volume %s exists with another size, source or number of copies, or is not this driver's", name)
+			"volume %s already exists with a different size, source or replica count, or was not created "+
+				"by this driver", name)
 	}
 	return &csi.Volume{VolumeId: v.Name, CapacityBytes: int64(v.Size)}, nil
 }
@@ -161,7 +163,7 @@ func placed(cl *class, allowed ...*csi.Topology) mgmt.Placement {
 // sizeFor chooses a size within r.
 func sizeFor(r *csi.CapacityRange, least, usual int64) (uint64, error) {
 	if r.GetRequiredBytes() < 0 || r.GetLimitBytes() < 0 {
-		return 0, invalid("a size is negative")
+		return 0, invalid("the size must not be negative")
 	}
 	size := max(least, cmp.Or(r.GetRequiredBytes(), min(usual, r.GetLimitBytes()), usual))
 	if !fits(size, r) {

@@ -59,7 +59,7 @@ func (c *Config) intercept(ctx context.Context, q any, info *grpc.UnaryServerInf
 	if _, coded := status.FromError(err); !coded {
 		err = status.Error(codeOf(err), err.Error())
 	}
-	c.Log.Warn("a call has failed", "call", path.Base(info.FullMethod), "error", err)
+	c.Log.Warn("CSI call failed", "call", path.Base(info.FullMethod), "error", err)
 	return nil, err
 }
 
@@ -94,7 +94,7 @@ func invalid(format string, a ...any) error {
 func askMounter[Q, R any](ctx context.Context, c *Config, m mgmt.Method[Q, R], q *Q) (r R, err error) {
 	conn, err := mgmt.Dial(ctx, c.Mounter)
 	if err != nil {
-		return r, status.Errorf(codes.Unavailable, "the mounter's pod on this machine does not answer: %v", err)
+		return r, status.Errorf(codes.Unavailable, "the mounter pod on this node is not responding: %v", err)
 	}
 	defer conn.Close()
 	return m.Call(ctx, conn, q)
@@ -107,7 +107,7 @@ func checkCapabilities(list ...*csi.VolumeCapability) error {
 	}
 	for _, c := range list {
 		if c.GetBlock() != nil {
-			return invalid("gofs has no block volumes; use volumeMode Filesystem")
+			return invalid("gofs does not support block volumes; use volumeMode Filesystem")
 		}
 		if c.GetMount() == nil || c.GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_UNKNOWN {
 			return invalid("the volume's access type or mode is missing")

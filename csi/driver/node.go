@@ -39,7 +39,7 @@ func (n *node) inTurn(ctx context.Context, id, path string, change func() error)
 		select {
 		case <-other.(chan struct{}):
 		case <-ctx.Done():
-			return status.Errorf(codes.Aborted, "another call for %s has not ended", id)
+			return status.Errorf(codes.Aborted, "another operation on %s is in progress", id)
 		}
 	}
 }
@@ -96,7 +96,8 @@ func (n *node) stage(ctx context.Context, h handle, path string, c *csi.VolumeCa
 		return err
 	}
 	if m, err = mountAt(path); err == nil && !shows(m, h) {
-		err = fmt.Errorf("the mounter's mount at %s is not seen here; both need mountPropagation Bidirectional", path)
+		err = fmt.Errorf("the mount at %s is not visible in this pod; both it and the mounter need mountPropagation "+
+			"Bidirectional", path)
 	}
 	return err
 }
@@ -147,7 +148,8 @@ func (n *node) publish(ctx context.Context, h handle, q *csi.NodePublishVolumeRe
 	}
 	if q.VolumeCapability.AccessMode.Mode == csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
 		if others, err := bindsOf(staged); err != nil || len(others) > 0 {
-			return cmp.Or(err, status.Errorf(codes.FailedPrecondition, "%s is for one pod, and another has it", h))
+			return cmp.Or(err, status.Errorf(codes.FailedPrecondition,
+				"%s is limited to one pod and is already in use by another", h))
 		}
 	}
 	if err := os.MkdirAll(q.TargetPath, 0o750); err != nil {

@@ -51,7 +51,7 @@ func (c *controller) whole(ctx context.Context, id string, k kind) (*mgmt.Volume
 	case err != nil:
 		return nil, err
 	case c.is(v, snapshot) != (k == snapshot):
-		return nil, notFound("%s is no %s", id, k)
+		return nil, notFound("%s is not a %s", id, k)
 	case h.directory != "":
 		return nil, invalid("%s is a directory: only whole volumes have a size, options, snapshots and clones",
 			h.source())
@@ -70,7 +70,7 @@ func (c *controller) destroy(ctx context.Context, id string, k kind) error {
 	}
 	if !c.is(v, k) {
 		return status.Errorf(codes.FailedPrecondition,
-			"volume %s was not made by this driver, and stays; 'gofs volume delete' deletes it", v.Name)
+			"volume %s was not created by this driver and was not deleted; use 'gofs volume delete'", v.Name)
 	}
 	for end := time.Now().Add(leaving); ; time.Sleep(leaving / 10) {
 		_, err := c.post(ctx, "/"+v.Name+"/destroy", &mgmt.DestroyReq{ID: v.ID})
@@ -93,7 +93,7 @@ func (c *controller) list(
 
 	last, ours := strings.CutPrefix(q.GetStartingToken(), "after:")
 	if !ours && last != "" {
-		return nil, "", status.Errorf(codes.Aborted, "%q is no token of this driver; begin the list again", last)
+		return nil, "", status.Errorf(codes.Aborted, "%q is not a valid starting token; restart the listing", last)
 	}
 	if q.GetMaxEntries() < 0 {
 		return nil, "", invalid("the number of entries is negative")

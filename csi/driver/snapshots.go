@@ -38,7 +38,8 @@ func (c *controller) CreateSnapshot(
 		return nil, err
 	}
 	if !c.is(v, snapshot) || v.Source != q.SourceVolumeId {
-		return nil, status.Errorf(codes.AlreadyExists, "%s exists, and is no snapshot of %s", name, q.SourceVolumeId)
+		return nil, status.Errorf(codes.AlreadyExists, "%s already exists and is not a snapshot of %s",
+			name, q.SourceVolumeId)
 	}
 	return &csi.CreateSnapshotResponse{Snapshot: describeSnapshot(v)}, nil
 }

@@ -107,7 +107,7 @@ func (m *mounter) mount(q *MountReq) error {
 	defer m.inviting.Unlock()
 	token, err := m.invite(ctx)
 	if err != nil {
-		return fmt.Errorf("this machine has no credential, and gets no invitation: %v", err)
+		return fmt.Errorf("this machine has no credential and cannot get an invitation: %v", err)
 	}
 	return m.run(ctx, q, "invite="+token)
 }

@@ -156,7 +156,7 @@ provisioner: gofs.csi
 allowVolumeExpansion: true
 parameters: {"volumetype":"replicate:3"}
 ---
-# The mounts of a machine end with this pod. So it has no probe, and no update replaces it: delete it after a drain.
+# A node's mounts die with this pod, so it has no probe and updates do not replace it. Drain the node, then delete it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -176,7 +176,7 @@ spec:
       automountServiceAccountToken: false
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
-      # A mount looks up the groups of the processes that use it, and the machine's init collects mounts that end.
+      # A mount looks up the groups of the processes that use it, and the host's init reaps exited mount processes.
       hostPID: true
       nodeSelector: {kubernetes.io/os: linux}
       tolerations: [{"operator":"Exists"}]

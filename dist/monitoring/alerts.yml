@@ -1,6 +1,7 @@
-# Alerts for gofs. A job is a pool (prometheus.yml). Several nodes report the same set or volume, so each rule makes one
-# alert of them. Where they disagree about a set, the node that sees most counts: the other one is cut off.
-# A busy node may not count the entries of all volumes for each scrape: then the last count holds.
+# Alerts for gofs. Each Prometheus job is one pool (see prometheus.yml). Several nodes report on the same replica set
+# or volume, so each rule aggregates them into one alert. If they disagree, the node that can reach the most bricks is
+# believed, since the other one is probably partitioned.
+# A busy node may not count the pending heals of every volume on each scrape, so the rules use the last known count.
 groups:
   - name: gofs
     rules:
@@ -9,8 +10,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Files in set {{ $labels.set }} of volume {{ $labels.volume }} cannot be used."
-          description: "gofs doctor names the cause, and the command that mends it."
+          summary: "Files in set {{ $labels.set }} of volume {{ $labels.volume }} are unavailable."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsSplitBrain
         expr: max by (job, volume) (last_over_time(gofs_volume_split_brain_entries[10m])) > 0
@@ -26,14 +27,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The configuration of the pool cannot be changed."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsPoolSilent
         expr: max by (job) (up{job=~"gofs.*"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No node answers Prometheus, so no other alert can fire."
+          summary: "Prometheus cannot scrape any node, so no other alert can fire."
           description: "systemctl status gofsd, on any server"
 
       - alert: GofsDiskFull
@@ -42,14 +43,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsDaemonSilent
         expr: up{job=~"gofs.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus."
+          summary: "{{ $labels.instance }} is not responding to Prometheus."
           description: "systemctl status gofsd, on that server"
 
       - alert: GofsPeerAway
@@ -57,8 +58,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.hostname }} is not connected with all others."
-          description: "gofs doctor names the cause, and the command that mends it."
+          summary: "Node {{ $labels.hostname }} is unreachable from at least one other node."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsCopiesMissing
         expr: min by (job, volume, set) (gofs_set_copies_missing) > 0
@@ -66,7 +67,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Set {{ $labels.set }} of volume {{ $labels.volume }} lacks {{ $value }} of its bricks."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsHealingStalls
         expr: >-
@@ -75,7 +76,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The entries to heal in volume {{ $labels.volume }} do not become fewer."
+          summary: "The number of entries to heal in volume {{ $labels.volume }} is not decreasing."
           description: "gofs volume heal {{ $labels.volume }} info"
 
       - alert: GofsDiskNearlyFull
@@ -84,7 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsInodesNearlyUsedUp
         expr: min by (job, instance) (gofs_brick_inodes{state="free"} / ignoring (state) gofs_brick_inodes{state="total"}) < 0.1
@@ -92,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its inodes left."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsVolumeNearlyFull
         expr: min by (job, volume) (gofs_volume_bytes{state="free"} / ignoring (state) gofs_volume_bytes{state="total"}) < 0.1
@@ -100,14 +101,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Volume {{ $labels.volume }} has {{ $value | humanizePercentage }} left."
-          description: "gofs doctor names the cause, and the command that mends it."
+          description: "Run gofs doctor to see the cause and how to fix it."
 
       - alert: GofsDevicesNearlyPromised
         expr: sum by (job) (gofs_device_bytes{state="free"}) / sum by (job) (gofs_device_bytes{state="total"}) < 0.1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "There will soon be no room for new volumes."
+          summary: "There will soon be no free space for new volumes."
           description: "gofs device add HOST:/DIRECTORY"
 
       - alert: GofsCertificateEnds
@@ -115,15 +116,15 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of the web page of {{ $labels.instance }} ends within two weeks."
-          description: "Renew {{ $labels.file }}; it needs no restart."
+          summary: "The web certificate of {{ $labels.instance }} expires within two weeks."
+          description: "Renew {{ $labels.file }}; no restart is needed."
 
       - alert: GofsJobStands
         expr: max by (job, volume, kind) (gofs_job_state{kind!="heal", state=~"waits|failed"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.kind }} of volume {{ $labels.volume }} does not go on."
+          summary: "The {{ $labels.kind }} of volume {{ $labels.volume }} is not making progress."
           description: "gofs job list"
 
       - alert: GofsNeedsAPerson
@@ -131,5 +132,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "gofs doctor finds {{ $labels.check }}."
-          description: "gofs doctor names the cause, and the command that mends it."
+          summary: "gofs doctor reports {{ $labels.check }}."
+          description: "Run gofs doctor to see the cause and how to fix it."

@@ -1,4 +1,4 @@
-# What Prometheus needs for a pool: one job, whose name begins with gofs, with all servers.
+# Configure one job per pool. Its name must begin with gofs, and it must list all servers.
 # Their daemons need --metrics-allow with the address of Prometheus.
 rule_files:
   - alerts.yml

@@ -11,8 +11,8 @@ vendor: gofs
 license: Apache-2.0
 description: |
   distributed filesystem in the format of GlusterFS
-  Volumes made of directories of ordinary servers, replicated if wanted, mounted
-  anywhere: the daemon, its bricks, the mount and the command line in one program.
+  Combines directories on ordinary servers into volumes, optionally replicated.
+  One program provides the daemon, the bricks, the client and the command line.
 
 contents:
   - {src: "${OUT}/root/usr/bin/gofs", dst: /usr/bin/gofs, expand: true}

@@ -38,13 +38,13 @@ func Read(dir string) (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read which brick %s is: %w", dir, err)
+		return "", fmt.Errorf("read the brick ID of %s: %w", dir, err)
 	}
 	defer f.Close()
 	text := make([]byte, maxLen)
 	n, err := f.Read(text)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return "", fmt.Errorf("read which brick %s is: %w", dir, err)
+		return "", fmt.Errorf("read the brick ID of %s: %w", dir, err)
 	}
 	id, _, whole := strings.Cut(string(text[:n]), "\n")
 	if !whole {
@@ -64,7 +64,7 @@ func Write(dir, id string) error {
 		err = durable.SyncDir(dot)
 	}
 	if err != nil {
-		return fmt.Errorf("record which brick %s is: %w", dir, err)
+		return fmt.Errorf("record the brick ID of %s: %w", dir, err)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ const stamp = "2006-01-02 15:04:05.000000 -0700"
 func Write(dir, name string, parts []string, fill func(*Dump)) (string, error) {
 	for _, p := range parts {
 		if p != "all" && !slices.Contains(Parts, p) {
-			return "", fmt.Errorf("%q is no part of a dump", p)
+			return "", fmt.Errorf("%q is not a statedump section", p)
 		}
 	}
 	now := time.Now()

@@ -22,7 +22,7 @@ type File struct {
 // Open opens path for appending, and makes its directory.
 func Open(path string) (*File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, fmt.Errorf("cannot make the log's directory: %w", err)
+		return nil, fmt.Errorf("cannot create the log directory: %w", err)
 	}
 	f, err := open(path)
 	if err != nil {
@@ -56,7 +56,7 @@ func (l *File) Reopen(anew bool) error {
 	defer l.mu.Unlock()
 	if anew {
 		if err := l.move(); err != nil {
-			return fmt.Errorf("cannot move the log: %w", err)
+			return fmt.Errorf("cannot rotate the log: %w", err)
 		}
 	}
 	f, err := open(l.path)

@@ -56,7 +56,7 @@ func (c *client) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 	// Locks may have been granted, so the answer is awaited.
 	r, err := do(ctx, s, &wire.Batch, b, transfer{keep: true})
 	if err == nil && len(r.Items) != len(qs) {
-		err = fmt.Errorf("answer of the brick to %d requests has %d: %w", len(qs), len(r.Items), syscall.EIO)
+		err = fmt.Errorf("sent %d requests to the brick but got %d replies: %w", len(qs), len(r.Items), syscall.EIO)
 	}
 	if err != nil {
 		return fail(err)
@@ -105,7 +105,7 @@ func newPart[Q, R any](f *wire.Fop[Q, R], q *Q, seen func(r *R, session uint64))
 	return part{f.Base(q), f.Op, message, func(session uint64, msg []byte) (any, error) {
 		r, err := f.Reply.Parse(msg)
 		if err != nil {
-			return nil, fmt.Errorf("answer of the brick: %w: %v", syscall.EIO, err)
+			return nil, fmt.Errorf("reply from the brick: %w: %v", syscall.EIO, err)
 		}
 		if seen != nil {
 			seen(r, session)

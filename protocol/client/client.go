@@ -117,7 +117,7 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 func prove(ctx context.Context, nc net.Conn, identify Identifier, encrypted bool) (net.Conn, error) {
 	me, err := identify(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this machine cannot prove itself to the brick: %w: %w", err, syscall.EACCES)
+		return nil, fmt.Errorf("this machine cannot authenticate to the brick: %w: %w", err, syscall.EACCES)
 	}
 	if nc, err = tuning.Conn(nc); err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func prove(ctx context.Context, nc net.Conn, identify Identifier, encrypted bool
 	case err != nil:
 		return nil, err
 	case me.Authority() != nil && !peer.Member:
-		return nil, errors.New("the brick is of another pool, or its server has missed the pool's new secret")
+		return nil, errors.New("the brick belongs to another pool, or its server does not have the pool's new secret")
 	case encrypted:
 		return &wire.Secure{Conn: t}, nil
 	}
@@ -148,7 +148,7 @@ func dialPlace(ctx context.Context, log *slog.Logger, host string, at Place) (ne
 		if err == nil {
 			return c, nil
 		}
-		log.Debug("no short way to the brick", "addr", addr, "reason", err)
+		log.Debug("cannot use the brick's local socket; falling back to TCP", "addr", addr, "reason", err)
 	}
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
@@ -390,7 +390,7 @@ func (c *client) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply
 func (c *client) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	r, err := call(ctx, c, &wire.Release, q)
 	if err == nil && len(r.Errnos) != len(q.Items) {
-		return nil, fmt.Errorf("release of %d locks answered for %d: %w", len(q.Items), len(r.Errnos), syscall.EIO)
+		return nil, fmt.Errorf("released %d locks but got %d results: %w", len(q.Items), len(r.Errnos), syscall.EIO)
 	}
 	return r, err
 }

@@ -121,7 +121,7 @@ func (s *session) handshake() error {
 		return err
 	}
 	if h.Errno != 0 {
-		return fmt.Errorf("the brick refuses this client: %s: %w", r.Reason, h.Errno)
+		return fmt.Errorf("the brick refused this client: %s: %w", r.Reason, h.Errno)
 	}
 	return nil
 }

@@ -133,7 +133,7 @@ func answer[Q, R any](p *pendingCall, f *wire.Fop[Q, R], t transfer) (*R, error)
 	}
 	r, err := f.Reply.Parse(b)
 	if err != nil {
-		return nil, fmt.Errorf("answer of the brick: %w: %v", syscall.EIO, err)
+		return nil, fmt.Errorf("reply from the brick: %w: %v", syscall.EIO, err)
 	}
 	if t.payload != nil {
 		*t.payload = payload
@@ -227,7 +227,7 @@ func (s *session) reply(h wire.Header, msg *xlator.Buf) error {
 		if p.payload != nil {
 			err = s.r.Payload(p.payload)
 		} else {
-			err = fmt.Errorf("%w: %d bytes were asked for, %d came", wire.ErrMalformed, len(p.buf), h.Payload)
+			err = fmt.Errorf("%w: requested %d bytes, received %d", wire.ErrMalformed, len(p.buf), h.Payload)
 		}
 		if err != nil {
 			s.putBack(h.ID, p)
@@ -294,7 +294,8 @@ func (s *session) watch() {
 		case now := <-tick.C:
 			s.tellSlow(now, e)
 			if idle := s.r.Idle(now); idle > s.c.pingTimeout {
-				s.c.env.Log.Warn("brick is silent, dropping the connection", "for", idle.Round(time.Millisecond))
+				s.c.env.Log.Warn("brick is not responding, dropping the connection",
+					"for", idle.Round(time.Millisecond))
 				s.conn.Close()
 				continue
 			}

@@ -101,7 +101,7 @@ func (c *client) Eject(reason string) {
 		return
 	}
 	c.ejected.Store(true)
-	c.env.Log.Warn("giving up the brick until its disk takes a write", "reason", reason)
+	c.env.Log.Warn("treating the brick as offline until its disk completes a write", "reason", reason)
 	s.conn.Close()
 }
 
@@ -114,7 +114,8 @@ func (c *client) probe(ctx context.Context, s *session) error {
 	ctx, cancel := context.WithTimeout(ctx, c.pingTimeout)
 	defer cancel()
 	if err := askDisk(ctx, s); err != nil {
-		return errors.Join(errors.New("the brick was given up and does not write to its disk yet"), err)
+		return errors.Join(errors.New(
+			"the brick is treated as offline because its disk still does not complete writes"), err)
 	}
 	c.ejected.Store(false)
 	return nil

@@ -95,8 +95,8 @@ func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Sta
 		return clientOn(nc, OfThePool)
 	case me.Knows(host):
 		nc.Close()
-		return nil, Unproven, fmt.Errorf("%w: what answers on %s cannot prove that it is of the pool that this "+
-			"machine knows there", mgmt.ErrConnection, host)
+		return nil, Unproven, fmt.Errorf("%w: the server at %s cannot prove that it belongs to the pool that this "+
+			"machine expects there", mgmt.ErrConnection, host)
 	}
 	if here, err := local.DialDaemon(ctx, addr); err == nil { // it has started since the first try
 		nc.Close()
@@ -201,7 +201,7 @@ func UseToken[R any](ctx context.Context, nc net.Conn, peer *Peer, token string,
 		return none, err
 	}
 	if peer.Key != key {
-		return none, fmt.Errorf("the daemon at %s has key %s, and the invitation is from the server with key %s",
+		return none, fmt.Errorf("the daemon at %s has key %s, but the invitation is from the server with key %s",
 			nc.RemoteAddr(), peer.Key, key)
 	}
 	c, err := mgmt.NewClient(nc)

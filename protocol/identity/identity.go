@@ -56,7 +56,7 @@ func Open(file string) (*Key, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != pemType {
-		return nil, fmt.Errorf("%s holds no private key", file)
+		return nil, fmt.Errorf("%s contains no private key", file)
 	}
 	private, err := parseKey(block.Bytes)
 	if err != nil {
@@ -72,7 +72,7 @@ func parseKey(der []byte) (ed25519.PrivateKey, error) {
 	}
 	private, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return nil, errors.New("the key is of another kind than Ed25519")
+		return nil, errors.New("the key is not an Ed25519 key")
 	}
 	return private, nil
 }
@@ -208,7 +208,7 @@ func (c *Credential) Self() (*Self, error) {
 		return nil, err
 	}
 	if c.Authority != nil && len(c.Authority) != ed25519.PublicKeySize {
-		return nil, errors.New("the credential's authority is no key")
+		return nil, errors.New("the credential's CA key is invalid")
 	}
 	shown := tls.Certificate{Certificate: append([][]byte{c.Certificate}, c.Former...), PrivateKey: private}
 	return &Self{certificate: shown, authority: c.Authority, servers: c.Servers}, nil
@@ -257,7 +257,7 @@ func (s *Self) config() *tls.Config {
 	return c
 }
 
-var errNoTLS = errors.New("encryption could not begin")
+var errNoTLS = errors.New("TLS handshake failed")
 
 func (s *Self) shake(ctx context.Context, c *tls.Conn) (*tls.Conn, *Peer, error) {
 	if err := c.HandshakeContext(ctx); err != nil {
@@ -274,11 +274,11 @@ func (s *Self) peer(certificates []*x509.Certificate) (*Peer, error) {
 	}
 	c := certificates[0]
 	if len(certificates) > recentSecrets {
-		return nil, errors.New("the other end has more certificates than gofs makes")
+		return nil, errors.New("the peer presented more certificates than gofs issues")
 	}
 	key, ok := c.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return nil, errors.New("the other end has a certificate that is not gofs's")
+		return nil, errors.New("the peer's certificate was not issued by gofs")
 	}
 	p := &Peer{Name: c.Subject.CommonName, Key: fingerprint(key)}
 	if s.authority == nil || strings.HasPrefix(p.Name, guest) {

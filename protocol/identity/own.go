@@ -42,11 +42,11 @@ func (dir OwnAuthority) config() (*tls.Config, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s.ca holds no certificate", base)
+		return nil, fmt.Errorf("%s.ca contains no certificate", base)
 	}
 	verify := func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
-			return errors.New("the other end has no certificate")
+			return errors.New("the peer presented no certificate")
 		}
 		opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(),
 			KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
@@ -54,7 +54,7 @@ func (dir OwnAuthority) config() (*tls.Config, error) {
 			opts.Intermediates.AddCert(c)
 		}
 		if _, err := s.PeerCertificates[0].Verify(opts); err != nil {
-			return fmt.Errorf("the certificate of the other end does not hold by %s.ca: %w", base, err)
+			return fmt.Errorf("cannot verify the peer's certificate against %s.ca: %w", base, err)
 		}
 		return nil
 	}

@@ -35,7 +35,7 @@ const (
 	buffer = 1 << 20
 )
 
-var errNotRoot = errors.New("the other end is not root's")
+var errNotRoot = errors.New("the peer is not running as root")
 
 // Listen makes the socket of a brick. Its connections are *net.UnixConn of root's processes;
 // the address of the listener is the name for Dial.
@@ -118,7 +118,7 @@ func greeted(ctx context.Context, c *net.UnixConn) error {
 		return err
 	}
 	if b[0] != admitted {
-		return fmt.Errorf("the brick began with %q", b)
+		return fmt.Errorf("unexpected greeting %q from the brick", b)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func RemoteAddr(c net.Conn) net.Addr {
 func parseName(name string) (netip.AddrPort, error) {
 	rest, ok := strings.CutPrefix(name, clientPrefix)
 	if !ok {
-		return netip.AddrPort{}, fmt.Errorf("%q is not the name of a client's end", name)
+		return netip.AddrPort{}, fmt.Errorf("%q is not the name of a client's socket", name)
 	}
 	at, _, _ := strings.Cut(rest, "/")
 	return netip.ParseAddrPort(at)

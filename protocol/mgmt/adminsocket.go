@@ -41,7 +41,7 @@ func ServeAdmin(ctx context.Context, l net.Listener, routes Routes, log *slog.Lo
 		nc, err := l.Accept()
 		if err != nil {
 			if ctx.Err() == nil {
-				log.Error("the admin socket is lost", "error", err)
+				log.Error("the admin socket failed", "error", err)
 			}
 			return
 		}

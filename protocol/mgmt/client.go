@@ -212,7 +212,7 @@ func (c *Client) call(ctx context.Context, method string, in, out any) error {
 			return m.Error
 		}
 		if err := json.Unmarshal(m.Body, out); err != nil {
-			return fmt.Errorf("the answer to %s cannot be read: %w", method, err)
+			return fmt.Errorf("cannot decode the reply to %s: %w", method, err)
 		}
 		return nil
 	case <-ctx.Done():
@@ -337,7 +337,7 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 }
 
 // errAgain: the text could not be used yet.
-var errAgain = errors.New("the volfile is to be asked for again")
+var errAgain = errors.New("the volfile must be fetched again")
 
 // watched is a volfile that Watch follows.
 type watched struct {
@@ -448,7 +448,7 @@ func awaitNews(ctx context.Context, c *Client, changed <-chan struct{}) error {
 			return nil
 		case <-ping.C:
 			if err := c.answers(ctx, watchPing); err != nil {
-				return fmt.Errorf("%w: the daemon does not answer: %w", ErrConnection, err)
+				return fmt.Errorf("%w: the daemon is not responding: %w", ErrConnection, err)
 			}
 		}
 	}

@@ -21,7 +21,7 @@ type Member struct {
 
 // ErrOutdated is what a member is told that shows a lower Boot than before. Its state was restored from a backup, or
 // lost.
-var ErrOutdated = errors.New("the state of this node is older than what its peers have seen of it")
+var ErrOutdated = errors.New("this node's state is older than its peers last saw it")
 
 // ErrNotMember is what a daemon is told that is not, or no longer, a member of the pool.
 var ErrNotMember = errors.New("not a member of this pool")

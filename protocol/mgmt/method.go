@@ -37,12 +37,12 @@ func (a Access) refusal(as Access) error {
 		return nil
 	case a == Servers:
 		return &Error{Code: CodeNotAllowed,
-			Message: "only root on a server of the pool may ask for this; run the command there"}
+			Message: "only root on a server of the pool may request this; run the command there"}
 	case a == Root, a == Processes:
 		return &Error{Code: CodeNotAllowed,
-			Message: "only root on the daemon's own machine may change something; run the command there"}
+			Message: "only root on the daemon's own machine may make changes; run the command there"}
 	}
-	return &Error{Code: CodeNotAllowed, Message: "only daemons of the same pool may ask for this"}
+	return &Error{Code: CodeNotAllowed, Message: "only daemons of the same pool may request this"}
 }
 
 // None is a request without parameters, or a reply without content.

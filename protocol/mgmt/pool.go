@@ -110,7 +110,8 @@ func NewInvitation(key, secret string) *Invitation { return &Invitation{Token: k
 func SplitToken(token string) (key, secret string, err error) {
 	i := strings.LastIndexByte(token, '-')
 	if i < 0 {
-		return "", "", Errorf("that is no invitation: 'gofs peer invite' or 'gofs client invite' on a server makes one")
+		return "", "", Errorf(
+			"not a valid invitation; create one on a server with 'gofs peer invite' or 'gofs client invite'")
 	}
 	return token[:i], token[i+1:], nil
 }

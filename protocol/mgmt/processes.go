@@ -94,7 +94,7 @@ func (m Method[Q, R]) Read(a *BrickAnswer) (R, error) {
 		return none, &Error{Code: a.Code, Message: a.Error}
 	}
 	if err := json.Unmarshal(a.Body, &r); err != nil {
-		return none, fmt.Errorf("the answer of brick %s cannot be read: %w", a.Name(), err)
+		return none, fmt.Errorf("cannot decode the reply from brick %s: %w", a.Name(), err)
 	}
 	return r, nil
 }

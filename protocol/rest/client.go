@@ -64,7 +64,7 @@ func (t Token) TLS() *tls.Config {
 		VerifyConnection: func(s tls.ConnectionState) error {
 			chain := s.PeerCertificates
 			if len(chain) != 2 || Pin(chain[1]) != t.Pin {
-				return errors.New("the token is not of this server's pool, or all logins were revoked since")
+				return errors.New("the token belongs to a different pool, or all logins have since been revoked")
 			}
 			roots := x509.NewCertPool()
 			roots.AddCert(chain[1])
@@ -107,7 +107,7 @@ func (c *Client) doAt(ctx context.Context, server, verb, path string, body []byt
 	for err == nil && status == http.StatusAccepted {
 		var a Accepted
 		if json.Unmarshal(answer, &a) != nil || !strings.HasPrefix(a.Location, "/") {
-			return fmt.Errorf("%s does not say where the outcome will be", server)
+			return fmt.Errorf("%s did not return a location for the result", server)
 		}
 		status, answer, err = c.send(ctx, http.MethodGet, server+a.Location, nil)
 	}

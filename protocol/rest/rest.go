@@ -44,7 +44,7 @@ func (t Token) Hash() []byte {
 func ParseToken(text string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(text), "_")
 	if len(parts) != 3 || parts[0] != "gofs" || len(parts[1]) != 2*pinSize || parts[2] == "" {
-		return Token{}, errors.New("that is no token of a login; 'gofs login create NAME' on a server makes one")
+		return Token{}, errors.New("not a valid login token; create one on a server with 'gofs login create NAME'")
 	}
 	return Token{Pin: parts[1], Secret: parts[2]}, nil
 }

@@ -36,14 +36,14 @@ func (s *Server) open(nc net.Conn, visit *strangers.Visit) (net.Conn, Origin, er
 		return nc, from, err
 	}
 	if s.cfg.Identity == nil {
-		return nil, from, errors.New("this brick does not encrypt")
+		return nil, from, errors.New("this brick does not have encryption enabled")
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.HandshakeTimeout)
 	defer cancel()
 	visit.AwaitTurn(ctx)
 	me, err := s.cfg.Identity(ctx)
 	if err != nil {
-		return nil, from, fmt.Errorf("the brick cannot prove itself: %w", err)
+		return nil, from, fmt.Errorf("the brick cannot authenticate itself: %w", err)
 	}
 	t, peer, err := me.Answer(ctx, &wire.Records{Conn: nc})
 	if err != nil {
@@ -136,7 +136,7 @@ func (s *Server) admit(c *conn) error {
 			return nil
 		}
 		s.mu.Unlock()
-		old.abort(errors.New("the client has connected anew"))
+		old.abort(errors.New("the client has reconnected"))
 		select {
 		case <-old.gone:
 		case <-time.After(s.cfg.HandshakeTimeout):

@@ -137,7 +137,7 @@ func (c *conn) read() error {
 		case wire.KindPing:
 		case wire.KindBye:
 			c.final.Store(true)
-			err = errors.New("the client said goodbye")
+			err = errors.New("the client closed the session")
 		default:
 			err = fmt.Errorf("%w: kind %d from a client", wire.ErrMalformed, h.Kind)
 		}
@@ -379,7 +379,7 @@ func (c *conn) beat(now time.Time) {
 	}
 	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
 	if c.full.Load() && c.w.Idle(now) > cfg.FrameTimeout {
-		c.abort(fmt.Errorf("the client did not take its answers within %v", cfg.FrameTimeout))
+		c.abort(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
 		return
 	}
 	if c.r.Stuck(now) > cfg.FrameTimeout {

@@ -77,7 +77,7 @@ func (s *Server) Disconnect(clients []uint64, why string) {
 	for _, id := range clients {
 		if c := s.conns[id]; c != nil {
 			c.final.Store(true)
-			c.abort(fmt.Errorf("ended by the administrator: %s", why))
+			c.abort(fmt.Errorf("disconnected by the administrator: %s", why))
 		}
 	}
 }

@@ -104,6 +104,6 @@ func (s *Server) disconnect(id uint64, programs fop.ProgramLocks) {
 	q.Caller = &fop.Caller{PID: -1, Client: id}
 	// Locks must be dropped even when the server stops.
 	if _, err := s.top.Disconnect(context.WithoutCancel(s.ctx), q); err != nil {
-		s.cfg.Log.Error("clean-up after a client failed", "brick", s.cfg.Brick, "client", id, "reason", err)
+		s.cfg.Log.Error("cannot clean up after a client", "brick", s.cfg.Brick, "client", id, "reason", err)
 	}
 }

@@ -278,7 +278,7 @@ func (s *Server) event(e xlator.Event) {
 	case xlator.ChildDown:
 		s.down = e.Reason
 		if s.down == "" {
-			s.down = "the brick does not serve at the moment"
+			s.down = "the brick is temporarily unavailable"
 		}
 		for _, c := range s.conns {
 			if !s.closed {

@@ -93,7 +93,7 @@ func (r *Reader) Next() (Header, *xlator.Buf, error) {
 		return h, nil, nil
 	}
 	if r.Most > 0 && h.Message > r.Most {
-		return Header{}, nil, fmt.Errorf("%w: %d bytes, where %d may come", ErrMalformed, h.Message, r.Most)
+		return Header{}, nil, fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrMalformed, h.Message, r.Most)
 	}
 	m := r.pool.Get(int(h.Message))
 	if err := r.full(m.B); err != nil {

@@ -23,7 +23,7 @@ const (
 	maxQueued = 64 << 20
 )
 
-var errNotReading = errors.New("the peer does not read what is sent to it")
+var errNotReading = errors.New("the peer has stopped reading")
 
 // A Writer puts frames on a stream. The first sender writes on its own goroutine. What
 // other goroutines send meanwhile is queued, and goes out in one writev after it. All

@@ -111,14 +111,14 @@ func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) stri
 	rejected, unknown := host.in(r.reject)
 	switch {
 	case rejected:
-		return "auth.reject says so"
+		return "it matches auth.reject"
 	case r.secure && !c.Local && !c.Encrypted:
-		return "server.ssl is on, and it does not encrypt; client.ssl has to be on, too"
+		return "server.ssl is on, but the connection is not encrypted; turn on client.ssl as well"
 	case r.isServer(c, host):
 		rights.Server = true
 		return ""
 	case unknown != "": // the name may stand for this client
-		return "auth.reject has a name whose address is not known. Set auth.reject to addresses, or mend DNS"
+		return "auth.reject contains a host name that cannot be resolved. Use addresses in auth.reject, or fix DNS"
 	}
 	invited := r.Invitation(c.Peer.Key)
 	if invited != nil {
@@ -129,7 +129,8 @@ func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) stri
 			return ""
 		}
 	} else if r.secure || r.allow == volgen.AllowNone {
-		return "it is no server of the pool, and has no invitation for this volume, or that was revoked; " + Invite
+		return "it is not a server of the pool and has no invitation for this volume, or its invitation was revoked; " +
+			Invite
 	}
 	// With server.ssl a machine needs both a proof and its address in auth.allow, as in GlusterFS.
 	dirs := r.dirsFor(host)

@@ -93,7 +93,7 @@ func TestNewVolumes(t *testing.T) {
 		{"", identity.Peer{}, "gofs client invite"}, // although it has a server's address
 		{"", identity.Peer{Name: "a", Key: "other"}, "gofs client invite"},
 		{"", server, "Server:true"},
-		{"", identity.Peer{Member: true, Name: "gone"}, "no server of the pool"},
+		{"", identity.Peer{Member: true, Name: "gone"}, "not a server of the pool"},
 		{"", whole, "Server:false ReadOnly:false Dirs:[] Squash:0"},
 		{"", identity.Peer{Key: "part"}, "ReadOnly:true Dirs:[/x, y]"},
 		{"auth.allow=*", identity.Peer{Key: "part"}, "ReadOnly:true Dirs:[/x, y]"},

@@ -27,7 +27,7 @@ const (
 // blame lists the inodes for which this brick blames one of q's bricks.
 func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameReport, error) {
 	if why := b.whyQuarantined(); why != "" {
-		return nil, mgmt.Errorf("The brick does not know what the others missed: %s", why)
+		return nil, mgmt.Errorf("The brick cannot determine its pending heals: %s", why)
 	}
 	r := &mgmt.BlameReport{Inodes: []mgmt.Blame{}}
 	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.IndexPending})
@@ -68,7 +68,7 @@ func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out 
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the marks of %s cannot be read: %w", g, err)
+		return nil, fmt.Errorf("cannot read the pending counters of %s: %w", g, err)
 	}
 	for _, id := range bricks {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)
@@ -83,12 +83,12 @@ func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out 
 // returns.
 func (b *process) blameForAll(ctx context.Context, id string) error {
 	if !strings.HasPrefix(id, b.cfg.Volume+"-") {
-		return &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("%q is no brick of volume %s", id,
+		return &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("%q is not a brick of volume %s", id,
 			b.cfg.Volume)}
 	}
 	mark := changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
 	if err := b.addMark(ctx, fop.RootGFID, changelog.KeyPrefix+id, mark); err != nil {
-		return fmt.Errorf("the brick cannot be marked: %w", err)
+		return fmt.Errorf("cannot mark the brick for healing: %w", err)
 	}
 	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.RootGFID})
 	if err == nil {
@@ -96,7 +96,7 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 		err = errors.Join(err, o.Dir.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("the mark is not on the disk: %w", err)
+		return fmt.Errorf("cannot sync the heal marker to disk: %w", err)
 	}
 	return nil
 }

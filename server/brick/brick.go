@@ -129,10 +129,10 @@ func Run(ctx context.Context, cfg Config) error {
 func (c *Config) lock() (*os.File, error) {
 	pid, err := brickproc.Lock(c.PidFile)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, fmt.Errorf("brick %s is served by another process already", c.Path)
+		return nil, fmt.Errorf("brick %s is already served by another process", c.Path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot keep the pid file: %w", err)
+		return nil, fmt.Errorf("cannot write or lock the pid file: %w", err)
 	}
 	return pid, nil
 }
@@ -165,7 +165,8 @@ func split(text string) (inner string, opts options, err error) {
 	}
 	top := g.Top()
 	if top.Type != "protocol/server" || len(top.Subvolumes) != 1 {
-		return "", options{}, fmt.Errorf("the volfile's top is a %s and not a protocol/server above one volume",
+		return "", options{}, fmt.Errorf(
+			"the top translator of the volfile is a %s; expected protocol/server with one subvolume",
 			top.Type)
 	}
 	if opts.access, err = admission.Parse(top); err != nil {
@@ -247,7 +248,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		near := b.listenLocal()
 		if b.cfg.Confine {
 			if err := b.cfg.confine(); err != nil {
-				b.cfg.Log.Warn("whoever takes the brick over can do more than he should", "reason", err)
+				b.cfg.Log.Warn("the brick is not fully sandboxed and has more privileges than it needs", "reason", err)
 			}
 		}
 		wg.Go(func() {
@@ -273,7 +274,8 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		wg.Go(func() { b.endNamelessGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })
 		wg.Go(func() { endQuarantine(ctx, b.quarantine, b.cfg.Log) })
-		b.cfg.Log.Info("the brick serves", "vol", b.cfg.Volume, "brick", b.cfg.Path, "port", b.port, "pid", os.Getpid())
+		b.cfg.Log.Info("the brick is online",
+			"vol", b.cfg.Volume, "brick", b.cfg.Path, "port", b.port, "pid", os.Getpid())
 	} else {
 		end(err)
 	}
@@ -285,7 +287,8 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	err = top.Close()
 	if err == nil {
 		if err := stopInOrder(b.marker, b.quarantine); err != nil {
-			b.cfg.Log.Warn("at its next start the brick may be taken for one that lost power", "error", err)
+			b.cfg.Log.Warn("cannot record a clean shutdown; the next start may be treated as recovery from "+
+				"a power loss", "error", err)
 		}
 	}
 	select {
@@ -301,7 +304,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 func (b *process) listenLocal() net.Listener {
 	l, err := local.Listen()
 	if err != nil {
-		b.cfg.Log.Warn("no short way for clients on this machine", "error", err)
+		b.cfg.Log.Warn("cannot listen on a local socket; clients on this machine will use TCP", "error", err)
 		return nil
 	}
 	b.socket = l.Addr().String()
@@ -318,7 +321,7 @@ func (b *process) event(e xlator.Event) {
 	case xlator.ChildDown:
 		b.down = e.Reason
 		if b.down == "" {
-			b.down = "the brick's disk does not serve"
+			b.down = "the brick's disk is unavailable"
 		}
 	}
 }

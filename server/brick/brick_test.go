@@ -140,7 +140,7 @@ func TestCannotStart(t *testing.T) {
 			"cannot fetch the volfile"},
 		{"no server on top", func(t *testing.T, cfg *Config) {
 			writeVolfile(t, *cfg, &volfile.Graph{Nodes: []*volfile.Node{{Name: "p", Type: "storage/posix"}}})
-		}, "and not a protocol/server"},
+		}, "expected protocol/server"},
 		{"unknown translator", func(t *testing.T, cfg *Config) {
 			writeVolfile(t, *cfg, &volfile.Graph{Nodes: []*volfile.Node{{Name: "p", Type: "storage/bd"},
 				{Name: "s", Type: "protocol/server", Subvolumes: []string{"p"}}}})

@@ -35,7 +35,7 @@ const (
 func (c *Config) confine() error {
 	time.Now().Zone() // reads the file of the time zone, which the process may not do later
 	if _, err := cap.Prctlw(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("cannot give up new rights: %w", err)
+		return fmt.Errorf("cannot set no_new_privs: %w", err)
 	}
 	// In a binary with cgo, dropCapabilities lists the threads in /proc, and kills the process if it cannot. So the
 	// files are given up last.
@@ -45,7 +45,8 @@ func (c *Config) confine() error {
 // confineFiles leaves the process its own files, and the connections that others open to it.
 func (c *Config) confineFiles() error {
 	if v, err := kernel.LandlockGetABIVersion(); err != nil || v < leastLandlock {
-		return errors.New("the kernel has no Landlock, or an old one: the brick can open all files of the machine")
+		return errors.New(
+			"the kernel's Landlock support is missing or too old: the brick can open any file on the machine")
 	}
 	own := []string{c.dumpDir(), filepath.Dir(c.Daemon)}
 	if c.ServedFile != "" {
@@ -68,7 +69,7 @@ func (c *Config) confineFiles() error {
 	err := rules.Restrict(landlock.PathAccess(anyFile, c.Path),
 		landlock.PathAccess(inOwn, own...), landlock.PathAccess(kernel.AccessFSReadFile, "/proc"))
 	if err != nil {
-		return fmt.Errorf("the brick can open all files of the machine: %w", err)
+		return fmt.Errorf("the brick can open any file on the machine: %w", err)
 	}
 	return nil
 }
@@ -89,11 +90,11 @@ func dropCapabilities() error {
 			err = errors.Join(kept.SetFlag(cap.Permitted, true, c), kept.SetFlag(cap.Effective, true, c))
 		}
 		if err != nil {
-			return fmt.Errorf("cannot give up rights of root: %w", err)
+			return fmt.Errorf("cannot drop root privileges: %w", err)
 		}
 	}
 	if err := kept.SetProc(); err != nil {
-		return fmt.Errorf("cannot give up rights of root: %w", err)
+		return fmt.Errorf("cannot drop root privileges: %w", err)
 	}
 	return nil
 }

@@ -40,11 +40,11 @@ const bootIDFile = "/proc/sys/kernel/random/boot_id"
 func newCrashMarker(dir string) (*crashMarker, error) {
 	boot, err := os.ReadFile(bootIDFile)
 	if err != nil {
-		return nil, fmt.Errorf("cannot tell whether the machine lost power: %w", err)
+		return nil, fmt.Errorf("cannot determine whether the machine lost power: %w", err)
 	}
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_MNT_ID_UNIQUE, &st); err != nil {
-		return nil, fmt.Errorf("cannot tell how %s is mounted: %w", dir, err)
+		return nil, fmt.Errorf("cannot determine how %s is mounted: %w", dir, err)
 	}
 	mount := "" // kernels before 6.8 number mounts, but use the numbers again
 	if st.Mask&unix.STATX_MNT_ID_UNIQUE != 0 {
@@ -74,7 +74,7 @@ func (m *crashMarker) crashed() (crashed, recorded bool) {
 // write notes, durably, that the brick serves now.
 func (m *crashMarker) write() error {
 	if err := durable.WriteFile(m.file(), []byte(m.now), 0o600); err != nil {
-		return fmt.Errorf("cannot record that the brick %s serves: %w", m.dir, err)
+		return fmt.Errorf("cannot record that the brick %s is running: %w", m.dir, err)
 	}
 	return nil
 }

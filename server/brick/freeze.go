@@ -11,7 +11,7 @@ import (
 func (b *process) freeze(ctx context.Context, q *mgmt.FreezeAsk) error {
 	x, lasted := b.xlators.freeze, true
 	if x == nil {
-		return mgmt.Errorf("the brick is not of a provisioned volume")
+		return mgmt.Errorf("the brick does not belong to a provisioned volume")
 	}
 	if why := b.whyQuarantined(); why != "" { // its clone would not know what it may have forgotten
 		return mgmt.Errorf("%s", why)
@@ -27,10 +27,10 @@ func (b *process) freeze(ctx context.Context, q *mgmt.FreezeAsk) error {
 	case mgmt.FreezeEnd:
 		lasted = x.Thaw(q.Order)
 	default:
-		return mgmt.BadRequest("%q is no step of a freeze", q.Step)
+		return mgmt.BadRequest("unknown freeze step %q", q.Step)
 	}
 	if !lasted {
-		return mgmt.Errorf("the brick has thawed meanwhile")
+		return mgmt.Errorf("the brick is no longer frozen")
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (h *hosts) lookup(ctx context.Context, _, host string) ([]netip.Addr, error
 		if last, known := h.last[host]; known && mgmt.ErrorCode(err) == 0 {
 			return last, nil
 		}
-		return nil, fmt.Errorf("the addresses of %s: %w", host, err)
+		return nil, fmt.Errorf("resolving %s: %w", host, err)
 	}
 	if h.last == nil {
 		h.last = map[string][]netip.Addr{}

@@ -47,7 +47,7 @@ func (b *process) watch(ctx context.Context) {
 	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) (again bool) {
 		_, opts, err := split(text)
 		if err != nil {
-			b.cfg.Log.Error("the new volfile is not used", "error", err)
+			b.cfg.Log.Error("cannot apply the new volfile", "error", err)
 			return false
 		}
 		b.setOptions(opts)

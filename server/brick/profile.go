@@ -94,7 +94,7 @@ func measure(ctx context.Context, dir string, read bool, size, count int64) (*mg
 		return nil, fmt.Errorf("cannot measure the brick's disk: %w", err)
 	}
 	if uint64(total) > st.Bavail*uint64(st.Bsize)/2 {
-		return nil, mgmt.Errorf("the brick's disk has too little room for a measurement with %d bytes", total)
+		return nil, mgmt.Errorf("the brick's disk does not have enough free space for a test with %d bytes", total)
 	}
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
 	if err != nil {

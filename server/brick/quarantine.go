@@ -34,9 +34,9 @@ func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*
 		}
 	}
 	if active {
-		log.Warn("the machine lost power while the brick served, or its disk was unmounted under it: the other "+
-			"bricks are to blame it for what it may have forgotten, before clients come", "brick", m.dir,
-			"waits for a healer", quarantineFor)
+		log.Warn("the machine lost power while the brick was running, or its disk was unmounted; the other bricks "+
+			"must mark what it may have lost for healing before clients are admitted", "brick", m.dir,
+			"timeout", quarantineFor)
 	}
 	return quarantine.Over(top, active, write), nil
 }
@@ -45,7 +45,7 @@ func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*
 func (m *crashMarker) writeOrWarn(log *slog.Logger) error {
 	err := m.write()
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		log.Warn("the disk is full: if the machine loses power now, the brick may not know", "brick", m.dir, "error",
+		log.Warn("the disk is full: the brick may fail to detect a power loss", "brick", m.dir, "error",
 			err)
 		return nil
 	}
@@ -81,12 +81,12 @@ func endQuarantine(ctx context.Context, q *quarantine.Quarantine, log *slog.Logg
 		}
 		switch err := q.End(); {
 		case err == nil:
-			log.Warn("clients are let in although no healer has confirmed the brick: another brick of its set is " +
-				"away too, or its node's heal daemon does not run; what programs wrote shortly before the power " +
-				"was lost, and did not sync, may be missing here without the other bricks blaming this one")
+			log.Warn("admitting clients although no heal daemon has confirmed the brick: another brick of its " +
+				"replica set is also offline, or this node's heal daemon is not running; unsynced writes from just " +
+				"before the power loss may be missing here without being marked for healing")
 		case err.Error() != said && ctx.Err() == nil:
 			said = err.Error()
-			log.Error("the brick still lets no clients in", "error", err)
+			log.Error("the brick is not admitting clients yet", "error", err)
 		}
 		wait.Reset(time.Second)
 	}
@@ -97,6 +97,6 @@ func (b *process) whyQuarantined() string {
 	if b.quarantine == nil || !b.quarantine.Active() {
 		return ""
 	}
-	return fmt.Sprintf("the brick's machine lost power; clients are let in when the other bricks have blamed it for "+
-		"what it may have forgotten, or %v after most bricks of its set are there", quarantineFor)
+	return fmt.Sprintf("the brick's machine lost power; clients will be admitted once the other bricks have marked "+
+		"what it may have lost for healing, or %v after most bricks of its replica set are online", quarantineFor)
 }

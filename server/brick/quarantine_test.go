@@ -134,8 +134,8 @@ func TestNotConfirmed(t *testing.T) {
 		if took := time.Since(began); s.Active() || took != quarantineFor+2*time.Second {
 			t.Errorf("quarantined %v after %v", s.Active(), took)
 		}
-		if text := said.String(); strings.Count(text, "no healer has confirmed") != 1 ||
-			strings.Count(text, "lets no clients in") != 1 {
+		if text := said.String(); strings.Count(text, "no heal daemon has confirmed") != 1 ||
+			strings.Count(text, "is not admitting clients") != 1 {
 			t.Errorf("said %s", text)
 		}
 		said.Reset()

@@ -86,7 +86,7 @@ func (c *rollbackCheck) readRecord() (served, error) {
 		return s, nil
 	}
 	if err != nil {
-		return s, fmt.Errorf("read until when the brick served: %w", err)
+		return s, fmt.Errorf("read when the brick was last online: %w", err)
 	}
 	if json.Unmarshal(text, &s) != nil || !c.counts(s) {
 		return served{}, nil // a torn record is as good as none
@@ -104,13 +104,13 @@ func (c *rollbackCheck) check() error {
 		return err
 	}
 	if t := c.onDisk(); t.Before(s.Until) {
-		has := "nothing of when"
+		has := "no time at all"
 		if !t.IsZero() {
 			has = t.UTC().Format(time.DateTime)
 		}
-		return fmt.Errorf("brick %s served until %s, but its disk says %s: it was restored from a backup, or lost "+
-			"what it had confirmed, and its old content would be taken for the truth. Empty it, and fill it anew "+
-			"with gofs volume reset-brick; if all copies were restored together, remove %s",
+		return fmt.Errorf("brick %s was online until %s, but its disk records %s: it was restored from a backup or "+
+			"lost acknowledged writes, and its stale data would be treated as current. Empty it and rebuild it with "+
+			"gofs volume reset-brick; if all replicas were restored together, remove %s",
 			c.dir, s.Until.UTC().Format(time.DateTime), has, c.file)
 	}
 	return nil
@@ -164,7 +164,7 @@ func (c *rollbackCheck) run(ctx context.Context, log *slog.Logger) {
 		}
 		if err := c.record(); err != nil && err.Error() != said {
 			said = err.Error()
-			log.Warn("cannot record until when the brick served", "file", c.file, "error", err)
+			log.Warn("cannot record when the brick was last online", "file", c.file, "error", err)
 		}
 	}
 }

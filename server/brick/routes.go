@@ -92,7 +92,7 @@ const (
 func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearReport, error) {
 	kind := map[string]locks.Kind{"inode": locks.Inode, "entry": locks.Entry, "posix": locks.Posix}[q.Kind]
 	if kind == 0 || b.xlators.locks == nil {
-		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("%q is no kind of lock", q.Kind)}
+		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("unknown lock kind %q", q.Kind)}
 	}
 	g, err := b.resolve(ctx, q.Path)
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) {

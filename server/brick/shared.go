@@ -56,7 +56,7 @@ func RunShared(ctx context.Context, cfg Config, configure Configure) error {
 		return fmt.Errorf("cannot listen for the daemon: %w", err)
 	}
 	if err := cfg.confine(); err != nil {
-		cfg.Log.Warn("the process has more rights than its bricks need", "reason", err)
+		cfg.Log.Warn("the process has more privileges than its bricks need", "reason", err)
 	}
 	routes := mgmt.Routes{}
 	mgmt.AskAttach.Handle(routes, mgmt.Done(s.attach))
@@ -98,7 +98,7 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bricks == nil || s.ctx.Err() != nil || len(s.bricks) >= q.Most || s.outdated() {
-		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: "the process takes no more bricks"}
+		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: "the process is not accepting more bricks"}
 	}
 	cfg, log, err := s.configure(q.Args)
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	s.bricks[name], cfg.PidFile, cfg.Confine, cfg.Shared = a, "", false, true
 	s.wg.Go(func() {
 		if err := Run(ctx, cfg); err != nil {
-			cfg.Log.Error("the brick cannot serve", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
+			cfg.Log.Error("the brick failed", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
 			os.WriteFile(q.Stderr, []byte(err.Error()), 0o644) // else the log has it
 		}
 		stop()

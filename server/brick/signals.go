@@ -19,9 +19,9 @@ func (b *process) obeySignals(ctx context.Context) {
 		case sig := <-ch:
 			if sig == syscall.SIGUSR1 {
 				file, err := b.dump(nil)
-				b.cfg.Log.Info("dumped the state, as asked by a signal", "file", file, "error", err)
+				b.cfg.Log.Info("received a signal; wrote a state dump", "file", file, "error", err)
 			} else if err := b.rotate(false); err != nil {
-				b.cfg.Log.Warn("cannot open the log again", "error", err)
+				b.cfg.Log.Warn("cannot reopen the log", "error", err)
 			}
 		}
 	}

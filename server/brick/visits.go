@@ -43,7 +43,8 @@ func (v *visits) add(volume string, from net.Addr, invited *volgen.Invited, refu
 	select {
 	case v.queue <- visit:
 	default:
-		v.log.Warn("the audit trail lacks a mount: the daemon does not answer", "from", visit.From, "refused", refused)
+		v.log.Warn("cannot record a mount in the audit trail: the daemon is not responding",
+			"from", visit.From, "refused", refused)
 	}
 }
 

@@ -41,13 +41,13 @@ func (e *exam) quorum() {
 			away = append(away, n.Host)
 		}
 	}
-	remedies := []mgmt.Remedy{remedy("An election takes some seconds; then look again", "gofs doctor")}
+	remedies := []mgmt.Remedy{remedy("An election takes a few seconds; wait and check again", "gofs doctor")}
 	if away != nil {
 		remedies = []mgmt.Remedy{startDaemon(some(away)),
-			remedy("Only if they are gone for good, never for a cut in the network", "gofs cluster recover")}
+			remedy("Only if they are permanently lost, never during a network partition", "gofs cluster recover")}
 	}
 	e.find(mgmt.Critical, "pool-quorum", about{},
-		"The pool has no majority: its configuration cannot be changed. Bricks and mounts go on.", remedies...)
+		"The pool has no majority: its configuration cannot be changed. Bricks and mounts keep running.", remedies...)
 }
 
 func (e *exam) nodes() {
@@ -70,18 +70,18 @@ func (e *exam) nodes() {
 		if n.Skew.Abs() > mostSkew {
 			e.find(mgmt.Warning, "clock", about{node: n.Host},
 				fmt.Sprintf("The clock of %s differs from this node's by %v.", n.Host, n.Skew.Abs().Round(time.Second)),
-				remedy("On both", "timedatectl set-ntp true"))
+				remedy("On both nodes", "timedatectl set-ntp true"))
 		}
 	}
 }
 
 func (e *exam) away(n *mgmt.NodeHealth, bricks int) {
-	problem := "Node " + n.Host + " does not answer"
+	problem := "Node " + n.Host + " is not responding"
 	if since, err := time.Parse(time.RFC3339, n.Since); err == nil && !n.Connected {
-		problem = "Node " + n.Host + " has been away since " + since.Format(time.DateTime+" MST")
+		problem = "Node " + n.Host + " has been offline since " + since.Format(time.DateTime+" MST")
 	}
 	remedies := []mgmt.Remedy{startDaemon(n.Host)}
-	gone := "If it is gone for good"
+	gone := "If it is permanently lost"
 	if bricks > 0 {
 		problem += "; it has " + count(bricks, "brick", "bricks")
 		remedies = append(remedies, replaceBrick(gone+", for each of its bricks", "VOLUME", n.Host+":PATH"))
@@ -96,10 +96,10 @@ func (e *exam) healer(n *mgmt.NodeHealth, volumes []string) {
 	switch at := (about{node: n.Host}); {
 	case len(volumes) == 0:
 	case !n.Healer:
-		e.find(mgmt.Warning, "healer-down", at, "The heal daemon of "+n.Host+" does not run.", startDaemon(n.Host))
+		e.find(mgmt.Warning, "healer-down", at, "The heal daemon on "+n.Host+" is not running.", startDaemon(n.Host))
 	default:
 		e.find(mgmt.Notice, "heal-unknown", at,
-			fmt.Sprintf("%s has not counted in time what is to be healed in %s.", n.Host, some(volumes)),
+			fmt.Sprintf("%s timed out counting the pending heals of %s.", n.Host, some(volumes)),
 			remedy("Wait for the count", "gofs volume heal %s info summary", volumes[0]))
 	}
 }
@@ -109,13 +109,13 @@ func (e *exam) certificate(n *mgmt.NodeHealth) {
 	if c == nil || c.Ends.Sub(e.Time) > renewal {
 		return
 	}
-	severity, ends := mgmt.Warning, "ends"
+	severity, ends := mgmt.Warning, "expires"
 	if c.Ends.Before(e.Time) {
-		severity, ends = mgmt.Critical, "ended"
+		severity, ends = mgmt.Critical, "expired"
 	}
 	e.find(severity, "certificate", about{node: n.Host},
-		fmt.Sprintf("The certificate of the web page of %s %s on %s.", n.Host, ends, c.Ends.Format(time.DateOnly)),
-		remedy("On "+n.Host+"; it needs no restart", "cp NEW-CERTIFICATE %s", c.File))
+		fmt.Sprintf("The web certificate of %s %s on %s.", n.Host, ends, c.Ends.Format(time.DateOnly)),
+		remedy("On "+n.Host+"; no restart is needed", "cp NEW-CERTIFICATE %s", c.File))
 }
 
 func (e *exam) versions() {
@@ -133,7 +133,7 @@ func (e *exam) versions() {
 		problem += fmt.Sprintf(" %s: %s.", version, some(hosts[version]))
 	}
 	e.find(mgmt.Notice, "versions", about{}, problem,
-		remedy("On one node after the other, after installing the newest", "systemctl restart gofsd gofs-bricks"))
+		remedy("Install the newest version, then on one node at a time", "systemctl restart gofsd gofs-bricks"))
 }
 
 // disks names each filesystem that is nearly full once, however many bricks it has.
@@ -150,12 +150,12 @@ func (e *exam) disks() {
 		}
 		seen[diskOf(b)] = true
 		remedies := []mgmt.Remedy{remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name),
-			remedy("Then spread the files", "gofs volume rebalance %s start", v.Name)}
+			remedy("Then rebalance", "gofs volume rebalance %s start", v.Name)}
 		if v.Size > 0 {
-			remedies = []mgmt.Remedy{remedy("On "+b.Host+", find the disk to enlarge or clear", "df -h %s", b.Path)}
+			remedies = []mgmt.Remedy{remedy("On "+b.Host+", find the disk to enlarge or clean up", "df -h %s", b.Path)}
 		}
 		e.find(severity, "disk-full", about{v.Name, b.Host},
-			fmt.Sprintf("The disk below %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
+			fmt.Sprintf("The disk of %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
 	}
 }
 
@@ -174,8 +174,8 @@ func (e *exam) devices() {
 		}
 		if len(d.Strays) > 0 {
 			e.find(mgmt.Notice, "device-strays", at,
-				fmt.Sprintf("Device %s holds bricks that the pool does not know: %s.", name, some(d.Strays)),
-				remedy("On "+d.Host+", look at each before you remove it", "ls -lR %s", d.Strays[0]))
+				fmt.Sprintf("Device %s holds bricks that are unknown to the pool: %s.", name, some(d.Strays)),
+				remedy("On "+d.Host+", inspect each one before you remove it", "ls -lR %s", d.Strays[0]))
 		}
 	}
 }

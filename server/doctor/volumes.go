@@ -23,12 +23,13 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
 	if percent, severity := fullness(v.Used, v.Size); severity != "" {
 		e.find(severity, "volume-full", at, fmt.Sprintf("Volume %s has used %d%% of its size.", v.Name, percent),
-			remedy("Raise the size", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)))
+			remedy("Expand the volume", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)))
 	}
 	if v.Replica == 2 && quorumOf(v, 2).Divides() {
 		e.find(mgmt.Notice, "two-copies", at,
-			fmt.Sprintf("Volume %s has two copies and no arbiter: a cut in the network can cause split-brain.", v.Name),
-			remedy("Add an arbiter to each set", "gofs volume add-brick %s replica 3 arbiter 1 NEW-BRICK...", v.Name))
+			fmt.Sprintf("Volume %s has two copies and no arbiter: a network partition can cause split-brain.", v.Name),
+			remedy("Add an arbiter to each replica set",
+				"gofs volume add-brick %s replica 3 arbiter 1 NEW-BRICK...", v.Name))
 	}
 }
 
@@ -38,14 +39,14 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	}
 	var missing []string
 	var remedies []mgmt.Remedy
-	outcome := "cannot be used"
+	outcome := "are unavailable"
 	for _, b := range set.Bricks {
 		r := remedy("Start the bricks", "gofs volume start %s force", v.Name)
 		switch b.State {
 		case mgmt.BrickOnline, mgmt.BrickJoining:
 			continue
 		case mgmt.BrickUnknown:
-			r, outcome = startDaemon(b.Host), "are probably out of reach" // bricks outlive their daemon
+			r, outcome = startDaemon(b.Host), "are probably unavailable" // bricks outlive their daemon
 		}
 		missing = append(missing, b.Name())
 		if !slices.Contains(remedies, r) {
@@ -64,7 +65,8 @@ func (e *exam) sameNode(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	for i, b := range set.Bricks {
 		if slices.ContainsFunc(set.Bricks[:i], func(a mgmt.BrickHealth) bool { return a.NodeID == b.NodeID }) {
 			e.find(mgmt.Notice, "same-node", about{v.Name, b.Host},
-				fmt.Sprintf("Set %d of volume %s has several copies on %s: they fail together.", set.Number, v.Name,
+				fmt.Sprintf("Set %d of volume %s has several copies on %s, which is a single point of failure.",
+					set.Number, v.Name,
 					b.Host),
 				replaceBrick("Move one to another node", v.Name, b.Name()))
 			return
@@ -83,7 +85,7 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 		remedies = append(remedies, remedy("When its disk is ready",
 			"gofs volume reset-brick %s %s %s commit force", v.Name, b.Name(), b.Name()))
 	case mgmt.BrickOffline:
-		remedies = append(remedies, remedy("When its disk is in order", "gofs volume start %s force", v.Name))
+		remedies = append(remedies, remedy("Once its disk is working", "gofs volume start %s force", v.Name))
 		if v.Replica > 1 {
 			remedies = append(remedies, replaceBrick("If its disk is lost", v.Name, b.Name()))
 		}
@@ -99,7 +101,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
 	if v.Split > 0 {
 		e.find(mgmt.Critical, "split-brain", at,
-			fmt.Sprintf("Volume %s has %s in split-brain: programs get I/O errors there.", v.Name,
+			fmt.Sprintf("Volume %s has %s in split-brain: applications get I/O errors on access.", v.Name,
 				count(v.Split, "entry", "entries")),
 			remedy("List them", "gofs volume heal %s info split-brain", v.Name),
 			remedy("Choose a version, and keep the other beside it",
@@ -111,10 +113,11 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending-v.Split, "entry", "entries"))
 	if v.SelfHeal {
 		e.find(mgmt.Notice, "heal-pending", at, problem+".",
-			remedy("It heals by itself while its bricks are online; follow that", "gofs volume heal %s watch", v.Name))
+			remedy("Healing is automatic while the bricks are online; to watch its progress",
+				"gofs volume heal %s watch", v.Name))
 	} else {
-		e.find(mgmt.Warning, "heal-off", at, problem+", and healing is switched off.",
-			remedy("Switch it on", "gofs volume heal %s enable", v.Name))
+		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",
+			remedy("Enable it", "gofs volume heal %s enable", v.Name))
 	}
 }
 
@@ -132,21 +135,22 @@ func (e *exam) jobs() {
 		}
 		switch {
 		case j.State == mgmt.RebalanceFailed, j.State == mgmt.RebalanceCompleted && j.Total.Failed > 0:
-			e.find(mgmt.Warning, "job-failed", at, job+" has not done all its work.", status,
-				remedy("Begin again", command+" start", words...))
+			e.find(mgmt.Warning, "job-failed", at, job+" did not complete.", status,
+				remedy("Restart it", command+" start", words...))
 		case j.State == mgmt.RebalanceWaits:
-			e.find(mgmt.Notice, "job-waits", at, job+" waits: "+j.Waiting+".", status)
+			e.find(mgmt.Notice, "job-waits", at, job+" is waiting: "+j.Waiting+".", status)
 		case j.State == mgmt.RebalancePaused:
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
-				remedy("Go on", "gofs volume rebalance %s resume", j.Volume))
+				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume))
 		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
-			commit := remedy("Take the bricks out", command+" commit", words...)
+			commit := remedy("Remove the bricks", command+" commit", words...)
 			if away := e.hostsAway(j.Volume, j.Bricks); away != nil {
-				commit.When = "Then take the bricks out"
+				commit.When = "Then remove the bricks"
 				e.find(mgmt.Notice, "job-waits", at,
-					job+" is complete, but files may be left on "+some(away)+", which cannot be asked.",
+					job+" is complete, but files may be left on "+some(away)+", which cannot be reached.",
 					startDaemon(some(away)), commit,
-					remedy("Only if gone for good: what no other brick has is lost", command+" force", words...))
+					remedy("Only if permanently lost (files that no other brick has will be lost)",
+						command+" force", words...))
 			} else {
 				e.find(mgmt.Notice, "job-waits", at, job+" is complete.", commit)
 			}

@@ -65,7 +65,7 @@ func (c *crawler) watchBrick(ctx context.Context) {
 			continue
 		}
 		if err := c.awaitBrick(ctx); err != nil {
-			c.s.log.Error("cannot see whether the brick lost power", "brick", c.s.bricks[c.child], "error", err)
+			c.s.log.Error("cannot check whether the brick lost power", "brick", c.s.bricks[c.child], "error", err)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func isQuarantined(ctx context.Context, brick xlator.Xlator) bool {
 // or ctx ends. All bricks of the set are waited for; after a blackout only for confirmPatience.
 func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 	log, began := c.s.log.With("brick", c.s.bricks[c.child]), time.Now()
-	log.Info("the brick's machine lost power; the other bricks are told to blame it for what it may have forgotten")
+	log.Info("the brick's machine lost power; asking the other bricks to mark what it may have lost for healing")
 	all := make([]xlator.Xlator, len(c.s.children))
 	for i := range all {
 		if i == c.child {
@@ -137,7 +137,7 @@ func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 			quorumSince = time.Now()
 		}
 		if err == nil {
-			log.Info("the brick is confirmed: clients may come", "took", time.Since(began))
+			log.Info("the brick is confirmed and can admit clients", "took", time.Since(began))
 			return nil
 		}
 		if ctx.Err() == nil && err.Error() != said {

@@ -138,7 +138,8 @@ func (c *crawler) dropTombstones(ctx context.Context) {
 			continue
 		}
 		if err := c.s.engine.DropTombstones(ctx, c.child); err != nil && ctx.Err() == nil {
-			c.s.log.Debug("tombstones stay until the next look", "brick", c.s.bricks[c.child], "error", err)
+			c.s.log.Debug("cannot clean up tombstones; will retry on the next crawl",
+				"brick", c.s.bricks[c.child], "error", err)
 		}
 	}
 }
@@ -168,7 +169,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 		})
 	}
 	if err != nil && ctx.Err() == nil {
-		c.s.log.Warn("a crawl ended early", "brick", c.s.bricks[c.child], "error", err)
+		c.s.log.Warn("a crawl was interrupted", "brick", c.s.bricks[c.child], "error", err)
 	}
 	r.End, r.Healed, r.SplitBrain, r.Failed = time.Now(), t.healed, t.split, t.failed
 	if r.Healed+r.SplitBrain+r.Failed > 0 {
@@ -204,7 +205,7 @@ func (c *crawler) notForeign(ctx context.Context) {
 	}
 	q := &fop.RemovexattrReq{Req: asHealer, GFID: fop.RootGFID, Names: []string{fop.ForeignXattr}, Internal: true}
 	if _, err := c.s.children[c.child].Removexattr(ctx, q); err != nil {
-		c.s.log.Info("the brick's files are gone through once more", "brick", c.s.bricks[c.child], "error", err)
+		c.s.log.Info("crawling the brick again", "brick", c.s.bricks[c.child], "error", err)
 	}
 }
 
@@ -273,7 +274,7 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 	c.busy[g] = true
 	c.mu.Unlock()
 	if err := c.s.forgetGone(ctx, c.child, g); err != nil && ctx.Err() == nil {
-		c.s.log.Info("marks against bricks that are gone stay", "gfid", g, "error", err)
+		c.s.log.Info("cannot clear the pending counters of removed bricks", "gfid", g, "error", err)
 	}
 	do := c.s.engine.Inode
 	if full {

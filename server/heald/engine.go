@@ -35,7 +35,7 @@ func NewEngine(n *volfile.Node, children []xlator.Xlator, log *slog.Logger) (Eng
 		cfg.Keys = append(cfg.Keys, changelog.KeyPrefix+name)
 	}
 	if len(cfg.Keys) != len(children) {
-		return nil, fmt.Errorf("set %s has %d bricks and %d names for their marks", n.Name, len(children),
+		return nil, fmt.Errorf("set %s has %d bricks but %d pending xattr names", n.Name, len(children),
 			len(cfg.Keys))
 	}
 	if arbiters, _ := n.Get("arbiter-count"); arbiters != "" && arbiters != "0" {

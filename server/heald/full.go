@@ -22,7 +22,8 @@ func (c *crawler) orderFull() {
 	c.full = true // under the lock, or a crawl that ends now would remove the file
 	c.mu.Unlock()
 	if err != nil {
-		c.s.log.Warn("this heal full ends if the heal daemon does", "brick", c.s.bricks[c.child], "error", err)
+		c.s.log.Warn("this full heal will not resume if the heal daemon restarts",
+			"brick", c.s.bricks[c.child], "error", err)
 	}
 	c.wake(false)
 }
@@ -36,6 +37,7 @@ func (c *crawler) fullIsDue() bool {
 // fullHasEnded notes that no heal full is due; mu is held.
 func (c *crawler) fullHasEnded() {
 	if err := os.Remove(c.dueFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.s.log.Info("the next heal daemon repeats this heal full", "brick", c.s.bricks[c.child], "error", err)
+		c.s.log.Info("this full heal will be repeated when the heal daemon restarts",
+			"brick", c.s.bricks[c.child], "error", err)
 	}
 }

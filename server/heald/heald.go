@@ -53,10 +53,10 @@ type Daemon struct {
 func Run(ctx context.Context, cfg Config) error {
 	pid, err := brickproc.Lock(cfg.PidFile)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return errors.New("another heal daemon runs on this node already")
+		return errors.New("another heal daemon is already running on this node")
 	}
 	if err != nil {
-		return fmt.Errorf("cannot keep the pid file: %w", err)
+		return fmt.Errorf("cannot write or lock the pid file: %w", err)
 	}
 	defer pid.Close()
 	admin, err := mgmt.ListenAdmin(cfg.Socket)
@@ -69,7 +69,7 @@ func Run(ctx context.Context, cfg Config) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { d.tend(ctx) })
 	wg.Go(func() { d.serveAdmin(ctx, admin) })
-	cfg.Log.Info("the heal daemon runs")
+	cfg.Log.Info("the heal daemon has started")
 	said := ""
 	mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) (again bool) {
 		said = ""
@@ -82,7 +82,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}, func(err error) {
 		if text := err.Error(); text != said {
 			said = text
-			cfg.Log.Info("the daemon does not tell of changes", "reason", text)
+			cfg.Log.Info("cannot watch the daemon for changes", "reason", text)
 		}
 	})
 	cancel()

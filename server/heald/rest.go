@@ -71,7 +71,7 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 	case !mayRest && s.rests():
 		next, err := d.open(s.spec)
 		if err != nil {
-			s.log.Error("the set cannot be woken", "error", err)
+			s.log.Error("cannot reactivate an idle replica set", "error", err)
 			return
 		}
 		next.takeOver(s)

@@ -117,7 +117,7 @@ func (s *set) configure(n *volfile.Node) {
 func (s *set) event(i int, e xlator.Event) {
 	if e.Kind == xlator.ChildSlow {
 		if c, can := s.children[i].(xlator.Ejector); can {
-			s.log.Warn("a brick is slow; healing gives it up", "brick", s.bricks[i], "reason", e.Reason)
+			s.log.Warn("a brick is slow; healing continues without it", "brick", s.bricks[i], "reason", e.Reason)
 			c.Eject(e.Reason)
 		}
 		return

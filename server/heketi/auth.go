@@ -43,7 +43,7 @@ func (c *Config) authenticate(r *http.Request, clean string) error {
 		return refuse(http.StatusUnauthorized, "Required authorization token not found")
 	}
 	if len(header) != 2 || !strings.EqualFold(header[0], "bearer") {
-		return refuse(http.StatusBadRequest, "The header Authorization must be: bearer TOKEN")
+		return refuse(http.StatusBadRequest, "The Authorization header must be: bearer TOKEN")
 	}
 	var got claims
 	_, err := jwt.ParseWithClaims(header[1], &got, c.key, jwt.WithExpirationRequired(),

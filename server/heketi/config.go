@@ -33,17 +33,18 @@ type Config struct {
 func ParseConfig(text []byte, getenv func(string) string, open bool) (*Config, error) {
 	c := &Config{open: open}
 	if err := json.Unmarshal(text, c); err != nil {
-		return nil, fmt.Errorf("it is no heketi.json: %w", err)
+		return nil, fmt.Errorf("not a valid heketi.json: %w", err)
 	}
 	c.Port = cmp.Or(getenv("HEKETI_HTTP_PORT"), c.Port, "8080")
 	c.JWT.Admin.Key = cmp.Or(getenv("HEKETI_ADMIN_KEY"), c.JWT.Admin.Key)
 	c.JWT.User.Key = cmp.Or(getenv("HEKETI_USER_KEY"), c.JWT.User.Key)
 	c.GlusterFS.ZoneChecking = cmp.Or(getenv("HEKETI_ZONE_CHECKING"), c.GlusterFS.ZoneChecking)
 	if _, err := strconv.ParseUint(c.Port, 10, 16); err != nil {
-		return nil, fmt.Errorf("port %q is no number up to 65535", c.Port)
+		return nil, fmt.Errorf("port %q is not a valid port number", c.Port)
 	}
 	if !open && c.JWT.Admin.Key == "" {
-		return nil, errors.New("it has no jwt.admin.key; add one, or let everybody in with --heketi-disable-auth")
+		return nil, errors.New(
+			"it has no jwt.admin.key; add one, or allow unauthenticated access with --heketi-disable-auth")
 	}
 	return c, nil
 }

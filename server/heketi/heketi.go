@@ -55,9 +55,9 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) {
 		ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug)}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
-	s.Log.Info("heketi's API is served", "address", l.Addr().String(), "authentication", !s.Config.open)
+	s.Log.Info("serving the heketi API", "address", l.Addr().String(), "authentication", !s.Config.open)
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		s.Log.Error("heketi's API is not served any more", "error", err)
+		s.Log.Error("stopped serving the heketi API", "error", err)
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *Server) mux() *http.ServeMux {
 		"GET /operations":    s.queue.count,
 		"GET /blockvolumes":  always(map[string][]string{"blockvolumes": {}}, nil),
 		"POST /blockvolumes": always(nil, noBlockVolumes()),
-		"/db/":               always(nil, refuse(http.StatusNotImplemented, "gofs has no second database")),
+		"/db/":               always(nil, refuse(http.StatusNotImplemented, "gofs has no separate heketi database")),
 		"/":                  always(nil, refuse(http.StatusNotFound, "Invalid path or request")),
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, h) })

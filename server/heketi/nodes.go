@@ -85,7 +85,7 @@ func (s *Server) addNode(r *http.Request) (any, error) {
 func (s *Server) register(ctx context.Context, q *nodeRequest) (location string, err error) {
 	host := q.Hostnames.Storage[0]
 	if err := do(ctx, s, mgmt.PeerProbe, &mgmt.NameReq{Name: host}); err != nil {
-		return "", fmt.Errorf("%s cannot join the pool; does gofs daemon run there? %w", host, err)
+		return "", fmt.Errorf("%s cannot join the pool; is gofs daemon running there? %w", host, err)
 	}
 	labels := &mgmt.PeerSetReq{Host: host, Zone: strconv.Itoa(q.Zone), State: mgmt.Enabled,
 		Tags: mgmt.TagChange{Set: q.Tags}}

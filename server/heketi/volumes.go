@@ -113,7 +113,7 @@ func (s *Server) volumeInfo(_ *http.Request, v *store.Volume) (any, error) {
 }
 
 func noBlockVolumes() error {
-	return refuse(http.StatusBadRequest, "gofs has no block volumes; create a file volume")
+	return refuse(http.StatusBadRequest, "gofs does not support block volumes; create a file volume")
 }
 
 // identify returns the UUID, name and label of a new volume. name is "" for one made of the id.
@@ -136,7 +136,7 @@ func (q *volumeRequest) copies() (int, error) {
 	case kind == "" || kind == "none":
 		return 1, nil
 	case kind != "replicate":
-		return 0, invalid("durability: gofs has replicate and none, and no disperse volumes")
+		return 0, invalid("durability: gofs supports replicate and none, but not disperse volumes")
 	case replica < 0 || replica > 3:
 		return 0, refuse(http.StatusBadRequest, "Invalid replica value")
 	default:
@@ -180,7 +180,7 @@ func (s *Server) createVolume(r *http.Request) (any, error) {
 	case len(q.Clusters) > 0 && !slices.Contains(q.Clusters, cluster.ID):
 		return nil, refuse(http.StatusBadRequest, "Cluster id %s not found", q.Clusters[0])
 	case !cluster.File:
-		return nil, refuse(http.StatusBadRequest, "The cluster allows no file volumes; see cluster setflags")
+		return nil, refuse(http.StatusBadRequest, "The cluster does not allow file volumes; see cluster setflags")
 	}
 	p, err := q.translate(s.Config)
 	return change(func(ctx context.Context) (string, error) {
@@ -197,7 +197,7 @@ func (s *Server) allocated(ctx context.Context, name, uuid string, err error) er
 	case mgmt.ErrorCode(err) == mgmt.CodeExists:
 		err = fmt.Errorf("Volume name '%s' already in use", name)
 	case s.volume(idOf(uuid)) != nil && do(ctx, s, mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: name, ID: uuid}) == nil:
-		err = fmt.Errorf("%w; it was deleted again", err)
+		err = fmt.Errorf("%w; the new volume was deleted", err)
 	}
 	return fmt.Errorf("Failed to allocate new volume: %w", err)
 }

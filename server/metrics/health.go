@@ -10,20 +10,25 @@ import (
 // What a node shows of the whole pool. Several nodes show the same, so that it is known while some are away.
 var (
 	poolQuorum = desc("pool_quorum", "Whether the pool's configuration can be changed from this node.")
-	poolNodes  = desc("pool_nodes", "Nodes of the pool.")
-	nodesAway  = desc("pool_nodes_away", "Nodes that do not answer this one.")
-	findings   = desc("findings", "What gofs doctor finds.", "severity", "check")
-	certEnd    = desc("certificate_end_time_seconds", "When the operator's certificate ends, Unix time.", "file")
-	deviceRoom = desc("device_bytes", "What a device of this node can promise to volumes.", "device", "state")
+	poolNodes  = desc("pool_nodes", "Number of nodes in the pool.")
+	nodesAway  = desc("pool_nodes_away", "Number of nodes that this node cannot reach.")
+	findings   = desc("findings", "Number of problems reported by gofs doctor.", "severity", "check")
+	certEnd    = desc("certificate_end_time_seconds", "Expiry of the operator-supplied certificate, as Unix time.",
+		"file")
+	deviceRoom = desc("device_bytes", "Capacity of a device on this node for provisioning volumes, in bytes.",
+		"device", "state")
 
-	healPending = desc("volume_heal_entries", "Entries that are to be healed.", "volume")
+	healPending = desc("volume_heal_entries", "Entries waiting to be healed.", "volume")
 	splitBrain  = desc("volume_split_brain_entries", "Entries in split-brain.", "volume")
-	volumeBytes = desc("volume_bytes", "Room of a volume: its size, or what its disks hold.", "volume", "state")
-	setQuorum   = desc("set_quorum", "Whether enough bricks of a set serve for its files to be used.", "volume", "set")
-	setMissing  = desc("set_copies_missing", "Bricks of a set that are not known to serve.", "volume", "set")
+	volumeBytes = desc("volume_bytes", "Capacity of a volume in bytes: its size limit, or the capacity of its disks.",
+		"volume", "state")
+	setQuorum = desc("set_quorum",
+		"Whether enough bricks of a replica set are online for its files to be available.", "volume", "set")
+	setMissing = desc("set_copies_missing", "Bricks of a replica set that are offline or in an unknown state.",
+		"volume", "set")
 
-	jobState    = desc("job_state", "1 for the state of a rebalance, drain or healing.", "volume", "kind", "state")
-	jobTimeLeft = desc("job_left_seconds", "How long a job will take, if that is known.", "volume", "kind")
+	jobState    = desc("job_state", "1 for the current state of a rebalance, drain or heal.", "volume", "kind", "state")
+	jobTimeLeft = desc("job_left_seconds", "Estimated time remaining for a job, if known.", "volume", "kind")
 )
 
 // health shows the pool as the node with UUID self sees it.

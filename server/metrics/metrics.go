@@ -115,36 +115,37 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 // What is shown. side is brick or mount; the label of the other one is empty.
 var (
 	buildInfo     = desc("build_info", "Version of the daemon.", "version", "goversion")
-	up            = desc("up", "1: the daemon runs.", "node")
+	up            = desc("up", "1 if the daemon is running.", "node")
 	nodeUp        = desc("node_up", "Whether another node of the pool is connected.", "node", "hostname")
 	auditEvents   = desc("audit_events_total", "Events in the daemon's audit trail.", "event", "outcome")
 	volumeStarted = desc("volume_started", "Whether a volume is started.", "volume")
-	brickUp       = desc("brick_up", "Whether a brick of this node serves.", "volume", "brick")
-	brickBytes    = desc("brick_bytes", "Size of the filesystem below a brick.", "volume", "brick", "state")
-	brickInodes   = desc("brick_inodes", "Inodes of the filesystem below a brick.", "volume", "brick", "state")
-	brickClients  = desc("brick_clients", "Clients connected with a brick.", "volume", "brick")
-	locks         = desc("brick_locks", "Locks that are granted and that are waited for.", "volume", "brick", "state")
-	inFlight      = desc("brick_calls_in_flight", "Calls that a brick has not answered yet.", "volume", "brick")
+	brickUp       = desc("brick_up", "Whether a brick on this node is online.", "volume", "brick")
+	brickBytes    = desc("brick_bytes", "Size of a brick's filesystem.", "volume", "brick", "state")
+	brickInodes   = desc("brick_inodes", "Inodes of a brick's filesystem.", "volume", "brick", "state")
+	brickClients  = desc("brick_clients", "Clients connected to a brick.", "volume", "brick")
+	locks         = desc("brick_locks", "Granted and waiting locks.", "volume", "brick", "state")
+	inFlight      = desc("brick_calls_in_flight", "Requests in progress on a brick.", "volume", "brick")
 
-	jobRuns = desc("rebalance_running", "Whether this node still has a part of the volume's rebalance.", "volume",
+	jobRuns = desc("rebalance_running", "Whether this node still has work in the volume's rebalance.", "volume",
 		"kind")
-	jobFiles = desc("rebalance_files", "Files that this node has looked at in the volume's last rebalance.", "volume",
+	jobFiles = desc("rebalance_files", "Files that this node has scanned in the volume's last rebalance.", "volume",
 		"kind", "outcome")
 	jobBytes = desc("rebalance_bytes", "Bytes that this node has moved in the volume's last rebalance.", "volume",
 		"kind")
-	jobLeft = desc("rebalance_seconds_left", "How long this node's part will take, if that is known.", "volume",
+	jobLeft = desc("rebalance_seconds_left",
+		"Estimated time remaining for this node's share of the rebalance, if known.", "volume",
 		"kind")
 
-	fopSeconds = desc("fop_duration_seconds", "How long file operations took.", "side", "volume", "brick", "mount",
+	fopSeconds = desc("fop_duration_seconds", "Latency of file operations.", "side", "volume", "brick", "mount",
 		"fop")
-	fopErrors = desc("fop_errors_total", "File operations that failed; that a name does not exist is a failure too.",
+	fopErrors = desc("fop_errors_total", "Failed file operations, including lookups of names that do not exist.",
 		"side", "volume", "brick", "mount", "fop")
-	ioBytes = desc("io_bytes_total", "Bytes of file content that programs read and wrote.", "side", "volume",
+	ioBytes = desc("io_bytes_total", "Bytes of file data read and written by applications.", "side", "volume",
 		"brick", "mount", "op")
-	openFiles = desc("open_files", "Files that are open.", "side", "volume", "brick", "mount")
+	openFiles = desc("open_files", "Number of open files.", "side", "volume", "brick", "mount")
 	resident  = desc("process_resident_memory_bytes", "Resident memory of a brick or mount.", "side", "volume",
 		"brick", "mount")
-	cpu = desc("process_cpu_seconds_total", "Processor time that a brick or mount has used.", "side", "volume",
+	cpu = desc("process_cpu_seconds_total", "CPU time used by a brick or mount.", "side", "volume",
 		"brick", "mount")
 	goroutines = desc("process_goroutines", "Goroutines of a brick or mount.", "side", "volume", "brick", "mount")
 	started    = desc("process_start_time_seconds", "When a brick or mount was started, Unix time.", "side", "volume",

@@ -30,7 +30,7 @@ func throughSocket(nc net.Conn) mgmt.Access {
 func processOf(nc net.Conn) (int, error) {
 	conn, ok := nc.(syscall.Conn)
 	if !ok {
-		return 0, fmt.Errorf("%T is no socket", nc)
+		return 0, fmt.Errorf("%T is not a socket", nc)
 	}
 	raw, err := conn.SyscallConn()
 	if err != nil {

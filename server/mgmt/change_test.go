@@ -217,7 +217,7 @@ func TestReplaceThatFails(t *testing.T) {
 	n, a := changing(t, 21, 3, 0)
 	a.set(func() { a.refuse = "the disk is full" })
 	wantRefusal(t, n.replace("replace", "b", "new", true),
-		"does not record what the new brick misses: the disk is full")
+		"could not mark the new brick for healing: the disk is full")
 	n.want(t, "a v-client-0, b v-client-1, c v-client-2", "a b c")
 	if _, err := os.Stat(filepath.Join(n.dir, "new")); !os.IsNotExist(err) {
 		t.Errorf("the new directory is left: %v", err)
@@ -225,7 +225,8 @@ func TestReplaceThatFails(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(n.dir, "full", "x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	wantRefusal(t, n.replace("replace", "b", "full", true), "holds x: a brick that is to be filled has to be empty")
+	wantRefusal(t, n.replace("replace", "b", "full", true),
+		"contains x: a brick must be empty before it is healed from its replicas")
 	if _, err := xattr.LGet(filepath.Join(n.dir, "full"), "trusted.glusterfs.volume-id"); !errors.Is(err,
 		xattr.ENOATTR) {
 		t.Errorf("a refused directory was marked: %v", err)
@@ -237,8 +238,8 @@ func TestReplaceThatFails(t *testing.T) {
 func TestOnlyGoodCopy(t *testing.T) {
 	n, a := changing(t, 22, 3, 1)
 	a.set(func() { a.blames["c"] = []mgmt.Blame{{GFID: "g", Bricks: []string{"v-client-0"}}} })
-	const only = "The only good copy of 1 or more files would go: what stays has missed changes of them; wait until " +
-		"they are healed: gofs volume heal v info"
+	const only = "The only good copy of 1 or more files would be lost, because the remaining bricks are out of date; " +
+		"wait until they are healed: gofs volume heal v info"
 	wantRefusal(t, n.replace("replace", "b", "new", true), only)
 	wantRefusal(t, n.replace("start", "b", "b", false), only)
 	wantRefusal(t, n.remove(1, "b", "c"), only)
@@ -256,7 +257,7 @@ func TestOnlyGoodCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantRefusal(t, n.replace("start", "b", "b", false),
-		"No other brick of the same replica set that holds data is running")
+		"No other data brick of the replica set is running")
 }
 
 func TestResetBrick(t *testing.T) {
@@ -412,7 +413,7 @@ func TestReplicaCounts(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(n.dir, "c", ".glusterfs", "00"), 0o700); err != nil { // as a brick that has run
 		t.Fatal(err)
 	}
-	wantRefusal(t, n.add(3, "c"), "holds .glusterfs/00: a brick that is to be filled has to be empty")
+	wantRefusal(t, n.add(3, "c"), "contains .glusterfs/00: a brick must be empty before it is healed from its replicas")
 	if err := n.add(4, "d", "e"); err != nil {
 		t.Fatal(err)
 	}

@@ -100,7 +100,7 @@ type daemon struct {
 func Run(ctx context.Context, cfg Config) error {
 	for _, dir := range []string{cfg.WorkDir, cfg.RunDir, cfg.LogDir} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("cannot make the directory: %w", err)
+			return fmt.Errorf("cannot create the directory: %w", err)
 		}
 	}
 	tcp, err := net.Listen("tcp", net.JoinHostPort(cfg.Address, strconv.Itoa(cfg.Port)))
@@ -189,7 +189,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	}
 	select {
 	case <-ctx.Done():
-		d.cfg.Log.Info("the daemon stops; bricks and mounts go on")
+		d.cfg.Log.Info("the daemon is stopping; bricks and mounts keep running")
 		return nil
 	case err := <-lost:
 		return err
@@ -204,12 +204,13 @@ const maxSocket = 107 - 11
 // left is removed; one that a daemon listens on is not.
 func listenUnix(path string) (net.Listener, error) {
 	if len(path) > maxSocket {
-		return nil, fmt.Errorf("the run directory's path is too long: a socket's may have %d bytes, %s has %d",
+		return nil, fmt.Errorf(
+			"the run directory's path is too long: socket paths are limited to %d bytes, and %s has %d",
 			maxSocket, path, len(path))
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		c.Close()
-		return nil, fmt.Errorf("another daemon listens on %s", path)
+		return nil, fmt.Errorf("another daemon is listening on %s", path)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -54,7 +54,7 @@ func TestCommitLosesNothing(t *testing.T) {
 	os.Mkdir(dir, 0o755)
 	refused(os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o644), "/y/lost+found/file;")
 	os.Mkdir(dir, 0o755)
-	refused(xattr.Set(dir, "trusted.glusterfs.dht", []byte{15: 1}), "new ones in ")
+	refused(xattr.Set(dir, "trusted.glusterfs.dht", []byte{15: 1}), "new files in ")
 	os.MkdirAll(filepath.Join(b.dir, "y", "B\xe4r", "empty"), 0o755)
 	if _, err := a.removal("commit", b.brick("y")); err != nil {
 		t.Errorf("with a directory whose name is not UTF-8: %v", err)
@@ -80,7 +80,7 @@ func TestLastBrickWhileOtherGoes(t *testing.T) {
 	}
 	for _, what := range []string{"start", "force"} {
 		_, err := a.removal(what, a.brick("x"))
-		wantRefusal(t, err, "none would take files")
+		wantRefusal(t, err, "none of them can receive files")
 	}
 }
 
@@ -93,7 +93,7 @@ func TestDrainAllWhileNewOneArrives(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := a.removal("start", a.brick("x"), b.brick("y"))
-	wantRefusal(t, err, "none would take files")
+	wantRefusal(t, err, "none of them can receive files")
 }
 
 // neverServes is the name of a brick whose process never serves.

@@ -33,7 +33,7 @@ func (d *daemon) getState(ctx context.Context, q *mgmt.StateReq) (*mgmt.StateRep
 	case !st.IsDir():
 		return nil, mgmt.Errorf("Output directory does not exist. %s points to a file.", dir)
 	case strings.ContainsRune(q.File, '/'):
-		return nil, mgmt.Errorf("%s is no name for a file in a directory", q.File)
+		return nil, mgmt.Errorf("%s is not a valid file name", q.File)
 	}
 	name := q.File
 	if name == "" {

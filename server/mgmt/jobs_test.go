@@ -192,7 +192,7 @@ func TestGrowAndShrink(t *testing.T) {
 		}
 		return strings.TrimPrefix(showJob(r.Job), "completed, completed 5")
 	})
-	const left = "/new/left; gofs volume remove-brick v BRICKS status says why."
+	const left = "/new/left; gofs volume remove-brick v BRICKS status shows why."
 	if _, err := a.removal("commit", b.brick("new")); err == nil || !strings.Contains(err.Error(), left) {
 		t.Errorf("commit while a file is left: %v", err)
 	}
@@ -298,8 +298,8 @@ func TestDirectoryThatCannotBeWalked(t *testing.T) {
 			return mgmt.VolumeRebalance.Do(ctx, c, &mgmt.RebalanceReq{Name: "v", What: mgmt.OrderStart, Directory: dir})
 		})
 	}
-	wantRefusal(t, start("/current/data"), "is no directory")
-	wantRefusal(t, start("/.glusterfs"), "is no directory")
+	wantRefusal(t, start("/current/data"), "is not a directory")
+	wantRefusal(t, start("/.glusterfs"), "is not a directory")
 	if err := start("/v5/data"); err != nil {
 		t.Error(err)
 	}

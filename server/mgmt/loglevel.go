@@ -46,9 +46,9 @@ func (d *daemon) obeySignals(ctx context.Context) {
 		case sig := <-ch:
 			if sig == syscall.SIGUSR1 {
 				file, err := inspect.Write(d.cfg.RunDir, "gofsd", nil, func(*inspect.Dump) {})
-				d.cfg.Log.Info("dumped the state, as asked by a signal", "file", file, "error", err)
+				d.cfg.Log.Info("received a signal; wrote a state dump", "file", file, "error", err)
 			} else if err := errors.Join(d.cfg.Reopen(), d.trail.Reopen()); err != nil {
-				d.cfg.Log.Warn("cannot open the log again", "error", err)
+				d.cfg.Log.Warn("cannot reopen the log", "error", err)
 			}
 		case <-ctx.Done():
 			return

@@ -28,15 +28,15 @@ func (d *daemon) serveMetrics(ctx context.Context) {
 	}
 	l, err := net.Listen("tcp", d.cfg.Metrics)
 	if err != nil {
-		d.cfg.Log.Warn("no metrics", "error", err)
+		d.cfg.Log.Warn("cannot serve metrics", "error", err)
 		return
 	}
 	s := &http.Server{Handler: metrics.Handler(d.gather), ReadHeaderTimeout: greeting, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 16 << 10}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
-	d.cfg.Log.Info("metrics are served", "url", "http://"+l.Addr().String()+"/metrics")
+	d.cfg.Log.Info("serving metrics", "url", "http://"+l.Addr().String()+"/metrics")
 	if err := s.Serve(&metricsListener{l, d.cfg.MetricsAllow}); !errors.Is(err, http.ErrServerClosed) {
-		d.cfg.Log.Warn("no metrics any more", "error", err)
+		d.cfg.Log.Warn("stopped serving metrics", "error", err)
 	}
 }
 
@@ -57,7 +57,7 @@ func (l *metricsListener) Accept() (net.Conn, error) {
 		if local.Is(nc) || admission.Listed(l.allow, from, net.DefaultResolver.LookupNetIP) {
 			return nc, nil
 		}
-		io.WriteString(nc, "HTTP/1.0 403 Forbidden\r\n\r\nStart the daemon with --metrics-allow and this address.\n")
+		io.WriteString(nc, "HTTP/1.0 403 Forbidden\r\n\r\nAdd your address to the daemon's --metrics-allow flag.\n")
 		nc.Close()
 	}
 }

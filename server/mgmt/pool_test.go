@@ -483,7 +483,7 @@ func TestProbeWithoutMajority(t *testing.T) {
 	// A leader that had not noticed the loss has logged the probe, and its error said so. The entry is committed now.
 	eventually(t, func() string {
 		got := n[1].pool()
-		if strings.Contains(refusal.Error(), "whether the change is made") {
+		if strings.Contains(refusal.Error(), "the outcome of the change is unknown") {
 			got = strings.Replace(got, "4 down; ", "", 1)
 		}
 		if got != "1 voter; 3 down voter; 2 voter" {
@@ -835,7 +835,7 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 	wantPool(t, n[0], "2 voter; 3 voter; 1 voter")
 	n[2].kill()
 	wantPool(t, n[0], "2 voter; 3 down voter; 1 voter")
-	if err := n[0].detach(n[1].host, true); err == nil || !strings.Contains(err.Error(), "cannot decide without") {
+	if err := n[0].detach(n[1].host, true); err == nil || !strings.Contains(err.Error(), "the pool still needs") {
 		t.Errorf("detach of the other voter that is alive: %v", err)
 	}
 	for _, other := range []*testNode{n[2], n[1]} {

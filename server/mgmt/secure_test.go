@@ -51,14 +51,14 @@ func TestInvitation(t *testing.T) {
 	a, b, other := n[0], n[1], n[2]
 	token := a.invite()
 	wantRefusal(t, b.join(other.host, token), "has key "+other.fingerprint())
-	wantRefusal(t, b.join(a.host, token+"x"), "the invitation does not hold")
-	wantRefusal(t, b.join(a.host, "rubbish"), "that is no invitation")
+	wantRefusal(t, b.join(a.host, token+"x"), "the invitation is invalid or has expired")
+	wantRefusal(t, b.join(a.host, "rubbish"), "not a valid invitation")
 	if err := b.join(a.host, token); err != nil {
 		t.Fatal(err)
 	}
 	wantPool(t, a, "2; 1 voter")
 	wantPool(t, b, "1 voter; 2")
-	wantRefusal(t, other.join(a.host, token), "the invitation does not hold")
+	wantRefusal(t, other.join(a.host, token), "the invitation is invalid or has expired")
 	wantPool(t, other, "3 voter")
 }
 

@@ -21,7 +21,7 @@ import (
 func (d *daemon) withNamedSocket(tcp, socket net.Listener) []net.Listener {
 	named, err := local.ListenDaemon(tcp.Addr().(*net.TCPAddr).AddrPort())
 	if err != nil {
-		d.cfg.Log.Warn("root on this machine is recognized through the socket in the run directory only", "error", err)
+		d.cfg.Log.Warn("root on this machine must connect through the socket in the run directory", "error", err)
 		return []net.Listener{tcp, socket}
 	}
 	return []net.Listener{tcp, socket, named}
@@ -106,7 +106,7 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 			peer = nil
 		}
 		if err := d.pool.Serve(ctx, nc, kind, peer); err != nil {
-			d.cfg.Log.Debug("a peer's connection ended", "from", nc.RemoteAddr().String(), "kind", string(kind),
+			d.cfg.Log.Debug("a peer's connection closed", "from", nc.RemoteAddr().String(), "kind", string(kind),
 				"reason", err)
 		}
 		return

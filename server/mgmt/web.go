@@ -36,7 +36,7 @@ func (d *daemon) openSite() *site {
 	s := &site{pool: d.pool, cfg: web.Config{Routes: d.routes, State: d.pool.State, Node: d.pool.Self(),
 		CatchUp: d.pool.CatchUp, Version: d.cfg.Version, Audit: d.trail.Add, Log: d.cfg.Log}}
 	if err := s.listen(d.cfg.Web); err != nil {
-		d.cfg.Log.Warn("no web page and no REST API", "error", err)
+		d.cfg.Log.Warn("cannot serve the web page and the REST API", "error", err)
 	}
 	mgmt.LoginCreate.Handle(d.routes, s.createLogin)
 	mgmt.LoginList.Handle(d.routes, s.logins)
@@ -65,9 +65,9 @@ func (s *site) serve(ctx context.Context) {
 	if s.listener == nil {
 		return
 	}
-	s.cfg.Log.Info("the web page and the REST API are served", "url", s.url())
+	s.cfg.Log.Info("serving the web page and the REST API", "url", s.url())
 	if err := web.Serve(ctx, s.listener, s.cfg); err != nil {
-		s.cfg.Log.Warn("no web page and no REST API any more", "error", err)
+		s.cfg.Log.Warn("stopped serving the web page and the REST API", "error", err)
 	}
 }
 
@@ -118,7 +118,7 @@ func (s *site) revokeLogin(ctx context.Context, q *mgmt.NameReq) error {
 func (s *site) authority() (*web.Authority, error) {
 	key := s.pool.State().Web.Key
 	if key == nil {
-		return nil, mgmt.Errorf("the pool has no login; 'gofs login create NAME' makes one, and the authority with it")
+		return nil, mgmt.Errorf("the pool has no login, and therefore no CA yet; 'gofs login create NAME' creates both")
 	}
 	return web.NewAuthority(key)
 }

@@ -57,9 +57,9 @@ type process struct {
 func Run(ctx context.Context, cfg Config) error {
 	pid, err := brickproc.Lock(cfg.PidFile)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return errors.New("another process rebalances this volume on this node already")
+		return errors.New("another process is already rebalancing this volume on this node")
 	} else if err != nil {
-		return fmt.Errorf("cannot keep the pid file: %w", err)
+		return fmt.Errorf("cannot write or lock the pid file: %w", err)
 	}
 	defer pid.Close()
 	s, err := loadState(cfg.StateFile, cfg.Job)
@@ -92,7 +92,7 @@ func Run(ctx context.Context, cfg Config) error {
 	wg.Go(func() { p.followDaemon(ctx, attended) })
 	p.work(ctx, volfiles, attended)
 	if err := s.save(); err != nil {
-		cfg.Log.Error("the state cannot be saved: a process that follows begins further back", "error", err)
+		cfg.Log.Error("cannot save the progress; a restart will repeat some work", "error", err)
 	}
 	return nil
 }
@@ -114,9 +114,9 @@ func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
 		}
 		if is := time.Since(heard) < aloneFor; is != was {
 			if was = is; is {
-				p.cfg.Log.Info("the daemon answers, and knows a leader of the pool")
+				p.cfg.Log.Info("the daemon is responding and the pool has a leader")
 			} else {
-				p.cfg.Log.Warn("the work rests, as the daemon is silent or knows no leader of the pool")
+				p.cfg.Log.Warn("pausing: the daemon is not responding or the pool has no leader")
 			}
 			select {
 			case attended <- is:
@@ -191,10 +191,10 @@ func (p *process) walkWith(ctx context.Context, text string) {
 	switch err := w.walk(ctx); {
 	case err == nil:
 		p.state.complete()
-		p.cfg.Log.Info("all is done", "files", p.state.progress().Files)
+		p.cfg.Log.Info("rebalance completed", "files", p.state.progress().Files)
 	case ctx.Err() == nil:
 		p.state.fail(err)
-		p.cfg.Log.Error("it cannot go on", "error", err)
+		p.cfg.Log.Error("rebalance cannot continue", "error", err)
 	}
 }
 

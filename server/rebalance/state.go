@@ -92,7 +92,7 @@ func loadState(path, job string) (*state, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return nil, fmt.Errorf("cannot read where the work was left: %w", err)
+		return nil, fmt.Errorf("cannot read the saved progress: %w", err)
 	default:
 		if err := json.Unmarshal(text, &s.saved); err != nil || s.saved.Job != job {
 			s.saved = saved{}

@@ -79,7 +79,7 @@ func (w *walker) awaitAll(ctx context.Context) error {
 		away := w.volume.Away()
 		w.state.count(func(p *mgmt.RebalanceProgress) {
 			if p.Waiting = ""; len(away) > 0 {
-				p.Waiting = "Its process connects to the bricks"
+				p.Waiting = "Its process is connecting to the bricks"
 			}
 			if len(away) > 0 && time.Since(begin) > patience {
 				p.Waiting = w.notConnected(away)
@@ -99,12 +99,13 @@ func (w *walker) awaitAll(ctx context.Context) error {
 // A replica set is away as soon as it has no quorum. Its removal would lose the files on a brick that is left.
 func (w *walker) notConnected(subvolumes []string) string {
 	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") {
-		return fmt.Sprintf("It goes on when these replica sets have a quorum: %s. For each brick that is lost for "+
-			"good, give: gofs volume replace-brick %s BRICK NEW-BRICK commit force", strings.Join(subvolumes, ", "),
+		return fmt.Sprintf("It will resume when these replica sets have a quorum: %s. For each brick that is "+
+			"permanently lost, run: gofs volume replace-brick %s BRICK NEW-BRICK commit force",
+			strings.Join(subvolumes, ", "),
 			w.cfg.VolfileID)
 	}
-	return fmt.Sprintf("It goes on when these bricks can be used: %s. If they are lost for good, stop it, and give: "+
-		"gofs volume remove-brick %s %s force", strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
+	return fmt.Sprintf("It will resume when these bricks are available: %s. If they are permanently lost, stop it "+
+		"and run: gofs volume remove-brick %s %s force", strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
 }
 
 // begin finds the directory with which the walk begins. names lead there from the root.
@@ -257,7 +258,7 @@ func (w *walker) note(in *dht.Contents, relayout bool) {
 	})
 }
 
-var errUnarranged = errors.New("not all of its names could be put in place; a brick may be full")
+var errUnarranged = errors.New("not all of its entries could be placed on their subvolumes; a brick may be full")
 
 // goneTries is how often a step is tried that misses a name in a directory which is there.
 const goneTries = 3

@@ -86,7 +86,7 @@ func TestInodesUsedUp(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			walk(t, ctx, p, volume(t, subs, opts))
-			if why := p.state.progress().Waiting; !strings.Contains(why, "v-dht-client-0 has no room or no inodes") {
+			if why := p.state.progress().Waiting; !strings.Contains(why, "v-dht-client-0 has no free space or inodes") {
 				t.Errorf("it waits for: %s", why)
 			}
 		})

@@ -50,7 +50,7 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 	login, volume := loginOf(r), cmp.Or(r.PathValue("name"), r.PathValue("source"))
 	from := fmt.Sprintf("%s (login %s)", hostOf(r.RemoteAddr), login.Name)
 	if login.ReadOnly && o.verb != http.MethodGet {
-		err := &mgmt.Error{Code: mgmt.CodeNotAllowed, Message: "login " + login.Name + " may only read"}
+		err := &mgmt.Error{Code: mgmt.CodeNotAllowed, Message: "login " + login.Name + " is read-only"}
 		s.note(from, o, nil, err)
 		answer(w, nil, err)
 		return
@@ -117,7 +117,7 @@ func (s *server) outcome(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	refuse(w, http.StatusGone, mgmt.CodeInternal,
-		"this node does not know that change, or not any more; look whether it was made, and send it again if not")
+		"that change is unknown to this node or has expired; check whether it took effect, and send it again if not")
 }
 
 // await answers with the outcome of c, or with where that will be.
@@ -178,7 +178,7 @@ func (o *operation) read(r *http.Request) (any, error) {
 			return nil, err
 		}
 		if _, err := d.Token(); err != io.EOF {
-			return nil, errors.New("something follows its JSON")
+			return nil, errors.New("unexpected data after the JSON value")
 		}
 	}
 	values := r.URL.Query()

@@ -39,7 +39,7 @@ func openAPI(version string) (object, error) {
 	}
 	return object{"openapi": "3.1.0", "paths": paths, "security": []object{{"login": []string{}}},
 		"info": object{"title": "gofs", "version": version,
-			"description": "The commands of gofs, on any node of a pool. Sizes are bytes."},
+			"description": "The management API of gofs, available on every node of a pool. Sizes are in bytes."},
 		"components": object{"schemas": d.schemas, "securitySchemes": object{"login": object{
 			"type": "http", "scheme": "bearer", "description": "A token from 'gofs login create NAME'."}}},
 	}, d.err
@@ -48,18 +48,18 @@ func openAPI(version string) (object, error) {
 func (d *description) operation(o *operation) object {
 	responses := object{
 		"200":     content("Done.", d.named(o.reply)),
-		"default": content("Refused, with the reason.", d.named(reflect.TypeFor[mgmt.Error]())),
+		"default": content("The request failed; the body gives the reason.", d.named(reflect.TypeFor[mgmt.Error]())),
 	}
 	tag := strings.Split(o.path, "/")[2]
 	if o.verb != http.MethodGet || tag == "changes" {
-		responses["202"] = content("It goes on. GET the location for the outcome.",
+		responses["202"] = content("Still in progress. GET the URL in the Location header for the result.",
 			d.named(reflect.TypeFor[rest.Accepted]()))
 	}
 	out := object{"summary": o.summary, "operationId": strings.ReplaceAll(strings.ToLower(o.summary), " ", "_"),
 		"tags": []string{tag}, "responses": responses,
 		"parameters": append(d.parameters(o, "path", o.inPath), d.parameters(o, "query", o.query)...)}
 	if body := d.body(o); o.hasBody() && len(body.Properties) > 0 {
-		out["requestBody"] = content("A field that is left out is zero, empty or false.", body)
+		out["requestBody"] = content("Omitted fields are zero, empty or false.", body)
 	}
 	return out
 }
@@ -108,7 +108,7 @@ func (d *description) named(t reflect.Type) *jsonschema.Schema {
 	case reflect.Slice:
 		return &jsonschema.Schema{Type: "array", Items: d.named(t.Elem())}
 	case reflect.Interface:
-		return &jsonschema.Schema{Description: "What the change would have been answered with."}
+		return &jsonschema.Schema{Description: "The response to the original request."}
 	}
 	d.schemas[t.Name()] = d.schema(t)
 	walk(d.schemas[t.Name()], func(s *jsonschema.Schema) {

@@ -88,7 +88,7 @@ func (s *server) handler() http.Handler {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			w.Header().Set("Connection", "close")
 			refuse(w, http.StatusUnauthorized, mgmt.CodeNotAllowed,
-				"the token is missing, wrong or revoked; 'gofs login create NAME' on a server makes one")
+				"the token is missing, wrong or revoked; create one on a server with 'gofs login create NAME'")
 			return
 		}
 		visitOf(r.Context()).Proven()

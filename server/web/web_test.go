@@ -128,7 +128,7 @@ func TestRequests(t *testing.T) {
 		{"GET", "v/heal?info.split=perhaps", "", 400, "cannot be"},
 		{"POST", "v/heal", "", 400, "one of index, full"},
 		{"POST", "v/heal", `{"waht":"full"}`, 400, "waht"},
-		{"POST", "v/heal", `{"what":"full"}{}`, 400, "follows"},
+		{"POST", "v/heal", `{"what":"full"}{}`, 400, "unexpected data"},
 		{"POST", "v/heal", strings.Repeat(" ", mostBody+1), 400, "too large"},
 		{"GET", "none/heal", "", 404, "does not exist"},
 		{"GET", "cut/heal", "", 503, "Quorum"},

@@ -200,7 +200,7 @@ func daemonLevel(t *testing.T, c *cluster) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.Count(string(text), "dumped the state")
+		return strings.Count(string(text), "wrote a state dump")
 	}
 	dump := func() {
 		t.Helper()

@@ -23,7 +23,7 @@ func TestAuditTrail(t *testing.T) {
 		` volume start +root.* v\n`,
 		` mount +127\.\S+ +v\n`,
 		` volume set +root.* v auth.reject=127\.\*\n`,
-		` mount +127\.\S+ +v \(refused: .*auth.reject says so.*\)\n`,
+		` mount +127\.\S+ +v \(refused: .*it matches auth.reject.*\)\n`,
 		` volume stop +root.* v \(refused: only root .*\)\n`,
 	}
 	c.waitFor(30*time.Second, func() error { // the mount tries again

@@ -27,8 +27,8 @@ func TestServerIsLate(t *testing.T) {
 		least, most        time.Duration
 	}{
 		{c.addr + ":/nosuch", "_netdev", "Volume nosuch does not exist", 0, 3 * time.Second},
-		{"127.0.0.1:/v", "defaults", "127.0.0.1 does not answer", 0, 3 * time.Second},
-		{"127.0.0.1:/v", "_netdev,retry=2", "127.0.0.1 does not answer", 2 * time.Second, 10 * time.Second},
+		{"127.0.0.1:/v", "defaults", "127.0.0.1 is not responding", 0, 3 * time.Second},
+		{"127.0.0.1:/v", "_netdev,retry=2", "127.0.0.1 is not responding", 2 * time.Second, 10 * time.Second},
 	} {
 		c.refused(f.source, f.opts, f.want, f.least, f.most)
 	}

@@ -257,7 +257,7 @@ func TestAddedBrickWaits(t *testing.T) {
 	frozen := c.mount("")
 	syscall.Kill(frozen.pid, syscall.SIGSTOP)
 	defer syscall.Kill(frozen.pid, syscall.SIGCONT)
-	const waits = "A new brick starts when all clients use the present list of bricks"
+	const waits = "A new brick will start when all clients use the current brick list"
 	if out := c.must("volume", "add-brick", "v", "replica", "3", c.addr+":"+c.bricks[2],
 		"force"); !strings.Contains(out, "success") || !strings.Contains(out, waits) {
 		t.Errorf("add-brick said %q", out)
@@ -308,7 +308,7 @@ func TestOneCopyToThree(t *testing.T) {
 	}
 	out := c.must(append([]string{"volume", "add-brick", "v", "replica", "3"},
 		append(c.brickNames()[2:], "force")...)...)
-	if !strings.Contains(out, "it joins by itself when the other copies of its replica set are complete") {
+	if !strings.Contains(out, "it will join automatically once the other bricks of its replica set are healed") {
 		t.Errorf("add-brick said %q", out)
 	}
 	w.await(20)

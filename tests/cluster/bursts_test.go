@@ -83,7 +83,7 @@ func takeTurns(c *cluster, programs int, d disturbance, meanwhile func(*rand.Ran
 			w.fail("the local tree and that of a new mount: %s", how)
 		}
 	}
-	if lost := c.sh("grep -h 'did not come to the bricks' %s/log/m*.log || true", c.dir); lost != "" {
+	if lost := c.sh("grep -h 'did not reach the bricks' %s/log/m*.log || true", c.dir); lost != "" {
 		c.t.Errorf("changes were lost, although there always was a quorum:\n%s", lost)
 	}
 }

@@ -36,7 +36,7 @@ func TestConfinedBricks(t *testing.T) {
 			}
 		}
 		text := c.sh("cat %s/log/bricks/*-d%d-b.log", c.dir, i)
-		if strings.Contains(text, "can do more than he should") {
+		if strings.Contains(text, "is not fully sandboxed") {
 			t.Errorf("brick %d says:\n%s", i, text)
 		}
 	}

@@ -142,8 +142,8 @@ func TestSourceOfAnotherSet(t *testing.T) {
 	if _, err := os.Stat(c.bricks[0] + "/f"); err != nil {
 		with, without = without, with
 	}
-	want := fmt.Sprintf("Healing /f failed: brick %s is of another replica set; the copies are on %s and %s.\nVolume "+
-		"heal failed.\n[exit 1]\n", without[0], with[0], with[1])
+	want := fmt.Sprintf("Healing /f failed: brick %s belongs to another replica set; the copies are on %s and "+
+		"%s.\nVolume heal failed.\n[exit 1]\n", without[0], with[0], with[1])
 	c.waitFor(10*time.Second, func() error {
 		if got := c.said("volume", "heal", c.vol, "split-brain", "source-brick", without[0], "/f"); got != want {
 			return fmt.Errorf("%q, want\n%q", got, want)

@@ -55,7 +55,7 @@ func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 				c.waitFor(time.Minute, func() error {
 					info, _ := c.try("volume", "heal", "w", "info") // refused for single copies
 					// The third brick may be shown before a mount has reached the second: see docs/posix.md.
-					waits := name == "1 to 3" && c.sh("grep -l 'too few bricks' %s/log/m?.log || true", c.dir) != ""
+					waits := name == "1 to 3" && c.sh("grep -l 'under-replicated' %s/log/m?.log || true", c.dir) != ""
 					if !waits && strings.Count(info, "Status: Connected") != strings.Count(info, "Status:") {
 						return errors.New(info)
 					}

@@ -128,7 +128,7 @@ func TestPowerLoss(t *testing.T) {
 			if got := c.logged("heald.log", "is confirmed"); len(got) != 1 {
 				t.Errorf("confirmed: %q", got)
 			}
-			if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 0 {
+			if got := c.logged("bricks/*.log", "no heal daemon has confirmed"); len(got) != 0 {
 				t.Errorf("let clients in by itself: %q", got)
 			}
 		})
@@ -172,7 +172,7 @@ func TestAllLosePower(t *testing.T) {
 		}
 		return c.unclean()
 	})
-	if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 0 {
+	if got := c.logged("bricks/*.log", "no heal daemon has confirmed"); len(got) != 0 {
 		t.Errorf("waited to be confirmed: %q", got)
 	}
 }
@@ -203,7 +203,7 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 	if got, err := readAll(m.path("f")); err != nil || string(got) != "not synced" {
 		t.Errorf("the file says %q, %v", got, err)
 	}
-	if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 0 {
+	if got := c.logged("bricks/*.log", "no heal daemon has confirmed"); len(got) != 0 {
 		t.Errorf("let clients in by itself: %q", got)
 	}
 }
@@ -230,7 +230,7 @@ func TestPowerLossWithoutHealer(t *testing.T) {
 		}
 		return nil
 	})
-	if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 1 {
+	if got := c.logged("bricks/*.log", "no heal daemon has confirmed"); len(got) != 1 {
 		t.Errorf("the log says %q", got)
 	}
 }
@@ -311,7 +311,7 @@ func TestBlackoutWithLateBricks(t *testing.T) {
 		}
 		return nil
 	})
-	if got := c.logged("bricks/*.log", "no healer has confirmed"); len(got) != 0 {
+	if got := c.logged("bricks/*.log", "no heal daemon has confirmed"); len(got) != 0 {
 		t.Errorf("let clients in by itself: %q", got)
 	}
 	if got, err := readAll(c.mount("").path("f")); err != nil || string(got) != "synced\n" {

@@ -38,7 +38,7 @@ func TestMountCommands(t *testing.T) {
 	c.sh("mount -o remount,rw %s && echo more >>%[1]s/f", dir)
 	c.sh("mount -T %s/fstab -o remount,ro %s && mount -T %[1]s/fstab -o remount,rw %[2]s && touch %[2]s/g", c.dir, dir)
 	if out, err := shell(10e9, "mount -o remount,strictatime %s", dir); err == nil ||
-		!strings.Contains(out, "access times cannot be changed") {
+		!strings.Contains(out, "atime options cannot be changed") {
 		t.Errorf("a remount that gofs cannot do: %v %s", err, out)
 	}
 	c.sh("exec 3>%s/f; ! mount -o remount,ro %[1]s 2>/dev/null", dir) // as on a local filesystem

@@ -41,7 +41,7 @@ logrotate -f -s $dir/state $dir/conf || exit 1
 await test -e $dir/log/gofsd.log
 $gofs --gofsd-sock=$dir/run/gofsd.socket pool list >/dev/null || { echo "the signal ended the daemon"; exit 1; }
 kill -TERM $! && wait $!
-grep -q "is ready" $dir/log/gofsd.log.1 && grep -q "the daemon stops" $dir/log/gofsd.log
+grep -q "is ready" $dir/log/gofsd.log.1 && grep -q "the daemon is stopping" $dir/log/gofsd.log
 `
 	out, err := exec.Command("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", script, "sh",
 		filepath.Join(built, "root/usr/bin/gofs"), dir).CombinedOutput()

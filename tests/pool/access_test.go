@@ -120,7 +120,7 @@ func TestInvitedToAPart(t *testing.T) {
 
 	unused := p.invite()
 	p.nodes[1].must("client", "revoke", "laptop")
-	p.wantRefused(v, unused, "the invitation does not hold")
+	p.wantRefused(v, unused, "the invitation is invalid or has expired")
 }
 
 // A client with limits can neither heal nor make the directories above its own. It works all the same while a server is
@@ -294,8 +294,8 @@ func TestOwnAuthority(t *testing.T) {
 	p.connected()
 	first.must("volume", "set", "v", "server.ssl", "on", "auth.ssl-allow", "web*")
 	p.create("other")
-	p.wantRefused(v, expired, "does not let this machine in")
-	p.wantRefused(v, ",ssl-dir="+p.certify("web3", later), "does not let this machine in")
+	p.wantRefused(v, expired, "was not accepted")
+	p.wantRefused(v, ",ssl-dir="+p.certify("web3", later), "was not accepted")
 	p.wantRefused(v, other, "does not admit")
 	p.wantRefused(first.addr+":/other", good, "does not admit")
 	p.mountWith(v, good)

@@ -141,7 +141,7 @@ func TestSizeIsALimit(t *testing.T) {
 			n.must("volume", "expand", "v", "by", "8M")
 			p.fill("d/b", 7, 8)
 			n.refuses("No space", "volume expand v size 48M")
-			n.refuses("do not shrink", "volume expand v size 4M")
+			n.refuses("cannot shrink", "volume expand v size 4M")
 			for _, n := range p.nodes {
 				n.addDevice("d2", "size", "64M")
 			}
@@ -174,18 +174,18 @@ func TestProvisionRefusals(t *testing.T) {
 	n.must("volume", "create", "v", "size", "6G")
 	p.sh("touch %s", n.path("bricks/file"))
 	for _, c := range [][2]string{
-		{"room for 4GiB", "volume create w size 5G"},
+		{"free space for 4GiB", "volume create w size 5G"},
 		{"needs 3 zones, the pool has 2", "volume create w size 1G strict-zones"},
 		{"matches tier=gold, the pool has 1", "volume create w size 1G tag tier=gold"},
 		{"needs 4 node(s)", "volume create w size 1G replica 4"},
-		{"is no size", "volume create w size much"},
+		{"is not a valid size", "volume create w size much"},
 		{"already exists", "volume create v size 1G"},
 		{"already exists", "volume create v size 6G tag tier=gold"},
 		{"already exists", "volume create v size 6G zone a"},
 		{"already exists", "volume create v size 6G strict-zones"},
 		{"already exists", "volume create v size 6G gid 2000"},
 		{"No space", "volume clone v w"},
-		{"where the pool makes the bricks", "volume create w " + device + "/mine force"},
+		{"which is managed by the pool", "volume create w " + device + "/mine force"},
 		{"already", "device add " + device},
 		{"has data (file)", "device add " + n.addr + ":" + n.path("bricks")},
 		{"neither a directory nor a disk", "device add " + n.addr + ":" + n.path("bricks/file")},
@@ -277,7 +277,7 @@ func TestCloneOfEmptiedBrick(t *testing.T) {
 	n.must("volume", "create", "v", "size", "1M", "none")
 	n.must("volume", "stop", "v")
 	p.sh("b=$(echo %s/v-*) && rm -r $b && mkdir $b", n.path("d1"))
-	n.refuses("no brick of volume v", "volume clone v w")
+	n.refuses("not a brick of volume v", "volume clone v w")
 	p.eventually(time.Minute, p.drift)
 }
 
@@ -428,7 +428,7 @@ func TestLostStateKeepsBricks(t *testing.T) {
 	if _, err := call(n, mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: "v"}); err != nil {
 		t.Fatal(err)
 	}
-	if out := n.must("device", "list"); strings.Count(out, "is a brick of no volume") != 1 {
+	if out := n.must("device", "list"); strings.Count(out, "does not belong to any volume") != 1 {
 		t.Fatal(out)
 	}
 }

@@ -201,7 +201,7 @@ func (m *model) set(two bool) {
 			m.want[o.key], m.unsure[o.key] = o.value, nil
 		case starting(o.out), strings.Contains(o.out, "nothing was changed"):
 			// certainly not done
-		case cutOff, strings.Contains(o.out, "whether"):
+		case cutOff, strings.Contains(o.out, "the outcome of the change is unknown"):
 			m.unsure[o.key] = append(m.unsure[o.key], o.value)
 		default:
 			m.p.t.Errorf("node %d: setting %s: %v %s", o.n.number, o.key, o.err, o.out)

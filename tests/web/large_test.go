@@ -76,7 +76,7 @@ func TestLargePool(t *testing.T) {
 		object{"features": []object{{"name": "prefers-color-scheme", "value": "dark"}}}, nil)
 	b.open("https://" + l.Addr().String())
 	b.logIn(token.Text())
-	b.sees("99 / 100", "970 / 1000", "Node store-42 does not answer; it has 30 bricks", "about 25 min")
+	b.sees("99 / 100", "970 / 1000", "Node store-42 is not responding; it has 30 bricks", "about 25 min")
 	b.counts(".tile", 100)
 	b.picture("100-nodes", 1200, 1250)
 	t.Log("milliseconds to draw the overview anew:", b.value(`(begin => (dispatchEvent(new Event("hashchange")),
@@ -84,7 +84,7 @@ func TestLargePool(t *testing.T) {
 
 	b.resize(375, 700)
 	b.click(".tile.critical")
-	b.sees("store-42 away", "/disk enabled")
+	b.sees("store-42 offline", "/disk enabled")
 	b.click("nav [href='#nodes']")
 	b.counts("tbody tr", 100)
 	b.click("nav [href='#volumes']")
@@ -95,5 +95,5 @@ func TestLargePool(t *testing.T) {
 	b.sees(markup)
 
 	stop()
-	b.sees("Not known", "This node does not answer")
+	b.sees("Unknown", "This node is not responding")
 }

@@ -182,7 +182,7 @@ func killAndHeal(t *testing.T, b *browser, p *demo.Pool) {
 	b.sees("All is well", "demo healthy", brick.Name()+" online")
 	b.counts(".finding", 0)
 	b.picture("volume", 1200, 680)
-	doctorSays(t, p, 0, "Nothing is wrong")
+	doctorSays(t, p, 0, "No problems found")
 	if out, err := exec.Command("cat", brick.Path+"/file19").CombinedOutput(); string(out) != "missed" {
 		t.Errorf("all is said to be well, and the brick has %q: %v", out, err)
 	}
@@ -255,7 +255,7 @@ func TestPool(t *testing.T) {
 		brick := secondBrick(t, p)
 		must(t, syscall.Kill(brick.PID, syscall.SIGSTOP))
 		defer syscall.Kill(brick.PID, syscall.SIGCONT)
-		doctorSays(t, p, 1, "Brick "+brick.Name()+" of volume demo is offline", "does not answer")
+		doctorSays(t, p, 1, "Brick "+brick.Name()+" of volume demo is offline", "is not responding")
 	})
 	t.Run("no majority", func(t *testing.T) {
 		p.KillDaemon(t, 2)

@@ -129,11 +129,13 @@ func Access(v *Volume) *volfile.Node {
 // checkAccess is CheckTogether for these options.
 func checkAccess(v *Volume) error {
 	if isOn(v.Options["server.ssl"]) && !isOn(v.Options["client.ssl"]) {
-		return errors.New("with server.ssl on, and client.ssl off, nobody could mount the volume; set client.ssl first")
+		return errors.New(
+			"with server.ssl on and client.ssl off, no client could mount the volume; set client.ssl first")
 	}
 	allow := v.Options["auth.allow"]
 	if !v.Proves() && (v.squashes() || allow == AllowNone || strings.Contains(allow, "(")) {
-		return errors.New("the bricks of this volume cannot tell servers from other machines yet; set client.ssl first")
+		return errors.New(
+			"the bricks of this volume cannot distinguish servers from other machines yet; set client.ssl first")
 	}
 	return nil
 }
@@ -146,6 +148,6 @@ func OpenNote(v *Volume) string {
 	case isOn(v.Options["server.ssl"]):
 		return "server.ssl is on: machines in auth.allow need an invitation or a certificate, too"
 	}
-	return "warning: each user of a machine that has, or takes, an address in auth.allow can use the volume in any " +
-		"user's name. 'gofs client invite' is safer; auth.allow none closes the volume again"
+	return "warning: any user on a machine that has, or spoofs, an address in auth.allow can access the volume as " +
+		"any other user. 'gofs client invite' is safer; set auth.allow to none to undo this"
 }

@@ -23,19 +23,19 @@ type global struct {
 var globals = []global{
 	{row: row{"cluster.server-quorum-ratio", "51", true}, spec: spec{opt: "server-quorum-ratio", kind: percent,
 		max: 100,
-		doc: "The share of the pool's nodes, in percent, that a node must see with " +
-			"cluster.server-quorum-type server."}},
-	{row: row{"cluster.enable-shared-storage", "disable", true}, why: "it makes no volume for itself", off: true},
+		doc: "Percentage of the pool's nodes that must be reachable when cluster.server-quorum-type is server."}},
+	{row: row{"cluster.enable-shared-storage", "disable", true}, why: "it does not create a shared storage volume",
+		off: true},
 	{row: row{"cluster.op-version", strconv.Itoa(OpVersion), false}},
 	{row: row{"cluster.max-op-version", strconv.Itoa(OpVersion), false}},
 	{row: row{"cluster.brick-multiplex", "disable", true}},
 	{row: row{"cluster.max-bricks-per-process", "250", true}},
-	{row: row{"glusterd.vol_count_per_thread", "100", true}, why: "volumes are not handed out to threads"},
-	{row: row{"cluster.localtime-logging", "disable", true}, why: "logs have local time with its offset from UTC"},
+	{row: row{"glusterd.vol_count_per_thread", "100", true}, why: "volumes are not assigned to threads"},
+	{row: row{"cluster.localtime-logging", "disable", true}, why: "logs always use local time with a UTC offset"},
 	{row: row{"cluster.daemon-log-level", "INFO", true}, spec: spec{opt: "daemon-log-level", kind: enum,
 		list: daemonLevels,
-		doc:  "What the daemons write to their logs."}},
-	{row: row{"cluster.brick-graceful-cleanup", "disable", true}, why: "a brick always ends after what it was asked"},
+		doc:  "Log level of the daemons."}},
+	{row: row{"cluster.brick-graceful-cleanup", "disable", true}, why: "bricks always shut down gracefully"},
 }
 
 var daemonLevels = []string{"INFO", "WARNING", "ERROR", "DEBUG", "TRACE"}
@@ -91,7 +91,7 @@ func (g *global) checkPlain(value string) error {
 	case g.def == "disable" && !isBool(value):
 		return fmt.Errorf("%s is not a valid boolean value. %s expects a valid boolean value.", value, g.key)
 	case g.off && isOn(value):
-		return fmt.Errorf("option %s has no meaning in gofs: %s", g.key, g.why)
+		return fmt.Errorf("option %s does not apply to gofs: %s", g.key, g.why)
 	case g.def == "disable":
 		return nil
 	}

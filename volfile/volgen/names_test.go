@@ -149,7 +149,7 @@ func TestCheckGlobal(t *testing.T) {
 			"maybe is not a valid boolean value. cluster.brick-multiplex expects a valid boolean value."},
 		{"cluster.brick-multiplex", "on", ""},
 		{"cluster.enable-shared-storage", "enable",
-			"option cluster.enable-shared-storage has no meaning in gofs: it makes no volume for itself"},
+			"option cluster.enable-shared-storage does not apply to gofs: it does not create a shared storage volume"},
 		{"glusterd.vol_count_per_thread", "x", `invalid number format "x" in option "glusterd.vol_count_per_thread"`},
 		{"cluster.brick-multiplex", "off", ""},
 		{"cluster.max-bricks-per-process", "5",

@@ -96,7 +96,7 @@ func TestCheck(t *testing.T) {
 		{"user.note", "two\nlines", "", "option user.note: the value has a control character"},
 		{"ping-timeoutt", "1", "", "option : ping-timeoutt does not exist\nDid you mean ping-timeout?"},
 		{"nfs.disable", "on", "on", ""},
-		{"nfs.disable", "off", "", "option nfs.disable can only be on in gofs: there is no NFS server in it"},
+		{"nfs.disable", "off", "", "option nfs.disable can only be on in gofs: there is no built-in NFS server"},
 		{"nfs.disable", "Enable", "Enable", ""},
 		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
 		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},
@@ -124,7 +124,7 @@ func TestCheck(t *testing.T) {
 		{"network.inode-lru-limit", "99999999", "",
 			"'99999999' in 'option inode-lru-limit 99999999' is out of range [0 - 1048576]"},
 		{"performance.io-thread-count", "16", "16", ""},
-		{"nfs.rdirplus", "on", "", "option nfs.rdirplus has no meaning in gofs: there is no NFS server in it"},
+		{"nfs.rdirplus", "on", "", "option nfs.rdirplus does not apply to gofs: there is no built-in NFS server"},
 	} {
 		t.Run(c.key+"="+c.value, func(t *testing.T) {
 			_, stored, err := Check(v, c.key, c.value)

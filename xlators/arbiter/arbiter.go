@@ -33,7 +33,7 @@ type arbiter struct{ xlator.Pass }
 // New makes an arbiter over one subvolume.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/arbiter %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/arbiter %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	return &arbiter{xlator.Pass{Child: subvols[0]}}, nil
 }

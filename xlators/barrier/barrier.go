@@ -31,8 +31,8 @@ import (
 
 // Errors of Enable and Disable.
 var (
-	ErrUp   = errors.New("the barrier is up already")
-	ErrDown = errors.New("the barrier is not up")
+	ErrUp   = errors.New("the barrier is already enabled")
+	ErrDown = errors.New("the barrier is not enabled")
 )
 
 // Barrier is the translator. Its methods are safe for concurrent use.
@@ -52,7 +52,7 @@ type gate struct {
 // New makes a barrier over one subvolume. It is down.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/barrier %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/barrier %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	return Over(subvols[0]), nil
 }

@@ -99,7 +99,7 @@ type handle interface {
 // New makes a fault translator over one subvolume, without rules.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("debug/faults %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("debug/faults %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	return &Faults{Pass: xlator.Pass{Child: subvols[0]}, handles: map[handle]uint64{}}, nil
 }

@@ -55,7 +55,9 @@ func IsUndecided(err error) bool { return isA[*Undecided](err) }
 // moved, is not there, or has no room. The change must not be made again: an append would be there twice.
 type HalfDone struct{ Why error }
 
-func (h *HalfDone) Error() string { return "some replicas may have made the change: " + h.Why.Error() }
+func (h *HalfDone) Error() string {
+	return "some replicas may have applied the change: " + h.Why.Error()
+}
 func (h *HalfDone) Unwrap() error { return h.Why }
 
 // IsHalfDone reports whether err is HalfDone.

@@ -33,7 +33,7 @@ type Freeze struct {
 // New makes a Freeze over one subvolume. It holds nothing back.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/freeze %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/freeze %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	x := &Freeze{Pass: xlator.Pass{Child: subvols[0]}, holds: map[string]*time.Timer{}}
 	x.news.L = &x.mu

@@ -39,7 +39,7 @@ func buildNode(n *volfile.Node, types map[string]xlator.New, made map[string]xla
 	log *slog.Logger) (xlator.Xlator, error) {
 	newXlator, ok := types[n.Type]
 	if !ok {
-		return nil, fmt.Errorf("volume %s: this process knows no translator of type %s", n.Name, n.Type)
+		return nil, fmt.Errorf("volume %s: this process does not support translator type %s", n.Name, n.Type)
 	}
 	subvols := make([]xlator.Xlator, len(n.Subvolumes))
 	for i, name := range n.Subvolumes {

@@ -71,7 +71,7 @@ type Index struct {
 // New makes an index over one subvolume. Without a watchlist nothing is listed there.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/index %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/index %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	base := opts.Str("index-base", "")
 	if !filepath.IsAbs(base) {
@@ -158,7 +158,7 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		// The inode was removed while it was marked. No client will unmark it.
 		x.abandon(began, q.GFID)
 		if err := x.Purge(q.GFID); err != nil {
-			x.log.Warn("an inode that is gone stays in the index", "gfid", q.GFID, "error", err)
+			x.log.Warn("cannot remove a deleted inode from the index", "gfid", q.GFID, "error", err)
 		}
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	}
 	x.end(ctx, began, q, r.Values)
 	if err := x.entries.remove(q.GFID, q.EntryDelete); err != nil {
-		x.log.Warn("names stay in the index although they are healed", "gfid", q.GFID, "error", err)
+		x.log.Warn("cannot remove healed entries from the index", "gfid", q.GFID, "error", err)
 	}
 	return r, nil
 }

@@ -146,7 +146,7 @@ func (x *Index) recordRename(q *fop.RenameReq) {
 		err = errors.Join(err, x.moves.add(move{m.to, m.from}))
 	}
 	if err != nil {
-		x.log.Warn("the record of a rename is not on the disk", "from", m.from, "to", m.to, "error", err)
+		x.log.Warn("cannot write a rename record to disk", "from", m.from, "to", m.to, "error", err)
 	}
 }
 

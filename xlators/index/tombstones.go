@@ -81,6 +81,6 @@ func (x *Index) leaveTombstone(g fop.GFID) {
 		return
 	}
 	if err := x.tombstones.add(g); err != nil {
-		x.log.Warn("the tombstone of a removed inode is not on the disk", "gfid", g, "error", err)
+		x.log.Warn("cannot write the tombstone of a removed inode to disk", "gfid", g, "error", err)
 	}
 }

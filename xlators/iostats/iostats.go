@@ -120,7 +120,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 func Into(s *Stats) xlator.New {
 	return func(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 		if len(subvols) != 1 {
-			return nil, fmt.Errorf("debug/io-stats %s: wants one subvolume, has %d", env.Name, len(subvols))
+			return nil, fmt.Errorf("debug/io-stats %s: needs one subvolume, has %d", env.Name, len(subvols))
 		}
 		s.begin(time.Now())
 		return &ioStats{Pass: xlator.Pass{Child: subvols[0]}, Stats: s}, nil

@@ -67,7 +67,7 @@ func (in *inode) idle() bool {
 // New makes a locks translator over one subvolume.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/locks %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/locks %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	l := &locks{Pass: xlator.Pass{Child: subvols[0]}}
 	for i := range l.shards {

@@ -53,7 +53,7 @@ type cache struct {
 // Option cache-bytes bounds what it remembers.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("performance/md-cache %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("performance/md-cache %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	on, err := opts.Bool("stat-prefetch", true)
 	if err != nil {

@@ -54,7 +54,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if s := opts.Str("size", ""); s != "" {
 		size, ok := xlator.ParseSize(s)
 		if !ok {
-			return nil, fmt.Errorf("option size: %q is no size", s)
+			return nil, fmt.Errorf("option size: %q is not a valid size", s)
 		}
 		b.blocks, b.full = size/chunkSize, true
 	}

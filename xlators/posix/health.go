@@ -42,7 +42,7 @@ func (b *brick) watchHealth(interval, timeout time.Duration) {
 			late.Stop()
 			b.healthIs(err)
 		case <-late.C:
-			b.healthIs(fmt.Errorf("the disk did not answer within %v", timeout))
+			b.healthIs(fmt.Errorf("the disk did not respond within %v", timeout))
 		case <-t.C:
 			if !asked {
 				ask()

@@ -18,9 +18,10 @@ func (b *brick) checkIdentity(id string) error {
 	}
 	brick, _, _ := strings.Cut(id, "#")
 	if earlier, _, _ := strings.Cut(has, "#"); earlier == brick {
-		return fmt.Errorf("directory %s is an earlier one of brick %s, which was replaced since; mount the present "+
-			"disk, or fill this one anew with gofs volume reset-brick", b.dir, brick)
+		return fmt.Errorf("directory %s is an old copy of brick %s, which has since been replaced; mount the current "+
+			"disk, or rebuild this one with gofs volume reset-brick", b.dir, brick)
 	}
-	return fmt.Errorf("directory %s is brick %s and not %s: disks or paths were exchanged; put each where it belongs",
+	return fmt.Errorf(
+		"directory %s is brick %s and not %s: disks or paths were swapped; move each back to its original path",
 		b.dir, has, id)
 }

@@ -225,7 +225,8 @@ func (b *brick) countAll() {
 		default:
 		}
 		if err := b.countPart(byte(part)); err != nil {
-			b.log.Warn("what the brick stores cannot be counted; its limit may be off", "brick", b.dir, "error", err)
+			b.log.Warn("cannot measure the brick's usage; its size limit may be inaccurate",
+				"brick", b.dir, "error", err)
 			return
 		}
 	}

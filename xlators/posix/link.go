@@ -83,7 +83,7 @@ func (b *brick) addPath(in *inode, parent fop.GFID, name string) {
 	}
 	k, v := gfid2path(parent, name)
 	if err := b.setx(in, k, v, 0); err != nil {
-		b.log.Warn("a name is not recorded in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
+		b.log.Warn("cannot record a name in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
 	}
 }
 

@@ -23,7 +23,7 @@ func newModes(opts xlator.Options, mask, force string) (modes, error) {
 		return modes{}, err
 	}
 	if m < 0 || m > 0777 || f < 0 || f > 0777 {
-		return modes{}, fmt.Errorf("options %s and %s are permissions from 0 to 0777", mask, force)
+		return modes{}, fmt.Errorf("options %s and %s must be permissions from 0 to 0777", mask, force)
 	}
 	return modes{uint32(m), uint32(f)}, nil
 }

@@ -140,7 +140,7 @@ func (b *brick) park(in *inode) error {
 // unpark is the inverse of park.
 func (b *brick) unpark(in *inode) {
 	if err := unix.Renameat(b.parkDir, in.gfid.String(), b.dot, in.path[in.relAt:]); err != nil {
-		b.log.Error("cannot restore a handle; the next lookup of the name will", "gfid", in.gfid, "error", err)
+		b.log.Error("cannot restore a handle; will retry on the next lookup", "gfid", in.gfid, "error", err)
 		return
 	}
 	in.parked.Store(false)
@@ -153,7 +153,7 @@ func (b *brick) regainHandle(in, p *inode, name string) {
 		return
 	}
 	if err := unix.Linkat(p.fd, name, b.dot, in.rel(), 0); err != nil {
-		b.log.Error("cannot restore a handle; the next lookup of the name will", "gfid", in.gfid, "error", err)
+		b.log.Error("cannot restore a handle; will retry on the next lookup", "gfid", in.gfid, "error", err)
 	}
 }
 
@@ -182,7 +182,7 @@ func (b *brick) discardParked(in *inode) {
 		return
 	}
 	if err := unix.Unlinkat(b.parkDir, in.gfid.String(), 0); err != nil && err != syscall.ENOENT {
-		b.log.Warn("cannot remove an unlinked file; the next start will", "gfid", in.gfid, "error", err)
+		b.log.Warn("cannot remove an unlinked file; will retry at the next start", "gfid", in.gfid, "error", err)
 	}
 }
 
@@ -234,6 +234,6 @@ func (b *brick) dirGone(in *inode) {
 	b.table.drop(in)
 	in.changed()
 	if err := unix.Unlinkat(b.dot, string(appendRel(nil, in.gfid)), 0); err != nil && err != syscall.ENOENT {
-		b.log.Warn("the handle of a removed directory stays behind", "gfid", in.gfid, "error", err)
+		b.log.Warn("cannot remove the handle of a deleted directory", "gfid", in.gfid, "error", err)
 	}
 }

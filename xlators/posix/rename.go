@@ -174,7 +174,7 @@ func (b *brick) finishMove(in, from *inode, oldName string) {
 		return
 	}
 	if err := b.placeHandle(in.gfid); err != nil {
-		b.log.Error("the handle of a renamed directory is stale; the next start corrects it", "gfid", in.gfid,
+		b.log.Error("the handle of a renamed directory is stale; it will be fixed at the next start", "gfid", in.gfid,
 			"error", err)
 	}
 }

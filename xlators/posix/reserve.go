@@ -110,7 +110,7 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, n int) error {
 			continue
 		}
 		if now.Unix()-b.full.Swap(now.Unix()) > fullAgain {
-			b.log.Warn("the disk has no more room than the brick's reserve: clients cannot add anything", "brick",
+			b.log.Warn("free space is down to the brick's reserve: clients cannot add data", "brick",
 				b.dir, "free_bytes", s.Bavail*uint64(s.Frsize))
 		}
 		return syscall.ENOSPC

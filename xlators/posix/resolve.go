@@ -115,13 +115,13 @@ func (b *brick) proveHandle(g fop.GFID, rel string) error {
 	case err == nil && has == g:
 		return nil
 	case err == nil:
-		b.log.Error("a handle refers to another file; it is removed", "gfid", g, "file", has)
+		b.log.Error("removing a handle that refers to a different file", "gfid", g, "file", has)
 		if err := unix.Unlinkat(b.dot, rel, 0); err != nil {
 			return err
 		}
 		return syscall.ESTALE
 	case err == syscall.ENODATA || err == errBadGFID:
-		b.log.Error("a file has lost its GFID; its handle tells it", "gfid", g, "error", err)
+		b.log.Error("a file has lost its GFID; recovering it from its handle", "gfid", g, "error", err)
 		return unix.Lsetxattr(procPath(b.dot)+"/"+rel, fop.GFIDXattr, g[:], 0)
 	}
 	return err

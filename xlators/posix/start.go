@@ -76,8 +76,8 @@ func (b *brick) checkVolume(fd int, volumeID string) error {
 	switch {
 	case err == syscall.ENODATA:
 		return fmt.Errorf("directory %s is not a brick: it has no %s, which volume creation sets; if its filesystem "+
-			"is not mounted, mount it; a new or emptied disk is filled with gofs volume reset-brick: "+
-			"%w", b.dir, fop.VolumeIDXattr, err)
+			"is not mounted, mount it; to rebuild a new or emptied disk, use gofs volume reset-brick: %w",
+			b.dir, fop.VolumeIDXattr, err)
 	case errors.Is(err, syscall.EOPNOTSUPP):
 		return fmt.Errorf("the filesystem of %s does not support extended attributes; use XFS or ext4: %w", b.dir, err)
 	case err != nil:
@@ -113,7 +113,8 @@ func (b *brick) noteForeign(fd int) error {
 		return fmt.Errorf("set %s of %s: %w", fop.ForeignXattr, b.dir, err)
 	}
 	b.foreign = true
-	b.log.Info("the directory has files of before it was a brick; they get GFIDs when they are looked at", "directory",
+	b.log.Info("the directory contains files from before it became a brick; they will get GFIDs on first lookup",
+		"directory",
 		b.dir)
 	return nil
 }
@@ -132,7 +133,7 @@ func (b *brick) claimRoot(fd int) error {
 	case err == syscall.EROFS:
 		return fmt.Errorf("the filesystem of %s is read-only: %w", b.dir, err)
 	case err == syscall.EPERM:
-		return fmt.Errorf("may not set trusted.* attributes on %s; bricks must be served by root: %w", b.dir, err)
+		return fmt.Errorf("not permitted to set trusted.* attributes on %s; bricks must run as root: %w", b.dir, err)
 	case err != syscall.EEXIST:
 		return fmt.Errorf("set trusted.gfid of %s: %w", b.dir, err)
 	}
@@ -158,7 +159,7 @@ func (b *brick) chownRoot(opts xlator.Options) error {
 		return err
 	}
 	if err := unix.Lchown(b.dir, int(uid), int(gid)); err != nil {
-		return fmt.Errorf("give %s to user %d, group %d: %w", b.dir, uid, gid, err)
+		return fmt.Errorf("chown %s to user %d, group %d: %w", b.dir, uid, gid, err)
 	}
 	return nil
 }
@@ -173,10 +174,10 @@ func (b *brick) skeleton(root int) (err error) {
 		return err
 	}
 	if err := unix.Flock(b.dot, unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return fmt.Errorf("another process serves this brick already: %w", err)
+		return fmt.Errorf("another process is already serving this brick: %w", err)
 	}
 	if err := endInheritance(filepath.Join(b.dir, fop.HiddenDir)); err != nil {
-		return fmt.Errorf("take the default ACL and the set-group-id bit from %s: %w", fop.HiddenDir, err)
+		return fmt.Errorf("remove the default ACL and the setgid bit from %s: %w", fop.HiddenDir, err)
 	}
 	const hex = "0123456789abcdef"
 	for i := range 256 {
@@ -202,7 +203,7 @@ func (b *brick) skeleton(root int) (err error) {
 		return err
 	}
 	if err := b.inheritParked(); err != nil {
-		return fmt.Errorf("go through unlink: %w", err)
+		return fmt.Errorf("scan the unlink directory: %w", err)
 	}
 	if err := b.finishRenames(); err != nil {
 		return fmt.Errorf("finish renames of directories: %w", err)

@@ -134,9 +134,9 @@ func TestIdentity(t *testing.T) {
 	serve("", "")
 	serve("v-client-1", "") // it was no brick before
 	serve("v-client-1", "")
-	serve("v-client-0", "is brick v-client-1 and not v-client-0: disks or paths were exchanged")
-	serve("v-client-1#1", "is an earlier one of brick v-client-1, which was replaced since")
-	serve("v-client-11", "disks or paths were exchanged")
+	serve("v-client-0", "is brick v-client-1 and not v-client-0: disks or paths were swapped")
+	serve("v-client-1#1", "is an old copy of brick v-client-1, which has since been replaced")
+	serve("v-client-11", "disks or paths were swapped")
 	if err := brickid.Write(dir, "v-client-0#2"); err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ type readOnly struct{ xlator.Pass }
 // is off.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/read-only %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/read-only %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	on, err := opts.Bool("read-only", true)
 	if err != nil {

@@ -67,7 +67,7 @@ type callback struct {
 // New makes an upcall translator over one subvolume.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/upcall %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("features/upcall %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	x := &Upcall{Pass: xlator.Pass{Child: subvols[0]}, watched: opts.Str("xattrop-pending-watchlist", ""),
 		unacked: map[uint64]*callback{}}

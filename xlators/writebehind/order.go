@@ -19,7 +19,7 @@ func contentLost(why error) error {
 	if fop.IsDown(why) {
 		errno = syscall.ENOTCONN
 	}
-	return fmt.Errorf("what was written to another file before is lost: %w", errno)
+	return fmt.Errorf("an earlier write to another file was lost: %w", errno)
 }
 
 // hasContent reports whether the change makes a file, or writes to one.

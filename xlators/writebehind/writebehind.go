@@ -77,7 +77,7 @@ type writeBehind struct {
 // New makes a write-behind translator over one subvolume, or returns that itself if option write-behind is off.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
-		return nil, fmt.Errorf("performance/write-behind %s: wants one subvolume, has %d", env.Name, len(subvols))
+		return nil, fmt.Errorf("performance/write-behind %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	on, err := opts.Bool("write-behind", true)
 	if err != nil {

@@ -51,18 +51,19 @@ func (s *settings) flags() *flag.FlagSet {
 	f := flag.NewFlagSet("gofs csi "+s.role, flag.ContinueOnError)
 	f.StringVar(&s.socket, "socket", "", "`path` of the socket to serve on")
 	if s.role != "node" {
-		f.StringVar(&s.servers, "servers", "", "some `hosts` of the pool, with commas; HOST:PORT if REST was moved")
+		f.StringVar(&s.servers, "servers", "",
+			"comma-separated `hosts` of the pool; HOST:PORT if the REST API is not on its default port")
 		f.StringVar(&s.tokenFile, "token-file", "", "`file` with a token from 'gofs login create'")
 	}
 	if s.role == "mounter" {
 		f.StringVar(&s.mounter.Client, "client", "", "this machine's `name` in 'gofs client list'")
-		f.StringVar(&s.mounter.Dir, "dir", "", "`directory` for this machine's credential, and the logs of mounts")
-		f.StringVar(&s.mounter.Gofs, "gofs", "gofs", "the `program` that mounts")
+		f.StringVar(&s.mounter.Dir, "dir", "", "`directory` for this machine's credential and the mount logs")
+		f.StringVar(&s.mounter.Gofs, "gofs", "gofs", "the gofs `program` to mount with")
 		return f
 	}
 	f.StringVar(&s.driver.Name, "name", "gofs.csi", "the driver's `name` in Kubernetes")
 	f.StringVar(&s.driver.Mounter, "mounter", "", "`path` of the mounter's socket")
-	f.BoolVar(&s.driver.Topology, "topology", false, "make bricks in the zones that Kubernetes allows")
+	f.BoolVar(&s.driver.Topology, "topology", false, "create bricks in the zones that Kubernetes allows")
 	if s.role == "node" {
 		f.StringVar(&s.driver.Node, "node", "", "this machine's `name` in Kubernetes")
 		f.StringVar(&s.driver.Zone, "zone", "", "this machine's `zone`; only for --topology")
@@ -139,7 +140,7 @@ func (s *settings) pool() (*rest.Client, error) {
 func listen(path string) (net.Listener, error) {
 	if c, err := net.Dial("unix", path); err == nil {
 		c.Close()
-		return nil, fmt.Errorf("another process listens on %s", path)
+		return nil, fmt.Errorf("another process is listening on %s", path)
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
 		os.Remove(path)

@@ -1,32 +1,32 @@
-# These three must be given.
+# Required: servers, image and sidecars.repository.
 servers: []   # two or three hosts of the pool
 image: ""     # built from dist/kubernetes/Containerfile
 sidecars:
-  repository: ""   # where the images of Kubernetes' SIG Storage are, or your mirror of them: REGISTRY/sig-storage
+  repository: ""   # registry of the Kubernetes SIG Storage images, or your mirror: REGISTRY/sig-storage
   provisioner: v6.3.0
   resizer: v2.2.1
   snapshotter: v8.6.0
   registrar: v2.17.0
   livenessprobe: v2.19.0
 
-# The Secret whose entry "token" is from "gofs login create".
+# Name of the Secret whose "token" key holds a token from "gofs login create".
 secret: gofs-login
 imagePullSecrets: []
 
-# A second pool needs a second release with another name here.
+# To use a second pool, install a second release with a different driverName.
 driverName: gofs.csi
-# Machines are CLUSTER-NODE in "gofs client list". Clusters that share a pool need different names.
+# Nodes appear as CLUSTER-NODE in "gofs client list". Clusters that share a pool need different names.
 clusterName: k8s
-# microk8s has /var/snap/microk8s/common/var/lib/kubelet.
+# On microk8s, use /var/snap/microk8s/common/var/lib/kubelet.
 kubeletDir: /var/lib/kubelet
 
 # Needs the cluster's snapshot CRDs and snapshot-controller.
 snapshots: true
-# Makes bricks in the zones that a StorageClass allows. Needs Kubernetes 1.35, whose pods know their node's zone.
+# Create bricks in the zones that a StorageClass allows. Needs Kubernetes 1.35, which exposes a node's zone to pods.
 topology: false
 
 storageClass:
-  name: gofs   # "": none is made
+  name: gofs   # set to "" to create no StorageClass
   parameters:
     volumetype: replicate:3
 
@@ -38,5 +38,5 @@ node:
   tolerations: [{operator: Exists}]
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 mounter:
-  # All mounts of a machine run in this container. At a limit of memory they would all end.
+  # All mounts of a node run in this container. Do not set a memory limit: reaching it would kill them all.
   resources: {requests: {cpu: 100m, memory: 256Mi}}

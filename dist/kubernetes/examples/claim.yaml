@@ -1,4 +1,4 @@
-# A volume of its own, and a pod that writes to it without being root.
+# A claim with a dedicated volume, and a non-root pod that writes to it.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: data}

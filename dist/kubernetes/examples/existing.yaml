@@ -1,4 +1,4 @@
-# A volume that exists. The handle is VOLUME or VOLUME/DIRECTORY: what a former PersistentVolume had in glusterfs.path.
+# An existing volume. The handle is VOLUME or VOLUME/DIRECTORY, like glusterfs.path in an old PersistentVolume.
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: archive}

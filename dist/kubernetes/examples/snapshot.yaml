@@ -1,4 +1,4 @@
-# A snapshot of the claim "data", and a claim with its files.
+# A snapshot of the claim "data", and a claim restored from it.
 apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshotClass
 metadata: {name: gofs}

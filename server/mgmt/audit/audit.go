@@ -85,7 +85,7 @@ func (t *Trail) Add(e mgmt.AuditEntry) {
 		_, err = t.file.Write(append(line, '\n'))
 	}
 	if err != nil {
-		t.log.Error("an event is missing in the audit trail", "event", e.Event, "from", e.From, "about", e.About,
+		t.log.Error("cannot write an event to the audit trail", "event", e.Event, "from", e.From, "about", e.About,
 			"refused", e.Refused, "error", err)
 	}
 }

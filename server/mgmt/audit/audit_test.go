@@ -57,7 +57,7 @@ func TestTrail(t *testing.T) {
 	}
 	defer trail.Close()
 	set := mgmt.AuditEntry{Event: "volume set", From: "root", About: "v a=1"}
-	refused := mgmt.AuditEntry{Event: mgmt.AuditMount, From: "10.0.0.1", About: "v", Refused: "auth.reject says so"}
+	refused := mgmt.AuditEntry{Event: mgmt.AuditMount, From: "10.0.0.1", About: "v", Refused: "it matches auth.reject"}
 	for range 3 {
 		trail.Add(set)
 		trail.Add(refused)

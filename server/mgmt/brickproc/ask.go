@@ -8,7 +8,7 @@ import (
 )
 
 // ErrSilent is of a process that runs and cannot be asked.
-var ErrSilent = &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick's process does not answer"}
+var ErrSilent = &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick process is not responding"}
 
 // Ask asks the process of a brick on its admin socket: method is one of mgmt's Ask
 // constants. An error of type *mgmt.Error with code mgmt.CodeOffline: it has no process.

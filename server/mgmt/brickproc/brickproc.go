@@ -85,7 +85,7 @@ func (s *Supervisor) Want(specs []Spec) {
 			if spec.Kind != Brick {
 				// It has none.
 			} else if err := s.cfg.Ports.Reserve(spec.Path); err != nil {
-				s.cfg.Log.Error("no port for a brick", "brick", spec.Path, "error", err)
+				s.cfg.Log.Error("cannot assign a port to a brick", "brick", spec.Path, "error", err)
 			}
 			k = newSupervision(spec)
 			s.supervised[spec.Path] = k
@@ -143,9 +143,9 @@ func (s *Supervisor) StopUnknown(volume string, known []Spec) {
 		if err != nil || p == nil {
 			continue
 		}
-		s.cfg.Log.Warn("stopping a process that the volume does not need any more", "pid", p.pid, "file", file)
+		s.cfg.Log.Warn("stopping a process that the volume no longer needs", "pid", p.pid, "file", file)
 		if err := p.signal(syscall.SIGTERM); err != nil {
-			s.cfg.Log.Warn("it cannot be stopped", "pid", p.pid, "error", err)
+			s.cfg.Log.Warn("cannot stop the process", "pid", p.pid, "error", err)
 		}
 		p.pidfd.Close()
 	}
@@ -163,7 +163,7 @@ func (s *Supervisor) KeepJobs(ids []string) {
 			continue
 		}
 		if err := os.Remove(file); err != nil {
-			s.cfg.Log.Warn("cannot remove what an old rebalance left", "error", err)
+			s.cfg.Log.Warn("cannot clean up after an old rebalance", "error", err)
 		}
 	}
 }
@@ -189,7 +189,7 @@ func (s *Supervisor) Started(ctx context.Context, path string) error {
 		// Anew each time: a supervision that was ending when the brick was wanted again has left it to another one.
 		k := s.of(path)
 		if k == nil {
-			return fmt.Errorf("brick %s is not wanted", path)
+			return fmt.Errorf("brick %s is not configured to run", path)
 		}
 		now, changed := k.now()
 		if now.Online {
@@ -248,7 +248,7 @@ func (s *Supervisor) State(ctx context.Context, path string) State {
 	case err != nil && limited && !time.Now().Before(end):
 		// The caller is in a hurry: what is known must do.
 	case err != nil:
-		now.Online, now.Reason = false, fmt.Sprintf("the process does not answer: %v", err)
+		now.Online, now.Reason = false, fmt.Sprintf("the process is not responding: %v", err)
 	case !r.Serving:
 		now.Online, now.Reason = false, r.Reason
 	default:

@@ -125,7 +125,7 @@ func (s *Supervisor) removeRunFiles(spec *Spec) {
 func (s *Supervisor) removeEach(files ...string) {
 	for _, file := range files {
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
-			s.cfg.Log.Warn("cannot remove what an ended process left", "error", err)
+			s.cfg.Log.Warn("cannot clean up after a process that exited", "error", err)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func Holder(pidFile string) (int, error) {
 	n, _ := f.ReadAt(text, 0)
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text[:n])))
 	if err != nil || pid <= 1 {
-		return 0, fmt.Errorf("%s is locked but holds no process number", pidFile)
+		return 0, fmt.Errorf("%s is locked but contains no process ID", pidFile)
 	}
 	return pid, nil
 }

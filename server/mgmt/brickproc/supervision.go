@@ -116,7 +116,7 @@ func (s *Supervisor) supervise(k *supervision) {
 			}
 			now, _ := k.now()
 			if k.isWanted() {
-				log.Warn("the brick is not running; it will be started again", "reason", now.Reason, "in", backoff)
+				log.Warn("the brick is not running; it will be restarted", "reason", now.Reason, "in", backoff)
 			} else {
 				log.Info("the brick has stopped")
 			}
@@ -199,7 +199,7 @@ func (s *Supervisor) watch(k *supervision, p *process) {
 			}
 			return
 		case <-deadline:
-			s.cfg.Log.Warn("the brick does not stop; killing it", "brick", k.spec.Path, "pid", p.pid)
+			s.cfg.Log.Warn("the brick did not stop; killing it", "brick", k.spec.Path, "pid", p.pid)
 			p.signal(syscall.SIGKILL)
 			deadline = nil
 		case <-k.woken:

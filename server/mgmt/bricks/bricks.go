@@ -178,7 +178,7 @@ func (b *Bricks) forgetDeleted(before, now *store.State) {
 				continue
 			}
 			if err := b.ports.Forget(spec.Path); err != nil {
-				b.log.Warn("cannot forget a brick's port", "volume", name, "brick", spec.Path, "error", err)
+				b.log.Warn("cannot release a brick's port", "volume", name, "brick", spec.Path, "error", err)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func (b *Bricks) AwaitServing(ctx context.Context, v *store.Volume) error {
 	for _, spec := range specs {
 		err := b.procs.Started(ctx, spec.Path)
 		if errors.Is(err, context.DeadlineExceeded) {
-			return mgmt.Errorf("Brick %s:%s did not answer within %v; see its log", spec.Host, spec.Path, StartTime)
+			return mgmt.Errorf("Brick %s:%s did not respond within %v; see its log", spec.Host, spec.Path, StartTime)
 		}
 		if err != nil {
 			return mgmt.Errorf("Brick %s:%s could not be started: %v", spec.Host, spec.Path, err)

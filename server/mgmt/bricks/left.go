@@ -34,7 +34,7 @@ func (b *Bricks) left(ctx context.Context, q *mgmt.LeftReq) ([]string, error) {
 		switch {
 		case d.IsDir() && strings.HasPrefix(d.Name(), fop.HiddenPrefix):
 		case d.IsDir() && hasRange(brick.Path, path):
-			out = append(out, "new ones in "+name)
+			out = append(out, "new files in "+name)
 		case !d.IsDir() && !isLinkto(brick.Path, path, d):
 			out = append(out, name)
 		}
@@ -47,8 +47,8 @@ func (b *Bricks) left(ctx context.Context, q *mgmt.LeftReq) ([]string, error) {
 }
 
 // errManyFiles is the error of a look that took too long.
-var errManyFiles = mgmt.Errorf("the bricks have more files than can be looked at within %v; try again, as "+
-	"the next look finds many in memory", LookTime)
+var errManyFiles = mgmt.Errorf("the bricks have too many files to scan within %v; try again, as the next scan will "+
+	"benefit from the cache", LookTime)
 
 // size answers mgmt.MemberSize. A file with several names is counted once for each brick. What takes too long is not
 // counted.
@@ -143,7 +143,7 @@ func (b *Bricks) eachEntry(
 			case errors.Is(err, fs.ErrNotExist):
 				return nil
 			case err != nil:
-				return mgmt.Errorf("Cannot look into %s, reason: %s", filepath.Join(brick.Path, path), reason(err))
+				return mgmt.Errorf("Cannot scan %s, reason: %s", filepath.Join(brick.Path, path), reason(err))
 			case path == fop.HiddenDir:
 				return fs.SkipDir
 			}

@@ -146,7 +146,7 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	b.prepared.working.Lock()
 	defer b.prepared.working.Unlock()
 	if _, late := b.prepared.withdrawn[q.Order]; late {
-		return "", mgmt.Errorf("the command has been given up meanwhile")
+		return "", mgmt.Errorf("the command was cancelled in the meantime")
 	}
 	s, self := b.pool.State(), b.pool.Self()
 	own := slices.DeleteFunc(slices.Clone(v.Bricks), func(brick store.Brick) bool { return brick.Node != self })
@@ -194,7 +194,7 @@ func checkNames(s *store.State, v *store.Volume, fresh []store.Brick) error {
 		for _, other := range all {
 			if other.Path != b.Path && volfiles.BrickID(v, &other) == volfiles.BrickID(v, &b) {
 				return mgmt.Errorf("Bricks %s and %s differ only in slashes and dashes, and would have the same "+
-					"volfile; name another directory", b.Name(), other.Name())
+					"volfile; choose another directory", b.Name(), other.Name())
 			}
 		}
 	}
@@ -293,8 +293,8 @@ func (p *prepared) check(q *mgmt.PrepareReq) error {
 		return err
 	}
 	if found != "" {
-		return mgmt.Errorf("%s:%s holds %s: a brick that is to be filled has to be empty; empty it, .glusterfs too, "+
-			"or name another directory", p.brick.Host, p.path, found)
+		return mgmt.Errorf("%s:%s contains %s: a brick must be empty before it is healed from its replicas; empty "+
+			"it, including .glusterfs, or choose another directory", p.brick.Host, p.path, found)
 	}
 	if !q.Joins {
 		return p.clearRoot()
@@ -326,14 +326,15 @@ func (p *prepared) checkSame(force bool) error {
 	case found == "":
 		return p.toBeFilled()
 	case id == nil:
-		return mgmt.Errorf("%s:%s holds %s and is no brick: empty it, or mount the brick's disk", p.brick.Host, p.path,
+		return mgmt.Errorf("%s:%s contains %s and is not a brick: empty it, or mount the brick's disk",
+			p.brick.Host, p.path,
 			found)
 	case !bytes.Equal(id, own[:]):
 		return mgmt.Errorf("%s:%s is a brick of another volume: empty it, or mount the brick's disk", p.brick.Host,
 			p.path)
 	case name != "" && name != p.brick.ID:
-		return mgmt.Errorf("%s:%s is brick %s of the volume and not %s: disks or paths were exchanged; put each "+
-			"where it belongs", p.brick.Host, p.path, name, p.brick.ID)
+		return mgmt.Errorf("%s:%s is brick %s of the volume and not %s: disks or paths were swapped; move each back "+
+			"to its original path", p.brick.Host, p.path, name, p.brick.ID)
 	}
 	return p.mustHeal()
 }
@@ -343,7 +344,7 @@ func content(dir string) (string, error) {
 	for _, d := range []string{dir, filepath.Join(dir, fop.HiddenDir)} {
 		list, err := os.ReadDir(d)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", mgmt.Errorf("Cannot look into %s, reason: %s", d, reason(err))
+			return "", mgmt.Errorf("Cannot scan %s, reason: %s", d, reason(err))
 		}
 		for _, e := range list {
 			name := e.Name()
@@ -460,7 +461,7 @@ func (p *prepared) undo(log *slog.Logger) {
 		errs = append(errs, os.Remove(p.path))
 	}
 	if err := errors.Join(errs...); err != nil {
-		log.Warn("cannot take back what was done to a brick's directory", "brick", p.path, "error", err)
+		log.Warn("cannot roll back the changes to a brick directory", "brick", p.path, "error", err)
 	}
 }
 
@@ -511,7 +512,7 @@ func checkRoot(v *store.Volume, host, dir string) error {
 	got, err := xattr.LGet(dir, fop.VolumeIDXattr)
 	if errors.Is(err, xattr.ENOATTR) {
 		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s. If its disk is not "+
-			"mounted, mount it; a new or emptied one is filled with volume start force and volume reset-brick",
+			"mounted, mount it; to rebuild a new or emptied disk, use volume start force and volume reset-brick",
 			fop.VolumeIDXattr, dir, reason(err))
 	}
 	if err != nil {

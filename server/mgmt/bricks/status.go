@@ -95,8 +95,8 @@ func (b *Bricks) State(ctx context.Context, path string) brickproc.State {
 
 // WhyHidden is what is said of a brick that clients do not know yet.
 func WhyHidden(volume string) string {
-	return fmt.Sprintf("it joins by itself when the other copies of its replica set are complete: gofs volume heal "+
-		"%s info", volume)
+	return fmt.Sprintf("it will join automatically once the other bricks of its replica set are healed: gofs volume "+
+		"heal %s info", volume)
 }
 
 // whyStopped says why the configuration does not want a brick of this node to run; "": it does.
@@ -106,7 +106,7 @@ func (b *Bricks) whyStopped(v *store.Volume, id string) string {
 	case brick.Held == store.HeldReset:
 		return "stopped by volume reset-brick"
 	case brick.Held != "":
-		return "stopped while the bricks of the volume are changed"
+		return "stopped while the volume's bricks are being changed"
 	case brick.Waits:
 		return WhyHidden(v.Name)
 	case brick.Joins:

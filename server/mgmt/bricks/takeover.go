@@ -52,8 +52,8 @@ func checkMarks(v *store.Volume, i int) error {
 		for _, id := range blamedBy(b.Path, name) {
 			if !slices.ContainsFunc(v.Bricks[first:first+v.Replica], func(b store.Brick) bool { return b.ID == id }) {
 				return mgmt.Errorf("Brick %s has changes that %s has missed, and its new replica set has no brick of "+
-					"that name: a stale copy would be served. Let the old volume heal first. If that brick is gone "+
-					"for good, empty %s", b.Name(), id, filepath.Join(b.Path, pendingIndex))
+					"that name: a stale copy would be served. Let the old volume heal first. If that brick is "+
+					"permanently lost, empty %s", b.Name(), id, filepath.Join(b.Path, pendingIndex))
 			}
 		}
 	}

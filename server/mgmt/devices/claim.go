@@ -43,9 +43,9 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 	}
 	switch {
 	case err != nil:
-		return nil, mgmt.BadRequest("%s cannot be used (%v); name a directory or a disk that exists", q.Path, err)
+		return nil, mgmt.BadRequest("%s cannot be used (%v); specify an existing directory or disk", q.Path, err)
 	case st.Mode&unix.S_IFMT != unix.S_IFBLK && q.Thin:
-		return nil, mgmt.BadRequest("%s is no raw disk, and cannot get LVM; leave 'thin' out", q.Path)
+		return nil, mgmt.BadRequest("%s is not a raw disk, so it cannot be used for LVM; omit 'thin'", q.Path)
 	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
 		r, err = ds.claimDisk(ctx, path, q.Thin, q.Wipe)
 	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
@@ -83,29 +83,29 @@ const longestDir = 140
 // checkFit refuses a directory that cannot hold bricks.
 func (ds *Devices) checkFit(dir string) error {
 	if dir == "/" || len(dir) > longestDir || strings.ContainsAny(dir, " \t\n\"`") {
-		return mgmt.BadRequest("%q cannot be a device: its path is not /, has no blanks or quotes, and %d bytes at "+
-			"most", dir, longestDir)
+		return mgmt.BadRequest("%q cannot be a device: the path must not be /, contain spaces or quotes, or "+
+			"exceed %d bytes", dir, longestDir)
 	}
 	for d := dir; d != "/"; d = filepath.Dir(d) {
 		if isBrick(d) {
-			return mgmt.BadRequest("%s is already part of a volume; name another directory", d)
+			return mgmt.BadRequest("%s is already part of a volume; choose another directory", d)
 		}
 	}
 	for _, d := range ds.own(ds.pool.State()) {
 		if strings.HasPrefix(dir+"/", d.Dir+"/") || strings.HasPrefix(d.Dir, dir+"/") {
-			return mgmt.BadRequest("%s is, holds or is inside of device %s; name another directory", dir, d.Name())
+			return mgmt.BadRequest("%s overlaps with device %s; choose another directory", dir, d.Name())
 		}
 	}
 	const probe = "trusted.glusterfs.test"
 	if err := xattr.LSet(dir, probe, []byte("working")); err != nil {
-		return mgmt.BadRequest("%s takes no extended attributes (%v); use XFS or ext4", dir, errors.Unwrap(err))
+		return mgmt.BadRequest("%s does not support extended attributes (%v); use XFS or ext4", dir, errors.Unwrap(err))
 	}
 	return xattr.LRemove(dir, probe)
 }
 
 // checkAlone refuses a directory whose room others use too: what is promised there might not be there.
 func (ds *Devices) checkAlone(dir string) error {
-	const override = "; name an empty directory on a disk of its own, or add 'force'"
+	const override = "; choose an empty directory on a dedicated disk, or add 'force'"
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err

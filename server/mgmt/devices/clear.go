@@ -24,7 +24,7 @@ import (
 const servedDir = "staging"
 
 // errForeign: the directory at a discard's path is not what the state means.
-var errForeign = errors.New("it cannot be proven to be the discarded brick")
+var errForeign = errors.New("cannot verify that it is the discarded brick")
 
 // clear removes a discarded brick, and gives its room back. A directory that is something else stays, as a stray.
 func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard) error {
@@ -41,7 +41,7 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	}
 	switch err := remove(x); {
 	case errors.Is(err, errForeign):
-		ds.log.Warn("a directory is kept", "brick", x.Path, "volume", x.Volume, "reason", err)
+		ds.log.Warn("not removing a directory", "brick", x.Path, "volume", x.Volume, "reason", err)
 	case err != nil:
 		return fmt.Errorf("removing brick %s: %w", x.Path, err)
 	default:

@@ -75,7 +75,7 @@ func (ds *Devices) repeat(ctx context.Context, follow func(context.Context) erro
 		changed := ds.pool.Changed()
 		err := follow(ctx)
 		if err != nil && err.Error() != said && ctx.Err() == nil {
-			ds.log.Warn("the devices are not as the pool wants them yet", "error", err)
+			ds.log.Warn("the devices do not match the pool's configuration yet", "error", err)
 		}
 		said = fmt.Sprint(err)
 		select {

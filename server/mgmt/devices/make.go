@@ -31,7 +31,7 @@ func (ds *Devices) makeBricks(ctx context.Context, q *mgmt.MakeReq) error {
 			continue
 		}
 		if err := ds.makeBrick(ctx, q, r, i); err != nil {
-			return fmt.Errorf("brick %s cannot be made: %w", b.Name(), err)
+			return fmt.Errorf("cannot create brick %s: %w", b.Name(), err)
 		}
 	}
 	return nil
@@ -41,7 +41,7 @@ func (ds *Devices) reservation(q *mgmt.MakeReq) (*store.Reservation, error) {
 	if r := ds.pool.State().Reservations[q.Volume]; r != nil && r.Order == q.Order {
 		return r, nil
 	}
-	return nil, mgmt.Errorf("the room for volume %s was given back meanwhile; try again", q.Volume)
+	return nil, mgmt.Errorf("the space reserved for volume %s was released in the meantime; try again", q.Volume)
 }
 
 // makeBrick does one step for brick i of r.
@@ -49,7 +49,7 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	b, s := r.Bricks[i], ds.pool.State()
 	done, ok := ds.take(b.Path)
 	if !ok {
-		return errors.New("its directory is being worked on")
+		return errors.New("its directory is busy")
 	}
 	defer done()
 	// A directory made after its discard was cleared would stay for ever. So the reservation is looked at again here.
@@ -64,7 +64,7 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	}
 	source := s.Volumes[q.Source]
 	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != b.Node {
-		return fmt.Errorf("volume %s was changed meanwhile", q.Source)
+		return fmt.Errorf("volume %s was changed in the meantime", q.Source)
 	}
 	if err := checkSource(source, source.Bricks[i].Path); err != nil {
 		return err
@@ -79,7 +79,7 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	case mgmt.MakeDurable:
 		return c.finish()
 	}
-	return fmt.Errorf("%q is no step", q.Step)
+	return fmt.Errorf("unknown step %q", q.Step)
 }
 
 // checkSource refuses a directory that has lost the mark of its volume. Its clone would have a mark, and pass for a
@@ -87,8 +87,8 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 func checkSource(v *store.Volume, dir string) error {
 	want, _ := fop.ParseGFID(v.ID)
 	if id, err := xattr.LGet(dir, fop.VolumeIDXattr); err != nil || !bytes.Equal(id, want[:]) {
-		return fmt.Errorf("%s is no brick of volume %s, or cannot be read; if it was emptied, fill it with volume "+
-			"start force and volume reset-brick", dir, v.Name)
+		return fmt.Errorf("%s is not a brick of volume %s, or cannot be read; if it was emptied, rebuild it with "+
+			"volume start force and volume reset-brick", dir, v.Name)
 	}
 	return nil
 }

@@ -49,8 +49,8 @@ func examine(ctx context.Context, disk string) (*rawDisk, error) {
 	if err == nil {
 		unix.Close(fd)
 	} else if err != unix.EBUSY {
-		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, allow it raw disks as "+
-			"docs/provisioning.md says", disk, err)
+		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, grant it access to raw disks as "+
+			"described in docs/provisioning.md", disk, err)
 	}
 	inUse := err != nil
 	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)
@@ -72,10 +72,10 @@ func (d *rawDisk) device(ctx context.Context) (id fop.GFID, thin bool, err error
 // checkFree refuses a disk that is in use, and one with data unless that is allowed.
 func (d *rawDisk) checkFree(mayHaveData bool) error {
 	if d.inUse {
-		return mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or name its mount point", d.path)
+		return mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or specify its mount point", d.path)
 	}
 	if len(d.signature) > 0 && !mayHaveData {
-		return mgmt.BadRequest("%s has data (%s); name an empty disk, or destroy the data with 'wipe'", d.path,
+		return mgmt.BadRequest("%s has data (%s); choose an empty disk, or destroy the data with 'wipe'", d.path,
 			d.signature[0])
 	}
 	return nil

@@ -80,8 +80,8 @@ func completeGroup(ctx context.Context, id fop.GFID) error {
 		return err
 	}
 	if hadVolume { // a filesystem with a damaged superblock looks like none
-		return mgmt.BadRequest("%s shows no filesystem, but may have data; repair it with xfs_repair, or destroy the "+
-			"data with 'wipe'", thinDisk(id.String()))
+		return mgmt.BadRequest("%s has no recognizable filesystem, but may have data; repair it with xfs_repair, or "+
+			"destroy the data with 'wipe'", thinDisk(id.String()))
 	}
 	return format(ctx, found.path, id)
 }

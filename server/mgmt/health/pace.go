@@ -40,7 +40,7 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 		}
 		j := mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.RebalanceRuns}
 		if !v.SelfHeal {
-			j.State, j.Waiting = mgmt.RebalanceWaits, "healing is switched off"
+			j.State, j.Waiting = mgmt.RebalanceWaits, "self-heal is disabled"
 		} else if slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }) {
 			j.State, j.Waiting = mgmt.RebalanceWaits, "a brick is not online"
 		}

@@ -88,7 +88,7 @@ func New(cfg Config) (*Members, error) {
 	c.Logger = log.New(io.Discard, "", 0) // its lines repeat what Changed tells
 	if m.list, err = memberlist.Create(c); err != nil {
 		m.wire.Shutdown()
-		return nil, fmt.Errorf("starting the gossip: %w", err)
+		return nil, fmt.Errorf("starting the gossip protocol: %w", err)
 	}
 	return m, nil
 }
@@ -169,7 +169,7 @@ func (m *Members) Close() error {
 	m.wg.Wait()
 	left := m.list.Leave(leaving)
 	if left != nil && m.list.NumMembers() > 1 {
-		m.cfg.Log.Debug("leaving the gossip", "error", left)
+		m.cfg.Log.Debug("leaving the gossip group", "error", left)
 	}
 	return errors.Join(m.list.Shutdown(), m.wire.Shutdown())
 }
@@ -194,7 +194,7 @@ func (e *events) note(n *memberlist.Node, alive bool) {
 	e.nodes[n.Name] = s
 	e.mu.Unlock()
 	if s.since != old.since {
-		e.cfg.Log.Info("a peer came or went", "peer", n.Name, "address", s.addr, "connected", alive)
+		e.cfg.Log.Info("a peer connected or disconnected", "peer", n.Name, "address", s.addr, "connected", alive)
 	}
 	if e.cfg.Changed != nil {
 		e.cfg.Changed()

@@ -105,7 +105,8 @@ func Replace(devices []mgmt.Device, rule mgmt.Placement, others []*mgmt.Device, 
 	if d := p.next(others, i, size); d != nil {
 		return d.ID, nil
 	}
-	return "", noSpace("no enabled device apart from the other copies has %s free; add one", mgmt.FormatSize(size))
+	return "", noSpace("no enabled device that is separate from the other replicas has %s free; add one",
+		mgmt.FormatSize(size))
 }
 
 // largest returns the largest n up to most that fits, or 0. What is smaller than a number that fits must fit too.
@@ -259,12 +260,13 @@ func (p *plan) noSpace(wanted, found uint64) error {
 		return noSpace("the volume needs %d node(s) with a device that matches %s, the pool has %d; see 'gofs device "+
 			"list'", p.Replica, strings.Join(slices.Concat(p.Tags, p.Zones), ", "), distinct(p.usable, nodeOf))
 	case p.StrictZones && distinct(p.usable, zoneOf) < p.Replica:
-		return noSpace("the volume needs %d zones, the pool has %d; give nodes their zones with 'gofs peer label'",
+		return noSpace("the volume needs %d zones, the pool has %d; assign zones to nodes with 'gofs peer label'",
 			p.Replica, distinct(p.usable, zoneOf))
 	case p.set(0) == nil:
-		return noSpace("the tags 'arbiter' leave too few nodes for the copies or the arbiter; see 'gofs device list'")
+		return noSpace(
+			"the 'arbiter' tags leave too few nodes for the data bricks or the arbiter; see 'gofs device list'")
 	}
-	return noSpace("%s are asked for, and the devices have room for %s; add devices or delete volumes",
+	return noSpace("%s requested, but the devices only have free space for %s; add devices or delete volumes",
 		mgmt.FormatSize(wanted), mgmt.FormatSize(found))
 }
 

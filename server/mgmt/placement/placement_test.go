@@ -39,10 +39,10 @@ func TestPlace(t *testing.T) {
 		{"a x 9, b y 5", rule{Replica: 1, Zones: []string{"y"}}, "b:4GiB"},
 		{"a x 1, b x 9, c x 9", rule{Replica: 3, Arbiter: 1}, "b:4GiB c:4GiB a:64MiB"},
 		{"a x 9, b x 5 arbiter=disabled, c x 5 arbiter=disabled", rule{Replica: 3, Arbiter: 1}, "c:4GiB a:64MiB"},
-		{"a x 9, b x 9 arbiter=required", rule{Replica: 2}, "the tags 'arbiter'"},
+		{"a x 9, b x 9 arbiter=required", rule{Replica: 2}, "the 'arbiter' tags"},
 		{"a1 x 9, a2 x 9", rule{Replica: 2}, "needs 2 node(s)"},
 		{"a x 9, b x 9", rule{Replica: 2, StrictZones: true}, "needs 2 zones"},
-		{"a x 9, b x 3", rule{Replica: 2}, "room for 3GiB"},
+		{"a x 9, b x 3", rule{Replica: 2}, "free space for 3GiB"},
 	} {
 		bricks, err := Place(devicesOf(c.devices), c.rule, 4<<30)
 		got := fmt.Sprint(err)

@@ -31,7 +31,7 @@ func (p *Pool) ownAddr() (string, error) {
 			return net.JoinHostPort(ip.String(), port), nil
 		}
 	}
-	return "", errors.New("this machine has no address by which this node's peers could reach it")
+	return "", errors.New("this machine has no address that its peers can reach")
 }
 
 // isLocal tells whether ip is an address of this machine.

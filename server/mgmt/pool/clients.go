@@ -59,7 +59,7 @@ func (p *Pool) trustFor(ctx context.Context, _ *mgmt.None) (*mgmt.Trust, error) 
 // inviteClient answers mgmt.ClientInvite.
 func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invitation, error) {
 	if !store.ValidClient(q.Name) {
-		return nil, mgmt.Errorf("%q cannot be the name of a machine; use up to 64 letters, digits and -._", q.Name)
+		return nil, mgmt.Errorf("%q is not a valid machine name; use up to 64 letters, digits and -._", q.Name)
 	}
 	if err := cmp.Or(p.CatchUp(ctx), p.SameVersions()); err != nil {
 		return nil, err
@@ -91,12 +91,12 @@ func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admit
 		defer func() { p.invited.usedUp(q.Secret, err) }()
 	}
 	if given.client == "" {
-		return nil, mgmt.Errorf("the invitation does not hold, or not any more; make a new one with 'gofs client " +
-			"invite'")
+		return nil, mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs client invite'")
 	}
 	key := CallerOf(ctx).Peer.Key
 	if key == "" {
-		return nil, mgmt.Errorf("this machine shows no key, as it runs an older gofs; install %s here", p.cfg.Version)
+		return nil, mgmt.Errorf("this machine presented no key because it runs an older gofs; install %s here",
+			p.cfg.Version)
 	}
 	return p.addClient(ctx, &store.Client{Name: given.client, Key: key, Grants: []store.Grant{given.grant}})
 }
@@ -106,7 +106,7 @@ func (p *Pool) certifyClient(ctx context.Context, q *mgmt.CertifyReq) (*mgmt.Adm
 	shown := CallerOf(ctx).Certificate
 	if shown == nil || shown.Subject.CommonName == "" || len(q.Key) != len(p.key.Fingerprint()) ||
 		!store.ValidClient(q.Key) {
-		return nil, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "this takes a certificate with a name, and a key"}
+		return nil, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "a key and a certificate with a name are required"}
 	}
 	if err := p.SameVersions(); err != nil {
 		return nil, err
@@ -149,8 +149,8 @@ func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
 	clients := p.State().Clients
 	i := slices.IndexFunc(clients, func(c store.Client) bool { return c.Name == q.Name })
 	if i >= 0 && clients[i].Certified != "" {
-		return mgmt.Errorf("%s would come back with its certificate; set auth.ssl-allow of its volumes to a list "+
-			"without %s", q.Name, clients[i].Certified)
+		return mgmt.Errorf("%s could reconnect with its certificate; set auth.ssl-allow on its volumes to a "+
+			"list without %s", q.Name, clients[i].Certified)
 	}
 	if i < 0 {
 		if unused {

@@ -39,7 +39,7 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
 			if err := p.store.Await(ctx, r.Index); err != nil {
-				return 0, mgmt.Errorf("The change was made, but this node does not hear of it: %v", err)
+				return 0, mgmt.Errorf("The change was committed, but has not reached this node yet: %v", err)
 			}
 			return r.Index, nil
 		case r.Unknown != "":
@@ -86,7 +86,7 @@ func (p *Pool) CatchUp(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		p.cfg.Log.Debug("no leader says how far it is", "error", err)
+		p.cfg.Log.Debug("cannot get the current log index from a leader", "error", err)
 		select {
 		case <-ctx.Done():
 			return p.noMajority(false)
@@ -173,12 +173,12 @@ func (p *Pool) noMajority(maybe bool) error {
 			down = append(down, p.NameOf(id))
 		}
 	}
-	text := mgmt.NoQuorum + " A majority of the deciding nodes cannot be reached"
+	text := mgmt.NoQuorum + " A majority of the voting nodes cannot be reached"
 	if len(down) > 0 {
 		text += fmt.Sprintf(" (not connected: %s)", strings.Join(down, ", "))
 	}
 	if maybe {
-		return mgmt.Errorf("%s; whether the change is made shows when they are back", text)
+		return mgmt.Errorf("%s; the outcome of the change is unknown until they are back online", text)
 	}
 	return mgmt.Errorf("%s; nothing was changed", text)
 }

@@ -70,7 +70,7 @@ func (p *peerConns) acquire(ctx context.Context, node string) (*peerConn, error)
 	if c := p.present(node); c != nil {
 		return c, nil
 	}
-	return nil, fmt.Errorf("%w: lost as soon as it was made", mgmt.ErrConnection)
+	return nil, fmt.Errorf("%w: lost immediately after connecting", mgmt.ErrConnection)
 }
 
 // present returns the connection to a node for one more user; nil if there is none that works.
@@ -115,7 +115,7 @@ func (p *peerConns) connect(node string) error {
 	}
 	p.mu.Unlock()
 	if !stays {
-		return errors.Join(errors.New("this node has left the pool meanwhile"), client.Close())
+		return errors.Join(errors.New("this node has left the pool in the meantime"), client.Close())
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (p *Pool) govern(ctx context.Context, lastSeen map[string]time.Time) {
 	for more := true; more && ctx.Err() == nil; {
 		var err error
 		if more, err = p.store.Govern(alive, lost); err != nil {
-			p.cfg.Log.Warn("cannot change who decides in the pool", "error", err)
+			p.cfg.Log.Warn("cannot change the pool's voting nodes", "error", err)
 			return
 		}
 	}
@@ -74,14 +74,14 @@ func (p *Pool) govern(ctx context.Context, lastSeen map[string]time.Time) {
 				continue
 			}
 			if err := p.readmit(ctx, n, life); err != nil {
-				p.cfg.Log.Warn("a node runs on an old copy of its state and cannot be taken in anew yet",
+				p.cfg.Log.Warn("a node is running on an old copy of its state and cannot be readmitted yet",
 					"node", n.Name(), "error", err)
 			}
 		}
 	}
 	if p.Led() {
 		if err := p.announce(ctx); err != nil {
-			p.cfg.Log.Warn("cannot tell the pool this node's address", "error", err)
+			p.cfg.Log.Warn("cannot report this node's address to the pool", "error", err)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (p *Pool) seekPeers(lastSeen map[string]time.Time) {
 	if len(known) == 0 { // not told yet
 		missing = p.saved.now().Seeds
 	} else if err := p.saved.setSeeds(slices.Sorted(slices.Values(known))); err != nil {
-		p.cfg.Log.Warn("cannot keep the peers' addresses", "error", err)
+		p.cfg.Log.Warn("cannot save the peers' addresses", "error", err)
 	}
 	if len(missing) > 0 {
 		p.peers.seek(missing)

@@ -41,10 +41,10 @@ func ownUUID(dir string, log *slog.Logger) (string, error) {
 	case unused(dir):
 		uuid = fop.NewGFID().String()
 	default:
-		return "", fmt.Errorf("%s is damaged and holds no UUID of this node. Write UUID=... into it: gofs pool list "+
-			"shows it on any other node", file)
+		return "", fmt.Errorf("%s is damaged and does not contain this node's UUID. Add a line UUID=... to it; gofs "+
+			"pool list on any other node shows the value", file)
 	}
-	log.Warn("the file with this node's UUID was damaged; it is made anew", "file", file, "uuid", uuid)
+	log.Warn("the file with this node's UUID was damaged; recreating it", "file", file, "uuid", uuid)
 	return uuid, writeIdentity(file, uuid)
 }
 

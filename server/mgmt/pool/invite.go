@@ -101,7 +101,7 @@ func (p *Pool) useInvitation(ctx context.Context, q *mgmt.UseInvitationReq) erro
 	}
 	nc, peer, err := p.dialSecure(ctx, net.JoinHostPort(q.Host, strconv.Itoa(p.cfg.Port)))
 	if err != nil {
-		return mgmt.Errorf("the daemon at %s was not reached: %v", q.Host, err)
+		return mgmt.Errorf("cannot reach the daemon at %s: %v", q.Host, err)
 	}
 	p.inviter.Store(&key)
 	defer p.inviter.Store(nil)
@@ -117,7 +117,7 @@ func (p *Pool) admitInvited(ctx context.Context, q *mgmt.AdmitReq) (err error) {
 		defer func() { p.invited.usedUp(q.Secret, err) }()
 	}
 	if from.Peer.Key == "" || !holds || given.client != "" {
-		return mgmt.Errorf("the invitation does not hold, or not any more; make a new one with 'gofs peer invite'")
+		return mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs peer invite'")
 	}
 	r, err := p.probeBy(ctx, addrOf(from.Addr), from.Peer.Key)
 	if err == nil && r.Message != "" {

@@ -58,9 +58,9 @@ func (p *Pool) enter(q *mgmt.JoinReq) error {
 		return err
 	}
 	if err := p.store.Join(); err != nil {
-		return fmt.Errorf("cannot begin the pool's log: %w", err)
+		return fmt.Errorf("cannot initialize the pool's Raft log: %w", err)
 	}
-	p.cfg.Log.Info("this node joins a pool", "pool", q.Pool, "as", q.Hosts)
+	p.cfg.Log.Info("this node is joining a pool", "pool", q.Pool, "as", q.Hosts)
 	return p.peers.startGossip(q.Addr)
 }
 
@@ -80,10 +80,10 @@ func (p *Pool) readmitted(_ context.Context, q *mgmt.JoinReq) error {
 	defer p.staying.Unlock()
 	now := p.saved.now()
 	if q.Pool != now.Pool || q.Life <= now.Life {
-		return mgmt.Errorf("this node is not to be taken in anew")
+		return mgmt.Errorf("this node does not need to be readmitted")
 	}
-	p.cfg.Log.Warn("this node ran on an old copy of its state; it begins anew with the pool's. The old one is in " +
-		"raft.db.old")
+	p.cfg.Log.Warn(
+		"this node was running on an old copy of its state; resyncing from the pool. The old state is in raft.db.old")
 	return p.enter(q)
 }
 
@@ -98,7 +98,7 @@ func (p *Pool) detached(context.Context, *mgmt.None) error {
 func (p *Pool) leave(ctx context.Context, why string) error {
 	p.staying.Lock()
 	defer p.staying.Unlock()
-	p.cfg.Log.Warn("this node is alone from now on", "reason", why)
+	p.cfg.Log.Warn("this node is now standalone", "reason", why)
 	p.Disconnect()
 	if err := p.saved.leave(); err != nil {
 		return err
@@ -113,12 +113,12 @@ func (p *Pool) leave(ctx context.Context, why string) error {
 // get a new life, by which the log of one that comes back counts for nothing.
 func (p *Pool) recover(ctx context.Context, _ *mgmt.None) error {
 	if p.Led() {
-		return mgmt.Errorf("the pool has a leader: nothing is to be recovered")
+		return mgmt.Errorf("the pool has a leader: there is nothing to recover")
 	}
 	if !p.saved.joined() {
-		return mgmt.Errorf("this node has no peers: nothing is to be recovered")
+		return mgmt.Errorf("this node has no peers: there is nothing to recover")
 	}
-	p.cfg.Log.Warn("recovering the pool: this node decides alone from now on")
+	p.cfg.Log.Warn("recovering the pool: this node is now the only voter")
 	if err := p.store.Recover(ctx); err != nil {
 		return err
 	}

@@ -275,7 +275,7 @@ func (ps *peers) stopGossip() {
 		return
 	}
 	if err := m.Close(); err != nil {
-		ps.p.cfg.Log.Warn("ending the gossip", "error", err)
+		ps.p.cfg.Log.Warn("stopping the gossip protocol", "error", err)
 	}
 }
 

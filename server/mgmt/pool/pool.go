@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg Config) (*Pool, error) {
 	}
 	key, err := identity.Open(filepath.Join(cfg.Dir, keyName))
 	if err != nil {
-		return nil, fmt.Errorf("the key of this node's daemon: %w. Move the file away, start the daemon, and probe "+
+		return nil, fmt.Errorf("cannot load this node's key: %w. Move the file aside, start the daemon, and probe "+
 			"this node from one of its peers", err)
 	}
 	p := &Pool{cfg: cfg, uuid: uuid, key: key, saved: saved, woken: make(chan struct{}, 1)}

@@ -56,7 +56,7 @@ func TestIdentity(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, store.LogName), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if id, err := ownUUID(dir, log); err == nil || !strings.Contains(err.Error(), "Write UUID=") {
+	if id, err := ownUUID(dir, log); err == nil || !strings.Contains(err.Error(), "Add a line UUID=") {
 		t.Errorf("identity from rubbish, with a log = %q, %v", id, err)
 	}
 }

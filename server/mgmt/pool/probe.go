@@ -98,8 +98,8 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	nc, peer, err := p.dialSecure(ctx, net.JoinHostPort(host, strconv.Itoa(p.cfg.Port)))
 	if errors.Is(err, errNotSecure) {
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, mgmt.Errorf("%s does not encrypt what it says: it runs an older gofs. Install the same version on "+
-			"both", host)
+		return nil, mgmt.Errorf(
+			"%s does not support encryption because it runs an older gofs. Install the same version on both", host)
 	}
 	if err != nil {
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
@@ -107,7 +107,7 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	}
 	if key != "" && key != peer.Key {
 		nc.Close()
-		return nil, mgmt.Errorf("the daemon at %s has key %s, and not %s", host, peer.Key, key)
+		return nil, mgmt.Errorf("the daemon at %s has key %s, expected %s", host, peer.Key, key)
 	}
 	target, err := mgmt.NewClient(nc)
 	if err != nil {
@@ -122,8 +122,8 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	case g.UUID == p.uuid:
 		return &localhost, nil
 	case g.State != stateVersion:
-		return nil, mgmt.Errorf("%s runs gofs %s, whose pools speak version %d; this node's speaks %d. Install the "+
-			"same version on both",
+		return nil, mgmt.Errorf("%s runs gofs %s with pool protocol version %d, but this node uses version %d. "+
+			"Install the same version on both",
 			host, g.Version, g.State, stateVersion)
 	}
 
@@ -131,7 +131,7 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	n, known := p.State().Nodes[g.UUID]
 	if known && g.Pool == p.saved.now().Pool {
 		if (peer.Member || peer.Former) && peer.Name == g.UUID && n.Key != peer.Key {
-			p.cfg.Log.Warn("a node has another key", "node", n.Name(), "was", n.Key, "is", peer.Key)
+			p.cfg.Log.Warn("a node's key has changed", "node", n.Name(), "was", n.Key, "is", peer.Key)
 			n.Key = peer.Key
 			if _, err := p.Commit(ctx, &store.Command{SetNode: &n}); err != nil {
 				return nil, err
@@ -186,7 +186,8 @@ func (p *Pool) take(ctx context.Context, target *mgmt.Client, n *store.Node, kno
 	// As long as Raft counts on the log that the node has lost, the node must not vote with an empty one.
 	err = until(ctx, patience, func() error {
 		if m, ok := p.store.Members()[n.UUID]; ok && m.Life != n.Life {
-			return mgmt.Errorf("%s could not be taken in anew: the pool's leader does not let go of its lost log",
+			return mgmt.Errorf(
+				"%s could not be readmitted: the pool's leader has not yet discarded the record of its lost log",
 				n.Name())
 		}
 		return nil
@@ -198,7 +199,7 @@ func (p *Pool) take(ctx context.Context, target *mgmt.Client, n *store.Node, kno
 		if !known {
 			remove := &store.RemoveNode{UUID: n.UUID, Name: n.Name()}
 			if _, back := p.Commit(ctx, &store.Command{RemoveNode: remove}); back != nil {
-				p.cfg.Log.Warn("cannot take back a probe", "node", n.Name(), "error", back)
+				p.cfg.Log.Warn("cannot roll back a probe", "node", n.Name(), "error", back)
 			}
 		}
 		return err
@@ -208,7 +209,7 @@ func (p *Pool) take(ctx context.Context, target *mgmt.Client, n *store.Node, kno
 	return until(ctx, 2*patience, func() error {
 		p.wake()
 		if _, err := call(ctx, p, n.UUID, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index}); err != nil {
-			return mgmt.Errorf("%s was taken into the pool, but does not follow it yet: %v", n.Name(), err)
+			return mgmt.Errorf("%s was added to the pool, but has not caught up yet: %v", n.Name(), err)
 		}
 		return nil
 	})
@@ -267,7 +268,7 @@ func (p *Pool) found(ctx context.Context, local net.Addr) error {
 		return nil
 	}
 	if err := p.saved.found(); err != nil {
-		return fmt.Errorf("cannot write this node's part of the pool: %w", err)
+		return fmt.Errorf("cannot save this node's pool membership: %w", err)
 	}
 	self := p.self()
 	ip := addrOf(local)
@@ -335,7 +336,7 @@ func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
 		ctx, cancel := context.WithTimeout(ctx, Attempt)
 		defer cancel()
 		if err := mgmt.MemberDetached.Do(ctx, leaving, nil); err != nil {
-			p.cfg.Log.Info("a detached node did not answer", "node", n.Name(), "error", err)
+			p.cfg.Log.Info("a detached node did not respond", "node", n.Name(), "error", err)
 		}
 	}
 	return nil
@@ -349,14 +350,15 @@ func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
 		if p.store.Leader() == n.UUID {
 			_, err := callWithin(ctx, p, n.UUID, patience, 0, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
 			if err != nil {
-				return mgmt.Errorf("%s leads the pool and does not hand that over (%v); it was not detached. Try again",
+				return mgmt.Errorf(
+					"%s is the pool's leader and could not transfer leadership (%v); it was not detached. Try again",
 					n.Name(), err)
 			}
 		}
 		if leader := p.store.Leader(); leader == "" || leader == n.UUID || p.store.Needs(n.UUID, alive) {
 			p.wake() // the next round takes the second vote away
-			return mgmt.Errorf("the pool cannot decide without %s yet; it was not detached. Try again. If "+
-				"peers are down, start or detach those first", n.Name())
+			return mgmt.Errorf("the pool still needs %s for quorum; it was not detached. Try again. If peers are "+
+				"down, start or detach those first", n.Name())
 		}
 		return nil
 	})
@@ -368,7 +370,7 @@ func (p *Pool) reachLeaving(ctx context.Context, n *store.Node) *mgmt.Client {
 	defer cancel()
 	nc, err := p.peers.openAt(ctx, mgmt.KindPeer, n.UUID, n.Addr, admitAll)
 	if err != nil {
-		p.cfg.Log.Info("a node that is detached was not reached", "node", n.Name(), "error", err)
+		p.cfg.Log.Info("cannot reach a detached node", "node", n.Name(), "error", err)
 		return nil
 	}
 	return mgmt.NewMember(nc)

@@ -72,13 +72,13 @@ func openSaved(dir, uuid string, log *slog.Logger) (*saved, error) {
 		err = errors.New("it has no key")
 	}
 	if _, nodes, serr := store.Saved(dir); err != nil && serr == nil && nodes <= 1 {
-		log.Warn("the file with this node's pool was damaged; it is made anew, since this node has no peers",
+		log.Warn("this node's pool file was damaged; recreating it, since this node has no peers",
 			"file", p.file, "error", err)
 		p.f, err = savedFile{}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("what this node knows of its pool, %s, cannot be read: %w. Move the file and raft.db "+
-			"away, start the daemon and probe this node from one of its peers", p.file, err)
+		return nil, fmt.Errorf("this node's pool file, %s, cannot be read: %w. Move the file and raft.db aside, "+
+			"start the daemon and probe this node from one of its peers", p.file, err)
 	}
 	if p.f.Seen == nil {
 		p.f.Seen = map[string]uint64{}
@@ -189,7 +189,7 @@ func (p *saved) setLater(later [][]byte) error {
 // enter makes this node one of the pool of q.
 func (p *saved) enter(q *mgmt.JoinReq) error {
 	if len(q.Key) != keySize || q.Pool == "" {
-		return mgmt.Errorf("the request to join names no pool")
+		return mgmt.Errorf("the join request does not specify a pool")
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

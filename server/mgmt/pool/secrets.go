@@ -55,7 +55,8 @@ func (p *Pool) rekey(ctx context.Context, _ *mgmt.None) error {
 func (p *Pool) SameVersions() error {
 	for _, n := range p.State().Nodes {
 		if n.Version != p.cfg.Version {
-			return mgmt.Errorf("%s runs gofs %s, and this server %s; install the same version on all servers first",
+			return mgmt.Errorf(
+				"%s runs gofs %s, but this server runs %s; install the same version on all servers first",
 				n.Name(), n.Version, p.cfg.Version)
 		}
 	}
@@ -74,7 +75,7 @@ func (p *Pool) withdraw(ctx context.Context) {
 	for _, c := range s.Clients {
 		if !c.Until.IsZero() && time.Now().After(c.Until) {
 			_, err := p.Commit(ctx, &store.Command{RemoveClient: c.Name})
-			p.cfg.Log.Warn("the certificate of a client has ended", "client", c.Name, "error", err)
+			p.cfg.Log.Warn("a client's certificate has expired", "client", c.Name, "error", err)
 		}
 	}
 }
@@ -91,7 +92,7 @@ func (p *Pool) followSecrets(ctx context.Context) {
 			err = p.giveSecret(ctx, given)
 		}
 		if err != nil {
-			p.cfg.Log.Error("cannot take the pool's secret into use", "error", err)
+			p.cfg.Log.Error("cannot activate the pool's secret", "error", err)
 		}
 		if p.State().Secrets.Known {
 			p.wake()

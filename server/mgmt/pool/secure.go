@@ -15,7 +15,7 @@ import (
 const keyName = "identity.pem"
 
 // errNotSecure: a daemon did not take up encryption. It may run an older version.
-var errNotSecure = errors.New("the daemon there does not encrypt")
+var errNotSecure = errors.New("the remote daemon does not support encryption")
 
 // me is what this node shows at its end of an encrypted stream.
 func (p *Pool) me() (*identity.Self, error) {
@@ -74,11 +74,11 @@ func (p *Pool) Secure(ctx context.Context, nc net.Conn) (net.Conn, *identity.Pee
 func (p *Pool) verify(peer *identity.Peer) error {
 	n, known := p.State().Nodes[peer.Name]
 	if !peer.Member && !(peer.Former && n.Key == peer.Key) {
-		return errors.New("the other daemon is of another pool, or of none")
+		return errors.New("the remote daemon does not belong to this pool")
 	}
 	if known && n.Key != "" && n.Key != peer.Key {
-		return fmt.Errorf("a daemon says that it is node %s, but has key %s. The pool knows that node by key %s. If "+
-			"it has lost its file %s, probe it again from another node", n.Name(), peer.Key, n.Key, keyName)
+		return fmt.Errorf("a daemon claims to be node %s, but has key %s. The pool knows that node by key %s. If it "+
+			"has lost its file %s, probe it again from another node", n.Name(), peer.Key, n.Key, keyName)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.
 	}
 	_, err := mgmt.MeetPlain(ctx, nc, kind, p.saved.me(), func(uuid string, boot uint64) error {
 		if n := p.State().Nodes[uuid]; n.Key != "" {
-			return fmt.Errorf("node %s encrypts, and this stream is not encrypted", n.Name())
+			return fmt.Errorf("node %s uses encryption, but this stream is not encrypted", n.Name())
 		}
 		return p.peers.admit(uuid, boot)
 	})

@@ -44,7 +44,7 @@ func Open(file, host string, base int, log *slog.Logger) *Map {
 		m.ports = map[string]int{}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("which ports the bricks had cannot be read; bricks that do not run may get others", "file", file,
+		log.Warn("cannot read the saved brick ports; bricks that are not running may get new ports", "file", file,
 			"error", err)
 	}
 	return m

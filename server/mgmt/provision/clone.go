@@ -57,17 +57,18 @@ func checkSameClone(old *store.Volume, q *mgmt.CloneReq) error {
 // checkClone refuses a source whose bricks cannot be copied beside themselves, and then grow to size.
 func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error {
 	if size != 0 && (size < source.Size() || size > placement.MostSize) {
-		return mgmt.BadRequest("a clone of %s has %s or more, not %s", source.Name, mgmt.FormatSize(source.Size()),
+		return mgmt.BadRequest("a clone of %s needs a size of at least %s, not %s",
+			source.Name, mgmt.FormatSize(source.Size()),
 			mgmt.FormatSize(size))
 	}
 	for _, b := range source.Bricks {
 		i := slices.IndexFunc(devices, func(d mgmt.Device) bool { return d.ID == b.Device })
 		if i < 0 {
-			return mgmt.BadRequest("Brick %s was named by hand, and has no device for its clone", b.Name())
+			return mgmt.BadRequest("Brick %s was specified manually, so there is no device to clone it on", b.Name())
 		}
 		switch d := &devices[i]; {
 		case b.Stage != store.Settled || !b.Runs():
-			return mgmt.Errorf("The bricks of volume %s are being changed; wait until that has ended", source.Name)
+			return mgmt.Errorf("The bricks of volume %s are being changed; wait for that to finish", source.Name)
 		case d.Problem != "":
 			return mgmt.Errorf("A clone needs all bricks of volume %s, but %s", source.Name, d.Problem)
 		case d.Free < b.Size || d.State != mgmt.Enabled:

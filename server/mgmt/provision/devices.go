@@ -19,7 +19,7 @@ import (
 func (p *Provisioner) locate(ctx context.Context, name string) (*store.Device, error) {
 	host, rest, ok := strings.Cut(name, ":/")
 	if host = strings.Trim(host, "[]"); !ok || host == "" {
-		return nil, mgmt.BadRequest("%q is no device: write HOST:/PATH", name)
+		return nil, mgmt.BadRequest("%q is not a valid device; use HOST:/PATH", name)
 	}
 	node, ok := p.pool.HostOfBrick(ctx, host)
 	if !ok {
@@ -151,16 +151,16 @@ func describeDevice(s *store.State, d *store.Device, use store.Use, survey mgmt.
 func checkLabels(l store.Labels) error {
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
 	if len(l.Zone) > 63 || strings.Trim(l.Zone, letters) != "" {
-		return mgmt.BadRequest("%q is no zone: a zone has up to 63 letters, digits and _.-", l.Zone)
+		return mgmt.BadRequest("%q is not a valid zone; use up to 63 letters, digits and _.-", l.Zone)
 	}
 	if !slices.Contains([]string{"", mgmt.Enabled, mgmt.Disabled, mgmt.Drained}, l.State) {
-		return mgmt.BadRequest("%q is no state: write %s or %s", l.State, mgmt.Enabled, mgmt.Disabled)
+		return mgmt.BadRequest("%q is not a valid state; use %s or %s", l.State, mgmt.Enabled, mgmt.Disabled)
 	}
 	for key, value := range l.Tags {
 		if key == "" || len(key) > 32 || strings.Trim(key, letters) != "" || len(value) > 64 ||
 			strings.ContainsFunc(value, func(r rune) bool { return r < ' ' }) {
-			return mgmt.BadRequest("%q is no tag: its name has 1 to 32 letters, digits and _.-, its value up to 64 "+
-				"characters", key+"="+value)
+			return mgmt.BadRequest("%q is not a valid tag; use 1 to 32 letters, digits and _.- for the name, and up "+
+				"to 64 characters for the value", key+"="+value)
 		}
 	}
 	return nil
@@ -212,7 +212,7 @@ func (p *Provisioner) removeDevice(ctx context.Context, q *mgmt.DeviceRemoveReq)
 		return &mgmt.Error{Code: mgmt.CodeHasBricks, Message: store.HoldsBricks(d, use.Bricks).Error()}
 	case use.Discards > 0 && !q.Force:
 		return &mgmt.Error{Code: mgmt.CodeHasBricks, Message: fmt.Sprintf("Device %s has %d old brick(s) that its "+
-			"node has not removed yet; wait, or add 'force' if it is lost for good", d.Name(), use.Discards)}
+			"node has not removed yet; wait, or add 'force' if it is permanently lost", d.Name(), use.Discards)}
 	}
 	index, err := p.pool.Commit(ctx, &store.Command{RemoveDevice: d.ID})
 	if err != nil {
@@ -221,7 +221,8 @@ func (p *Provisioner) removeDevice(ctx context.Context, q *mgmt.DeviceRemoveReq)
 	_, errs := pool.Each(ctx, p.pool, []string{d.Node}, diskTime, mgmt.MemberReleaseDevice,
 		&mgmt.ReleaseReq{Index: index, Claim: mgmt.Claim{ID: d.ID, Dir: d.Dir, Raw: d.Raw, Thin: d.Thin}})
 	if err := errs[d.Node]; err != nil && !q.Force {
-		return mgmt.Errorf("Device %s is forgotten, but its node has not released %s: %v", d.Name(), d.Dir, err)
+		return mgmt.Errorf("Device %s was removed from the pool, but its node has not released %s: %v",
+			d.Name(), d.Dir, err)
 	}
 	return nil
 }
@@ -245,8 +246,8 @@ func (p *Provisioner) drainDevice(ctx context.Context, q *mgmt.NameReq) error {
 		}
 	}
 	if n := p.pool.State().Uses()[d.ID].Bricks; n > 0 {
-		return mgmt.Errorf("%d brick(s) stay on device %s: %v", n, d.Name(),
-			cmp.Or(first, error(mgmt.Errorf("they were being made; try again"))))
+		return mgmt.Errorf("%d brick(s) remain on device %s: %v", n, d.Name(),
+			cmp.Or(first, error(mgmt.Errorf("they were still being created; try again"))))
 	}
 	// The node removes each old brick when the new one is filled. A disk that is lost is not waited for.
 	for ctx.Err() == nil && p.pool.State().Uses()[d.ID].Discards > 0 {
@@ -269,7 +270,7 @@ func (p *Provisioner) moveBrick(ctx context.Context, volume, brick string) error
 			return nil, nil
 		}
 		if v.Replica == 1 {
-			return nil, mgmt.Errorf("volume %s has no other copy to fill a new brick from", volume)
+			return nil, mgmt.Errorf("volume %s has no other copy to heal a new brick from", volume)
 		}
 		i := v.BrickCalled(brick)
 		var others []*mgmt.Device

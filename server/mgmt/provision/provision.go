@@ -79,7 +79,7 @@ func (p *Provisioner) Run(ctx context.Context) {
 
 func (p *Provisioner) cancel(ctx context.Context, r *store.Reservation) {
 	if _, err := p.pool.Commit(ctx, &store.Command{Cancel: r.Order}); err != nil {
-		p.log.Warn("reserved room is not given back yet", "volume", r.Volume, "error", err)
+		p.log.Warn("reserved space has not been released yet", "volume", r.Volume, "error", err)
 	}
 }
 

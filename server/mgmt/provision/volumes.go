@@ -21,17 +21,17 @@ const mostCopies = 8
 // checkRule returns the rule with its defaults.
 func checkRule(rule mgmt.Placement) (mgmt.Placement, error) {
 	if rule.Replica = cmp.Or(rule.Replica, 3); rule.Replica < 1 || rule.Replica > mostCopies {
-		return rule, mgmt.BadRequest("a volume has 1 to %d copies, not %d", mostCopies, rule.Replica)
+		return rule, mgmt.BadRequest("a volume must have 1 to %d copies, not %d", mostCopies, rule.Replica)
 	}
 	if rule.Arbiter != 0 && (rule.Arbiter != 1 || rule.Replica != 3) {
-		return rule, mgmt.BadRequest("an arbiter is the third brick of a set: ask for replica 3 and arbiter 1")
+		return rule, mgmt.BadRequest("an arbiter is the third brick of a replica set; use replica 3 arbiter 1")
 	}
 	return rule, nil
 }
 
 func checkSize(size uint64) error {
 	if size < placement.LeastSize || size > placement.MostSize {
-		return mgmt.BadRequest("a size is between %s and %s, not %s", mgmt.FormatSize(placement.LeastSize),
+		return mgmt.BadRequest("the size must be between %s and %s, not %s", mgmt.FormatSize(placement.LeastSize),
 			mgmt.FormatSize(placement.MostSize), mgmt.FormatSize(size))
 	}
 	return nil
@@ -50,8 +50,8 @@ func provisioned(s *store.State, name string) (*store.Volume, error) {
 		return nil, noVolume(name)
 	}
 	if v.Provision == nil {
-		return nil, mgmt.BadRequest("Volume %s has no size: its bricks were named by hand, and are added, copied and "+
-			"deleted by hand", name)
+		return nil, mgmt.BadRequest("Volume %s has no size: its bricks were specified manually, and must be added, "+
+			"copied and deleted manually", name)
 	}
 	return v, nil
 }
@@ -62,7 +62,7 @@ func noVolume(name string) error {
 
 func exists(name string) error {
 	return &mgmt.Error{Code: mgmt.CodeExists,
-		Message: fmt.Sprintf("Volume %s already exists, and is not the one asked for; choose another name", name)}
+		Message: fmt.Sprintf("Volume %s already exists and does not match the request; choose another name", name)}
 }
 
 // newVolume is a started volume without bricks. id is "" for a new one.
@@ -71,7 +71,7 @@ func newVolume(name, id string, rule mgmt.Placement) (*store.Volume, error) {
 		return nil, mgmt.BadRequest("%v", err)
 	}
 	if g, err := fop.ParseGFID(id); id != "" && (err != nil || g.String() != id) {
-		return nil, mgmt.BadRequest("%q is no UUID in lower case", id)
+		return nil, mgmt.BadRequest("%q is not a lowercase UUID", id)
 	}
 	return &store.Volume{Name: name, ID: cmp.Or(id, fop.NewGFID().String()), Status: store.Started, Transport: "tcp",
 		Replica: rule.Replica, Arbiter: rule.Arbiter,
@@ -86,7 +86,7 @@ func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
 		return nil, err
 	}
 	if q.GID > math.MaxInt32 {
-		return nil, mgmt.BadRequest("a gid is %d at most", math.MaxInt32)
+		return nil, mgmt.BadRequest("the gid must not exceed %d", math.MaxInt32)
 	}
 	v, err := newVolume(q.Name, q.ID, rule)
 	if err != nil {
@@ -155,7 +155,7 @@ func hasSize(v *store.Volume, size uint64) bool {
 func (p *Provisioner) serving(ctx context.Context, name string) (*mgmt.Volume, error) {
 	if v := p.pool.State().Volumes[name]; v != nil && v.Status == store.Started {
 		if err := p.volumes.AwaitServing(ctx, v); err != nil {
-			return nil, mgmt.Errorf("Volume %s was made, but does not serve yet: %v", name, err)
+			return nil, mgmt.Errorf("Volume %s was created, but is not online yet: %v", name, err)
 		}
 	}
 	return p.describe(ctx, name)
@@ -182,7 +182,7 @@ func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.Ca
 // expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no room on the old ones.
 func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
 	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
-		return nil, mgmt.BadRequest("give either the new size or what is to be added, %s at most",
+		return nil, mgmt.BadRequest("specify either the new size or the amount to add, up to %s",
 			mgmt.FormatSize(placement.MostSize))
 	}
 	var v *store.Volume

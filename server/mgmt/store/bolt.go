@@ -27,13 +27,13 @@ var (
 )
 
 // errDamaged is of a log that cannot be read.
-var errDamaged = errors.New("the configuration's log cannot be used")
+var errDamaged = errors.New("the configuration log cannot be used")
 
 // damaged says why a log cannot be read, and what to do. A member that kept pool.json would vote with an empty log.
 // Without that file it is alone, and a probe gives it a new life.
 func damaged(path string, why error) error {
-	return fmt.Errorf("%w: %s: %w. If this node has peers, move the file away with pool.json and snapshots, start "+
-		"the daemon and probe this node from one of them", errDamaged, path, why)
+	return fmt.Errorf("%w: %s: %w. If this node has peers, move the file, pool.json and snapshots aside, start the "+
+		"daemon and probe this node from one of them", errDamaged, path, why)
 }
 
 // openLog opens or makes the file. Another process that has it open is an error after a
@@ -55,7 +55,7 @@ func openLog(path string) (l *logStore, err error) {
 	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second, FreelistType: bolt.FreelistMapType})
 	if err != nil {
 		if errors.Is(err, bolterrors.ErrTimeout) {
-			return nil, fmt.Errorf("another daemon uses %s: %w", path, err)
+			return nil, fmt.Errorf("another daemon is using %s: %w", path, err)
 		}
 		return nil, err
 	}

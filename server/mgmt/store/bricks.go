@@ -23,8 +23,8 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 		return nil, err
 	}
 	if v.ID != c.ID || !slices.Equal(v.Bricks, c.Before) {
-		return nil, refuse("The bricks of volume %s were changed by another order meanwhile; look at volume info and "+
-			"try again", v.Name)
+		return nil, refuse("The bricks of volume %s were changed by another command in the meantime; check volume "+
+			"info and try again", v.Name)
 	}
 	if c.Replica < 1 || len(c.After) == 0 || len(c.After)%c.Replica != 0 || c.Arbiter < 0 || c.Arbiter > 0 &&
 		c.Arbiter >= c.Replica || c.Graph < v.Graph {
@@ -32,7 +32,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	}
 	for _, b := range c.After {
 		if slices.Contains(v.Gone, b.ID) {
-			return nil, refuse("brick-id %s was another brick's", b.ID)
+			return nil, refuse("brick-id %s was used by another brick", b.ID)
 		}
 	}
 	if err := s.keepsSubvolumes(v, c); err != nil {
@@ -86,7 +86,7 @@ func (v *Volume) CheckSettled() error {
 
 // stillChanging is the refusal of a change of subvolumes that come or go.
 func stillChanging(v *Volume) error {
-	return refuse("Bricks of volume %s are still being added or removed; wait until that has ended", v.Name)
+	return refuse("Bricks of volume %s are still being added or removed; wait for that to finish", v.Name)
 }
 
 // checkPlace refuses brick i of a volume if its node is not in the pool. It also refuses a brick that would share its

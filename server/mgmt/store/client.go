@@ -71,11 +71,12 @@ func ValidClient(name string) bool {
 // for other volumes.
 func (s *State) setClient(c *Client) (*State, error) {
 	if !ValidClient(c.Name) {
-		return nil, refuse("%q cannot be the name of a machine", c.Name)
+		return nil, refuse("%q is not a valid machine name", c.Name)
 	}
 	for _, o := range s.Clients { // the limits under one name, or its revocation, would not hold under the other
 		if o.Key == c.Key && o.Name != c.Name && o.Certified == "" && c.Certified == "" {
-			return nil, refuse("this machine was invited as %s; invite it under that name, or revoke that", o.Name)
+			return nil, refuse("this machine was invited as %s; invite it under that name, or revoke that name first",
+				o.Name)
 		}
 	}
 	added := *c

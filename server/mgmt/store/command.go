@@ -151,7 +151,7 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 	case c.SetHeketiNode != nil:
 		return s.setHeketiNode(c.SetHeketiNode)
 	}
-	return nil, errors.New("the log entry is of a newer version of gofs")
+	return nil, errors.New("the log entry was written by a newer version of gofs")
 }
 
 func (s *State) volume(name string) (*Volume, error) {

@@ -89,10 +89,10 @@ func (s *State) addDevice(d *Device) (*State, error) {
 		return nil, refuse("Host %s is not in 'Peer in Cluster' state", d.Host)
 	}
 	if other := cmp.Or(s.Devices[d.ID], s.deviceAt(d.Node, d.Dir)); other != nil {
-		return nil, refuse("%s is, holds or is inside of device %s", d.Name(), other.Name())
+		return nil, refuse("%s overlaps with device %s", d.Name(), other.Name())
 	}
 	if len(d.Tags) > mostTags {
-		return nil, refuse("a device has %d tags at most", mostTags)
+		return nil, refuse("a device can have at most %d tags", mostTags)
 	}
 	next := s.clone()
 	next.Devices = put(s.Devices, d.ID, d)
@@ -104,7 +104,7 @@ func (s *State) setLabels(c *SetLabels) (*State, error) {
 	if d != nil {
 		l = d.Labels
 	} else if _, ok := s.Nodes[c.ID]; !ok {
-		return nil, refuse("%s is no node and no device of the pool", c.ID)
+		return nil, refuse("%s is neither a node nor a device in the pool", c.ID)
 	}
 	tags := map[string]string{}
 	for key, value := range l.Tags {
@@ -113,7 +113,7 @@ func (s *State) setLabels(c *SetLabels) (*State, error) {
 		}
 	}
 	if maps.Copy(tags, c.Tags); len(tags) > mostTags {
-		return nil, refuse("a node or a device has %d tags at most", mostTags)
+		return nil, refuse("a node or a device can have at most %d tags", mostTags)
 	}
 	l = Labels{Zone: cmp.Or(c.Zone, l.Zone), State: cmp.Or(c.State, l.State), Tags: tags}
 	next := s.clone()
@@ -130,7 +130,7 @@ func (s *State) setLabels(c *SetLabels) (*State, error) {
 func (s *State) resizeDevice(c *ResizeDevice) (*State, error) {
 	d := s.Devices[c.ID]
 	if d == nil || d.Total == 0 {
-		return nil, refuse("%s is no device that follows its filesystem", c.ID)
+		return nil, refuse("%s is not a device whose size tracks its filesystem", c.ID)
 	}
 	changed := *d
 	changed.Size, changed.Total = max(d.Size+c.Total, d.Total)-d.Total, c.Total
@@ -143,7 +143,7 @@ func (s *State) resizeDevice(c *ResizeDevice) (*State, error) {
 func (s *State) removeDevice(id string) (*State, error) {
 	d := s.Devices[id]
 	if d == nil {
-		return nil, refuse("%s is no device of the pool", id)
+		return nil, refuse("%s is not a device in the pool", id)
 	}
 	if n := s.Uses()[id].Bricks; n > 0 {
 		return nil, HoldsBricks(d, n)
@@ -156,7 +156,7 @@ func (s *State) removeDevice(id string) (*State, error) {
 
 // HoldsBricks is the refusal to remove a device that has n bricks.
 func HoldsBricks(d *Device, n int) error {
-	return refuse("Device %s holds %d brick(s); move them away with 'gofs device drain', or delete their volumes",
+	return refuse("Device %s holds %d brick(s); move them with 'gofs device drain', or delete their volumes",
 		d.Name(), n)
 }
 

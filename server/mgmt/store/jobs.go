@@ -174,14 +174,14 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 	}
 	old := s.Jobs[v.Name]
 	if old == nil || old.ID != c.Job {
-		return nil, refuse("Task %s of volume %s is over", c.Job, v.Name)
+		return nil, refuse("Task %s of volume %s is no longer active", c.Job, v.Name)
 	}
 	j := *old
 	j.Parts = slices.Clone(old.Parts)
 	switch c.Do {
 	case BeginJob:
 		if j.State != JobWaits {
-			return nil, refuse("Task %s of volume %s has begun already", j.ID, v.Name)
+			return nil, refuse("Task %s of volume %s has already started", j.ID, v.Name)
 		}
 		j.State, j.Parts = JobRuns, c.Parts
 	case PauseJob, ResumeJob:
@@ -190,13 +190,13 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		j.Limit = c.Limit
 	case PassPart:
 		if c.Part >= len(j.Parts) || !j.Runs(c.Part) {
-			return nil, refuse("This part of task %s has ended", j.ID)
+			return nil, refuse("This part of task %s is no longer running", j.ID)
 		}
 		j.Parts[c.Part].Passed = true
 		j.Parts = append(j.Parts, c.Parts...)
 	case ReportJob:
 		if c.Part >= len(j.Parts) || !j.Runs(c.Part) {
-			return nil, refuse("This part of task %s has ended", j.ID)
+			return nil, refuse("This part of task %s is no longer running", j.ID)
 		}
 		j.Parts[c.Part].Progress = *c.Progress
 		if !slices.ContainsFunc(j.Parts, func(p Part) bool { return !p.Passed && !p.Progress.Ended }) {
@@ -204,7 +204,7 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		}
 	case StopJob:
 		if j.State == JobStopped {
-			return nil, refuse("Task %s of volume %s is stopped already", j.ID, v.Name)
+			return nil, refuse("Task %s of volume %s is already stopped", j.ID, v.Name)
 		}
 		for i := range j.Parts {
 			if j.Runs(i) && len(c.Parts) == len(j.Parts) {
@@ -219,7 +219,7 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		}
 		return s.withStage(v, j.Leaving, Going).withJob(v, nil), nil
 	default:
-		return nil, refuse("%s is nothing that a newer version of gofs knows of tasks", c.Do)
+		return nil, refuse("unknown task operation %s; it may require a newer version of gofs", c.Do)
 	}
 	return s.withJob(v, &j), nil
 }
@@ -235,8 +235,8 @@ func (s *State) startJob(v *Volume, j *Job) (*State, error) {
 			return nil, stillChanging(v)
 		}
 		if i < 0 {
-			return nil, refuse("The bricks of volume %s were changed by another order meanwhile; look at volume info "+
-				"and try again", v.Name)
+			return nil, refuse("The bricks of volume %s were changed by another command in the meantime; check "+
+				"volume info and try again", v.Name)
 		}
 	}
 	if len(j.Leaving) > 0 {
@@ -254,8 +254,8 @@ func (v *Volume) CheckSomeStay(leaving []string) error {
 	if slices.ContainsFunc(v.Bricks, stays) {
 		return nil
 	}
-	return refuse("The other bricks of volume %s are still being added or removed, so that none would take files; "+
-		"wait until that has ended", v.Name)
+	return refuse("The other bricks of volume %s are still being added or removed, so none of them can receive "+
+		"files; wait for that to finish", v.Name)
 }
 
 // mayStart refuses a job of this kind for as long as another one has something to do, or to be committed.

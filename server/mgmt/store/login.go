@@ -33,11 +33,11 @@ func (w *Web) find(name string) (int, bool) {
 
 func (s *State) addLogin(c *AddLogin) (*State, error) {
 	if !ValidClient(c.Name) {
-		return nil, refuse("%q cannot be the name of a login; use up to 64 letters, digits and . - _", c.Name)
+		return nil, refuse("%q is not a valid login name; use up to 64 letters, digits and . - _", c.Name)
 	}
 	i, exists := s.Web.find(c.Name)
 	if exists {
-		return nil, refuse("login %s exists; 'gofs login revoke %[1]s' makes room for a new one", c.Name)
+		return nil, refuse("login %s exists; to replace it, first run 'gofs login revoke %[1]s'", c.Name)
 	}
 	next := s.clone()
 	next.Web.Logins = slices.Insert(slices.Clone(s.Web.Logins), i, c.Login)

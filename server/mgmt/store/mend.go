@@ -39,11 +39,10 @@ func (s *Store) mendLog() error {
 		}
 	}
 	if _, own := now.state.Nodes[s.cfg.Node]; s.cfg.Member || now.index == 0 || !own {
-		return damaged(path, errors.New("it cannot be made anew from state.json"))
+		return damaged(path, errors.New("it cannot be rebuilt from state.json"))
 	}
-	s.cfg.Log.Error("the configuration's log is damaged; it is made anew from state.json, and set aside as "+
-		path+".damaged. "+
-		"If the last change of a volume is missing, give that command again", "file", path)
+	s.cfg.Log.Error("the configuration log is damaged; rebuilding it from state.json and keeping the old one as "+
+		path+".damaged. If the last change to a volume is missing, run that command again", "file", path)
 	if err := durable.Rename(path, path+".damaged"); err != nil {
 		return err
 	}
@@ -59,15 +58,16 @@ func (s *Store) withoutLog(path string) error {
 		return nil
 	}
 	if s.cfg.Member {
-		return fmt.Errorf("%w: %s is missing, and with a new one this node could make the pool lose changes. Put it "+
-			"back; or move pool.json and snapshots away, start the daemon and probe this node from one of its peers",
+		return fmt.Errorf("%w: %s is missing, and starting with an empty one could make the pool lose changes. "+
+			"Restore it; or move pool.json and snapshots aside, start the daemon and probe this node from one "+
+			"of its peers",
 			errDamaged, path)
 	}
 	if _, own := now.state.Nodes[s.cfg.Node]; own && len(now.state.Nodes) == 1 {
-		s.cfg.Log.Warn("the configuration's log is missing; it is made anew from state.json", "file", path)
+		s.cfg.Log.Warn("the configuration log is missing; rebuilding it from state.json", "file", path)
 		return s.seed(path, now)
 	}
-	s.cfg.Log.Warn("the configuration's log is missing; this node begins with nothing. What it had is in "+
+	s.cfg.Log.Warn("the configuration log is missing; starting with an empty configuration. The previous one is in "+
 		"state.json.old", "file", path)
 	return s.setFilesAside("snapshots", "state.json")
 }
@@ -99,7 +99,7 @@ func (s *Store) seed(path string, v *view) (err error) {
 	_, none := raft.NewInmemTransport(raft.ServerAddress(s.cfg.Node))
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, v.index, term, alone, v.index, none)
 	if err != nil {
-		return fmt.Errorf("making the configuration's log anew: %w", err)
+		return fmt.Errorf("rebuilding the configuration log: %w", err)
 	}
 	if err := json.NewEncoder(sink).Encode(&snapshot{v.index, v.state}); err != nil {
 		return errors.Join(err, sink.Cancel())

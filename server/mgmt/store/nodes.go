@@ -34,11 +34,11 @@ func (s *State) setNode(n *Node) (*State, error) {
 		return nil, noNode(n.Name())
 	}
 	if n.Life < s.Nodes[n.UUID].Life {
-		return nil, refuse("%s was taken into the pool anew meanwhile; try again", n.Name())
+		return nil, refuse("%s was readmitted to the pool in the meantime; try again", n.Name())
 	}
 	for _, h := range s.Nodes[n.UUID].Hosts {
 		if !slices.Contains(n.Hosts, h) {
-			return nil, refuse("%s got the name %s meanwhile; try again", n.Name(), h)
+			return nil, refuse("%s was given the name %s in the meantime; try again", n.Name(), h)
 		}
 	}
 	for _, h := range n.Hosts {

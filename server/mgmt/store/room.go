@@ -103,7 +103,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	}
 	for _, b := range r.Bricks {
 		if d := s.Devices[b.Device]; d == nil || !d.Takes() || !s.NodeLabels[d.Node].Takes() {
-			return nil, refuse("The device of brick %s takes no bricks", b.Name())
+			return nil, refuse("The device for brick %s is not accepting new bricks", b.Name())
 		}
 	}
 	next := s.clone()
@@ -111,7 +111,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	uses := next.Uses()
 	for _, b := range slices.Concat(r.Bricks, r.Growth) {
 		if d := s.Devices[b.Device]; d != nil && uses[d.ID].Promised > d.Size {
-			return nil, refuse("No space: device %s is promised to other volumes", d.Name())
+			return nil, refuse("No space: device %s is allocated to other volumes", d.Name())
 		}
 	}
 	if len(r.Bricks) == 0 && v != nil {
@@ -121,7 +121,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 }
 
 func beingChanged(name string) error {
-	return refuse("Another command is making or changing volume %s; try again when it has ended", name)
+	return refuse("Another command is creating or changing volume %s; try again when it has finished", name)
 }
 
 func (s *State) hasVolumeID(id string) bool {
@@ -199,7 +199,7 @@ func (s *State) checkReserved(v *Volume) error {
 	r := s.Reservations[v.Name]
 	switch {
 	case v.Provision != nil && (r == nil || !slices.Equal(r.Bricks, v.Bricks)):
-		return refuse("The room for volume %s was given back while its node was away; try again", v.Name)
+		return refuse("The space reserved for volume %s was released while its node was offline; try again", v.Name)
 	case v.Provision != nil:
 		return nil
 	case r != nil:
@@ -216,7 +216,7 @@ func (s *State) checkReserved(v *Volume) error {
 // checkOutsideDevices refuses a brick named by hand that would use room which is promised to others.
 func (s *State) checkOutsideDevices(b Brick) error {
 	if d := s.deviceAt(b.Node, b.Path); d != nil {
-		return refuse("Brick %s is on device %s, where the pool makes the bricks; name another directory", b.Name(),
+		return refuse("Brick %s is on device %s, which is managed by the pool; choose another directory", b.Name(),
 			d.Name())
 	}
 	return nil
@@ -245,7 +245,7 @@ func (s *State) withRoom(v *Volume, c *ChangeBricks) (next *State, after []Brick
 		} else if first := i / c.Replica * v.Replica; first < len(v.Bricks) {
 			b.Size = v.Bricks[first].Size
 		} else if v.Provision != nil {
-			return nil, nil, refuse("Volume %s has a size; it gets more room with 'gofs volume expand'", v.Name)
+			return nil, nil, refuse("Volume %s was created by size; grow it with 'gofs volume expand'", v.Name)
 		}
 	}
 	if used == 0 {

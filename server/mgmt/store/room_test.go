@@ -32,10 +32,10 @@ func TestRoom(t *testing.T) {
 		{Command{Cancel: "/d/1"}, "{6 0 1}"},
 		{reserve("v", "/d/2"), "{12 1 1}"},
 		{reserve("w", "/d/3"), "No space"},
-		{create("/d/1"), "given back"},
+		{create("/d/1"), "was released"},
 		{create("/d/2"), "{12 1 1}"},
 		{Command{Cancel: "/d/2"}, "{12 1 1}"}, // too late
-		{change(brick("/d/2")[0], brick("/d/1")[0]), "where the pool makes"},
+		{change(brick("/d/2")[0], brick("/d/1")[0]), "managed by the pool"},
 		{change(brick("/d/2")[0], Brick{Node: "n", Path: "/e"}), "volume expand"},
 		{grow, "No space"},
 		{Command{Cleared: &Discard{brick("/d/1")[0], "v", "v", true}}, "{6 1 0}"},

@@ -157,8 +157,8 @@ func (s *Store) ownLog() error {
 		}
 	}
 	if len(s.State().Volumes) > 0 {
-		return fmt.Errorf("the configuration in %s is that of another node, and this node is %s: write the UUID it "+
-			"had into gofsd.info, or move raft.db away", s.cfg.Dir, s.cfg.Node)
+		return fmt.Errorf("the configuration in %s belongs to another node, and this node is %s: restore the "+
+			"previous UUID in gofsd.info, or move raft.db aside", s.cfg.Dir, s.cfg.Node)
 	}
 	return s.restart(false, s.setAside)
 }
@@ -168,7 +168,7 @@ func (s *Store) restart(member bool, change func() error) error {
 	s.restarting.Lock()
 	defer s.restarting.Unlock()
 	if err := s.stop(); err != nil {
-		s.cfg.Log.Warn("stopping the log", "error", err)
+		s.cfg.Log.Warn("stopping the Raft log", "error", err)
 	}
 	s.synced.Store(0) // another log has other terms of the same numbers
 	changing := change()

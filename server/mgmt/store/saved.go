@@ -85,7 +85,7 @@ func (f *savedState) load(log *slog.Logger) *view {
 		return &view{v.Index, v.State}
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("the saved state cannot be read; the log will tell", "file", f.path(), "error", err)
+		log.Warn("cannot read the saved state; recovering it from the Raft log", "file", f.path(), "error", err)
 	}
 	return &view{state: newState()}
 }
@@ -110,6 +110,6 @@ func (f *savedState) save(v *view, log *slog.Logger) {
 		err = durable.WriteFile(f.path(), text, 0o600)
 	}
 	if err != nil {
-		log.Warn("cannot save the state; the log has it", "file", f.path(), "error", err)
+		log.Warn("cannot save the state; it is still in the Raft log", "file", f.path(), "error", err)
 	}
 }

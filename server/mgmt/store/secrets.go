@@ -16,11 +16,11 @@ type Rekey struct {
 
 func (s *State) rekey(c *Rekey) (*State, error) {
 	if len(c.Later) <= len(s.Secrets.Later) {
-		return nil, refuse("the pool has just got another secret; try again")
+		return nil, refuse("the pool's secret has just changed; try again")
 	}
 	for _, id := range c.Readers {
 		if _, member := s.Nodes[id]; !member {
-			return nil, refuse("a node is just being detached, and would learn the new secret; try again")
+			return nil, refuse("a node is being detached and would receive the new secret; try again")
 		}
 	}
 	next := s.clone()

@@ -35,7 +35,7 @@ type Config struct {
 }
 
 // ErrNotLeader is returned by Do at a node that does not lead the pool.
-var ErrNotLeader = errors.New("this node does not lead the pool")
+var ErrNotLeader = errors.New("this node is not the pool's leader")
 
 // A Store is this node's copy of the configuration. All methods may be called
 // concurrently.

@@ -73,9 +73,9 @@ func TestCommands(t *testing.T) {
 		{"a detached node announces itself", []*Command{node, {RemoveNode: &RemoveNode{UUID: "node-1"}}, node},
 			"h is not part of cluster"},
 		{"a life that has ended", []*Command{{SetNode: &Node{UUID: "node-1", Life: 1}}, node},
-			"taken into the pool anew"},
+			"readmitted to the pool"},
 		{"a name that was added since", []*Command{{SetNode: &Node{UUID: "node-1", Hosts: []string{"h", "i"}}}, node},
-			"h got the name i meanwhile"},
+			"h was given the name i in the meantime"},
 		{"of the future", []*Command{{}}, "newer version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -146,12 +146,12 @@ func TestChangeBricks(t *testing.T) {
 		t.Errorf("the volume is %+v", v)
 	}
 	if _, err := change(next, 2, 1, before...); err == nil ||
-		!strings.Contains(err.Error(), "were changed by another order meanwhile") {
+		!strings.Contains(err.Error(), "were changed by another command in the meantime") {
 		t.Errorf("a change of what was: %v", err)
 	}
 	before = v.Bricks
 	if _, err := change(next, 2, 1, before[0], brick("/b", 1)); err == nil ||
-		!strings.Contains(err.Error(), "was another brick's") {
+		!strings.Contains(err.Error(), "was used by another brick") {
 		t.Errorf("an ID that is gone: %v", err)
 	}
 	// Starting lets bricks go that were held, not those that may not join yet.
@@ -309,7 +309,7 @@ func TestDamagedLog(t *testing.T) {
 				s.Close()
 				t.Fatal("a damaged log was opened")
 			}
-			if !strings.Contains(err.Error(), "move the file away") {
+			if !strings.Contains(err.Error(), "move the file, pool.json and snapshots aside") {
 				t.Errorf("the error does not say what to do: %v", err)
 			}
 		})

@@ -26,7 +26,7 @@ func (vs *Volumes) checkPermits(ctx context.Context, v *store.Volume, set []stor
 	}
 	for _, a := range ask(ctx, vs, v, "", mgmt.AskStatus, nil) {
 		if a.Err == nil && !a.Reply.Permits || a.Err != nil && !volfiles.Definition(v).Proves() {
-			return mgmt.Errorf("the brick %s is not there, or runs an earlier version of gofs. Restart the bricks of "+
+			return mgmt.Errorf("the brick %s is offline or runs an earlier version of gofs. Restart the bricks on "+
 				"its server, and try again", a.Name())
 		}
 	}
@@ -46,8 +46,8 @@ func keepAccess(v *store.Volume) error {
 	}
 	g := volfiles.Definition(v)
 	if err := takeOverAccess(g, string(info)); err != nil {
-		return mgmt.Errorf("%s says which machines may use the volume, and gofs cannot follow it: %v. Mend the file, "+
-			"or move it away", file, err)
+		return mgmt.Errorf("%s defines which machines may use the volume, but gofs cannot apply it: %v. Fix the "+
+			"file, or move it aside", file, err)
 	}
 	for _, key := range slices.Sorted(maps.Keys(g.Options)) {
 		v.SetOptions([]store.Option{{Key: key, Value: g.Options[key]}})

@@ -24,10 +24,10 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 		return nil, mgmt.Errorf("Unable to get volinfo for volume name %s", q.Name)
 	}
 	if len(q.Bricks) == 0 {
-		return nil, mgmt.BadRequest("name the bricks to add")
+		return nil, mgmt.BadRequest("specify the bricks to add")
 	}
 	if q.Arbiter != 0 && (q.Arbiter != 1 || q.Replica != 3) {
-		return nil, mgmt.BadRequest("an arbiter is the third brick of a set: ask for replica 3 and arbiter 1")
+		return nil, mgmt.BadRequest("an arbiter is the third brick of a replica set; use replica 3 arbiter 1")
 	}
 	more := q.Replica == 0 || q.Replica == v.Replica && q.Arbiter == v.Arbiter
 	check := checkRaise
@@ -154,7 +154,7 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 		return mgmt.Errorf("For arbiter configuration, replica count must be 3 and arbiter count must be 1. The 3rd " +
 			"brick of the replica will be the arbiter")
 	case q.Arbiter > 0 && v.Replica != 2:
-		return mgmt.Errorf("An arbiter is added to two copies; raise the replica count to 2 first")
+		return mgmt.Errorf("An arbiter requires two data copies; raise the replica count to 2 first")
 	case len(q.Bricks) != sets*(q.Replica-v.Replica):
 		return mgmt.Errorf("Incorrect number of bricks (%d) supplied for replica count (%d).", len(q.Bricks), q.Replica)
 	case v.Status != store.Started:

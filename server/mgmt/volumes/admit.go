@@ -62,7 +62,7 @@ func (vs *Volumes) admit(ctx context.Context, name string) (why string) {
 	}
 	clients, why := vs.oldClients(ctx, v)
 	if len(clients) > 0 {
-		why = "A new brick starts " + whenClients(clients)
+		why = "A new brick will start " + whenClients(clients)
 	}
 	if why == "" {
 		c := &brickChange{vs: vs, v: v}
@@ -84,12 +84,12 @@ func (vs *Volumes) oldClients(ctx context.Context, v *store.Volume) (clients []s
 	for i, a := range ask(ctx, vs, v, "", mgmt.AskGraph, &mgmt.GraphAsk{Graph: v.Graph}) {
 		switch {
 		case a.Silent: // its process runs, and may well serve clients
-			return nil, fmt.Sprintf("Brick %s does not say which clients it has: %s", a.Name(), a.Error)
+			return nil, fmt.Sprintf("Cannot get the client list of brick %s: %s", a.Name(), a.Error)
 		case !a.Online:
 		case a.Err != nil:
-			return nil, fmt.Sprintf("Brick %s does not say which clients it has: %v", a.Name(), a.Err)
+			return nil, fmt.Sprintf("Cannot get the client list of brick %s: %v", a.Name(), a.Err)
 		case a.Reply.Graph < v.Graph:
-			return nil, fmt.Sprintf("Brick %s has not heard of the new bricks yet", a.Name())
+			return nil, fmt.Sprintf("Brick %s has not received the new brick list yet", a.Name())
 		}
 		if a.Err == nil {
 			heard = heard || v.Bricks[i].Stage != store.Starting && v.Bricks[i].Stage != store.Arriving
@@ -100,8 +100,8 @@ func (vs *Volumes) oldClients(ctx context.Context, v *store.Volume) (clients []s
 	}
 	// Bricks serve on while their daemon is away, and new ones cannot tell of clients that do not know them.
 	if !heard && nextStage(v) == store.Arriving {
-		return nil, "New bricks get files when one of the older bricks says which clients it has. None does; start " +
-			"them and their daemons"
+		return nil, "New bricks cannot receive files until an existing brick reports its clients. None is " +
+			"responding; start them and their daemons"
 	}
 	slices.Sort(clients)
 	return slices.Compact(clients), ""

@@ -37,7 +37,7 @@ func ask[Q, R any](
 			continue
 		}
 		a := answer[R]{BrickAnswer: mgmt.BrickAnswer{Brick: b, Code: mgmt.CodeOffline,
-			Error: "its node did not answer"}}
+			Error: "its node did not respond"}}
 		if errors.Is(errs[b.NodeID], mgmt.ErrConnection) {
 			a.Error = "Host " + vs.pool.NameOf(b.NodeID) + " not connected"
 		}

@@ -103,7 +103,7 @@ func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err e
 		b := &after[i]
 		if node, _, held := strings.Cut(b.Held, "/"); held {
 			if up, _ := c.vs.pool.Alive(node); up {
-				return false, mgmt.Errorf("Another order is changing brick %s; wait until it has ended", b.Name())
+				return false, mgmt.Errorf("Another command is changing brick %s; wait for it to finish", b.Name())
 			}
 		}
 		if b.Held != store.HeldReset {
@@ -117,8 +117,8 @@ func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err e
 	}
 	// c.v may have later changes, too. If subvolumes have come or gone, the indexes would mean other bricks.
 	if !slices.EqualFunc(c.v.Bricks, after, func(a, b store.Brick) bool { return a.ID == b.ID }) {
-		return false, mgmt.Errorf("The bricks of volume %s were changed by another order meanwhile; look at volume "+
-			"info and try again", c.v.Name)
+		return false, mgmt.Errorf("The bricks of volume %s were changed by another command in the meantime; check "+
+			"volume info and try again", c.v.Name)
 	}
 	slices.Sort(nodes)
 	q := &mgmt.AwaitReq{Volume: c.v.Name, Index: index, Gone: true, Paths: paths}
@@ -160,7 +160,7 @@ func (vs *Volumes) release(ctx context.Context, token string) {
 		}
 		c := &brickChange{vs: vs, v: v}
 		if _, err := c.commit(ctx, after, nil); err != nil {
-			vs.log.Warn("bricks that an order has stopped are not started yet", "volume", v.Name, "error", err)
+			vs.log.Warn("bricks stopped by a command have not been restarted yet", "volume", v.Name, "error", err)
 		}
 	}
 }

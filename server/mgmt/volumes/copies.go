@@ -43,8 +43,8 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 			continue
 		}
 		if a.Err != nil {
-			return mgmt.Errorf("Brick %s does not say what others have missed, so that it is not known whether a "+
-				"good copy is left: %v", a.Name(), a.Err)
+			return mgmt.Errorf("Cannot get the pending heals of brick %s, so it is unknown whether a good copy "+
+				"would remain: %v", a.Name(), a.Err)
 		}
 		reports[i] = a.Reply
 		if slices.Contains(stay, a.ID) {
@@ -53,12 +53,12 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 	}
 	for k, good := range sets {
 		if len(good) == 0 {
-			return mgmt.Errorf("No other brick of the same replica set that holds data is running: the only copy "+
-				"would go; start them first: gofs volume start %s force", v.Name)
+			return mgmt.Errorf("No other data brick of the replica set is running, so the only copy would be lost; "+
+				"start them first: gofs volume start %s force", v.Name)
 		}
 		if n, more := onlyCopies(reports[k*v.Replica:(k+1)*v.Replica], good); n > 0 || more {
-			return mgmt.Errorf("The only good copy of %d or more files would go: what stays has missed changes of "+
-				"them; wait until they are healed: gofs volume heal %s info", max(n, 1), v.Name)
+			return mgmt.Errorf("The only good copy of %d or more files would be lost, because the remaining bricks "+
+				"are out of date; wait until they are healed: gofs volume heal %s info", max(n, 1), v.Name)
 		}
 	}
 	return nil
@@ -96,13 +96,13 @@ func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, set []store.
 				return mgmt.Errorf("Brick %s is down, changing replica count needs all the bricks to be up to avoid "+
 					"data loss", a.Name())
 			case a.Online:
-				return mgmt.Errorf("Brick %s does not record what the new brick misses: %s", a.Name(), a.Error)
+				return mgmt.Errorf("Brick %s could not mark the new brick for healing: %s", a.Name(), a.Error)
 			}
 		}
 	}
 	if !data || 2*(marked+1) <= len(set)+1 {
-		return mgmt.Errorf("Too few of the other bricks of the replica set run to record what the new brick misses; "+
-			"start them first: gofs volume start %s force", v.Name)
+		return mgmt.Errorf("Too few of the other bricks of the replica set are running to mark the new brick for "+
+			"healing; start them first: gofs volume start %s force", v.Name)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 	v := &store.Volume{Name: q.Name, ID: fop.NewGFID().String(), Status: store.Created, Replica: max(q.Replica, 1),
 		Arbiter: q.Arbiter, Transport: "tcp"}
 	if q.Transport != "" && q.Transport != "tcp" {
-		return nil, mgmt.Errorf("transport %s is not supported; gofs speaks tcp", q.Transport)
+		return nil, mgmt.Errorf("transport %s is not supported; use tcp", q.Transport)
 	}
 	if q.Arbiter != 0 && (q.Arbiter != 1 || v.Replica != 3) {
 		return nil, mgmt.Errorf("For arbiter configuration, replica count must be 2 and arbiter count must be 1. The " +
@@ -111,7 +111,7 @@ func splitBrick(spec string) (host, dir string, err error) {
 	host, dir = strings.Trim(spec[:i], "[]"), path.Clean(spec[i+1:])
 	odd := func(r rune) bool { return r <= ' ' || r == '"' || r == '`' || r == 0x7f }
 	if strings.ContainsFunc(host, odd) || strings.ContainsFunc(dir, odd) || dir == "/" {
-		return "", "", mgmt.Errorf("Brick %s: a brick's path is not / and has no blanks, quotes or control characters",
+		return "", "", mgmt.Errorf("Brick %s: the path must not be / or contain spaces, quotes or control characters",
 			spec)
 	}
 	return host, dir, nil

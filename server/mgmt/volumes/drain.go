@@ -51,8 +51,8 @@ func (vs *Volumes) removeSubvolumes(
 			return nil, mgmt.Errorf("use 'force' option as migration is in progress")
 		}
 		if why := j.Failure(); why != "" {
-			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. Stop and start it again to "+
-				"lose nothing", why)
+			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. To avoid losing files, stop it "+
+				"and start it again instead", why)
 		}
 		if err = vs.checkDrained(ctx, v, ids); err == nil {
 			r.Warning, err = vs.letGo(ctx, v, j, false)
@@ -118,8 +118,8 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 	}
 	if len(left) == 0 {
 		if err := vs.pool.FirstRefusal(nodes, errs, pool.Prevalidation); err != nil {
-			return mgmt.Errorf("%v, so that files may be left on its bricks; those that answer have none. Start it, "+
-				"or use 'force' if it is lost for good: what only it has is lost then", err)
+			return mgmt.Errorf("%v, so files may be left on its bricks; the reachable bricks have none. Start it, or "+
+				"use 'force' if it is permanently lost: files that exist only there will be lost", err)
 		}
 		return nil
 	}
@@ -128,8 +128,8 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 		return mgmt.Errorf("Files are left on the bricks, such as %s, and not all bricks are healed. Try again when "+
 			"gofs volume heal %s info shows nothing", some, v.Name)
 	}
-	return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status says "+
-		"why. Stop and start it again to move them, or use 'force' to lose them", some, v.Name)
+	return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status shows "+
+		"why. Stop and start it again to move them, or use 'force' to abandon them", some, v.Name)
 }
 
 // nodesWith lists the nodes of the bricks with these IDs.
@@ -147,8 +147,9 @@ func (vs *Volumes) checkServing(ctx context.Context, v *store.Volume, leaving []
 	for first := 0; first < len(leaving); first += v.Replica {
 		set := leaving[first : first+v.Replica]
 		if !slices.ContainsFunc(set, func(i int) bool { return serving[v.Bricks[i].ID] && !v.IsArbiter(i) }) {
-			return mgmt.Errorf("Brick %s does not run, so that its files cannot be moved. Start it before, or use "+
-				"'force' if it is lost for good: what only this brick has is lost then", v.Bricks[set[0]].Name())
+			return mgmt.Errorf("Brick %s is not running, so its files cannot be moved. Start it first, or use "+
+				"'force' if it is permanently lost: files that exist only on this brick will be lost",
+				v.Bricks[set[0]].Name())
 		}
 	}
 	return nil
@@ -179,7 +180,7 @@ func (vs *Volumes) checkRoom(ctx context.Context, v *store.Volume, leaving []str
 		maps.Copy(sizes, a)
 	}
 	if size := sizeOf(v, disks, leaving, sizes); size > room {
-		return mgmt.Errorf("There is not enough room on the bricks that stay: %s are to be moved there, and %s are "+
+		return mgmt.Errorf("There is not enough free space on the remaining bricks: %s must be moved, but only %s is "+
 			"free. Add bricks first, or delete files", amount(size), amount(room))
 	}
 	return nil

@@ -54,7 +54,7 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 		}
 		return r, nil
 	}
-	return nil, mgmt.Errorf("heal %s is not known", q.What)
+	return nil, mgmt.Errorf("unknown heal operation %s", q.What)
 }
 
 func putHealed(b *mgmt.HealedBrick, list []mgmt.Healed) { b.Healed = list }
@@ -93,7 +93,7 @@ func (vs *Volumes) explainMissing(ctx context.Context, v *store.Volume, q *mgmt.
 				}
 			}
 			if have != nil {
-				h.Error = fmt.Sprintf("brick %s is of another replica set; the copies are on %s", q.Brick,
+				h.Error = fmt.Sprintf("brick %s belongs to another replica set; the copies are on %s", q.Brick,
 					strings.Join(have, " and "))
 			}
 		}

@@ -69,14 +69,14 @@ func (vs *Volumes) goodCopies(
 		case !a.Online:
 			return 0, a.Name(), nil
 		case a.Err != nil:
-			return 0, "", mgmt.Errorf("Brick %s does not say what others have missed: %v", a.Name(), a.Err)
+			return 0, "", mgmt.Errorf("Cannot get the pending heals of brick %s: %v", a.Name(), a.Err)
 		case a.Reply.More:
 			return 1, "", nil
 		}
 		missed.add(a.Reply)
 	}
 	if asked < len(ids) {
-		return 0, "", mgmt.Errorf("Not all bricks of volume %s say what others have missed", v.Name)
+		return 0, "", mgmt.Errorf("Not all bricks of volume %s have reported their pending heals", v.Name)
 	}
 	good = len(ids)
 	for _, by := range missed {
@@ -122,14 +122,14 @@ func (vs *Volumes) showHidden(ctx context.Context, name string) {
 	for first := 0; first < len(after); first += v.Replica {
 		shown, err := vs.showIn(ctx, v, after[first:first+v.Replica])
 		if err != nil {
-			vs.log.Info("a new brick waits", "volume", name, "reason", err)
+			vs.log.Info("a new brick is waiting to join", "volume", name, "reason", err)
 		}
 		changed = changed || shown
 	}
 	if changed {
 		c := &brickChange{vs: vs, v: v}
 		if _, err := c.commit(ctx, after, func(q *store.ChangeBricks) { q.Graph++ }); err != nil {
-			vs.log.Info("a new brick waits", "volume", name, "reason", err)
+			vs.log.Info("a new brick is waiting to join", "volume", name, "reason", err)
 		}
 	}
 	vs.looks.done(name, began)

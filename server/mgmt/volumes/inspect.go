@@ -54,7 +54,7 @@ func (vs *Volumes) profile(ctx context.Context, q *mgmt.ProfileReq) (*mgmt.Profi
 	case q.Op == mgmt.ProfileInfo:
 		return vs.profileInfo(ctx, v, &q.ProfileAsk)
 	}
-	return nil, mgmt.Errorf("%q cannot be done with a profile", q.Op)
+	return nil, mgmt.Errorf("unknown profile operation %q", q.Op)
 }
 
 func (vs *Volumes) profileInfo(
@@ -109,7 +109,7 @@ func (vs *Volumes) statedump(ctx context.Context, q *mgmt.StatedumpReq) (*mgmt.F
 	case q.Daemon == "quotad":
 		return nil, mgmt.Errorf("Quota is not enabled on volume %s", v.Name)
 	case q.Daemon != "":
-		return nil, mgmt.Errorf("gofs has no NFS server of its own to dump")
+		return nil, mgmt.Errorf("gofs has no built-in NFS server to dump")
 	}
 	r := &mgmt.FilesReply{Files: []string{}}
 	for _, a := range ask(ctx, vs, v, "", mgmt.AskDump, &mgmt.DumpAsk{Parts: q.Parts}) {
@@ -127,7 +127,7 @@ func (vs *Volumes) dumpClient(ctx context.Context, v *store.Volume, q *mgmt.Stat
 	host, number, _ := strings.Cut(q.Client, ":")
 	pid, err := strconv.Atoi(number)
 	if err != nil || pid <= 0 || host == "" {
-		return nil, mgmt.Errorf("%s names no client; a client is <hostname:process-id>", q.Client)
+		return nil, mgmt.Errorf("%s is not a valid client; use <hostname:process-id>", q.Client)
 	}
 	if own, _ := os.Hostname(); host != "localhost" && host != own && !vs.pool.IsSelf(ctx, host) {
 		return nil, mgmt.Errorf("Process %d is not on this node: run the command on %s, or send the process SIGUSR1",
@@ -137,7 +137,7 @@ func (vs *Volumes) dumpClient(ctx context.Context, v *store.Volume, q *mgmt.Stat
 	defer cancel()
 	c, err := mgmt.Dial(ctx, filepath.Join(vs.runDir, mgmt.MountSocket(pid)))
 	if err != nil {
-		return nil, mgmt.Errorf("Process %d is no mount of volume %s on this node", pid, v.Name)
+		return nil, mgmt.Errorf("Process %d is not a mount of volume %s on this node", pid, v.Name)
 	}
 	defer c.Close()
 	m, err := mgmt.AskMetrics.Call(ctx, c, nil)
@@ -145,7 +145,7 @@ func (vs *Volumes) dumpClient(ctx context.Context, v *store.Volume, q *mgmt.Stat
 		return nil, err
 	}
 	if m.Volume != v.Name {
-		return nil, mgmt.Errorf("Process %d is no mount of volume %s on this node", pid, v.Name)
+		return nil, mgmt.Errorf("Process %d is not a mount of volume %s on this node", pid, v.Name)
 	}
 	report, err := mgmt.AskDump.Call(ctx, c, nil)
 	if err != nil {

@@ -59,10 +59,10 @@ func (vs *Volumes) rebalance(ctx context.Context, q *mgmt.RebalanceReq) (*mgmt.J
 	case mgmt.OrderThrottle:
 		c.Do, c.Limit = store.LimitJob, q.BytesPerSecond
 	default:
-		return nil, mgmt.Errorf("rebalance %s is not known", q.What)
+		return nil, mgmt.Errorf("unknown rebalance operation %s", q.What)
 	}
 	if !j.Active() {
-		return nil, mgmt.Errorf("Rebalance on %s has ended already", v.Name)
+		return nil, mgmt.Errorf("Rebalance on %s is no longer running", v.Name)
 	}
 	if q.What == mgmt.OrderThrottle && q.Mode != "" {
 		set := &mgmt.SetReq{Name: v.Name, Options: []mgmt.Option{{Key: "cluster.rebal-throttle", Value: q.Mode}}}
@@ -86,7 +86,7 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 			return clean, nil
 		}
 	}
-	return "", mgmt.Errorf("%s is no directory of volume %s", clean, v.Name)
+	return "", mgmt.Errorf("%s is not a directory in volume %s", clean, v.Name)
 }
 
 // startJob gives a job its ID and begins it. It moves nothing before all clients know what it is about.
@@ -108,7 +108,7 @@ func (vs *Volumes) changeJob(ctx context.Context, v *store.Volume, c *store.Chan
 	s := vs.pool.State()
 	j, now := s.Jobs[v.Name], s.Volumes[v.Name]
 	if j == nil || now == nil {
-		return nil, mgmt.Errorf("Task %s of volume %s is over", c.Job, v.Name)
+		return nil, mgmt.Errorf("Task %s of volume %s is no longer active", c.Job, v.Name)
 	}
 	return vs.describeJob(ctx, now, j), nil
 }
@@ -145,7 +145,7 @@ func stopped(s mgmt.RebalanceState) mgmt.RebalanceState {
 // describeJob asks the nodes how far a job is. For those that do not answer there is what they last reported.
 func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Job) *mgmt.Job {
 	if j.Active() && v.Status != store.Started {
-		return vs.summary(v, j, nil, "It goes on when the volume is started")
+		return vs.summary(v, j, nil, "It will resume when the volume is started")
 	}
 	waiting := ""
 	if j.State == store.JobWaits {

@@ -80,7 +80,7 @@ func notesOfIdle(options []store.Option) []string {
 	if keys == nil {
 		return nil
 	}
-	note := "kept, but without effect in gofs: " + strings.Join(keys, ", ")
+	note := "saved, but has no effect in gofs: " + strings.Join(keys, ", ")
 	if slices.Sort(reasons); reasons[0] == reasons[len(reasons)-1] {
 		note += " (" + reasons[0] + ")"
 	}
@@ -92,8 +92,8 @@ func notesOfIdle(options []store.Option) []string {
 func knownHosts(ctx context.Context, list string) error {
 	for _, name := range volgen.HostNames(list) {
 		if _, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name); err != nil {
-			return fmt.Errorf("option auth.reject %s: the address of %s is not known, so nobody could be refused by "+
-				"it. Give addresses, or mend DNS", list, name)
+			return fmt.Errorf("option auth.reject %s: cannot resolve %s, so it would not reject anyone. Use "+
+				"addresses, or fix DNS", list, name)
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ func (vs *Volumes) driveJobs(ctx context.Context) {
 		leads := vs.pool.Leads()
 		if leads && nextStage(v) != store.Settled {
 			if why := vs.settle(ctx, v); why != "" {
-				vs.log.Debug("bricks that come or go wait", "volume", name, "reason", why)
+				vs.log.Debug("adding or removing bricks is delayed", "volume", name, "reason", why)
 			}
 		}
 		j := s.Jobs[name]
@@ -84,7 +84,7 @@ func (vs *Volumes) lead(ctx context.Context, v *store.Volume, j *store.Job) {
 		if slices.ContainsFunc(parts, func(q store.Part) bool { return q.Node == p.Node }) {
 			continue // some of its bricks have no copy elsewhere: it goes on when it is back
 		}
-		vs.log.Warn("another node goes on with a lost one's part of a rebalance", "volume", v.Name, "lost",
+		vs.log.Warn("reassigning a lost node's share of a rebalance to another node", "volume", v.Name, "lost",
 			vs.pool.NameOf(p.Node))
 		c.Do, c.Part, c.Parts = store.PassPart, i, parts
 		vs.commitJob(ctx, c)
@@ -124,7 +124,7 @@ func (vs *Volumes) whyNotBegun(ctx context.Context, v *store.Volume, j *store.Jo
 	}
 	clients, why := vs.oldClients(ctx, v)
 	if len(clients) > 0 {
-		why = "It begins " + whenClients(clients)
+		why = "It will start " + whenClients(clients)
 	}
 	if why == "" && !settled {
 		why = cmp.Or(vs.notServing(ctx, v), "Bricks of the volume are still being added or removed")
@@ -217,9 +217,9 @@ func (vs *Volumes) partsHere(ctx context.Context, q *mgmt.PartsReq) (map[int]*mg
 		p, err := bricks.AskPart(ctx, vs.bricks, j, i, mgmt.AskRebalance, &mgmt.None{})
 		if err != nil {
 			p = lastKnown(j, i)
-			p.Waiting = "Its process is being started"
+			p.Waiting = "Its process is starting"
 			if st := vs.bricks.State(ctx, bricks.PartPath(j, i)); st.PID == 0 && st.Reason != "" {
-				p.Waiting = "Its process does not run: " + st.Reason
+				p.Waiting = "Its process is not running: " + st.Reason
 			}
 		}
 		out[i] = p
@@ -229,7 +229,7 @@ func (vs *Volumes) partsHere(ctx context.Context, q *mgmt.PartsReq) (map[int]*mg
 
 // whenClients says when something happens that waits for clients with an older list of bricks.
 func whenClients(clients []string) string {
-	return "when all clients use the present list of bricks. These do not yet (host-process): " +
-		strings.Join(clients, ", ") + ". They do not answer, or programs there have files open that were deleted. " +
-		"Close these, or unmount the volume there"
+	return "when all clients use the current brick list. Still waiting for (host-process): " +
+		strings.Join(clients, ", ") + ". They are not responding, or applications there have deleted files open. " +
+		"Close those files, or unmount the volume there"
 }

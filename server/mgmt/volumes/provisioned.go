@@ -50,13 +50,13 @@ func (vs *Volumes) AwaitLimits(ctx context.Context, name string) {
 	if err == nil {
 		err = vs.awaitBricks(ctx, v, func(i int, st *mgmt.BrickStatus) error {
 			if st.Limit < v.Bricks[i].Size && !v.IsArbiter(i) {
-				return fmt.Errorf("brick %s has its old limit", st.Path)
+				return fmt.Errorf("brick %s still has its old size limit", st.Path)
 			}
 			return nil
 		})
 	}
 	if err != nil {
-		vs.log.Warn("a new size does not hold yet", "volume", name, "reason", err)
+		vs.log.Warn("a new size is not in effect yet", "volume", name, "reason", err)
 	}
 }
 
@@ -73,8 +73,8 @@ func (vs *Volumes) CheckUnmounted(ctx context.Context, v *store.Volume) error {
 		return nil
 	})
 	if err == nil && !answered && v.Status == store.Started {
-		return &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf("Volume %s may be mounted, as none of its "+
-			"bricks answers; try again later, or stop the volume first", v.Name)}
+		return &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf("Volume %s may still be mounted: none of its "+
+			"bricks is responding; try again later, or stop the volume first", v.Name)}
 	}
 	return err
 }
@@ -94,7 +94,7 @@ func (vs *Volumes) WhileFrozen(ctx context.Context, v *store.Volume, do func(con
 	}
 	now, err := vs.current(ctx, v.Name)
 	if err == nil && (!slices.Equal(now.Bricks, v.Bricks) || v.Status != store.Started && now != v) {
-		err = mgmt.Errorf("Volume %s was changed while it was copied; try again", v.Name)
+		err = mgmt.Errorf("Volume %s was changed while it was being copied; try again", v.Name)
 	}
 	return err
 }
@@ -121,8 +121,8 @@ func (vs *Volumes) freezing(ctx context.Context, v *store.Volume, do func(contex
 			return cmp.Or(err, tell(mgmt.FreezeEnd))
 		}
 	}
-	frozen, cancel := context.WithTimeoutCause(ctx, frozenAtMost, mgmt.Errorf("Programs would wait for more than %v "+
-		"while volume %s is copied; stop it and try again", frozenAtMost, v.Name))
+	frozen, cancel := context.WithTimeoutCause(ctx, frozenAtMost, mgmt.Errorf("Applications would be blocked for "+
+		"more than %v while volume %s is copied; stop it and try again", frozenAtMost, v.Name))
 	defer cancel()
 	done := make(chan error)
 	go func() { done <- do(frozen) }()

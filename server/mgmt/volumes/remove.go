@@ -71,7 +71,7 @@ func checkRemoval(v *store.Volume, q *mgmt.RemoveReq, leaving []int) error {
 	each := v.Replica - q.Replica
 	switch {
 	case len(leaving) == 0 || q.Replica < 0:
-		return mgmt.BadRequest("name the bricks to remove, and no replica count below 1")
+		return mgmt.BadRequest("specify the bricks to remove; the replica count must be at least 1")
 	case len(leaving) == len(v.Bricks):
 		return mgmt.Errorf("Deleting all the bricks of the volume is not allowed")
 	case q.Replica > 0 && v.Replica == 1:
@@ -97,8 +97,8 @@ func checkRemoval(v *store.Volume, q *mgmt.RemoveReq, leaving []int) error {
 	case v.Arbiter > 0 && arbiters != sets:
 		return mgmt.Errorf("Removed bricks must contain arbiter when converting to plain distribute.")
 	case v.Status != store.Started:
-		return mgmt.Errorf("Volume %s must be started, so that its bricks can say whether a good copy of everything "+
-			"is left", v.Name)
+		return mgmt.Errorf(
+			"Volume %s must be started, so that its bricks can confirm that a good copy of every file remains", v.Name)
 	}
 	return checkOptions(v, q.Replica)
 }
@@ -142,7 +142,7 @@ func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (wa
 		}
 	})
 	if err == nil && !gone {
-		warning = "Not all of these are known to have stopped yet:" + names + "\n"
+		warning = "Some of these bricks may still be running:" + names + "\n"
 	}
 	return warning, err
 }

@@ -41,7 +41,7 @@ func (vs *Volumes) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq) (*mgmt.
 	case "commit":
 		warning, err = c.resetCommit(ctx, i, q)
 	default:
-		err = mgmt.Errorf("%q cannot be done with a brick", q.What)
+		err = mgmt.Errorf("unknown brick operation %q", q.What)
 	}
 	if err != nil {
 		return nil, err

@@ -125,7 +125,7 @@ func (vs *Volumes) settle(ctx context.Context, v *store.Volume) (why string) {
 	case running:
 		var clients []string
 		if clients, why = vs.oldClients(ctx, v); len(clients) > 0 {
-			why = "New bricks get files, and old ones are removed, " + whenClients(clients)
+			why = "New bricks will receive files, and old ones will be removed, " + whenClients(clients)
 		}
 		if stage == store.Going && vs.goings.overdue(v) {
 			why = ""
@@ -191,12 +191,12 @@ func (vs *Volumes) notServing(ctx context.Context, v *store.Volume) string {
 	serving := vs.serving(ctx, v)
 	advice := "remove it with 'force'"
 	if j := vs.pool.State().Jobs[v.Name]; j != nil && j.Active() {
-		advice = "stop the task that waits for it, and " + advice
+		advice = "stop the task that is waiting for it, and " + advice
 	}
 	for _, b := range v.Bricks {
 		if b.Stage == store.Starting && !serving[b.ID] {
-			return fmt.Sprintf("Brick %s does not serve yet; clients are told of the new bricks when all of them do. "+
-				"If it is lost, %s", b.Name(), advice)
+			return fmt.Sprintf("Brick %s is not online yet; clients will use the new bricks once all of them are. If "+
+				"it is lost, %s", b.Name(), advice)
 		}
 	}
 	return ""

@@ -47,7 +47,7 @@ func (vs *Volumes) unprepare(v *store.Volume, order string) {
 	q := &mgmt.NameReq{Name: order}
 	_, errs := pool.Each(ctx, vs.pool, vs.nodesOf(v), bricks.PrepareTime, mgmt.MemberUnprepare, q)
 	for id, err := range errs {
-		vs.log.Warn("cannot take back what was done to bricks' directories", "node", id, "volume", v.Name, "error", err)
+		vs.log.Warn("cannot roll back the changes to brick directories", "node", id, "volume", v.Name, "error", err)
 	}
 }
 
@@ -72,7 +72,7 @@ func (vs *Volumes) await(ctx context.Context, nodes []string, q *mgmt.AwaitReq) 
 	_, errs := pool.Each(ctx, vs.pool, nodes, bricks.StartTime, mgmt.MemberAwait, q)
 	for _, id := range nodes {
 		if errors.Is(errs[id], mgmt.ErrConnection) {
-			warning += vs.pool.NameOf(id) + " is not connected; its bricks follow when it is back\n"
+			warning += vs.pool.NameOf(id) + " is not connected; its bricks will be updated when it is back online\n"
 		}
 	}
 	return warning, vs.pool.FirstRefusal(nodes, errs.Reached(), pool.Committing)

@@ -16,9 +16,9 @@ func TestSplitBrick(t *testing.T) {
 		{"fe80::1:/b", "fe80::1", "/b", ""},
 		{"server1", "", "", "Wrong brick type"},
 		{":/b", "", "", "Wrong brick type"},
-		{"server1:/", "", "", "not /"},
-		{"server1:/a b", "", "", "no blanks"},
-		{"server1:/a\nb", "", "", "no blanks"},
+		{"server1:/", "", "", "must not be /"},
+		{"server1:/a b", "", "", "or contain spaces"},
+		{"server1:/a\nb", "", "", "or contain spaces"},
 	} {
 		host, dir, err := splitBrick(c.spec)
 		if c.want != "" {

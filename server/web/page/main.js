@@ -17,7 +17,7 @@ async function api(method, path, body) {
 		response = await fetch(path, {method, body: JSON.stringify(body), signal: AbortSignal.timeout(20000),
 			headers: {Authorization: "Bearer " + encodeURIComponent(sessionStorage.token)}});
 	} catch {
-		throw new Error("This node does not answer. Reload the page, or open that of another node.");
+		throw new Error("This node is not responding. Reload the page, or open it on another node.");
 	}
 	const answer = await response.json();
 	if (response.status === 202) return api("GET", answer.location);

@@ -34,8 +34,8 @@ function volumeState(v) {
 }
 
 function nodeState(health, node) {
-	if (!node.answers) return ["critical", "away"];
-	return urgent(health).some(f => f.node === node.hostname) ? ["warning", "needs care"] : ["good", "connected"];
+	if (!node.answers) return ["critical", "offline"];
+	return urgent(health).some(f => f.node === node.hostname) ? ["warning", "needs attention"] : ["good", "connected"];
 }
 
 const urgent = health => health.findings.filter(f => f.severity !== "notice");
@@ -97,7 +97,7 @@ function jobs(state, list) {
 function volumes(state, list, tools, most) {
 	const online = bricks => `${bricks.filter(b => b.state === "online").length} of ${bricks.length} online`;
 	return card("Volumes", [tools, !state.login.readOnly && button(".primary", "create", "", "New volume")],
-		list.length === 0 ? none("No volume.") : table(state, worstFirst(list, volumeState), {
+		list.length === 0 ? none("No volumes.") : table(state, worstFirst(list, volumeState), {
 			Volume: v => link("volumes", v.name),
 			State: v => pill(volumeState(v)),
 			Copies: copies,
@@ -108,7 +108,7 @@ function volumes(state, list, tools, most) {
 }
 
 function bricks(state, list, more) {
-	return card("Bricks", false, list.length === 0 ? none("No brick.") : table(state, list, {
+	return card("Bricks", false, list.length === 0 ? none("No bricks.") : table(state, list, {
 		Brick: b => [link("nodes", b.host, b.node), ":" + b.path, b.arbiter && h("span.dim", " (arbiter)")],
 		State: b => pill([brickTones[b.state] ?? "idle", b.state]),
 		...more,
@@ -118,7 +118,7 @@ function bricks(state, list, more) {
 }
 
 function mounts(state, list, tools) {
-	return card("Connected", tools, list.length === 0 ? none("No mount.") : table(state, list, {
+	return card("Connected", tools, list.length === 0 ? none("No mounts.") : table(state, list, {
 		"Machine and process": m => m.process,
 		Address: m => /^[\da-f]*[.:]/.test(m.address) ? m.address : "on a server",
 		Volume: m => link("volumes", m.volume),
@@ -151,7 +151,7 @@ function overview(state) {
 				count(health.volumes.flatMap(mountsOf).length, "mount")),
 			figure("Bricks online", share(all, b => b.state === "online"),
 				count(sum(started, v => v.pending), "entry", "entries") + " to heal"),
-			figure("Free on disks", bytes(total - used), "of " + bytes(total))),
+			figure("Free space", bytes(total - used), "of " + bytes(total))),
 		findings(state, health.findings),
 		jobs(state, health.jobs.filter(j => j.state !== "completed" && j.state !== "stopped")),
 		card("Nodes", false, h("div.tiles", health.nodes.map(tile))),
@@ -167,7 +167,7 @@ function volumePage(state, name) {
 		h("div.title", h("h1", v.name), pill(volumeState(v)),
 			!state.login.readOnly && button(".primary", "grow", v.name, "Grow")),
 		h("div.figures",
-			figure("Size", bytes(v.size ?? v.total), v.size ? "a limit" : "what its disks hold"),
+			figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
 			figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %`),
 			figure("Sets", v.sets.length, "of " + copies(v)),
 			figure("To heal", v.pending, `${v.split} in split-brain`)),
@@ -199,12 +199,12 @@ function nodePage(state, uuid) {
 		h("div.title", h("h1", node.hostname), pill(nodeState(health, node)), h("span.dim", `${role(node)} · ${uuid}`)),
 		findings(state, health.findings.filter(f => f.node === node.hostname)),
 		card("Devices", command(`gofs device add ${node.hostname}:/DIRECTORY`),
-			devices.length === 0 ? none("No device.") : table(state, devices, {
+			devices.length === 0 ? none("No devices.") : table(state, devices, {
 				Device: d => d.path,
 				State: d => pill(d.problem ? ["warning", "unusable"] : [d.state === "enabled" ? "good" : "idle", d.state]),
 				Zone: d => d.zone ?? "–",
 				Bricks: d => d.bricks,
-				Promised: d => room(d.promised, d.size),
+				Allocated: d => room(d.promised, d.size),
 			})),
 		bricks(state, health.volumes.flatMap(bricksOf).filter(b => b.node === uuid),
 			{Volume: b => link("volumes", b.volume.name)}),
@@ -225,7 +225,7 @@ function page(state, [kind, name]) {
 }
 
 function poolState({health, trouble}) {
-	if (trouble || !health) return ["idle", "Not known"];
+	if (trouble || !health) return ["idle", "Unknown"];
 	const list = urgent(health);
 	if (list.length) return [list[0].severity, count(list.length, "problem")];
 	return health.volumes.some(v => v.pending) ? ["notice", "Healing"] : ["good", "All is well"];
@@ -245,7 +245,7 @@ export function header(state, [kind]) {
 
 export function main(state, place) {
 	const {health, trouble} = state;
-	const since = health ? ` What you see is from ${new Date(health.time).toLocaleTimeString()}.` : "";
+	const since = health ? ` Last updated at ${new Date(health.time).toLocaleTimeString()}.` : "";
 	return h("main", h("p.error", {role: "alert"}, trouble !== "" && trouble + since),
-		h(trouble ? "div.old" : "div", health ? page(state, place) : none("Asking the nodes…")));
+		h(trouble ? "div.old" : "div", health ? page(state, place) : none("Loading…")));
 }

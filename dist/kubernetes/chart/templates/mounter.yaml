@@ -1,4 +1,4 @@
-# The mounts of a machine end with this pod. So it has no probe, and no update replaces it: delete it after a drain.
+# A node's mounts die with this pod, so it has no probe and updates do not replace it. Drain the node, then delete it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -18,7 +18,7 @@ spec:
       automountServiceAccountToken: false
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
-      # A mount looks up the groups of the processes that use it, and the machine's init collects mounts that end.
+      # A mount looks up the groups of the processes that use it, and the host's init reaps exited mount processes.
       hostPID: true
       nodeSelector: {kubernetes.io/os: linux}
       tolerations: {{ toJson .Values.node.tolerations }}
