@@ -25,15 +25,17 @@ const (
 	serverCredential = "/var/lib/gofs/" + mgmt.ServerCredential
 )
 
-// identify is what this mount shows to daemons and bricks. A server of one pool may be invited to another. So the first
-// credential counts that knows a server of this mount, else the invitation's, else the server's.
+// identify returns the credential that this mount presents to daemons and bricks. A server of one pool may also be a
+// client of another, so it uses its own credential only for its own pool, or if it has no other. Naming a key file
+// that does not exist yet is how a user asks to start without a pool.
 func (o *Options) identify(ctx context.Context) (*identity.Self, error) {
 	invited, err := loadSelf(o.credentialFile())
 	if o.Credential != "" && !errors.Is(err, fs.ErrNotExist) {
 		return invited, err
 	}
 	server := o.asServer(ctx)
-	if server != nil && (invited == nil || slices.ContainsFunc(o.Servers, server.Knows)) {
+	noOther := invited == nil && o.Credential == ""
+	if server != nil && (noOther || o.pool.daemonHere.Load() != nil || slices.ContainsFunc(o.Servers, server.Knows)) {
 		return server, nil
 	}
 	return invited, err
@@ -65,7 +67,6 @@ func (o *Options) credentialFile() string { return cmp.Or(o.Credential, DefaultC
 
 // poolContact is what the mount has found out from daemons so far.
 type poolContact struct {
-	proven     atomic.Bool            // one was of the pool that this machine has a credential for
 	daemonHere atomic.Pointer[string] // the address of one on this machine; it may have any run directory
 	certified  atomic.Int64           // when this machine's certificate was last shown; Unix seconds
 }
@@ -73,7 +74,7 @@ type poolContact struct {
 // toBricks is what this mount shows to bricks. A machine that is admitted by its address knows no pool that they could
 // prove to be of.
 func (o *Options) toBricks(ctx context.Context) (*identity.Self, error) {
-	if !o.pool.proven.Load() {
+	if !o.self.Proven() {
 		return new(identity.Self), nil
 	}
 	return o.self.Self(ctx)
@@ -84,12 +85,10 @@ func (o *Options) dial(ctx context.Context, host, addr string) (*mgmt.Client, er
 	c, is, err := o.self.Dial(ctx, host, addr)
 	switch is {
 	case identity.Here:
-		o.pool.proven.Store(true)
 		if o.pool.daemonHere.CompareAndSwap(nil, &addr) {
 			o.self.Self(ctx) // to have it when the daemon is away
 		}
 	case identity.OfThePool:
-		o.pool.proven.Store(true)
 		o.learnTrust(ctx, c, host)
 	}
 	return c, err

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/locks"
@@ -113,7 +114,13 @@ func start(t *testing.T, running bool) int {
 		go d.bricked.Serve(ctx, ln)
 		t.Cleanup(func() { d.bricked.Close() })
 	}
-	ln := listen(t)
+	needRoot(t)
+	addr := listen(t).Addr().(*net.TCPAddr) // only reserves the port: root uses the daemon's local socket
+	ln, err := local.ListenDaemon(addr.AddrPort())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
 	go func() {
 		for {
 			c, err := ln.Accept()
@@ -127,7 +134,7 @@ func start(t *testing.T, running bool) int {
 			go mgmt.Serve(ctx, c, d.routes(), mgmt.Anyone, nil)
 		}
 	}()
-	return ln.Addr().(*net.TCPAddr).Port
+	return addr.Port
 }
 
 // helper runs mount.gofs as mount(8) would.

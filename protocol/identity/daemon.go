@@ -3,13 +3,13 @@ package identity
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/internal/durable"
@@ -23,6 +23,8 @@ type Source struct {
 	get  func(context.Context) (*Self, error)
 	mu   sync.Mutex
 	last *Self // guarded by mu
+
+	proven atomic.Bool // see Proven
 }
 
 // NewSource makes a Source that asks get.
@@ -71,44 +73,54 @@ const (
 	Here               // root's, on this machine
 )
 
-// Dial connects to the daemon at addr, an address of host, and tells whether that is of this process's pool. Root's
-// processes on the daemon's machine need no credential. A process without one is a stranger to other daemons.
-//
-// Another machine could answer at addr, hand out a volume that is not encrypted, and get what programs write. So a
-// daemon on a known server of the pool has to prove that it is one. Other hosts may be of another pool.
+// Proven reports whether Dial has ever reached a daemon that proved its identity.
+func (s *Source) Proven() bool { return s.proven.Load() }
+
+// Dial connects to the daemon at addr, an address of host, and reports what that daemon has proven. Root needs no
+// credential for the daemon on its own machine. Other daemons treat a process without one as unauthenticated.
 func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Standing, error) {
 	if nc, err := local.DialDaemon(ctx, addr); err == nil {
-		return clientOn(nc, Here)
+		return s.clientOn(nc, Here)
 	}
 	me, err := s.Self(ctx)
 	if err != nil {
 		me = new(Self)
 	}
 	nc, peer, err := me.reach(ctx, addr)
-	switch {
-	case errors.Is(err, errNoTLS) && ctx.Err() == nil && !me.Knows(host): // perhaps of the last release
-		c, err := mgmt.Dial(ctx, addr)
-		return c, Unproven, err
-	case err != nil:
+	if err != nil {
 		return nil, Unproven, fmt.Errorf("%w: %w", mgmt.ErrConnection, err)
-	case peer.Member:
-		return clientOn(nc, OfThePool)
-	case me.Knows(host):
-		nc.Close()
-		return nil, Unproven, fmt.Errorf("%w: the server at %s cannot prove that it belongs to the pool that this "+
-			"machine expects there", mgmt.ErrConnection, host)
+	}
+	if peer.Member {
+		return s.clientOn(nc, OfThePool)
 	}
 	if here, err := local.DialDaemon(ctx, addr); err == nil { // it has started since the first try
 		nc.Close()
-		return clientOn(here, Here)
+		return s.clientOn(here, Here)
 	}
-	return clientOn(nc, Unproven)
+	if s.requiresProof(me, nc) {
+		nc.Close()
+		return nil, Unproven, fmt.Errorf("%w: the server at %s cannot prove that it belongs to this machine's pool; "+
+			"to mount from another pool, name a separate key file with -o credential=FILE", mgmt.ErrConnection, host)
+	}
+	return s.clientOn(nc, Unproven)
 }
 
-func clientOn(nc net.Conn, is Standing) (*mgmt.Client, Standing, error) {
+// requiresProof reports whether the daemon behind nc must belong to this process's pool. Any user can listen on the
+// daemon's port while it is offline and serve a volume with a setuid file, and a server can have any number of names.
+// So a process that knows a pool requires proof everywhere.
+//
+// A client that merely runs an unused daemon has a CA but no servers. It requires proof only on its own machine.
+func (s *Source) requiresProof(me *Self, nc net.Conn) bool {
+	return s.Proven() || len(me.servers) > 0 || me.authority != nil && local.Is(nc)
+}
+
+func (s *Source) clientOn(nc net.Conn, is Standing) (*mgmt.Client, Standing, error) {
 	c, err := mgmt.NewClient(nc)
 	if err != nil {
 		return nil, Unproven, err
+	}
+	if is != Unproven {
+		s.proven.Store(true)
 	}
 	return c, is, nil
 }

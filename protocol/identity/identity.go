@@ -257,11 +257,9 @@ func (s *Self) config() *tls.Config {
 	return c
 }
 
-var errNoTLS = errors.New("TLS handshake failed")
-
 func (s *Self) shake(ctx context.Context, c *tls.Conn) (*tls.Conn, *Peer, error) {
 	if err := c.HandshakeContext(ctx); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", errNoTLS, err)
+		return nil, nil, fmt.Errorf("TLS handshake failed: %w", err)
 	}
 	p, err := s.peer(c.ConnectionState().PeerCertificates)
 	return c, p, err

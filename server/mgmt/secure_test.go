@@ -275,3 +275,15 @@ func TestNewSecretSparesStrangers(t *testing.T) {
 		}
 	}
 }
+
+// A mount that starts before its daemon learns from the saved credential that this machine is in a pool.
+func TestSavedCredentialListsServers(t *testing.T) {
+	n := testNodes(t, 111, 2)
+	mustProbe(t, n[0], n[1])
+	eventually(t, func() string {
+		if c, err := identity.Load(filepath.Join(n[0].dir, mgmt.ServerCredential)); err != nil || len(c.Servers) < 2 {
+			return "the saved credential does not list both servers"
+		}
+		return ""
+	})
+}

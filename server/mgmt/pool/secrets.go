@@ -80,15 +80,17 @@ func (p *Pool) withdraw(ctx context.Context) {
 	}
 }
 
-// followSecrets gives each new secret to the gossip, and to mounts that begin while the daemon is away. It returns when
-// ctx ends.
+// followSecrets passes each new secret to the gossip protocol, and keeps the saved credential current for mounts that
+// start while the daemon is offline. It returns when ctx ends.
 func (p *Pool) followSecrets(ctx context.Context) {
 	var given []byte
+	var listed []string
 	for {
 		changed := p.Changed()
 		secrets, err := p.secrets()
-		if err == nil && !bytes.Equal(given, secrets[len(secrets)-1]) {
-			given = secrets[len(secrets)-1]
+		servers := p.provable()
+		if err == nil && (!bytes.Equal(given, secrets[len(secrets)-1]) || !slices.Equal(listed, servers)) {
+			given, listed = secrets[len(secrets)-1], servers
 			err = p.giveSecret(ctx, given)
 		}
 		if err != nil {
