@@ -37,12 +37,6 @@ const greetTime = 2 * time.Second
 type greeting struct {
 	Boot   uint64 `json:"boot,omitempty"`
 	Refuse string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
-
-	// Of GreetPlain:
-
-	UUID  string `json:"uuid,omitempty"`
-	Nonce []byte `json:"nonce,omitempty"`
-	Proof []byte `json:"proof,omitempty"`
 }
 
 // Greet opens a stream of kind to a member of the pool that is called uuid, over an encrypted connection: TLS has

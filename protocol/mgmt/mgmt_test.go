@@ -206,7 +206,7 @@ func TestWatchFollowsChangesAndRestarts(t *testing.T) {
 			if err != nil {
 				return
 			}
-			if kind, err := ReadKind(nc); err != nil || kind != KindMgmt { // as a daemon of the last release does
+			if kind, err := ReadKind(nc); err != nil || kind != KindMgmt {
 				nc.Close()
 				continue
 			}

@@ -7,14 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
-	"github.com/gofs/gofs/server/mgmt/store"
 )
 
 // fingerprint is that of the node's key.
@@ -63,7 +61,7 @@ func TestInvitation(t *testing.T) {
 }
 
 // saved is the node's part of the pool, and how it shows itself to others.
-func (n *testNode) saved() (self *identity.Self, plain mgmt.Member) {
+func (n *testNode) saved() (self *identity.Self, member mgmt.Member) {
 	n.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.dir, "pool.json"))
 	if err != nil {
@@ -80,11 +78,11 @@ func (n *testNode) saved() (self *identity.Self, plain mgmt.Member) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	plain = mgmt.Member{UUID: n.uuid(), Boot: f.Boot, Key: f.Key}
-	if self, err = key.Self(plain.UUID, f.Key); err != nil {
+	member = mgmt.Member{UUID: n.uuid(), Boot: f.Boot, Key: f.Key}
+	if self, err = key.Self(member.UUID, f.Key); err != nil {
 		n.t.Fatal(err)
 	}
-	return self, plain
+	return self, member
 }
 
 // dial connects to the daemon's port.
@@ -119,62 +117,25 @@ func (n *testNode) as(who *identity.Self, boot uint64) (*mgmt.Client, error) {
 
 func admitAny(string, uint64) error { return nil }
 
-// The pool's secret alone does not let a process pass for a node, nor does a stream that is not encrypted. Nodes of the
-// last release have no key, and may still do without.
+// The pool's secret alone does not let a process impersonate a node.
 func TestNodesProveThemselves(t *testing.T) {
 	n := testNodes(t, 63, 3)
 	a, b, c := n[0], n[1], n[2]
 	mustProbe(t, a, b, c)
 	wantPool(t, a, "2 voter; 3 voter; 1 voter")
-	self, plain := b.saved()
+	_, member := b.saved()
 	b.kill()
 	key, err := identity.Open(filepath.Join(t.TempDir(), "key.pem"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := key.Self(plain.UUID, plain.Key)
+	other, err := key.Self(member.UUID, member.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.as(other, plain.Boot+1); err == nil {
+	if _, err := a.as(other, member.Boot+1); err == nil {
 		t.Error("a process with another key passes for a node")
 	}
-	greet := func() error {
-		plain.Boot++
-		_, err := mgmt.GreetPlain(t.Context(), a.dial(), mgmt.KindPeer, plain, admitAny)
-		return err
-	}
-	if err := greet(); err == nil || !strings.Contains(err.Error(), "not encrypted") {
-		t.Errorf("a node that has a key greets without encryption: %v", err)
-	}
-
-	old := store.Node{UUID: plain.UUID, Hosts: []string{b.host}, Addr: net.JoinHostPort(b.host, strconv.Itoa(testPort))}
-	command, err := json.Marshal(&store.Command{SetNode: &old})
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw := json.RawMessage(command)
-	eventually(t, func() string {
-		for _, at := range []*testNode{a, c} { // one of them leads
-			plain.Boot++
-			conn, err := at.as(self, plain.Boot)
-			if err != nil {
-				return err.Error()
-			}
-			defer conn.Close()
-			r, err := mgmt.MemberCommit.Call(t.Context(), conn, &raw)
-			if err == nil && !r.NotLeader && r.Refusal == "" {
-				return ""
-			}
-		}
-		return "the node's key stays"
-	})
-	eventually(t, func() string { // a follower applies the entry later than the leader
-		if err := greet(); err != nil {
-			return "a node of the last release: " + err.Error()
-		}
-		return ""
-	})
 }
 
 // One address that opens as many connections as it can does not keep others from the daemon.
@@ -286,4 +247,62 @@ func TestSavedCredentialListsServers(t *testing.T) {
 		}
 		return ""
 	})
+}
+
+func TestNoPlainPeerStreams(t *testing.T) {
+	n := testNodes(t, 112, 2)
+	mustProbe(t, n[0], n[1])
+	for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
+		if mgmt.Greet(t.Context(), n[0].dial(), kind, 1, "", admitAny) == nil {
+			t.Errorf("the daemon answered an unencrypted stream of kind %c", kind)
+		}
+	}
+}
+
+// A server that expects to be detached completes a handshake under an invented name, and holds back the rest until the
+// pool has replaced its secret.
+func TestHandshakeDoesNotOutliveSecret(t *testing.T) {
+	n := testNodes(t, 113, 2)
+	mustProbe(t, n[0], n[1])
+	_, kept := n[1].saved()
+	credential, _ := identity.Issue("invented", kept.Key)
+	self, _ := credential.Self()
+	peer, _, err := self.Begin(t.Context(), n[0].dial())
+	calls, _, err2 := self.Begin(t.Context(), n[0].dial())
+	if err != nil || err2 != nil {
+		t.Fatal(err, err2)
+	}
+	mustCall(n[0], mgmt.ClusterRekey, nil)
+	mustCall(n[0], mgmt.ProcessCredential, nil) // makes sure that the new secret is in use
+	if mgmt.Greet(t.Context(), peer, mgmt.KindPeer, 1, "", admitAny) == nil {
+		c := mgmt.NewMember(peer)
+		defer c.Close()
+		if mgmt.MemberPing.Do(t.Context(), c, nil) == nil {
+			t.Error("the old secret still authenticates a daemon")
+		}
+	}
+	if c, err := mgmt.NewClient(calls); err == nil {
+		defer c.Close()
+		if mgmt.PoolList.Do(t.Context(), c, nil) == nil {
+			t.Error("the old secret still authenticates a server's process")
+		}
+	}
+}
+
+// callAt calls a method as root on n.
+func callAt[Q, R any](n *testNode, m mgmt.Method[Q, R], q *Q) (r R, err error) {
+	err = n.do(func(ctx context.Context, c *mgmt.Client) error {
+		r, err = m.Call(ctx, c, q)
+		return err
+	})
+	return r, err
+}
+
+func mustCall[Q, R any](n *testNode, m mgmt.Method[Q, R], q *Q) R {
+	n.t.Helper()
+	r, err := callAt(n, m, q)
+	if err != nil {
+		n.t.Fatalf("%s: %v", m.Name, err)
+	}
+	return r
 }

@@ -80,10 +80,7 @@ func (d *daemon) open(ctx context.Context, raw net.Conn, visit *strangers.Visit)
 	if kind == mgmt.KindCertified {
 		nc, from.Certificate, err = identity.OwnAuthority(d.cfg.SSLDir).Answer(ctx, raw)
 	} else {
-		var peer *identity.Peer
-		if nc, peer, err = d.pool.Secure(ctx, raw); err == nil {
-			from.Peer = *peer
-		}
+		nc, err = d.pool.Secure(ctx, raw, &from)
 	}
 	if err == nil {
 		kind, err = mgmt.ReadKind(nc)
@@ -101,11 +98,7 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 	switch {
 	case err != nil:
 	case kind == mgmt.KindPeer || kind == mgmt.KindRaft || kind == mgmt.KindGossip:
-		peer := &from.Peer
-		if nc == raw {
-			peer = nil
-		}
-		if err := d.pool.Serve(ctx, nc, kind, peer); err != nil {
+		if err := d.pool.Serve(ctx, nc, kind, &from); err != nil {
 			d.cfg.Log.Debug("a peer's connection closed", "from", nc.RemoteAddr().String(), "kind", string(kind),
 				"reason", err)
 		}
@@ -132,7 +125,7 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 		as = mgmt.Servers
 	}
 	if from.Peer.Key != "" {
-		nc = d.pool.UntilRekeyed(nc, &from.Peer)
+		nc = d.pool.UntilRekeyed(nc, from)
 	}
 	var conn *mgmt.Conn
 	err := mgmt.Serve(ctx, nc, d.routes, as, func(c *mgmt.Conn) {

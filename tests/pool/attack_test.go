@@ -143,16 +143,6 @@ type closingBuffer struct{ bytes.Buffer }
 
 func (*closingBuffer) Close() error { return nil }
 
-// greet opens a stream as a daemon does; plain: as one of the last release, with a secret of its own.
-func greet(ctx context.Context, nc net.Conn, kind byte, plain bool) error {
-	all := func(string, uint64) error { return nil }
-	if !plain {
-		return mgmt.Greet(ctx, nc, kind, 9<<32, "", all)
-	}
-	_, err := mgmt.GreetPlain(ctx, nc, kind, mgmt.Member{UUID: "new", Boot: 1, Key: make([]byte, 32)}, all)
-	return err
-}
-
 // TestStrangers tries every method of every protocol on every port, with each kind of proof that is none.
 func TestStrangers(t *testing.T) {
 	t.Parallel()
@@ -186,7 +176,7 @@ func TestStrangers(t *testing.T) {
 		said += p.tryFops(me, &wire.Hello{Version: wire.Version, Volume: "guess", Brick: "/guess"})
 		for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
 			p.exchange(24007, me, func(nc net.Conn) {
-				if greet(t.Context(), nc, kind, me == nil) == nil {
+				if mgmt.Greet(t.Context(), nc, kind, 9<<32, "", func(string, uint64) error { return nil }) == nil {
 					t.Errorf("%s: let in to a stream of kind %c", name, kind)
 				}
 			})

@@ -56,6 +56,11 @@ func TestUpgrade(t *testing.T) {
 	}
 	for _, n := range p.nodes {
 		install(n, gofs)
+		n.kill()
+		n.start()
+	}
+	p.connected()
+	for _, n := range p.nodes {
 		n.end()
 		n.start()
 		p.connected()

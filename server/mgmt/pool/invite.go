@@ -131,6 +131,8 @@ type Caller struct {
 	Addr        net.Addr
 	Peer        identity.Peer     // what it has proven
 	Certificate *x509.Certificate // of the administrator's own authority, if it came with one
+
+	rekeys int // how often the pool had replaced its secret when Peer was verified
 }
 
 type callerKey struct{}

@@ -153,10 +153,6 @@ func (p *Pool) announce(ctx context.Context) error {
 		}
 		n.Addr = addr
 	}
-	// A leader of an earlier version drops the key: it would be told again each second.
-	if leader := p.store.Leader(); leader != p.uuid && p.State().Nodes[leader].Key == "" {
-		n.Key = old.Key
-	}
 	if ok && len(old.Hosts) == len(n.Hosts) && old.Version == n.Version && old.Addr == n.Addr &&
 		old.Key == n.Key {
 		return nil

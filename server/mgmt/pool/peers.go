@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/members"
 )
@@ -88,9 +87,6 @@ func (ps *peers) open(ctx context.Context, kind byte, node string, admit mgmt.Ad
 // openAt opens a stream to the node at addr.
 func (ps *peers) openAt(ctx context.Context, kind byte, node, addr string, admit mgmt.Admit) (net.Conn, error) {
 	nc, peer, err := ps.p.dialSecure(ctx, addr)
-	if errors.Is(err, errNotSecure) && ps.p.State().Nodes[node].Key == "" {
-		return ps.openPlain(ctx, kind, node, addr, admit)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -99,23 +95,6 @@ func (ps *peers) openAt(ctx context.Context, kind byte, node, addr string, admit
 	}
 	if err == nil {
 		err = mgmt.Greet(ctx, nc, kind, ps.p.saved.me().Boot, node, admit)
-	}
-	if err != nil {
-		nc.Close()
-		return nil, err
-	}
-	return nc, nil
-}
-
-// openPlain is openAt for a daemon of the last release, which does not encrypt.
-func (ps *peers) openPlain(ctx context.Context, kind byte, node, addr string, admit mgmt.Admit) (net.Conn, error) {
-	nc, err := ps.p.dial(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	found, err := mgmt.GreetPlain(ctx, nc, kind, ps.p.saved.me(), admit)
-	if err == nil && found != node {
-		err = fmt.Errorf("%s is node %s and not %s", addr, found, node)
 	}
 	if err != nil {
 		nc.Close()
@@ -297,9 +276,8 @@ func (p *Pool) Disconnect() {
 	ps.conns.closeAll()
 }
 
-// Serve takes a stream of another daemon whose first five bytes have been read. peer is what Secure has found out of
-// it; nil: the stream is not encrypted.
-func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, peer *identity.Peer) error {
+// Serve handles a stream from another daemon, after its first five bytes have been read.
+func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, from *Caller) error {
 	if !p.saved.joined() {
 		nc.Close()
 		return errors.New("this node has no peers")
@@ -316,13 +294,11 @@ func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, peer *identity
 		gossip.Stream(nc)
 		return nil
 	}
-	if err := p.meet(ctx, nc, kind, peer); err != nil {
+	if err := p.meet(ctx, nc, &from.Peer); err != nil {
 		nc.Close()
 		return err
 	}
-	if peer != nil {
-		nc = &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later), node: peer.Name}
-	}
+	nc = &provenConn{Conn: nc, pool: p, later: from.rekeys, node: from.Peer.Name}
 	if kind == mgmt.KindRaft {
 		streams.take(nc)
 		return nil

@@ -124,8 +124,9 @@ func (p *Pool) giveSecret(ctx context.Context, secret []byte) error {
 // UntilRekeyed returns a stream that ends when the pool gets a new secret. The other end then proves itself anew, and
 // an invited machine learns the new authority. Exception: a stranger has proven nothing that a new secret takes back.
 // Example: a daemon that probes this one, just after a probe in the other direction has failed.
-func (p *Pool) UntilRekeyed(nc net.Conn, peer *identity.Peer) net.Conn {
-	c := &provenConn{Conn: nc, pool: p, later: len(p.saved.now().Later)}
+func (p *Pool) UntilRekeyed(nc net.Conn, from *Caller) net.Conn {
+	peer := &from.Peer
+	c := &provenConn{Conn: nc, pool: p, later: from.rekeys}
 	if !peer.Member && !peer.Former && p.State().ClientWith(peer.Key) == nil {
 		c.stranger = peer.Key
 	}

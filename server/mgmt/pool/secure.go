@@ -61,13 +61,24 @@ func (p *Pool) dialSecure(ctx context.Context, addr string) (net.Conn, *identity
 	return secure, peer, nil
 }
 
-// Secure answers dialSecure on a stream of kind mgmt.KindSecure. It returns the stream in it.
-func (p *Pool) Secure(ctx context.Context, nc net.Conn) (net.Conn, *identity.Peer, error) {
+// Secure answers the handshake on a stream of kind mgmt.KindSecure, records in from what the caller has proven, and
+// returns the encrypted stream.
+func (p *Pool) Secure(ctx context.Context, nc net.Conn, from *Caller) (net.Conn, error) {
+	// Count the secrets first. A caller could otherwise stall until after a rekey, and keep a proof of the old one.
+	secrets, err := p.secrets()
+	if err != nil {
+		return nil, err
+	}
 	me, err := p.me()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return me.Answer(ctx, nc)
+	secure, peer, err := me.Answer(ctx, nc)
+	if err != nil {
+		return nil, err
+	}
+	from.Peer, from.rekeys = *peer, len(secrets)-1
+	return secure, nil
 }
 
 // verify refuses a daemon that is no member of the pool, or is not the node whose name it has.
@@ -84,28 +95,19 @@ func (p *Pool) verify(peer *identity.Peer) error {
 }
 
 // meet admits the member that has opened a stream.
-func (p *Pool) meet(ctx context.Context, nc net.Conn, kind byte, peer *identity.Peer) error {
-	if peer != nil {
-		s, err := p.ownState()
-		if err != nil {
-			return err
-		}
-		if _, removed := s.Removed[peer.Name]; removed && peer.Former { // it may not know yet
-			return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
-		}
-		if err := p.verify(peer); err != nil {
-			p.cfg.Log.Info("refused a daemon", "from", nc.RemoteAddr().String(), "reason", err)
-			return err
-		}
-		return mgmt.Meet(ctx, nc, p.saved.me().Boot, peer.Name, p.peers.admit)
+func (p *Pool) meet(ctx context.Context, nc net.Conn, peer *identity.Peer) error {
+	s, err := p.ownState()
+	if err != nil {
+		return err
 	}
-	_, err := mgmt.MeetPlain(ctx, nc, kind, p.saved.me(), func(uuid string, boot uint64) error {
-		if n := p.State().Nodes[uuid]; n.Key != "" {
-			return fmt.Errorf("node %s uses encryption, but this stream is not encrypted", n.Name())
-		}
-		return p.peers.admit(uuid, boot)
-	})
-	return err
+	if _, removed := s.Removed[peer.Name]; removed && peer.Former { // it may not know yet
+		return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
+	}
+	if err := p.verify(peer); err != nil {
+		p.cfg.Log.Info("refused a daemon", "from", nc.RemoteAddr().String(), "reason", err)
+		return err
+	}
+	return mgmt.Meet(ctx, nc, p.saved.me().Boot, peer.Name, p.peers.admit)
 }
 
 // IsServer tells whether peer is a process on a server of the pool.
