@@ -78,14 +78,24 @@ func (s *Server) addNode(r *http.Request) (any, error) {
 			}
 		}
 	}
+	if s.Config.open {
+		host := q.Hostnames.Storage[0]
+		if _, member := s.Pool.HostOfBrick(r.Context(), host); !member {
+			return nil, refuse(http.StatusForbidden, "%s is not in the pool, and an unauthenticated request cannot "+
+				"add it; run 'gofs peer probe %[1]s' on a server first", host)
+		}
+	}
 	return change(func(ctx context.Context) (string, error) { return s.register(ctx, &q) }), nil
 }
 
-// register takes a node into the pool unless it is there, and keeps what the client has told of it.
+// register records what the client has said about a node. It adds the node to the pool only for an authenticated
+// client, because a member is root on every server.
 func (s *Server) register(ctx context.Context, q *nodeRequest) (location string, err error) {
 	host := q.Hostnames.Storage[0]
-	if err := do(ctx, s, mgmt.PeerProbe, &mgmt.NameReq{Name: host}); err != nil {
-		return "", fmt.Errorf("%s cannot join the pool; is gofs daemon running there? %w", host, err)
+	if !s.Config.open {
+		if err := do(ctx, s, mgmt.PeerProbe, &mgmt.NameReq{Name: host}); err != nil {
+			return "", fmt.Errorf("%s cannot join the pool; is gofs daemon running there? %w", host, err)
+		}
 	}
 	labels := &mgmt.PeerSetReq{Host: host, Zone: strconv.Itoa(q.Zone), State: mgmt.Enabled,
 		Tags: mgmt.TagChange{Set: q.Tags}}

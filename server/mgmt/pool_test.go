@@ -114,6 +114,8 @@ type testNode struct {
 	dir    string
 	bricks *memBricks
 	stop   func() error
+	// configure, if not nil, adjusts the configuration at each start.
+	configure func(*Config)
 }
 
 // testNodes starts n daemons that are alone. Each test has a network of its own.
@@ -164,6 +166,9 @@ func (n *testNode) start() {
 		Version: "test",
 		Log:     slog.New(slog.NewTextHandler(log, nil)).With("node", n.host),
 		Bricks:  func(brickproc.Config) bricks.Processes { return n.bricks }, Ready: func() { close(ready) }}
+	if n.configure != nil {
+		n.configure(&cfg)
+	}
 	go func() { ended <- Run(ctx, cfg) }()
 	select {
 	case <-ready:
@@ -360,7 +365,7 @@ func TestProbeAndDetach(t *testing.T) {
 		}
 		return ""
 	})
-	mustProbe(t, c, b)
+	mustRejoin(t, c, b)
 	wantPool(t, b, "1 voter; 3 voter; 2 voter")
 	if !reflect.DeepEqual(b.volumes(), []string{"v"}) {
 		t.Errorf("volumes of the new node: %v", b.volumes())
@@ -818,7 +823,7 @@ func TestDetachAgainAndAgain(t *testing.T) {
 	n := testNodes(t, 74, 4)
 	mustProbe(t, n[0], n[1], n[2])
 	for range 10 {
-		mustProbe(t, n[0], n[3])
+		mustRejoin(t, n[0], n[3])
 		wantPool(t, n[3], "1 voter; 2 voter; 3 voter; 4")
 		if err := n[0].detach(n[3].host, true); err != nil {
 			t.Fatal(err)

@@ -166,7 +166,7 @@ func TestFloodFromOneAddress(t *testing.T) {
 }
 
 // A detached server that has kept its files passes for no node, old or new. A node that was away meanwhile comes back,
-// and so does the detached one if it is probed.
+// and so does the detached one if it is invited.
 func TestDetachedIsShutOut(t *testing.T) {
 	n := testNodes(t, 66, 5)
 	a, away, gone := n[0], n[3], n[4]
@@ -206,7 +206,7 @@ func TestDetachedIsShutOut(t *testing.T) {
 		t.Error("a stream of the detached node is still answered")
 	}
 	wantPool(t, gone, "5 voter")
-	mustProbe(t, away, gone)
+	mustRejoin(t, away, gone)
 	wantPool(t, a, "2 voter; 3 voter; 4 voter; 5 voter; 1 voter")
 }
 

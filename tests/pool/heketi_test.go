@@ -113,6 +113,9 @@ func loadTopology(t *testing.T, secret string, flags ...string) (c *heketiClient
 	p.nodes[0].kill()
 	p.nodes[0].flags = append(flags, "--heketi-config", p.dir+"/h")
 	p.nodes[0].start()
+	if secret == "" {
+		p.probeAll() // only an authenticated client can add peers
+	}
 	c = &heketiClient{p, secret}
 	c.ask("GET /clusters", `200 {"clusters":[]}`)
 	c.ask(fmt.Sprintf(newVolume, 1), "400 No clusters configured")

@@ -24,7 +24,7 @@ func (p *Pool) Begin(ctx context.Context) error {
 // join answers mgmt.PeerJoin: this node, which is alone and has nothing, becomes one of the pool that asks.
 func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	inviter := p.inviter.Load()
-	if inviter == nil && p.cfg.InvitedOnly || inviter != nil && *inviter != CallerOf(ctx).Peer.Key {
+	if inviter == nil && p.needsInvitation() || inviter != nil && *inviter != CallerOf(ctx).Peer.Key {
 		return &invitedOnly
 	}
 	if !p.probing.TryLock() {
@@ -43,6 +43,10 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	}
 	return p.enter(q)
 }
+
+// needsInvitation reports whether this node refuses probes. Whoever probes a node becomes root on it, and a node that
+// has been in a pool may still hold that pool's data.
+func (p *Pool) needsInvitation() bool { return p.cfg.InvitedOnly || p.saved.hadPeers() }
 
 // inUse reports whether a node would lose something by joining, though it has no volumes just now.
 func inUse(s *store.State) bool { return len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 }

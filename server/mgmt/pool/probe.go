@@ -62,7 +62,7 @@ func (p *Pool) List() []mgmt.Peer {
 func (p *Pool) greeting(context.Context, *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
 	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: stateVersion, InUse: inUse(s),
-		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.cfg.InvitedOnly}, nil
+		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.needsInvitation()}, nil
 }
 
 // localhost answers a probe of the node itself.
@@ -71,9 +71,10 @@ var localhost = mgmt.ProbeReply{Code: 1, Message: "Probe on localhost not needed
 // unreachable is what a probe of a host without a daemon returns, in GlusterFS's words.
 var unreachable = mgmt.Error{Code: mgmt.CodeOffline, Message: "Probe returned with Transport endpoint is not connected"}
 
-// invitedOnly is the refusal of a node with Config.InvitedOnly.
+// invitedOnly is the refusal of a node that needs an invitation.
 var invitedOnly = mgmt.Error{Code: mgmt.CodeInternal,
-	Message: "that node joins by invitation only: run 'gofs peer invite' here, and 'gofs peer join' there"}
+	Message: "that node joins by invitation only, because it has been in a pool or runs with --invited-only: " +
+		"run 'gofs peer invite' here, and 'gofs peer join' there"}
 
 // probe answers mgmt.PeerProbe.
 func (p *Pool) probe(ctx context.Context, q *mgmt.NameReq) (*mgmt.ProbeReply, error) {

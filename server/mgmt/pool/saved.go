@@ -45,6 +45,8 @@ type savedFile struct {
 	Seen map[string]uint64 `json:"seen"`
 	// OldLog is store.Config.OldLog. It is written with the change of pools, and cleared when the log is set aside.
 	OldLog bool `json:"oldLog,omitempty"`
+	// HadPeers is set when the node joins or leaves a pool, and is never cleared.
+	HadPeers bool `json:"hadPeers,omitempty"`
 }
 
 const keySize = 32
@@ -124,6 +126,14 @@ func (p *saved) joined() bool {
 	return p.f.Pool != ""
 }
 
+// hadPeers reports whether this node has ever shared a pool. A founder has once it has met a peer; a probe that failed
+// does not count.
+func (p *saved) hadPeers() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.f.HadPeers || len(p.f.Seen) > 0
+}
+
 // now returns a copy of the file.
 func (p *saved) now() savedFile {
 	p.mu.Lock()
@@ -194,7 +204,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.f = savedFile{Pool: q.Pool, Key: q.Key, Later: q.Later, Life: q.Life, Boot: 1, Seeds: q.Seeds,
-		Seen: map[string]uint64{}, OldLog: true}
+		Seen: map[string]uint64{}, OldLog: true, HadPeers: true}
 	return p.write()
 }
 
@@ -202,7 +212,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 func (p *saved) leave() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true}
+	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true, HadPeers: true}
 	return p.write()
 }
 
