@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,7 +23,7 @@ import (
 )
 
 const (
-	// most is how many entries List returns.
+	// most is how many changes List returns, and how many other events.
 	most = 1000
 	// pause is for how long the same refusal, or mount, is not noted again. Clients that are refused try again each
 	// second, and a mount connects with all bricks.
@@ -40,6 +41,7 @@ type Trail struct {
 	mu     sync.Mutex
 	counts map[Kind]uint64               // guarded by mu; since the daemon's start
 	recent map[mgmt.AuditEntry]time.Time // guarded by mu; when refusals and mounts were noted last
+	limit  limiter                       // guarded by mu
 }
 
 // Kind is what events are counted by.
@@ -69,7 +71,8 @@ func (t *Trail) Add(e mgmt.AuditEntry) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e.Refused != "" || e.Event == mgmt.AuditMount {
+	if !isChange(&e) {
+		e.About, e.Refused = sanitize(e.About), sanitize(e.Refused)
 		if last, known := t.recent[e]; known && now.Sub(last) < pause {
 			return
 		}
@@ -79,6 +82,12 @@ func (t *Trail) Add(e mgmt.AuditEntry) {
 		t.recent[e] = now
 	}
 	t.counts[Kind{e.Event, e.Refused != ""}]++
+	if !t.limit.allow(&e, now) {
+		if t.limit.dropped > 1 {
+			return
+		}
+		e.About, e.Refused = "", "too many refusals; some are not recorded for up to a minute"
+	}
 	e.Time = now
 	line, err := json.Marshal(&e)
 	if err == nil {
@@ -97,9 +106,10 @@ func (t *Trail) Counts() map[Kind]uint64 {
 	return maps.Clone(t.counts)
 }
 
-// List returns the newest events, oldest first: those of the present file, and of the one that was moved away last.
+// List returns the latest events from the current file and the last rotated one, oldest first. Changes are counted
+// separately, so that no number of refusals or mounts can displace them.
 func (t *Trail) List() ([]mgmt.AuditEntry, error) {
-	var out []mgmt.AuditEntry
+	var changes, others []mgmt.AuditEntry
 	for _, path := range []string{t.path + ".1", t.path} {
 		f, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -115,13 +125,26 @@ func (t *Trail) List() ([]mgmt.AuditEntry, error) {
 			if json.Unmarshal(lines.Bytes(), &e) != nil {
 				continue // a loss of power has cut it short
 			}
-			if out = append(out, e); len(out) >= 2*most {
-				out = append(out[:0], out[most:]...)
+			if isChange(&e) {
+				changes = appendLatest(changes, e)
+			} else {
+				e.About, e.Refused = sanitize(e.About), sanitize(e.Refused) // older versions wrote them in full
+				others = appendLatest(others, e)
 			}
 		}
 		if err := errors.Join(lines.Err(), f.Close()); err != nil {
 			return nil, fmt.Errorf("the audit trail: %w", err)
 		}
 	}
-	return out[max(0, len(out)-most):], nil
+	out := append(changes, others...)
+	slices.SortStableFunc(out, func(a, b mgmt.AuditEntry) int { return a.Time.Compare(b.Time) })
+	return out, nil
+}
+
+// appendLatest appends e, and drops the oldest entry if the list is full.
+func appendLatest(list []mgmt.AuditEntry, e mgmt.AuditEntry) []mgmt.AuditEntry {
+	if len(list) == most {
+		list = list[1:]
+	}
+	return append(list, e)
 }

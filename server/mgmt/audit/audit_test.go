@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -91,4 +93,41 @@ func TestTrail(t *testing.T) {
 	if len(counts) != 3 || counts[Kind{"volume set", false}] != 3 || counts[Kind{mgmt.AuditMount, true}] != 1 {
 		t.Errorf("counts are %v", counts)
 	}
+}
+
+func TestFlood(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "audit.log")
+		trail, err := Open(path, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer trail.Close()
+		flood := func(addresses int, text string) {
+			for i := range 200 {
+				from := fmt.Sprint("10.0.0.", i%addresses)
+				trail.Add(mgmt.AuditEntry{Event: "join", From: from, Refused: fmt.Sprint(i, text)})
+			}
+		}
+		trail.Add(mgmt.AuditEntry{Event: "volume delete", From: "root"})
+		flood(1, "\x1b"+strings.Repeat("9", 6000))
+		trail.Add(mgmt.AuditEntry{Event: "join", From: "10.1.1.1", Refused: "another address"})
+		text, _ := os.ReadFile(path)
+		if s := string(text); len(s) > 5000 || !strings.Contains(s, "another address") || strings.Contains(s, "u001b") {
+			t.Errorf("after a flood from one address, the log has %d bytes: %.300s", len(s), s)
+		}
+		for range 20 {
+			time.Sleep(time.Minute)
+			flood(200, "")
+		}
+		trail.Add(mgmt.AuditEntry{Event: "volume stop", From: "root", Refused: "it is not started"})
+		text, _ = os.ReadFile(path)
+		if lines := strings.Count(string(text), "\n"); lines < 2000 || lines > 2500 {
+			t.Errorf("a flood of 20 minutes from many addresses left %d lines", lines)
+		}
+		list, err := trail.List()
+		if err != nil || list[0].Event != "volume delete" || list[len(list)-1].Event != "volume stop" {
+			t.Errorf("the flood displaced root's commands (%v)", err)
+		}
+	})
 }
