@@ -3,7 +3,6 @@ package mgmt
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 )
 
 // A Method is one command or question as both ends see it. Its declaration is the only place that says how it is
@@ -78,7 +77,7 @@ func (m Method[Q, R]) Handle(routes Routes, answer func(context.Context, *Q) (R,
 		q := new(Q)
 		if len(body) > 0 {
 			if err := json.Unmarshal(body, q); err != nil {
-				return nil, &Error{Code: CodeBadRequest, Message: fmt.Sprintf("the request cannot be read: %v", err)}
+				return nil, BadRequest("the request cannot be read: %.200v", err) // err may quote all of it
 			}
 		}
 		return answer(ctx, q)

@@ -192,5 +192,5 @@ func (c *Conn) call(ctx context.Context, q *message, tables []Routes) (any, erro
 		}
 		return answer, err
 	}
-	return nil, &Error{Code: CodeBadRequest, Message: fmt.Sprintf("unknown request %q", q.Method)}
+	return nil, &Error{Code: CodeBadRequest, Message: fmt.Sprintf("unknown request %.64q", q.Method)}
 }

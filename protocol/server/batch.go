@@ -17,7 +17,7 @@ type batched func(q *request, msg []byte) ([]byte, error)
 
 // inBatch is what may be in a batch. It is not changed.
 var inBatch = map[wire.Op]batched{
-	wire.OpLookup:   batchable(&wire.Lookup, xlator.Xlator.Lookup),
+	wire.OpLookup:   batchable(&wire.Lookup, boundedLookup),
 	wire.OpGetxattr: batchable(&wire.Getxattr, xlator.Xlator.Getxattr),
 	wire.OpXattrop:  batchable(&wire.Xattrop, xlator.Xlator.Xattrop),
 	wire.OpMknod:    batchable(&wire.Mknod, xlator.Xlator.Mknod),

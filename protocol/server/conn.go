@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -36,6 +38,7 @@ type conn struct {
 	ctx    context.Context // of its calls
 	cancel context.CancelFunc
 	calls  sync.WaitGroup
+	reads  *semaphore.Weighted // bytes in read buffers
 
 	work chan *request // to idle workers; only the reader sends, and closes it
 	idle atomic.Int32  // workers that wait for work, or are about to
@@ -77,6 +80,7 @@ func newConn(s *Server, nc net.Conn, from Origin) *conn {
 		hello: &wire.Hello{}, work: make(chan *request), since: time.Now(), gone: make(chan struct{}),
 		cancels: map[uint64]context.CancelFunc{}, handles: map[uint64]*handle{}}
 	c.room.L = &c.mu
+	c.reads = semaphore.NewWeighted(int64(s.cfg.MaxBytes))
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
 }
@@ -225,7 +229,7 @@ func (q *request) run() {
 
 // enter takes a place among the calls in flight.
 func (c *conn) enter(q *request) {
-	bytes := int(q.h.Payload)
+	bytes := int(q.h.Message + q.h.Payload)
 	q.since = time.Now()
 	c.mu.Lock()
 	for c.inFlight >= c.s.cfg.MaxInFlight || c.bytes > 0 && c.bytes+bytes > c.s.cfg.MaxBytes {
@@ -265,7 +269,7 @@ func (c *conn) leave(q *request) {
 	} else {
 		c.inFlight--
 	}
-	c.bytes -= int(q.h.Payload)
+	c.bytes -= int(q.h.Message + q.h.Payload)
 	c.unlist(q)
 	if cancel := c.cancels[q.h.ID]; cancel != nil && mayWait(q.h.Op) {
 		delete(c.cancels, q.h.ID)

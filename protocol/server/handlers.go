@@ -16,7 +16,7 @@ type handler func(q *request)
 
 // handlers is the dispatch table. It is not changed.
 var handlers = [wire.OpEnd]handler{
-	wire.OpLookup:      plain(&wire.Lookup, xlator.Xlator.Lookup),
+	wire.OpLookup:      plain(&wire.Lookup, boundedLookup),
 	wire.OpMkdir:       plain(&wire.Mkdir, xlator.Xlator.Mkdir),
 	wire.OpMknod:       plain(&wire.Mknod, xlator.Xlator.Mknod),
 	wire.OpSymlink:     plain(&wire.Symlink, xlator.Xlator.Symlink),
@@ -58,6 +58,14 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpCopyFileRange: copyFileRange,
 	wire.OpReaddirp:      onDir(&wire.Readdirp, xlator.Dir.Readdirp),
 	wire.OpFsyncdir:      onDir(&wire.Fsyncdir, xlator.Dir.Fsync),
+}
+
+// maxContent is the most file data that a Lookup or Open returns. Clients ask for 64 KiB, and read larger files.
+const maxContent = 256 << 10
+
+func boundedLookup(x xlator.Xlator, ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	q.Content = min(q.Content, maxContent)
+	return x.Lookup(ctx, q)
 }
 
 // mayWait says which fops can wait for a lock and so can be cancelled.
@@ -245,7 +253,9 @@ func open(q *request) {
 	if m == nil {
 		return
 	}
-	m.Content = min(m.Content, wire.MaxPayload)
+	if m.Content > maxContent {
+		m.Content = 0 // the client would take a shorter reply for the end of the file
+	}
 	q.opening(func(h *handle) error {
 		r, err := q.c.top.Open(q.ctx, m)
 		if err != nil {
@@ -287,6 +297,12 @@ func readv(q *request) {
 		return
 	}
 	defer q.c.put(h)
+	size := min(int64(m.Size), int64(q.c.s.cfg.MaxBytes))
+	if q.c.reads.Acquire(q.ctx, size) != nil {
+		q.fail(syscall.ENOTCONN)
+		return
+	}
+	defer q.c.reads.Release(size)
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)

@@ -63,7 +63,7 @@ type Config struct {
 
 	MaxInFlight      int           // calls at once per connection; default 256
 	MaxWaiting       int           // calls waiting for a lock per connection; default 65536
-	MaxBytes         int           // of data in calls per connection; default 64 MiB
+	MaxBytes         int           // per connection, in requests and again in read buffers; default 64 MiB
 	MaxHandles       int           // per connection; default 1048576
 	MaxConns         int           // default 8192
 	HandshakeTimeout time.Duration // default 10 s

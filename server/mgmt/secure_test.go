@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -305,4 +306,35 @@ func mustCall[Q, R any](n *testNode, m mgmt.Method[Q, R], q *Q) R {
 		n.t.Fatalf("%s: %v", m.Name, err)
 	}
 	return r
+}
+
+// The gossip library buffers up to 20 MiB before it authenticates a message, so strangers must not reach it.
+func TestStrangersCannotGossip(t *testing.T) {
+	n := testNodes(t, 116, 2)
+	mustProbe(t, n[0], n[1])
+	encrypted, _, err := new(identity.Self).Begin(t.Context(), n[0].dial())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, nc := range []net.Conn{encrypted, n[0].dial()} {
+		nc.Write([]byte(mgmt.Magic + string(mgmt.KindGossip) + "\x0a\x00\x00\x00\x01x"))
+		if got, _ := nc.Read(make([]byte, 1)); got > 0 {
+			t.Errorf("the gossip library answered a stranger on a %T", nc)
+		}
+	}
+}
+
+// Replies queue up for a client that does not read them, so they must not repeat a long request.
+func TestErrorsDoNotEchoRequests(t *testing.T) {
+	c, err := mgmt.NewClient(testNodes(t, 117, 1)[0].dial())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	digits := strings.Repeat("9", 30000)
+	for _, method := range []string{mgmt.PeerJoin.Name, digits} {
+		if _, err := c.Ask(t.Context(), method, []byte(`{"life":`+digits+`}`)); err == nil || len(err.Error()) > 500 {
+			t.Errorf("%.10s: want a short error, got %.80v", method, err)
+		}
+	}
 }

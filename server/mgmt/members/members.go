@@ -1,5 +1,5 @@
 // Package members tells which nodes of a pool are alive, by gossip (hashicorp/memberlist). The gossip uses the daemons'
-// one port: packets over UDP, and streams of kind 'g' over TCP. All of it is encrypted with the pool's key.
+// one port: packets over UDP, and streams of kind 'g' over TLS. All of it is encrypted with the pool's key.
 //
 // What it tells is for listings and for choosing which node to ask first. Nothing that must be right depends on it.
 package members

@@ -227,15 +227,8 @@ func (ps *peers) startGossip(addr string) error {
 	if err != nil {
 		return fmt.Errorf("cannot listen for the peers' gossip: %w", err)
 	}
-	dial := func(ctx context.Context, addr string) (net.Conn, error) {
-		nc, err := ps.p.dial(ctx, addr)
-		if err == nil {
-			_, err = nc.Write([]byte(mgmt.Magic + string(mgmt.KindGossip)))
-		}
-		return nc, err
-	}
 	m, err := members.New(members.Config{UUID: ps.p.uuid, Addr: addr, Key: ps.p.saved.me().Key,
-		Packets: packets, Dial: dial, Changed: ps.p.wake, Log: ps.p.cfg.Log})
+		Packets: packets, Dial: ps.dialGossip, Changed: ps.p.wake, Log: ps.p.cfg.Log})
 	if err != nil {
 		return err
 	}
@@ -243,6 +236,23 @@ func (ps *peers) startGossip(addr string) error {
 	defer ps.mu.Unlock()
 	ps.gossip = m
 	return nil
+}
+
+// dialGossip opens a gossip stream. The gossip library buffers up to 20 MiB of a message before it authenticates it,
+// so both ends first prove with TLS that they belong to the pool.
+func (ps *peers) dialGossip(ctx context.Context, addr string) (net.Conn, error) {
+	nc, peer, err := ps.p.dialSecure(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	if err = errOtherPool; peer.Member {
+		_, err = nc.Write([]byte(mgmt.Magic + string(mgmt.KindGossip)))
+	}
+	if err != nil {
+		nc.Close()
+		return nil, err
+	}
+	return nc, nil
 }
 
 func (ps *peers) stopGossip() {
@@ -288,7 +298,7 @@ func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, from *Caller) 
 	ps.mu.Unlock()
 	if kind == mgmt.KindGossip {
 		nc.SetReadDeadline(time.Time{})
-		if gossip == nil {
+		if gossip == nil || !from.Peer.Member { // see dialGossip
 			return nc.Close()
 		}
 		gossip.Stream(nc)

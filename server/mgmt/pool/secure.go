@@ -17,6 +17,8 @@ const keyName = "identity.pem"
 // errNotSecure: a daemon did not take up encryption. It may run an older version.
 var errNotSecure = errors.New("the remote daemon does not support encryption")
 
+var errOtherPool = errors.New("the remote daemon does not belong to this pool")
+
 // me is what this node shows at its end of an encrypted stream.
 func (p *Pool) me() (*identity.Self, error) {
 	secrets, err := p.secrets()
@@ -85,7 +87,7 @@ func (p *Pool) Secure(ctx context.Context, nc net.Conn, from *Caller) (net.Conn,
 func (p *Pool) verify(peer *identity.Peer) error {
 	n, known := p.State().Nodes[peer.Name]
 	if !peer.Member && !(peer.Former && n.Key == peer.Key) {
-		return errors.New("the remote daemon does not belong to this pool")
+		return errOtherPool
 	}
 	if known && n.Key != "" && n.Key != peer.Key {
 		return fmt.Errorf("a daemon claims to be node %s, but has key %s. The pool knows that node by key %s. If it "+
