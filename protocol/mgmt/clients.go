@@ -22,8 +22,9 @@ var (
 	ClientList = Method[None, []InvitedClient]{"client list", Root}
 	// ClientRevoke ends the invitation of a machine, and its connections.
 	ClientRevoke = Method[NameReq, None]{"client revoke", Root}
-	// MemberWithdraw takes back a node's invitations for a machine that were not used yet, and tells if there were any.
-	MemberWithdraw = Method[NameReq, bool]{"peer withdraw", Members}
+	// MemberWithdraw cancels a node's unused invitations for a machine, and reports whether there were any. If a volume
+	// is named, invitations for other volumes stay valid.
+	MemberWithdraw = Method[InviteReq, bool]{"peer withdraw", Members}
 )
 
 // InviteReq names a machine, and what it may use.

@@ -1,6 +1,9 @@
 package mgmt
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Commands about logins: the named tokens that open the web page and the REST API on all nodes.
 var (
@@ -31,4 +34,17 @@ type Login struct {
 	Name     string    `json:"name"`
 	ReadOnly bool      `json:"readOnly"`
 	Created  time.Time `json:"created"`
+}
+
+type loginKey struct{}
+
+// WithLogin returns the context for a request made by the login whose token has this hash.
+func WithLogin(ctx context.Context, hash []byte) context.Context {
+	return context.WithValue(ctx, loginKey{}, hash)
+}
+
+// LoginOf returns the hash that was given to WithLogin, or nil if the request did not come from a login.
+func LoginOf(ctx context.Context) []byte {
+	hash, _ := ctx.Value(loginKey{}).([]byte)
+	return hash
 }

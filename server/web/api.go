@@ -62,7 +62,7 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 		return
 	}
 	call := func(ctx context.Context) (any, error) {
-		reply, err := o.call(ctx, s.Routes, q)
+		reply, err := o.call(mgmt.WithLogin(ctx, login.Hash), s.Routes, q)
 		if err != nil && err.Error() == store.NoVolume(volume).Error() { // GlusterFS's commands have no code for it
 			err = &mgmt.Error{Code: mgmt.CodeNoVolume, Message: err.Error()}
 		}

@@ -17,10 +17,15 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		Source  string        `json:"source"`
 		Pool    string        `json:"pool"`
 		What    string        `json:"what"`
+		Op      string        `json:"op"`
+		Path    string        `json:"path"`
+		Kind    string        `json:"kind"`
 		Brick   string        `json:"brick"`
 		New     string        `json:"new"`
 		Bricks  []string      `json:"bricks"`
 		Options []mgmt.Option `json:"options"`
+
+		Resolve mgmt.ResolveAsk `json:"resolve"`
 	}
 	switch method {
 	case mgmt.PeerProbe.Name, mgmt.PeerDetach.Name, mgmt.PeerInvite.Name, mgmt.PeerUseInvitation.Name,
@@ -30,7 +35,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
 		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name,
-		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name,
+		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
+		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
+		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -38,10 +45,11 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if json.Unmarshal(request, &q) != nil {
 		return "", true // it was refused for that
 	}
-	if method == mgmt.VolumeRemoveBrick.Name && q.What == "status" {
-		return "", false // a question
+	if isQuery(method, q.What, q.Op) {
+		return "", false
 	}
-	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Brick, q.New}, q.Bricks...)
+	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind,
+		q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
 	}
@@ -58,4 +66,17 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		}
 	}
 	return strings.Join(strings.Fields(strings.Join(words, " ")), " "), true
+}
+
+// isQuery recognizes the subcommands that change nothing.
+func isQuery(method, what, op string) bool {
+	switch method {
+	case mgmt.VolumeRemoveBrick.Name, mgmt.VolumeRebalance.Name:
+		return what == mgmt.OrderStatus || what == mgmt.OrderWatch
+	case mgmt.VolumeHeal.Name:
+		return what == "info" || what == "stats"
+	case mgmt.VolumeProfile.Name:
+		return op == mgmt.ProfileInfo
+	}
+	return false
 }

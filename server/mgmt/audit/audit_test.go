@@ -30,6 +30,13 @@ func TestAbout(t *testing.T) {
 		{mgmt.VolumeInfo.Name, mgmt.NameReq{Name: "v"}, "-"},
 		{mgmt.PeerDetach.Name, mgmt.DetachReq{Host: "s2"}, "s2"},
 		{mgmt.ClientRevoke.Name, mgmt.NameReq{Name: "laptop"}, "laptop"},
+		{mgmt.VolumeBarrier.Name, mgmt.BarrierReq{Name: "v", Op: "enable"}, "v enable"},
+		{mgmt.VolumeClearLocks.Name, mgmt.ClearReq{Name: "v", ClearAsk: mgmt.ClearAsk{Path: "/f", Kind: "posix"}},
+			"v /f posix"},
+		{mgmt.VolumeRebalance.Name, mgmt.RebalanceReq{Name: "v", What: mgmt.OrderStart}, "v start"},
+		{mgmt.VolumeRebalance.Name, mgmt.RebalanceReq{Name: "v", What: "status"}, "-"},
+		{mgmt.VolumeHeal.Name, mgmt.HealReq{Name: "v", What: "full"}, "v full"},
+		{mgmt.VolumeHeal.Name, mgmt.HealReq{Name: "v", What: "info"}, "-"},
 		// These have secrets.
 		{mgmt.PeerUseInvitation.Name, mgmt.UseInvitationReq{Host: "s1", Token: "secret"}, "s1"},
 		{mgmt.ClientAdmit.Name, mgmt.AdmitReq{Secret: "secret"}, ""},

@@ -75,13 +75,28 @@ func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invit
 		}
 		grant.VolumeID = v.ID
 	}
-	r := mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(q.Name, grant))
+	if grant.ReadOnly || grant.Dir != "" {
+		if err := p.restrictClient(ctx, q, grant); err != nil {
+			return nil, err
+		}
+	}
+	r := mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(q.Name, grant, mgmt.LoginOf(ctx)))
 	if hosts := p.self().Hosts; len(hosts) > 0 {
 		r.Host = hosts[0]
 	} else {
 		r.Host, _ = os.Hostname() // the line has a gap then
 	}
 	return r, nil
+}
+
+// restrictClient applies the limits of a new invitation immediately. The machine could otherwise keep its rights by
+// ignoring the invitation, or get them back with an earlier one.
+func (p *Pool) restrictClient(ctx context.Context, q *mgmt.InviteReq, limit store.Grant) error {
+	Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, q)
+	if !slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == q.Name }) {
+		return nil
+	}
+	return p.Spread(ctx, &store.Command{RestrictClient: &store.RestrictClient{Name: q.Name, Limit: limit}})
 }
 
 // admitClient answers mgmt.ClientAdmit.
@@ -92,6 +107,9 @@ func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admit
 	}
 	if given.client == "" {
 		return nil, mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs client invite'")
+	}
+	if err := p.checkIssuer(ctx, given); err != nil {
+		return nil, err
 	}
 	key := CallerOf(ctx).Peer.Key
 	if key == "" {
@@ -144,7 +162,7 @@ func (p *Pool) clients(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error
 
 // revokeClient answers mgmt.ClientRevoke.
 func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
-	withdrawn, _ := Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, q)
+	withdrawn, _ := Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, &mgmt.InviteReq{Name: q.Name})
 	unused := slices.Contains(slices.Collect(maps.Values(withdrawn)), true)
 	clients := p.State().Clients
 	i := slices.IndexFunc(clients, func(c store.Client) bool { return c.Name == q.Name })

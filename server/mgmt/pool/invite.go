@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,18 +37,19 @@ type invitations struct {
 type invitation struct {
 	client string // the name of a machine that may mount; "": of one that may join the pool
 	grant  store.Grant
+	login  []byte // the token hash of the login that issued it, if any
 	until  time.Time
 	inUse  bool
 }
 
-func (i *invitations) make(client string, grant store.Grant) (secret string) {
+func (i *invitations) make(client string, grant store.Grant, login []byte) (secret string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.given == nil {
 		i.given = map[string]invitation{}
 	}
 	secret = strings.ToLower(rand.Text())
-	i.given[secret] = invitation{client: client, grant: grant, until: time.Now().Add(inviteTime)}
+	i.given[secret] = invitation{client: client, grant: grant, login: login, until: time.Now().Add(inviteTime)}
 	return secret
 }
 
@@ -77,20 +79,35 @@ func (i *invitations) usedUp(secret string, err error) {
 	}
 }
 
-// withdraw takes back what was given for a client and not used yet, and reports whether there was something.
-func (i *invitations) withdraw(client string) (some bool) {
+// checkIssuer refuses an invitation whose login has been revoked, even if this node has not heard of that yet.
+func (p *Pool) checkIssuer(ctx context.Context, n invitation) error {
+	if n.login == nil {
+		return nil
+	}
+	if err := p.CatchUp(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(p.State().Web.Logins, func(l store.Login) bool { return slices.Equal(l.Hash, n.login) }) {
+		return mgmt.Errorf("the invitation is invalid because the login that issued it was revoked; ask for a new one")
+	}
+	return nil
+}
+
+// withdraw implements mgmt.MemberWithdraw.
+func (i *invitations) withdraw(client, volume string) (some bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	maps.DeleteFunc(i.given, func(_ string, n invitation) bool {
-		some = some || n.client == client
-		return n.client == client
+		matches := n.client == client && (volume == "" || n.grant.Volume == "" || n.grant.Volume == volume)
+		some = some || matches
+		return matches
 	})
 	return some
 }
 
 // invite answers mgmt.PeerInvite.
-func (p *Pool) invite(context.Context, *mgmt.None) (*mgmt.Invitation, error) {
-	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make("", store.Grant{})), nil
+func (p *Pool) invite(ctx context.Context, _ *mgmt.None) (*mgmt.Invitation, error) {
+	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make("", store.Grant{}, mgmt.LoginOf(ctx))), nil
 }
 
 // useInvitation answers mgmt.PeerUseInvitation on the new machine.
@@ -118,6 +135,9 @@ func (p *Pool) admitInvited(ctx context.Context, q *mgmt.AdmitReq) (err error) {
 	}
 	if from.Peer.Key == "" || !holds || given.client != "" {
 		return mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs peer invite'")
+	}
+	if err := p.checkIssuer(ctx, given); err != nil {
+		return err
 	}
 	r, err := p.probeBy(ctx, addrOf(from.Addr), from.Peer.Key)
 	if err == nil && r.Message != "" {

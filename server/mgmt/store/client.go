@@ -94,6 +94,43 @@ func (s *State) setClient(c *Client) (*State, error) {
 	return next, nil
 }
 
+// RestrictClient reduces a machine's access to one volume, or to all, so that it does not exceed Limit. It never adds
+// rights, because the invitation behind it may be meant for a replacement of that machine.
+type RestrictClient struct {
+	Name  string `json:"name"`
+	Limit Grant  `json:"limit"`
+}
+
+func (s *State) restrictClient(c *RestrictClient) (*State, error) {
+	next := s.clone()
+	next.Clients = slices.Clone(s.Clients)
+	at := slices.IndexFunc(s.Clients, func(o Client) bool { return o.Name == c.Name })
+	if at < 0 {
+		return next, nil // it was revoked in the meantime
+	}
+	client, limit := &next.Clients[at], c.Limit
+	client.Grants = slices.Clone(client.Granted())
+	if g, ok := client.GrantFor(&Volume{ID: limit.VolumeID}); ok && g.VolumeID != limit.VolumeID {
+		// The machine may use all volumes, and this one becomes an exception.
+		g.Volume, g.VolumeID = limit.Volume, limit.VolumeID
+		client.Grants = append(client.Grants, g)
+	}
+	for i := range client.Grants {
+		g := &client.Grants[i]
+		if limit.VolumeID != "" && g.VolumeID != limit.VolumeID {
+			continue
+		}
+		g.ReadOnly = g.ReadOnly || limit.ReadOnly
+		if strings.HasPrefix(limit.Dir+"/", g.Dir+"/") {
+			g.Dir = limit.Dir
+		} else if !strings.HasPrefix(g.Dir+"/", limit.Dir+"/") {
+			return nil, refuse("%s has access to %s, and a machine can have only one directory per volume; "+
+				"run 'gofs client revoke %[1]s' first", c.Name, g.Dir)
+		}
+	}
+	return next, nil
+}
+
 func withoutClient(list []Client, name string) []Client {
 	return slices.DeleteFunc(slices.Clone(list), func(c Client) bool { return c.Name == name })
 }

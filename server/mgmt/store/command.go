@@ -29,8 +29,10 @@ type Command struct {
 	ResetOptions *ResetOptions `json:"resetOptions,omitempty"`
 	ChangeBricks *ChangeBricks `json:"changeBricks,omitempty"`
 	ChangeJob    *ChangeJob    `json:"changeJob,omitempty"`
-	SetClient    *Client       `json:"setClient,omitempty"`
-	RemoveClient string        `json:"removeClient,omitempty"` // its name
+
+	RestrictClient *RestrictClient `json:"restrictClient,omitempty"`
+	SetClient      *Client         `json:"setClient,omitempty"`
+	RemoveClient   string          `json:"removeClient,omitempty"` // its name
 
 	AddDevice        *Device        `json:"addDevice,omitempty"`
 	ResizeDevice     *ResizeDevice  `json:"resizeDevice,omitempty"`
@@ -119,6 +121,8 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.changeJob(c.ChangeJob)
 	case c.SetClient != nil:
 		return s.setClient(c.SetClient)
+	case c.RestrictClient != nil:
+		return s.restrictClient(c.RestrictClient)
 	case c.RemoveClient != "":
 		next := s.clone()
 		next.Clients = withoutClient(s.Clients, c.RemoveClient)
