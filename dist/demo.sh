@@ -46,10 +46,11 @@ start_disk() { # start_disk NAME
 	dir=$demo/b$1
 	mkdir -p "$dir"
 	mounted "$dir" && return
+	chmod 700 "$dir" # keeps local users out if it stays a plain directory
 	[ -e "$demo/plain" ] && return
 	[ -e "$demo/$1.img" ] || { truncate -s 1G "$demo/$1.img" && mkfs.xfs -q -f "$demo/$1.img" 2>/dev/null; } ||
 		{ rm -f "$demo/$1.img"; touch "$demo/plain"; return; }
-	mount -o loop,noatime "$demo/$1.img" "$dir" 2>/dev/null || { rm -f "$demo/$1.img"; touch "$demo/plain"; }
+	mount -o loop,noatime,nosuid,nodev "$demo/$1.img" "$dir" 2>/dev/null || { rm -f "$demo/$1.img"; touch "$demo/plain"; }
 }
 
 start_daemon() { # start_daemon NODE

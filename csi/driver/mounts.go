@@ -68,7 +68,14 @@ func bind(from, to string, readOnly bool) error {
 	if err := unix.Mount(from, to, "", unix.MS_BIND, ""); err != nil || !readOnly {
 		return err
 	}
-	if err := unix.Mount("", to, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
+	// A remount clears the flags that it does not repeat. These have the same values in statfs and mount.
+	var st unix.Statfs_t
+	err := unix.Statfs(to, &st)
+	if err == nil {
+		kept := uintptr(st.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC)
+		err = unix.Mount("", to, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|kept, "")
+	}
+	if err != nil {
 		return errors.Join(err, unmount(to))
 	}
 	return nil

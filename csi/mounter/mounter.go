@@ -132,7 +132,7 @@ func (m *mounter) invite(ctx context.Context) (token string, err error) {
 func (m *mounter) run(ctx context.Context, q *MountReq, more ...string) error {
 	volume, _, _ := strings.Cut(q.Source, "/")
 	options := slices.Concat([]string{"log-file=" + filepath.Join(m.Dir, "log", volume+".log"), "log-level=WARNING"},
-		q.Options, more, []string{"credential=" + m.credential(), "run-dir=" + m.Dir})
+		[]string{"nosuid", "nodev"}, q.Options, more, []string{"credential=" + m.credential(), "run-dir=" + m.Dir})
 	cmd := exec.CommandContext(ctx, m.Gofs, "mount", "-o", strings.Join(options, ","),
 		strings.Join(m.Servers, ",")+":/"+q.Source, q.Target)
 	cmd.WaitDelay = 10 * time.Second

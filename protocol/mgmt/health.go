@@ -121,6 +121,8 @@ type BrickHealth struct {
 	Room   Room      `json:"room,omitzero"`  // zero: not known
 	Used   uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
 	Heal   *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
+	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
+	Exposed bool `json:"exposed,omitempty"`
 }
 
 // Room is what the filesystem below a brick holds.

@@ -18,7 +18,7 @@ import (
 // checks are the values of Finding.Check. Findings of one severity come in this order.
 var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
 	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
-	"job-waits", "device-strays", "same-node", "two-copies", "versions"}
+	"brick-exposed", "job-waits", "device-strays", "same-node", "two-copies", "versions"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.
@@ -35,6 +35,7 @@ func Examine(h *mgmt.Health) {
 	e.nodes()
 	e.versions()
 	e.disks()
+	e.exposed()
 	e.devices()
 	e.jobs()
 	severities := []mgmt.Severity{mgmt.Critical, mgmt.Warning, mgmt.Notice}

@@ -159,6 +159,25 @@ func (e *exam) disks() {
 	}
 }
 
+// exposed reports, once per node, the bricks on which a client could plant a setuid file for a local user.
+func (e *exam) exposed() {
+	paths := map[string][]string{}
+	for _, b := range e.bricks {
+		if b.Exposed {
+			paths[b.NodeID] = append(paths[b.NodeID], b.Path)
+		}
+	}
+	for _, n := range e.Nodes {
+		if list := paths[n.UUID]; list != nil {
+			e.find(mgmt.Warning, "brick-exposed", about{node: n.Host},
+				fmt.Sprintf("Local users of %s can become root through setuid files that clients create in %s.",
+					n.Host, some(list)),
+				remedy("If a parent directory holds only bricks", "chown root PARENT && chmod 700 PARENT"),
+				remedy("Or, for a dedicated disk (also in /etc/fstab)", "mount -o remount,nosuid,nodev MOUNTPOINT"))
+		}
+	}
+}
+
 func (e *exam) devices() {
 	answers := map[string]bool{}
 	for _, n := range e.Nodes {

@@ -17,6 +17,7 @@ import (
 func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickHealth, mounts []mgmt.Mount) {
 	for _, a := range b.Ask(ctx, v, mgmt.AskStatus.Question(v.Name, "", &mgmt.None{})) {
 		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: roomOf(a.Path)}
+		h.Exposed = isExposed(a.Path)
 		online := false
 		end, limited := ctx.Deadline()
 		switch status, err := mgmt.AskStatus.Read(&a); {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -57,10 +58,34 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 		err = durable.WriteFile(filepath.Join(r.Dir, markFile), []byte(r.ID+"\n"), 0o600)
 	}
 	if err == nil {
+		err = makePrivate(r.Dir)
+	}
+	if err == nil {
 		r.Total, r.Available, err = measure(r.Dir)
 	}
 	return r, err
 }
+
+// makePrivate closes a device's directory to local users, who could otherwise run a setuid file that a client has
+// created on a brick. A directory that also holds other data, such as /srv, is left for gofs doctor to report.
+func makePrivate(dir string) error {
+	if bricks.IsPrivate(dir) {
+		return nil
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if isData(e.Name()) && !isBrick(filepath.Join(dir, e.Name())) {
+			return nil
+		}
+	}
+	return errors.Join(os.Chown(dir, 0, -1), os.Chmod(dir, 0o700))
+}
+
+// isData reports whether name is more than what an empty device contains.
+func isData(name string) bool { return name != "lost+found" && !strings.HasPrefix(name, markFile) }
 
 func (ds *Devices) claimDirectory(dir string, force bool) (*mgmt.Claim, error) {
 	id, err := fop.ParseGFID(markOf(dir))
@@ -111,7 +136,7 @@ func (ds *Devices) checkAlone(dir string) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), markFile) {
+		if isData(e.Name()) {
 			return mgmt.BadRequest("%s has data (%s)"+override, dir, e.Name())
 		}
 	}
