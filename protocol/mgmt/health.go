@@ -59,6 +59,15 @@ type NodeReport struct {
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
+
+	Index     uint64    `json:"index"` // the last log entry that it has applied
+	StateDisk StateDisk `json:"stateDisk,omitzero"`
+}
+
+// StateDisk is where a daemon stores its copy of the configuration.
+type StateDisk struct {
+	Dir  string `json:"dir"`
+	Room Room   `json:"room"`
 }
 
 // WebCertificate is a certificate that the operator has given a node for its web page.
@@ -74,6 +83,8 @@ type NodeHealth struct {
 	Healer      bool            `json:"healer"`
 	Skew        time.Duration   `json:"skew,omitempty"` // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
+	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes
+	StateDisk   StateDisk       `json:"stateDisk,omitzero"`
 }
 
 // VolumeHealth is a volume.

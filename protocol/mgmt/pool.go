@@ -3,6 +3,7 @@ package mgmt
 import (
 	"encoding/json"
 	"strings"
+	"time"
 )
 
 // Commands about the pool and its nodes.
@@ -161,6 +162,8 @@ type AwaitReq struct {
 	Gone   bool   `json:"gone"`  // wait for their end instead of their start
 	// Paths are those of the bricks that are waited for; none: all that are to run.
 	Paths []string `json:"paths,omitempty"`
+	// Timeout, if not zero, makes the node give up. One that cannot write its log would otherwise wait forever.
+	Timeout time.Duration `json:"timeout,omitempty"`
 }
 
 // JoinReq asks a daemon that is alone to become a node of a pool.

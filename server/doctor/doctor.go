@@ -18,7 +18,8 @@ import (
 // checks are the values of Finding.Check. Findings of one severity come in this order.
 var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
 	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
-	"brick-exposed", "job-waits", "device-strays", "same-node", "two-copies", "versions"}
+	"state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays", "same-node", "two-copies",
+	"versions"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.

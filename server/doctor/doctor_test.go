@@ -60,6 +60,8 @@ func TestExamine(t *testing.T) {
 		{"a disk is named once", "warning disk-full",
 			func(s scene) { s.b[0].Room.Free = 10; s.v.Sets = append(s.v.Sets, s.v.Sets[0]) }},
 		{"exposed", "warning brick-exposed", func(s scene) { s.b[0].Exposed = true }},
+		{"system disk", "critical state-disk-full, warning node-behind",
+			func(s scene) { s.Nodes[1].Behind, s.Nodes[1].StateDisk.Room.Total = true, 1<<30 }},
 		{"inodes", "critical disk-full", func(s scene) { s.b[0].Room.Inodes = 10 }},
 		{"size", "critical volume-full", func(s scene) { s.v.Size, s.b[1].Used = 10, 10 }},
 		{"two copies", "notice two-copies", func(s scene) { s.v.Replica, s.v.Sets[0].Bricks = 2, s.b[:2] }},

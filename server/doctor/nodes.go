@@ -67,11 +67,29 @@ func (e *exam) nodes() {
 		}
 		e.healer(n, slices.Compact(uncounted[n.UUID]))
 		e.certificate(n)
+		e.configuration(n)
 		if n.Skew.Abs() > mostSkew {
 			e.find(mgmt.Warning, "clock", about{node: n.Host},
 				fmt.Sprintf("The clock of %s differs from this node's by %v.", n.Host, n.Skew.Abs().Round(time.Second)),
 				remedy("On both nodes", "timedatectl set-ntp true"))
 		}
+	}
+}
+
+// configuration checks that a node can store configuration changes, and that it has them all.
+func (e *exam) configuration(n *mgmt.NodeHealth) {
+	const minBytes, minInodes = 32 << 20, 100
+	at := about{node: n.Host}
+	if r := n.StateDisk.Room; r.Total > 0 && r.Free < minBytes || r.Inodes > 0 && r.FreeInodes < minInodes {
+		e.find(mgmt.Critical, "state-disk-full", at,
+			"The disk that holds the configuration on "+n.Host+" is full or nearly full. "+
+				"Without space, the daemon can neither store changes nor restart.",
+			remedy("On "+n.Host+", find the disk to clean up", "df -h --output %s", n.StateDisk.Dir))
+	}
+	if n.Behind {
+		e.find(mgmt.Warning, "node-behind", at,
+			"Node "+n.Host+" lacks recent configuration changes, so it may still accept revoked clients and logins.",
+			remedy("On "+n.Host+", look for disk or network errors", "tail /var/log/gofs/gofsd.log"))
 	}
 }
 

@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/identity"
@@ -91,4 +94,44 @@ func TestInvitationRestrictsImmediately(t *testing.T) {
 	}
 	wantRefusal(t, invite(mgmt.Grant{Volume: "v", Dir: "/ab"}), "gofs client revoke")
 	wantRefusal(t, a.accept(saved.Token), "the invitation is invalid")
+}
+
+func TestRevokeNamesNodeWithFullDisk(t *testing.T) {
+	n := testNodes(t, 122, 2)
+	a, full := n[0], n[1]
+	full.kill()
+	if err := syscall.Mount("tmpfs", full.dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skip("cannot mount a small filesystem: ", err)
+	}
+	defer syscall.Unmount(full.dir, syscall.MNT_DETACH)
+	defer full.kill()
+	full.start()
+	mustProbe(t, a, full)
+	if err := a.create("v", 1, a.brick("v")); err != nil {
+		t.Fatal(err)
+	}
+	a.admitClient("laptop")
+	mustCall(a, mgmt.LoginCreate, &mgmt.LoginReq{Name: "anna"})
+	filler := filepath.Join(full.dir, "filler")
+	os.WriteFile(filler, make([]byte, 4<<20), 0o600)
+	// The log still has free pages. This entry does not fit in them, and holds up all later ones.
+	a.set("v", "user.large", strings.Repeat("x", 200<<10))
+
+	_, err := callAt(a, mgmt.ClientRevoke, &mgmt.NameReq{Name: "laptop"})
+	if len(mustCall(full, mgmt.ClientList, nil)) == 0 {
+		t.Fatal("the full disk did not stop the node's log")
+	}
+	wantRefusal(t, err, full.host)
+	_, err = callAt(a, mgmt.LoginRevoke, &mgmt.NameReq{Name: "anna"})
+	wantRefusal(t, err, full.host)
+	if !a.finds("state-disk-full", full) || !full.finds("node-behind", full) {
+		t.Error("doctor does not report both the full disk and the outdated configuration")
+	}
+	os.Remove(filler)
+	eventually(t, func() string {
+		if a.finds("node-behind", full) || len(mustCall(full, mgmt.ClientList, nil)) > 0 {
+			return "the node does not catch up"
+		}
+		return ""
+	})
 }

@@ -43,7 +43,7 @@ func (d *daemon) openSite() *site {
 	mgmt.LoginRevoke.Handle(d.routes, mgmt.Done(s.revokeLogin))
 	mgmt.LoginAuthority.Handle(d.routes, s.showAuthority)
 	health.Handle(health.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
-		Certificate: s.cfg.Files.Describe})
+		StateDir: d.cfg.WorkDir, Certificate: s.cfg.Files.Describe})
 	return s
 }
 
@@ -112,7 +112,7 @@ func (s *site) logins(context.Context, *mgmt.None) ([]mgmt.Login, error) {
 }
 
 func (s *site) revokeLogin(ctx context.Context, q *mgmt.NameReq) error {
-	return s.pool.Spread(ctx, &store.Command{RemoveLogin: &q.Name})
+	return s.pool.Revoke(ctx, &store.Command{RemoveLogin: &q.Name})
 }
 
 func (s *site) authority() (*web.Authority, error) {

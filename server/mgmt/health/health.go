@@ -25,6 +25,8 @@ type Config struct {
 	Bricks  *bricks.Bricks
 	Volumes *volumes.Volumes
 	Routes  mgmt.Routes
+	// StateDir holds this node's copy of the configuration.
+	StateDir string
 	// Certificate returns the operator's certificate of this node's web page; nil: there is none.
 	Certificate func() *mgmt.WebCertificate
 }
@@ -80,16 +82,33 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 	asked := time.Now()
 	reports, _ := pool.Each(ctx, g.Pool, connected, reportTime+pool.Attempt, mgmt.MemberHealth, q)
 	answered := time.Now()
+	behind := g.behind(ctx, reports)
 	var out []mgmt.NodeHealth
 	for _, p := range peers {
 		n := mgmt.NodeHealth{Peer: p}
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.Certificate = true, r.Healer, r.Certificate
+			n.Behind, n.StateDisk = behind[p.UUID] != nil, r.StateDisk
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		}
 		out = append(out, n)
 	}
 	return out, reports
+}
+
+// behind finds the nodes that lack configuration changes which others have, and do not catch up in a few seconds.
+func (g *gatherer) behind(ctx context.Context, reports map[string]*mgmt.NodeReport) pool.Errors {
+	var latest uint64
+	for _, r := range reports {
+		latest = max(latest, r.Index)
+	}
+	var suspects []string
+	for id, r := range reports {
+		if r.Index < latest {
+			suspects = append(suspects, id)
+		}
+	}
+	return g.Pool.Confirm(ctx, suspects, latest)
 }
 
 // jobs lists the clones, rebalances and drains.

@@ -58,7 +58,8 @@ func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeRep
 		return nil, err
 	}
 	r := *last
-	r.Time = time.Now()
+	r.Time, r.Index = time.Now(), g.Pool.Index()
+	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.RoomOf(g.StateDir)}
 	return &r, nil
 }
 

@@ -96,7 +96,7 @@ func (p *Pool) restrictClient(ctx context.Context, q *mgmt.InviteReq, limit stor
 	if !slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == q.Name }) {
 		return nil
 	}
-	return p.Spread(ctx, &store.Command{RestrictClient: &store.RestrictClient{Name: q.Name, Limit: limit}})
+	return p.Revoke(ctx, &store.Command{RestrictClient: &store.RestrictClient{Name: q.Name, Limit: limit}})
 }
 
 // admitClient answers mgmt.ClientAdmit.
@@ -176,6 +176,5 @@ func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
 		}
 		return mgmt.Errorf("no machine called %s was invited", q.Name)
 	}
-	_, err := p.Commit(ctx, &store.Command{RemoveClient: q.Name})
-	return err
+	return p.Revoke(ctx, &store.Command{RemoveClient: q.Name})
 }

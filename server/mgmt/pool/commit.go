@@ -60,9 +60,36 @@ func (p *Pool) Spread(ctx context.Context, c *store.Command) error {
 	index, err := p.Commit(ctx, c)
 	if err == nil {
 		alive := slices.DeleteFunc(p.State().NodeIDs(), func(id string) bool { up, _ := p.Alive(id); return !up })
-		Each(ctx, p, alive, Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index})
+		Each(ctx, p, alive, Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index, Timeout: Attempt})
 	}
 	return err
+}
+
+// Revoke is Commit for a change that takes access away. Each node enforces its own copy of the configuration, so Revoke
+// succeeds only if all of them confirm the change. It stays committed either way.
+func (p *Pool) Revoke(ctx context.Context, c *store.Command) error {
+	index, err := p.Commit(ctx, c)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for id := range p.Confirm(ctx, p.State().NodeIDs(), index) {
+		names = append(names, p.NameOf(id))
+	}
+	if names == nil {
+		return nil
+	}
+	slices.Sort(names)
+	return mgmt.Errorf("the change is committed, but the old access may still work on %s, which did not confirm it. "+
+		"It takes effect there once the node catches up; run 'gofs doctor' to see why it has not",
+		strings.Join(names, ", "))
+}
+
+// Confirm gives nodes a few seconds to apply the log up to index, and returns an error for each one that does not.
+func (p *Pool) Confirm(ctx context.Context, nodes []string, index uint64) Errors {
+	const limit = 3 * Attempt
+	_, errs := Each(ctx, p, nodes, limit+Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index, Timeout: limit})
+	return errs
 }
 
 // refusal is the error of a command that does not fit the state.

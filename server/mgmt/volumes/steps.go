@@ -80,6 +80,11 @@ func (vs *Volumes) await(ctx context.Context, nodes []string, q *mgmt.AwaitReq) 
 
 // awaitHere answers mgmt.MemberAwait: it waits for the news, and for this node's bricks of the volume, if one is named.
 func (vs *Volumes) awaitHere(ctx context.Context, q *mgmt.AwaitReq) error {
+	if q.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, q.Timeout)
+		defer cancel()
+	}
 	if err := vs.pool.Await(ctx, q.Index); err != nil {
 		return err
 	}
