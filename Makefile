@@ -1,12 +1,14 @@
-# gofs. "make test" is the whole truth; "make demo" shows it working.
+# gofs. "make demo" shows it working, and "make test" checks it. CONTRIBUTING.md describes the three tiers of tests.
 
 GO      ?= go
 BIN     := bin/gofs
 PREFIX  ?= /usr/local
-TIMEOUT ?= 25m
+# The binary, the tests and the linters are all compiled with the same settings, so that they share Go's build cache.
 export CGO_ENABLED ?= 0
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: all build csi demo demo-stop unit test upgrade-test race bench sim lint man install uninstall package deps clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench sim lint man install uninstall package clean
 
 all: build
 
@@ -19,58 +21,57 @@ modfile  = $(if $(filter arm,$(1)),-modfile=$(MOD32))
 HOST    := $(shell $(GO) env GOARCH)
 
 build: $(call mod32,$(HOST))
-	$(GO) build $(call modfile,$(HOST)) -trimpath -o $(BIN) ./cmd/gofs
+	$(GO) build $(call modfile,$(HOST)) -o $(BIN) ./cmd/gofs
 
 # The driver for Kubernetes, a module of its own: see docs/kubernetes.md.
 csi: build
-	$(GO) -C csi build -trimpath -ldflags='-s -X main.version=$(VERSION)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
+	$(GO) -C csi build -ldflags='-s -X main.version=$(VERSION)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
 
-# What the tests and the demo need of the machine. apt-get runs only if something is missing.
-deps:
-	@dist/deps.sh
+# Installs the programs that one target uses, if any are missing.
+deps-%:
+	@dist/deps.sh $*
 
 # A pool of three nodes on this machine, with a volume of two copies and an arbiter across
 # them, mounted and left running.
-demo: deps build
+demo: deps-demo build
 	@dist/demo.sh start
 
 demo-stop:
 	@dist/demo.sh stop
 
-# Everything that needs no mount and no daemon, and a few seeds of the simulation. Many of these tests wait most of the
-# time: so four packages run at once.
+# The first tier needs no root and installs nothing. Go skips the packages that have not changed since they last passed.
 unit:
-	$(GO) test -short -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch
-	$(GO) test -short ./tests/sim -runs 10
+	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/sim
 
-# -count=1: some tests build and run the binary, which the test cache does not see. What
-# runs whole processes has the machine to itself, but for the simulation: that needs processors and
-# nothing else, for minutes (40 to 65 on two), while the others mostly wait; so it runs beside them, and gives way.
-TEST = $(GO) test -count=1 -timeout $(TIMEOUT)
-test: deps lint
-	$(TEST) -p 2 $$($(GO) list ./... | grep -v /tests/)
-	CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick # a plain "go build" uses cgo
-	@mkdir -p bin
-	nice -n 19 $(GO) test -count=1 -timeout 80m ./tests/sim >bin/sim.log 2>&1 & sim=$$!; \
-	$(TEST) -p 1 $$($(GO) list ./tests/... | grep -v /tests/sim); others=$$?; \
-	(cd csi && $(TEST) ./...) || others=1; \
-	wait $$sim; sim=$$?; cat bin/sim.log; exit $$((others + sim))
+# The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
+RUN     ?= .
+COUNT   ?= 1
+RUNNER   = GOFS_TESTED=$(abspath $(or $(GOFS_TESTED),$(BIN))) $(GO) run ./tests/run -run '$(value RUN)' -count $(COUNT)
+test: deps-test build $(if $(DIRS),,lint)
+	GOFS_TIER=test $(RUNNER) $(DIRS)
+
+# Tests have no network, so the packaging tool is fetched first. A plain "go build" uses cgo, and a brick must be able to
+# confine itself in such a build too.
+TEST = $(GO) test -count=1 -timeout 25m
+test-all: deps-test-all build $(if $(DIRS),,lint)
+	$(GO) -C dist/package tool nfpm --version >/dev/null
+	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
+	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 
 # The upgrade of a running pool, from the last commit without encryption. It needs git's history.
 EARLIER ?= c132651^
-upgrade-test: deps
+upgrade-test: deps-test
 	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier
 	$(TEST) -v ./tests/pool -run TestUpgrade -earlier $(abspath bin/gofs-earlier)
 
-race: deps
+race: deps-test
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...
 
 # gofs, GlusterFS and the bare disk side by side, in turns; about 12 minutes a round. A full run redraws the chart and
 # the table of docs/benchmarks.md; a partial one does not: make bench ROUNDS=1 BENCHFLAGS='-only small -systems gofs,gluster'
 ROUNDS  ?= 3
-bench: deps build
-	@dist/deps.sh glusterfs-server fio
+bench: deps-bench build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
 # Replication and distribution in simulation: faults, crashes, loss of power, several clients (see
@@ -81,11 +82,17 @@ sim:
 	$(GO) test -c -o bin/sim.test ./tests/sim
 	bin/sim.test -test.timeout 0 -test.parallel 5 -test.v -test.run TestReplication -runs $(SEEDS) -from $(FROM) -progress 10s
 
-lint:
+# staticcheck is a module of its own in dist/lint, so that gofs's go.mod stays short.
+bin/staticcheck: dist/lint/go.mod
+	$(GO) -C dist/lint build -o $(abspath $@) honnef.co/go/tools/cmd/staticcheck
+
+lint: bin/staticcheck
 	@bad=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$bad" ]; then echo "not formatted by gofmt:"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) -C csi vet ./...
+	bin/staticcheck ./...
+	cd csi && ../bin/staticcheck ./...
 	$(GO) test -count=1 ./tests/arch
 
 # The manual pages, from the tables of commands and options.
@@ -109,7 +116,7 @@ install: man
 	sed -i 's|/usr/local/|$(PREFIX)/|' $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
 	install -D -m 0644 dist/gofs.logrotate $(DESTDIR)$(ETCDIR)/logrotate.d/gofs
 	install -D -m 0644 -t $(SHARE)/man/man8 $(dir $(BIN))man/*.8
-	install -D -m 0644 -t $(SHARE)/doc/gofs README.md LICENSE docs/*.md
+	install -D -m 0644 -t $(SHARE)/doc/gofs README.md CHANGELOG.md LICENSE docs/*.md
 	install -d $(SHARE)/bash-completion/completions $(SHARE)/zsh/site-functions $(SHARE)/fish/vendor_completions.d
 	$(BIN) completion bash > $(SHARE)/bash-completion/completions/gofs
 	$(BIN) completion zsh > $(SHARE)/zsh/site-functions/_gofs
@@ -134,7 +141,7 @@ NFPM     = OUT="$(abspath $(OUT))" VERSION=$(VERSION) ARCH=$(patsubst arm,arm7,$
 package: $(call mod32,$(TARGET))
 	rm -rf $(OUT)/root
 	$(MAKE) --no-print-directory install BIN=$(BIN) DESTDIR=$(abspath $(OUT))/root PREFIX=/usr SBINDIR=/usr/sbin
-	GOARCH=$(TARGET) GOARM=6 $(GO) build $(call modfile,$(TARGET)) -trimpath -ldflags=-s -o $(OUT)/root/usr/bin/gofs ./cmd/gofs
+	GOARCH=$(TARGET) GOARM=6 $(GO) build $(call modfile,$(TARGET)) -ldflags=-s -o $(OUT)/root/usr/bin/gofs ./cmd/gofs
 	gzip -9nf $(OUT)/root/usr/share/man/man8/*.8
 	$(NFPM) -p deb
 	$(NFPM) -p rpm

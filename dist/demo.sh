@@ -1,5 +1,5 @@
 #!/bin/sh
-# demo.sh start|stop: a gofs volume on this machine, made from nothing, in .demo/.
+# demo.sh start|stop: a gofs volume on this machine, created from scratch, in .demo/.
 #
 # Three nodes form a pool. Each has a daemon on a loopback address of its own, and a brick: XFS on a loop device, or a
 # plain directory where there are none. The volume "demo" has two copies and an arbiter, and is mounted at .demo/mnt.
@@ -15,7 +15,7 @@ PATH="$PATH:/usr/sbin:/sbin"
 
 address() { echo "$network.$(($1 + 1))"; }
 socket() { echo "$demo/n$1/run/gofsd.socket"; }
-on() { # on NODE WORDS...: an order at a node
+on() { # on NODE WORDS...: run a command on a node
 	node=$1
 	shift
 	"$gofs" --gofsd-sock="$(socket "$node")" "$@"
@@ -96,7 +96,7 @@ start_devices() {
 
 start_login() {
 	[ -s "$demo/token" ] || (umask 077 && on 1 login create demo >"$demo/token" 2>"$demo/log/login.out") ||
-		die "cannot make a login: $(cat "$demo/log/login.out")"
+		die "cannot create a login: $(cat "$demo/log/login.out")"
 }
 
 show() {
@@ -114,24 +114,24 @@ show() {
 		stat -c '%s bytes  %h links  %n' "$demo/b$i/demo/gluster.txt"
 		getfattr --absolute-names -n trusted.gfid -e hex "$demo/b$i/demo/gluster.txt" | grep trusted
 	done
-	say "It goes on running. Try:"
+	say "The demo keeps running. Try:"
 	cat <<-END
 		    cd $demo/mnt
-		    export GOFS_SOCK=$(socket 1)        # or of node 2, 3: any of them takes orders
+		    export GOFS_SOCK=$(socket 1)        # or n2 or n3: any node accepts commands
 		    $gofs doctor
 		    $gofs peer status
 		    $gofs volume status demo
 		    $gofs volume get demo all
 		    $gofs volume create mine size 100M
-		    $gofs volume help
+		    $gofs --help
 		and kill a brick (its Pid is in the status) or a daemon ($demo/n2/daemon.pid) while you
 		write: nothing is lost.
 
-		Watch that in a browser. It warns once, as the pool has made the certificate itself.
+		You can watch in a browser, which will warn you about the self-signed certificate:
 		    https://$(address 1):24010/
 		    log in with the token $(cat "$demo/token")
 
-		    make demo-stop      ends it and removes everything
+		    make demo-stop      stops it and removes everything
 	END
 }
 

@@ -1,80 +1,112 @@
 #!/bin/sh
-# deps.sh [PACKAGE...] installs what gofs's tests and demo need of a Debian machine, or the
-# packages named, if something of it is missing. It does nothing on a machine that has all.
+# deps.sh demo|test|test-all|bench installs the programs which that target of the Makefile uses, and no others.
+# It does nothing if they are all present. Where it cannot install them (no apt-get, or not root) it names them,
+# prints the command that would, and fails. No service of a package that it installs is started or left enabled.
 set -eu
 
-missing=""
-need() { # need COMMAND PACKAGE
-	command -v "$1" >/dev/null 2>&1 || missing="$missing $2"
+# Each row has a program (or the pattern of an absolute path), its Debian package, its Fedora package ("-" if there is
+# none) and the targets that use it. test-all also uses everything that test does.
+table='
+mount            mount                    util-linux                     demo,test,bench
+setsid           util-linux               util-linux                     demo,test,bench
+mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench
+getfattr         attr                     attr                           demo,test,bench
+fusermount3      fuse3                    fuse3                          test,bench
+fio              fio                      fio                            test,bench
+git              git                      git                            test,bench
+glusterd         glusterfs-server         glusterfs-server               test,bench
+ip               iproute2                 iproute                        test,bench
+ps               procps                   procps-ng                      test,bench
+rsync            rsync                    rsync                          test,bench
+sqlite3          sqlite3                  sqlite                         test,bench
+logrotate        logrotate                logrotate                      test
+mkfs.ext4        e2fsprogs                e2fsprogs                      test
+python3          python3                  python3                        test
+setfacl          acl                      acl                            test
+chromedriver     chromium-driver          chromedriver                   test-all
+chromium         chromium                 chromium                       test-all
+dbench           dbench                   dbench                         test
+exportfs         nfs-kernel-server        nfs-utils                      test-all
+ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all
+gcc              gcc                      gcc                            test-all
+keepalived       keepalived               keepalived                     test-all
+linux.uml        user-mode-linux          -                              test-all
+lvm              lvm2                     lvm2                           test-all
+modprobe         kmod                     kmod                           test-all
+promtool         prometheus               golang-github-prometheus       test-all
+qemu-arm-static  qemu-user-static         qemu-user-static               test-all
+rpm              rpm                      rpm                            test-all
+smbd             samba                    samba                          test-all
+systemd-analyze  systemd                  systemd                        test-all
+thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-all
+/usr/include/stdio.h                       libc6-dev        glibc-devel  test-all
+/usr/lib/*/ganesha/libfsalvfs.so           nfs-ganesha-vfs  -            test-all
+/usr/lib/postgresql/*/bin/initdb           postgresql       -            test-all
+/usr/libexec/ctdb/ctdb_mutex_fcntl_helper  ctdb             ctdb         test-all
+'
+
+say() { echo "deps: $*" >&2; }
+
+present() {
+	case $1 in
+	/*) ls $1 >/dev/null 2>&1 ;; # unquoted: it is a pattern
+	*) command -v "$1" >/dev/null 2>&1 ;;
+	esac
 }
 
-PATH="$PATH:/usr/sbin:/sbin:/usr/lib/postgresql/bin"
-if [ $# -gt 0 ]; then
-	for p in "$@"; do
-		dpkg -s "$p" >/dev/null 2>&1 || missing="$missing $p"
-	done
-else
-	need mkfs.xfs xfsprogs
-	need mkfs.ext4 e2fsprogs
-	need fusermount3 fuse3
-	need getfattr attr
-	need setfacl acl
-	need fio fio
-	need glusterd glusterfs-server
-	need ip iproute2
-	need git git
-	need ps procps
-	need mount mount
-	need losetup util-linux
-	need dbench dbench
-	need sqlite3 sqlite3
-	need rsync rsync
-	need tar tar
-	need rpm rpm
-	need logrotate logrotate
-	need qemu-arm-static qemu-user-static
-	need ls coreutils
-	need chromium chromium
-	need chromedriver chromium-driver
-	need promtool prometheus
-	need ganesha.nfsd nfs-ganesha
-	need smbd samba
-	need exportfs nfs-kernel-server
-	need keepalived keepalived
-	need linux.uml user-mode-linux
-	need lvm lvm2
-	need thin_check thin-provisioning-tools
-	need modprobe kmod
-	[ -x /usr/libexec/ctdb/ctdb_mutex_fcntl_helper ] || missing="$missing ctdb"
-	[ -n "$(ls /usr/lib/*/ganesha/libfsalvfs.so 2>/dev/null)" ] || missing="$missing nfs-ganesha-vfs"
-	[ -n "$(ls -d /usr/lib/postgresql/*/bin 2>/dev/null)" ] || missing="$missing postgresql"
-fi
-[ -n "$missing" ] || exit 0
+target=${1:-}
+case $target in
+demo | test | test-all | bench) ;;
+*) say "usage: deps.sh demo|test|test-all|bench" && exit 2 ;;
+esac
 
-if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null 2>&1; then
-	echo "deps: missing here:$missing; tests that need them are skipped" >&2
-	exit 0
+programs="" debian="" fedora="" debian_only=""
+while read -r program deb rpm targets; do
+	case ",$targets," in
+	*",$target,"* | *",${target%-all},"*) ;;
+	*) continue ;;
+	esac
+	present "$program" && continue
+	programs="$programs ${program##*/}" debian="$debian $deb"
+	if [ "$rpm" = - ]; then debian_only="$debian_only $deb"; else fedora="$fedora $rpm"; fi
+done <<END
+$table
+END
+[ -n "$programs" ] || exit 0
+
+if ! present apt-get; then
+	say "make $target needs programs that are not installed:$programs"
+	[ -z "$fedora" ] || say "on Fedora, RHEL and their relatives, install them with: dnf install$fedora"
+	[ -z "$debian_only" ] || say "the tests know these only as Debian packages them:$debian_only"
+	exit 1
 fi
-export DEBIAN_FRONTEND=noninteractive
-echo "deps: installing$missing" >&2
-# Debian's packages would start their servers, on the ports of the machine.
-policy=/usr/sbin/policy-rc.d
+if [ "$(id -u)" != 0 ]; then
+	say "make $target needs programs that are not installed:$programs"
+	say "run it as root, or install them with: sudo apt-get install$debian"
+	exit 1
+fi
+
+# Debian's packages start their services and enable them for the next boot. policy-rc.d prevents the first. The second
+# is undone by removing the links that the installation added, which also covers packages that came as dependencies.
+# DPKG_ROOT is dpkg's own name for the root of the system that it installs into.
+policy=${DPKG_ROOT:-}/usr/sbin/policy-rc.d
+enabled() { find "${DPKG_ROOT:-}/etc/systemd/system" -type l \( -path '*.wants/*' -o -path '*.requires/*' \) 2>/dev/null || true; }
+before=$(enabled)
+own_policy=""
+finish() {
+	[ -z "$own_policy" ] || rm -f "$policy"
+	enabled | grep -vxF "$before" | while read -r link; do rm -f "$link"; done
+}
+trap finish EXIT
+trap 'exit 130' HUP INT TERM
 if [ ! -e "$policy" ]; then
-	trap 'rm -f "$policy"' EXIT
+	own_policy=yes
 	printf '#!/bin/sh\nexit 101\n' >"$policy"
 	chmod +x "$policy"
 fi
-# shellcheck disable=SC2086
-if ! apt-get install -y --no-install-recommends $missing >/dev/null 2>&1; then
-	apt-get update >/dev/null 2>&1 || true
-	# shellcheck disable=SC2086
-	apt-get install -y --no-install-recommends $missing >/dev/null ||
-		echo "deps: could not install$missing; tests that need them are skipped" >&2
-fi
-# Nor are they wanted at the next boot.
-for server in samba:smbd samba:nmbd samba:samba-ad-dc nfs-ganesha:nfs-ganesha nfs-kernel-server:nfs-server \
-	keepalived:keepalived ctdb:ctdb prometheus:prometheus; do
-	case "$missing " in
-	*" ${server%:*} "*) systemctl disable --quiet "${server#*:}" >/dev/null 2>&1 || true ;;
-	esac
-done
+
+say "installing$debian"
+install() { DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends $debian >/dev/null; }
+install 2>/dev/null && exit 0
+apt-get update >/dev/null || true # a new machine has no package lists, or outdated ones
+install || { say "apt-get could not install$debian; fix the error above and try again" && exit 1; }

@@ -10,14 +10,16 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/hanwen/go-fuse/v2/posixtest"
+
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/hanwen/go-fuse/v2/posixtest"
 )
 
 // volume is a brick in memory behind a connection, mounted.
@@ -57,9 +59,7 @@ func newVolume(t testing.TB, opts fuse.Options) *volume { return newVolumeOn(t, 
 // newVolumeOn mounts a brick whose bottom is made by bottom.
 func newVolumeOn(t testing.TB, opts fuse.Options, bottom func(t testing.TB, env xlator.Env) xlator.Xlator) *volume {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("mounting takes root")
-	}
+	tier.Root(t)
 	dir := t.TempDir()
 	os.Chmod(filepath.Dir(dir), 0o755) // other users come by
 	log := slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))

@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
-	"golang.org/x/sys/unix"
 )
 
 // silentBrick changes names, and does not answer the last of so many changes: the process that serves the mount died
@@ -55,9 +57,7 @@ func (b *silentBrick) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryRep
 // kernel sends the request to the next process. That must not change names again, also if another client has used one
 // in between.
 func TestNamesChangedOnce(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("mounting takes root")
-	}
+	tier.Root(t)
 	rename := func(to string, flags uint) func(string) error {
 		return func(dir string) error {
 			return unix.Renameat2(unix.AT_FDCWD, dir+"/a", unix.AT_FDCWD, dir+"/"+to, flags)

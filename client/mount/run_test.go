@@ -18,6 +18,7 @@ import (
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -156,9 +157,7 @@ func helper(t *testing.T, args ...string) (code int, stderr string) {
 
 func needRoot(t *testing.T) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("mounting takes root")
-	}
+	tier.Root(t)
 }
 
 func TestMount(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 func TestBalance(t *testing.T) {
@@ -57,9 +59,7 @@ func onOwnThread(f func()) (done <-chan struct{}) {
 
 // following returns a Follower whose next answer to this process follows, also on one processor.
 func following(t *testing.T, to *os.File) (f *Follower, thread uint32) {
-	if os.Geteuid() != 0 {
-		t.Skip("leaving SCHED_IDLE takes root")
-	}
+	tier.Root(t)
 	f, thread = NewFollower(rawOf(t, to)), uint32(os.Getpid())
 	f.on, f.balance = mayLeaveIdle(), balance{thread: thread, inRow: 2 * followAfter}
 	return f, thread

@@ -5,12 +5,13 @@ import (
 	"crypto/rand"
 	"net"
 	"net/netip"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -18,9 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // listen returns a listener whose accepted connections arrive in a channel.
 func listen(t *testing.T) (name string, conns <-chan net.Conn) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root's processes talk to each other")
-	}
+	tier.Root(t)
 	l, err := Listen()
 	if err != nil {
 		t.Fatal(err)

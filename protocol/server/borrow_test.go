@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -17,9 +18,7 @@ import (
 
 // A file that is kept, and read much, is read past a brick on the same machine. Nothing stays open after it.
 func TestBorrowedDescriptor(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("a brick takes root")
-	}
+	tier.Root(t)
 	for _, c := range []struct {
 		name, network, address string
 		kept, past, cut        bool

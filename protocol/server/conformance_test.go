@@ -2,10 +2,10 @@ package server_test
 
 import (
 	"log/slog"
-	"os"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/posix"
@@ -44,9 +44,7 @@ func TestConformance(t *testing.T) {
 		})
 	}
 	t.Run("posix", func(t *testing.T) {
-		if os.Getuid() != 0 || testing.Short() {
-			t.Skip("a brick takes root, and its disk takes time")
-		}
+		tier.Root(t)
 		open := across(func(t *testing.T, env xlator.Env) (xlator.Xlator, error) {
 			return posix.New(env, xlator.Options{"directory": t.TempDir()}, nil)
 		})

@@ -11,11 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/volfile/volgen"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 func TestMain(m *testing.M) {
@@ -31,9 +33,7 @@ const volumeID = "3bc3bed0-d02d-4ad2-a877-13068e2904ac"
 // newConfig makes a brick's directory and volfile. options are those of volume set.
 func newConfig(t *testing.T, options map[string]string) Config {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: bricks have trusted.* attributes")
-	}
+	tier.Root(t)
 	dir, err := os.MkdirTemp("", "brick") // t.TempDir is too long for a socket's name
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // TestMain looks for goroutines that are left. memberlist does not wait for the last of its
@@ -121,18 +122,18 @@ type testNode struct {
 // testNodes starts n daemons that are alone. Each test has a network of its own.
 func testNodes(t *testing.T, net, n int) []*testNode {
 	t.Helper()
-	return testNodesIn(t, net, n, t.TempDir())
+	dir, err := os.MkdirTemp("", "gm") // the name of t.TempDir can be too long for a socket
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return testNodesIn(t, net, n, dir)
 }
 
 // testNodesIn is testNodes with their directories below dir.
 func testNodesIn(t testing.TB, net, n int, dir string) []*testNode {
-	if testing.Short() {
-		t.Skip("starts daemons, for a minute in all")
-	}
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: bricks have trusted.* attributes")
-	}
+	tier.Root(t)
 	out := make([]*testNode, n)
 	var wg sync.WaitGroup
 	for i := range out {

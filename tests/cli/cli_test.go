@@ -29,12 +29,11 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 func TestScripts(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root: bricks have trusted.* attributes")
-	}
+	tier.Root(t)
 	bin := t.TempDir()
 	gofs, err := gofsd.Build(bin)
 	if err != nil {

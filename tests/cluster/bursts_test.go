@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 var (
@@ -213,7 +214,7 @@ func (w *turnTaker) call(op operation) {
 
 // again repeats a call on the mount until its result is good, or for too long.
 func (w *turnTaker) again(op operation, good func(got string) bool) (got string) {
-	eventually(10*time.Second, func() error {
+	gofsd.Eventually(10*time.Second, func() error {
 		if got = op.do(w.mounts[w.on]); !good(got) {
 			return unix.EAGAIN
 		}

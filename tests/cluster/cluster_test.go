@@ -141,10 +141,10 @@ func (c *cluster) remove() {
 	for _, pid := range gofsd.Running(c.dir + "/run/vols/*/*.pid") {
 		syscall.Kill(pid, syscall.SIGKILL)
 		syscall.Kill(pid, syscall.SIGCONT)
-		eventually(30*time.Second, func() error { return alive(pid) })
+		gofsd.Eventually(30*time.Second, func() error { return alive(pid) })
 	}
 	for i, d := range c.disks {
-		err := eventually(10*time.Second, func() error { return syscall.Unmount(d, 0) })
+		err := gofsd.Eventually(10*time.Second, func() error { return syscall.Unmount(d, 0) })
 		if err != nil {
 			c.t.Errorf("%s cannot be unmounted: %v", d, err)
 			syscall.Unmount(d, syscall.MNT_DETACH)
@@ -335,21 +335,9 @@ func (c *cluster) waitOnline() {
 	})
 }
 
-// eventually tries until f succeeds, and returns its last error.
-func eventually(limit time.Duration, f func() error) error {
-	end := time.Now().Add(limit)
-	for {
-		err := f()
-		if err == nil || time.Now().After(end) {
-			return err
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 func (c *cluster) waitFor(limit time.Duration, f func() error) {
 	c.t.Helper()
-	if err := eventually(limit, f); err != nil {
+	if err := gofsd.Eventually(limit, f); err != nil {
 		c.t.Fatalf("after %v: %v", limit, err)
 	}
 }
@@ -449,7 +437,7 @@ func (m *mounted) end() {
 			syscall.Unmount(m.dir, syscall.MNT_DETACH)
 			m.kill()
 		}
-		eventually(5*time.Second, func() error { return alive(m.pid) })
+		gofsd.Eventually(5*time.Second, func() error { return alive(m.pid) })
 		if ours(m.pid) {
 			m.kill()
 		}
@@ -472,7 +460,7 @@ func (c *cluster) dirty(i int, name string) brickdiff.Marks {
 // are no marks and nothing in the indices.
 func (c *cluster) checkClean() {
 	c.t.Helper()
-	err := eventually(8*time.Second, c.unclean)
+	err := gofsd.Eventually(8*time.Second, c.unclean)
 	if err != nil {
 		c.t.Errorf("after all that, without faults: %v", err)
 	}

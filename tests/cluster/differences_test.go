@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // differences are the ways in which a mount differs from XFS that no other test is about. docs/posix.md has a line for
@@ -28,7 +30,7 @@ var differences = map[string]func(m, other *mounted) error{
 		if st, err := os.Stat(other.path("f")); err != nil || st.Mode() != 0o600 {
 			return fmt.Errorf("another mount sees a new mode at once: %v, %v", st.Mode(), err)
 		}
-		return eventually(2*time.Second, func() error {
+		return gofsd.Eventually(2*time.Second, func() error {
 			if st, err := os.Stat(other.path("f")); err != nil || st.Mode() != 0o644 {
 				return fmt.Errorf("another mount sees %v, %v", st.Mode(), err)
 			}
@@ -36,7 +38,7 @@ var differences = map[string]func(m, other *mounted) error{
 		})
 	},
 	"removed": func(m, other *mounted) error {
-		return eventually(time.Minute, func() error { // while a set is not known to be clean, all bricks open the file
+		return gofsd.Eventually(time.Minute, func() error { // while a set is not known to be clean, all bricks open the file
 			m.c.sh("echo text >%s && sync %[1]s", m.path("removed"))
 			f, err := os.Open(other.path("removed"))
 			if err != nil {
@@ -86,7 +88,7 @@ var differences = map[string]func(m, other *mounted) error{
 	},
 	"blocks": func(m, _ *mounted) error {
 		m.c.sh("xfs_io -f -c 'truncate 1g' %s %s", strings.Repeat("-c 'pwrite 4k 4k' ", 200), m.path("holes"))
-		return eventually(time.Minute, func() error {
+		return gofsd.Eventually(time.Minute, func() error {
 			var st unix.Stat_t
 			if err := unix.Stat(m.path("holes"), &st); err != nil || st.Blocks < 8 || st.Blocks > 16 {
 				return fmt.Errorf("a block that was written 200 times counts as %d sectors: %v", st.Blocks, err)

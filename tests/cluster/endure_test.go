@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/placement"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var (
@@ -25,8 +27,9 @@ var (
 // programs work there. Meanwhile the daemon, the process that moves files, and bricks are killed. No program may
 // notice. Drained bricks are empty, all data is right, and names are where GlusterFS looks for them.
 //
-//	go test ./tests/cluster -run TestEndurance -v -timeout 60m -enduretime 30m
+//	GOFS_TIER=all go test ./tests/cluster -run TestEndurance -v -timeout 60m -enduretime 30m
 func TestEndurance(t *testing.T) {
+	tier.All(t)
 	t.Parallel()
 	lay, amount := twoArbiters, small
 	lay.size = "2G"
@@ -150,7 +153,7 @@ func (e *endurance) hurtUntilEnded(status ...string) {
 			kinds[i]()
 			continue
 		}
-		err := eventually(time.Duration(e.faults.IntN(10))*time.Second, over)
+		err := gofsd.Eventually(time.Duration(e.faults.IntN(10))*time.Second, over)
 		if e.t.Failed() {
 			e.t.FailNow()
 		} else if err == nil {
@@ -168,7 +171,7 @@ func (e *endurance) whole() {
 	e.waitFor(time.Minute, func() error { return alive(e.killed) }) // its last writes may take seconds
 	e.waitOnline()
 	from := time.Now()
-	if err := eventually(10*time.Minute, func() error { // beside programs healing gives way: see afr/heal/throttle.go
+	if err := gofsd.Eventually(10*time.Minute, func() error { // beside programs healing gives way: see afr/heal/throttle.go
 		out := e.must("volume", "heal", "v", "info", "summary")
 		if strings.Count(out, "Total Number of entries: 0") != len(e.bricks) {
 			return fmt.Errorf("bricks are not healed:\n%s", out)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // rubbish is size bytes that depend on seed.
@@ -56,14 +58,14 @@ func killedBrick(t *testing.T, killed int) {
 	t.Parallel()
 	c := start(t, arbiter)
 	m := c.mount("")
-	data := rubbish(int64(killed), 200<<20)
+	data := rubbish(int64(killed), tier.Size(48, 200)<<20)
 	f, err := os.Create(m.path("big"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	const piece = 1 << 20
 	for off := 0; off < len(data); off += piece {
-		if off == 50*piece {
+		if off == len(data)/4 {
 			c.kill(killed)
 		}
 		if _, err := f.Write(data[off : off+piece]); err != nil {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // TestLimits goes to the edges of names, depth and directory sizes.
@@ -77,9 +79,9 @@ func deep(t *testing.T, m *mounted) {
 	}
 }
 
-// many lists a directory of 10000 files.
+// many lists a directory that is too large for one reply.
 func many(t *testing.T, m *mounted) {
-	const n = 10000
+	n := tier.Size(3000, 10000)
 	if err := os.Mkdir(m.path("many"), 0o755); err != nil {
 		t.Fatal(err)
 	}

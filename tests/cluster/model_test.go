@@ -17,11 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var (
 	seed  = flag.Int64("seed", 1, "seed of the random operations; 0: a new one")
-	steps = flag.Int("steps", 10000, "how many random operations")
+	steps = flag.Int("steps", tier.Size(2000, 10000), "how many random operations")
 )
 
 // TestModel does the same random operations on a mount and on a local filesystem. The result of each operation must be

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // holders returns the bricks whose processes have a file open that has this text.
@@ -72,7 +74,7 @@ func (e *endurance) leaveStaleCopy() *os.File {
 	release()
 	e.must("volume", "start", "v", "force")
 	e.waitOnline()
-	eventually(5*time.Second, func() error { // then the set is clean
+	gofsd.Eventually(5*time.Second, func() error { // then the set is clean
 		e.try("volume", "heal", "v")
 		return e.othersLack(on[0], "indices/xattrop/????????-*")
 	})

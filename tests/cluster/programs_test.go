@@ -2,10 +2,11 @@ package cluster
 
 import (
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // programs are real programs: shell scripts that run in a directory of the mount and
@@ -50,9 +51,10 @@ func TestPrograms(t *testing.T) {
 		"t@example.org && git -C %[1]s config user.name t", src)
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {
-			if _, err := exec.LookPath(p.needs); err != nil {
-				t.Skip("needs " + p.needs)
+			if p.name == "postgresql" || p.name == "go" { // a database server, and a build of the standard library
+				tier.All(t)
 			}
+			tier.Needs(t, p.needs)
 			dir := m.path(p.name)
 			if err := os.Mkdir(dir, 0o755); err != nil {
 				t.Fatal(err)

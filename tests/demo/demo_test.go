@@ -9,12 +9,11 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 func TestDemo(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for mounting")
-	}
+	tier.Root(t)
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		t.Skip("needs /dev/fuse")
 	}

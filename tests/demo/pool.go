@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -31,9 +30,12 @@ func Start(t *testing.T, gofs string, network int) *Pool {
 		t.Fatal(err)
 	}
 	prefix := fmt.Sprintf("127.%d.%d", network, os.Getpid()%250)
-	_, here, _, _ := runtime.Caller(0)
+	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	if err != nil {
+		t.Fatalf("looking for the top of the repository: %v", err)
+	}
 	demo := func(verb string) {
-		cmd := exec.Command(filepath.Join(here, "../../../dist/demo.sh"), verb)
+		cmd := exec.Command(filepath.Join(strings.TrimSpace(string(top)), "dist/demo.sh"), verb)
 		cmd.Env = append(os.Environ(), "GOFS_DEMO="+dir, "GOFS_BIN="+gofs, "GOFS_DEMO_NETWORK="+prefix)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("demo %s: %v\n%s", verb, err, out)
@@ -82,13 +84,7 @@ func (p *Pool) KillDaemon(t *testing.T, node int) {
 // Eventually waits until check has no complaint.
 func Eventually(t *testing.T, check func() error) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatal(err)
-		}
+	if err := gofsd.Eventually(time.Minute, check); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -4,40 +4,27 @@ package exchange
 
 import (
 	"context"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // gofs is the binary that the scripts run.
 var gofs string
 
-// together is how many scripts run at once, unless -parallel says otherwise. They wait, half of the time.
-const together = "4"
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if p := flag.Lookup("test.parallel"); p.Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
-		p.Value.Set(together)
-	}
-	os.Exit(gofsd.Main(m, &gofs))
-}
+func TestMain(m *testing.M) { os.Exit(gofsd.Main(m, &gofs)) }
 
 // run runs a script in namespaces of its own, while others run; its last line is to be end.
 func run(t *testing.T, end, script string, args ...string) {
 	t.Parallel()
-	if _, err := exec.LookPath("glusterd"); err != nil {
-		t.Skip("GlusterFS is not installed; dist/deps.sh does that")
-	}
+	tier.Needs(t, "glusterd")
 	path, err := filepath.Abs(script)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +52,7 @@ func TestExchange(t *testing.T) {
 // TestUnhealed: what a brick missed under one, the other heals, and the first agrees.
 func TestUnhealed(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ granular, brick, typ string }{
+	for i, c := range []struct{ granular, brick, typ string }{
 		{"enable", "1", "replica 3"},
 		{"disable", "0", "replica 3"},
 		{"enable", "0", "replica 2 arbiter 1"},
@@ -73,6 +60,9 @@ func TestUnhealed(t *testing.T) {
 		{"enable", "2", "replica 2 arbiter 1"},
 	} {
 		t.Run(c.typ+", brick "+c.brick+", granular "+c.granular, func(t *testing.T) {
+			if i != 0 && i != 3 { // these two cover both kinds of volume and both kinds of record
+				tier.All(t)
+			}
 			run(t, "healed", "unhealed.sh", append([]string{c.granular, c.brick}, strings.Fields(c.typ)...)...)
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // site is a network of its own with a volume in it. The addresses are: bricks 10.78.0.2 to 4, gateways from 10 on,
@@ -28,15 +29,10 @@ const floating = "10.78.0.100"
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for mounting")
-	}
-	for _, program := range []string{"ganesha.nfsd", "smbd", "keepalived", "ip", "linux.uml", "modprobe", "exportfs",
-		"/usr/libexec/ctdb/ctdb_mutex_fcntl_helper"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%v: dist/deps.sh installs it", err)
-		}
-	}
+	tier.All(t)
+	tier.Root(t)
+	tier.Needs(t, "ganesha.nfsd", "smbd", "keepalived", "ip", "linux.uml", "modprobe", "exportfs",
+		"/usr/libexec/ctdb/ctdb_mutex_fcntl_helper")
 	page, err := os.ReadFile("../../docs/gateways.md")
 	if err != nil {
 		t.Fatal(err)

@@ -13,16 +13,16 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 )
 
-// Tested is the environment variable with the path of another binary that the tests are to look at. Example: an older
-// version, to see whether a new test fails there.
+// Tested is the environment variable with the absolute path of the binary to test. The Makefile sets it so that all
+// tests share one build. Point it at an older version to see whether a new test fails there.
 const Tested = "GOFS_TESTED"
 
-// Build builds gofs into dir and returns the binary's path.
+// Build provides dir/gofs, by building it or as a link to the binary that Tested names. It returns the binary's path.
 func Build(dir string) (gofs string, err error) {
-	if gofs = os.Getenv(Tested); gofs != "" {
-		return gofs, nil
-	}
 	gofs = filepath.Join(dir, "gofs")
+	if tested := os.Getenv(Tested); tested != "" {
+		return tested, os.Symlink(tested, gofs)
+	}
 	build := exec.Command("go", "build", "-o", gofs, "github.com/gofs/gofs/cmd/gofs")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -78,15 +78,12 @@ func Start(cmd *exec.Cmd, out string) error {
 
 // Await waits until the daemon in dir answers.
 func Await(gofs, dir string) error {
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		out, err := exec.Command(gofs, "--gofsd-sock="+Socket(dir), "pool", "list").CombinedOutput()
-		if err == nil || time.Now().After(end) {
-			if err != nil {
-				err = fmt.Errorf("the daemon does not answer: %w: %s", err, out)
-			}
-			return err
+	return Eventually(20*time.Second, func() error {
+		if out, err := exec.Command(gofs, "--gofsd-sock="+Socket(dir), "pool", "list").CombinedOutput(); err != nil {
+			return fmt.Errorf("the daemon does not answer: %w: %s", err, out)
 		}
-	}
+		return nil
+	})
 }
 
 // Running returns the processes whose pid files match the pattern. Such a file outlives its process, and the number may
@@ -99,4 +96,17 @@ func Running(pattern string) (pids []int) {
 		}
 	}
 	return pids
+}
+
+// Eventually calls check until it succeeds or the limit has passed, and returns its last error. Many checks start a
+// process, so the pause between them grows: a test that waits for long should leave the processors to the others.
+func Eventually(limit time.Duration, check func() error) error {
+	for begin := time.Now(); ; {
+		err := check()
+		waited := time.Since(begin)
+		if err == nil || waited > limit {
+			return err
+		}
+		time.Sleep(min(20*time.Millisecond+waited/8, 500*time.Millisecond))
+	}
 }

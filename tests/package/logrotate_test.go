@@ -6,23 +6,23 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // TestLogrotate: after logrotate has moved the log away, the daemon goes on in a new one. It
 // runs in a PID namespace, so that the packaged signal reaches no other process. That takes
 // a mount namespace, in which the mounts of other tests must not live on.
 func TestLogrotate(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("a namespace needs root")
-	}
-	if _, err := exec.LookPath("logrotate"); err != nil {
-		t.Skip("no logrotate here")
-	}
+	tier.Root(t)
+	tier.Needs(t, "logrotate")
 	dir, err := os.MkdirTemp("", "gr") // not t.TempDir: its name is too long for a socket
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+	built := t.TempDir()
+	runMake(t, built, "install", "DESTDIR="+built+"/root", "PREFIX=/usr")
 	conf, err := os.ReadFile(filepath.Join(built, "root/etc/logrotate.d/gofs"))
 	if err != nil {
 		t.Fatal(err)

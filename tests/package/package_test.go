@@ -4,7 +4,6 @@ package package_test
 
 import (
 	"bytes"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -13,33 +12,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
-// built is a directory with the packages, a binary (gofs) and what was packed (root).
-var built string
-
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "gofspkg")
-	if err != nil {
-		fmt.Println(err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	built = dir
-	if out, err := makes("package", "OUT="+dir); err != nil {
-		fmt.Printf("make package: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
+// packages runs "make package" and returns a directory with the packages and a binary for this machine (gofs). Building
+// the packaging tool takes minutes, so such tests belong to the last tier.
+func packages(t *testing.T, args ...string) (built string) {
+	t.Helper()
+	tier.All(t)
+	built = t.TempDir()
+	runMake(t, built, append(args, "package", "OUT="+built)...)
+	return built
 }
 
-// makes runs make in the project's directory, with its outputs elsewhere.
-func makes(args ...string) (string, error) {
-	cmd := exec.Command("make", append([]string{"-C", "../..", "BIN=" + filepath.Join(built, "gofs")}, args...)...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
+// runMake runs make in the project's directory, with its outputs in the directory built.
+func runMake(t *testing.T, built string, args ...string) {
+	t.Helper()
+	output(t, "make", append([]string{"-C", "../..", "BIN=" + filepath.Join(built, "gofs")}, args...)...)
 }
 
 // files is what packages for both systems install, with modes, besides every page of docs.
@@ -50,6 +40,7 @@ var files = map[string]string{
 	"/usr/lib/systemd/system/gofs-bricks.service":              "-rw-r--r--",
 	"/usr/lib/systemd/system/gofsd.service":                    "-rw-r--r--",
 	"/usr/share/bash-completion/completions/gofs":              "-rw-r--r--",
+	"/usr/share/doc/gofs/CHANGELOG.md":                         "-rw-r--r--",
 	"/usr/share/doc/gofs/LICENSE":                              "-rw-r--r--",
 	"/usr/share/doc/gofs/README.md":                            "-rw-r--r--",
 	"/usr/share/fish/vendor_completions.d/gofs.fish":           "-rw-r--r--",
@@ -94,12 +85,10 @@ func compare(t *testing.T, got map[string]string) {
 	}
 }
 
-// output runs a program that must succeed; without it the test is skipped.
+// output runs a program that must succeed.
 func output(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	if _, err := exec.LookPath(name); err != nil {
-		t.Skipf("no %s here", name)
-	}
+	tier.Needs(t, name)
 	var complaints bytes.Buffer
 	cmd := exec.Command(name, args...)
 	cmd.Stderr = &complaints
@@ -111,7 +100,7 @@ func output(t *testing.T, name string, args ...string) string {
 }
 
 // one is the file in built with this ending.
-func one(t *testing.T, ending string) string {
+func one(t *testing.T, built, ending string) string {
 	t.Helper()
 	found, _ := filepath.Glob(filepath.Join(built, "*"+ending))
 	if len(found) != 1 {
@@ -121,7 +110,7 @@ func one(t *testing.T, ending string) string {
 }
 
 func TestDeb(t *testing.T) {
-	deb := one(t, ".deb")
+	deb := one(t, packages(t), ".deb")
 	about := output(t, "dpkg-deb", "-I", deb)
 	for _, want := range []string{" Package: gofs\n", " Version: 0.", " Depends: fuse3\n",
 		" Recommends: xfsprogs, attr, logrotate, procps\n"} {
@@ -147,9 +136,7 @@ func TestDeb(t *testing.T) {
 
 // TestDebInstalls installs into a directory, runs the program there, and removes it again.
 func TestDebInstalls(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("dpkg needs root")
-	}
+	tier.Root(t)
 	root := t.TempDir()
 	for _, dir := range []string{"info", "updates", "triggers"} {
 		if err := os.MkdirAll(root+"/var/lib/dpkg/"+dir, 0o755); err != nil {
@@ -164,7 +151,7 @@ func TestDebInstalls(t *testing.T) {
 		return output(t, "dpkg", append([]string{"--root=" + root, "--force-depends", "--force-script-chrootless",
 			"--log=/dev/null"}, args...)...)
 	}
-	dpkg("--install", one(t, ".deb"))
+	dpkg("--install", one(t, packages(t), ".deb"))
 	for _, name := range []string{"/usr/bin/gofs", "/usr/sbin/mount.gofs"} {
 		flag := map[string]string{"/usr/bin/gofs": "--version", "/usr/sbin/mount.gofs": "-V"}[name]
 		if out := output(t, root+name, flag); !strings.HasPrefix(out, "gofs 0.") {
@@ -188,7 +175,7 @@ func TestDebInstalls(t *testing.T) {
 }
 
 func TestRPM(t *testing.T) {
-	rpm := one(t, ".rpm")
+	rpm := one(t, packages(t), ".rpm")
 	got := map[string]string{}
 	for line := range strings.Lines(output(t, "rpm", "-qlvp", rpm)) {
 		f := strings.Fields(line) // mode links owner group size month day time name
@@ -217,19 +204,16 @@ func TestRPM(t *testing.T) {
 func TestInstall(t *testing.T) {
 	to := t.TempDir()
 	where := []string{"PREFIX=" + to, "SBINDIR=" + to + "/sbin", "ETCDIR=" + to + "/etc"}
-	if out, err := makes(append([]string{"install"}, where...)...); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	runMake(t, t.TempDir(), append([]string{"install"}, where...)...)
 	if out := output(t, to+"/sbin/mount.gofs", "-V"); !strings.HasPrefix(out, "gofs 0.") {
 		t.Errorf("mount.gofs -V: %s", out)
 	}
 	t.Run("units", func(t *testing.T) {
+		tier.All(t)
 		units := to + "/lib/systemd/system/"
 		output(t, "systemd-analyze", "verify", "--man=no", units+"gofsd.service", units+"gofs-bricks.service")
 	})
-	if out, err := makes(append([]string{"uninstall"}, where...)...); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	runMake(t, t.TempDir(), append([]string{"uninstall"}, where...)...)
 	filepath.WalkDir(to, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			t.Errorf("left behind: %s %v", path, err)

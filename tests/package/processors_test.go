@@ -11,10 +11,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // Packages for other processors hold a program for them.
 func TestProcessors(t *testing.T) {
+	tier.All(t)
 	for arch, want := range map[string]struct {
 		deb     string
 		machine elf.Machine
@@ -25,10 +29,7 @@ func TestProcessors(t *testing.T) {
 		"riscv64": {"riscv64", elf.EM_RISCV, "qemu-riscv64-static"},
 	} {
 		t.Run(arch, func(t *testing.T) {
-			out := t.TempDir()
-			if text, err := makes("package", "OUT="+out, "ARCH="+arch); err != nil {
-				t.Fatalf("make package: %v\n%s", err, text)
-			}
+			out := packages(t, "ARCH="+arch)
 			debs, _ := filepath.Glob(out + "/*_" + want.deb + ".deb")
 			rpms, _ := filepath.Glob(out + "/*.rpm")
 			if len(debs) != 1 || len(rpms) != 1 {
@@ -50,18 +51,17 @@ func TestProcessors(t *testing.T) {
 				t.Errorf("--version: %s", text)
 			}
 			if arch == "armhf" {
-				mountWith(t, want.qemu, out+"/x/usr/bin/gofs")
+				mountWith(t, out+"/gofs", want.qemu, out+"/x/usr/bin/gofs")
 			}
 		})
 	}
 }
 
-// mountWith mounts a volume with a program for another processor, and writes and reads a file.
-func mountWith(t *testing.T, qemu, program string) {
+// mountWith mounts a volume with a program for another processor, and writes and reads a file. The binary
+// here, which is for this processor, serves the volume.
+func mountWith(t *testing.T, here, qemu, program string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("mounting needs root")
-	}
+	tier.Root(t)
 	dir, err := os.MkdirTemp("", "gofsarm") // t.TempDir is too long for a socket's name
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func mountWith(t *testing.T, qemu, program string) {
 			cmd.Wait()
 		})
 	}
-	host, here := "127.78.1.2", built+"/gofs"
+	const host = "127.78.1.2"
 	gofs := func(args ...string) error {
 		cmd := exec.Command(here, append([]string{"--mode=script", "--gofsd-sock=" + dir + "/run/gofsd.socket"},
 			args...)...)
@@ -89,11 +89,7 @@ func mountWith(t *testing.T, qemu, program string) {
 	}
 	eventually := func(do func() error) {
 		t.Helper()
-		err := do()
-		for end := time.Now().Add(30 * time.Second); err != nil && time.Now().Before(end); err = do() {
-			time.Sleep(50 * time.Millisecond)
-		}
-		if err != nil {
+		if err := gofsd.Eventually(30*time.Second, do); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -137,7 +133,7 @@ func mountWith(t *testing.T, qemu, program string) {
 // on32 are packages whose tests say whether gofs works where int has 32 bits and 64-bit atomics need alignment: what is
 // on the disk, on the network, in the log, in a brick and in a daemon. They take a minute or two.
 var on32 = []struct{ packages, run string }{
-	{"./brickid ./volfile/... ./protocol/mgmt ./server/mgmt/store ./server/mgmt/portmap ./server/heald " +
+	{"./internal/brickid ./volfile/... ./protocol/mgmt ./server/mgmt/store ./server/mgmt/portmap ./server/heald " +
 		"./afr/changelog ./dht/layout ./xlators/fop ./xlators/posix", "."},
 	{"./server/brick ./server/mgmt", "TestServes|TestAccess|TestLost|TestOrdersAtOnce"},
 }
@@ -149,10 +145,9 @@ const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)|
 
 // gofs works on ARM boards of 32 bits.
 func TestARM32(t *testing.T) {
-	qemu, err := exec.LookPath("qemu-arm-static")
-	if err != nil {
-		t.Skip("no qemu-arm-static here")
-	}
+	const qemu = "qemu-arm-static"
+	tier.All(t)
+	tier.Needs(t, qemu)
 	mod := t.TempDir()
 	run := func(name string, args ...string) {
 		t.Helper()

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // someMoved matches a status table in which a node has moved files.
@@ -50,6 +52,9 @@ func TestDrainWithoutNode(t *testing.T) {
 	t.Parallel()
 	for dead, name := range []string{"first data bricks", "second data bricks", "arbiters"} {
 		t.Run(name, func(t *testing.T) {
+			if dead > 0 {
+				tier.All(t)
+			}
 			t.Parallel()
 			drainWithoutNode(newPool(t, 3), dead)
 		})
@@ -178,6 +183,9 @@ func TestOutgrowWithoutNode(t *testing.T) {
 	t.Parallel()
 	for dead, name := range []string{"first data bricks", "second data bricks", "arbiters"} {
 		t.Run(name, func(t *testing.T) {
+			if dead > 0 {
+				tier.All(t)
+			}
 			t.Parallel()
 			outgrowWithoutNode(newPool(t, 3), dead)
 		})

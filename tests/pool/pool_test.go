@@ -9,6 +9,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -271,14 +272,13 @@ func (n *node) must(args ...string) string {
 // eventually asks ok, which returns what is wrong, until it returns "".
 func (p *pool) eventually(limit time.Duration, ok func() string) {
 	p.t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
-		wrong := ok()
-		if wrong == "" {
-			return
+	if err := gofsd.Eventually(limit, func() error {
+		if wrong := ok(); wrong != "" {
+			return errors.New(wrong)
 		}
-		if time.Now().After(end) {
-			p.t.Fatal(wrong)
-		}
+		return nil
+	}); err != nil {
+		p.t.Fatal(err)
 	}
 }
 

@@ -2,13 +2,13 @@ package pool
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/tests/uml"
 )
 
@@ -16,11 +16,8 @@ import (
 // project quota. The guest has no network, and sees this machine's files read-only.
 func TestThinDiskWithQuota(t *testing.T) {
 	t.Parallel()
-	for _, program := range []string{"linux.uml", "lvm", "thin_check"} {
-		if _, err := exec.LookPath(program); err != nil || os.Geteuid() != 0 {
-			t.Skipf("it takes root and %s: dist/deps.sh installs it", program)
-		}
-	}
+	tier.All(t)
+	tier.Needs(t, "linux.uml", "lvm", "thin_check")
 	dir := t.TempDir()
 	script, err := filepath.Abs("testdata/thin.sh")
 	if err == nil {

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the page")
@@ -28,15 +29,9 @@ type browser struct {
 	session string // its URL
 }
 
-// need skips a test whose program is missing. dist/deps.sh installs them.
-func need(t *testing.T, program string) {
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skipf("needs %s", program)
-	}
-}
-
 func newBrowser(t *testing.T) *browser {
-	need(t, "chromedriver")
+	tier.All(t)
+	tier.Needs(t, "chromedriver")
 	driver := exec.Command("chromedriver", "--port=0")
 	driver.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	out, err := driver.StdoutPipe()

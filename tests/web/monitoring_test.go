@@ -13,13 +13,15 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/metrics"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 const monitoring = "../../dist/monitoring/"
 
 func promtool(t *testing.T, input string, args ...string) {
 	t.Helper()
-	need(t, "promtool")
+	tier.All(t)
+	tier.Needs(t, "promtool")
 	cmd := exec.Command("promtool", args...)
 	cmd.Stdin = strings.NewReader(input)
 	if out, err := cmd.CombinedOutput(); err != nil {

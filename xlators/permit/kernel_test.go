@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -94,9 +95,7 @@ func scramble(t *testing.T, rng *rand.Rand, path string, perms uint16) {
 // For random users, owners, modes and ACLs, the brick says what this machine's kernel says. Files are not executable
 // here: see user.mayRead.
 func TestAsTheKernel(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, to act as other users")
-	}
+	tier.Root(t)
 	t.Chdir(t.TempDir())
 	os.Chmod(".", 0o755)
 	ctx, rng, x := t.Context(), rand.New(rand.NewPCG(1, 1)), &twin{dir: "d"}

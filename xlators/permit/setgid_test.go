@@ -1,10 +1,10 @@
 package permit
 
 import (
-	"os"
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -13,9 +13,7 @@ import (
 // A new file gets its directory's group, and keeps set-group-id if that group may not run it. An ACL must not make a
 // program of it then: that would lend a group which its maker is not in.
 func TestACLLendsNoGroup(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for a brick on the disk")
-	}
+	tier.Root(t)
 	x, err := posix.New(env, xlator.Options{"directory": t.TempDir()}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -8,15 +8,14 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 const ours, theirs = "11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"
 
 func newBrick(t *testing.T, volumeID, script string) string {
-	if os.Geteuid() != 0 {
-		t.Skip("trusted.* attributes need root")
-	}
+	tier.Root(t)
 	dir := t.TempDir() + "/brick"
 	if err := makeRoot(dir, volumeID, 0); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// background is the package that computes for minutes under a virtual clock. It starts first, at the lowest priority,
+// and gets whatever time the others leave.
+const background = "tests/sim"
+
+// alone is the job that needs the machine to itself: it runs a hundred daemons with their real timeouts.
+const alone = "server/mgmt TestHundredNodes"
+
+// split lists the packages in which every test is a job of its own. They run in this order and before the remaining
+// packages, whose short jobs then keep the processors busy to the end.
+var split = []string{"tests/gateways", "tests/package", "tests/pool", "tests/exchange", "tests/cluster", "tests/cli",
+	"tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount", "client/fuse", "server/brick"}
+
+// plan builds the test binaries and returns the jobs in the order in which they are to start.
+func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error) {
+	if len(dirs) == 0 {
+		// Unlike "go list ./...", this also finds the packages of the module csi.
+		files, err := output(ctx, ".", "git", "ls-files", "-co", "--exclude-standard", "*_test.go")
+		if err != nil {
+			return nil, err
+		}
+		for file := range strings.Lines(files) {
+			dirs = append(dirs, filepath.Dir(file))
+		}
+	}
+	for i, dir := range dirs {
+		dirs[i] = filepath.Clean(dir)
+	}
+	slices.Sort(dirs)
+	dirs = slices.Compact(dirs)
+	order := slices.Concat([]string{background}, split, dirs)
+	slices.SortFunc(dirs, func(a, b string) int { return slices.Index(order, a) - slices.Index(order, b) })
+
+	var err error
+	if s.out, err = filepath.Abs(s.out); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(filepath.Join(s.out, "logs"), 0o755); err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(r.out, "building the tests of %d packages\n", len(dirs))
+	jobs := make([][]job, len(dirs))
+	builds, ctx := errgroup.WithContext(ctx)
+	builds.SetLimit(runtime.NumCPU())
+	for i, dir := range dirs {
+		builds.Go(func() (err error) {
+			jobs[i], err = s.build(ctx, dir)
+			return err
+		})
+	}
+	err = builds.Wait()
+	return slices.Concat(jobs...), err
+}
+
+// build builds the tests of one package, unless their binary is up to date, and returns their jobs.
+func (s suite) build(ctx context.Context, dir string) (jobs []job, err error) {
+	flat := strings.NewReplacer("/", "-", " ", "-")
+	binary := filepath.Join(s.out, flat.Replace(dir)+".test")
+	if _, err := output(ctx, dir, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o", binary); err != nil {
+		return nil, err
+	}
+	add := func(name, pattern string) {
+		for i := range s.count {
+			log := filepath.Join(s.out, "logs", fmt.Sprintf("%s.%d.log", flat.Replace(name), i+1))
+			jobs = append(jobs, job{name: name, dir: dir, binary: binary, pattern: pattern, log: log})
+		}
+	}
+	if !slices.Contains(split, dir) {
+		add(dir, s.run)
+		return jobs, nil
+	}
+	tests, err := output(ctx, dir, binary, "-test.list", s.run)
+	for test := range strings.FieldsSeq(tests) {
+		if !strings.HasPrefix(test, "Benchmark") {
+			add(dir+" "+test, "^"+test+"$")
+		}
+	}
+	return jobs, err
+}
+
+// output runs a program in dir and returns its standard output. An error includes everything that it printed.
+func output(ctx context.Context, dir, program string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("in %s: %s: %w\n%s%s", dir, cmd, err, out, &stderr)
+	}
+	return string(out), nil
+}
