@@ -150,13 +150,13 @@ func TestAbsentWhileListing(t *testing.T) {
 func TestAbsentOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
-		c, d, asked := knowing(t, bs)
+		c, d, _ := knowing(t, bs)
 		other := bs.client(t, 2, nil)
 		createIn(t, other, d, "other")
 		if !found(t, c, d, "other") {
 			t.Error("another client's name is not there")
 		}
-		c, d, asked = knowing(t, newBricks(t, 3))
+		c, d, asked := knowing(t, newBricks(t, 3))
 		c.links[1].SetDown(true)
 		if found(t, c, d, "new") || asked.Load() == 0 {
 			t.Error("a name is known not to exist though a brick is gone")

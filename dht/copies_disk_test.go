@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -18,6 +19,7 @@ import (
 
 // tmpfsBrick makes a brick on a filesystem in memory.
 func tmpfsBrick(t *testing.T) xlator.Xlator {
+	tier.Root(t)
 	dir, err := os.MkdirTemp("/dev/shm", "gofs-dht")
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -84,6 +85,7 @@ func TestRemovedAfterMigration(t *testing.T) {
 }
 
 func subsOnDisk(t *testing.T) []xlator.Xlator {
+	tier.Root(t)
 	var subs []xlator.Xlator
 	for range 3 {
 		m, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}, nil)

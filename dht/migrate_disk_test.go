@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -21,6 +22,7 @@ import (
 
 // diskSubs makes two bricks on a real disk.
 func diskSubs(t *testing.T, opts xlator.Options) (subs []xlator.Xlator) {
+	tier.Root(t)
 	for range 2 {
 		all := xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}
 		maps.Copy(all, opts)

@@ -32,9 +32,11 @@ const (
 	// Metadata is owner, mode, xattrs and times.
 	Metadata Class = 1
 	// Entry is the names in a directory.
-	Entry   Class = 2
-	classes       = 3
+	Entry Class = 2
 )
+
+// classes is the number of classes.
+const classes = 3
 
 func (c Class) String() string { return [classes]string{"data", "metadata", "entry"}[c] }
 

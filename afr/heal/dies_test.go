@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -28,6 +29,7 @@ func (r *rig) dyingAfter(fops int64) (left *atomic.Int64) {
 // TestHealerDies: wherever healing ends, with any brick away from the healer, and whichever brick is lost after that:
 // what is read is what was acknowledged, or nothing.
 func TestHealerDies(t *testing.T) {
+	tier.Root(t)
 	for _, isArbiter := range []bool{false, true} {
 		for away := -1; away < 3; away++ {
 			t.Run(fmt.Sprintf("arbiter=%v/away=%d", isArbiter, away), func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -167,6 +168,7 @@ func TestResetInherits(t *testing.T) {
 
 // TestManyLinks: on ext4 all xattrs of an inode share one block, which its names fill. Marks find room all the same.
 func TestManyLinks(t *testing.T) {
+	tier.Root(t)
 	disk := t.TempDir()
 	if out, err := exec.Command("sh", "-c", `mkfs.ext4 -q "$0/image" 256M && mount -o loop "$0/image" "$0"`,
 		disk).CombinedOutput(); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -59,6 +60,7 @@ func newRig(t *testing.T, n int, isArbiter bool, opts xlator.Options) *rig {
 
 // newRigOn is newRig with a brick in each of these directories.
 func newRigOn(t *testing.T, dirs []string, isArbiter bool, opts xlator.Options) *rig {
+	tier.Root(t)
 	r := &rig{t: t, arbiter: isArbiter, opts: xlator.Options{"post-op-delay-secs": "0"}, dirs: dirs,
 		bricks: make([]xlator.Xlator, len(dirs))}
 	for i := range dirs {

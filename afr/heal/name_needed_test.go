@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -54,6 +55,7 @@ func TestRenamedWhileLookedFor(t *testing.T) {
 // its requests to brick 0, another one may give the directory its name. The first does not empty it (arbiter,
 // seed 7414).
 func TestStrandedWhileLookedAt(t *testing.T) {
+	tier.Root(t)
 	for at, reached := int64(1), true; reached && !t.Failed(); at++ {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			r := newRig(t, 3, false, nil)

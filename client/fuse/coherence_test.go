@@ -13,10 +13,11 @@ import (
 	"time"
 	"unsafe"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	"golang.org/x/sys/unix"
 )
 
 // TestDirectWriteSeen: a read through the kernel's cache sees what was written past it before, also while other
@@ -89,14 +90,13 @@ func newAIO(t *testing.T) aio {
 func (ctx aio) write(f *os.File, b []byte, off int64) error {
 	// struct iocb and struct io_event of linux/aio_abi.h
 	type iocb struct {
-		data       uint64
-		key, flags uint32
-		op         uint16
-		prio       int16
-		fd         uint32
-		buf, len   uint64
-		off        int64
-		_          [3]uint64
+		_        [2]uint64
+		op       uint16
+		_        int16
+		fd       uint32
+		buf, len uint64
+		off      int64
+		_        [3]uint64
 	}
 	type event struct {
 		data, obj uint64

@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
@@ -35,6 +36,7 @@ import (
 
 // realVolume starts n bricks, replica 3, and returns what builds a mount's graph for them.
 func realVolume(t *testing.T, n int) func() xlator.Xlator {
+	tier.Root(t)
 	v := volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3, Options: map[string]string{}}
 	root := t.TempDir()
 	for i := range n {

@@ -235,8 +235,7 @@ func (o *Options) reach(ctx context.Context, top xlator.Xlator, conns *connectio
 // walk looks the directory to mount up, from the root.
 func (o *Options) walk(ctx context.Context, top xlator.Xlator) (fop.GFID, error) {
 	q := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
-	r, err := top.Lookup(ctx, &fop.LookupReq{Req: q, GFID: fop.RootGFID})
-	if err != nil {
+	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: q, GFID: fop.RootGFID}); err != nil {
 		return fop.GFID{}, err
 	}
 	gfid := fop.RootGFID
@@ -247,7 +246,7 @@ func (o *Options) walk(ctx context.Context, top xlator.Xlator) (fop.GFID, error)
 		if name == ".." {
 			return fop.GFID{}, syscall.ENOENT
 		}
-		r, err = top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: gfid, Name: name})
+		r, err := top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: gfid, Name: name})
 		if err != nil {
 			return fop.GFID{}, err
 		}

@@ -27,7 +27,7 @@ func TestProgramsAtWork(t *testing.T) {
 		if !p.atWork() {
 			t.Error("a program that called a moment ago is not at work")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if p.atWork() {
 			t.Error("a program that called some time ago is at work")
 		}

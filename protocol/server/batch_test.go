@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
@@ -16,6 +17,7 @@ import (
 // TestBatch makes a copy of a file, locks it and reads it in one message, beside requests
 // that fail.
 func TestBatch(t *testing.T) {
+	tier.Root(t)
 	bricks := map[string]func(t *testing.T) (xlator.Xlator, error){
 		"mem": func(*testing.T) (xlator.Xlator, error) { return mem.New(xlator.Env{}, nil, nil) },
 		"posix": func(t *testing.T) (xlator.Xlator, error) {

@@ -66,6 +66,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 
 // servedFile makes a file on a real brick, through a connection. /tmp may be a tmpfs, which has no RWF_NOWAIT.
 func servedFile(t *testing.T, network, address, content string) (*link, xlator.File, fop.Iatt) {
+	tier.Root(t)
 	t.Setenv("TMPDIR", "/var/tmp")
 	brick, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir()}, nil)
 	if err != nil {

@@ -33,7 +33,7 @@ const (
 
 // confine takes the rights from all threads of the process. After an error it has more of them than it should.
 func (c *Config) confine() error {
-	time.Now().Zone() // reads the file of the time zone, which the process may not do later
+	_ = time.Local.String() // loads the time zone, whose file the process may not read later
 	if _, err := cap.Prctlw(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("cannot set no_new_privs: %w", err)
 	}

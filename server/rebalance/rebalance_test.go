@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -92,6 +93,7 @@ func playDaemon(t *testing.T, socket string, leaderless *atomic.Bool) (end func(
 // Only the node's daemon can tell a process that its job was stopped. So a process works only while that answers,
 // and is not cut off from the pool.
 func TestNoWorkWithoutDaemon(t *testing.T) {
+	tier.Slow(t)
 	dir, events := t.TempDir(), make(chan string, 100)
 	cfg := Config{Daemon: filepath.Join(dir, "daemon"), VolfileID: "v", PidFile: filepath.Join(dir, "pid"), Job: "job",
 		Socket: filepath.Join(dir, "socket"), StateFile: filepath.Join(dir, "state"),

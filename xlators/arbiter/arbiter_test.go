@@ -5,12 +5,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 func TestKeepsNoData(t *testing.T) {
+	tier.Root(t)
 	ctx := context.Background()
 	p, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}, nil)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -34,6 +35,7 @@ var (
 // over makes an index over a brick on dir.
 func over(t *testing.T, dir string) *Index {
 	t.Helper()
+	tier.Root(t)
 	p, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -135,6 +137,7 @@ func TestXattrop(t *testing.T) {
 }
 
 func TestFailedXattrop(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	p, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
 	if err != nil {
@@ -371,6 +374,7 @@ func (g *gate) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRepl
 
 // An unmark that ran before a mark, but whose answer comes after it, must not remove the mark's link.
 func TestOvertaken(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	p, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
 	if err != nil {

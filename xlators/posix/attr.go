@@ -239,16 +239,6 @@ func (in *inode) cache(name string, v []byte) {
 	in.xs = append(in.xs, fop.Xattr{Name: name, Value: v})
 }
 
-// uncache forgets the value of a cachedName that was removed. in.mu is held.
-func (in *inode) uncache(name string) {
-	for i := range in.xs {
-		if in.xs[i].Name == name {
-			in.xs = append(in.xs[:i:i], in.xs[i+1:]...)
-			return
-		}
-	}
-}
-
 // getx reads one xattr, into buf if it fits. ENODATA if there is none.
 func (b *brick) getx(in *inode, name string, buf []byte) (v []byte, err error) {
 	if in.fd >= 0 {

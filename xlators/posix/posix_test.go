@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
@@ -20,6 +21,7 @@ import (
 // plain directory.
 func xfs(t testing.TB) string {
 	t.Helper()
+	tier.Root(t)
 	dir := t.TempDir()
 	img, mnt := filepath.Join(dir, "img"), filepath.Join(dir, "mnt")
 	if st := (unix.Statfs_t{}); unix.Statfs("/dev/shm", &st) == nil && st.Bavail*uint64(st.Bsize) > 2<<30 {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -33,6 +34,7 @@ func sure[R any](r R, err error) R {
 
 // loopDisk mounts a filesystem whose image lies in a tmpfs of its own.
 func loopDisk(t *testing.T, fs string) (img, mnt string) {
+	tier.Root(t)
 	dir := t.TempDir()
 	back, mnt := dir+"/back", dir+"/mnt"
 	img = back + "/img"
@@ -205,6 +207,7 @@ func TestRefusedMkdir(t *testing.T) {
 
 // A filesystem without O_DIRECT refuses the open only after it has made the file.
 func TestNewFileWithoutDirectIO(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	command(t, "mount", "-t", "ramfs", "none", dir)
 	defer command(t, "umount", dir)

@@ -31,9 +31,7 @@ func (b *brick) Xattrop(_ context.Context, q *fop.XattropReq) (*fop.XattropReply
 		return nil, syscall.ESTALE
 	}
 	if b.load(in); !in.loaded {
-		if err := b.whyNotLoaded(in); err != nil {
-			return nil, err
-		}
+		return nil, b.whyNotLoaded(in)
 	}
 	for _, d := range q.Deltas {
 		v, err := b.combine(in, q.Op, d)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/posix"
@@ -88,6 +89,7 @@ func (f *slowFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 
 func newBrick(t *testing.T) xlator.Xlator {
 	t.Helper()
+	tier.Root(t)
 	dir, err := os.MkdirTemp("/dev/shm", "behind")
 	if err != nil {
 		t.Fatal(err)

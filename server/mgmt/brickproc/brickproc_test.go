@@ -17,9 +17,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/portmap"
-	"go.uber.org/goleak"
 )
 
 // The test binary is also the brick that the tests start.
@@ -95,9 +96,8 @@ func countStarts(file string) int {
 
 // site is a place for supervisors, one after the other.
 type site struct {
-	t     *testing.T
-	cfg   Config
-	specs []Spec
+	t   *testing.T
+	cfg Config
 }
 
 func newSite(t *testing.T) *site {
