@@ -1,0 +1,117 @@
+package scenario
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// A Profile is a named recipe for scenarios.
+type Profile struct {
+	Name     string
+	Workload string
+
+	kinds []kind // consecutive seeds take these in turn
+
+	// For concurrent workloads.
+	caches   []string // one is chosen for each scenario
+	calm     bool     // no faults, except that movers crash
+	crashes  bool     // bricks of distributed volumes crash too, which is expensive to simulate
+	rough    bool     // faults are shorter and more frequent, and movers lose their connections
+	moreFops bool     // failing disks affect more kinds of requests
+
+	// For sequential workloads.
+	heals   bool // a healer visits one inode after each operation
+	noBlame bool // operations are also interrupted with all bricks online, as when a client crashes
+}
+
+// A kind is a volume, and whether movers rebalance it during the run.
+type kind struct {
+	Volume
+	rebalanced bool
+}
+
+// Profiles returns all profiles. docs/simulation.md describes them.
+func Profiles() []Profile {
+	distributed := func(sets int) []kind {
+		return []kind{{Volume{sets, 3, false}, false}, {Volume{sets, 2, false}, true}, {Volume{sets, 3, true}, true},
+			{Volume{sets, 3, false}, true}}
+	}
+	quorum := []kind{{Volume{1, 3, false}, false}, {Volume{1, 3, true}, false}}
+	replicated := slices.Concat(quorum, []kind{{Volume{1, 2, false}, false}}, distributed(2))
+	all := slices.Concat(replicated, []kind{{Volume{3, 1, false}, false}, {Volume{3, 1, false}, true}})
+	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
+	return []Profile{
+		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
+		{Name: "write-through", Workload: Concurrent, kinds: all, caches: []string{CacheNone, CacheRead}},
+		{Name: "strict", Workload: Concurrent, kinds: replicated, caches: []string{CacheStrict}},
+		{Name: "calm", Workload: Concurrent, kinds: all, caches: mixed, calm: true},
+		{Name: "crashes", Workload: Concurrent, kinds: distributed(2), caches: mixed, crashes: true},
+		{Name: "rough", Workload: Concurrent, kinds: all, caches: mixed, rough: true},
+		{Name: "wide", Workload: Concurrent, kinds: distributed(3), caches: mixed, rough: true},
+		{Name: "brittle", Workload: Concurrent, kinds: all, caches: mixed, rough: true, moreFops: true},
+		{Name: "dense", Workload: Sequential, kinds: quorum},
+		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
+		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
+	}
+}
+
+// Kinds returns how many consecutive seeds it takes to cover every kind of volume in the profile.
+func (p Profile) Kinds() int { return len(p.kinds) }
+
+// Generate returns the profile's scenario for a seed.
+func (p Profile) Generate(seed uint64) Scenario {
+	k := p.kinds[seed%uint64(len(p.kinds))]
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, xxhash.Sum64String(p.Name))), profile: p,
+		sc: Scenario{Workload: p.Workload, Volume: k.Volume, Seed: seed, Latency: 20 * time.Microsecond,
+			Cache: CacheNone}}
+	if p.Workload == Sequential {
+		g.sequential()
+	} else {
+		g.concurrent(k.rebalanced)
+	}
+	return g.sc
+}
+
+// A generator builds one scenario.
+type generator struct {
+	*rand.Rand
+	profile Profile
+	sc      Scenario
+
+	begin, end time.Duration // of a concurrent workload
+	clients    int
+	victims    []int // the bricks that faults may affect
+}
+
+// add appends a step, given as its text from the verb on.
+func (g *generator) add(at time.Duration, actor, text string) {
+	words := strings.Fields(text)
+	s := Step{At: at.Truncate(time.Microsecond), Actor: Word(actor), Verb: words[0]}
+	if err := g.sc.parseArguments(&s, strings.Fields(verbs[s.Actor.Kind()][s.Verb]), words[1:]); err != nil {
+		panic(fmt.Sprintf("generated the invalid step %q: %v", text, err))
+	}
+	g.sc.Steps = append(g.sc.Steps, s)
+}
+
+func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
+
+// option returns the text of an option if it is on.
+func option(on bool, text string) string {
+	if !on {
+		return ""
+	}
+	return " " + text
+}
+
+// pick returns a random element, or the zero value if there is none.
+func pick[T any](g *generator, from ...T) (chosen T) {
+	if len(from) > 0 {
+		chosen = from[g.IntN(len(from))]
+	}
+	return chosen
+}
