@@ -74,13 +74,13 @@ ROUNDS  ?= 3
 bench: deps-bench build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
-# Replication and distribution in simulation: faults, crashes, loss of power, several clients (see
-# docs/simulation.md). "make test" runs the first 2,000 seeds of each kind of set.
-SEEDS ?= 20000
-FROM  ?= 100000000
+# Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/simulation.md).
+# Also: make sim TIME=5m PROFILE=rough,dense WORKERS=1
+TIME    = 10m
+PROFILE =
+WORKERS = 0
 sim:
-	$(GO) test -c -o bin/sim.test ./tests/sim
-	bin/sim.test -test.timeout 0 -test.parallel 5 -test.v -test.run TestReplication -runs $(SEEDS) -from $(FROM) -progress 10s
+	$(GO) test ./tests/sim -v -timeout 0 -run TestSearch -time $(TIME) -profile '$(PROFILE)' -workers $(WORKERS)
 
 # staticcheck is a module of its own in dist/lint, so that gofs's go.mod stays short.
 bin/staticcheck: dist/lint/go.mod

@@ -364,7 +364,7 @@ func TestRenameBetweenNamesOfCutRename(t *testing.T) {
 			t.Fatalf("there are %s, want %s", got, want)
 		}
 		s.record.note(c, c2.name, instant(), touch{saw, v})
-		s.record.check(t)
+		s.record.check(func(name string, history []string) { t.Errorf("%s is not linearisable: %q", name, history) })
 	})
 }
 

@@ -82,7 +82,8 @@ func (s *sim) checkParts(c *client) {
 		if !lay.Whole() {
 			s.fail("at the end, the layout of %s has holes: %v", short(d), lay)
 		}
-		for name, g := range names {
+		for _, name := range sortedNames(names) {
+			g := names[name]
 			r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: name})
 			if err != nil || r.Iatt.GFID != g {
 				s.fail("at the end, %s is listed in %s, and looking it up says %v", name, short(d), err)

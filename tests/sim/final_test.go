@@ -238,7 +238,7 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 	}
 	// The copy that knew which of two others is right may have gone with a removal that was not acknowledged. The file
 	// goes then, too. Sharers' files have no model: the copies of their directory tell.
-	decided := !s.more || in == nil && !disputed[g] || in != nil && (in.typ != fop.TypeReg || certain(in, now()))
+	decided := in == nil && !disputed[g] || in != nil && (in.typ != fop.TypeReg || certain(in, now()))
 	if isDir(copies) {
 		noteDisputed(copies, m.Readable(changelog.Entry), disputed)
 	}
@@ -282,8 +282,8 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 		if c.names == nil || !m.Readable(changelog.Entry).Has(i) {
 			continue
 		}
-		for _, h := range c.names {
-			next = append(next, h)
+		for _, name := range sortedNames(c.names) {
+			next = append(next, c.names[name])
 		}
 		if !s.hasDir(g, now()) {
 			continue // the copies that knew who is bad may be gone

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"syscall"
@@ -16,25 +15,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// healing heals while clients work and things go wrong, until stop is closed. It is switched off now and then.
-func (s *sim) healing(h *heal.Healer, stop <-chan struct{}, rng *rand.Rand) {
-	for {
-		if s.more && rng.IntN(4) == 0 {
-			select {
-			case <-stop:
-				return
-			case <-time.After(time.Duration(rng.IntN(int(8 * time.Second)))):
-			}
-		}
-		select {
-		case <-stop:
-			return
-		case <-time.After(time.Duration(rng.IntN(int(2 * time.Second)))):
-		}
-		for _, g := range s.pending(h) {
-			o, err := h.Inode(ctx, g)
-			s.logf("meanwhile healing %s: %v %+v", short(g), err, o)
-		}
+// healPending makes one pass over the inodes that need healing.
+func (s *sim) healPending(h *heal.Healer) {
+	for _, g := range s.pending(h) {
+		o, err := h.Inode(ctx, g)
+		s.logf("meanwhile healing %s: %v %+v", short(g), err, o)
 	}
 }
 
@@ -121,7 +106,7 @@ func (s *sim) healSet(set int) {
 			break
 		}
 		for _, g := range gs {
-			if testing.Verbose() {
+			if s.detail.Verbose {
 				s.show(g)
 			}
 			o, err := h.Inode(ctx, g)
@@ -163,8 +148,8 @@ func (s *sim) checkEqual(set int) {
 				s.fail("after healing, %s differs on brick %d: %s", short(g), i, why)
 			}
 		}
-		for _, h := range first.names {
-			todo = append(todo, h)
+		for _, name := range sortedNames(first.names) {
+			todo = append(todo, first.names[name])
 		}
 	}
 	for i := from; i < to; i++ {

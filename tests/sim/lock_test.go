@@ -2,7 +2,6 @@ package sim
 
 import (
 	"math"
-	"math/rand/v2"
 	"sync"
 	"syscall"
 
@@ -21,10 +20,10 @@ type lockedFile struct {
 
 // lockFile makes that file, if this run has one.
 func (s *sim) lockFile() {
-	if !s.more || !s.calm {
+	if !s.calm {
 		return
 	}
-	f := &lockedFile{gfid: gfid(rand.New(rand.NewPCG(uint64(s.seed), 6)))}
+	f := &lockedFile{gfid: gfid(s.randomFor("locked"))}
 	r, err := s.clients[0].Create(ctx, &fop.CreateReq{Req: req(), Parent: fop.RootGFID, Name: "locked", GFID: f.gfid,
 		Mode: 0o644, Flags: syscall.O_RDWR})
 	if err != nil {
@@ -37,6 +36,9 @@ func (s *sim) lockFile() {
 // turn adds a line under the lock.
 func (s *sharer) turn() (what say, err error) {
 	f, line := s.s.locked, s.stamp()
+	if f == nil {
+		return say{}, nil
+	}
 	what = says("add %s under a lock", line)
 	r, err := s.c.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid, Flags: syscall.O_RDWR})
 	if err != nil {

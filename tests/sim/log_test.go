@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"strings"
-	"testing"
 )
 
 // A traceLog is what the code under test logs, as events of the run.
@@ -16,7 +15,7 @@ type traceLog struct {
 
 // logger makes the log of a client or healer: with -v it is in the trace, debug and all.
 func (s *sim) logger(who string) *slog.Logger {
-	if !testing.Verbose() {
+	if !s.detail.Verbose {
 		return slog.New(slog.DiscardHandler)
 	}
 	return slog.New(&traceLog{s: s, who: who})

@@ -1,23 +1,57 @@
 package sim
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// TestMain makes goroutines run in a repeatable order: on one thread, and without a garbage collector that interrupts
-// them. Tests, workers and replays all start here, so they have the same settings.
+// TestMain makes goroutines run in a repeatable order: on one thread, and with neither the garbage collector nor
+// preemption interrupting them. Tests, workers and replays all start here, so they have the same settings.
 func TestMain(m *testing.M) {
+	delayPreemption()
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(1 << 30) // a runaway test is still collected
 	useHugePages()
 	holdDeepStacks()
 	m.Run()
+}
+
+// delayPreemption restarts the process with a large timer slack, unless it has one already.
+//
+// The runtime's monitor thread preempts a goroutine that it sees running twice, at least 10 ms apart. On a busy machine
+// that happens whenever the kernel runs another process for so long, and it reorders goroutines. Go has no switch for
+// this, but timer slack makes the monitor oversleep. Threads inherit the slack when they are created, hence the exec.
+// The virtual clock is not affected. If any of this fails, runs are merely less repeatable.
+func delayPreemption() {
+	const slack = 300 * time.Millisecond
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	hasSlack := func() bool {
+		n, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+		return err == nil && n == int(slack)
+	}
+	if !hasSlack() && unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0) == nil && hasSlack() {
+		os.Setenv("GOMAXPROCS", "1")
+		syscall.Exec(os.Args[0], os.Args, os.Environ())
+	}
+}
+
+// skipIfRace skips a test that needs repeatable runs: the race detector shuffles goroutines on purpose.
+func skipIfRace(t *testing.T) {
+	info, ok := debug.ReadBuildInfo()
+	if ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("runs are not repeatable with -race")
+	}
 }
 
 // collectGarbage is called between runs, where a collection cannot reorder anything.

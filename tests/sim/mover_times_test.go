@@ -2,7 +2,9 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -85,8 +87,8 @@ func (v *settled) mtimes(s *sim, c *client) map[fop.GFID]fop.Time {
 	for _, g := range v.dirs {
 		look(g)
 	}
-	for _, n := range v.names {
-		look(n.gfid)
+	for _, p := range slices.SortedFunc(maps.Keys(v.names), place.order) {
+		look(v.names[p].gfid)
 	}
 	return all
 }

@@ -142,7 +142,8 @@ func (v *settled) check(s *sim, c *client) {
 			}
 		}
 	}
-	for p, n := range v.names {
+	for _, p := range slices.SortedFunc(maps.Keys(v.names), place.order) {
+		n := v.names[p]
 		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
 		if err != nil {
 			s.fail("lookup of %v: %v", p, err)

@@ -2,12 +2,14 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/tests/sim/scenario"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -22,10 +24,9 @@ type owner struct {
 	s     *sim
 	c     *client
 	id    int
-	rng   *rand.Rand
 	names names
-	files []*openFile
-	n     int // operations so far
+	files map[scenario.Word]*openFile // by descriptor
+	due   time.Duration               // the time of the current step in the scenario
 }
 
 // An openFile is a file that an owner has open for changing.
@@ -35,34 +36,45 @@ type openFile struct {
 	append bool
 }
 
-func (o *owner) run() {
-	for time.Since(o.s.start) < o.s.length() && !o.c.isDead() && !o.s.hasFailed() {
-		o.n++
-		at := time.Now()
-		what, err := o.step()
-		if what.format == "" {
-			continue
-		}
-		took := time.Since(at)
-		o.s.logf("o%d %s: %v (%v)", o.id, what, err, took)
-		switch {
-		case o.c.isDead():
-		case isViolation(err):
-			o.s.fail("o%d %s: %v", o.id, what, err)
-		case took > longest:
-			o.s.fail("o%d %s took %v", o.id, what, took)
-		case err != nil:
-			o.judge(what, err)
-		}
-		if o.rng.IntN(3) == 0 {
-			time.Sleep(time.Duration(o.rng.IntN(int(o.s.paced(400 * time.Millisecond)))))
-		}
-		if o.rng.IntN(40) == 0 {
-			time.Sleep(time.Duration(o.rng.IntN(int(o.s.paced(4 * time.Second)))))
-		}
+// perform executes one step and checks its result.
+func (o *owner) perform(st scenario.Step) {
+	if what, err := o.attempt(st, o.step); err != nil {
+		o.judge(what, err)
 	}
-	for _, f := range o.files {
-		f.Close()
+}
+
+// attempt executes a step of an owner or a sharer. It returns an error only if the caller still has to judge it.
+func (o *owner) attempt(st scenario.Step, do func(scenario.Step) (say, error)) (say, error) {
+	if o.c.isDead() {
+		return say{}, nil
+	}
+	o.due = st.At
+	began := time.Now()
+	what, err := do(st)
+	if what.format == "" {
+		o.s.logf("%s %v: skipped", st.Actor, untimed(st))
+		return what, nil
+	}
+	took := time.Since(began)
+	o.s.logf("%s %s: %v (%v)", st.Actor, what, err, took)
+	switch {
+	case o.c.isDead():
+	case isViolation(err):
+		o.s.fail("%s %s: %v", st.Actor, what, err)
+	case took > longest:
+		o.s.fail("%s %s took %v", st.Actor, what, took)
+	default:
+		return what, err
+	}
+	return what, nil
+}
+
+// newGFID returns the GFID for what the current step creates. It stays the same when other steps are removed.
+func (o *owner) newGFID() fop.GFID { return gfid(o.s.randomFor(o.due)) }
+
+func (o *owner) closeAll() {
+	for _, fd := range slices.Sorted(maps.Keys(o.files)) {
+		o.close(fd)
 	}
 }
 
@@ -71,11 +83,11 @@ func (o *owner) judge(what say, err error) {
 	switch e := fop.Errno(err); {
 	case o.s.small && e == syscall.ENOSPC: // a file without a name cannot move when it outgrows the small brick
 	case o.s.calm && (e == syscall.ENOTCONN || e == syscall.EIO || e == syscall.ENOSPC):
-		o.s.fail("o%d %s: %v, but nothing went wrong", o.id, what, err)
+		o.s.fail("owner%d %s: %v, but nothing went wrong", o.id, what, err)
 	case o.s.masked() && (e == syscall.ENOTCONN || e == syscall.EIO || e == syscall.ENOSPC):
-		o.s.fail("o%d %s: %v, but only one of three bricks failed", o.id, what, err)
+		o.s.fail("owner%d %s: %v, but only one of three bricks failed", o.id, what, err)
 	case !o.s.errors && !o.s.small && e == syscall.ENOSPC, !o.s.errors && e == syscall.EIO && !o.s.unclear():
-		o.s.fail("o%d %s: %v, but no disk failed", o.id, what, err)
+		o.s.fail("owner%d %s: %v, but no disk failed", o.id, what, err)
 	}
 }
 
@@ -93,41 +105,94 @@ func (s *sim) unclear() bool {
 	return false
 }
 
-// step does one random operation.
-func (o *owner) step() (say, error) {
-	switch k := o.rng.IntN(130); {
-	case k < 14:
-		return o.create()
-	case k < 18:
-		return o.mkdir()
-	case k < 24:
-		return o.remove()
-	case k < 32:
-		return o.rename()
-	case k < 35:
-		return o.link()
-	case k < 41:
-		return o.open()
-	case k < 45:
-		return o.closeOne()
-	case k < 72:
-		return o.write()
-	case k < 79:
-		return o.truncate()
-	case k < 84:
-		return o.setattr()
-	case k < 88:
-		return o.setxattr()
-	case k < 100:
-		return o.read(o.own())
-	case k < 110:
-		return o.read(o.anybodys())
-	case k < 118:
-		return o.lookup()
-	case k < 124:
-		return o.list()
+// step executes one operation. It returns an empty description if it skips the operation, because the model says that
+// its file does not exist or cannot predict its result.
+func (o *owner) step(st scenario.Step) (say, error) {
+	switch arg := st.Args[0]; st.Verb {
+	case "open":
+		return o.open(o.target(arg), st.Args[1], st.Has("append"))
+	case "close":
+		return o.close(arg)
+	case "write":
+		return o.write(o.files[arg], st.Args[1].Number())
+	case "truncate":
+		return o.truncate(o.target(arg), st.Args[1].Number())
+	case "chmod":
+		return o.setattr(o.target(arg), st.Args[1].Mode())
+	case "setxattr":
+		return o.setxattr(o.target(arg))
+	case "read":
+		if f := o.files[arg]; f != nil && !st.Has("reopen") {
+			return o.read(f.in, f)
+		}
+		return o.read(o.target(arg), nil)
+	case "stat":
+		return o.stat(o.target(arg))
+	case "list":
+		return o.list(o.s.sharedDir(arg), st.Option("pause").Duration())
 	}
-	return o.stat()
+	return o.namespaceStep(st)
+}
+
+// namespaceStep executes an operation whose arguments are one or two paths.
+func (o *owner) namespaceStep(st scenario.Step) (say, error) {
+	x, p := o.s.locate(st.Args[0])
+	y, to := o.s.locate(st.Args[len(st.Args)-1])
+	if x == nil || y == nil {
+		return say{}, nil
+	}
+	switch st.Verb {
+	case "create":
+		return o.create(p, st.Option("as"), st.Has("append"))
+	case "mkfifo":
+		return o.makeFIFO(p)
+	case "mkdir":
+		return o.mkdir(p)
+	case "unlink", "rmdir":
+		return o.remove(p, st.Verb == "rmdir")
+	case "rename", "rename-dir":
+		return o.rename(p, to, st.Verb == "rename-dir")
+	case "link":
+		return o.link(o.at(p), to)
+	case "lookup":
+		return o.lookup(x, p)
+	}
+	panic("owners cannot " + st.Verb)
+}
+
+// sharedDir returns the directory /, /shared0 or /shared1.
+func (s *sim) sharedDir(dir scenario.Word) fop.GFID {
+	if dir.Kind() == "/shared" {
+		return s.shared[1+dir.Number()]
+	}
+	return fop.RootGFID
+}
+
+// locate resolves an owner's path in the model. The owner is nil unless the parent directory certainly exists.
+func (s *sim) locate(path scenario.Word) (*owner, place) {
+	owners, slash := path.Owners(), strings.LastIndex(string(path), "/")
+	if len(owners) == 0 || owners[0] >= len(s.owners) {
+		return nil, place{}
+	}
+	x, parent, name := s.owners[owners[0]], path[:slash], string(path[slash+1:])
+	if len(owners) == 1 {
+		return x, place{s.sharedDir(parent), name}
+	}
+	if dir := x.target(parent); dir != nil && certain(dir, now()) {
+		return x, place{dir.gfid, name}
+	}
+	return nil, place{}
+}
+
+// target returns the inode that a descriptor or a path may refer to, or nil.
+func (o *owner) target(w scenario.Word) *inode {
+	if f := o.files[w]; f != nil {
+		return f.in
+	}
+	if x, p := o.s.locate(w); x != nil {
+		return x.at(p)
+	}
+	return nil
 }
 
 func pick[T any](rng *rand.Rand, s []T) (T, bool) {
@@ -136,18 +201,6 @@ func pick[T any](rng *rand.Rand, s []T) (T, bool) {
 		return zero, false
 	}
 	return s[rng.IntN(len(s))], true
-}
-
-// mine returns the places that may have something of these types in them, in directories
-// that are there for sure.
-func (o *owner) mine(types ...fop.FileType) []place {
-	var out []place
-	for _, p := range o.names.places() {
-		if in := o.at(p); in != nil && slices.Contains(types, in.typ) && o.s.hasDir(p.dir, now()) {
-			out = append(out, p)
-		}
-	}
-	return out
 }
 
 // hasDir reports whether a directory has been there for sure since then.
@@ -175,25 +228,9 @@ func (o *owner) at(p place) *inode {
 	return nil
 }
 
-// somewhere returns a place for a file, or for a directory.
-func (o *owner) somewhere(dir bool) place {
-	parents := slices.Clone(o.s.shared)
-	if dir {
-		p, _ := pick(o.rng, parents)
-		return place{p, fmt.Sprintf("o%d.dir%d", o.id, o.rng.IntN(2))}
-	}
-	for _, p := range o.mine(fop.TypeDir) {
-		if in := o.at(p); certain(in, now()) {
-			parents = append(parents, in.gfid)
-		}
-	}
-	p, _ := pick(o.rng, parents)
-	return place{p, fmt.Sprintf("o%d.f%d", o.id, o.rng.IntN(3))}
-}
-
 // makeFIFO makes what has no data, and migrates in another way than a file.
 func (o *owner) makeFIFO(p place) (say, error) {
-	in := newInode(gfid(o.rng), fop.TypeFifo, o, 0o644)
+	in := newInode(o.newGFID(), fop.TypeFifo, o, 0o644)
 	o.s.add(in)
 	return says("mkfifo %v = %s", p, short(in.gfid)), o.names.at(p).do(adding(in), o.placed(p, func() error {
 		_, err := o.c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: p.dir, Name: p.name, GFID: in.gfid,
@@ -202,14 +239,10 @@ func (o *owner) makeFIFO(p place) (say, error) {
 	}))
 }
 
-func (o *owner) create() (say, error) {
-	p := o.somewhere(false)
-	if o.s.conf.moves && o.rng.IntN(4) == 0 {
-		return o.makeFIFO(p)
-	}
-	in := newInode(gfid(o.rng), fop.TypeReg, o, 0o644)
+func (o *owner) create(p place, fd scenario.Word, appending bool) (say, error) {
+	in := newInode(o.newGFID(), fop.TypeReg, o, 0o644)
 	o.s.add(in)
-	f := &openFile{in: in, append: o.rng.IntN(4) == 0}
+	f := &openFile{in: in, append: appending}
 	flags := uint32(syscall.O_RDWR)
 	if f.append {
 		flags |= syscall.O_APPEND
@@ -226,8 +259,8 @@ func (o *owner) create() (say, error) {
 		})()
 	})
 	if f.File != nil {
-		if o.rng.IntN(2) == 0 {
-			o.files = append(o.files, f)
+		if fd != "" && o.files[fd] == nil {
+			o.files[fd] = f
 		} else {
 			f.Close()
 		}
@@ -244,9 +277,8 @@ func adding(in *inode) change[fop.GFID] {
 	}
 }
 
-func (o *owner) mkdir() (say, error) {
-	p := o.somewhere(true)
-	in := newInode(gfid(o.rng), fop.TypeDir, o, 0o755)
+func (o *owner) mkdir(p place) (say, error) {
+	in := newInode(o.newGFID(), fop.TypeDir, o, 0o755)
 	in.madeAt = p
 	o.s.add(in)
 	return says("mkdir %v = %s", p, short(in.gfid)), o.names.at(p).doLater(adding(in), func(later fop.Later) error {
@@ -258,18 +290,9 @@ func (o *owner) mkdir() (say, error) {
 	})
 }
 
-// notDirs are the types of what owners make, but for directories.
-var notDirs = []fop.FileType{fop.TypeReg, fop.TypeFifo}
-
 // remove is unlink or rmdir.
-func (o *owner) remove() (say, error) {
-	dir := o.rng.IntN(3) == 0
-	types := notDirs
-	if dir {
-		types = []fop.FileType{fop.TypeDir}
-	}
-	p, ok := pick(o.rng, o.mine(types...))
-	if !ok {
+func (o *owner) remove(p place, dir bool) (say, error) {
+	if o.at(p) == nil {
 		return say{}, nil
 	}
 	if !dir {
@@ -309,15 +332,8 @@ func removing(o *owner, dir bool) change[fop.GFID] {
 	}
 }
 
-func (o *owner) rename() (say, error) {
-	dir := o.rng.IntN(3) == 0
-	types := notDirs
-	if dir {
-		types = []fop.FileType{fop.TypeDir}
-	}
-	from, ok := pick(o.rng, o.mine(types...))
-	to := o.somewhere(dir)
-	if !ok || from == to {
+func (o *owner) rename(from, to place, dir bool) (say, error) {
+	if o.at(from) == nil || from == to {
 		return say{}, nil
 	}
 	what := says("rename %v to %v", from, to)
@@ -373,13 +389,8 @@ func (o *owner) renameLater(from, to place, g fop.GFID) error {
 	})
 }
 
-func (o *owner) link() (say, error) {
-	from, ok := pick(o.rng, o.mine(notDirs...))
-	if !ok {
-		return say{}, nil
-	}
-	in, to := o.at(from), o.somewhere(false)
-	if !certain(in, now()) {
+func (o *owner) link(in *inode, to place) (say, error) {
+	if in == nil || !certain(in, now()) {
 		return say{}, nil // a file that is open may be linked though it has lost its last name
 	}
 	since := o.since(in.owner)
@@ -420,12 +431,11 @@ func excuse(in *inode, since point, err error) error {
 	return err
 }
 
-func (o *owner) open() (say, error) {
-	p, ok := pick(o.rng, o.mine(fop.TypeReg))
-	if !ok || len(o.files) > 4 {
+func (o *owner) open(in *inode, fd scenario.Word, appending bool) (say, error) {
+	if in == nil || in.typ != fop.TypeReg || o.files[fd] != nil {
 		return say{}, nil
 	}
-	f := &openFile{in: o.at(p), append: o.rng.IntN(3) == 0}
+	f := &openFile{in: in, append: appending}
 	flags := uint32(syscall.O_RDWR)
 	if f.append {
 		flags |= syscall.O_APPEND
@@ -433,31 +443,29 @@ func (o *owner) open() (say, error) {
 	r, err := o.c.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.in.gfid, Flags: flags})
 	if err == nil {
 		f.File = r.File
-		o.files = append(o.files, f)
+		o.files[fd] = f
 		return says("open %s", short(f.in.gfid)), f.in.shown(now(), &r.Iatt)
 	}
 	return says("open %s", short(f.in.gfid)), excuse(f.in, now(), err)
 }
 
-func (o *owner) closeOne() (say, error) {
-	if len(o.files) == 0 {
+func (o *owner) close(fd scenario.Word) (say, error) {
+	f := o.files[fd]
+	if f == nil {
 		return say{}, nil
 	}
-	i := o.rng.IntN(len(o.files))
-	f := o.files[i]
-	o.files = slices.Delete(o.files, i, i+1)
+	delete(o.files, fd)
 	return says("close %s", short(f.in.gfid)), f.Close()
 }
 
-// stamp is text that no other write has.
-func (o *owner) stamp() string { return fmt.Sprintf("<%d.%d>", o.id, o.n) }
+// stamp is text that no other write has: the time of the step, in microseconds.
+func (o *owner) stamp() string { return fmt.Sprintf("<%d>", o.due.Microseconds()) }
 
-func (o *owner) write() (say, error) {
-	f, ok := pick(o.rng, o.files)
-	if !ok || f.in.data.frozen() {
+func (o *owner) write(f *openFile, off int) (say, error) {
+	if f == nil || f.in.data.frozen() {
 		return say{}, nil
 	}
-	off, text := o.rng.IntN(40), o.stamp()
+	text := o.stamp()
 	what := says("write %s at %d: %s", short(f.in.gfid), off, text)
 	if f.append {
 		what = says("append %s: %s", short(f.in.gfid), text)
@@ -500,13 +508,8 @@ func changedIn[S comparable](in *inode, h *history[S], c change[S], op func(late
 	return err
 }
 
-func (o *owner) truncate() (say, error) {
-	p, ok := pick(o.rng, o.mine(fop.TypeReg))
-	if !ok {
-		return say{}, nil
-	}
-	in, size := o.at(p), o.rng.IntN(60)
-	if in.data.frozen() {
+func (o *owner) truncate(in *inode, size int) (say, error) {
+	if in == nil || in.typ != fop.TypeReg || in.data.frozen() {
 		return say{}, nil
 	}
 	return says("truncate %s to %d", short(in.gfid), size), o.changed(in, func(d string) (string, syscall.Errno) {
@@ -522,12 +525,10 @@ func (o *owner) changedAttrs(in *inode, c change[attrs], op func(later fop.Later
 	return changedIn(in, in.attrs, c, op)
 }
 
-func (o *owner) setattr() (say, error) {
-	in := o.own()
+func (o *owner) setattr(in *inode, mode uint32) (say, error) {
 	if in == nil || in.attrs.frozen() {
 		return say{}, nil
 	}
-	mode := uint32(o.rng.IntN(0o777))
 	return says("setattr %s mode %o", short(in.gfid), mode), o.changedAttrs(in, func(a attrs) (attrs, syscall.Errno) {
 		a.mode = mode
 		return a, 0
@@ -541,8 +542,7 @@ func (o *owner) setattr() (say, error) {
 	})
 }
 
-func (o *owner) setxattr() (say, error) {
-	in := o.own()
+func (o *owner) setxattr(in *inode) (say, error) {
 	if in == nil || in.attrs.frozen() {
 		return say{}, nil
 	}
@@ -561,34 +561,6 @@ func (o *owner) setxattr() (say, error) {
 	})
 }
 
-// own returns an inode of this owner's that may be there, or nil.
-func (o *owner) own() *inode {
-	if len(o.files) > 0 && o.rng.IntN(2) == 0 {
-		f, _ := pick(o.rng, o.files)
-		return f.in
-	}
-	t := fop.TypeReg
-	if o.rng.IntN(6) == 0 {
-		t = fop.TypeDir
-	} else if o.s.conf.moves && o.rng.IntN(6) == 0 {
-		t = fop.TypeFifo
-	}
-	p, ok := pick(o.rng, o.mine(t))
-	if !ok {
-		return nil
-	}
-	return o.at(p)
-}
-
-func (o *owner) anybodys() *inode {
-	x, _ := pick(o.rng, o.s.owners)
-	p, ok := pick(o.rng, x.mine(fop.TypeReg))
-	if !ok {
-		return nil
-	}
-	return x.at(p)
-}
-
 // since is from when on a state of another owner's things may be seen.
 func (o *owner) since(x *owner) point {
 	if x.c == o.c {
@@ -597,18 +569,14 @@ func (o *owner) since(x *owner) point {
 	return point{at: time.Now().Add(-freshFor)}
 }
 
-// read reads a whole file, through a file that is open or one opened for it.
-func (o *owner) read(in *inode) (say, error) {
+// read reads a whole file, through f or, if that is nil, through a new descriptor.
+func (o *owner) read(in *inode, f xlator.File) (say, error) {
 	if in == nil || in.typ != fop.TypeReg {
 		return say{}, nil
 	}
 	what := says("read %s", short(in.gfid))
 	since := o.since(in.owner)
-	i := slices.IndexFunc(o.files, func(f *openFile) bool { return f.in == in })
-	var f xlator.File
-	if i >= 0 && o.rng.IntN(2) == 0 {
-		f = o.files[i]
-	} else {
+	if f == nil {
 		r, err := o.c.Open(ctx, &fop.OpenReq{Req: req(), GFID: in.gfid})
 		if err != nil {
 			return what, excuse(in, since, err)
@@ -627,7 +595,7 @@ func (o *owner) read(in *inode) (say, error) {
 	if !slices.Contains(may, got) && (in.owner.c == o.c || !mixed(got, may)) {
 		return what, violation("read %q of %s, want one of %q", got, short(in.gfid), may)
 	}
-	return says("read %s = %s", short(in.gfid), got), nil
+	return says("read %s = %q", short(in.gfid), got), nil
 }
 
 // mixed reports whether every byte, and the length, is from some possibility. A copy that
@@ -645,11 +613,7 @@ func mixed(got string, may []string) bool {
 	return true
 }
 
-func (o *owner) stat() (say, error) {
-	in := o.own()
-	if o.rng.IntN(2) == 0 {
-		in = o.anybodys()
-	}
+func (o *owner) stat(in *inode) (say, error) {
 	if in == nil {
 		return say{}, nil
 	}
@@ -684,12 +648,7 @@ func (in *inode) told(since point, a *fop.Iatt) error {
 }
 
 // lookup looks at a name of some owner, which may or may not be there.
-func (o *owner) lookup() (say, error) {
-	x, _ := pick(o.rng, o.s.owners)
-	p := place{o.s.shared[o.rng.IntN(len(o.s.shared))], fmt.Sprintf("o%d.f%d", x.id, o.rng.IntN(3))}
-	if q, ok := pick(o.rng, x.mine(fop.TypeReg)); ok && o.rng.IntN(2) == 0 {
-		p = q
-	}
+func (o *owner) lookup(x *owner, p place) (say, error) {
 	if o.c != x.c && !o.findsEarlyDir(p.dir) {
 		return say{}, nil
 	}
@@ -700,8 +659,8 @@ func (o *owner) lookup() (say, error) {
 }
 
 // findsEarlyDir looks a directory up by its name, if its mkdir was answered early. Bricks call its maker back for that
-// name only. A lookup by a GFID from the model, which no other client could know, would miss new files in it (arbiter,
-// seed 100015280). false: the directory was not found where it was made.
+// name only. A lookup by a GFID from the model, which no other client could know, would miss new files in it.
+// It returns false if the directory was not found where it was made.
 func (o *owner) findsEarlyDir(dir fop.GFID) bool {
 	in := o.s.inode(dir)
 	if in == nil || !in.wasMadeEarly() {
@@ -741,12 +700,9 @@ func (o *owner) seen(p place, since point, r *fop.LookupReply, err error, s *sim
 }
 
 // list lists a shared directory in small pieces and checks the owner's own names.
-func (o *owner) list() (say, error) {
-	d, _ := pick(o.rng, o.s.shared)
+func (o *owner) list(d fop.GFID, pause time.Duration) (say, error) {
 	what := says("list %s", short(d))
-	got, err := listAll(o.c, d, fmt.Sprintf("o%d.", o.id), func() {
-		time.Sleep(time.Duration(o.rng.IntN(int(100 * time.Millisecond))))
-	})
+	got, err := listAll(o.c, d, fmt.Sprintf("o%d.", o.id), func() { time.Sleep(pause) })
 	if err != nil {
 		return what, err
 	}

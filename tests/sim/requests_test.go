@@ -80,14 +80,16 @@ func describe(b *strings.Builder, v reflect.Value) {
 	}
 }
 
-// logTrace logs events, one a line. A request that a client sends to several bricks at once is one line, too.
-func logTrace(t testing.TB, trace []event) {
+func logTrace(t testing.TB, trace []event) { t.Log("\n" + strings.Join(formatTrace(trace), "\n")) }
+
+// formatTrace returns a line for each event. A request that a client sends to several bricks at once is one line, too.
+func formatTrace(trace []event) (lines []string) {
 	for len(trace) > 0 {
 		e := trace[0]
 		trace = trace[1:]
 		s, is := e.request()
 		if !is {
-			t.Log(e)
+			lines = append(lines, e.String())
 			continue
 		}
 		bricks, text := []string{s.brick()}, s.text()
@@ -99,8 +101,10 @@ func logTrace(t testing.TB, trace []event) {
 			bricks, trace = append(bricks, next.brick()), trace[1:]
 		}
 		slices.Sort(bricks)
-		t.Logf("%8.3f %s-b%s: %s", e.at.Seconds(), s.client(), strings.Join(bricks, ","), text)
+		e.say = says("%s-b%s: %s", s.client(), strings.Join(bricks, ","), text)
+		lines = append(lines, e.String())
 	}
+	return lines
 }
 
 func TestRequestsInReports(t *testing.T) {

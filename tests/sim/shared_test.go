@@ -1,18 +1,20 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"testing"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/gofs/gofs/tests/sim/scenario"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -21,15 +23,15 @@ import (
 
 // A sharer is what one client does to what is shared with others.
 type sharer struct {
-	*owner // for its client and its luck; it has no names of its own
+	*owner // for its client; it has no names of its own
 	log    *openFile
 }
 
 // The registers.
 const (
-	sharedNames = 3 // c0…: made, removed, renamed
-	sharedLinks = 2 // h0…: made as links of those, and removed
-	sharedFiles = 2
+	sharedNames = scenario.SharedNames // c0…: made, removed, renamed
+	sharedLinks = scenario.SharedLinks // h0…: made as links of those, and removed
+	sharedFiles = scenario.SharedFiles
 )
 
 // absent is the value of a name that refers to nothing; anything that of one that may
@@ -124,21 +126,21 @@ func (r *record) note(c *client, register string, call int64, t touch) {
 		Return: instant()})
 }
 
-// check has porcupine judge each register.
-func (r *record) check(t testing.TB) (ok bool) {
-	ok = true
-	for name, ops := range r.ops {
+// check has porcupine judge each register, and calls illegal for those whose history is not linearisable.
+func (r *record) check(illegal func(register string, history []string)) {
+	for _, name := range slices.Sorted(maps.Keys(r.ops)) {
+		ops := r.ops[name]
 		if porcupine.CheckOperationsTimeout(registers, ops, time.Minute) != porcupine.Illegal {
 			continue
 		}
-		ok = false
-		t.Errorf("what clients saw of %s is not linearisable:", name)
-		slices.SortFunc(ops, func(a, b porcupine.Operation) int { return int(a.Call - b.Call) })
+		slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
+		var history []string
 		for _, o := range ops {
-			t.Logf("  client %d %d-%d %v", o.ClientId, o.Call-ops[0].Call, o.Return-ops[0].Call, o.Input)
+			history = append(history,
+				fmt.Sprintf("  client %d %d-%d %v", o.ClientId, o.Call-ops[0].Call, o.Return-ops[0].Call, o.Input))
 		}
+		illegal(name, history)
 	}
-	return ok
 }
 
 func (t touch) String() string {
@@ -167,49 +169,36 @@ func (s *sim) share(rng *rand.Rand) {
 	}
 }
 
-func (s *sharer) run() {
-	for time.Since(s.s.start) < s.s.length() && !s.c.isDead() && !s.s.hasFailed() {
-		s.n++
-		at := time.Now()
-		what, err := s.step()
-		took := time.Since(at)
-		s.s.logf("client %d shares: %s: %v (%v)", s.c.id, what, err, took)
-		switch {
-		case s.c.isDead():
-		case isViolation(err):
-			s.s.fail("client %d, %s: %v", s.c.id, what, err)
-		case took > longest:
-			s.s.fail("client %d, %s took %v", s.c.id, what, took)
-		case s.s.small && fop.Errno(err) == syscall.ENOSPC: // a locked file does not move
-		case (s.s.calm || s.s.masked()) && err != nil:
-			s.s.fail("client %d, %s: %v, but a quorum was there", s.c.id, what, err)
-		}
-		if s.rng.IntN(2) == 0 {
-			time.Sleep(time.Duration(s.rng.IntN(int(time.Second))))
-		}
+// perform executes one step and checks its result.
+func (s *sharer) perform(st scenario.Step) {
+	switch what, err := s.attempt(st, s.step); {
+	case s.s.small && fop.Errno(err) == syscall.ENOSPC: // a locked file does not move
+	case (s.s.calm || s.s.masked()) && err != nil:
+		s.s.fail("%s %s: %v, but a quorum was there", st.Actor, what, err)
 	}
+}
+
+func (s *sharer) closeAll() {
 	if s.log != nil {
 		s.log.Close()
 	}
 }
 
-func (s *sharer) step() (say, error) {
-	if s.s.locked != nil && s.rng.IntN(4) == 0 {
+func (s *sharer) step(st scenario.Step) (say, error) {
+	switch st.Verb {
+	case "locked-append":
 		return s.turn()
-	}
-	switch k := s.rng.IntN(100); {
-	case k < 40:
-		return s.name()
-	case k < 50:
+	case "append":
 		return s.append()
+	case "create", "unlink", "rename", "link", "lookup":
+		return s.name(st)
 	}
-	return s.file()
+	return s.file(st)
 }
 
-// at is a shared name with its register.
-func (s *sharer) at(letter string, n int) (place, string) {
-	name := fmt.Sprint(letter, s.rng.IntN(n))
-	return place{s.s.shared[1], name}, name
+// at returns the place of a shared name.
+func (s *sharer) at(path scenario.Word) place {
+	return place{s.s.sharedDir("/shared0"), strings.TrimPrefix(string(path), "/shared0/")}
 }
 
 // outcome records what came of a change of a name: done, if it happened; refused, by what
@@ -278,12 +267,12 @@ func (s *sharer) outcomeLater(o *unsent, register string, call int64, err error,
 	return e
 }
 
-func (s *sharer) name() (say, error) {
-	p, register := s.at("c", sharedNames)
-	call := instant()
-	switch s.rng.IntN(6) {
-	case 0, 1:
-		g := gfid(s.rng)
+func (s *sharer) name(st scenario.Step) (say, error) {
+	p := s.at(st.Args[0])
+	register, call := p.name, instant()
+	switch st.Verb {
+	case "create":
+		g := s.newGFID()
 		var unsent unsent
 		r, err := s.c.Create(ctx, &fop.CreateReq{Req: reqLater(unsent.later), Parent: p.dir, Name: p.name, GFID: g,
 			Mode: 0o644, Flags: syscall.O_RDWR})
@@ -293,7 +282,10 @@ func (s *sharer) name() (say, error) {
 		v := short(g).String()
 		return says("create %v = %s", p, v), s.outcomeLater(&unsent, register, call, err, touch{made, v},
 			touch{tried, v}, map[syscall.Errno]touch{syscall.EEXIST: {exists, "something"}})
-	case 2:
+	case "unlink":
+		if strings.HasPrefix(p.name, "h") {
+			return s.removeLink(p, call)
+		}
 		var unsent unsent
 		r, err := s.c.Unlink(ctx, &fop.UnlinkReq{Req: reqLater(unsent.later), Parent: p.dir, Name: p.name})
 		s.noteHalfRemoved(p, err)
@@ -303,14 +295,10 @@ func (s *sharer) name() (say, error) {
 		}
 		return says("unlink %v", p), s.outcomeLater(&unsent, register, call, err, t, touch{tried, absent},
 			map[syscall.Errno]touch{syscall.ENOENT: {saw, absent}})
-	case 3:
-		to, _ := s.at("c", sharedNames)
-		return s.renameName(p, to, call)
-	case 4:
-		return s.linkName(p, call)
-	}
-	if s.rng.IntN(3) == 0 {
-		p, register = s.at("h", sharedLinks)
+	case "rename":
+		return s.renameName(p, s.at(st.Args[1]), call)
+	case "link":
+		return s.linkName(p, s.at(st.Args[1]), call)
 	}
 	r, err := s.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
 	t := touch{saw, absent}
@@ -360,7 +348,7 @@ func (s *sharer) renameName(from, to place, call int64) (say, error) {
 
 // noteHalfRemoved looks at the disks after an unlink of p, or a rename over it, that ended with err. The file may have
 // lost its only good copy, which is no split-brain: healing ends the removal. The directory's good copies do not always
-// tell that, as the brick that lost the file may be blamed for other names later (arbiter, seed 100010173).
+// tell that, as the brick that lost the file may be blamed for other names later.
 //
 // A file that a brick has never got is noted, too. Only the check for split-brain leaves these files out.
 func (s *sharer) noteHalfRemoved(p place, err error) {
@@ -392,19 +380,20 @@ func (r *record) mayBeIdle(reply *fop.RenameReply) bool {
 	return !reply.Replaced.Known() && reply.Iatt.Nlink > 1 && r.openRenames.Load() > 0
 }
 
-// linkName makes a link of what is found under a name, or removes one.
-func (s *sharer) linkName(from place, call int64) (say, error) {
-	to, register := s.at("h", sharedLinks)
-	if s.rng.IntN(2) == 0 {
-		r, err := s.c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: to.dir, Name: to.name})
-		s.noteHalfRemoved(to, err)
-		var t touch
-		if err == nil {
-			t = touch{took, short(r.Iatt.GFID).String()}
-		}
-		return says("unlink %v", to), s.outcome(register, call, err, t, touch{tried, absent},
-			map[syscall.Errno]touch{syscall.ENOENT: {saw, absent}})
+// removeLink removes a name that linkName created, without write-back.
+func (s *sharer) removeLink(to place, call int64) (say, error) {
+	r, err := s.c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: to.dir, Name: to.name})
+	s.noteHalfRemoved(to, err)
+	var t touch
+	if err == nil {
+		t = touch{took, short(r.Iatt.GFID).String()}
 	}
+	return says("unlink %v", to), s.outcome(to.name, call, err, t, touch{tried, absent},
+		map[syscall.Errno]touch{syscall.ENOENT: {saw, absent}})
+}
+
+// linkName creates a link to the file that it finds under a name.
+func (s *sharer) linkName(from, to place, call int64) (say, error) {
 	what := says("link %v as %v", from, to)
 	found, err := s.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: from.dir, Name: from.name})
 	if err != nil {
@@ -414,19 +403,19 @@ func (s *sharer) linkName(from place, call int64) (say, error) {
 	_, err = s.c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: to.dir, Name: to.name})
 	v := short(g).String()
 	gone := touch{} // somebody was faster
-	return what, s.outcome(register, call, err, touch{made, v}, touch{tried, v},
+	return what, s.outcome(to.name, call, err, touch{made, v}, touch{tried, v},
 		map[syscall.Errno]touch{syscall.EEXIST: {exists, "something"}, syscall.ESTALE: gone, syscall.ENOENT: gone})
 }
 
 // file changes or reads an attribute, or the content, of a shared file.
-func (s *sharer) file() (say, error) {
-	i := s.rng.IntN(sharedFiles)
+func (s *sharer) file(st scenario.Step) (say, error) {
+	i := st.Args[0].Number()
 	g := s.s.files[i]
 	call := instant()
 	only := map[syscall.Errno]touch{}
-	switch s.rng.IntN(7) {
-	case 0, 1:
-		text := fmt.Sprintf("%04d%04d", s.id, s.n)
+	switch st.Verb {
+	case "write":
+		text := fmt.Sprintf("%09d", s.due.Microseconds())
 		r, err := s.c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
 		var unsent unsent
 		if err == nil {
@@ -438,19 +427,19 @@ func (s *sharer) file() (say, error) {
 		}
 		return says("write s%d %s", i, text), s.outcomeLater(&unsent, fmt.Sprint("data", i), call, err,
 			touch{set, text}, touch{tried, text}, only)
-	case 2:
+	case "truncate":
 		_, err := s.c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g})
 		return says("truncate s%d", i), s.outcome(fmt.Sprint("data", i), call, err, touch{set, ""}, touch{tried, ""},
 			only)
-	case 3:
-		mode := s.rng.Uint32N(0o777)
+	case "chmod":
+		mode := st.Args[1].Mode()
 		v := fmt.Sprintf("%o", mode)
 		var unsent unsent
 		_, err := s.c.Setattr(ctx, &fop.SetattrReq{Req: reqLater(unsent.later), GFID: g, Valid: fop.SetMode,
 			Mode: mode})
 		return says("setattr s%d %s", i, v), s.outcomeLater(&unsent, fmt.Sprint("mode", i), call, err, touch{set, v},
 			touch{tried, v}, only)
-	case 4:
+	case "setxattr":
 		v := s.stamp()
 		_, err := s.c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g,
 			Xattrs: []fop.Xattr{{Name: "user.x", Value: []byte(v)}}})
@@ -501,7 +490,7 @@ func unexpected(err error) error {
 
 // append adds a line to the file to which all sharers do.
 func (s *sharer) append() (say, error) {
-	text := fmt.Sprintf("%03d.%03d\n", s.id, s.n)
+	text := s.stamp()
 	what := says("append %s", text)
 	if s.log == nil {
 		r, err := s.c.Open(ctx, &fop.OpenReq{Req: req(), GFID: s.s.files[sharedFiles],

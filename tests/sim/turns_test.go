@@ -97,7 +97,8 @@ func (s *sim) tree(c *client) string {
 		if err != nil {
 			s.t.Fatalf("listing %s: %v", prefix, err)
 		}
-		for name, h := range names {
+		for _, name := range sortedNames(names) {
+			h := names[name]
 			r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: g, Name: name})
 			if err != nil {
 				out = append(out, fmt.Sprintf("%s%s: %v", prefix, name, err))

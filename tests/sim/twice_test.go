@@ -5,7 +5,6 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -13,23 +12,6 @@ import (
 )
 
 // Two losses of power, one soon after the other, with all that matters in between.
-
-// script runs f over a set of which nothing happens by itself.
-func script(t *testing.T, c config, f func(s *sim)) {
-	collectGarbage()
-	synctest.Test(t, func(t *testing.T) {
-		s := &sim{t: t, conf: c, seed: 1, start: time.Now(), byGFID: map[fop.GFID]*inode{}, record: newRecord(),
-			latency: 20 * time.Microsecond}
-		for i := range c.bricks {
-			s.bricks = append(s.bricks, newBrick(t, c.isArbiter(i), nil))
-		}
-		s.connectConfirmers()
-		if *requestsFlag {
-			defer func() { logTrace(t, s.trace) }()
-		}
-		f(s)
-	})
-}
 
 // forgetful loses all that is not durable.
 func forgetful() *rand.Rand {
@@ -87,7 +69,7 @@ func (s *sim) healAll() {
 	}
 	for _, g := range s.pending(s.confirmer) {
 		o, err := s.confirmer.Inode(ctx, g)
-		s.t.Errorf("%s is not healed: %+v, %v", short(g), o, err)
+		s.fail("%s is not healed: %+v, %v", short(g), o, err)
 	}
 }
 
