@@ -41,7 +41,7 @@ demo-stop:
 
 # The first tier needs no root and installs nothing. Go skips the packages that have not changed since they last passed.
 unit:
-	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/sim
+	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/sim/...
 
 # The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
 RUN     ?= .
