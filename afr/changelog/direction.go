@@ -34,12 +34,13 @@ const (
 //     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
 //  4. If different bricks decided the two names of a cut rename, both could go. So for names, the copies of
 //     blamedInDoubt are sources, too (tests/sim: TestDenseFaults, seeds 586 and 880).
+//  5. There are no sources once a full heal has marked the copies as Diverged.
 //
 // TestDirectionKeepsWhatWasAcknowledged makes random changes, and looks for a source that lacks one.
 func (m *Matrix) Direct(k Class) Direction {
 	src := m.Replied & m.holders(k) &^ m.Blamed(k)
 	switch _, blind := m.unknowing(); {
-	case blind:
+	case blind, m.HasDiverged(k):
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
@@ -91,6 +92,21 @@ func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
 // Restarted is what a copy without a name adds to its blame of itself when its brick starts. It may have missed changes
 // of which the blame has gone with other copies. While too few are gone for that, it can still be a source (fewBlame).
 const Restarted = 1 << 16
+
+// Diverged is the count with which each copy blames itself when a full heal finds a difference that neither marks nor a
+// majority can decide. One such mark is enough for a split-brain. With an ordinary count, a healer that was interrupted
+// after marking the first copy would have made the second one the source.
+const Diverged = 1<<20 + 1
+
+// HasDiverged reports whether a copy carries the Diverged mark for class k.
+func (m *Matrix) HasDiverged(k Class) bool {
+	for i := range m.Replied.Each {
+		if m.Pending[i][i][k] == Diverged {
+			return true
+		}
+	}
+	return false
+}
 
 // SharedByQuorum is added to a counter to say that a quorum blames the child. A client does so before it removes a file
 // whose copies are not all good. The removal may come to one copy only, and take that copy's blame along.

@@ -28,6 +28,12 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 
 	// 2. Which copy is right?
 	has, known := j.readXattrs(ctx, l, c)
+	if has.undecidable(known) {
+		if known == c.m.Replied {
+			j.reportDiverged(ctx, l, c, known, changelog.Metadata)
+		}
+		return done, nil
+	}
 	d := c.m.Direct(changelog.Metadata)
 	from := j.attrSource(has, known, &d)
 	if from < 0 {

@@ -109,7 +109,7 @@ func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repai
 func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	d := c.m.Direct(changelog.Data)
 	stored := c.m.Replied & j.h.stores()
-	if !j.full && !c.m.Marked(changelog.Data) {
+	if !c.m.Marked(changelog.Data) {
 		return nil
 	}
 	t := &transfer{j: j, trusted: d.Sources}
@@ -132,7 +132,7 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 			d.Sources, d.Differ = clean, false // the dirty ones may have more, which was never acknowledged
 		}
 		t.from = largest(c, d.Sources)
-		if d.Differ || j.full {
+		if d.Differ {
 			d.Sources = changelog.Of(t.from)
 		}
 	}

@@ -34,6 +34,7 @@
 //
 //   - A mark is subtracted only after what it stands for is on the disks of all copies that are called equal.
 //     Subtracted are the counters that were read, no more: what is missed meanwhile stays marked.
+//   - Where no mark explains a difference, only a majority may overwrite a copy (verify.go).
 //   - A quorum of bricks is enough. A brick that is away keeps its marks, and stays blamed.
 //   - An inode that has a right name anywhere is not lost with its last name on a sink. It is moved to its right place
 //     there, or waits for it under a name of the healer's, .gofs-heal-<gfid> (moveAway in name_remove.go).

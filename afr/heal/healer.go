@@ -127,6 +127,8 @@ type Outcome struct {
 	Weakened []fop.GFID
 	// Why says what is missing, if Kind is greater than Healed.
 	Why string
+	// Finding describes, for the operator, a difference that Compare found and that no mark explained.
+	Finding string
 }
 
 // add joins another outcome of the same inode.

@@ -16,8 +16,7 @@ func (h *Healer) Inode(ctx context.Context, g fop.GFID) (Outcome, error) {
 	return h.inode(ctx, g, false, -1)
 }
 
-// Compare is Inode for an inode whose marks may be missing: all its copies are compared, as if a client had died while
-// it changed the inode.
+// Compare is Inode for a full heal: it also looks for differences that no mark records (verify.go).
 func (h *Healer) Compare(ctx context.Context, g fop.GFID) (Outcome, error) {
 	return h.inode(ctx, g, true, -1)
 }
@@ -156,6 +155,12 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 
 // attributesAndData heals what the lock of a whole inode guards: its attributes, and the data of a file.
 func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
+	if j.full && typ == fop.TypeReg {
+		if ok, err := j.verifyData(ctx); !ok {
+			return err
+		}
+	}
+
 	// Under the lock that clients take, too, nothing changes. So the copies are looked at again. A brick that has
 	// come meanwhile may have an inode of another type, which would count as healed (rebalanced replica 3, seed 20435).
 	l := j.h.newLock(j.gfid)

@@ -216,8 +216,8 @@ func TestTimesOfADirectory(t *testing.T) {
 	r.wantEqual()
 }
 
-// TestDispute: all three bricks have another file under one name, and no mark tells of it. A program gets EIO. The
-// healer that looks at marks leaves it; Compare (heal full) keeps what the first brick has.
+// TestDispute: each brick has a different file under the same name, and nothing is marked. Applications get EIO, and a
+// full heal keeps all three files until the operator chooses one.
 func TestDispute(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	var first fop.GFID
@@ -246,9 +246,8 @@ func TestDispute(t *testing.T) {
 			t.Errorf("without marks: %v, %v", o, err)
 		}
 	}
-	if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.NamesMade != 2 || o.NamesRemoved != 2 {
-		t.Errorf("comparing all names: %v, %v", o, err)
-	}
+	r.wantSplitBrain(fop.RootGFID)
+	must(t, r.healer.Resolve(ctx, fop.RootGFID, heal.Resolution{How: heal.SourceChild, Child: 0}))
 	r.remount()
 	if g, err := lookup(); err != nil || g != first {
 		t.Errorf("the name is %v, %v, want the first brick's file", g, err)

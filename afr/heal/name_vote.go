@@ -12,6 +12,10 @@ import (
 // vote decides what the name is to refer to: changelog.NameVote has the rules. What follows here are the questions that
 // it asks about the inodes. mustWait: one of them has no answer now, and the name is postponed.
 func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
+	if n.undecidable() {
+		n.decision = changelog.Decision{Conflict: true}
+		return false
+	}
 	v := changelog.NameVote{
 		N:           len(n.h.children),
 		Seen:        n.seen,

@@ -328,7 +328,9 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 // conclude subtracts the marks that were seen first, unless some name has to wait. recorded are names that copies had
 // recorded as missed. The lock may be given up.
 func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
-	if d.conflict {
+	if d.conflict && d.unmarked() {
+		d.job.reportDiverged(ctx, d.held, d.copies, d.voters, changelog.Entry)
+	} else if d.conflict {
 		d.job.out.note(SplitBrain, "the replicas have different inodes under the same name, with no majority")
 	}
 	if d.later || d.conflict {

@@ -288,6 +288,9 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 	if ctx.Err() != nil {
 		return nil
 	}
+	if r.Finding != "" {
+		c.s.log.Warn("a full heal found a problem", "path", c.s.path(ctx, c.child, g), "gfid", g, "problem", r.Finding)
+	}
 	c.count(t, g, r, err)
 	if full { // the walk comes to them
 		return nil
