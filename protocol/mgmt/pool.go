@@ -48,6 +48,10 @@ var (
 	// MemberReadmit tells a node to forget its log and to be given the pool's anew.
 	MemberReadmit = Method[JoinReq, None]{"peer readmit", Members}
 
+	// MemberUsedBricks returns those of a node's prospective bricks that are not empty.
+	MemberUsedBricks = Method[NewBricksReq, []UsedBrick]{"peer used bricks", Members}
+	// MemberScanBricks refuses prospective bricks that use a GlusterFS feature that gofs lacks. It returns warnings.
+	MemberScanBricks = Method[NewBricksReq, []string]{"peer scan bricks", Members}
 	// MemberPrepare makes and marks the directories of new bricks on a node.
 	MemberPrepare = Method[PrepareReq, None]{"peer prepare", Members}
 	// MemberUnprepare takes back what MemberPrepare did for the command with this name (PrepareReq.Order), if the
@@ -140,6 +144,16 @@ type CommitReply struct {
 	NotLeader bool   `json:"notLeader,omitempty"` // nothing was done
 	Refusal   string `json:"refusal,omitempty"`   // it does not fit the state
 	Unknown   string `json:"unknown,omitempty"`   // why it is not known whether it was done
+}
+
+// NewBricksReq names the prospective bricks of a new volume. Each node looks at its own.
+type NewBricksReq struct {
+	Bricks []Brick `json:"bricks"`
+}
+
+// UsedBrick is a prospective brick that already holds something.
+type UsedBrick struct {
+	Brick
 }
 
 // PrepareReq asks to prepare bricks of a volume.

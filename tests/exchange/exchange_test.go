@@ -49,6 +49,11 @@ func TestExchange(t *testing.T) {
 	}
 }
 
+func TestTakeover(t *testing.T) {
+	tier.All(t)
+	run(t, "checked", "takeover.sh")
+}
+
 // TestUnhealed: what a brick missed under one, the other heals, and the first agrees.
 func TestUnhealed(t *testing.T) {
 	t.Parallel()

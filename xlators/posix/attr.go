@@ -196,6 +196,11 @@ func (b *brick) load(in *inode) {
 	var buf [256]byte
 	in.bare, in.xs, in.hasMd, in.defACL = true, nil, false, nil
 	for _, n := range names {
+		if !in.unfit && (n == fop.FragmentXattr || n == fop.ShardXattr || n == fop.BadFileXattr) {
+			in.unfit = true
+			b.log.Error("not serving a file that GlusterFS marked as corrupt, sharded or erasure-coded; restore it "+
+				"from a good copy", "handle", in.path, "xattr", n)
+		}
 		if forClients(n) {
 			in.bare = false
 			if n != fop.ACLDefault {
@@ -221,6 +226,15 @@ func (b *brick) load(in *inode) {
 		}
 	}
 	in.loaded = true
+}
+
+// unfitToServe reports whether GlusterFS has marked the file's bytes on this brick as something other than its
+// contents. Volume creation refuses such bricks, but GlusterFS may have served the brick again since then.
+func (b *brick) unfitToServe(in *inode) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	b.load(in)
+	return in.unfit
 }
 
 // cache remembers the value of a cachedName. in.mu is held.

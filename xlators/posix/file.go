@@ -68,6 +68,9 @@ func (b *brick) openFile(in *inode, flags int) (*file, error) {
 	default:
 		return nil, syscall.ENXIO
 	}
+	if b.unfitToServe(in) {
+		return nil, syscall.EIO
+	}
 	at := flags & unix.O_APPEND
 	flags = flags&fileFlags | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	// Under the stripe, so that an unlink of the last name either sees this open or is

@@ -80,7 +80,7 @@ func (b *brick) lookupGFID(q *fop.LookupReq) (*fop.LookupReply, error) {
 
 // content adds to a lookup's answer the content of a regular file of at most limit bytes.
 func (b *brick) content(in *inode, limit uint32, r *fop.LookupReply) error {
-	if limit == 0 || in.typ != fop.TypeReg || r.Iatt.Size > uint64(limit) {
+	if limit == 0 || in.typ != fop.TypeReg || r.Iatt.Size > uint64(limit) || b.unfitToServe(in) {
 		return nil
 	}
 	if r.HasContent = true; r.Iatt.Size == 0 {

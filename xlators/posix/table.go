@@ -53,6 +53,7 @@ type inode struct {
 	dirty  bool        // md is newer than the disk's; it is, or is about to be, on dirtyList
 	xs     []fop.Xattr // all xattrs with a cachedName; a nil Value is on disk only
 	bare   bool        // no xattr that a client may see
+	unfit  bool        // see unfitToServe
 	defACL []byte      // system.posix_acl_default
 }
 

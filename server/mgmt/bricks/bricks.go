@@ -72,6 +72,8 @@ func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, 
 	mgmt.HostAddresses.Handle(routes, func(ctx context.Context, q *mgmt.NameReq) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", q.Name)
 	})
+	mgmt.MemberUsedBricks.Handle(routes, b.survey)
+	mgmt.MemberScanBricks.Handle(routes, b.scan)
 	mgmt.MemberPrepare.Handle(routes, mgmt.Done(b.prepare))
 	mgmt.MemberUnprepare.Handle(routes, mgmt.Done(b.unprepare))
 	mgmt.MemberCheckStart.Handle(routes, mgmt.Done(b.checkStart))

@@ -56,19 +56,15 @@ func keepAccess(v *store.Volume) error {
 }
 
 // takeOverAccess sets the options about access that GlusterFS's definition of a volume has, if the two share a brick.
-// It has lines KEY=VALUE, and for /data/b on s1 the line brick-0=s1:-data-b.
 func takeOverAccess(g *volgen.Volume, info string) error {
-	found, shared := map[string]string{"auth.allow": "*"}, false
+	found := map[string]string{"auth.allow": "*"}
 	for line := range strings.Lines(info) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		if volgen.IsAccess(key) {
 			found[key] = value
 		}
-		shared = shared || strings.HasPrefix(key, "brick-") && slices.ContainsFunc(g.Bricks, func(b volgen.Brick) bool {
-			return strings.HasSuffix(value, ":"+strings.ReplaceAll(b.Path, "/", "-"))
-		})
 	}
-	if !shared {
+	if !sharesBrick(g, info) {
 		return nil
 	}
 	for key, value := range found {

@@ -32,6 +32,10 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 	if err != nil {
 		return nil, err
 	}
+	warning, err := vs.takeOver(ctx, v)
+	if err != nil {
+		return nil, err
+	}
 	if !q.Force {
 		if err := checkSpread(v); err != nil {
 			return nil, err
@@ -49,7 +53,8 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 		vs.unprepare(v, order)
 		return nil, err
 	}
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Note: volgen.OpenNote(volfiles.Definition(v))}, nil
+	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning,
+		Note: volgen.OpenNote(volfiles.Definition(v))}, nil
 }
 
 // CheckName repeats what the command line checks, for other clients.

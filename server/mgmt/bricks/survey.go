@@ -1,0 +1,150 @@
+package bricks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pkg/xattr"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// ScanTime limits the search for GlusterFS features that gofs lacks, since a large brick would take hours. Erasure
+// coding shows on every file, and shards, quota and corrupt copies in fixed places, so only WORM files can be missed.
+const ScanTime = 10 * time.Second
+
+// shardDirHandle is the handle of /.shard, to which GlusterFS gives a fixed GFID.
+const shardDirHandle = fop.HiddenDir + "/be/31/be318638-e8a0-4c6d-977d-7a937aa84806"
+
+// copyInstead is the advice for a GlusterFS volume that cannot be taken over.
+const copyInstead = "Create a new volume on empty bricks and copy the data from a GlusterFS mount"
+
+// survey answers mgmt.MemberUsedBricks.
+func (b *Bricks) survey(_ context.Context, q *mgmt.NewBricksReq) (used []mgmt.UsedBrick, err error) {
+	for _, brick := range q.Bricks {
+		if brick.NodeID != b.pool.Self() || b.pool.State().Overlap(brick.NodeID, brick.Path) != "" {
+			continue
+		}
+		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
+			used = append(used, mgmt.UsedBrick{Brick: brick})
+		}
+	}
+	return used, nil
+}
+
+// scan answers mgmt.MemberScanBricks.
+func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, ScanTime)
+	defer cancel()
+	warnings := make([]string, len(q.Bricks))
+	group, ctx := errgroup.WithContext(ctx)
+	for i, brick := range q.Bricks {
+		if brick.NodeID != b.pool.Self() {
+			continue
+		}
+		group.Go(func() error {
+			switch err := scanBrick(ctx, brick.Path); {
+			case errors.Is(err, context.DeadlineExceeded):
+				warnings[i] = fmt.Sprintf("%s is too large to check every file; if it has WORM files, gofs will not "+
+					"protect them\n", brick.Name())
+			case err != nil:
+				return mgmt.Errorf("Brick %s cannot be used, even with force: %v", brick.Name(), err)
+			}
+			return nil
+		})
+	}
+	return warnings, group.Wait()
+}
+
+// scanBrick returns an error that names the first unsupported feature found on the brick in dir.
+func scanBrick(ctx context.Context, dir string) error {
+	if _, err := os.Lstat(filepath.Join(dir, shardDirHandle)); err == nil {
+		return checkXattr(dir, fop.ShardXattr)
+	}
+	corrupt, _ := os.ReadDir(filepath.Join(dir, fop.HiddenDir, "quarantine")) // exists only with bitrot detection
+	for _, e := range corrupt {
+		if g, err := fop.ParseGFID(e.Name()); err == nil {
+			if err := scanInode(fop.HandlePath(dir, g)); err != nil {
+				return err
+			}
+		}
+	}
+	if err := scanInode(dir); err != nil {
+		return err
+	}
+	return scanTree(ctx, dir)
+}
+
+// scanTree checks everything below dir. It reads directories in batches, because they can have millions of entries.
+func scanTree(ctx context.Context, dir string) error {
+	f, err := os.OpenFile(dir, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for {
+		entries, err := f.ReadDir(256)
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			path := filepath.Join(dir, e.Name())
+			err := scanInode(path)
+			if err == nil && e.IsDir() && e.Name() != fop.HiddenDir {
+				err = scanTree(ctx, path)
+			}
+			if err != nil && !errors.Is(err, unix.ENAMETOOLONG) { // a volume can be deeper than PATH_MAX
+				return err
+			}
+		}
+	}
+}
+
+func scanInode(path string) error {
+	names, err := xattr.LList(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTSUP) {
+		return err
+	}
+	for _, name := range names {
+		if err := checkXattr(path, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkXattr returns an error if an xattr of path belongs to a GlusterFS feature that gofs lacks.
+func checkXattr(path, name string) error {
+	switch {
+	case strings.HasPrefix(name, "trusted.ec."):
+		return fmt.Errorf("%s belongs to a dispersed volume, whose fragments gofs cannot decode. %s", path, copyInstead)
+	case strings.HasPrefix(name, "trusted.glusterfs.shard."):
+		return fmt.Errorf("%s uses sharding, and gofs cannot reassemble sharded files. %s", path, copyInstead)
+	case name == "trusted.worm_file", name == "trusted.reten_state":
+		return fmt.Errorf("%s is a WORM file, which gofs would not protect from changes. %s", path, copyInstead)
+	case strings.HasPrefix(name, "trusted.glusterfs.quota.limit-"),
+		strings.HasPrefix(name, "trusted.glusterfs.quota.size"):
+		return fmt.Errorf("%s uses quota, which gofs would not enforce. Run gluster volume quota VOL disable, and "+
+			"wait until GlusterFS has removed the xattr %s", path, name)
+	case name == fop.BadFileXattr:
+		return fmt.Errorf("bitrot detection has marked %s as corrupt. Restore the files listed by gluster volume "+
+			"bitrot VOL scrub status first", path)
+	}
+	return nil
+}

@@ -1,0 +1,71 @@
+package mgmt
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/pkg/xattr"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// glusterBrick creates a directory that looks like a brick of the GlusterFS volume with this ID, and holds one file.
+func (n *testNode) glusterBrick(t *testing.T, name string, id fop.GFID, file string) string {
+	dir := filepath.Join(n.dir, name)
+	file = filepath.Join(dir, file)
+	if err := errors.Join(os.MkdirAll(dir+"/.glusterfs/changelogs", 0o700), os.MkdirAll(filepath.Dir(file), 0o755),
+		os.WriteFile(file, nil, 0o644), xattr.Set(dir, fop.VolumeIDXattr, id[:]),
+		xattr.Set(dir, fop.GFIDXattr, fop.RootGFID[:])); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func hasVolumeID(dir string, id fop.GFID) bool {
+	got, _ := xattr.Get(dir, fop.VolumeIDXattr)
+	return bytes.Equal(got, id[:])
+}
+
+// The names in this test were observed on bricks of GlusterFS 10.3.
+func TestTakeoverRefusesMissingFeatures(t *testing.T) {
+	n := testNodes(t, 171, 2)
+	mustProbe(t, n[0], n[1])
+	const listed = "70ed72b3-d982-404b-a7ba-d7262fff2c92" // in the index of corrupt files, where it may be stale
+	for i, c := range []struct{ file, on, attr, refusal string }{
+		{"d/f", "d/f", "trusted.ec.config", "dispersed"},
+		{"d/f", "d/f", "trusted.glusterfs.shard.block-size", "sharding"},
+		{".glusterfs/be/31/be318638-e8a0-4c6d-977d-7a937aa84806", "", "user.a", "sharding"},
+		{"f", "", "trusted.glusterfs.quota.size.1", "quota"},
+		{"d/f", "d", "trusted.glusterfs.quota.limit-set.1", "quota"},
+		{"f", "f", "trusted.worm_file", "WORM"},
+		{"f", "f", "trusted.reten_state", "WORM"},
+		{"f", "f", "trusted.bit-rot.bad-file", "bitrot"},
+		{".glusterfs/70/ed/" + listed, ".glusterfs/70/ed/" + listed, "trusted.bit-rot.bad-file", "bitrot"},
+		{".glusterfs/quarantine/stub-00000000-0000-0000-0000-000000000008", "", "user.a", ""},
+		{".shard/f", ".shard/f", "trusted.bit-rot.signature", ""},
+	} {
+		name, id := fmt.Sprint("v", i), fop.NewGFID()
+		t.Run(name, func(t *testing.T) {
+			plain, dir := n[0].glusterBrick(t, name, id, "f"), n[1].glusterBrick(t, name, id, c.file)
+			n[1].glusterBrick(t, name, id, ".glusterfs/quarantine/"+listed)
+			if err := xattr.Set(filepath.Join(dir, c.on), c.attr, []byte("1")); err != nil {
+				t.Fatal(err)
+			}
+			err := n[0].create(name, 2, n[0].brick(name), n[1].brick(name))
+			if c.refusal == "" {
+				if err != nil {
+					t.Error(err)
+				}
+				return
+			}
+			wantRefusal(t, err, c.refusal)
+			if !hasVolumeID(plain, id) || !hasVolumeID(dir, id) {
+				t.Error("the volume ID was changed")
+			}
+		})
+	}
+}

@@ -1,0 +1,83 @@
+package volumes
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
+)
+
+// usedBricks returns the bricks of the new volume v that already hold something.
+func (vs *Volumes) usedBricks(ctx context.Context, v *store.Volume) (used []mgmt.UsedBrick, err error) {
+	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{}
+	for i := range v.Bricks {
+		q.Bricks = append(q.Bricks, bricks.Describe(v, i))
+	}
+	answers, errs := pool.Each(ctx, vs.pool, nodes, bricks.PrepareTime, mgmt.MemberUsedBricks, q)
+	for _, node := range nodes {
+		used = append(used, answers[node]...)
+	}
+	return used, vs.pool.FirstRefusal(nodes, errs, pool.Staging)
+}
+
+// takeOver checks that gofs can serve whatever the bricks of the new volume v already hold. It changes no brick.
+func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning string, err error) {
+	used, err := vs.usedBricks(ctx, v)
+	if err != nil || len(used) == 0 {
+		return "", err
+	}
+	if err := checkWORM(glusterVolumes, volfiles.Definition(v)); err != nil {
+		return "", err
+	}
+	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{}
+	for _, b := range used {
+		q.Bricks = append(q.Bricks, b.Brick)
+	}
+	warnings, errs := pool.Each(ctx, vs.pool, nodes, 2*bricks.ScanTime, mgmt.MemberScanBricks, q)
+	for _, node := range nodes {
+		warning += strings.Join(warnings[node], "")
+	}
+	return warning, vs.pool.FirstRefusal(nodes, errs, pool.Staging)
+}
+
+// checkWORM refuses bricks of a WORM volume. Volume-level WORM leaves no trace on the bricks, so it can only be found
+// in the definitions that GlusterFS keeps in dir.
+func checkWORM(dir string, g *volgen.Volume) error {
+	files, _ := filepath.Glob(filepath.Join(dir, "*", "info"))
+	for _, file := range files {
+		info, err := os.ReadFile(file)
+		if err != nil || !sharesBrick(g, string(info)) {
+			continue
+		}
+		for line := range strings.Lines(string(info)) {
+			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+			if (key == "features.worm" || key == "features.worm-file-level") &&
+				slices.Contains([]string{"on", "yes", "true", "enable", "1"}, strings.ToLower(value)) {
+				return mgmt.Errorf("According to %s, these bricks belong to a WORM volume, which gofs would not "+
+					"protect from changes. If you no longer need that, turn %s off in GlusterFS first", file, key)
+			}
+		}
+	}
+	return nil
+}
+
+// sharesBrick reports whether GlusterFS's definition of a volume lists one of the bricks of g. The definition consists
+// of KEY=VALUE lines, such as brick-0=s1:-data-b for /data/b on s1.
+func sharesBrick(g *volgen.Volume, info string) bool {
+	for line := range strings.Lines(info) {
+		if strings.HasPrefix(line, "brick-") && slices.ContainsFunc(g.Bricks, func(b volgen.Brick) bool {
+			return strings.HasSuffix(strings.TrimSpace(line), ":"+strings.ReplaceAll(b.Path, "/", "-"))
+		}) {
+			return true
+		}
+	}
+	return false
+}

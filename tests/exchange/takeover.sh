@@ -1,0 +1,42 @@
+#!/bin/bash
+# takeover.sh GOFS: which bricks of real GlusterFS gofs accepts, and what it leaves of the old volume.
+GOFS=$1
+. "$(dirname "$0")/setup.sh"
+
+old() { gluster --mode=script volume "$@"; }
+new() { $GOFS --mode=script volume "$@"; }
+
+populate() { # populate VOLUME
+	old start $1
+	eventually mount -t glusterfs $A:/$1 $M
+	echo text >$M/file
+	eventually umount $M
+	old stop $1
+}
+
+refused() { # refused REASON ARGUMENT...
+	if new create "${@:2}" force >$W/out 2>&1 || ! grep "$1" $W/out; then
+		echo "not refused because of $1: $(cat $W/out)"
+		exit 1
+	fi
+}
+
+glusterd -N >$W/glusterd.out 2>&1 &
+GLUSTERD=$!
+eventually gluster --mode=script pool list
+old create e disperse 3 $A:$W/b{1,2,3}/e force
+for v in s w v; do old create $v $A:$W/b1/$v force; done
+old set s features.shard on
+old set w features.worm on
+for v in e s w v; do populate $v; done
+kill $GLUSTERD
+wait $GLUSTERD || true
+
+TYPE="" BRICKS=$A:$W/b1/v
+gofs_up
+grep -q text $M/file
+refused dispersed e replica 3 $A:$W/b{1,2,3}/e
+refused sharding s $A:$W/b1/s
+refused WORM renamed $A:$W/b1/w
+gofs_down
+echo checked
