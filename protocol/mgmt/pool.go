@@ -154,6 +154,7 @@ type NewBricksReq struct {
 // UsedBrick is a prospective brick that already holds something.
 type UsedBrick struct {
 	Brick
+	GlusterID string `json:"glusterID,omitempty"` // its volume ID, if it comes from GlusterFS
 }
 
 // PrepareReq asks to prepare bricks of a volume.

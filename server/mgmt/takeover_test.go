@@ -69,3 +69,21 @@ func TestTakeoverRefusesMissingFeatures(t *testing.T) {
 		})
 	}
 }
+
+func TestTakeoverKeepsVolumeID(t *testing.T) {
+	n := testNodes(t, 172, 2)
+	mustProbe(t, n[0], n[1])
+	id := fop.NewGFID()
+	old := n[1].glusterBrick(t, "old", id, "f")
+	n[0].glusterBrick(t, "other", fop.NewGFID(), "f")
+	wantRefusal(t, n[0].create("v", 2, n[0].brick("other"), n[1].brick("old")), "different GlusterFS volumes")
+
+	err := n[0].create("v", 1, n[0].brick("empty"), n[1].brick("old"))
+	if err != nil || !hasVolumeID(old, id) || !hasVolumeID(filepath.Join(n[0].dir, "empty"), id) {
+		t.Errorf("the volume ID was not kept: %v", err)
+	}
+	spare := n[0].glusterBrick(t, "spare", id, "f")
+	if err := n[0].create("w", 1, n[0].brick("spare")); err != nil || hasVolumeID(spare, id) {
+		t.Errorf("a second volume did not get an ID of its own: %v", err)
+	}
+}

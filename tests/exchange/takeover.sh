@@ -38,5 +38,14 @@ grep -q text $M/file
 refused dispersed e replica 3 $A:$W/b{1,2,3}/e
 refused sharding s $A:$W/b1/s
 refused WORM renamed $A:$W/b1/w
+echo more >>$M/file
 gofs_down
+
+# The old glusterd, with its old configuration, still accepts the brick.
+glusterd -N >$W/glusterd.out 2>&1 &
+eventually gluster --mode=script pool list
+old start v
+eventually mount -t glusterfs $A:/v $M
+grep -q more $M/file
+eventually umount $M
 echo checked

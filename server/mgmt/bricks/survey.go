@@ -36,10 +36,20 @@ func (b *Bricks) survey(_ context.Context, q *mgmt.NewBricksReq) (used []mgmt.Us
 			continue
 		}
 		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
-			used = append(used, mgmt.UsedBrick{Brick: brick})
+			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path)})
 		}
 	}
 	return used, nil
+}
+
+// glusterID returns the volume ID of a brick that GlusterFS has served, or "". GlusterFS always creates a changelogs
+// directory, and gofs never does.
+func glusterID(dir string) string {
+	id, _ := xattr.LGet(dir, fop.VolumeIDXattr)
+	if _, err := os.Lstat(filepath.Join(dir, fop.HiddenDir, "changelogs")); err != nil || len(id) != len(fop.GFID{}) {
+		return ""
+	}
+	return fop.GFID(id).String()
 }
 
 // scan answers mgmt.MemberScanBricks.

@@ -178,6 +178,9 @@ func (s *State) create(v *Volume) (*State, error) {
 			return nil, err
 		}
 	}
+	if other := s.VolumeWithID(v.ID); other != nil && v.ID != "" {
+		return nil, refuse("Volume %s already has the ID %s", other.Name, v.ID)
+	}
 	if err := s.checkReserved(v); err != nil {
 		return nil, err
 	}

@@ -129,6 +129,14 @@ func (s *State) hasVolumeID(id string) bool {
 		func(r *Reservation) bool { return r.VolumeID == id })
 }
 
+// RefersToVolumeID reports whether a volume, a reservation or a grant has this ID. Grants outlive their volume, and
+// would apply to a new volume that reused its ID.
+func (s *State) RefersToVolumeID(id string) bool {
+	return s.hasVolumeID(id) || slices.ContainsFunc(s.Clients, func(c Client) bool {
+		return slices.ContainsFunc(c.Grants, func(g Grant) bool { return g.VolumeID == id })
+	})
+}
+
 // VolumeWithID returns the volume that has this UUID, or nil.
 func (s *State) VolumeWithID(id string) *Volume {
 	for _, v := range s.Volumes {

@@ -28,13 +28,17 @@ func (vs *Volumes) usedBricks(ctx context.Context, v *store.Volume) (used []mgmt
 	return used, vs.pool.FirstRefusal(nodes, errs, pool.Staging)
 }
 
-// takeOver checks that gofs can serve whatever the bricks of the new volume v already hold. It changes no brick.
+// takeOver checks that gofs can serve whatever the bricks of the new volume v already hold, and gives v their
+// volume ID if they come from GlusterFS. It changes no brick.
 func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning string, err error) {
 	used, err := vs.usedBricks(ctx, v)
 	if err != nil || len(used) == 0 {
 		return "", err
 	}
 	if err := checkWORM(glusterVolumes, volfiles.Definition(v)); err != nil {
+		return "", err
+	}
+	if warning, err = keepVolumeID(vs.pool.State(), v, used); err != nil {
 		return "", err
 	}
 	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{}
@@ -46,6 +50,28 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 		warning += strings.Join(warnings[node], "")
 	}
 	return warning, vs.pool.FirstRefusal(nodes, errs, pool.Staging)
+}
+
+// keepVolumeID gives v the ID that its bricks had in GlusterFS, so that the old glusterd can still start them.
+func keepVolumeID(s *store.State, v *store.Volume, used []mgmt.UsedBrick) (warning string, err error) {
+	var first mgmt.UsedBrick
+	for _, b := range used {
+		if first.GlusterID == "" {
+			first = b
+		} else if b.GlusterID != "" && b.GlusterID != first.GlusterID {
+			return "", mgmt.Errorf("Bricks %s and %s belong to different GlusterFS volumes, and their files would be "+
+				"mixed up. Check the paths, or empty one of them", first.Name(), b.Name())
+		}
+	}
+	switch {
+	case first.GlusterID == "":
+	case s.RefersToVolumeID(first.GlusterID):
+		return "The bricks get a new volume ID, because another volume or a client's access rights use " +
+			first.GlusterID + "; the old glusterd will no longer start them\n", nil
+	default:
+		v.ID = first.GlusterID
+	}
+	return "", nil
 }
 
 // checkWORM refuses bricks of a WORM volume. Volume-level WORM leaves no trace on the bricks, so it can only be found
