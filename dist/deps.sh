@@ -10,6 +10,7 @@ table='
 mount            mount                    util-linux                     demo,test,bench
 setsid           util-linux               util-linux                     demo,test,bench
 mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench
+mkfs.btrfs       btrfs-progs              btrfs-progs                    test
 getfattr         attr                     attr                           demo,test,bench
 fusermount3      fuse3                    fuse3                          test,bench
 fio              fio                      fio                            test,bench

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -66,18 +67,28 @@ func (b *brick) healthIs(err error) {
 	}
 }
 
-// checkHealth writes the time into .glusterfs/health_check, to the disk, and reads it
-// back.
+// checkHealth writes the time to .glusterfs/health_check, syncs it and reads it back.
+//
+// A filesystem that has no space for the file is healthy, and must stay online so that clients can delete something.
+// On btrfs, even overwriting needs space. ENOSPC from the sync is different: the device, such as an exhausted thin
+// pool, has lost a write that the filesystem accepted.
 func (b *brick) checkHealth() error {
-	fd, err := unix.Openat(b.dot, "health_check", unix.O_CREAT|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_DSYNC,
-		0644)
+	fd, err := unix.Openat(b.dot, "health_check", unix.O_CREAT|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0644)
+	if fop.IsFull(err) {
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("open health_check: %w", err)
 	}
 	defer unix.Close(fd)
 	text := []byte(time.Now().UTC().Format("2006-01-02 15:04:05 +0000"))
-	if _, err := unix.Pwrite(fd, text, 0); err != nil {
+	if _, err := unix.Pwrite(fd, text, 0); fop.IsFull(err) {
+		return nil
+	} else if err != nil {
 		return fmt.Errorf("write health_check: %w", err)
+	}
+	if err := unix.Fdatasync(fd); err != nil {
+		return fmt.Errorf("sync health_check: %w", err)
 	}
 	back := make([]byte, len(text)+1)
 	n, err := unix.Pread(fd, back, 0)

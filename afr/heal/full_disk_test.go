@@ -1,0 +1,65 @@
+package heal_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// onEachFilesystem runs a test on a replica set whose bricks share a small disk. fill takes all its free space, as a
+// program outside gofs would.
+func onEachFilesystem(t *testing.T, test func(t *testing.T, r *rig, fill func())) {
+	tier.Root(t)
+	for fs, size := range map[string]string{"xfs": "300M", "ext4 -b 4096": "32M", "btrfs": "128M"} {
+		t.Run(strings.Fields(fs)[0], func(t *testing.T) {
+			tier.Needs(t, "mkfs."+strings.Fields(fs)[0])
+			disk := diskInMemory(t)
+			const script = `truncate -s $2 $0/image && mkfs.$1 -q $0/image && mount -o loop $0/image $0 &&
+				mkdir $0/0 $0/1 $0/2`
+			t.Cleanup(func() { unix.Unmount(disk, unix.MNT_DETACH) })
+			if out, err := exec.Command("sh", "-c", script, disk, fs, size).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			r := newRigOn(t, []string{disk + "/0", disk + "/1", disk + "/2"}, false, nil)
+			test(t, r, func() { fillDisk(t, disk) })
+		})
+	}
+}
+
+func fillDisk(t *testing.T, disk string) {
+	f, err := os.OpenFile(disk+"/filler", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	must(t, err)
+	defer f.Close()
+	for range 2 { // syncing releases space that was only reserved
+		for step := int64(16 << 20); step >= 4096; {
+			st, err := f.Stat()
+			must(t, err)
+			if unix.Fallocate(int(f.Fd()), 0, st.Size(), step) != nil {
+				step /= 16
+			}
+		}
+		for os.WriteFile(fmt.Sprint(disk, "/", fop.NewGFID()), make([]byte, 4096), 0o600) == nil {
+		}
+		must(t, unix.Syncfs(int(f.Fd())))
+	}
+}
+
+func TestFullDiskIsHealthy(t *testing.T) {
+	onEachFilesystem(t, func(t *testing.T, r *rig, fill func()) {
+		check := &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.AskDisk}
+		ok[*fop.StateReply](t)(r.bricks[0].State(ctx, check)) // the others have yet to create their health file
+		fill()
+		for i, b := range r.bricks {
+			if _, err := b.State(ctx, check); err != nil {
+				t.Errorf("health check of brick %d: %v", i, err)
+			}
+		}
+	})
+}
