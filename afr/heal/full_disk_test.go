@@ -63,3 +63,26 @@ func TestFullDiskIsHealthy(t *testing.T) {
 		}
 	})
 }
+
+func TestFullDiskCanBeEmptiedAfterRestart(t *testing.T) {
+	onEachFilesystem(t, func(t *testing.T, r *rig, fill func()) {
+		text := strings.Repeat("x", 200<<10)
+		d := mkdir(t, r.client, fop.RootGFID, "d")
+		create(t, r.client, d, "removed", text)
+		g := create(t, r.client, d, "truncated", text)
+		restart := func() {
+			r.unmount()
+			fill()
+			for i, b := range r.bricks {
+				b.Close()
+				r.start(i)
+			}
+			fill()
+			r.mount()
+		}
+		restart()
+		unlink(t, r.client, d, "removed")
+		restart()
+		ok[*fop.InodeReply](t)(r.client.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}))
+	})
+}

@@ -13,8 +13,8 @@ import (
 
 const dirFlags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
 
-// base is the empty file that the links of one directory are made to: <prefix><uuid>. It is made when it is first
-// needed. When it can take no more links, another one is made, with another uuid. The owner's lock serialises calls.
+// base is the empty file, named <prefix><uuid>, to which the entries of one index directory are hard links. When it
+// reaches the link limit, another one is created with a new uuid. The owner's lock serialises calls.
 type base struct {
 	dir    int // open
 	prefix string
@@ -22,8 +22,8 @@ type base struct {
 	made   bool
 }
 
-// open opens the directory, made if need be, and removes bases of earlier processes that
-// have no links.
+// open opens the directory, creating it if necessary. It reuses a base file from an earlier process, because a full
+// disk may have no space for a new one, and removes any other that has no links.
 func (b *base) open(path, prefix, uuid string) (err error) {
 	b.prefix, b.uuid = prefix, uuid
 	if err := makeDir(path); err != nil {
@@ -35,8 +35,14 @@ func (b *base) open(path, prefix, uuid string) (err error) {
 	var unused []string
 	err = b.each(func(name string) {
 		var st unix.Stat_t
-		if strings.HasPrefix(name, prefix) && unix.Fstatat(b.dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil &&
-			st.Mode&unix.S_IFMT == unix.S_IFREG && st.Nlink == 1 {
+		suffix, isBase := strings.CutPrefix(name, prefix)
+		if !isBase || unix.Fstatat(b.dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil ||
+			st.Mode&unix.S_IFMT != unix.S_IFREG {
+			return
+		}
+		if !b.made {
+			b.uuid, b.made = suffix, true
+		} else if st.Nlink == 1 {
 			unused = append(unused, name)
 		}
 	})
@@ -50,18 +56,26 @@ func (b *base) open(path, prefix, uuid string) (err error) {
 	return nil
 }
 
+// create creates the base file unless it exists.
+func (b *base) create() error {
+	if b.made {
+		return nil
+	}
+	fd, err := unix.Openat(b.dir, b.prefix+b.uuid, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		unix.Close(fd)
+	} else if err != unix.EEXIST {
+		return err
+	}
+	b.made = true
+	return nil
+}
+
 // link makes name in the directory at a link to the base. EEXIST: it is there.
 func (b *base) link(at int, name string) error {
 	for range 3 {
-		if !b.made {
-			fd, err := unix.Openat(b.dir, b.prefix+b.uuid, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, 0)
-			if err != nil && err != unix.EEXIST {
-				return err
-			}
-			if err == nil {
-				unix.Close(fd)
-			}
-			b.made = true
+		if err := b.create(); err != nil {
+			return err
 		}
 		err := unix.Linkat(b.dir, b.prefix+b.uuid, at, name, 0)
 		switch err {

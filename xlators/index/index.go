@@ -89,7 +89,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 }
 
 func (x *Index) open(base string, opts xlator.Options) error {
-	uuid := fop.NewGFID().String() // one per process, as GlusterFS
+	uuid := fop.NewGFID().String() // names the base files that do not exist yet
 	if err := makeDir(base); err != nil {
 		return err
 	}

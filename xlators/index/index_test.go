@@ -311,7 +311,7 @@ func TestList(t *testing.T) {
 	}
 }
 
-// A new process knows the links of the old one, and removes its unused base files.
+// A new process knows the links of the old one, and reuses its base files.
 func TestRestart(t *testing.T) {
 	dir := t.TempDir()
 	x := over(t, dir)
@@ -323,8 +323,8 @@ func TestRestart(t *testing.T) {
 	}
 	x = over(t, dir)
 	wantLinks(t, dir, "dirty", g)
-	if m, _ := filepath.Glob(dir + "/.glusterfs/indices/xattrop/*"); len(m) != 0 {
-		t.Errorf("unused base files are left: %q", m)
+	if m, _ := filepath.Glob(dir + "/.glusterfs/indices/xattrop/*"); len(m) != 1 {
+		t.Errorf("base files: %q, want one", m)
 	}
 	xattrop(t, x, g, fop.Xattr{Name: dirty, Value: minus})
 	wantLinks(t, dir, "dirty")

@@ -41,6 +41,7 @@ func newLinkSet(root, name, uuid, prefix string) (*linkSet, error) {
 	if err := s.base.open(root+"/"+name, name+"-", uuid); err != nil {
 		return nil, err
 	}
+	_ = s.base.create() // now, while there is probably space; if not, the first link tries again
 	if err := s.read(); err != nil {
 		unix.Close(s.base.dir)
 		return nil, err
