@@ -23,6 +23,11 @@ func (h *Healer) Pending(ctx context.Context, child int, yield func(fop.GFID) er
 	return nil
 }
 
+// Dirty is like Pending, but lists only the inodes with a change that is in progress or was interrupted.
+func (h *Healer) Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error {
+	return h.indexed(ctx, child, fop.IndexDirty, func(e *fop.Dirent) error { return yield(e.Iatt.GFID) })
+}
+
 // indexed calls f with each entry of one of the lists of a brick's index.
 func (h *Healer) indexed(ctx context.Context, i int, list fop.GFID, f func(*fop.Dirent) error) error {
 	return h.list(ctx, i, fop.Req{Caller: caller()}, list, func(es []fop.Dirent) error {

@@ -22,6 +22,7 @@ type Engine interface {
 	Confirm(ctx context.Context, child int) (was bool, err error)
 	ConfirmWithoutAway(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error
+	Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error
 	DropTombstones(ctx context.Context, child int) error
 }
 

@@ -208,6 +208,7 @@ func (s *set) start(ctx context.Context) {
 	for _, c := range s.crawlers {
 		if !s.passive {
 			s.running.Go(func() { c.run(ctx) })
+			s.running.Go(func() { c.watchAbandoned(ctx) })
 		}
 		s.running.Go(func() { c.dropTombstones(ctx) })
 		s.running.Go(func() { c.watchBrick(ctx) })

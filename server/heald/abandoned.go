@@ -1,0 +1,49 @@
+package heald
+
+import (
+	"context"
+	"time"
+
+	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+const (
+	// dirtyInterval is how often a brick's dirty index is read.
+	dirtyInterval = 3 * time.Second
+	// dirtySample limits how many entries are read each time. One abandoned inode is enough to start a crawl of all.
+	dirtySample = 1000
+)
+
+// watchAbandoned starts a crawl when a client has left an inode dirty, for example by vanishing during a write. No
+// brick is blamed in that case, so the pending count that the crawler watches stays at zero.
+//
+// Most dirty inodes belong to live clients and are soon clean again, so only those that are listed twice in a row are
+// inspected. Each starts at most one crawl; retrying is up to the crawler.
+func (c *crawler) watchAbandoned(ctx context.Context) {
+	var previous map[fop.GFID]bool // the last listing; true if the inode has started a crawl
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(dirtyInterval):
+		}
+		if _, up := c.s.connected(c.child); up < len(c.s.children) {
+			continue // writers blame the offline brick, and its return starts a crawl too
+		}
+		current, found := map[fop.GFID]bool{}, false
+		_ = c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error { // after an error, the next round tries again
+			reported, listed := previous[g]
+			if listed && !reported && c.condition(ctx, g) >= heal.Needs {
+				reported, found = true, true
+			}
+			if current[g] = reported; len(current) == dirtySample {
+				return errEnough
+			}
+			return nil
+		})
+		if previous = current; found {
+			c.wake(false)
+		}
+	}
+}

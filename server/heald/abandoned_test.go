@@ -1,0 +1,47 @@
+package heald
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+func (x *index) Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error {
+	if !x.dirty {
+		return nil
+	}
+	return x.Pending(ctx, child, yield)
+}
+
+func (*dark) Dirty(context.Context, int, func(fop.GFID) error) error { return nil }
+
+// A client vanishes while all bricks are online, so its file is dirty but no brick is blamed. The clock is simulated.
+func TestAbandonedFileIsHealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{pending: map[fop.GFID]heal.Kind{}, dirty: true}
+		s := newTestSet(t, x)
+		s.start(t.Context())
+		defer s.close()
+		s.event(0, xlator.Event{Kind: xlator.ChildUp})
+		s.event(1, xlator.Event{Kind: xlator.ChildUp})
+		time.Sleep(time.Minute)
+		for _, step := range []struct {
+			state heal.Kind
+			lasts time.Duration
+			tries int
+		}{{heal.Busy, time.Minute, 0}, {heal.Healed, 10 * time.Second, 1}, {heal.Failed, time.Minute, 1}} {
+			x.mu.Lock()
+			x.pending[gfid(1)], x.tried = step.state, 0
+			x.mu.Unlock()
+			time.Sleep(step.lasts)
+			if got := x.tries(); got != step.tries {
+				t.Errorf("%v: %d attempts to heal the file, want %d", step.state, got, step.tries)
+			}
+		}
+	})
+}
