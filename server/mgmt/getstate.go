@@ -183,7 +183,7 @@ func (d *daemon) writeBrick(ctx context.Context, w *bufio.Writer, at string, v *
 	put("rdma_port", 0)
 	put("port_registered", registered)
 	put("status", status)
-	if disk := bricks.DiskOf(b.Path); disk != nil {
+	if disk := bricks.Capacity(v, b.ID, st.Used); disk != nil {
 		put("spacefree", fmt.Sprintf("%dBytes", disk.Free))
 		put("spacetotal", fmt.Sprintf("%dBytes", disk.Total))
 	}

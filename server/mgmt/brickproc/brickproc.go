@@ -228,6 +228,7 @@ type State struct {
 	Port    int    // 0: not listening
 	Socket  string // where clients on this machine connect; "": nowhere
 	Reason  string // why it is not online, or lets no clients in
+	Used    uint64 // bytes counted against its size limit; 0 if it has none or is offline
 	Clients []mgmt.ClientInfo
 
 	failed bool // the last start ended without serving
@@ -253,6 +254,7 @@ func (s *Supervisor) State(ctx context.Context, path string) State {
 		now.Online, now.Reason = false, r.Reason
 	default:
 		now.Online, now.Reason, now.Port, now.Socket, now.Clients = true, r.Reason, r.Port, r.Data, r.Clients
+		now.Used = r.Used
 	}
 	return now
 }

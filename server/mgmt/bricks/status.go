@@ -66,7 +66,7 @@ func (b *Bricks) states(ctx context.Context, v *store.Volume, q *mgmt.StatusReq)
 				s.Reason = why
 			}
 			if q.Detail {
-				s.Disk = DiskOf(s.Path)
+				s.Disk = Capacity(v, s.ID, st.Used)
 			}
 			if q.View != "" && st.Online {
 				s.View = b.view(ctx, s.Path, q.View)
@@ -122,6 +122,17 @@ func (b *Bricks) NoteWaiting(path, why string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiting[path] = why
+}
+
+// Capacity is DiskOf for the brick of v with this ID, but shows the brick's size limit if it has one. used is how many
+// bytes the brick has counted against that limit. Arbiters have no limit.
+func Capacity(v *store.Volume, id string, used uint64) *mgmt.Disk {
+	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == id })
+	disk, limit := DiskOf(v.Bricks[i].Path), v.Bricks[i].Size
+	if disk != nil && limit > 0 && !v.IsArbiter(i) {
+		disk.Total, disk.Free = limit, min(disk.Free, limit-min(used, limit))
+	}
+	return disk
 }
 
 // DiskOf describes the filesystem that dir is on; nil if it cannot be had.

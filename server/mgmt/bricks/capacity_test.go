@@ -1,0 +1,24 @@
+package bricks
+
+import (
+	"testing"
+
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+func TestCapacityShowsLimit(t *testing.T) {
+	const limit = 1 << 20
+	dir := t.TempDir()
+	v := &store.Volume{Replica: 3, Arbiter: 1, Bricks: []store.Brick{{ID: "limited", Path: dir, Size: limit},
+		{ID: "plain", Path: dir}, {ID: "arbiter", Path: dir, Size: limit}}}
+	for used, free := range map[uint64]uint64{0: limit, 4096: limit - 4096, 2 * limit: 0} {
+		if d := Capacity(v, "limited", used); d.Total != limit || d.Free != free {
+			t.Errorf("with %d bytes used, %d of %d are free; want %d of %d", used, d.Free, d.Total, free, limit)
+		}
+	}
+	for _, id := range []string{"plain", "arbiter"} {
+		if d := Capacity(v, id, 0); d.Total != DiskOf(dir).Total {
+			t.Errorf("the %s brick has %d bytes, want the size of its disk", id, d.Total)
+		}
+	}
+}
