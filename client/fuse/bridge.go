@@ -52,6 +52,10 @@ type Options struct {
 	// Squashes, if not nil, says whether bricks take root, or all users, for another user. It may change at any time.
 	Squashes *atomic.Bool
 
+	// CloseWaits, if not nil, says whether close, changes of attributes and namespace operations wait for the bricks.
+	// It may change at any time. See writeback.go.
+	CloseWaits *atomic.Bool
+
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
 

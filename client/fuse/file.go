@@ -180,7 +180,8 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		if appends { // the kernel's end may be old, and a replay would take an earlier, equal record for this one
 			kind, off = unsentAppend, max(off, int64(known.Size))
 		}
-		q.Later = b.later(&unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime}, data)
+		q.Later = b.laterWrite(h.node, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
+			data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
 	if !past {
@@ -251,7 +252,8 @@ func (b *Bridge) Writev(c <-chan struct{}, in *gofuse.WriteIn, data [][]byte) (u
 	return b.Write(c, in, data[0])
 }
 
-// Flush is close(2). It goes down only if locks may have to be dropped.
+// Flush is close(2). It drops the process's POSIX locks and, unless the mount has full write-back, waits for the
+// file's buffered writes.
 func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	h := b.file(in.Fh)
 	if h == nil {
@@ -264,6 +266,9 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		h.node.mu.Unlock()
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
 		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
+	}
+	if b.closeWaits() && h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
+		b.awaitWrites(h, in)
 	}
 	if e := b.losses.tellAtClose(h); e != 0 {
 		return gofuse.Status(e)

@@ -177,7 +177,7 @@ func (m *Memory) eachUnsent(f func(c *unsentChange, data []byte, at int)) (ok bo
 
 // later lets a change be answered before the bricks have it. If they never get it, programs are told (losses.go).
 func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
-	if b.opts.Sync || b.opts.DirSync && !c.Parent.IsZero() {
+	if !b.mayBuffer(c) {
 		return nil
 	}
 	return func(g fop.GFID) func(error) {

@@ -48,6 +48,8 @@ func Describe() []Described {
 		{"transport=tcp|socket", "Accepted for compatibility with old fstab entries; the transport is always TCP."},
 		{"use-readdirp=yes|no", "Whether directory listings also fetch the attributes of their entries."},
 		{"volume-name=NAME", "Mount this translator of the volume's graph instead of the top one."},
+		{"write-back=auto|always|never", "Whether close and namespace operations may return before the bricks have " +
+			"the change. Overrides the volume's performance.write-back."},
 		{"xlator-option=NAME.KEY=VALUE",
 			"Set an option of the translators whose names match NAME, for this mount only."},
 	}

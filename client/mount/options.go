@@ -59,6 +59,7 @@ type Options struct {
 	OOMScore        int
 	LogFile         string // "" the default
 	LogLevel        string // "": as the volume says, INFO if it says nothing
+	WriteBack       string // auto, always or never; "": as the volume's performance.write-back says
 	RunDir          string // "": DefaultRunDir
 	Invitation      string // the token of an invitation to be used first
 	Credential      string // the file with what an invitation gave this machine; "": DefaultCredential
@@ -79,6 +80,7 @@ type Options struct {
 	self       *identity.Source // what this mount shows to daemons and bricks
 	pool       poolContact
 	squashes   atomic.Bool // see fuse.Options.Squashes
+	closeWaits atomic.Bool // see fuse.Options.CloseWaits
 	bricks     brickReports
 	conns      *connections  // of the graph in use
 	name       string        // by which bricks know all connections of the mount
@@ -158,6 +160,11 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"entry-timeout":     func(o *Options, v string) bool { return seconds(&o.Fuse.EntryTimeout, v) },
 	"negative-timeout":  func(o *Options, v string) bool { return seconds(&o.Fuse.NegativeTimeout, v) },
 	"gid-timeout":       func(o *Options, v string) bool { return seconds(&o.Fuse.GroupsTimeout, v) },
+
+	"write-back": func(o *Options, v string) bool {
+		o.WriteBack = v // a mistyped value must not fall back on a volume's "always"
+		return v == "auto" || v == "always" || v == "never"
+	},
 
 	"lru-limit": func(o *Options, v string) bool { return number(&o.LRULimit, v) },
 	"memory-limit": func(o *Options, v string) bool {

@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,7 +116,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 		log.Error("the volfile cannot be used", "volume", o.Volume, "reason", err)
 		return o.failed(err)
 	}
-	o.takeOptions(text)
+	o.takeOptions(text, log)
 	top := newGraphSwitch(first, log)
 	defer top.Close()
 	root, err := o.reach(wanted, top, o.conns, text)
@@ -139,7 +140,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 // attach mounts the graph and waits for the end of the mount.
 func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
 	opts, at := o.Fuse, o.Attach
-	opts.Root, opts.Log, opts.Squashes = root, log, &o.squashes
+	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &o.squashes, &o.closeWaits
 	opts.MostNodes = o.mostNodes()
 	at.Source, at.Flags = o.Source, o.Flags
 	b := fuse.New(top, opts)
@@ -291,7 +292,7 @@ func (o *Options) openLog() (*slog.Logger, *logfile.File, error) {
 
 // takeOptions follows what a volfile says to the mount itself. The log gets the level of diagnostics.client-log-level,
 // unless the mount was given one of its own.
-func (o *Options) takeOptions(text string) {
+func (o *Options) takeOptions(text string, log *slog.Logger) {
 	g, err := volfile.Parse(text)
 	if err != nil {
 		return // no graph was built of it
@@ -303,4 +304,10 @@ func (o *Options) takeOptions(text string) {
 		level, _ := logfile.Level(name)
 		o.level.Set(level)
 	}
+	// "auto" is full write-back wherever that is as safe as a local disk. No mount can promise that yet: see
+	// docs/durability.md for the three conditions.
+	ofVolume, _ := g.Top().Get("write-back")
+	mode := cmp.Or(o.WriteBack, ofVolume, "auto")
+	o.closeWaits.Store(mode != "always")
+	log.Info("write-back mode", "write-back", mode, "close-waits", o.closeWaits.Load())
 }

@@ -223,7 +223,7 @@ func TestLogLevel(t *testing.T) {
 		if err != nil || file != nil {
 			t.Fatal(file, err)
 		}
-		o.takeOptions(c.text)
+		o.takeOptions(c.text, quiet())
 		if !log.Enabled(t.Context(), c.want) || log.Enabled(t.Context(), c.want-1) {
 			t.Errorf("own %q, %s: the level is %v, want %v", c.own, c.text, o.level.Level(), c.want)
 		}

@@ -150,7 +150,7 @@ func (o *Options) follow(ctx context.Context, s *graphSwitch, text string, log *
 		if err == nil && next != text {
 			if err = o.replace(ctx, s, next, log); err == nil {
 				text = next
-				o.takeOptions(text)
+				o.takeOptions(text, log)
 				log.Info("the volume has changed, using its new volfile", "volume", o.Volume)
 			}
 			again = err != nil

@@ -66,6 +66,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "InOrder"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
+	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -89,8 +90,13 @@ func newSystem(name, bin string) (system, error) {
 		return &bare{}, nil
 	case "gluster", "tuned":
 		return &gluster{tuned: name == "tuned"}, nil
-	case "gofs", "strict":
-		return &gofsSystem{bin: bin, strict: name == "strict"}, nil
+	case "gofs":
+		return &gofsSystem{bin: bin}, nil
+	case "writeback":
+		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back always"}, nil
+	case "strict":
+		return &gofsSystem{bin: bin, variant: name,
+			options: "performance.write-back always performance.strict-write-ordering on"}, nil
 	case "plain", "tls":
 		return &overTCP{gofsSystem: gofsSystem{bin: bin}, encrypted: name == "tls"}, nil
 	}
@@ -193,11 +199,6 @@ func (g *gluster) healer() []string        { return []string{"--process-name", "
 func (g *gluster) mover() []string         { return []string{"--process-name", "rebalance"} }
 
 func (g *gluster) start(d *disks) (err error) {
-	if _, err := exec.LookPath("glusterd"); err != nil {
-		if err := sh("apt-get install -y -qq glusterfs-server glusterfs-client"); err != nil {
-			return fmt.Errorf("GlusterFS is not installed and could not be: %w", err)
-		}
-	}
 	if err := sh("rm -rf /var/lib/glusterd/*"); err != nil {
 		return err
 	}
@@ -243,17 +244,13 @@ func (g *gluster) stop() {
 
 type gofsSystem struct {
 	client
-	bin    string
-	strict bool // performance.strict-write-ordering is on
-	daemon *server
+	bin     string
+	variant string // its name in the results; "": gofs
+	options string // for volume set; "": the defaults
+	daemon  *server
 }
 
-func (g *gofsSystem) name() string {
-	if g.strict {
-		return "strict"
-	}
-	return "gofs"
-}
+func (g *gofsSystem) name() string { return cmp.Or(g.variant, "gofs") }
 
 func (g *gofsSystem) dir() string        { return work + "/mnt" }
 func (g *gofsSystem) commands() []string { return []string{filepath.Base(g.bin), "mount.gofs"} }
@@ -285,8 +282,8 @@ func (g *gofsSystem) start(d *disks) (err error) {
 	if err := sh("%s volume create v replica 2 arbiter 1 %s force && %[1]s volume start v", cli, bricks); err != nil {
 		return err
 	}
-	if g.strict {
-		if err := sh("%s volume set v performance.strict-write-ordering on", cli); err != nil {
+	if g.options != "" {
+		if err := sh("%s volume set v %s", cli, g.options); err != nil {
 			return err
 		}
 	}

@@ -54,6 +54,9 @@ type cluster struct {
 	layout layout
 	daemon *exec.Cmd
 	mounts []*mounted
+	// mountDefaults come before the options of each mount, and end with a comma. Unless a test changes them, they turn
+	// on full write-back, which has more ways to go wrong than the default mode that the other packages test.
+	mountDefaults string
 }
 
 // layout is a volume's shape.
@@ -85,7 +88,7 @@ func start(t *testing.T, lay layout) *cluster {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, dir: dir, vol: "v", layout: lay, addr: fmt.Sprintf("127.%d.%d.1", 30+os.Getpid()%200,
-		clusters.Add(1))}
+		clusters.Add(1)), mountDefaults: "write-back=always,"}
 	t.Cleanup(c.remove)
 	os.Chmod(dir, 0o755)
 	size := lay.size
@@ -366,7 +369,7 @@ func (c *cluster) mount(opts string) *mounted {
 // attach mounts the volume, or a directory of it, at m.dir.
 func (m *mounted) attach(subdir string) {
 	m.c.t.Helper()
-	opts := "log-file=" + m.c.dir + "/log/" + filepath.Base(m.dir) + ".log"
+	opts := m.c.mountDefaults + "log-file=" + m.c.dir + "/log/" + filepath.Base(m.dir) + ".log"
 	if m.opts != "" {
 		opts += "," + m.opts
 	}

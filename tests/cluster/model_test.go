@@ -37,6 +37,7 @@ func TestModel(t *testing.T) {
 		{"replicated", arbiter, []string{""}},
 		{"distributed", plain3, []string{quick}},
 		{"both", twoArbiters, []string{""}},
+		{"both, close waits", twoArbiters, []string{"write-back=never"}},
 		{"two mounts, replicated", arbiter, []string{quick, quick}},
 		{"two mounts, both", twoArbiters, []string{quick, quick}},
 	} {

@@ -345,6 +345,9 @@ var table = []row{
 	{"features.acl", "enable", false},
 	{"cluster.use-anonymous-inode", "yes", false},
 	{"rebalance.ensure-durability", "on", true},
+
+	// Options that GlusterFS does not have.
+	{"performance.write-back", "auto", true},
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

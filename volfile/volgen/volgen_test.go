@@ -158,7 +158,7 @@ func TestActingOptionsAreRead(t *testing.T) {
 	homes := map[string]string{
 		"cluster/distribute": "dht", "cluster/replicate": "afr", "protocol/client": "protocol/client",
 		"storage/posix": "xlators/posix", "features/read-only": "xlators/readonly",
-		"debug/io-stats":  "server/brick",
+		"debug/io-stats": "server/brick", "mount": "client/mount",
 		"protocol/server": "server/admission", "performance/md-cache": "xlators/mdcache",
 		"performance/write-behind": "xlators/writebehind",
 	}
@@ -179,6 +179,9 @@ func TestActingOptionsAreRead(t *testing.T) {
 		}
 	}
 	for _, a := range acting {
+		if a.typ == "debug/io-stats" && a.on == onClient { // the process itself reads those of its top translator
+			a.typ = "mount"
+		}
 		if a.typ != daemon && !strings.Contains(sources[a.typ], `"`+a.opt+`"`) {
 			t.Errorf("%s is accepted but %s does not read %q", a.key, a.typ, a.opt)
 		}

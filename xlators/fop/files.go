@@ -109,6 +109,9 @@ type FsyncReq struct {
 type FlushReq struct {
 	Req
 	Owner LkOwner
+	// NoLocks says that Owner holds no locks. A translator that buffers writes then only has to send those, and need
+	// not pass the request on. It is not sent over the network.
+	NoLocks bool
 }
 
 // FallocateReq is fallocate(2) with its Mode flags (keep size, punch hole, zero

@@ -130,6 +130,10 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 }
 
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	if q.NoLocks {
+		f.b.await(f.gfid)
+		return &fop.Empty{}, nil
+	}
 	return onFile(ctx, f, q, xlator.File.Flush)
 }
 

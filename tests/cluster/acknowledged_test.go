@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/tests/brickdiff"
+)
+
+// TestClientCrashLosesNothingClosed: with the default options, whatever has returned survives a crash of the client in
+// the next instant, without any sync. That covers a shutdown or a power failure after sync or umount, too.
+func TestClientCrashLosesNothingClosed(t *testing.T) {
+	for name, lay := range map[string]layout{"one set": arbiter, "two sets": twoArbiters} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := start(t, lay)
+			c.mountDefaults = ""
+			local := c.disks[0] + "/local"
+			c.sh("mkdir %s", local)
+			for _, op := range []func(path string) error{
+				func(p string) error { return os.WriteFile(p, rubbish(1, 4096), 0o644) },
+				func(p string) error { return os.WriteFile(p, rubbish(2, 500_000), 0o644) },
+				func(p string) error { return os.Chmod(p, 0o600) },
+				func(p string) error { return os.Rename(p, p+".renamed") },
+				func(p string) error { return os.Remove(p + ".renamed") },
+				func(p string) error { return os.Mkdir(p, 0o755) },
+			} {
+				m := c.mount("")
+				for _, dir := range []string{local, m.dir} {
+					for i := range 30 {
+						if err := op(fmt.Sprint(dir, "/", i)); err != nil {
+							t.Fatal(err)
+						}
+					}
+				}
+				m.kill()
+				witness := c.mount("")
+				if d := brickdiff.Differences(snapshot(t, local), snapshot(t, witness.dir)); d != "" {
+					t.Fatalf("after the client crashed: %s", d)
+				}
+				witness.umount()
+			}
+		})
+	}
+}
+
+// TestSpaceTakenWhileWriting: a client that has seen plenty of free space goes on writing after it is all gone. Each
+// file is whole, or its writer was told.
+func TestSpaceTakenWhileWriting(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.mountDefaults = ""
+	m, data := c.mount(""), rubbish(1, 60_000)
+	c.sh("mkdir %s/d", m.dir)
+	var written []string
+	for i := 0; ; i++ {
+		if i == 300 {
+			for _, disk := range c.disks[:2] {
+				c.sh("fallocate -l $(($(df -B1 --output=avail %s | tail -1) - 1000000)) %[1]s/others", disk)
+			}
+		}
+		path := m.path(fmt.Sprint("d/", i))
+		err := os.WriteFile(path, data, 0o644)
+		if errors.Is(err, syscall.ENOSPC) {
+			break
+		}
+		if err != nil || i > 5000 {
+			t.Fatalf("file %d: %v, want ENOSPC", i, err)
+		}
+		written = append(written, path)
+	}
+	m.remount()
+	for _, path := range written {
+		sameContent(t, path, data)
+	}
+}
+
+// TestWriteBackOption: the volume's option reaches running mounts, and a mount's own option overrides it.
+func TestWriteBackOption(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.mountDefaults = ""
+	c.mount("")
+	c.mount("write-back=never")
+	reports := func(mount int, want string) {
+		t.Helper()
+		c.waitFor(30*time.Second, func() error {
+			got := c.sh("grep -o 'close-waits=.*' %s/log/m%d.log | cut -d= -f2 | xargs", c.dir, mount)
+			if got != want+"\n" {
+				return fmt.Errorf("mount %d has logged close-waits as %q, want %q", mount, got, want)
+			}
+			return nil
+		})
+	}
+	c.must("volume", "set", "v", "performance.write-back", "always")
+	reports(0, "true false")
+	reports(1, "true true")
+	c.must("volume", "reset", "v", "performance.write-back")
+	reports(0, "true false true")
+}
