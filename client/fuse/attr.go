@@ -165,7 +165,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	// The kernel leaves it to us (HANDLE_KILLPRIV_V2) to clear these bits.
 	if in.Valid&gofuse.FATTR_KILL_SUIDGID != 0 || in.Valid&(gofuse.FATTR_UID|gofuse.FATTR_GID) != 0 &&
 		in.Valid&gofuse.FATTR_MODE == 0 {
-		if err := b.killPrivileges(n, &post); err != nil {
+		if err := b.killPrivileges(n, &post, in.Pid); err != nil {
 			return status(err)
 		}
 	}
@@ -216,24 +216,39 @@ func (b *Bridge) killCurrentPrivileges(n *node, h *gofuse.InHeader) error {
 	if err != nil {
 		return err
 	}
-	return b.killPrivileges(n, &r.Iatt)
+	return b.killPrivileges(n, &r.Iatt, h.Pid)
 }
 
-// withoutPrivileges returns a mode without the set-user-id bit, and without the set-group-id bit if the group may
-// execute the file.
-func withoutPrivileges(mode uint32) uint32 {
-	if mode&syscall.S_IXGRP != 0 {
-		mode &^= syscall.S_ISGID
+// withoutPrivileges returns the mode that a file has after an unprivileged process has changed it. As in Linux's
+// setattr_should_drop_suidgid, it loses setuid, and setgid too if the group may execute it or the process is not in the
+// group.
+func withoutPrivileges(a *fop.Iatt, pid uint32) uint32 {
+	if a.Mode&syscall.S_IXGRP != 0 || losesSetgid(a, pid) {
+		return a.Mode &^ (syscall.S_ISUID | syscall.S_ISGID)
 	}
-	return mode &^ syscall.S_ISUID
+	return a.Mode &^ syscall.S_ISUID
+}
+
+// losesSetgid reports whether an inode has a setgid bit that the process would not be allowed to set.
+func losesSetgid(a *fop.Iatt, pid uint32) bool {
+	if a.Mode&syscall.S_ISGID == 0 {
+		return false
+	}
+	user, known := userOf(pid)
+	return known && !user.InGroup(a.GID) && !keepsPrivileges(pid)
 }
 
 // killPrivileges gives a file its mode withoutPrivileges, if a says that it has any. a becomes the new attributes.
-func (b *Bridge) killPrivileges(n *node, a *fop.Iatt) error {
+func (b *Bridge) killPrivileges(n *node, a *fop.Iatt, pid uint32) error {
 	if a.Type != fop.TypeReg {
 		return nil
 	}
-	mode := withoutPrivileges(a.Mode)
+	return b.reduceMode(n, a, withoutPrivileges(a, pid))
+}
+
+// reduceMode sets a mode that the kernel has not asked for, and so has to be told about. a holds the attributes before
+// the call, and those after it on return.
+func (b *Bridge) reduceMode(n *node, a *fop.Iatt, mode uint32) error {
 	if mode == a.Mode {
 		return nil
 	}
@@ -243,6 +258,8 @@ func (b *Bridge) killPrivileges(n *node, a *fop.Iatt) error {
 	if err != nil {
 		return err
 	}
+	n.stale()
+	b.invalidateAttrs(n.id)
 	a.Mode = mode
 	if r.Post.Known() {
 		*a = r.Post

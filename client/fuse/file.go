@@ -241,7 +241,7 @@ func (b *Bridge) afterWrite(n *node, in *gofuse.WriteIn, post *fop.Iatt) error {
 	if !b.killsPrivileges(in, post) {
 		return nil
 	}
-	return b.killPrivileges(n, post)
+	return b.killPrivileges(n, post, in.Pid)
 }
 
 // Writev writes what arrived in several buffers; ENOSYS makes go-fuse join them.

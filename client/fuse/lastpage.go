@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/gofs/gofs/internal/tuning"
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Some kernels from Linux 6.17 on lose what a program writes at a file's end, on every FUSE filesystem without a
@@ -88,6 +89,6 @@ func (n *node) mapsWith(flags uint32) {
 // killsPrivileges reports whether a write to a file with the attributes a takes set-user-id and set-group-id bits away.
 // Without HANDLE_KILLPRIV_V2 the kernel takes those away that it knows of. Another client may have set them since.
 func (b *Bridge) killsPrivileges(in *gofuse.WriteIn, a *fop.Iatt) bool {
-	return a.Known() && withoutPrivileges(a.Mode) != a.Mode && (in.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 ||
+	return a.Known() && withoutPrivileges(a, in.Pid) != a.Mode && (in.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 ||
 		b.lastPageAtRisk && in.WriteFlags&gofuse.WRITE_CACHE == 0 && !keepsPrivileges(in.Pid))
 }

@@ -116,6 +116,15 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
+	if name == fop.ACLAccess { // it sets the mode like chmod, but the brick does it with root's rights
+		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
+		if err == nil && losesSetgid(&r.Iatt, in.Pid) {
+			err = b.reduceMode(n, &r.Iatt, r.Iatt.Mode&^syscall.S_ISGID)
+		}
+		if err != nil {
+			return status(err)
+		}
+	}
 	n.gotXattr.Store(true)
 	n.forgetXattrs()
 	_, err := b.top.Setxattr(background, &fop.SetxattrReq{Req: b.req(&in.InHeader), GFID: n.gfid, Flags: in.Flags,

@@ -43,11 +43,7 @@ func TestSetUserID(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			want := mode &^ os.ModeSetuid
-			if mode&0o10 != 0 {
-				want &^= os.ModeSetgid
-			}
-			if st.Mode() != want {
+			if want := mode.Perm(); st.Mode() != want {
 				t.Errorf("%v after %q by another user: %v, want %v", mode, change, st.Mode(), want)
 			}
 		}
@@ -77,4 +73,19 @@ func TestCapabilities(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestSetIDAsOnXFS: after a change by an ordinary user, a file has the same mode as it would have on XFS, immediately.
+func TestSetIDAsOnXFS(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	script := `mkdir -m 777 %s/d && cd %[1]s/d && for mode in 2666 2755 6777; do for groups in 1234 55; do
+		for change in 'echo x >>f' 'echo x 1<>f' 'truncate -s 1 f' 'fallocate -l 9999 f' 'setfacl -m u:7:r f'; do
+			rm -f f; echo text >f; chown 1234:55 f; chmod $mode f
+			setpriv --reuid 1234 --regid 1234 --groups $groups sh -c "$change" || exit
+			echo "$mode, in group $groups, $change: $(stat -c %%a f)"
+		done; done; done >%s/%s`
+	c.sh(script, c.disks[0], c.dir, "xfs")
+	c.sh(script, c.mount("acl").dir, c.dir, "gofs")
+	c.sh("cd %s && diff xfs gofs", c.dir)
 }
