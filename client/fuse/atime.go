@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -45,18 +47,43 @@ func (b *Bridge) accessed(n *node, flags uint32) {
 // writeAccesses writes the access times that accessed collected. On read-only volumes it fails, and that is not logged.
 func (b *Bridge) writeAccesses() {
 	b.accesses.mu.Lock()
-	at := b.accesses.at
-	b.accesses.at = map[*node]fop.Time{}
+	nodes := slices.Collect(maps.Keys(b.accesses.at))
 	b.accesses.mu.Unlock()
-	for n, t := range at {
-		c := b.begin(n)
-		r, err := b.top.Setattr(background, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: t}}, GFID: n.gfid,
-			Valid: fop.SetAtime | fop.Accessed, Atime: t})
-		if err != nil {
-			b.end(n, c, nil)
-			continue
-		}
-		b.end(n, c, &r.Post)
-		b.invalidateAttrs(n.id)
+	for _, n := range nodes {
+		b.writeAccess(n)
 	}
+}
+
+func (b *Bridge) writeAccess(n *node) {
+	n.accessing.Lock()
+	defer n.accessing.Unlock()
+	t, ok := b.accesses.take(n)
+	if !ok {
+		return
+	}
+	c := b.begin(n)
+	r, err := b.top.Setattr(background, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: t}}, GFID: n.gfid,
+		Valid: fop.SetAtime | fop.Accessed, Atime: t})
+	if err != nil {
+		b.end(n, c, nil)
+		return
+	}
+	b.end(n, c, &r.Post)
+	b.invalidateAttrs(n.id)
+}
+
+// cancelAccess is called before a program sets n's access time, so that the time of an earlier read cannot replace it.
+func (b *Bridge) cancelAccess(n *node) {
+	n.accessing.Lock()
+	defer n.accessing.Unlock()
+	b.accesses.take(n)
+}
+
+// take removes and returns the access time that is still to be written for n, if there is one.
+func (s *accessSet) take(n *node) (t fop.Time, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, ok = s.at[n]
+	delete(s.at, n)
+	return t, ok
 }

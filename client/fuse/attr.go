@@ -146,6 +146,9 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 		post = r.Post
 	}
 	attrsOf(in, q)
+	if q.Valid&fop.SetAtime != 0 {
+		b.cancelAccess(n)
+	}
 	if q.Valid != 0 {
 		q.Later = b.later(&unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
 			UID: q.UID, GID: q.GID, Atime: q.Atime, Mtime: q.Mtime}, nil)

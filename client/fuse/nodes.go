@@ -64,6 +64,8 @@ type node struct {
 	opened atomic.Bool
 	// renewing is held while the kernel is made to forget what is old, by Bridge.renew or Bridge.notify.
 	renewing sync.Mutex
+	// accessing is held while the time of a read is written to the bricks. It is taken before accessSet.mu.
+	accessing sync.Mutex
 	// buffered is held shared by each write from its acknowledgement until its outcome is known. It guards no data: a
 	// close takes it exclusively in order to wait for them. Writes never wait for it.
 	buffered sync.RWMutex
