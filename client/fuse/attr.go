@@ -90,9 +90,15 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	}
 	asked := time.Now()
 	r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
-	if iatt, ok := b.leftOf(n); ok && fop.IsGone(err) {
-		b.attr(&iatt, &out.Attr)
-		return gofuse.OK
+	if fop.IsGone(err) {
+		iatt, ok := b.statOpenFile(&in.InHeader, n)
+		if !ok {
+			iatt, ok = b.leftOf(n)
+		}
+		if ok {
+			b.attr(&iatt, &out.Attr)
+			return gofuse.OK
+		}
 	}
 	if err != nil {
 		return status(err)
@@ -100,6 +106,24 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	b.nodes.noticeRollback(&r.Iatt, asked)
 	b.attrOut(n, &r.Iatt, out)
 	return gofuse.OK
+}
+
+// statOpenFile gets the attributes of a deleted file through a descriptor that a program still has. A file that is open
+// for reading is open on one brick only, so a quorum rightly says that its GFID is gone. The kernel does not say which
+// descriptor fstat was called on, and any will do.
+func (b *Bridge) statOpenFile(q *gofuse.InHeader, n *node) (iatt fop.Iatt, ok bool) {
+	h := b.files.find(func(h *fileHandle) bool { return h.node == n && h.borrowed.TryRLock() })
+	if h == nil {
+		return iatt, false
+	}
+	defer h.borrowed.RUnlock()
+	r, err := h.file.Readv(background, &fop.ReadvReq{Req: b.req(q), Buf: make([]byte, 1)})
+	if err != nil {
+		return iatt, false
+	}
+	iatt = r.Iatt
+	iatt.Nlink = 0
+	return iatt, iatt.Known()
 }
 
 // leftOf returns the last that is known of an inode that no brick has any more. Programs may still have it open in ways

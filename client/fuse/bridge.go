@@ -263,6 +263,18 @@ func (t *handleTable[H]) get(id uint64) H {
 	return t.open[id]
 }
 
+// find returns any handle that matches, or the zero H. It calls matches with the table locked.
+func (t *handleTable[H]) find(matches func(H) bool) (none H) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, h := range t.open {
+		if matches(h) {
+			return h
+		}
+	}
+	return none
+}
+
 func (t *handleTable[H]) remove(id uint64) (h H, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -24,6 +25,8 @@ type fileHandle struct {
 	node  *node
 	file  xlator.File
 	flags uint32 // open(2)'s
+	// borrowed keeps file open for requests that do not name this handle, and so may overlap its Release.
+	borrowed sync.RWMutex
 	// uncached: writes go past the kernel's cache although the program did not ask for that.
 	uncached bool
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
@@ -294,6 +297,8 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 		b.releaseFlock(h, in)
 	}
 	h.node.released(in.Fh)
+	h.borrowed.Lock()
+	defer h.borrowed.Unlock()
 	h.file.Close()
 }
 
