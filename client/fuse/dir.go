@@ -113,6 +113,7 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 		if e.Iatt.Nlink > 0 && e.Off != afterDot && e.Off != afterDotDot && h.current(b, e) {
 			b.nodes.noticeRollback(&e.Iatt, h.asked)
 			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
+			b.noteParent(entry, h.node)
 			if shut {
 				entry.SetEntryTimeout(0) // see Lookup
 			}
@@ -138,7 +139,7 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 		off = afterDot
 	}
 	if off == afterDot {
-		dot.Name, dot.Off = "..", afterDotDot
+		dot.Name, dot.Off, dot.Iatt.GFID = "..", afterDotDot, b.dotDot(&in.InHeader, h.node)
 		if !add(&dot) {
 			return gofuse.OK
 		}
@@ -174,6 +175,39 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 		off = e.Off
 		h.from, h.entries = off, h.entries[1:]
 	}
+}
+
+// A knownParent is the directory in which the kernel was last shown a subdirectory, and renames.moves at that time.
+type knownParent struct {
+	gfid  fop.GFID
+	moves uint64
+}
+
+// noteParent remembers dir as the parent of the entry, if that is a directory, to save its listings a round trip.
+func (b *Bridge) noteParent(entry *gofuse.EntryOut, dir *node) {
+	if !entry.IsDir() {
+		return
+	}
+	if n := b.nodes.get(entry.NodeId); n != nil {
+		n.parent.Store(&knownParent{dir.gfid, b.renamed.moves.Load()})
+	}
+}
+
+// dotDot returns the GFID for a directory's ".." entry, or zero if it has no parent any more or the bricks cannot tell.
+func (b *Bridge) dotDot(h *gofuse.InHeader, n *node) fop.GFID {
+	if n.gfid == b.opts.Root {
+		return n.gfid
+	}
+	moves := b.renamed.moves.Load()
+	if p := n.parent.Load(); p != nil && p.moves == moves {
+		return p.gfid
+	}
+	r, err := b.parent(h, n.gfid)
+	if err != nil {
+		return fop.GFID{}
+	}
+	n.parent.Store(&knownParent{r.Iatt.GFID, moves})
+	return r.Iatt.GFID
 }
 
 // current reports whether what the listing said of e still holds: since it was asked for, this mount has changed

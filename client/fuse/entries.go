@@ -26,6 +26,7 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 		}
 		defer func() { out.SetEntryTimeout(0) }() // the next walk may be another user's
 	}
+	defer b.noteParent(out, dir)
 	if b.lookupPrefetched(dir, name, out) {
 		return gofuse.OK
 	}
@@ -120,6 +121,9 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 	if done.fileLinks {
 		b.renamed.files.Add(1)
 	}
+	if done.dirLinks && twoDirs {
+		b.renamed.moves.Add(1)
+	}
 	if done.dirLinks {
 		b.renamed.dirs.Add(1)
 		changes[0].dirs++ // this one: what it answers of the directories holds
@@ -152,6 +156,7 @@ func (b *Bridge) makeName(h *gofuse.InHeader, at entry, g fop.GFID, out *gofuse.
 		return status(err)
 	}
 	b.entryOut(&r.Iatt, 0, out)
+	b.noteParent(out, at.dir)
 	return gofuse.OK
 }
 

@@ -48,7 +48,8 @@ type node struct {
 	changes atomic.Uint64
 	clock   *atomic.Uint64 // nodeTable.clock
 
-	prefetch prefetch // of a directory
+	prefetch prefetch                    // of a directory
+	parent   atomic.Pointer[knownParent] // of a directory; nil: not known
 	flocks   flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
@@ -94,6 +95,7 @@ type node struct {
 type renames struct {
 	files atomic.Uint64
 	dirs  atomic.Uint64 // a name of a file is nothing to directories other than its own
+	moves atomic.Uint64 // renames that may have given a directory another parent
 }
 
 // of returns the count for inodes of a's type.
