@@ -110,6 +110,9 @@ func (a *admin) obeySignals(ctx context.Context, ch <-chan os.Signal) {
 				file, err := a.dump(nil)
 				a.log.Info("received a signal; wrote a state dump", "file", file, "reason", err)
 			} else if a.file != nil {
+				if a.o.supervised != nil {
+					a.o.reopenOutput()
+				}
 				if err := a.file.Reopen(false); err != nil {
 					a.log.Warn("cannot reopen the log", "reason", err)
 				}

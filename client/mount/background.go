@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // readyEnv names the descriptor that the background process reports on.
@@ -122,4 +124,14 @@ func openAppend(name string) (*os.File, error) {
 		return nil, err
 	}
 	return os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+}
+
+// reopenOutput points standard output and error, which startBackground has sent to the log, at the file that has the
+// log's name now. If that cannot be opened, they stay where they are.
+func (o *Options) reopenOutput() {
+	if log, err := openAppend(o.logName()); err == nil {
+		unix.Dup2(int(log.Fd()), unix.Stdout)
+		unix.Dup2(int(log.Fd()), unix.Stderr)
+		log.Close()
+	}
 }

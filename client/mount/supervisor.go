@@ -14,11 +14,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
 )
 
 // A mount in the background has two processes. The one that serves it may be killed, run out of memory or crash, and
@@ -137,6 +138,9 @@ func (o *Options) waitFor(ctx context.Context, cmd *exec.Cmd, signals <-chan os.
 			}
 			dead = isZombie(cmd.Process.Pid)
 		case s := <-signals:
+			if s == syscall.SIGHUP {
+				o.reopenOutput()
+			}
 			cmd.Process.Signal(s)
 		case <-done:
 			cmd.Process.Signal(syscall.SIGTERM)

@@ -45,6 +45,7 @@ func runHeald(ctx context.Context, args []string) int {
 		return fail("heald", err)
 	}
 	defer file.Close()
+	defer file.ReopenOnHangup(log)()
 	cfg.Log = log
 	cfg.Client = serverClient(cfg.Daemon, *port)
 	cfg.Engine = heald.NewEngine

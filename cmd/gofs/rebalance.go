@@ -58,6 +58,7 @@ func runRebalance(ctx context.Context, args []string) int {
 		return fail("rebalance", err)
 	}
 	defer file.Close()
+	defer file.ReopenOnHangup(log)()
 	cfg.Log = log
 	cfg.Types = map[string]xlator.New{
 		"protocol/client":          serverClient(cfg.Daemon, *port),
