@@ -38,7 +38,8 @@ var differences = map[string]func(m, other *mounted) error{
 		})
 	},
 	"removed": func(m, other *mounted) error {
-		return gofsd.Eventually(time.Minute, func() error { // while a set is not known to be clean, all bricks open the file
+		// While a set is not known to be clean, all bricks open the file.
+		return gofsd.Eventually(time.Minute, func() error {
 			m.c.sh("echo text >%s && sync %[1]s", m.path("removed"))
 			f, err := os.Open(other.path("removed"))
 			if err != nil {

@@ -171,7 +171,8 @@ func (e *endurance) whole() {
 	e.waitFor(time.Minute, func() error { return alive(e.killed) }) // its last writes may take seconds
 	e.waitOnline()
 	from := time.Now()
-	if err := gofsd.Eventually(10*time.Minute, func() error { // beside programs healing gives way: see afr/heal/throttle.go
+	// Healing is throttled while programs are at work.
+	if err := gofsd.Eventually(10*time.Minute, func() error {
 		out := e.must("volume", "heal", "v", "info", "summary")
 		if strings.Count(out, "Total Number of entries: 0") != len(e.bricks) {
 			return fmt.Errorf("bricks are not healed:\n%s", out)

@@ -40,10 +40,10 @@ func TestVerdict(t *testing.T) {
 		summary string
 		ok      bool
 	}{
-		"all pass":        {[]string{passes, passes, passes}, "3 passed, 0 failed, 0 skipped", true},
-		"one fails":       {[]string{passes, "echo '--- FAIL: TestB (0s)'; exit 1"}, "TestB\n1 passed, 1 failed", false},
-		"one crashes":     {[]string{passes + "kill -9 $$"}, "1 passed, 1 failed", false},
-		"all are skipped": {[]string{"echo '--- SKIP: TestC (0s)'"}, "TestC\n0 passed, 0 failed, 1 skipped", false},
+		"all pass":    {[]string{passes, passes, passes}, "3 passed, 0 failed, 0 skipped", true},
+		"one fails":   {[]string{passes, "echo '--- FAIL: TestB (0s)'; exit 1"}, "TestB\n1 passed, 1 failed", false},
+		"one crashes": {[]string{passes + "kill -9 $$"}, "1 passed, 1 failed", false},
+		"all skip":    {[]string{"echo '--- SKIP: TestC (0s)'"}, "TestC\n0 passed, 0 failed, 1 skipped", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if out, err := runScripts(t, c.scripts...); (err == nil) != c.ok || !strings.Contains(out, c.summary) {
