@@ -126,7 +126,7 @@ func TestReadOnlyAfterDeadMover(t *testing.T) {
 		var log bytes.Buffer
 		d.log = slog.New(slog.NewTextHandler(&log, nil))
 		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name}); err != nil {
-			if fop.Errno(err) != syscall.EIO || !strings.Contains(log.String(), "a mount that may write") {
+			if fop.Errno(err) != syscall.EIO || !strings.Contains(log.String(), "on a writable mount") {
 				t.Errorf("after %d requests: %v; the log: %s", left, err, &log)
 			}
 			look(t, newLimited(t, subs, permit.Rights{Server: true, ReadOnly: true}), dir, name)
