@@ -82,7 +82,7 @@ start_mount() {
 	mounted "$demo/mnt" && return
 	# Not "mount -t gofs": that runs the program that is installed, or another demo's. Of another version, it may ask the
 	# bricks what they do not understand, and be ten times slower.
-	"$gofs" mount -o log-file="$demo/log/mount.log" "$(address 1),$(address 2),$(address 3):/demo" "$demo/mnt" || die "cannot mount; see $demo/log/mount.log"
+	"$gofs" mount -o log-file="$demo/log/mount.log",run-dir="$demo/n1/run" "$(address 1),$(address 2),$(address 3):/demo" "$demo/mnt" || die "cannot mount; see $demo/log/mount.log"
 }
 
 # Each disk is a device too, for volumes by size. It promises more than it has, so that examples with 10G work.
@@ -101,7 +101,7 @@ start_login() {
 
 show() {
 	file=$demo/mnt/gluster.txt
-	printf 'GlusterFS ist cool\n' >"$file"
+	[ -e "$file" ] || printf 'GlusterFS ist cool\n' >"$file"
 	say "The pool and the volume:"
 	on 1 pool list
 	on 2 volume info demo
@@ -164,6 +164,9 @@ stop() {
 	if mounted "$demo/mnt"; then
 		umount "$demo/mnt" 2>/dev/null || umount -l "$demo/mnt"
 	fi
+	grep " fuse.gofs " /proc/mounts | grep "^$network\.[234][,:]" | while read -r _ dir _; do
+		echo "demo: $dir is another mount of the demo's pool and will stop working; unmount it" >&2
+	done
 	# The daemons first: they would start the bricks again.
 	for i in $nodes; do end "$demo/n$i/daemon.pid"; done
 	for p in "$demo"/n*/run/vols/*/*.pid; do

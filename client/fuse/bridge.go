@@ -82,7 +82,8 @@ func DefaultOptions() Options {
 //
 // Lock order: prefetchSet.mu before prefetch.mu, losses.mu before Memory.mu. Otherwise none of its locks is held while
 // another one is taken or a fop is called. The exception is dirHandle.mu, which is held across Readdirp: the kernel
-// reads one open directory at a time.
+// reads one open directory at a time. node.accessing, node.buffered and fileHandle.borrowed exist to be held across
+// fops, and come before all others.
 type Bridge struct {
 	gofuse.RawFileSystem // what is not implemented: ENOSYS
 	top                  xlator.Xlator

@@ -55,6 +55,8 @@ func volumeCommands() []command {
 				"volume heal data info",
 				"volume heal data info summary",
 				"volume heal data watch",
+				"volume heal data full",
+				"volume heal data split-brain keep-both server1:/bricks/data /reports/june.ods",
 				"volume heal data split-brain latest-mtime /reports/june.ods",
 			}},
 		{pattern: "volume help",
