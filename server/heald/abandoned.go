@@ -34,7 +34,7 @@ func (c *crawler) watchAbandoned(ctx context.Context) {
 		current, found := map[fop.GFID]bool{}, false
 		_ = c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error { // after an error, the next round tries again
 			reported, listed := previous[g]
-			if listed && !reported && c.condition(ctx, g) >= heal.Needs {
+			if listed && !reported && c.abandoned(ctx, g) {
 				reported, found = true, true
 			}
 			if current[g] = reported; len(current) == dirtySample {
@@ -46,4 +46,11 @@ func (c *crawler) watchAbandoned(ctx context.Context) {
 			c.wake(false)
 		}
 	}
+}
+
+// abandoned reports whether no client is going to remove an inode from the dirty index. That includes an inode that no
+// longer exists, such as a new file that was removed again because the other bricks were full.
+func (c *crawler) abandoned(ctx context.Context, g fop.GFID) bool {
+	look, err := c.s.engine.Inspect(ctx, g)
+	return err != nil || look.Gone || look.Unheard.Has(c.child) || look.Worst() >= heal.Needs
 }

@@ -45,3 +45,23 @@ func TestAbandonedFileIsHealed(t *testing.T) {
 		}
 	})
 }
+
+// A file was removed while it was dirty. Its entry in the index does not have to wait for the periodic crawl.
+func TestEntryOfRemovedFileIsCrawled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{pending: map[fop.GFID]heal.Kind{}, dirty: true}
+		s := newTestSet(t, x)
+		s.start(t.Context())
+		defer s.close()
+		s.event(0, xlator.Event{Kind: xlator.ChildUp})
+		s.event(1, xlator.Event{Kind: xlator.ChildUp})
+		time.Sleep(time.Minute)
+		x.mu.Lock()
+		x.pending[gfid(1)] = heal.Nothing
+		x.mu.Unlock()
+		time.Sleep(10 * time.Second)
+		if x.tries() == 0 {
+			t.Error("the healer has not looked at the entry")
+		}
+	})
+}

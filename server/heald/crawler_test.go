@@ -125,6 +125,8 @@ func (x *index) Inspect(_ context.Context, g fop.GFID) (heal.State, error) {
 		return heal.State{Data: heal.Split}, nil
 	case k == heal.Busy:
 		return heal.State{Data: heal.Changing}, nil
+	case k == heal.Nothing: // only its entry in the index is left
+		return heal.State{Gone: true}, nil
 	}
 	return heal.State{Data: heal.Needs}, nil
 }
