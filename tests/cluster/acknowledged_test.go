@@ -102,3 +102,39 @@ func TestWriteBackOption(t *testing.T) {
 	c.must("volume", "reset", "v", "performance.write-back")
 	reports(0, "true false true")
 }
+
+// TestCloseReportsLostWrites: by default the writes to a new file are buffered, and close fails if they cannot be sent.
+func TestCloseReportsLostWrites(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.mountDefaults = ""
+	m, attempt := c.mount(""), 0
+	c.waitFor(time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
+		attempt++
+		c.waitOnline()
+		pids := []int{c.pid(0), c.pid(1)}
+		signal := func(s syscall.Signal) { syscall.Kill(pids[0], s); syscall.Kill(pids[1], s) }
+		f, err := os.OpenFile(m.path(fmt.Sprint(attempt)), os.O_CREATE|os.O_WRONLY, 0o644)
+		if err != nil {
+			return err
+		}
+		for range 20 {
+			f.WriteString("warming up\n")
+			time.Sleep(5 * time.Millisecond)
+		}
+		signal(syscall.SIGSTOP)
+		time.Sleep(200 * time.Millisecond)
+		thaw := time.AfterFunc(2*time.Second, func() { signal(syscall.SIGCONT) })
+		_, err = f.WriteString("lost\n")
+		if buffered := thaw.Stop(); !buffered || err != nil {
+			signal(syscall.SIGCONT)
+			f.Close()
+			return fmt.Errorf("the write was not buffered: %v", err)
+		}
+		if err := f.Close(); !errors.Is(err, syscall.ENOTCONN) {
+			t.Errorf("close with both data bricks frozen: %v, want ENOTCONN", err)
+		}
+		signal(syscall.SIGCONT)
+		return nil
+	})
+}
