@@ -1,9 +1,14 @@
 package fuse
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/gofs/gofs/tests/tier"
+)
 
 // The probe comes to a verdict. If that is wrongly "kept", TestWriteAtTheEnd fails.
 func TestProbeLastPage(t *testing.T) {
+	tier.Root(t)
 	if !mayLoseLastPage(MountOptions{}) {
 		t.Skip("the probe is for Linux 6.17 and later")
 	}

@@ -7,9 +7,12 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 func TestRollbackCheck(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	disk := filepath.Join(dir, "b/.glusterfs/health_check")
 	if err := os.MkdirAll(filepath.Dir(disk), 0o700); err != nil {

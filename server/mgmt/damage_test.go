@@ -16,6 +16,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // stateFiles are all that a daemon keeps in its work directory.
@@ -104,6 +105,7 @@ func TestDamagedStateFiles(t *testing.T) {
 
 // A daemon has everything after its machine lost power.
 func TestStatePowerLoss(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	run := func(name string, args ...string) {
 		t.Helper()

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -30,6 +31,7 @@ func must(t *testing.T, err error) {
 
 // create: the handle is there, the name is not.
 func TestCrashInCreate(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "half")
 	must(t, os.Remove(b.dir+"/f"))
@@ -47,6 +49,7 @@ func TestCrashInCreate(t *testing.T) {
 
 // mkdir: made and with a handle, but not in place.
 func TestCrashInMkdir(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := fop.NewGFID()
 	staged := b.dotPath + "/staging/" + g.String()
@@ -76,6 +79,7 @@ func TestCrashInMkdir(t *testing.T) {
 
 // unlink: the handle is gone, the name is not.
 func TestCrashInUnlink(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "data")
 	must(t, os.Remove(handlePath(b, g)))
@@ -94,6 +98,7 @@ func TestCrashInUnlink(t *testing.T) {
 // renames of directories stop before their handles are replaced. Healing goes by GFID: it would take all beneath them
 // for gone, and make a second directory with the GFID. Then the first one could not even be removed.
 func TestStartFinishesRenameDir(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	a, c := mkdir(t, b, fop.RootGFID, "a"), mkdir(t, b, fop.RootGFID, "c")
 	x, y := mkdir(t, b, fop.RootGFID, "x"), mkdir(t, b, fop.RootGFID, "y")
@@ -127,6 +132,7 @@ func TestStartFinishesRenameDir(t *testing.T) {
 
 // rename of a directory by GlusterFS: renamed, but the handle is the old one.
 func TestCrashInRenameDir(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	a, c := mkdir(t, b, fop.RootGFID, "a"), mkdir(t, b, fop.RootGFID, "c")
 	sub := mkdir(t, b, a, "sub")
@@ -148,6 +154,7 @@ func TestCrashInRenameDir(t *testing.T) {
 
 // rename over a last name: the replaced file's handle is parked, the rename did not happen.
 func TestCrashInRenameOver(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "replaced", "data")
 	must(t, os.Rename(handlePath(b, g), b.dotPath+"/unlink/"+g.String()))
@@ -162,6 +169,7 @@ func TestCrashInRenameOver(t *testing.T) {
 
 // unlinked while open: the next start removes it.
 func TestCrashWhileOpen(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "data")
 	must(t, os.Rename(handlePath(b, g), b.dotPath+"/unlink/"+g.String()))
@@ -177,6 +185,7 @@ func TestCrashWhileOpen(t *testing.T) {
 
 // A handle that a broken or hostile disk made up leads nowhere.
 func TestForgedHandles(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	real := mkdir(t, b, fop.RootGFID, "real")
 	for _, target := range []string{"/etc", "../../..", "../../../..", handleTarget(fop.RootGFID, "real"),
@@ -201,6 +210,7 @@ func TestForgedHandles(t *testing.T) {
 // A file that is known by its name, and has lost its handle: the next lookup of the name makes it anew. Else healing
 // would find the name right, and the file missing, again and again (TestEndurance).
 func TestHandleLostWhileKnown(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "text")
 	must(t, os.Remove(handlePath(b, g)))
@@ -219,6 +229,7 @@ func TestHandleLostWhileKnown(t *testing.T) {
 // A file is removed while it is open, comes back with the same GFID, as by a migration, and is removed while that one
 // is open. Closing the first must not take the second away.
 func TestRemovedTwiceWhileOpen(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "first")
 	open := func() xlator.File {

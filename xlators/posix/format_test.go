@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -261,6 +262,7 @@ func mdataHex(c, m, a int64) string {
 }
 
 func TestParked(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	g := fop.NewGFID()
@@ -335,6 +337,7 @@ func TestLabel(t *testing.T) {
 
 // A file that migrates, or is healed, does not make its directory look changed: the request says an early time.
 func TestCopyLeavesTimesOfDirectory(t *testing.T) {
+	tier.Root(t)
 	for _, c := range []struct {
 		name  string
 		mdata bool

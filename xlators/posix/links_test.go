@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -12,6 +13,7 @@ import (
 
 // TestAskLinks asks for the names of inodes, of a disk and of memory alike.
 func TestAskLinks(t *testing.T) {
+	tier.Root(t)
 	ctx := context.Background()
 	disk, err := New(xlator.Env{}, xlator.Options{"directory": t.TempDir(), "health-check-interval": "0"}, nil)
 	if err != nil {

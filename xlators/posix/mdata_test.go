@@ -6,12 +6,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // An inode that had no times of its own gets them on the disk with the first change. That is so even if the client's
 // clock is behind the disk's: all copies must have the same.
 func TestTimesBegin(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	b := serve(t, dir)
 	late := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now().Add(-time.Hour))}}

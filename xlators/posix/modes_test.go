@@ -4,10 +4,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 func TestModes(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, t.TempDir(), "create-mask", "0750", "force-create-mode", "0020", "create-directory-mask", "0700",
 		"force-directory-mode", "0011")
 	mode := func(r *fop.EntryReply, err error) uint32 {

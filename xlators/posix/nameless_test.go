@@ -7,12 +7,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Two files without a name are open when the process stops in order. The next one keeps that which a client opens
 // again, until it is closed. A third file's removal was cut short: it keeps its name.
 func TestNamelessFilesOutlastProcess(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	wanted, forgotten := mkfile(t, b, fop.RootGFID, "wanted", "data"), mkfile(t, b, fop.RootGFID, "forgotten", "data")
 	named := mkfile(t, b, fop.RootGFID, "named", "data")
@@ -54,6 +56,7 @@ func TestNamelessFilesOutlastProcess(t *testing.T) {
 
 // A file without a name is open, and a creation with its GFID fails. The file is still found.
 func TestRefusedCreationLeavesNamelessFile(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "data")
 	defer sure(b.Open(ctx, &fop.OpenReq{GFID: g})).File.Close()

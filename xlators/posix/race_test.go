@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -18,6 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // What lies beneath directories that are renamed all the time is found by GFID all the
 // time, although nothing stays in the table.
 func TestResolveDuringRename(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	b.table.dirs.limit, b.table.files.limit = 0, 0
 	a, z := mkdir(t, b, fop.RootGFID, "a"), mkdir(t, b, fop.RootGFID, "z")
@@ -64,6 +66,7 @@ func TestResolveDuringRename(t *testing.T) {
 // An unlink and an open of one file. The open either fails, or gets a file that stays whole until it is closed. Then
 // nothing is left.
 func TestOpenDuringUnlink(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	for i := range 200 {
 		name := fmt.Sprint("f", i)
@@ -137,6 +140,7 @@ func whileReplaced(t *testing.T, ask func(b *brick)) fop.GFID {
 
 // A file goes while it is looked up or listed. ESTALE would tell the client that the directory is gone.
 func TestReplacedDuringLookup(t *testing.T) {
+	tier.Root(t)
 	want := []string{fop.DirtyXattr}
 	var found *fop.LookupReply
 	var listed *fop.ReaddirpReply
@@ -161,6 +165,7 @@ func TestReplacedDuringLookup(t *testing.T) {
 // An Open or a Link has found a file. That goes, and another one comes with its GFID, as by a migration. The table
 // would know nothing of an open or a name that the second one got in place of the first.
 func TestGFIDComesBackDuringOpen(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	g := mkfile(t, b, fop.RootGFID, "f", "first")
 	in := sure(b.get(g))

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -23,6 +24,7 @@ func TestParseReserve(t *testing.T) {
 
 // With all of the disk reserved nothing can be added; what is there can be changed.
 func TestReserve(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	b := serve(t, dir)
 	g := fop.NewGFID()

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -56,6 +57,7 @@ func TestHealthTimeout(t *testing.T) {
 }
 
 func TestRootsOwner(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	b := serve(t, dir, "brick-uid", "107", "brick-gid", "36")
 	r, err := b.Stat(t.Context(), &fop.StatReq{GFID: fop.RootGFID})
@@ -68,6 +70,7 @@ func TestRootsOwner(t *testing.T) {
 }
 
 func TestStartErrors(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0600); err != nil {
@@ -120,6 +123,7 @@ func TestStartErrors(t *testing.T) {
 
 // A directory serves only as the brick that it is, and not if that was replaced since.
 func TestIdentity(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	serve := func(id, want string) {
 		t.Helper()
@@ -201,6 +205,7 @@ func TestRestart(t *testing.T) {
 
 // Few directories are kept open, whatever is used.
 func TestDirectoryLimit(t *testing.T) {
+	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	b.table.dirs.limit, b.table.files.limit = 4, 4
 	var gs []fop.GFID
@@ -241,6 +246,7 @@ func makeOld(t *testing.T, b *brick, name string) {
 }
 
 func TestForeignObjects(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	if err := os.MkdirAll(dir+"/fd/sub", 0755); err != nil {
@@ -280,6 +286,7 @@ func TestForeignObjects(t *testing.T) {
 
 // A copy that carries another inode's GFID must not be mistaken for it.
 func TestDuplicateGFID(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	g := mkfile(t, b, fop.RootGFID, "f", "data")
@@ -320,6 +327,7 @@ func TestDuplicateGFID(t *testing.T) {
 }
 
 func TestHealthCheck(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir, "health-check-interval", "20ms")
 	events := make(chan xlator.Event, 100)
@@ -359,6 +367,7 @@ func TestHealthCheck(t *testing.T) {
 // A wrong handle is removed. A file that has lost its GFID gets it back from its handle. An object found by name gets a
 // handle again.
 func TestWrongHandles(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	x, y := mkfile(t, b, fop.RootGFID, "x", "of x"), mkfile(t, b, fop.RootGFID, "y", "of y")
@@ -392,6 +401,7 @@ func TestWrongHandles(t *testing.T) {
 
 // A lookup by name puts a wrong handle right, and replaces a GFID that is not valid.
 func TestWrongHandlesByName(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	y, torn := mkfile(t, b, fop.RootGFID, "y", "of y"), mkfile(t, b, fop.RootGFID, "torn", "")
@@ -418,6 +428,7 @@ func TestWrongHandlesByName(t *testing.T) {
 
 // A clock that was put back does not hide what was made before.
 func TestClockPutBack(t *testing.T) {
+	tier.Root(t)
 	dir := filepath.Join(t.TempDir(), "b")
 	b := serve(t, dir)
 	future := &unix.Statx_t{Ctime: unix.StatxTimestamp{Sec: time.Now().Add(time.Hour).Unix()}}

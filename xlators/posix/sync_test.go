@@ -189,6 +189,7 @@ func TestFailedSyncIsToldToItsOwner(t *testing.T) {
 
 // TestRefusedMkdir: a Mkdir with the GFID of a directory that is there leaves that as it is.
 func TestRefusedMkdir(t *testing.T) {
+	tier.Root(t)
 	ctx := t.Context()
 	b, d := serve(t, t.TempDir()), fop.NewGFID()
 	at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{Time: fop.Time{Sec: sec}}} }

@@ -13,11 +13,13 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // Of two volumes that are created on the same directories at the same time, each of them first on
 // some, the order with the smaller name must get all.
 func TestPreparationsThatMeet(t *testing.T) {
+	tier.Root(t)
 	dir := t.TempDir()
 	log := slog.New(slog.DiscardHandler)
 	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: log})

@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // usedBrick returns a brick on which a file, or a directory, is in the index and has one mark.
@@ -35,6 +36,7 @@ func usedBrick(t *testing.T, isDir bool, mark string, counters []byte) string {
 
 // A volume is made of used bricks only if it would follow their marks.
 func TestTakeOverUnhealedBricks(t *testing.T) {
+	tier.Root(t)
 	log := slog.New(slog.DiscardHandler)
 	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: log})
 	if err != nil {
