@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	diskindex "github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -16,6 +17,7 @@ import (
 // The simulation would say nothing about real bricks if its index answered differently from theirs. So both get the
 // same marks, renames and removals, and have to tell a healer the same after each.
 func TestIndexAnswersAsOnDisk(t *testing.T) {
+	tier.Root(t)
 	eachSeed(t, byTier(5, 50, 100), func(t *testing.T, seed uint64) {
 		w := newIndexTwins(t, seed)
 		defer w.onDisk.Close()
