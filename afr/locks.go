@@ -181,6 +181,11 @@ func (r *replicate) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 	if ok == 0 || q.Sync && !r.group.Quorum.Met(ok) {
 		return nil, answers.Worst()
 	}
+	if q.SyncsAll() {
+		if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {
+			return nil, err
+		}
+	}
 	if q.Sync {
 		for _, it := range q.Items {
 			if err := r.leases.BlameUnsynced(ctx, it.GFID, ok); err != nil {

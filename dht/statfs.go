@@ -30,7 +30,7 @@ func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsR
 		return nil, err
 	}
 	sum := sumStatfs(stats)
-	sum.Fullest = fop.LeastRoom(stats)
+	sum.Copies = stats
 	return sum, nil
 }
 

@@ -52,7 +52,7 @@ func TestFullestSubvolumeIsTold(t *testing.T) {
 	d := newDHT(t, append(newSubs(t, 2), brickOver(t, small)))
 	r, err := d.Statfs(ctx, &fop.StatfsReq{Req: req(), GFID: fop.RootGFID})
 	must(t, err)
-	if free := r.Fullest.Bavail * r.Fullest.Frsize; free > 1<<20 {
+	if free := available(fop.LeastRoom(r.Copies)); free > 1<<20 {
 		t.Errorf("the fullest has %d bytes free", free)
 	}
 }

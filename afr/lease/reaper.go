@@ -61,13 +61,17 @@ func (k *reaper) remove(t *Table, s *slot) {
 	t.Put(s.in)
 }
 
+// all lists the slots whose lease is held or being released, in no particular order.
+func (k *reaper) all() []*slot {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Collect(maps.Keys(k.held))
+}
+
 // slots lists those that hold a lease which is due, in the order of their GFIDs, names last. Bricks then see the same
 // each time that the same happened. due is called with in.mu held; what it saw may be over when slots returns.
 func (k *reaper) slots(due func(*Lease) bool) []*slot {
-	k.mu.Lock()
-	all := slices.Collect(maps.Keys(k.held))
-	k.mu.Unlock()
-	all = slices.DeleteFunc(all, func(s *slot) bool {
+	all := slices.DeleteFunc(k.all(), func(s *slot) bool {
 		s.in.mu.Lock()
 		defer s.in.mu.Unlock()
 		return s.state != held || !due(s.lease)

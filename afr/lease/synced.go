@@ -5,6 +5,7 @@ import (
 
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Machines may lose power one after the other. A sync then succeeds without the first brick, and the others could
@@ -49,6 +50,44 @@ func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) erro
 		err := t.SyncBlame(ctx, l, durable)
 		t.End(l, Nothing)
 		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// BlameAllUnsynced is BlameUnsynced for all of this client's leases, after the children in durable have synced their
+// whole filesystems. One more such sync makes the blame durable for all inodes together.
+func (t *Table) BlameAllUnsynced(ctx context.Context, durable set) error {
+	if durable == t.group.All() {
+		return nil
+	}
+	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
+		if l := s.join(); l != nil {
+			t.blameLost(l, durable)
+			t.End(l, Nothing)
+		}
+	}
+	for _, s := range t.reaper.all() { // a lease that is being released stores its own blame
+		if err := s.awaitRelease(ctx); err != nil {
+			return err
+		}
+	}
+	answers := replicas.Ask(durable, func(i int) (struct{}, error) {
+		return struct{}{}, xlator.SyncFS(ctx, t.group.Children[i], fop.Req{Caller: replicas.Internal})
+	})
+	if !t.group.Quorum.Met(answers.OK()) {
+		return answers.Worst()
+	}
+	return nil
+}
+
+// awaitRelease waits while the slot's lease is being released. It returns EINTR if ctx ends first.
+func (s *slot) awaitRelease(ctx context.Context) error {
+	s.in.mu.Lock()
+	defer s.in.mu.Unlock()
+	for s.state == releasing {
+		if err := s.wait(ctx); err != nil {
 			return err
 		}
 	}

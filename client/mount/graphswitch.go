@@ -42,6 +42,8 @@ type graphSwitch struct {
 	log     *slog.Logger
 	dirs    map[*openDir]bool // guarded by filesMu; the open ones
 
+	replaced sync.Map // the set of *generation that are no longer the newest, and not yet closed
+
 	sweeping sync.WaitGroup // of leftovers; ends with ctx
 	sweepNow chan struct{}  // a listing has met a hidden name
 
@@ -61,6 +63,7 @@ type generation struct {
 
 	closed sync.Once
 	unused chan struct{} // closed when refs has come to 0
+	gone   chan struct{} // closed when top has been closed
 }
 
 var _ xlator.Xlator = (*graphSwitch)(nil)
@@ -78,11 +81,12 @@ func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 func (s *graphSwitch) install(top xlator.Xlator) {
 	s.swapMu.Lock()
 	defer s.swapMu.Unlock()
-	g := &generation{s: s, top: top, unused: make(chan struct{})}
+	g := &generation{s: s, top: top, unused: make(chan struct{}), gone: make(chan struct{})}
 	g.refs.Store(1)
 	if old := s.cur.Load(); old != nil {
 		old.endEarly()
 		s.older.Add(1)
+		s.replaced.Store(old, nil)
 	}
 	old := s.cur.Swap(g)
 	top.Watch(func(e xlator.Event) {
@@ -168,7 +172,11 @@ func (s *graphSwitch) use() *generation {
 func (g *generation) drop() {
 	if g.refs.Add(-1) == 0 {
 		g.closed.Do(func() {
-			g.s.closing.Go(func() { g.top.Close() })
+			g.s.closing.Go(func() {
+				g.top.Close()
+				g.s.replaced.Delete(g)
+				close(g.gone)
+			})
 			close(g.unused)
 		})
 	}
@@ -298,8 +306,34 @@ func (s *graphSwitch) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.Lock
 	return through(ctx, s, xlator.Xlator.Entrylk, q)
 }
 
+// Release includes the older generations in an xlator.SyncFS, because they may still have buffered changes.
 func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
-	return through(ctx, s, xlator.Xlator.Release, q)
+	g := s.use()
+	defer g.drop()
+	if q.SyncsAll() {
+		for old := range s.replaced.Range {
+			if old.(*generation).flush(ctx, q.Req); ctx.Err() != nil {
+				return nil, syscall.EINTR
+			}
+		}
+	}
+	return g.top.Release(ctx, q)
+}
+
+// flush waits until a replaced generation has sent its buffered changes, or ctx ends. Its bricks may have left the
+// volume, so only the newest generation decides whether the sync has succeeded.
+func (g *generation) flush(ctx context.Context, q fop.Req) {
+	for n := g.refs.Load(); n > 0; n = g.refs.Load() {
+		if g.refs.CompareAndSwap(n, n+1) {
+			_ = xlator.SyncFS(ctx, g.top, q)
+			g.drop()
+			return
+		}
+	}
+	select {
+	case <-g.gone:
+	case <-ctx.Done():
+	}
 }
 
 func (s *graphSwitch) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {

@@ -84,6 +84,8 @@ func stateReq(m *message, q *fop.StateReq) {
 	number(m, 3, &q.Ask)
 	number(m, 4, &q.Number)
 	m.text(5, &q.Domain)
+	m.space(6, &q.Want)
+	m.space(7, &q.Committed)
 }
 
 func stateReply(m *message, a *fop.StateReply) {
@@ -104,6 +106,14 @@ func stateReply(m *message, a *fop.StateReply) {
 		number(m, 6, &l.Mount)
 	})
 	number(m, 8, &a.Breaks)
+	m.space(9, &a.Grant)
+}
+
+func (m *message) space(num protowire.Number, s *fop.Space) {
+	m.nested(num, *s != fop.Space{}, func() {
+		signed(m, 1, &s.Bytes)
+		signed(m, 2, &s.Inodes)
+	})
 }
 
 // regions are the fields num, how many changes are covered by pending key, and num+1, the spans.

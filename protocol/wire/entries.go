@@ -28,12 +28,14 @@ func createReq(m *message, q *fop.CreateReq) {
 	number(m, 6, &q.Umask)
 	number(m, 7, &q.Flags)
 	m.xattrs(8, &q.Xattrs)
-	optional(m, 9, &q.Lock, func(l *fop.Lock) {
-		m.text(1, &l.Domain)
-		number(m, 2, &l.Owner)
-		m.flag(3, &l.Early)
-	})
+	optional(m, 9, &q.Lock, m.creatorLock)
 	m.xattrs(10, &q.Mark)
+}
+
+func (m *message) creatorLock(l *fop.Lock) {
+	m.text(1, &l.Domain)
+	number(m, 2, &l.Owner)
+	m.flag(3, &l.Early)
 }
 
 func mkdirReq(m *message, q *fop.MkdirReq) {
@@ -64,6 +66,7 @@ func mknodReq(m *message, q *fop.MknodReq) {
 		m.time(3, &c.Mtime)
 		m.time(4, &c.Ctime)
 	})
+	optional(m, 12, &q.Lock, m.creatorLock)
 }
 
 func symlinkReq(m *message, q *fop.SymlinkReq) {

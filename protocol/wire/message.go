@@ -401,6 +401,7 @@ func (m *message) req(q *fop.Req) {
 		}
 		m.flag(7, &q.Keep)
 		m.flag(8, &c.Check)
+		m.flag(9, &c.Granted)
 	})
 }
 

@@ -77,7 +77,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},
 	reflect.TypeFor[fop.StateReq]():      {"Again", "Only"},
-	reflect.TypeFor[fop.StatfsReply]():   {"Copies", "Fullest"},
+	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},
 	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before"},

@@ -169,6 +169,9 @@ type ReleaseReq struct {
 	Items []ReleaseItem
 }
 
+// SyncsAll reports whether the request asks for everything to be made durable, as syncfs(2) does.
+func (q *ReleaseReq) SyncsAll() bool { return q.Sync && !q.Alone && len(q.Items) == 0 }
+
 // SyncOf returns the request that makes just these inodes durable, and ends no lock. Without Alone, a brick may sync
 // its whole filesystem for them.
 func SyncOf(h Req, inodes ...GFID) *ReleaseReq {

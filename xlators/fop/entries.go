@@ -80,6 +80,8 @@ type MknodReq struct {
 	// default ACL do not change the caller's UID, GID and Mode. Content and times are those of Copy. EEXIST if the
 	// inode exists.
 	Copy *Copy
+	// Lock is as in CreateReq. It requires Copy, which guarantees that the inode is new.
+	Lock *Lock
 }
 
 // Copy is what a healer knows of a regular file besides its attributes.

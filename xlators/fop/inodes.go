@@ -125,8 +125,6 @@ type StatfsReply struct {
 	Disk uint64
 	// Copies are, from a replica set, the replies of its bricks that store data. They are not sent.
 	Copies []*StatfsReply
-	// Fullest is, from several subvolumes, the reply of the one with the fewest bytes available. It is not sent.
-	Fullest *StatfsReply
 }
 
 // LeastRoom returns the first of those with the fewest bytes available. There has to be one.

@@ -34,6 +34,10 @@ const (
 	// TellWaitOn has a quarantined brick wait longer to be confirmed: that is under way, or too few bricks of its set
 	// have started. → Yes: it is still quarantined
 	TellWaitOn
+	// AskGrant replaces the connection's grant, the space that the brick sets aside for its buffered changes. The
+	// brick grants at most Want, and goes on holding up to Committed of the previous grant even if the new one is
+	// smaller. A request with neither returns the grant. Several bricks answer with the smallest of theirs. → Grant
+	AskGrant
 )
 
 // Questions about the inode GFID.
@@ -114,6 +118,9 @@ type StateReq struct {
 	Ask    Question
 	Number uint64 // for TellAck, AskChanged, TakeChanged, AskHeld and TellDecideAttributes
 	Domain string // for AskLocked and AskOthersOpen
+	// Want and Committed are for AskGrant. Committed covers the changes that the client has buffered, and those that
+	// it may still buffer before the reply arrives.
+	Want, Committed Space
 	// Again is, for TellDecideNames, a name whose change was cut short, and is about to be made again. It is not sent.
 	Again string
 	// Only is, for TellDecideNames, the one name that matters. If most replicas have it alike, nothing is healed. It is
@@ -129,6 +136,7 @@ type StateReply struct {
 	Links   []Link
 	Regions Regions
 	Locks   []ProgramLock
+	Grant   Space
 	// Breaks counts how often a client may have missed that something was changed which it keeps, or relies on. It
 	// comes with AskPendingPromised.
 	Breaks uint64

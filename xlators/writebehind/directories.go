@@ -175,6 +175,24 @@ func (b *writeBehind) retire(ctx context.Context) (*fop.StateReply, error) {
 	b.mu.Lock()
 	b.retired = true
 	b.mu.Unlock()
+	if err := b.drain(ctx); err != nil {
+		return nil, err
+	}
+	return &fop.StateReply{}, nil
+}
+
+// Release sends all buffered changes ahead of an xlator.SyncFS.
+func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if q.SyncsAll() {
+		if err := b.drain(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return b.Child.Release(ctx, q)
+}
+
+// drain is like finish, but returns EINTR as soon as ctx ends.
+func (b *writeBehind) drain(ctx context.Context) error {
 	sent := make(chan struct{})
 	b.makers.Go(func() {
 		defer close(sent)
@@ -182,9 +200,9 @@ func (b *writeBehind) retire(ctx context.Context) (*fop.StateReply, error) {
 	})
 	select {
 	case <-sent:
-		return &fop.StateReply{}, nil
+		return nil
 	case <-ctx.Done():
-		return nil, syscall.EINTR
+		return syscall.EINTR
 	}
 }
 

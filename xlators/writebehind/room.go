@@ -1,7 +1,6 @@
 package writebehind
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"time"
@@ -54,7 +53,7 @@ func (b *writeBehind) askRoom() {
 		return
 	}
 	// A file on a full subvolume may fit on no other one, and its writes would be lost. So the fullest one counts.
-	fullest := cmp.Or(r.Fullest, r)
+	fullest := fop.LeastRoom(append(r.Copies, r))
 	b.room.left, b.room.inodes = share(fullest.Bavail*fullest.Frsize, spare), share(r.Favail, spareInodes)
 	if r.Files == 0 { // the disks do not count inodes
 		b.room.inodes = math.MaxInt64

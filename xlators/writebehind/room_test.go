@@ -19,7 +19,11 @@ func (s *sized) Statfs(context.Context, *fop.StatfsReq) (*fop.StatfsReply, error
 // Writes are answered early only while every subvolume has room to spare.
 func TestRoomDecides(t *testing.T) {
 	free := func(bytes uint64, fullest *fop.StatfsReply) *fop.StatfsReply {
-		return &fop.StatfsReply{Frsize: 1, Bavail: bytes, Fullest: fullest}
+		r := &fop.StatfsReply{Frsize: 1, Bavail: bytes}
+		if fullest != nil {
+			r.Copies = append(r.Copies, fullest)
+		}
+		return r
 	}
 	for name, c := range map[string]struct {
 		room  *fop.StatfsReply
