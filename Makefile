@@ -100,7 +100,7 @@ man: build
 	$(BIN) man $(dir $(BIN))man
 
 # DESTDIR is put before everything. mount(8) finds helpers in /sbin only; it takes the second one to remount what the mount
-# table has with the type fuse.gofs.
+# table has with the type fuse.gofs or fuseblk.gofs.
 SBINDIR ?= /sbin
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 ETCDIR  ?= /etc
@@ -111,6 +111,7 @@ install: man
 	install -d $(DESTDIR)$(SBINDIR)
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs
+	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs
 	install -D -m 0755 -t $(TO)/lib/gofs dist/stop-bricks
 	install -D -m 0644 -t $(DESTDIR)$(UNITDIR) dist/gofsd.service dist/gofs-bricks.service
 	sed -i 's|/usr/local/|$(PREFIX)/|' $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
@@ -124,7 +125,7 @@ install: man
 
 # With the same variables as install. Logs, the configuration and the bricks stay.
 uninstall:
-	rm -f $(TO)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
+	rm -f $(TO)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
 	rm -f $(DESTDIR)$(ETCDIR)/logrotate.d/gofs $(SHARE)/man/man8/gofs.8 $(SHARE)/man/man8/gofs-daemon.8 $(SHARE)/man/man8/mount.gofs.8
 	rm -f $(SHARE)/bash-completion/completions/gofs $(SHARE)/zsh/site-functions/_gofs $(SHARE)/fish/vendor_completions.d/gofs.fish
 	rm -rf $(TO)/lib/gofs $(SHARE)/doc/gofs

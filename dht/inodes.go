@@ -226,7 +226,7 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
-	case fop.AskOthersOpen, fop.TellHeal: // where Inodelk goes
+	case fop.AskOthersOpen, fop.TellHeal, fop.TellDecideAttributes: // where Inodelk goes
 		if d.single() {
 			return d.subs[0].State(ctx, q)
 		}

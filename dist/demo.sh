@@ -164,7 +164,7 @@ stop() {
 	if mounted "$demo/mnt"; then
 		umount "$demo/mnt" 2>/dev/null || umount -l "$demo/mnt"
 	fi
-	grep " fuse.gofs " /proc/mounts | grep "^$network\.[234][,:]" | while read -r _ dir _; do
+	grep -E " fuse(blk)?.gofs " /proc/mounts | grep "^$network\.[234][,:]" | while read -r _ dir _; do
 		echo "demo: $dir is another mount of the demo's pool and will stop working; unmount it" >&2
 	done
 	# The daemons first: they would start the bricks again.

@@ -1,6 +1,7 @@
 // Package fuse is the bridge from the kernel's FUSE requests to fops on a translator. It has tables of the inodes that
-// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer. What
-// happens when bricks are gone is decided below, and comes up as ENOTCONN until they are back.
+// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer. It
+// also keeps the promises of write-back: acknowledged changes stay in a journal until the bricks have them
+// (journal.go), an outage pauses programs (outage.go), and sync and umount are barriers (barrier.go).
 //
 // # Inode numbers and node ids
 //
@@ -9,9 +10,8 @@
 //
 // # Interrupts
 //
-// A signal to a process that waits for a lock ends the wait with EINTR. No other request is cancelled. As on a local
-// filesystem, programs do not expect EINTR from them, and the preemption signals of the Go runtime would cause many.
-// They end when the brick answers, or when it is taken for dead.
+// Any signal ends a wait for a lock with EINTR, and a terminating one ends a wait for an outage. No other request is
+// cancelled: programs do not expect EINTR from a filesystem, and the Go runtime's preemption signals would cause many.
 //
 // # Caching
 //
@@ -56,6 +56,13 @@ type Options struct {
 	// It may change at any time. See writeback.go.
 	CloseWaits *atomic.Bool
 
+	// OutageTimeout is how long a request waits for unreachable bricks before it fails with ENOTCONN. With Hard it
+	// waits forever. Connections may be nil, at the price of waiting in some cases where that is pointless. See
+	// outage.go.
+	OutageTimeout time.Duration
+	Hard          bool
+	Connections   *Connections
+
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
 
@@ -74,16 +81,17 @@ type Options struct {
 
 // DefaultOptions are GlusterFS's defaults.
 func DefaultOptions() Options {
-	return Options{AttrTimeout: time.Second, EntryTimeout: time.Second, GroupsTimeout: 300 * time.Second}
+	return Options{AttrTimeout: time.Second, EntryTimeout: time.Second, GroupsTimeout: 300 * time.Second,
+		OutageTimeout: 42 * time.Second}
 }
 
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are
 // called concurrently.
 //
-// Lock order: prefetchSet.mu before prefetch.mu, losses.mu before Memory.mu. Otherwise none of its locks is held while
-// another one is taken or a fop is called. The exception is dirHandle.mu, which is held across Readdirp: the kernel
-// reads one open directory at a time. node.accessing, node.buffered and fileHandle.borrowed exist to be held across
-// fops, and come before all others.
+// Lock order: prefetchSet.mu before prefetch.mu, losses.mu and journal.mu before Memory.mu and nodeTable.mu.
+// Otherwise none of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu,
+// which is held across Readdirp: the kernel reads one open directory at a time. node.accessing, node.buffered and
+// fileHandle.borrowed exist to be held across fops, and come before all others.
 type Bridge struct {
 	gofuse.RawFileSystem // what is not implemented: ENOSYS
 	top                  xlator.Xlator
@@ -95,15 +103,17 @@ type Bridge struct {
 	dirs    handleTable[*dirHandle]
 	groups  groupCache
 	notices noticeQueue
-	gfids   fop.GFIDSource
 	renamed renames
 
-	memory   *Memory // nil: none
+	memory   *Memory // Options.Memory, or a private one
 	unopened unopenedTable
 	locks    fop.LockTable // of programs, for memory
 	losses   losses
-	// unsentBytes is how much of the ring the changes on their way would take. It is counted only without memory.
-	unsentBytes atomic.Int64
+	journal  journal
+	pauses   pauses
+	// synced and syncedLosses are nodeTable.clock and losses.count as of the last syncFS.
+	synced, syncedLosses atomic.Uint64
+	unmounting           atomic.Bool // this process has unmounted the filesystem itself
 
 	prefetches prefetchSet
 	accesses   accessSet
@@ -121,8 +131,9 @@ type Bridge struct {
 	mounted   context.Context
 	unmounted context.CancelFunc
 
-	wg    sync.WaitGroup
-	lists sync.WaitGroup // listings for prefetch
+	closed chan struct{} // closed by Close
+	wg     sync.WaitGroup
+	lists  sync.WaitGroup // listings for prefetch
 }
 
 var _ gofuse.RawFileSystem = (*Bridge)(nil)
@@ -135,14 +146,22 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	if opts.Log == nil {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
+	if opts.Connections == nil {
+		opts.Connections = &Connections{}
+	}
 	if opts.Sync || opts.DirSync {
 		top = &syncedDirs{xlator.Pass{Child: top}}
 	}
 	b := &Bridge{RawFileSystem: gofuse.NewDefaultRawFileSystem(), top: top, opts: opts, log: opts.Log,
-		memory: opts.Memory}
+		memory: opts.Memory, closed: make(chan struct{})}
+	if b.memory == nil {
+		b.memory = privateMemory()
+	}
+	b.journal.init()
+	b.pauses.waiting = map[uint64]*pause{}
 	b.mounted, b.unmounted = context.WithCancel(background)
 	b.nodes.init(opts.Root, opts.MostNodes)
-	b.losses.memory = opts.Memory
+	b.losses.memory = b.memory
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)
@@ -152,13 +171,18 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	top.Watch(b.event)
 	b.wg.Go(b.sendNotices)
 	b.wg.Go(b.pruneNodes)
+	b.wg.Go(b.keepReplaying)
 	return b
 }
 
 // Close closes what is still open and ends the Bridge's goroutines. The mount must be
-// gone.
+// gone. Changes that are still retained are abandoned, so call Drain first unless another process takes over.
 func (b *Bridge) Close() {
+	if b.opts.Memory == nil {
+		defer b.memory.Close()
+	}
 	b.unmounted()
+	close(b.closed)
 	b.lists.Wait()
 	b.notices.close()
 	b.wg.Wait()
@@ -186,29 +210,32 @@ const noID = 1<<32 - 1
 var background = context.Background()
 
 // req is what each request to the translator begins with.
+func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
+	return fop.Req{Caller: b.caller(h), Fence: b.journal.fenceFor(h.NodeId)}
+}
+
+// caller returns the user on whose behalf a request is made.
 //
 // The kernel has checked all rights, and names a user only where something is made. In other requests the ids may be
 // those of an id-mapped mount, which mean nothing to the bricks.
 //
 // The kernel knows nothing of squashing, and would let root do everything. So bricks that squash are told the user of
 // each request, and decide.
-func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
+func (b *Bridge) caller(h *gofuse.InHeader) *fop.Caller {
 	if b.opts.Squashes != nil && b.opts.Squashes.Load() {
 		if user, ok := userOf(h.Pid); ok {
 			if h.Uid != noID {
 				user.UID, user.GID = h.Uid, h.Gid
 			}
 			user.PID, user.Time, user.Check = int32(h.Pid), fop.TimeOf(time.Now()), true
-			return fop.Req{Caller: user}
+			return user
 		}
 	}
 	if h.Uid == noID {
-		return fop.Req{Caller: &fop.Caller{PID: int32(h.Pid), Time: fop.TimeOf(time.Now())}}
+		return &fop.Caller{PID: int32(h.Pid), Time: fop.TimeOf(time.Now())}
 	}
-	return fop.Req{Caller: &fop.Caller{
-		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Groups: b.groups.of(h.Pid, h.Uid,
-			h.Gid), Time: fop.TimeOf(time.Now()),
-	}}
+	return &fop.Caller{UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Groups: b.groups.of(h.Pid, h.Uid, h.Gid),
+		Time: fop.TimeOf(time.Now())}
 }
 
 // node returns the node that a request is about.

@@ -2,15 +2,17 @@ package fuse
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // statCounter counts how often attributes are asked for; answers, if set, is called once, after
@@ -41,7 +43,6 @@ type site struct {
 	b    *Bridge
 	top  *statCounter
 	a, z *node
-	made uint64 // how many files
 }
 
 func newSite(t *testing.T) *site {
@@ -50,14 +51,19 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	s := &site{t: t, top: &statCounter{Xlator: brick}}
-	s.b = New(s.top, DefaultOptions())
+	opts := DefaultOptions()
+	opts.OutageTimeout = 0
+	s.b = New(s.top, opts)
 	t.Cleanup(func() { s.b.Close(); brick.Close() })
 	root := s.b.nodes.find(fop.RootGFID)
 	s.a, s.z = s.mkdir(root, "a"), s.mkdir(root, "z")
 	return s
 }
 
-func header(n *node) gofuse.InHeader { return gofuse.InHeader{NodeId: n.id} }
+// header begins a new request. The GFID of what it creates follows from its number.
+func header(n *node) gofuse.InHeader {
+	return gofuse.InHeader{NodeId: n.id, Unique: rand.Uint64() &^ resentBit}
+}
 
 func (s *site) ok(st gofuse.Status) {
 	s.t.Helper()
@@ -77,8 +83,6 @@ func (s *site) mknod(in *node, name string) {
 	s.t.Helper()
 	var out gofuse.EntryOut
 	h := header(in)
-	s.made++
-	h.Unique = s.made << 8 // the GFID follows from it
 	s.ok(s.b.Mknod(nil, &gofuse.MknodIn{InHeader: h, Mode: 0o100644}, name, &out))
 }
 

@@ -12,9 +12,10 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/gofs/gofs/internal/tuning"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/tuning"
 )
 
 const (
@@ -29,14 +30,26 @@ const (
 	maxIdle = 8
 )
 
-// Requests whose answers may be long, of linux/fuse.h.
+// Opcodes from linux/fuse.h.
 const (
+	opForget      = 2
 	opRead        = 15
+	opWrite       = 16
+	opRelease     = 18
 	opGetxattr    = 22
 	opListxattr   = 23
+	opFlush       = 25
+	opInit        = 26
 	opReaddir     = 28
+	opReleasedir  = 29
+	opFsyncdir    = 30
+	opSetlkw      = 33
+	opInterrupt   = 36
+	opDestroy     = 38
 	opIoctl       = 39
+	opBatchForget = 42
 	opReaddirplus = 44
+	opSyncfs      = 50
 )
 
 // notifyInvalInode is FUSE_NOTIFY_INVAL_INODE.
@@ -56,7 +69,7 @@ type device struct {
 	eager    *tuning.EagerReader
 	follower *tuning.Follower
 	ps       *gofuse.ProtocolServer
-	gone     func() // called when the filesystem is unmounted, maybe more than once
+	bridge   *Bridge
 
 	left atomic.Bool // another process goes on
 
@@ -68,7 +81,7 @@ type device struct {
 }
 
 // attach mounts a new FUSE filesystem on dir: mount(2), and fuse(4) for the options.
-func attach(dir, source string, flags uintptr, options string) (*os.File, error) {
+func attach(dir, source, fsType string, flags uintptr, options string) (*os.File, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {
 		return nil, err
@@ -79,7 +92,7 @@ func attach(dir, source string, flags uintptr, options string) (*os.File, error)
 	}
 	options = fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,max_read=%d,allow_other%s",
 		fd, st.Mode&unix.S_IFMT, os.Geteuid(), os.Getegid(), maxRequest, options)
-	if err := unix.Mount(source, dir, "fuse.gofs", flags, options); err != nil {
+	if err := unix.Mount(source, dir, fsType, flags, options); err != nil {
 		unix.Close(fd)
 		return nil, err
 	}
@@ -97,7 +110,7 @@ func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, er
 		return nil, err
 	}
 	d := &device{file: file, raw: raw, in: in, eager: tuning.NewEagerReader(raw),
-		follower: tuning.NewFollower(raw), ps: gofuse.NewProtocolServer(b, opts), gone: b.unmounted}
+		follower: tuning.NewFollower(raw), ps: gofuse.NewProtocolServer(b, opts), bridge: b}
 	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
 	b.device.Store(d)
 	return d, nil
@@ -112,7 +125,7 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 	// The first request says what the kernel can do, and it sends no other before the answer.
 	w := d.newWorker()
 	err = w.await()
-	if err == nil && b.memory != nil {
+	if err == nil {
 		b.memory.setFirstRequest(w.request)
 	}
 	if err == nil {
@@ -178,7 +191,7 @@ func (d *device) work() {
 	for {
 		if w.await() != nil { // unmounted: the other workers get the same error
 			if !d.left.Load() {
-				d.gone()
+				d.bridge.unmounted()
 			}
 			return
 		}
@@ -257,12 +270,9 @@ func (d *device) answer(q, out []byte) error {
 		defer d.large.Put(large)
 		out = *large
 	}
-	n, st := d.ps.HandleRequest([][]byte{q}, [][]byte{out})
-	if !st.Ok() {
-		return syscall.Errno(st)
-	}
+	n, err := d.execute(q, out)
 	if n == 0 {
-		return nil // there are requests without
+		return err
 	}
 	if len(q)+n < mostFollowed {
 		if followed, err := d.follower.Answer(out[:n], h.Pid); followed {

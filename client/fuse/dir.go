@@ -113,7 +113,7 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 		if e.Iatt.Nlink > 0 && e.Off != afterDot && e.Off != afterDotDot && h.current(b, e) {
 			b.nodes.noticeRollback(&e.Iatt, h.asked)
 			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
-			b.noteParent(entry, h.node)
+			b.noteEntry(entry, h.node, e.Name)
 			if shut {
 				entry.SetEntryTimeout(0) // see Lookup
 			}
@@ -183,12 +183,11 @@ type knownParent struct {
 	moves uint64
 }
 
-// noteParent remembers dir as the parent of the entry, if that is a directory, to save its listings a round trip.
-func (b *Bridge) noteParent(entry *gofuse.EntryOut, dir *node) {
-	if !entry.IsDir() {
-		return
-	}
-	if n := b.nodes.get(entry.NodeId); n != nil {
+// noteEntry remembers where the kernel was shown an inode: for paths in the log and, if it is a directory, to save its
+// listings a round trip.
+func (b *Bridge) noteEntry(out *gofuse.EntryOut, dir *node, name string) {
+	n := b.nodes.get(out.NodeId)
+	if n.noteName(entry{dir, name}); n != nil && out.IsDir() {
 		n.parent.Store(&knownParent{dir.gfid, b.renamed.moves.Load()})
 	}
 }
@@ -214,7 +213,8 @@ func (b *Bridge) dotDot(h *gofuse.InHeader, n *node) fop.GFID {
 // neither names here nor e's inode. The kernel gets a listing bit by bit, and would otherwise take the mount's own
 // changes for undone.
 func (h *dirHandle) current(b *Bridge, e *fop.Dirent) bool {
-	return h.node.changes.Load() <= h.clock && b.nodes.unchanged(e.Iatt.GFID, h.clock, h.asked)
+	return h.node.changes.Load() <= h.clock && b.nodes.unchanged(e.Iatt.GFID, h.clock, h.asked) &&
+		b.journal.admit(e.Iatt.GFID.Head()) == nil
 }
 
 // fetch gets the entries from off on, and asks for those that follow them.

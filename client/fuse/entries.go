@@ -26,8 +26,12 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 		}
 		defer func() { out.SetEntryTimeout(0) }() // the next walk may be another user's
 	}
-	defer b.noteParent(out, dir)
-	if b.lookupPrefetched(dir, name, out) {
+	held := b.journal.holds.Load()
+	if err := held.onName(entry{dir, name}.link()); err != nil {
+		return status(err)
+	}
+	defer b.noteEntry(out, dir, name)
+	if held == nil && b.lookupPrefetched(dir, name, out) {
 		return gofuse.OK
 	}
 	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
@@ -35,6 +39,9 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if fop.Errno(err) == syscall.ENOENT && b.opts.NegativeTimeout > 0 {
 		out.SetEntryTimeout(b.opts.NegativeTimeout) // node id 0: does not exist
 		return gofuse.OK
+	}
+	if err == nil {
+		err = held.onInode(r.Iatt.GFID.Head())
 	}
 	if err != nil {
 		return status(err)
@@ -85,6 +92,9 @@ func (b *Bridge) changing(h *gofuse.InHeader, id uint64, name string) (*node, go
 	if st.Ok() {
 		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
 	}
+	if st.Ok() {
+		st = status(b.admitName(h, entry{dir, name}))
+	}
 	if st.Ok() && resent(h) {
 		b.decideNames(dir.gfid, name)
 	}
@@ -96,6 +106,8 @@ type entry struct {
 	dir  *node
 	name string
 }
+
+func (e entry) link() fop.Link { return fop.Link{Parent: e.dir.gfid, Name: e.name} }
 
 // namesChanged is what a change of names did.
 type namesChanged struct {
@@ -156,7 +168,7 @@ func (b *Bridge) makeName(h *gofuse.InHeader, at entry, g fop.GFID, out *gofuse.
 		return status(err)
 	}
 	b.entryOut(&r.Iatt, 0, out)
-	b.noteParent(out, at.dir)
+	b.noteEntry(out, at.dir, at.name)
 	return gofuse.OK
 }
 
@@ -214,6 +226,9 @@ func (b *Bridge) Link(_ <-chan struct{}, in *gofuse.LinkIn, name string, out *go
 		return st
 	}
 	old, st := b.nodeOf(&in.InHeader, in.Oldnodeid)
+	if st.Ok() {
+		st = status(b.journal.admit(old.gfid.Head()))
+	}
 	if !st.Ok() {
 		return st
 	}
@@ -255,10 +270,10 @@ func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofus
 // removeName performs a fop, do, that takes a name away and changes links as c says.
 func (b *Bridge) removeName(h *gofuse.InHeader, at entry, c namesChanged,
 	do func() (*fop.RemoveReply, error)) gofuse.Status {
-	if b.takenAgain(h, at) {
-		return gofuse.OK
+	done, err := b.takenAgain(h, at)
+	if done || err != nil {
+		return status(err)
 	}
-	var err error
 	b.changeNames([]entry{at}, func() namesChanged {
 		var r *fop.RemoveReply
 		if r, err = do(); err == nil {
@@ -303,10 +318,8 @@ func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName
 		if done, err := b.exchangedBefore(&in.InHeader, names[0], names[1]); done || err != nil {
 			return status(err)
 		}
-	} else if b.takenAgain(&in.InHeader, names[0]) {
-		return gofuse.OK
-	} else if b.hasBothNames(&in.InHeader, names[0], names[1]) {
-		return b.Unlink(nil, &in.InHeader, oldName)
+	} else if st, done := b.renamedBefore(&in.InHeader, names[0], names[1]); done {
+		return st
 	}
 	err := b.lostSource(&in.InHeader, names[0])
 	if err != nil {
@@ -318,21 +331,15 @@ func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName
 			NewName: newName, Flags: in.Flags}
 		q.Later = b.later(&unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.gfid, NewParent: to.gfid},
 			[]byte(oldName+"/"+newName))
-		q.CheckSource = func() error { return b.lostSource(&in.InHeader, names[0]) }
 		r, err = b.top.Rename(background, q)
 		if err != nil {
 			return namesChanged{fileLinks: true, dirLinks: true}
 		}
 		b.lostName(&r.Replaced)
+		b.nodes.find(r.Iatt.GFID).noteName(names[1])
 		return namesChanged{dirs: [2]*fop.Iatt{&r.PostOldDir, &r.PostNewDir}, fileLinks: true,
 			dirLinks: r.Iatt.Type == fop.TypeUnknown || r.Iatt.IsDir() || in.Flags&fop.RenameExchange != 0}
 	})
-	if removedBefore(&in.InHeader, err) {
-		return gofuse.OK
-	}
-	if err != nil {
-		b.lostSource(&in.InHeader, names[0]) // if that was the reason, the program has heard of it
-	}
 	return status(err)
 }
 
@@ -359,13 +366,19 @@ func (b *Bridge) renameWhiteout(in *gofuse.RenameIn, from *node, oldName, newNam
 	if err != nil {
 		return status(err)
 	}
-	if st := b.Rename(nil, &plain, oldName, newName); !st.Ok() {
+	if st := b.Rename(nil, &plain, oldName, newName); isTransient(syscall.Errno(st)) {
+		return gofuse.Status(syscall.ENOTCONN) // the next attempt has to find out how far this one came
+	} else if !st.Ok() {
 		b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: from.gfid, Name: made.name, GFID: g})
 		return st
 	}
 	there := gofuse.RenameIn{InHeader: in.InHeader, Newdir: in.NodeId}
 	there.Unique &^= resentBit // it is known that no earlier process did this part
-	return b.Rename(nil, &there, made.name, oldName)
+	st := b.Rename(nil, &there, made.name, oldName)
+	if isTransient(syscall.Errno(st)) {
+		return gofuse.Status(syscall.ENOTCONN)
+	}
+	return st
 }
 
 // Create makes and opens a file. The kernel asks for it when it does not know the name.
@@ -393,7 +406,9 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		}
 		return c
 	})
-	if before, _ := b.madeBefore(&in.InHeader, entry{dir, name}, q.GFID, err); before != nil {
+	defer b.noteEntry(&out.EntryOut, dir, name)
+	before, err := b.madeBefore(&in.InHeader, entry{dir, name}, q.GFID, err)
+	if before != nil {
 		return b.openExisting(&in.InHeader, q, in.Flags&^syscall.O_TRUNC, out) // another client may have written since
 	}
 	if fop.Errno(err) == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {

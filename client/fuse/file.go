@@ -31,6 +31,8 @@ type fileHandle struct {
 	uncached bool
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
 	knownLoss, closedWithLoss atomic.Uint64
+	// appendsAt is the size that the file had before the first attempt at the latest append.
+	appendsAt atomic.Int64
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
 	// node.changes is still changes, and while the kernel was last told the same version. The kernel keeps what it
@@ -178,11 +180,14 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if !appends && h.flags&syscall.O_APPEND != 0 {
 		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
 	}
-	if in.Flags&syscall.O_DIRECT == 0 {
-		kind, off := unsentWrite, q.Off
-		if appends { // the kernel's end may be old, and a replay would take an earlier, equal record for this one
-			kind, off = unsentAppend, max(off, int64(known.Size))
+	kind, off := unsentWrite, q.Off
+	if appends { // the kernel's idea of the end may be old, and an earlier, equal record would be mistaken for this one
+		if !resent(&in.InHeader) {
+			h.appendsAt.Store(int64(known.Size))
 		}
+		kind, off = unsentAppend, max(off, h.appendsAt.Load())
+	}
+	if in.Flags&syscall.O_DIRECT == 0 {
 		q.Later = b.laterWrite(h.node, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
 			data)
 	}
@@ -197,9 +202,11 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		q.Flags |= fop.WriteInPlace
 		h.node.mapped.Store(true)
-	} else if resent(&in.InHeader) && appends && b.appendedBefore(h.node, in.Offset, data) {
-		b.end(h.node, c, nil)
-		return uint32(len(data)), gofuse.OK
+	} else if resent(&in.InHeader) && appends {
+		if done, err := b.appendedBefore(h.node.gfid, off, data); done > 0 || err != nil {
+			b.end(h.node, c, nil)
+			return uint32(len(data)), status(err)
+		}
 	}
 	r, err := h.file.Writev(background, q)
 	if err != nil {
@@ -262,6 +269,14 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
+	if h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
+		if b.closeWaits() {
+			b.awaitWrites(h, in)
+		}
+		if err := b.journal.closing(h.node); err != nil {
+			return status(err)
+		}
+	}
 	var err error
 	if h.node.locked.Load() {
 		h.node.mu.Lock()
@@ -269,9 +284,6 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		h.node.mu.Unlock()
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
 		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
-	}
-	if b.closeWaits() && h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-		b.awaitWrites(h, in)
 	}
 	if e := b.losses.tellAtClose(h); e != 0 {
 		return gofuse.Status(e)
@@ -367,6 +379,9 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	src, dst := b.file(in.FhIn), b.file(in.FhOut)
 	if src == nil || dst == nil {
 		return 0, gofuse.EBADF
+	}
+	if err := b.journal.admit(dst.node.gfid.Head()); err != nil {
+		return 0, status(err)
 	}
 	if from := src.node.newest(); from.Known() && from.Size <= contentWanted {
 		return 0, gofuse.Status(syscall.EXDEV)

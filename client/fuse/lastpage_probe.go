@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -29,18 +31,14 @@ const (
 	probeTimeout = 15
 )
 
-// opInit is FUSE_INIT.
-const opInit = 26
-
 // probeLastPage reports whether the running kernel keeps what is written at a file's end while it writes the last page
 // back. An error means that this is not known. It takes the right to mount.
 func probeLastPage() (kept bool, err error) {
-	device, root, err := mountNowhere()
+	device, root, err := mountNowhere("")
 	if err != nil {
 		return false, err
 	}
-	p := &probeFS{RawFileSystem: gofuse.NewDefaultRawFileSystem(), writing: make(chan struct{}),
-		writtenBack: make(chan struct{}, 1), overlapped: make(chan bool, 1)}
+	p := newProbeFS()
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer unix.Close(root)
@@ -63,9 +61,14 @@ func probeLastPage() (kept bool, err error) {
 	return p.provoke(fd, page)
 }
 
-// mountNowhere makes a FUSE filesystem that only the descriptor root leads to.
-func mountNowhere() (device *os.File, root int, err error) {
-	fs, err := unix.Fsopen("fuse", unix.FSOPEN_CLOEXEC)
+// mountNowhere makes a FUSE filesystem that only the descriptor root leads to. If blockDevice is not empty, the
+// filesystem is of type fuseblk.
+func mountNowhere(blockDevice string) (device *os.File, root int, err error) {
+	fsType := "fuse"
+	if blockDevice != "" {
+		fsType = "fuseblk"
+	}
+	fs, err := unix.Fsopen(fsType, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return nil, 0, fmt.Errorf("fsopen: %w", err)
 	}
@@ -75,6 +78,7 @@ func mountNowhere() (device *os.File, root int, err error) {
 		return nil, 0, fmt.Errorf("/dev/fuse: %w", err)
 	}
 	err = errors.Join(
+		unix.FsconfigSetString(fs, "source", cmp.Or(blockDevice, "probe")),
 		unix.FsconfigSetString(fs, "fd", strconv.Itoa(fd)),
 		unix.FsconfigSetString(fs, "rootmode", strconv.FormatInt(unix.S_IFDIR, 8)),
 		unix.FsconfigSetString(fs, "user_id", strconv.Itoa(os.Geteuid())),
@@ -93,10 +97,19 @@ func mountNowhere() (device *os.File, root int, err error) {
 // probeFS has one file of zeros under every name, and stores nothing.
 type probeFS struct {
 	gofuse.RawFileSystem
+	seen        atomic.Uint64 // a bit for each opcode
 	writing     chan struct{} // the write of probeText has come, and is not answered yet
 	writtenBack chan struct{} // has something in it when the kernel has written the page back
 	overlapped  chan bool     // has, after that write, whether the page was written back in the middle of it
 }
+
+func newProbeFS() *probeFS {
+	return &probeFS{RawFileSystem: gofuse.NewDefaultRawFileSystem(), writing: make(chan struct{}),
+		writtenBack: make(chan struct{}, 1), overlapped: make(chan bool, 1)}
+}
+
+// hasSeen reports whether the kernel has sent a request with this opcode.
+func (p *probeFS) hasSeen(opcode int) bool { return p.seen.Load()&(1<<opcode) != 0 }
 
 // provoke does the two steps that lastpage.go describes. page is a mapping of the file fd.
 func (p *probeFS) provoke(fd int, page []byte) (kept bool, err error) {
@@ -148,6 +161,7 @@ func (p *probeFS) serve(device *os.File) {
 		if err != nil {
 			return
 		}
+		p.seen.Or(1 << (*gofuse.InHeader)(unsafe.Pointer(&in[0])).Opcode)
 		answering.Go(func() {
 			size, _ := server.HandleRequest([][]byte{in[:n]}, [][]byte{out})
 			if (*gofuse.InHeader)(unsafe.Pointer(&in[0])).Opcode == opInit { // go-fuse has no option for it

@@ -5,8 +5,9 @@ import (
 	"maps"
 	"syscall"
 
-	"github.com/gofs/gofs/xlators/fop"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // lkTypes are fop's lock types in the order of F_RDLCK, F_WRLCK, F_UNLCK.
@@ -70,16 +71,13 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 
 // rememberLock keeps what a program did to its locks for the next process.
 func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
-	if b.memory == nil {
-		return
-	}
 	b.locks.Record(n.gfid, fh, q)
 	b.memory.setLocks(n.gfid, &b.locks)
 }
 
 // forgetLocks is for locks on n that went with a file or a process. drop takes them out of b.locks.
 func (b *Bridge) forgetLocks(n *node, drop func()) {
-	if b.memory == nil || len(b.locks.On(n.gfid)) == 0 {
+	if len(b.locks.On(n.gfid)) == 0 {
 		return
 	}
 	drop()

@@ -12,8 +12,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A change that was answered early may never come to the bricks. Programs are told as the kernel tells of a disk that
-// fails:
+// If the bricks refuse an acknowledged change for good, or it has to go into a conflict file (replay.go), programs hear
+// of it in the way that the kernel reports a failing disk:
 //
 //	call          fails                                                the loss is told
 //	write, fsync  once for each file that was open when it was lost    yes
@@ -28,10 +28,9 @@ import (
 const mostLosses = 1 << 16
 
 // losses are the changes that were lost. They outlive the nodes: the kernel may forget a file before a program is told.
-// The zero value is ready.
 type losses struct {
 	count atomic.Uint64 // of all that there were; written with mu held
-	// memory, if not nil, has those that are not told. Else fsync would succeed in the mount's next process.
+	// memory has those that are not told. Else fsync would succeed in the mount's next process.
 	memory *Memory
 
 	mu     sync.Mutex
@@ -139,8 +138,6 @@ func (t *losses) released(h *fileHandle) {
 
 // lose notes that a change, which a program believes to be done, will never come to the bricks.
 func (b *Bridge) lose(c *unsentChange, err error) {
-	b.log.Error("write-back failed: an acknowledged change did not reach the bricks",
-		"gfid", c.GFID.String(), "reason", err)
 	for _, g := range []fop.GFID{c.GFID, c.Parent, c.NewParent} {
 		if g.IsZero() {
 			continue
@@ -148,10 +145,16 @@ func (b *Bridge) lose(c *unsentChange, err error) {
 		if g != c.GFID || c.Kind != unsentUnlink && c.Kind != unsentRmdir { // what was not removed lacks nothing
 			b.losses.add(g, fop.Errno(err))
 		}
-		if n := b.nodes.find(g); n != nil {
-			n.forgetAttributes()
-			b.notices.addInvalid(g)
-		}
+		b.discardCached(g)
+	}
+}
+
+// discardCached has the bridge and the kernel forget a version of an inode that the bricks never got.
+func (b *Bridge) discardCached(g fop.GFID) {
+	if n := b.nodes.find(g); n != nil {
+		n.forgetAttributes()
+		n.mixed.Store(true)
+		b.notices.addInvalid(g)
 	}
 }
 
@@ -171,6 +174,9 @@ func (b *Bridge) lostSource(h *gofuse.InHeader, at entry) error {
 		return nil
 	}
 	a, err := b.lookup(h, at)
+	if isTransient(err) {
+		return err
+	}
 	if err != nil || a.IsDir() { // the rename says why; of a directory, a name was lost
 		return nil
 	}

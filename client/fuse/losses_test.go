@@ -87,13 +87,16 @@ func TestFailedCloseUnlocks(t *testing.T) {
 	}
 }
 
-// loses answers changes of attributes early, and never makes them.
+// loses answers changes of attributes early, and then refuses them.
 type loses struct {
 	xlator.Xlator
 	done func(error)
 }
 
 func (l *loses) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	if q.Later == nil {
+		return nil, syscall.EROFS
+	}
 	r, _ := l.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
 	post := r.Iatt
 	q.Apply(&post)
@@ -110,7 +113,8 @@ func TestLostChangeIsNotShown(t *testing.T) {
 	in := &gofuse.SetAttrIn{}
 	in.InHeader, in.Valid, in.Mode = header(n), gofuse.FATTR_MODE, 0o600
 	s.ok(s.b.SetAttr(nil, in, &gofuse.AttrOut{}))
-	l.done(syscall.ENOTCONN)
+	l.done(syscall.EROFS)
+	s.b.awaitPass()
 	var out gofuse.AttrOut
 	s.ok(s.b.GetAttr(nil, &gofuse.GetAttrIn{InHeader: header(n)}, &out))
 	if out.Mode&0o777 != 0o644 {
@@ -122,7 +126,7 @@ func TestLostChangeIsNotShown(t *testing.T) {
 func TestLossOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
 	node, fh := s.create("f", syscall.O_RDWR)
-	s.later(&unsentChange{Kind: unsentWrite}, []byte("data"))(s.nodes.get(node).gfid)(syscall.ENOSPC)
+	s.lose(&unsentChange{GFID: s.nodes.get(node).gfid}, syscall.ENOSPC)
 	s.next()
 	for _, want := range []syscall.Errno{syscall.ENOSPC, 0} {
 		s.next()

@@ -12,8 +12,9 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/gofs/gofs/xlators/fop"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Memory is what a mount's process leaves to the next one if it dies. Programs have files open and locked through the
@@ -112,7 +113,25 @@ func OpenMemory(f *os.File) (*Memory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mmap: %w", err)
 	}
-	m := &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{}}
+	return loadMemory(data)
+}
+
+// privateMemory returns a Memory for a mount that ends with its process. Like make, it panics if there is no memory.
+func privateMemory() (m *Memory) {
+	data, err := unix.Mmap(-1, 0, unsentRing+ringSize, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
+	if err == nil {
+		m, err = loadMemory(data)
+	}
+	if err != nil {
+		panic(err)
+	}
+	return m
+}
+
+// loadMemory reads a mapping, which then belongs to the Memory.
+func loadMemory(data []byte) (m *Memory, err error) {
+	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{}}
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
 		rand.Read(data[16:32])
@@ -236,15 +255,14 @@ func (m *Memory) setFirstRequest(q []byte) {
 	}
 }
 
-// setDev keeps the filesystem's device number. A nil Memory keeps nothing.
+// setDev keeps the filesystem's device number.
 func (m *Memory) setDev(dev uint64) {
-	if m != nil {
-		binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
-	}
+	binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
 }
 
 // gfid returns the GFID of what a request of the kernel makes. It is the same when another process gets the request
-// again. GFIDs made one after the other share their first two bytes, as those of fop.GFIDSource do and for its reason.
+// again. GFIDs made one after the other share their first two bytes, which name the directory of their handles
+// (.glusterfs/xx/yy). With random ones, each handle would be in a directory that the brick has to read or create first.
 func (m *Memory) gfid(request uint64) fop.GFID {
 	const inARow = 11 // bits of the request's number: some hundred files
 	var g, row fop.GFID
@@ -289,11 +307,8 @@ func (m *Memory) setExchange(request uint64, was [2]fop.GFID) {
 	binary.NativeEndian.PutUint64(oldest, request)
 }
 
-// remember records that a file or directory is open. A nil Memory remembers nothing.
+// remember records that a file or directory is open.
 func (m *Memory) remember(r record) {
-	if m == nil {
-		return
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i := m.add(&r); i >= 0 {
@@ -303,9 +318,6 @@ func (m *Memory) remember(r record) {
 
 // forget drops the record of a file or directory that is closed.
 func (m *Memory) forget(number uint64) {
-	if m == nil {
-		return
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i, ok := m.opened[number]; ok {
@@ -317,9 +329,6 @@ func (m *Memory) forget(number uint64) {
 // setLocks records all locks that programs have on an inode: the new ones first, so that none is missing at any moment.
 // The table is read with mu held: of two calls, the later one knows more.
 func (m *Memory) setLocks(g fop.GFID, t *fop.LockTable) {
-	if m == nil {
-		return
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	held := t.On(g)
@@ -337,9 +346,6 @@ func (m *Memory) setLocks(g fop.GFID, t *fop.LockTable) {
 
 // setLoss records that programs have yet to hear of a loss of g; errno 0: they have heard.
 func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
-	if m == nil {
-		return
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch i, ok := m.losses[g]; {

@@ -17,10 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
-	"golang.org/x/sys/unix"
 )
 
 func check(t *testing.T, what string, err error) {
@@ -71,7 +72,9 @@ func TestGone(t *testing.T) {
 	if writeback {
 		t.Skip("the kernel keeps what is written while the bricks are gone")
 	}
-	v := newVolume(t, fuse.DefaultOptions())
+	opts := fuse.DefaultOptions()
+	opts.OutageTimeout = 50 * time.Millisecond
+	v := newVolume(t, opts)
 	name := v.dir + "/f"
 	f := must(os.Create(name))
 	defer f.Close()

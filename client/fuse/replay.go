@@ -1,216 +1,414 @@
 package fuse
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A replay brings the changes that the last process has left in Memory to the bricks (unsent.go).
+// A replay sends the journal's retained changes to the bricks. It goes through them in order, again and again, and
+// skips those that depend on one that is still waiting. The bricks may have any of them already, since only the reply
+// may have been lost, so each step can safely be repeated.
 //
-// The bricks have dropped that process's leases, so other clients may have gone on meanwhile. What these have written
-// may be synced, and must stay. So a change that would overwrite it is lost instead, and programs are told.
+// The bricks have revoked this client's delegations in the meantime, and other clients may have changed the same files.
+// Their changes stay, and ours are kept beside them (conflicts.go).
+//
+// A replay lasts until the journal is empty, and is used by one goroutine.
 type replay struct {
 	b           *Bridge
-	until       time.Time             // when it ceases to wait for bricks
-	failed      map[fop.GFID]error    // inodes that lack a change
-	lostContent map[fop.GFID]bool     // those of them that lack data, or were not made
-	decided     map[fop.GFID]bool     // directories on whose names the replicas have agreed
-	newest      map[fop.GFID]fop.Time // the latest mtime that the last process knew of an inode, or has given it
-	looked      map[fop.GFID]error    // what checkAlone has found out about files
+	failed      map[fop.GFID]error    // inodes that have lost a change
+	lostContent map[fop.GFID]bool     // files that lack some of our data
+	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
+	unlinked    map[fop.GFID]bool     // files that a retained change unlinks
+	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
+	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
+	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
+
+	// What follows is valid for one pass.
+
+	decided map[fop.GFID]bool      // directories on whose names the replicas have agreed
+	found   map[fop.GFID]*fop.Iatt // inodes as they were before the pass changed them
 }
 
-var (
-	errOvertaken   = fmt.Errorf("another client has written to the file in the meantime: %w", syscall.EIO)
-	errContentLost = fmt.Errorf("an earlier write to another file was lost: %w", syscall.EIO)
-	errNoDirectory = fmt.Errorf("the parent directory was removed or never created: %w", syscall.EIO)
-)
+// named is an inode under one of its names.
+type named struct {
+	fop.Link
+	gfid fop.GFID
+}
 
-// sendPatience is how long the changes of the last process wait for bricks. Programs wait meanwhile.
-const sendPatience = 20 * time.Second
+var errContentLost = fmt.Errorf("an earlier write did not reach its file: %w", syscall.EIO)
 
-// sendUnsent brings to the bricks what the last process had answered and not brought there.
-func (b *Bridge) sendUnsent() {
-	r := newReplay(b)
-	b.memory.eachUnsent(func(c *unsentChange, _ []byte, _ int) {
-		r.newest[c.GFID] = r.newest[c.GFID].Later(c.Time).Later(c.Mtime)
-	})
-	if !b.memory.unsent(r.next) {
-		b.log.Error(
-			"cannot read the saved state of the previous mount process; changes in its write-back cache may be lost")
+// replayPause is the time between two passes.
+const replayPause = 200 * time.Millisecond
+
+// keepReplaying replays whatever is retained, until the bridge is closed.
+func (b *Bridge) keepReplaying() {
+	for {
+		select {
+		case <-b.closed:
+			return
+		case <-b.journal.wake:
+		}
+		for r := newReplay(b); !r.pass(); {
+			select {
+			case <-b.closed:
+				return
+			case <-time.After(replayPause):
+			}
+		}
 	}
 }
 
 func newReplay(b *Bridge) *replay {
-	return &replay{b: b, until: time.Now().Add(sendPatience), failed: map[fop.GFID]error{},
-		lostContent: map[fop.GFID]bool{}, decided: map[fop.GFID]bool{}, newest: map[fop.GFID]fop.Time{},
-		looked: map[fop.GFID]error{}}
+	return &replay{b: b, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
+		newest: map[fop.GFID]fop.Time{}, unlinked: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
+		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
 }
 
-// next makes the next change, or loses it.
-func (r *replay) next(c *unsentChange, data []byte) {
-	for _, dir := range []fop.GFID{c.Parent, c.NewParent} {
-		if !dir.IsZero() && !r.decided[dir] {
-			r.decided[dir] = true
-			r.b.decideNames(dir, "")
+// pass tries each retained change once, and reports whether none is left.
+func (r *replay) pass() bool {
+	changes, left := r.b.journal.beginPass(), newHolds()
+	if len(changes) == 0 {
+		return true
+	}
+	r.decided, r.found = map[fop.GFID]bool{}, map[fop.GFID]*fop.Iatt{}
+	for _, p := range changes {
+		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
+		if p.Kind != unsentSetattr {
+			r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
+		}
+		r.unlinked[p.GFID] = r.unlinked[p.GFID] || p.Kind == unsentUnlink
+	}
+	for _, batch := range batches(changes) {
+		p := batch[0]
+		err := left.onChange(p)
+		if err == nil {
+			err = r.try(batch)
+		}
+		if err == nil {
+			continue
+		}
+		left.add(p, err)
+		if !r.logged[p.GFID] {
+			r.logged[p.GFID] = true
+			if fop.IsFenced(err) {
+				err = errors.New("it follows another change that is waiting")
+			}
+			r.b.log.Warn("a change cannot be sent yet; it is kept in memory until it can", "path", r.path(p),
+				"reason", err)
 		}
 	}
-	err := r.failed[c.GFID]
-	if err == nil || c.Kind.always() {
-		err = r.send(c, data)
-		for fop.IsDown(err) && time.Now().Before(r.until) {
-			time.Sleep(reopenPause)
-			err = r.send(c, data)
-		}
+	done := r.b.journal.endPass(left)
+	if done && len(r.logged) > 0 {
+		r.b.log.Info("no change is waiting for the bricks any more")
 	}
-	if fop.IsGone(err) && r.lacksDirectory(c) {
-		err = errNoDirectory
-	}
-	if err == nil || fop.IsGone(err) {
-		return
-	}
-	r.failed[c.GFID] = err
-	if c.Kind == unsentWrite || c.Kind == unsentAppend || c.Kind == unsentCreate {
-		r.lostContent[c.GFID] = true
-	}
-	r.b.lose(c, err)
+	return done
 }
 
-// lacksDirectory reports whether c makes a name in a directory that does not exist. Its error would pass for that of a
-// file which was removed since, and needs no change any more.
-func (r *replay) lacksDirectory(c *unsentChange) bool {
-	dir := c.NewParent
-	if c.Kind == unsentCreate || c.Kind == unsentMkdir {
-		dir = c.Parent
+// batches groups the changes into requests. Adjacent writes to one file go together, because a program that logs line
+// by line can leave tens of thousands of them. No write is moved across a change of another kind.
+func batches(changes []*pending) (all [][]*pending) {
+	open := map[fop.GFID]int{} // the index of the batch that a file's next write may join
+	for _, p := range changes {
+		if !p.Kind.writes() {
+			clear(open)
+			all = append(all, []*pending{p})
+			continue
+		}
+		if i, ok := open[p.GFID]; ok {
+			first, last := all[i][0], all[i][len(all[i])-1]
+			if p.Kind == last.Kind && p.Off == last.Off+int64(last.Length) &&
+				p.Off+int64(p.Length)-first.Off <= maxRequest {
+				all[i] = append(all[i], p)
+				continue
+			}
+		}
+		open[p.GFID] = len(all)
+		all = append(all, []*pending{p})
 	}
-	if dir.IsZero() {
+	return all
+}
+
+// try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss. Otherwise it returns what
+// the batch is waiting for.
+func (r *replay) try(batch []*pending) error {
+	p := batch[0]
+	err := r.failed[p.GFID] // after a gap, further changes would damage the file
+	if err == nil || p.Kind.removesName() {
+		if err = r.send(batch); err != nil && r.isWorthWaiting(p, err) {
+			return err
+		}
+	}
+	if err != nil {
+		if r.failed[p.GFID] == nil || p.Kind.removesName() {
+			r.b.log.Error("write-back failed: an acknowledged change did not reach the bricks", "path", r.path(p),
+				"gfid", p.GFID.String(), "reason", err)
+		}
+		r.failed[p.GFID] = err
+		if p.Kind.hasContent() {
+			r.lostContent[p.GFID] = true
+		}
+		r.b.lose(&p.unsentChange, err) // first, so that a crash leaves either the change or its loss
+	}
+	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
+		if n := r.b.nodes.find(g); n != nil {
+			n.stale() // a listing from before the change may still be around
+		}
+	}
+	for _, p := range batch {
+		r.b.finished(p)
+	}
+	return nil
+}
+
+// isWorthWaiting decides whether a change that has failed with err stays in the journal. An outage is always waited
+// out. Another error goes to the program if it is still there to hear it. If not, we wait for free space as long as it
+// takes, and give anything else the time of an outage to go away.
+func (r *replay) isWorthWaiting(p *pending, err error) bool {
+	switch {
+	case fop.IsDown(err):
+		p.refusedSince = time.Time{}
+		return true
+	case p.reportable, err == errContentLost:
 		return false
+	case fop.IsFull(err):
+		return true
+	case p.refusedSince.IsZero():
+		p.refusedSince = time.Now()
 	}
-	_, err := r.b.top.Lookup(background, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Time: c.Time}}, GFID: dir})
-	return err != nil
+	return time.Since(p.refusedSince) < r.b.opts.OutageTimeout
 }
 
-// isWrittenAfter reports whether a file was written after a time. Its mtime alone may have been set so.
-func isWrittenAfter(a *fop.Iatt, t fop.Time) bool { return t.Before(a.Mtime) && t.Before(a.Ctime) }
+// req returns the header for a change's requests. They are made as root, since the kernel has already checked the
+// program's permissions, but not as an internal caller, whom the bricks would not tell that a file has migrated.
+func (p *pending) req() fop.Req { return fop.Req{Caller: &fop.Caller{Time: p.Time}} }
 
-// checkAlone returns errOvertaken if another client has written a file since the last process did. It goes by times,
-// and misses a client whose clock is behind.
-func (r *replay) checkAlone(q fop.Req, g fop.GFID) error {
-	if err, ok := r.looked[g]; ok {
+func (r *replay) send(batch []*pending) error {
+	p := batch[0]
+	for _, l := range p.links() {
+		if !r.decided[l.Parent] {
+			r.decided[l.Parent] = r.b.decideNames(l.Parent, l.Name)
+		}
+	}
+	switch p.Kind {
+	case unsentSetattr:
+		return r.setattr(p)
+	case unsentCreate, unsentMkdir:
+		return r.create(p)
+	case unsentUnlink, unsentRmdir:
+		return r.remove(p)
+	case unsentRename:
+		return r.rename(p)
+	}
+	return r.write(batch)
+}
+
+// lookup returns what a name refers to; the GFID is zero if it does not exist.
+func (r *replay) lookup(p *pending, l fop.Link) (fop.Iatt, error) {
+	reply, err := r.b.top.Lookup(background, &fop.LookupReq{Req: p.req(), Parent: l.Parent, Name: l.Name})
+	if err != nil {
+		return fop.Iatt{}, unlessGone(err)
+	}
+	return reply.Iatt, nil
+}
+
+func unlessGone(err error) error {
+	if fop.IsGone(err) {
+		return nil
+	}
+	return err
+}
+
+// before returns the attributes that p's inode had before this pass changed it, or nil if it does not exist.
+func (r *replay) before(p *pending) (*fop.Iatt, error) {
+	if a, ok := r.found[p.GFID]; ok {
+		return a, nil
+	}
+	reply, err := r.b.top.Stat(background, &fop.StatReq{Req: p.req(), GFID: p.GFID})
+	if err != nil {
+		return nil, unlessGone(err)
+	}
+	r.found[p.GFID] = &reply.Iatt
+	return &reply.Iatt, nil
+}
+
+func (r *replay) setattr(p *pending) error {
+	q := &fop.SetattrReq{Req: p.req(), GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
+		UID: p.UID, GID: p.GID, Atime: p.Atime, Mtime: p.Mtime}
+	if q.GFID == p.GFID {
+		switch a, err := r.before(p); {
+		case a == nil:
+			return err
+		case !r.newest[p.GFID].Before(a.Ctime):
+		case a.Mtime == a.Ctime: // another client has changed the content, which only supersedes our mtime
+			q.Valid &^= fop.SetMtime
+		default:
+			r.superseded(p)
+			return nil
+		}
+	}
+	_, err := r.b.top.Setattr(background, q)
+	return unlessGone(err)
+}
+
+// create replays the creation of a file or directory.
+func (r *replay) create(p *pending) error {
+	want := p.links()[0]
+	there, err := r.lookup(p, want)
+	if err != nil || there.GFID == p.GFID {
 		return err
 	}
-	s, err := r.b.top.Stat(background, &fop.StatReq{Req: q, GFID: g})
+	for _, l := range xlator.LinksOn(background, r.b.top, p.req().Caller, p.GFID) {
+		if a, err := r.lookup(p, l); err != nil {
+			return err
+		} else if a.GFID == p.GFID { // it was created, and has been renamed since
+			if fop.IsConflictName(l.Name) {
+				r.noteDisplaced(p, want, l)
+			}
+			return nil
+		}
+	}
+	at, err := r.placeFor(p, want, !there.GFID.IsZero())
+	if err == nil {
+		err = r.createAt(p, at)
+	}
+	if err == nil && at != want {
+		r.noteDisplaced(p, want, at)
+	}
+	return err
+}
+
+func (r *replay) createAt(p *pending, at fop.Link) error {
+	q := p.req()
+	q.Caller.UID, q.Caller.GID = p.UID, p.GID
+	if p.Kind == unsentMkdir {
+		_, err := r.b.top.Mkdir(background,
+			&fop.MkdirReq{Req: q, Parent: at.Parent, Name: at.Name, GFID: p.GFID, Mode: p.Mode})
+		return err
+	}
+	made, err := r.b.top.Create(background,
+		&fop.CreateReq{Req: q, Parent: at.Parent, Name: at.Name, GFID: p.GFID, Mode: p.Mode, Flags: syscall.O_RDWR})
 	if err != nil {
 		return err
 	}
-	if r.looked[g] = nil; isWrittenAfter(&s.Iatt, r.newest[g]) {
-		r.looked[g] = errOvertaken
-	}
-	return r.looked[g]
+	return made.File.Close()
 }
 
-// unlessMade is the error of making what c makes; nil: the last process has made it.
-func (b *Bridge) unlessMade(q fop.Req, c *unsentChange, name string, err error) error {
-	if mayBeMade(err) {
-		l, e := b.top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: name})
-		if e == nil && l.Iatt.GFID == c.GFID {
-			return nil
-		}
-	}
-	return err
+// source returns the name that p removes or renames, and what it refers to now.
+func (r *replay) source(p *pending) (fop.Link, fop.Iatt, error) {
+	l := p.links()[0]
+	l = cmp.Or(r.displaced[named{l, p.GFID}], l)
+	a, err := r.lookup(p, l)
+	return l, a, err
 }
 
-// send makes one such change. The last process may have made it already.
-func (r *replay) send(c *unsentChange, data []byte) error {
-	b := r.b
-	// The program was allowed to. Bricks would not tell one of gofs's own callers that the file has migrated.
-	q := fop.Req{Caller: &fop.Caller{Time: c.Time}}
-	switch c.Kind {
-	case unsentSetattr:
-		if c.Valid&fop.SetMtime != 0 { // afterwards another client's write would not show
-			r.checkAlone(q, c.GFID)
-		}
-		_, err := b.top.Setattr(background, &fop.SetattrReq{Req: q, GFID: c.GFID, Valid: c.Valid, Mode: c.Mode,
-			UID: c.UID, GID: c.GID, Atime: c.Atime, Mtime: c.Mtime})
-		return err
-	case unsentCreate:
-		q.Caller.UID, q.Caller.GID = c.UID, c.GID
-		made, err := b.top.Create(background, &fop.CreateReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID,
-			Mode: c.Mode, Flags: syscall.O_RDWR})
-		if err != nil {
-			return b.unlessMade(q, c, string(data), err)
-		}
-		return made.File.Close()
-	case unsentMkdir:
-		q.Caller.UID, q.Caller.GID = c.UID, c.GID
-		_, err := b.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID,
-			Mode: c.Mode})
-		return b.unlessMade(q, c, string(data), err)
-	case unsentUnlink:
-		if len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[c.GFID] { // it may have been the copy
-			return errContentLost
-		}
-		b.reopenOf(c.GFID)
-		_, err := b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID})
-		return err
-	case unsentRmdir:
-		_, err := b.top.Rmdir(background, &fop.RmdirReq{Req: q, Parent: c.Parent, Name: string(data), GFID: c.GFID})
-		return err
-	case unsentRename:
-		return r.rename(q, c, data)
-	case unsentAppend:
-		if b.appendedBefore(b.nodes.ensure(c.GFID), uint64(c.Off), data) {
-			return nil
-		}
-		return r.write(q, c, data, syscall.O_APPEND)
-	}
-	if err := r.checkAlone(q, c.GFID); err != nil {
-		return err
-	}
-	return r.write(q, c, data, 0)
-}
-
-// rename is send for a rename.
-func (r *replay) rename(q fop.Req, c *unsentChange, data []byte) error {
-	top := r.b.top
-	from, to, _ := strings.Cut(string(data), "/")
-	l, err := top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.Parent, Name: from})
-	if err != nil || l.Iatt.GFID != c.GFID {
-		return err // it was renamed before
-	}
-	over, err := top.Lookup(background, &fop.LookupReq{Req: q, Parent: c.NewParent, Name: to})
+// remove replays an unlink or rmdir.
+func (r *replay) remove(p *pending) error {
+	l, a, err := r.source(p)
 	switch {
-	case fop.IsGone(err):
+	case a.GFID != p.GFID:
+		return err
+	case p.Kind == unsentRmdir:
+		_, err = r.b.top.Rmdir(background, &fop.RmdirReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+		if fop.Errno(err) == syscall.ENOTEMPTY {
+			r.superseded(p)
+			return nil
+		}
+		return unlessGone(err)
+	case r.isOverwritten(&a):
+		r.superseded(p)
+		return nil
+	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
+		return errContentLost
+	}
+	r.b.reopenOf(p.GFID)
+	return r.unlink(p, l)
+}
+
+func (r *replay) unlink(p *pending, l fop.Link) error {
+	_, err := r.b.top.Unlink(background, &fop.UnlinkReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+	return unlessGone(err)
+}
+
+func (r *replay) rename(p *pending) error {
+	from, a, err := r.source(p)
+	if a.GFID != p.GFID {
+		return err // it has been renamed already, or another client has moved or removed it
+	}
+	want := p.links()[1]
+	over, err := r.lookup(p, want)
+	taken := false
+	switch {
 	case err != nil:
 		return err
-	case over.Iatt.GFID == c.GFID: // distribution has left both names, and so would a rename
-		_, err = top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: c.Parent, Name: from, GFID: c.GFID})
-		return err
-	case r.looked[over.Iatt.GFID] != nil, r.newest[c.GFID].Later(r.newest[over.Iatt.GFID]).Before(over.Iatt.Ctime):
-		return errOvertaken // by ctime alone: a file that another client has put there may have any mtime
-	case r.failed[c.GFID] != nil || r.failed[over.Iatt.GFID] != nil || len(r.lostContent) > 0:
-		return errContentLost // the file may lack data, or the other one may not have been saved
+	case over.GFID.IsZero():
+	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
+		return r.unlink(p, from)
+	case r.lostContent[p.GFID]:
+		return errContentLost
 	default:
-		r.b.reopenOf(over.Iatt.GFID)
+		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change
+		// has failed, it may have been the one that saved the file which this one replaces.
+		taken = r.newest[p.GFID].Later(r.newest[over.GFID]).Before(over.Ctime) || over.IsDir() ||
+			r.failed[over.GFID] != nil || len(r.lostContent) > 0
+		r.b.reopenOf(over.GFID)
 	}
-	_, err = top.Rename(background, &fop.RenameReq{Req: q, OldParent: c.Parent, OldName: from, NewParent: c.NewParent,
-		NewName: to})
+	to, err := r.placeFor(p, want, taken)
+	if err != nil {
+		return err
+	}
+	_, err = r.b.top.Rename(background, &fop.RenameReq{Req: p.req(), OldParent: from.Parent, OldName: from.Name,
+		NewParent: to.Parent, NewName: to.Name})
+	if err == nil && to != want {
+		r.noteDisplaced(p, want, to)
+	}
 	return err
 }
 
-// write is send for a write through a file that is opened with these flags.
-func (r *replay) write(q fop.Req, c *unsentChange, data []byte, flags uint32) error {
-	o, err := r.b.top.Open(background, &fop.OpenReq{Req: q, GFID: c.GFID, Flags: syscall.O_WRONLY | flags})
+// write replays a batch of writes or appends. Appends never conflict with other clients' changes to the content.
+func (r *replay) write(batch []*pending) error {
+	p := batch[0]
+	a, err := r.before(p)
+	switch {
+	case err != nil:
+		return err
+	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isNameless()):
+		return nil
+	case a == nil || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isOverwritten(a):
+		return r.divert(batch, a)
+	case p.Kind == unsentWrite:
+		return r.writeTo(p.GFID, batch, 0)
+	}
+	done, err := r.b.appendedBefore(p.GFID, p.Off, r.records(batch)...)
+	if err != nil || done == len(batch) {
+		return err
+	}
+	return r.writeTo(p.GFID, batch[done:], syscall.O_APPEND)
+}
+
+// records returns the data of each write, which stays valid until that is finished.
+func (r *replay) records(batch []*pending) (all [][]byte) {
+	for _, p := range batch {
+		all = append(all, r.b.memory.unsentData(p.at, p.Length))
+	}
+	return all
+}
+
+// writeTo writes a batch to the file g, which it opens with the given flags.
+func (r *replay) writeTo(g fop.GFID, batch []*pending, flags uint32) error {
+	q := batch[len(batch)-1].req()
+	o, err := r.b.top.Open(background, &fop.OpenReq{Req: q, GFID: g, Flags: syscall.O_WRONLY | flags})
 	if err != nil {
 		return err
 	}
 	defer o.File.Close()
-	w, err := o.File.Writev(background, &fop.WritevReq{Req: q, Off: c.Off, Data: data})
-	if err == nil && w.N < len(data) {
-		return syscall.ENOSPC
-	}
+	_, err = xlator.WriteAll(background, o.File,
+		&fop.WritevReq{Req: q, Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
 	return err
 }

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -28,8 +29,8 @@ import (
 //
 //	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it
 //	link                            the same, with the GFID of the file that gets the name
-//	unlink, rmdir, rename           ENOENT is a success, and a name that another client has used since (takenAgain)
-//	rename                          a file that has both names loses the old one (hasBothNames)
+//	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (takenAgain)
+//	rename                          what the two names refer to shows how far it came (renamedBefore)
 //	rename with RENAME_EXCHANGE     what the names were before is kept in Memory (exchangedBefore)
 //	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier process came (renameWhiteout)
 //	setxattr with XATTR_CREATE      EEXIST is a success if the value is the same
@@ -39,7 +40,8 @@ import (
 //
 // The kernel does not send the kinds of fallocate(2) that move data.
 
-// resentBit is FUSE_UNIQUE_RESEND: the kernel had sent this request to an earlier process.
+// resentBit is FUSE_UNIQUE_RESEND: the kernel had sent this request to an earlier process. We also set it ourselves
+// when we repeat a request after an outage (outage.go).
 const resentBit = 1 << 63
 
 // unopened is a file or directory that an earlier process had open, and that is not open again yet.
@@ -70,6 +72,7 @@ func (l *unopenedTable) drop(number uint64) {
 // takeOver reads what the last process left.
 func (b *Bridge) takeOver() {
 	b.resumed = true
+	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
 	open, locks := b.memory.left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
@@ -133,14 +136,20 @@ func (b *Bridge) reopenAll() {
 	}
 }
 
-// reopenOf opens what the last process had open of an inode, before that loses a name. Without one it could not be
-// opened any more.
+// reopenOf makes sure that the bricks have an inode open for each program that does, before the replay removes its last
+// name. That may not be so if the previous process opened it, or if it was the replay that created it.
 func (b *Bridge) reopenOf(g fop.GFID) {
 	b.unopened.mu.Lock()
 	numbers := b.unopened.numbers[g]
 	b.unopened.mu.Unlock()
 	for _, number := range numbers {
 		b.reopen(number)
+	}
+	if h := b.files.find(func(h *fileHandle) bool {
+		return h.node.gfid == g && h.flags&flagMade != 0 && h.borrowed.TryRLock()
+	}); h != nil {
+		defer h.borrowed.RUnlock()
+		h.file.Flush(background, &fop.FlushReq{Req: fop.Req{Caller: &fop.Caller{}}}) // any use opens it
 	}
 }
 
@@ -156,20 +165,22 @@ func (b *Bridge) reopen(number uint64) error {
 	if b.unopened.get(number) != l {
 		return nil
 	}
-	n := b.nodes.ensure(l.gfid)
+	n, held := b.nodes.ensure(l.gfid), b.journal.admit(l.gfid.Head())
+	// An inode that does not exist may still be waiting for the replay to create it.
+	isTooEarly := func(err error) bool { return fop.IsDown(err) || fop.IsGone(err) && held != nil }
 	q := fop.Req{Caller: &fop.Caller{PID: -1}} // the program that opened it was let in
 	if l.kind == recordDir {
 		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.gfid})
-		if fop.IsDown(err) {
-			return err
+		if isTooEarly(err) {
+			return cmp.Or(held, err)
 		}
 		if err == nil {
 			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir})
 		}
 	} else {
 		f, err := b.reopenFile(q, n, l)
-		if fop.IsDown(err) {
-			return err
+		if isTooEarly(err) {
+			return cmp.Or(held, err)
 		}
 		if err != nil {
 			b.log.Warn("cannot recover an open file", "gfid", l.gfid.String(), "reason", err)
@@ -216,7 +227,7 @@ func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error
 
 // file returns an open file; nil: no open file has this number.
 func (b *Bridge) file(number uint64) *fileHandle {
-	if h := b.files.get(number); h != nil || b.memory == nil {
+	if h := b.files.get(number); h != nil {
 		return h
 	}
 	if l := b.unopened.get(number); l != nil {
@@ -229,7 +240,7 @@ func (b *Bridge) file(number uint64) *fileHandle {
 
 // dir returns an open directory; nil: no open directory has this number.
 func (b *Bridge) dir(number uint64) *dirHandle {
-	if h := b.dirs.get(number); h != nil || b.memory == nil {
+	if h := b.dirs.get(number); h != nil {
 		return h
 	}
 	if l := b.unopened.get(number); l != nil {
@@ -255,13 +266,10 @@ func (b *Bridge) closeUnanswered(h *gofuse.InHeader) {
 // newGFID returns the GFID for what a request makes. If an earlier process may have made it already, the GFID is the
 // same.
 func (b *Bridge) newGFID(h *gofuse.InHeader) fop.GFID {
-	if b.memory == nil {
-		return b.gfids.Next()
-	}
 	return b.memory.gfid(h.Unique &^ resentBit)
 }
 
-// resent says of a request that an earlier process may have done it.
+// resent reports whether an earlier attempt, perhaps by an earlier process, may have carried out the request.
 func resent(h *gofuse.InHeader) bool { return h.Unique&resentBit != 0 }
 
 // lookup asks for what a name refers to, on behalf of a request.
@@ -284,10 +292,11 @@ func (b *Bridge) refersTo(h *gofuse.InHeader, at entry, g fop.GFID) bool {
 
 // decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
 // made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
-// again is fop.StateReq.Again.
-func (b *Bridge) decideNames(dir fop.GFID, again string) {
-	b.top.State(background, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
+// again is fop.StateReq.Again. It returns false if they could not agree.
+func (b *Bridge) decideNames(dir fop.GFID, again string) bool {
+	_, err := b.top.State(background, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
 		Ask: fop.TellDecideNames, Again: again})
+	return !fop.IsDown(err)
 }
 
 // mayBeMade reports whether err may mean that an earlier process has made the name. Distribution answers ENOTCONN when
@@ -301,44 +310,58 @@ func (b *Bridge) madeBefore(h *gofuse.InHeader, at entry, g fop.GFID, err error)
 		return nil, err
 	}
 	iatt, lerr := b.lookup(h, at)
+	if isTransient(lerr) {
+		return nil, lerr
+	}
 	if lerr != nil || iatt.GFID != g {
 		return nil, err
 	}
 	return &fop.EntryReply{Iatt: iatt}, nil
 }
 
-// removedBefore answers a request that was sent again and found nothing to remove or rename: the kernel knew the name.
+// removedBefore answers a request that was sent again and found nothing to remove: the kernel knew the name.
 func removedBefore(h *gofuse.InHeader, err error) bool {
 	return resent(h) && fop.Errno(err) == syscall.ENOENT
 }
 
-// takenAgain reports whether a request to remove or rename a name was done by an earlier process, and another client
-// has used the name since. Doing it again would remove the other client's file, or move it over the one that was
-// renamed. The kernel knows each inode that a program removes or renames, and does not know the new one.
-func (b *Bridge) takenAgain(h *gofuse.InHeader, at entry) bool {
+// takenAgain reports whether an earlier attempt has removed a name, and another client has used it since. Repeating the
+// request would remove the other client's file.
+func (b *Bridge) takenAgain(h *gofuse.InHeader, at entry) (bool, error) {
 	if !resent(h) {
-		return false
+		return false, nil
 	}
 	iatt, err := b.lookup(h, at)
-	return err == nil && !b.invalidateAttrs(iatt.GFID.Head())
+	return err == nil && !b.kernelKnows(iatt.GFID), unlessGone(err)
 }
 
-// hasBothNames reports whether an earlier process has left a file with both names of a rename, as distribution may. The
-// kernel sends no rename between two names of one file, and a second rename would leave both.
-func (b *Bridge) hasBothNames(h *gofuse.InHeader, from, to entry) bool {
+// kernelKnows reports whether the kernel has an inode in its cache, as it does any that is being removed or renamed.
+func (b *Bridge) kernelKnows(g fop.GFID) bool { return b.invalidateAttrs(g.Head()) }
+
+// renamedBefore finds out what an earlier attempt at a rename has achieved. If done is false, it has to be repeated.
+func (b *Bridge) renamedBefore(h *gofuse.InHeader, from, to entry) (st gofuse.Status, done bool) {
 	if !resent(h) {
-		return false
+		return gofuse.OK, false
 	}
-	a, err := b.lookup(h, from)
-	return err == nil && !a.IsDir() && b.refersTo(h, to, a.GFID)
+	source, sourceErr := b.lookup(h, from)
+	target, targetErr := b.lookup(h, to)
+	switch err := cmp.Or(unlessGone(sourceErr), unlessGone(targetErr)); {
+	case err != nil:
+		return status(err), true
+	case sourceErr != nil || !b.kernelKnows(source.GFID):
+		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
+		// programs that share a queue in this way rely on only one of them succeeding.
+		return status(targetErr), true
+	case source.GFID == target.GFID && !source.IsDir():
+		// A rename across subvolumes was interrupted, and another one would leave both names. This cannot be what the
+		// program asked for, since the kernel sends no rename between two names of one file.
+		return b.Unlink(nil, h, from.name), true
+	}
+	return gofuse.OK, false
 }
 
 // exchangedBefore reports whether an earlier process exchanged two names. Both exist before and after it, so doing it
 // again would undo it. What they refer to before the exchange is therefore kept for the next process.
 func (b *Bridge) exchangedBefore(h *gofuse.InHeader, one, other entry) (bool, error) {
-	if b.memory == nil {
-		return false, nil
-	}
 	first, err := b.lookup(h, one)
 	if err != nil {
 		return false, err
@@ -356,28 +379,39 @@ func (b *Bridge) exchangedBefore(h *gofuse.InHeader, one, other entry) (bool, er
 	return false, nil
 }
 
-// appendedBefore reports whether an earlier process did an append that was sent again. The data is then at the end that
-// the kernel knew, or behind it if other machines append too. If another machine wrote the very same data there, this
-// append is taken for done. One record too few among equal ones is better than one too many.
-func (b *Bridge) appendedBefore(n *node, end uint64, data []byte) bool {
-	q := fop.Req{Caller: &fop.Caller{PID: -1}}
-	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: n.gfid})
-	if err != nil || len(data) == 0 {
-		return false
+// appendedBefore returns how many of some consecutive records an earlier attempt has appended to the file g. They are
+// then at end, where the file ended as far as we knew, or beyond it if other machines append too. If another machine
+// has appended the very same bytes in the meantime, they are mistaken for ours.
+func (b *Bridge) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done int, err error) {
+	q := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
+	// The attempt may have reached some replicas only, and what we read has to be what healing will keep.
+	_, err = b.top.State(background, &fop.StateReq{Req: q, GFID: g, Ask: fop.TellDecideAttributes})
+	if fop.IsDown(err) {
+		return 0, err
+	}
+	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
+	if err != nil {
+		return 0, unlessGone(err)
 	}
 	defer r.File.Close()
-	buf, kept := make([]byte, len(data)+maxRequest), 0 // kept bytes may be the beginning of data
+	buf, kept := make([]byte, 2*maxRequest), 0 // the kept bytes may be the beginning of a record
 	for {
-		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: int64(end), Buf: buf[kept:]})
+		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:maxRequest]})
 		if err != nil || got.N == 0 {
-			return false
+			return done, err
 		}
-		have := buf[:kept+got.N]
-		if bytes.Contains(have, data) {
-			return true
+		rest := buf[:kept+got.N]
+		for {
+			_, after, found := bytes.Cut(rest, records[done])
+			if !found {
+				break
+			}
+			if rest, done = after, done+1; done == len(records) {
+				return done, nil
+			}
 		}
-		end += uint64(got.N)
-		kept = copy(buf, have[max(0, len(have)-len(data)+1):])
+		end += int64(got.N)
+		kept = copy(buf, rest[max(0, len(rest)-len(records[done])+1):])
 	}
 }
 
@@ -420,7 +454,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	b.lastPageAtRisk = mayLoseLastPage(o)
 	opts, _ := b.protocol(o)
 	b.takeOver()
-	b.sendUnsent()
+	b.inheritJournal()
 	m := &Mount{dir: dir, dev: binary.NativeEndian.Uint64(b.memory.data[memoryDev:])}
 	var err error
 	if m.device, err = resume(file, b, opts); err != nil {

@@ -7,7 +7,6 @@ import (
 	"log"
 	"os"
 	"runtime/debug"
-	"strconv"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -23,6 +22,10 @@ type MountOptions struct {
 	// Flags are mount(2)'s: MS_RDONLY, MS_NOEXEC and so on. MS_NODEV and MS_NOSUID are
 	// not added.
 	Flags uintptr
+
+	// Barriers asks for a mount that sync, syncfs and umount wait for. That is not possible everywhere, so check
+	// Mount.HasBarriers. The process must have called PinMountNamespace.
+	Barriers bool
 
 	NoReaddirplus       bool
 	WritebackCache      bool // the kernel collects writes; they may be lost
@@ -79,14 +82,24 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 	b.lastPageAtRisk = mayLoseLastPage(o) && !b.keepsLastPage()
 	opts, options := b.protocol(o)
-	file, err := attach(dir, cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags(), options)
+	source, flags := cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags()
+	var file *os.File
+	var err error
+	if o.Barriers {
+		if file, err = attachWithBarriers(dir, source, flags, options); err != nil {
+			b.log.Info("sync and umount cannot be made to wait for this mount", "reason", err)
+		}
+	}
+	if file == nil {
+		file, err = attach(dir, source, "fuse.gofs", flags, options)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
 	m := &Mount{dir: dir}
 	if m.device, err = serve(file, b, opts); err != nil {
-		m.Unmount()
 		file.Close()
+		detach(dir, 0)
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
 	m.dev = devOf(dir)
@@ -123,10 +136,14 @@ func (m *Mount) Wait() (left bool) {
 func (m *Mount) HandOver() { m.device.leave() }
 
 // Unmount detaches the filesystem: programs that have files open may go on with them;
-// Wait returns when they are done.
-func (m *Mount) Unmount() error { return detach(m.dir, m.dev) }
+// Wait returns when they are done. It is not a barrier, because a process that is killed while it waits for its own
+// reply can never exit: use Bridge.Drain.
+func (m *Mount) Unmount() error {
+	m.device.bridge.unmounting.Store(true)
+	return detach(m.dir, m.dev)
+}
 
-// Unmount is Mount.Unmount for a mount that no process serves. memory is the file of its Memory.
+// Unmount is Mount.Unmount for a mount whose device no process has open any more. memory is the file of its Memory.
 func Unmount(dir string, memory *os.File) error {
 	var dev [8]byte
 	memory.ReadAt(dev[:], memoryDev) // else it is not known
@@ -161,9 +178,11 @@ func raiseReadAhead(dir string) {
 	if unix.Stat(dir, &st) != nil {
 		return
 	}
-	name := "/sys/class/bdi/" + strconv.Itoa(int(unix.Major(st.Dev))) + ":" + strconv.Itoa(int(unix.Minor(st.Dev))) +
-		"/read_ahead_kb"
-	os.WriteFile(name, []byte("2048"), 0)
+	name := fmt.Sprintf("/sys/class/bdi/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
+	if unix.Major(st.Dev) != 0 {
+		name += "-fuseblk"
+	}
+	os.WriteFile(name+"/read_ahead_kb", []byte("2048"), 0)
 }
 
 // logWriter gives go-fuse's lines to the bridge's logger.

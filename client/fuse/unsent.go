@@ -2,14 +2,12 @@ package fuse
 
 import (
 	"encoding/binary"
-	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Changes may be answered before the bricks have them (fop.Req.Later). If this process dies
-// then, programs go on, and believe that they are done. So such a change is in Memory until the bricks have it, and the
-// next process brings it to them before it answers the kernel.
+// The changes in the journal (journal.go) are stored in Memory, so that the next process can replay them if this one
+// dies.
 //
 // The changes are in a ring behind the records. It begins with two numbers of 8 bytes: how many bytes were ever taken
 // away from the ring, and how many were ever put into it. An entry is a multiple of 64 bytes:
@@ -59,9 +57,15 @@ const (
 	unsentRmdir
 )
 
-// always reports whether such a change is made although an earlier one of the inode was lost. Others would damage what
-// is there.
-func (k unsentKind) always() bool { return k == unsentUnlink || k == unsentRmdir || k == unsentRename }
+// removesName reports whether such a change takes a name away from its inode.
+func (k unsentKind) removesName() bool {
+	return k == unsentUnlink || k == unsentRmdir || k == unsentRename
+}
+
+func (k unsentKind) writes() bool { return k == unsentWrite || k == unsentAppend }
+
+// hasContent reports whether a file is incomplete without such a change.
+func (k unsentKind) hasContent() bool { return k.writes() || k == unsentCreate }
 
 var unsentSize = binary.Size(unsentChange{})
 
@@ -132,36 +136,30 @@ func (m *Memory) noteSent(at int) {
 	}
 }
 
-// unsent calls f for each change that the last process did not bring to the bricks, in their order, and takes it back.
-// false: it stopped at what cannot be an entry.
-func (m *Memory) unsent(f func(c *unsentChange, data []byte)) (ok bool) {
-	if len(m.data) < unsentRing+ringSize {
-		return true
-	}
-	defer clear(m.data[unsentAt : unsentAt+16]) // the ring is empty
-	return m.eachUnsent(func(c *unsentChange, data []byte, at int) {
-		f(c, data)
-		m.noteSent(at)
-	})
+// unsentData returns the data of the change at a place. It is valid until noteSent.
+func (m *Memory) unsentData(at int, length uint32) []byte {
+	return m.data[unsentRing+at+8+unsentSize:][:length]
 }
 
-// eachUnsent is unsent, and takes nothing back. at is the change's place.
-func (m *Memory) eachUnsent(f func(c *unsentChange, data []byte, at int)) (ok bool) {
+// unsent calls f for each change that the previous process has left, in order, with its place. If it finds something
+// that cannot be an entry, it cuts the ring off there and returns false.
+func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) {
 	if len(m.data) < unsentRing+ringSize {
 		return true
 	}
 	ring, order := m.data[unsentRing:unsentRing+ringSize], binary.NativeEndian
 	taken, put := order.Uint64(m.data[unsentAt:]), order.Uint64(m.data[unsentAt+8:])
-	if taken%unsentAlign != 0 {
-		return false
+	if taken%unsentAlign != 0 || put-taken > ringSize {
+		clear(m.data[unsentAt : unsentAt+16])
+		return put == 0 // noteUnsent was resetting an empty ring
 	}
-	for taken < put {
+	defer func() { order.PutUint64(m.data[unsentAt+8:], taken) }()
+	for n := uint64(0); taken < put; taken += n {
 		at := taken % ringSize
-		n := uint64(order.Uint32(ring[at+4:]))
+		n = uint64(order.Uint32(ring[at+4:]))
 		if n == 0 || n%unsentAlign != 0 || n > ringSize-at {
 			return false
 		}
-		taken += n
 		if order.Uint32(ring[at:]) != entryUnsent {
 			continue
 		}
@@ -173,40 +171,4 @@ func (m *Memory) eachUnsent(f func(c *unsentChange, data []byte, at int)) (ok bo
 		f(&c, entry[unsentSize:unsentSize+int(c.Length)], int(at))
 	}
 	return true
-}
-
-// later lets a change be answered before the bricks have it. If they never get it, programs are told (losses.go).
-func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
-	if !b.mayBuffer(c) {
-		return nil
-	}
-	return func(g fop.GFID) func(error) {
-		c.GFID = g
-		if c.Kind == unsentRename && b.losses.isUntold(g) { // the rename is to fail
-			return nil
-		}
-		at, size := 0, int64(unsentSize+len(data))
-		if b.memory != nil {
-			if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
-				c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
-			}
-			var ok bool
-			if at, ok = b.memory.noteUnsent(c, data); !ok {
-				return nil
-			}
-		} else if b.unsentBytes.Add(size) > ringSize { // else a fast program would fill the machine's memory
-			b.unsentBytes.Add(-size)
-			return nil
-		}
-		return func(err error) {
-			if err != nil { // first, or a process that dies in between leaves neither the change nor its loss
-				b.lose(c, err)
-			}
-			if b.memory != nil {
-				b.memory.noteSent(at)
-			} else {
-				b.unsentBytes.Add(-size)
-			}
-		}
-	}
 }

@@ -64,7 +64,8 @@ func TestUnsentChanges(t *testing.T) {
 	var found []string
 	read := func() {
 		found = nil
-		next.unsent(func(c *unsentChange, got []byte) {
+		next.unsent(func(c *unsentChange, got []byte, at int) {
+			next.noteSent(at)
 			found = append(found, fmt.Sprint(c.Off, " ", len(got)))
 			if c.GFID != (fop.GFID{15: byte(c.Off)}) || !bytes.Equal(got, data[:len(got)]) {
 				t.Errorf("change %d is not what it was", c.Off)
@@ -101,7 +102,7 @@ func FuzzUnsent(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		clear(m.data[unsentAt : unsentAt+4096])
 		copy(m.data[unsentAt:unsentAt+4096], b)
-		m.unsent(func(c *unsentChange, data []byte) {
+		m.unsent(func(c *unsentChange, data []byte, _ int) {
 			if len(data) != int(c.Length) {
 				t.Errorf("%d bytes of %d", len(data), c.Length)
 			}
@@ -133,9 +134,8 @@ func TestUnsentRenameCutShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
-	if err := newReplay(s.b).send(c, []byte("old/new")); err != nil {
-		t.Fatal(err)
-	}
+	s.leave(*c, file.gfid, "old/new")
+	s.b.sendUnsent()
 	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
 	if err != nil || r.Iatt.Nlink != 1 {
 		t.Errorf("the new name is not the only one: %+v, %v", r, err)
@@ -159,19 +159,12 @@ func (d *decisions) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 func TestUnsentRenameIsDecided(t *testing.T) {
 	s := newSite(t)
 	file, top := s.file(s.z, "new"), &decisions{Xlator: s.b.top}
-	f, err := NewMemory()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if s.b.memory, err = OpenMemory(f); err != nil {
-		t.Fatal(err)
-	}
 	s.b.top = top
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
 	s.b.memory.noteUnsent(c, []byte("oldest/old"))
 	s.b.memory.noteUnsent(c, []byte("old/new"))
-	s.b.sendUnsent()
+	s.b.inheritJournal()
+	s.b.awaitPass()
 	if want := []fop.GFID{s.a.gfid, s.z.gfid}; !slices.Equal(top.dirs, want) {
 		t.Errorf("names were decided in %v, want %v", top.dirs, want)
 	}
@@ -209,9 +202,9 @@ func TestUnsentLayout(t *testing.T) {
 	}
 }
 
-// A mount in the foreground has no ring. What is on its way is bounded all the same.
-func TestUnsentWithoutMemory(t *testing.T) {
-	b, data := &Bridge{}, make([]byte, 1<<20)
+// The journal is bounded.
+func TestJournalIsBounded(t *testing.T) {
+	b, data := newSite(t).b, make([]byte, 1<<20)
 	write := func() func(error) { return b.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
 	var dones []func(error)
 	for done := write(); done != nil; done = write() {

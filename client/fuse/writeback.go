@@ -41,13 +41,13 @@ func (b *Bridge) laterWrite(n *node, c *unsentChange, data []byte) fop.Later {
 			return nil
 		}
 		return func(err error) {
-			done(err) // first, so that the close finds the loss
+			done(err) // first, so that the close finds the write retained
 			n.buffered.RUnlock()
 		}
 	}
 }
 
-// awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or recorded as a loss.
+// awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.
 func (b *Bridge) awaitWrites(h *fileHandle, in *gofuse.FlushIn) {
 	if !h.node.buffered.TryLock() {
 		// The request has the writes sent now. Its answer proves nothing, because after a change of the volume they may

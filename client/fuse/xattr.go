@@ -132,6 +132,9 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	n.forgetXattrs() // an answer from before may have been learnt meanwhile
 	if resent(&in.InHeader) && fop.Errno(err) == syscall.EEXIST {
 		r, gerr := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(&in.InHeader), GFID: n.gfid, Name: name})
+		if isTransient(gerr) {
+			return status(gerr)
+		}
 		if gerr == nil && len(r.Xattrs) == 1 && bytes.Equal(r.Xattrs[0].Value, data) {
 			return gofuse.OK // an earlier process set it
 		}

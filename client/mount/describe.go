@@ -24,6 +24,7 @@ func Describe() []Described {
 		{"fetch-attempts=N", "How many times to try all servers, one second apart, before giving up."},
 		{"fopen-keep-cache[=yes|no]", "Keep a file's cached pages when it is opened."},
 		{"gid-timeout=SECONDS", "How long the groups of a process are cached."},
+		{"hard", "During an outage, calls wait for the bricks indefinitely."},
 		{"invite=TOKEN",
 			"Use an invitation from 'gofs client invite'. Needed once on each machine that is not a server."},
 		{"kernel-writeback-cache=yes|no", "Let the kernel coalesce writes in its write-back cache."},
@@ -35,12 +36,14 @@ func Describe() []Described {
 		{"memory-limit=MIB", "Memory budget that the mount's caches are sized for; by default 256, at least 192."},
 		{"negative-timeout=SECONDS", "How long the kernel may cache a lookup of a name that does not exist."},
 		{"oom-score-adj=N", "OOM score adjustment of the mount process."},
+		{"outage-timeout=SECONDS", "How long calls wait for unreachable bricks before they fail; by default 42."},
 		{"retry=SECONDS", "How long to keep retrying while no server responds or the bricks are not running yet; by " +
 			"default 60 with _netdev, otherwise 0. Mounting a volume that does not exist or is not started fails " +
 			"immediately."},
 		{"run-dir=DIRECTORY",
 			"Run directory of the local daemon, which collects the mount's metrics through it; by default /run/gofs."},
 		{"server-port=PORT", "Management port of the servers; by default 24007."},
+		{"soft", "During an outage, calls fail after outage-timeout. This is the default."},
 		{"ssl-dir=DIRECTORY",
 			"Directory with glusterfs.pem, .key and .ca, if you use your own CA; by default /etc/ssl."},
 		{"subdir-mount=DIRECTORY", "Mount a directory of the volume instead of its root."},

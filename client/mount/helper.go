@@ -226,7 +226,7 @@ func mountedHere(dir string) (line []string) {
 		f := strings.Fields(l)
 		if len(f) > 3 && f[1] == escaped {
 			line = nil
-			if f[2] == "fuse.gofs" || f[2] == "fuse.glusterfs" {
+			if f[2] == "fuse.gofs" || f[2] == "fuseblk.gofs" || f[2] == "fuse.glusterfs" {
 				line = f
 			}
 		}

@@ -81,6 +81,8 @@ type Options struct {
 	pool       poolContact
 	squashes   atomic.Bool // see fuse.Options.Squashes
 	closeWaits atomic.Bool // see fuse.Options.CloseWaits
+	mode       writeBackMode
+	everyConn  fuse.Connections // of all graphs
 	bricks     brickReports
 	conns      *connections  // of the graph in use
 	name       string        // by which bricks know all connections of the mount
@@ -114,6 +116,8 @@ var flagOptions = map[string]func(*Options){
 	"sync":    func(o *Options) { o.Fuse.Sync = true },
 	"async":   func(o *Options) { o.Fuse.Sync = false },
 	"dirsync": func(o *Options) { o.Fuse.DirSync = true },
+	"hard":    func(o *Options) { o.Fuse.Hard = true },
+	"soft":    func(o *Options) { o.Fuse.Hard = false },
 	"selinux": func(o *Options) { o.Fuse.SELinux = true },
 
 	"noatime":       func(o *Options) { o.setAtime(fuse.AtimeNone) },
@@ -159,6 +163,7 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"attribute-timeout": func(o *Options, v string) bool { return seconds(&o.Fuse.AttrTimeout, v) },
 	"entry-timeout":     func(o *Options, v string) bool { return seconds(&o.Fuse.EntryTimeout, v) },
 	"negative-timeout":  func(o *Options, v string) bool { return seconds(&o.Fuse.NegativeTimeout, v) },
+	"outage-timeout":    func(o *Options, v string) bool { return seconds(&o.Fuse.OutageTimeout, v) },
 	"gid-timeout":       func(o *Options, v string) bool { return seconds(&o.Fuse.GroupsTimeout, v) },
 
 	"write-back": func(o *Options, v string) bool {

@@ -141,8 +141,9 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
 	opts, at := o.Fuse, o.Attach
 	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &o.squashes, &o.closeWaits
-	opts.MostNodes = o.mostNodes()
+	opts.MostNodes, opts.Connections = o.mostNodes(), &o.everyConn
 	at.Source, at.Flags = o.Source, o.Flags
+	at.Barriers = o.WriteBack != "never" && o.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
 	m, err := o.mount(b, at, log)
@@ -156,6 +157,7 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 			log.Error("cannot unmount", "reason", err)
 		}
 	})()
+	o.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers = true, m.HasBarriers() })
 	log.Info("mounted", "source", o.Source, "mountpoint", o.MountPoint)
 	ready()
 	if o.supervised != nil {
@@ -168,6 +170,7 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 	if m.Wait() {
 		return &Exit{handOver, ""}
 	}
+	b.Drain()
 	log.Info("unmounted", "mountpoint", o.MountPoint)
 	return nil
 }
@@ -304,10 +307,27 @@ func (o *Options) takeOptions(text string, log *slog.Logger) {
 		level, _ := logfile.Level(name)
 		o.level.Set(level)
 	}
-	// "auto" is full write-back wherever that is as safe as a local disk. No mount can promise that yet: see
-	// docs/durability.md for the three conditions.
-	ofVolume, _ := g.Top().Get("write-back")
-	mode := cmp.Or(o.WriteBack, ofVolume, "auto")
-	o.closeWaits.Store(mode != "always")
-	log.Info("write-back mode", "write-back", mode, "close-waits", o.closeWaits.Load())
+	o.changeMode(log, func(w *writeBackMode) { w.ofVolume, _ = g.Top().Get("write-back") })
+}
+
+// writeBackMode has the facts that decide whether close waits.
+type writeBackMode struct {
+	mu       sync.Mutex // guards the fields below, and serializes changes of Options.closeWaits
+	ofVolume string     // performance.write-back
+	mounted  bool
+	barriers bool // sync and umount wait for the mount
+}
+
+// changeMode changes those facts and applies the result. "auto" means write-back wherever that is as safe as a local
+// disk. Of the three conditions in docs/durability.md, only the barriers depend on the machine.
+func (o *Options) changeMode(log *slog.Logger, change func(*writeBackMode)) {
+	w := &o.mode
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change(w)
+	mode := cmp.Or(o.WriteBack, w.ofVolume, "auto")
+	o.closeWaits.Store(mode != "always" && !(mode == "auto" && w.barriers))
+	if w.mounted {
+		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "close-waits", o.closeWaits.Load())
+	}
 }

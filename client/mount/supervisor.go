@@ -62,6 +62,15 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 	defer signal.Stop(signals)
 
 	var device *os.File // the kernel's end of the mount, once there is one
+	// The device must not stay in the socket, where PinMountNamespace would not cover it.
+	fuse.PinMountNamespace() // if it fails here, it does in the serving process too, which then mounts without barriers
+	received := make(chan *os.File, 1)
+	go func() { received <- receiveFile(ours) }()
+	awaitDevice := sync.OnceValue(func() *os.File {
+		unix.Shutdown(fds[0], unix.SHUT_RD)
+		return <-received
+	})
+	defer awaitDevice()
 	for pause := time.Duration(0); ; {
 		began := time.Now()
 		files := []*os.File{up, memory, theirs}
@@ -77,9 +86,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 			up = nil
 		}
 		code := o.waitFor(ctx, cmd, signals)
-		if device == nil {
-			device = receiveFile(ours)
-		}
+		device = awaitDevice()
 		if code == 0 || device == nil || gone(device) {
 			return nil
 		}
@@ -94,6 +101,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
+			device.Close()
 			fuse.Unmount(o.MountPoint, memory)
 			return nil
 		}
@@ -213,10 +221,10 @@ func sendFile(to, f *os.File) error {
 	return errors.Join(err, sent)
 }
 
-// receiveFile returns what sendFile sent, nil if it did not.
+// receiveFile waits for what sendFile sends. It returns nil if the socket is shut down first.
 func receiveFile(from *os.File) *os.File {
 	one, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
-	_, n, _, _, err := unix.Recvmsg(int(from.Fd()), one, rights, unix.MSG_DONTWAIT|unix.MSG_CMSG_CLOEXEC)
+	_, n, _, _, err := unix.Recvmsg(int(from.Fd()), one, rights, unix.MSG_CMSG_CLOEXEC)
 	if err != nil {
 		return nil
 	}

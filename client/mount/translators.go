@@ -34,7 +34,11 @@ func (o *Options) named(make xlator.New) xlator.New {
 		if memory != nil {
 			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", o.name, env.Name, graph)
 		}
-		return make(env, opts, subvols)
+		x, err := make(env, opts, subvols)
+		if err == nil {
+			o.everyConn.Follow(x)
+		}
+		return x, err
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 )
 
@@ -23,7 +24,7 @@ func main() { os.Exit(run(os.Args)) }
 func run(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if base := filepath.Base(args[0]); base == "mount.gofs" || base == "mount.fuse.gofs" || base == "mount.glusterfs" {
+	if strings.HasPrefix(filepath.Base(args[0]), "mount.") {
 		return runMount(ctx, args[1:])
 	}
 	if len(args) > 1 {

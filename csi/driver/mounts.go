@@ -45,7 +45,7 @@ func liveMountAt(path string) (*mountinfo.Info, error) {
 
 // shows tells whether m is a mount of h.
 func shows(m *mountinfo.Info, h handle) bool {
-	return m != nil && m.FSType == "fuse.gofs" && strings.HasSuffix(m.Source, ":/"+h.source())
+	return m != nil && strings.HasSuffix(m.FSType, ".gofs") && strings.HasSuffix(m.Source, ":/"+h.source())
 }
 
 func isReadOnly(m *mountinfo.Info) bool { return slices.Contains(strings.Split(m.Options, ","), "ro") }

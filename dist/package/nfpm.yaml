@@ -18,6 +18,7 @@ contents:
   - {src: "${OUT}/root/usr/bin/gofs", dst: /usr/bin/gofs, expand: true}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.gofs, type: symlink}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.fuse.gofs, type: symlink}
+  - {src: ../bin/gofs, dst: /usr/sbin/mount.fuseblk.gofs, type: symlink}
   - {src: "${OUT}/root/usr/lib/gofs/stop-bricks", dst: /usr/lib/gofs/stop-bricks, expand: true}
   - {src: "${OUT}/root/usr/lib/systemd/system/*.service", dst: /usr/lib/systemd/system/, expand: true}
   - {src: "${OUT}/root/etc/logrotate.d/gofs", dst: /etc/logrotate.d/gofs, type: config|noreplace, expand: true}

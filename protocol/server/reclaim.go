@@ -77,11 +77,41 @@ func (s *Server) endGrace(key string, r *reclaimable) {
 	}
 	r.ended = true
 	delete(s.reclaimable, key)
+	mayReturn := !s.closed && s.clients[key] == nil
+	if mayReturn {
+		s.wg.Add(1)
+		defer s.wg.Done()
+	}
 	s.mu.Unlock()
+	hasOrphans := false
 	for _, h := range r.handles {
-		h.close()
+		if mayReturn && s.isOrphan(h) {
+			hasOrphans = true
+			defer h.close()
+		} else {
+			h.close()
+		}
 	}
 	s.disconnect(r.id, fop.DropLostLocks)
+	if hasOrphans {
+		select {
+		case <-time.After(orphanTime):
+		case <-s.ctx.Done():
+		}
+	}
+}
+
+// orphanTime is how long after the grace period a deleted file stays open for a client that is still away. Unlike a
+// lock it holds up nobody, so it can outlast the outage for which a mount pauses its programs by default.
+const orphanTime = time.Minute
+
+// isOrphan reports whether h is a file that has no name any more.
+func (s *Server) isOrphan(h *handle) bool {
+	if h.file == nil {
+		return false
+	}
+	r, err := s.top.Stat(s.ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: h.gfid})
+	return err == nil && r.Iatt.Nlink == 0
 }
 
 // endAllGrace is for a server that ends.

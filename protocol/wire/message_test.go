@@ -63,14 +63,14 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "InOrder"},
+	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "Fence", "InOrder"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
-	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree", "CheckSource"},
+	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree"},
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},
 	reflect.TypeFor[fop.LockReply]():     {"Session", "Ticket"},
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -11,14 +12,14 @@ import (
 	"github.com/gofs/gofs/tests/brickdiff"
 )
 
-// TestClientCrashLosesNothingClosed: with the default options, whatever has returned survives a crash of the client in
+// TestClientCrashLosesNothingClosed: when close waits, whatever has returned survives a crash of the client in
 // the next instant, without any sync. That covers a shutdown or a power failure after sync or umount, too.
 func TestClientCrashLosesNothingClosed(t *testing.T) {
 	for name, lay := range map[string]layout{"one set": arbiter, "two sets": twoArbiters} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lay)
-			c.mountDefaults = ""
+			c.mountDefaults = "write-back=never,"
 			local := c.disks[0] + "/local"
 			c.sh("mkdir %s", local)
 			for _, op := range []func(path string) error{
@@ -84,6 +85,7 @@ func TestWriteBackOption(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	c.mountDefaults = ""
+	c.must("volume", "set", "v", "performance.write-back", "never")
 	c.mount("")
 	c.mount("write-back=never")
 	reports := func(mount int, want string) {
@@ -100,14 +102,16 @@ func TestWriteBackOption(t *testing.T) {
 	reports(0, "true false")
 	reports(1, "true true")
 	c.must("volume", "reset", "v", "performance.write-back")
-	reports(0, "true false true")
+	// auto depends on the kernel
+	reports(0, fmt.Sprint("true false ", !strings.Contains(c.sh("cat %s/log/m0.log", c.dir), "barriers=true")))
 }
 
-// TestCloseReportsLostWrites: by default the writes to a new file are buffered, and close fails if they cannot be sent.
-func TestCloseReportsLostWrites(t *testing.T) {
+// TestCloseReportsUnsentWrites: the writes to a new file are buffered even when close waits. Close fails if they
+// cannot be sent in time, and they still arrive afterwards.
+func TestCloseReportsUnsentWrites(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
-	c.mountDefaults = ""
+	c.mountDefaults = "write-back=never,outage-timeout=0,"
 	m, attempt := c.mount(""), 0
 	c.waitFor(time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
 		attempt++
@@ -125,7 +129,7 @@ func TestCloseReportsLostWrites(t *testing.T) {
 		signal(syscall.SIGSTOP)
 		time.Sleep(200 * time.Millisecond)
 		thaw := time.AfterFunc(2*time.Second, func() { signal(syscall.SIGCONT) })
-		_, err = f.WriteString("lost\n")
+		_, err = f.WriteString("late\n")
 		if buffered := thaw.Stop(); !buffered || err != nil {
 			signal(syscall.SIGCONT)
 			f.Close()
@@ -135,6 +139,29 @@ func TestCloseReportsLostWrites(t *testing.T) {
 			t.Errorf("close with both data bricks frozen: %v, want ENOTCONN", err)
 		}
 		signal(syscall.SIGCONT)
+		return nil
+	})
+	m.remount()
+	sameContent(t, m.path(fmt.Sprint(attempt)), []byte(strings.Repeat("warming up\n", 20)+"late\n"))
+}
+
+// TestKilledInOwnNamespace: the processes of a mount are the last ones in a mount namespace, as in a container. When
+// they are killed they exit, instead of waiting for their own reply to the unmount.
+func TestKilledInOwnNamespace(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	m := &mounted{c: c, dir: c.dir + "/private"}
+	// The namespace must not keep the filesystems of other tests busy.
+	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o log-file=%[1]s.log %[3]s:/v %[1]s`, m.dir, gofs, c.addr)
+	if err := m.findPid(); err != nil {
+		t.Fatal(err)
+	}
+	m.kill()
+	c.waitFor(time.Minute, func() error {
+		if out := c.sh("cat /proc/{%d,%d}/task/*/status 2>/dev/null | grep '^State:.[^ZX]'; true", m.pid,
+			m.supervisor); out != "" {
+			return fmt.Errorf("threads are left: %s", out)
+		}
 		return nil
 	})
 }

@@ -42,7 +42,7 @@ func TestClassic(t *testing.T) {
 	if gfids[0] != gfids[1] || gfids[0] != gfids[2] || len(gfids[0]) != 32 {
 		t.Errorf("GFIDs are %v", gfids)
 	}
-	if out := c.sh("mount"); !strings.Contains(out, c.addr+":/v on "+m.dir+" type fuse.gofs (") {
+	if out := c.sh("mount"); !strings.Contains(out, c.addr+":/v on "+m.dir+" type fuse") {
 		t.Errorf("mount does not show it:\n%s", out)
 	}
 	var vol, disk syscall.Statfs_t

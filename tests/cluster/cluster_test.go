@@ -55,7 +55,7 @@ type cluster struct {
 	daemon *exec.Cmd
 	mounts []*mounted
 	// mountDefaults come before the options of each mount, and end with a comma. Unless a test changes them, they turn
-	// on full write-back, which has more ways to go wrong than the default mode that the other packages test.
+	// write-back on whatever the kernel is, and have calls fail at once without a quorum, so that tests can see that.
 	mountDefaults string
 }
 
@@ -88,7 +88,7 @@ func start(t *testing.T, lay layout) *cluster {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, dir: dir, vol: "v", layout: lay, addr: fmt.Sprintf("127.%d.%d.1", 30+os.Getpid()%200,
-		clusters.Add(1)), mountDefaults: "write-back=always,"}
+		clusters.Add(1)), mountDefaults: "write-back=always,outage-timeout=0,"}
 	t.Cleanup(c.remove)
 	os.Chmod(dir, 0o755)
 	size := lay.size
@@ -436,8 +436,7 @@ func (m *mounted) remount() {
 // end removes the mount, whatever state it is in.
 func (m *mounted) end() {
 	if m.pid != 0 && ours(m.pid) {
-		if err := syscall.Unmount(m.dir, 0); err != nil {
-			syscall.Unmount(m.dir, syscall.MNT_DETACH)
+		if err := syscall.Unmount(m.dir, syscall.MNT_FORCE); err != nil { // the bricks may be gone for good
 			m.kill()
 		}
 		gofsd.Eventually(5*time.Second, func() error { return alive(m.pid) })

@@ -10,7 +10,7 @@ import (
 // TestMountCommands: what mount(8) and umount(8) do with a mount that is there already.
 func TestMountCommands(t *testing.T) {
 	c := start(t, arbiter) // not in parallel: it needs mount(8)'s helpers
-	for _, helper := range []string{"/sbin/mount.gofs", "/sbin/mount.fuse.gofs"} {
+	for _, helper := range []string{"/sbin/mount.gofs", "/sbin/mount.fuse.gofs", "/sbin/mount.fuseblk.gofs"} {
 		was, err := os.Readlink(helper)
 		os.Remove(helper)
 		if err := os.Symlink(gofs, helper); err != nil {
@@ -33,7 +33,7 @@ func TestMountCommands(t *testing.T) {
 	if n := strings.Count(c.sh("cat /proc/mounts"), " "+dir+" "); n != 1 {
 		t.Errorf("mounted %d times", n)
 	}
-	c.sh("mount -o remount,ro %s && ! echo x 2>/dev/null >%[1]s/f && grep -q ' %[1]s fuse.gofs ro,' /proc/mounts && "+
+	c.sh("mount -o remount,ro %s && ! echo x 2>/dev/null >%[1]s/f && grep -q ' %[1]s fuse.*gofs ro,' /proc/mounts && "+
 		"cat %[1]s/f", dir)
 	c.sh("mount -o remount,rw %s && echo more >>%[1]s/f", dir)
 	c.sh("mount -T %s/fstab -o remount,ro %s && mount -T %[1]s/fstab -o remount,rw %[2]s && touch %[2]s/g", c.dir, dir)

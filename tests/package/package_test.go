@@ -50,6 +50,7 @@ var files = map[string]string{
 	"/usr/share/zsh/{site-functions,vendor-completions}/_gofs": "-rw-r--r--",
 	"/usr/sbin/mount.gofs":                                     "l",
 	"/usr/sbin/mount.fuse.gofs":                                "l",
+	"/usr/sbin/mount.fuseblk.gofs":                             "l",
 }
 
 // compare compares modes by path with files.

@@ -25,8 +25,8 @@ var (
 )
 
 // TestBadDay: programs cp and mv files into a volume with the default options, over a slow link, while everyday faults
-// happen one after another. Commands may fail, but each one that exits 0 must have left its whole file, and in the end
-// all copies must be equal. The seed chooses the faults, not their exact timing.
+// happen one after another. Commands may fail for lack of space or after a long outage, but each one that exits 0 must
+// have left its whole file, and in the end all copies must be equal. The seed chooses the faults, not their timing.
 //
 //	go test ./tests/pool -run TestBadDay -v -timeout 30m -baddaytime 20m
 func TestBadDay(t *testing.T) {
@@ -45,8 +45,9 @@ func TestBadDay(t *testing.T) {
 
 type badDay struct {
 	*pool
-	sets []string // the brick directory of each replica set
-	r    *rand.Rand
+	sets  []string // the brick directory of each replica set
+	r     *rand.Rand
+	other string // the mount point of another client
 	// mounted is held shared by each command, and exclusively while the client restarts.
 	mounted sync.RWMutex
 	// succeeded has, for each of badDayPrograms, the numbers of the files for which it exited 0.
@@ -72,6 +73,7 @@ func (d *badDay) setUp() {
 	d.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", d.name)
 	d.mount("vol")
 	d.sh("cd %s && mkdir cp mv", d.mnt)
+	d.other = d.mountOther("vol")
 }
 
 // run causes each fault once, in random order, and goes on like that until the time is up.
@@ -83,7 +85,7 @@ func (d *badDay) run() {
 	for k, program := range badDayPrograms {
 		programs.Go(func() { d.succeeded[k] = d.repeat(ctx, program) })
 	}
-	faults := []func(){d.cutLink, d.takeSpace,
+	faults := []func(){d.cutLink, d.takeSpace, d.fillDisks,
 		func() { d.reboot(d.nodes[d.r.IntN(3)]) }, func() { d.reboot(d.nodes...) },
 		func() { d.switchOffAfter("umount -c") }, func() { d.switchOffAfter("sync -f") }}
 	var left []func()
@@ -96,29 +98,41 @@ func (d *badDay) run() {
 // repeat runs the program on one new file after another until ctx ends, and returns those for which it succeeded.
 func (d *badDay) repeat(ctx context.Context, program string) (succeeded []int) {
 	source, i := filepath.Join(d.dir, program), 0
+	failures := map[string]int{}
 	for ; ctx.Err() == nil; i++ {
 		if err := os.WriteFile(source, badDayFile(i), 0o644); err != nil {
 			d.t.Error(err)
 		}
 		d.mounted.RLock()
-		if exec.Command(program, source, fmt.Sprint(d.mnt, "/", program, "/", i)).Run() == nil {
+		out, err := exec.Command(program, source, fmt.Sprint(d.mnt, "/", program, "/", i)).CombinedOutput()
+		if err == nil {
 			succeeded = append(succeeded, i)
+		} else {
+			failures[string(bytes.TrimSpace(out[bytes.LastIndexByte(out, ':')+1:]))]++
 		}
 		d.mounted.RUnlock()
 		time.Sleep(100 * time.Millisecond)
 	}
-	d.t.Logf("%s succeeded %d times out of %d", program, len(succeeded), i)
+	d.t.Logf("%s succeeded %d times out of %d; failures: %v", program, len(succeeded), i, failures)
 	return succeeded
 }
 
 func (d *badDay) cutLink() {
 	seconds := 2 + d.r.IntN(min(59, 1+int(badDayTime.Seconds())/4))
 	d.t.Logf("the client's link is down for %d s", seconds)
-	d.sh("ip -n %s-sw link set v100 down && sleep %d && ip -n %[1]s-sw link set v100 up", d.name, seconds)
+	d.sh("%s", d.cutClientFor(seconds))
 }
 
-// takeSpace fills the data bricks' disks for a while, behind the client's back.
+// takeSpace has another client allocate all the space that it can get, for a while.
 func (d *badDay) takeSpace() {
+	d.t.Log("another client takes the space")
+	d.sh(`mkdir %s/filler && cd %[1]s/filler || exit
+		for size in 512M 64M 8M 1M 128K; do for i in $(seq 16); do fallocate -l $size $size.$i; done; done
+		sleep 3; cd .. && rm -r filler`, d.other)
+}
+
+// fillDisks fills the data bricks' disks for a while, behind the back of gofs.
+func (d *badDay) fillDisks() {
 	d.t.Log("the disks are full")
 	for _, n := range d.nodes[:2] {
 		n.fill()
@@ -145,8 +159,7 @@ func (d *badDay) switchOffAfter(command string) {
 	d.t.Logf("the client is switched off after %s", command)
 	d.mounted.Lock()
 	defer d.mounted.Unlock()
-	d.sh("pids=$(ip netns pids %s-100); %s %s; kill -9 $pids; umount -lc %[3]s; true", d.name, command, d.mnt)
-	d.mountWith(d.nodes[0].addr+":/vol", ",_netdev")
+	d.restartClientAfter(command + " " + d.mnt)
 }
 
 func (d *badDay) check() {

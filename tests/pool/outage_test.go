@@ -2,49 +2,166 @@ package pool
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
-// TestOutageLosesNothingClosed: a program writes files while its machine's link is down for longer than the ping
-// timeout. Every file that it closed without an error is whole, on both data bricks.
-func TestOutageLosesNothingClosed(t *testing.T) {
+// cutClientFor returns a script that takes the client's link down for some seconds. It has to be one script, because
+// starting another would close the test's open files in the child, and so wait for the link.
+func (p *pool) cutClientFor(seconds int) string {
+	return fmt.Sprintf("ip -n %s-sw link set v100 down && sleep %d && ip -n %[1]s-sw link set v100 up", p.name, seconds)
+}
+
+func (p *pool) plugInClient() { p.sh("ip -n %s-sw link set v100 up", p.name) }
+
+// mountOther mounts a volume on a second client machine, and returns the mount point.
+func (p *pool) mountOther(vol string) string {
+	p.t.Helper()
+	machine, dir := p.join(101), p.dir+"/other"
+	p.t.Cleanup(func() { p.sh("ip netns pids %s | xargs -r kill -9; umount -lc %s; true", machine.ns, dir) })
+	p.sh("mkdir %s && nsenter --net=/run/netns/%s %s mount -o log-file=%[1]s.log,"+
+		"credential=%[4]s/credential %s:/%s %[1]s", dir, machine.ns, gofs, p.dir, p.nodes[0].addr, vol)
+	return dir
+}
+
+// restartClientAfter runs a script, switches the client off right after it, and mounts the volume vol again. The link
+// goes first, since the kernel would deliver what a killed process has left in its sockets.
+func (p *pool) restartClientAfter(script string) {
+	p.t.Helper()
+	p.sh("%s && ip -n %s-sw link set v100 down", script, p.name)
+	p.switchOffClient()
+	p.sh("nsenter --net=/run/netns/%s-100 ss -Kt state connected; true", p.name)
+	p.plugInClient()
+	p.mountWith(p.nodes[0].addr+":/vol", ",_netdev")
+}
+
+// chores does round i of a job that uses every kind of change, many of which must not be carried out twice.
+func chores(dir string, i int) error {
+	at := func(format string) string { return dir + "/" + fmt.Sprintf(format, i) }
+	data := bytes.Repeat(fmt.Appendf(nil, "%9d\n", i), []int{1, 400, 9000}[i%3])
+	log, err := os.OpenFile(dir+"/log", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	write := func(f *os.File, data []byte) error { _, err := f.Write(data); return err }
+	open, err := os.OpenFile(at("open%d"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	return errors.Join(err,
+		write(open, data), write(log, []byte("the same line\n")),
+		os.WriteFile(at("tmp%d"), data, 0o644), os.Chmod(at("tmp%d"), 0o600), os.Rename(at("tmp%d"), dir+"/state"),
+		os.Mkdir(at("d%d"), 0o755), os.WriteFile(at("d%d/f"), data, 0o644), os.Rename(at("d%d/f"), at("moved%d")),
+		os.WriteFile(at("d%d/g"), data, 0o644), syscall.Unlink(at("d%d/g")), syscall.Rmdir(at("d%d")),
+		write(log, []byte("the same line\n")), log.Close(), os.Symlink("state", at("link%d")),
+		write(open, data), open.Close())
+}
+
+// TestOutagePauses: while programs are at work, the client's link is down for longer than any brick waits, and then its
+// connections are reset again and again. No call fails, and the result is the same as on a local disk.
+func TestOutagePauses(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		mode string
+		sets int
+	}{{"always", 1}, {"always", 2}, {"never", 2}} {
+		t.Run(fmt.Sprint(c.mode, c.sets), func(t *testing.T) {
+			t.Parallel()
+			p := newPool(t, 3)
+			p.probeAll()
+			p.create("vol")
+			if c.sets == 2 {
+				p.nodes[0].addSet("second", p.nodes...)
+			}
+			p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back="+c.mode)
+			p.sh("mkdir -p {%s,%s/local}/{0,1}", p.mnt, p.dir)
+			var programs sync.WaitGroup
+			var stop atomic.Bool
+			finish := func() { stop.Store(true); programs.Wait() }
+			defer finish()
+			for _, dir := range []string{"/0", "/1"} {
+				programs.Go(func() {
+					for i := 0; !stop.Load(); i++ {
+						if err := errors.Join(chores(p.mnt+dir, i), chores(p.dir+"/local"+dir, i)); err != nil {
+							t.Error(err)
+							return
+						}
+						time.Sleep(100 * time.Millisecond)
+					}
+				})
+			}
+			time.Sleep(3 * time.Second) // long enough to be granted delegations
+			p.sh(`exec 3>%s/temp 4<%[1]s/temp && rm %[1]s/temp && echo before >&3 && sleep 0.5 && (exec 3>&-; %s) &&
+				echo after >&3 && test "$(xargs <&4)" = "before after"`, p.mnt, p.cutClientFor(18))
+			for range tier.Size(4, 40) {
+				p.sh("sleep 1.5; nsenter --net=/run/netns/%s-100 ss -Kt 'dport >= 49152'", p.name)
+			}
+			finish()
+			p.unmount()
+			p.mount("vol")
+			p.sh("diff -rq %s/local %s", p.dir, p.mnt)
+		})
+	}
+}
+
+// TestBarriers: files are copied over a slow link, and the client is switched off right after a barrier.
+func TestBarriers(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
-	p.nodes[0].must("volume", "set", "vol", "cluster.heal-timeout", "5")
+	p.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", p.name)
+	p.sh("mkdir %s/local && cd %[1]s/local && head -c 2400000 /dev/urandom | split -b 8000", p.dir)
 	p.mount("vol")
-	p.sh("mkdir %s/d", p.mnt)
-	data := bytes.Repeat([]byte("data"), 1000)
-	var closed []string
-	attempts := 0
-	write := func(n int) {
-		for end := time.Now().Add(time.Minute); len(closed) < n; time.Sleep(20 * time.Millisecond) {
-			attempts++
-			name := fmt.Sprint("d/f", attempts)
-			if err := os.WriteFile(p.mnt+"/"+name, data, 0o644); err == nil {
-				closed = append(closed, name)
-			} else if time.Now().After(end) {
-				t.Errorf("the mount does not recover: %v", err)
-				return
-			}
-		}
+	// Plain sync waits for every filesystem of the machine, including those of other tests.
+	barriers := []string{"sync -f " + p.mnt, "umount -c " + p.mnt, "sync"}[:tier.Size(2, 3)]
+	for i, barrier := range barriers {
+		p.restartClientAfter(fmt.Sprintf("sleep 3 && cp -r %s/local %s/%d && %s", p.dir, p.mnt, i, barrier))
+		p.sh("diff -rq %s/local %s/%d", p.dir, p.mnt, i)
 	}
-	write(120) // long enough to be granted a delegation
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	writer.Go(func() { write(160) })
-	p.sh("ip -n %s-sw link set v100 down && sleep 12 && ip -n %[1]s-sw link set v100 up", p.name)
-	writer.Wait()
-	for _, name := range closed {
-		if got, err := os.ReadFile(p.mnt + "/" + name); !bytes.Equal(got, data) {
-			t.Fatalf("%s was closed without an error, and has %d bytes: %v", name, len(got), err)
+}
+
+// TestConflictAfterOutage: a client acknowledges a new file while its link is down, and another client creates the same
+// name. Both versions are kept, and the log names their paths.
+func TestConflictAfterOutage(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("vol")
+	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=always,outage-timeout=0")
+	other, dir := p.mountOther("vol"), ""
+	p.eventually(3*time.Minute, func() string { // a delegation is never guaranteed, so it may take several tries
+		dir += "d"
+		p.plugInClient()
+		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
+		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
+			for i in $(seq 60); do sleep 0.05; echo >$i; done
+			ip link set v100 down; echo ours >report`).CombinedOutput(); err != nil {
+			return "the file was not buffered: " + string(out)
 		}
-		p.nodes[0].getsCopy(name, string(data))
-		p.nodes[1].getsCopy(name, string(data))
-	}
+		return ""
+	})
+	p.sh("echo theirs >%s/%s/report", other, dir)
+	p.plugInClient()
+	var kept []string
+	p.eventually(time.Minute, func() string {
+		kept, _ = filepath.Glob(other + "/" + dir + "/report*")
+		var got []byte
+		for _, path := range kept {
+			text, _ := os.ReadFile(path)
+			got = append(got, text...)
+		}
+		if string(got) != "theirs\nours\n" {
+			return fmt.Sprintf("%v contain %q", kept, got)
+		}
+		return ""
+	})
+	p.sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.dir)
 }

@@ -115,6 +115,11 @@ func (p *pool) sh(format string, a ...any) {
 	}
 }
 
+// switchOffClient kills the processes of the client machine, and removes its dead mount.
+func (p *pool) switchOffClient() {
+	p.sh("ip netns pids %s-100 | xargs -r kill -9; umount -lc %s; true", p.name, p.mnt)
+}
+
 // remove ends everything.
 func (p *pool) remove() {
 	if p.t.Failed() {
@@ -125,7 +130,7 @@ func (p *pool) remove() {
 		p.keepLogs()
 	}
 	if p.mnt != "" {
-		exec.Command("umount", "-l", p.mnt).Run()
+		p.switchOffClient()
 	}
 	for _, n := range p.nodes {
 		n.end()

@@ -30,6 +30,7 @@ type result struct {
 // reap orphans as init would. When it exits, the kernel kills whatever is left and removes the mounts.
 const isolate = `set -e
 mount --make-rprivate /
+mount --make-rshared / # as under systemd: an unmount then also reaches the namespaces that "ip netns exec" makes
 mount -t proc proc /proc
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o size=100% tmpfs /dev/shm

@@ -169,9 +169,6 @@ type RenameReq struct {
 	// NameFree: there is no such name. They are not sent.
 	Was, Over Iatt
 	NameFree  bool
-	// CheckSource, if it is set, returns an error if the renamed file has lost a change that was answered early.
-	// A translator that answers so calls it after it has waited for such changes. It may do fops, and is not sent.
-	CheckSource func() error
 }
 
 // RenameReply answers Rename.

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"sync"
 )
 
 // GFID is the identity of an inode in a volume: 16 raw bytes in RFC 4122 textual order. Every brick stores it as the
@@ -22,32 +21,6 @@ func NewGFID() GFID {
 	rand.Read(g[:])
 	g[6] = g[6]&0x0f | 0x40
 	g[8] = g[8]&0x3f | 0x80
-	return g
-}
-
-// A GFIDSource makes GFIDs that share their first two bytes for a while. These name the directory of the handle
-// (.glusterfs/xx/yy). So inodes that are made one after the other have their handles in one directory, which the brick
-// has in its caches. With random ones each would be in another directory, and half of these would have to be made
-// first. The other 14 bytes are random. The zero value is ready; safe for concurrent use.
-type GFIDSource struct {
-	mu     sync.Mutex
-	prefix [2]byte // guarded by mu
-	left   int     // guarded by mu
-}
-
-// samePrefix is how many GFIDs in a row share their prefix.
-const samePrefix = 256
-
-// Next returns a new GFID.
-func (s *GFIDSource) Next() GFID {
-	g := NewGFID()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.left == 0 {
-		s.prefix, s.left = [2]byte(g[:2]), samePrefix
-	}
-	s.left--
-	copy(g[:], s.prefix[:])
 	return g
 }
 

@@ -41,6 +41,8 @@ type Req struct {
 	Keep bool
 	// Later, if it is set, lets a translator answer a change before the bricks have it.
 	Later Later
+	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
+	Fence *Fence
 	// InOrder is for the requests that an xlator.FileMaker gets together: none may come to a brick before the earlier
 	// ones. It is not sent.
 	InOrder bool

@@ -2,6 +2,7 @@ package writebehind
 
 import (
 	"context"
+	"sync"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -14,24 +15,49 @@ type file struct {
 	gfid  fop.GFID
 	flags uint32
 
-	// They are set before the file is handed out; or, if its creation was answered early, when that is made.
-	child  xlator.File
-	failed error // why there is no child
+	// resent says that the caller will create the file itself if its buffered creation fails (see fop.Fence).
+	resent bool
+
+	mu     sync.Mutex  // guards the fields below, and is held while the file is reopened
+	child  xlator.File // nil while the creation is buffered, or after it has failed
+	failed error       // why there is no child
 }
 
-// there returns the file on the bricks, when they have all that was changed of it.
-func (f *file) there() (xlator.File, error) {
-	f.b.await(f.gfid)
-	if f.child == nil {
-		return nil, f.failed
+// created records the outcome of a buffered creation.
+func (f *file) created(child xlator.File, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.child, f.failed = child, err
+}
+
+// opened returns the file on the bricks, for the request q.
+func (f *file) opened(ctx context.Context, q *fop.Req) (xlator.File, error) {
+	if err := q.Fence.Err(); err != nil {
+		return nil, err
 	}
-	return f.child, nil
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.child == nil && f.resent && !xlator.IsAnswered(ctx) { // an open may heal, which waits for the queue
+		var r *xlator.OpenReply
+		r, f.failed = f.b.Child.Open(ctx,
+			&fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: f.gfid, Flags: f.flags})
+		if f.failed == nil {
+			f.child = r.File
+		}
+	}
+	return f.child, f.failed
+}
+
+// there is opened, once the bricks have all buffered changes of the file.
+func (f *file) there(ctx context.Context, q *fop.Req) (xlator.File, error) {
+	f.b.await(f.gfid)
+	return f.opened(ctx, q)
 }
 
 // onFile does a fop on the open file that changes nothing.
-func onFile[Q, R any](ctx context.Context, f *file, q Q, do func(xlator.File, context.Context, Q) (R, error)) (R,
-	error) {
-	child, err := f.there()
+func onFile[Q request, R any](ctx context.Context, f *file, q Q,
+	do func(xlator.File, context.Context, Q) (R, error)) (R, error) {
+	child, err := f.there(ctx, q.Header())
 	if err != nil {
 		var none R
 		return none, err
@@ -69,7 +95,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 // writeNow writes when the bricks have all that was changed before.
 func (f *file) writeNow(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	var r *fop.WritevReply
-	err := f.changes(func(child xlator.File) (*fop.Iatt, error) {
+	err := f.changes(ctx, &q.Req, func(child xlator.File) (*fop.Iatt, error) {
 		a, err := child.Writev(ctx, q)
 		if err != nil {
 			return nil, err
@@ -81,19 +107,22 @@ func (f *file) writeNow(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply
 }
 
 // changes does a fop on the open file that changes it, when the bricks have all that was changed before.
-func (f *file) changes(do func(child xlator.File) (*fop.Iatt, error)) error {
-	child, err := f.there()
+func (f *file) changes(ctx context.Context, q *fop.Req, do func(child xlator.File) (*fop.Iatt, error)) error {
+	child, err := f.there(ctx, q)
 	if err != nil {
 		return err
 	}
 	at := f.b.begin(f.gfid)
-	post, err := do(child)
+	var post *fop.Iatt
+	if err = q.Fence.Err(); err == nil { // begin may have waited for newer changes
+		post, err = do(child)
+	}
 	f.b.end(f.gfid, at, post)
 	return err
 }
 
 func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (r *fop.InodeReply, err error) {
-	err = f.changes(func(child xlator.File) (*fop.Iatt, error) {
+	err = f.changes(ctx, &q.Req, func(child xlator.File) (*fop.Iatt, error) {
 		if r, err = child.Fallocate(ctx, q); err != nil {
 			return nil, err
 		}
@@ -108,11 +137,11 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	if !ok {
 		return nil, syscall.EXDEV
 	}
-	from, err := f.there()
+	from, err := f.there(ctx, &q.Req)
 	if err != nil {
 		return nil, err
 	}
-	err = d.changes(func(to xlator.File) (*fop.Iatt, error) {
+	err = d.changes(ctx, &q.Req, func(to xlator.File) (*fop.Iatt, error) {
 		if r, err = from.CopyFileRange(ctx, q, to); err != nil {
 			return nil, err
 		}
@@ -165,6 +194,8 @@ func (f *file) Close() error {
 }
 
 func (f *file) close() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.child == nil {
 		return nil
 	}

@@ -28,6 +28,13 @@ type pending struct {
 	err           error
 }
 
+func (p *pending) header() *fop.Req {
+	if p.remove != nil {
+		return &p.remove.Req
+	}
+	return &p.make.Req
+}
+
 // place is the directory, and what is done there.
 func (p *pending) place() gatherPlace {
 	if p.remove != nil {
@@ -50,6 +57,9 @@ type gathering struct {
 
 // together makes or removes a file, perhaps with others of its directory: soon, or at once if something waits for it.
 func (b *writeBehind) together(c *change, p *pending) (*fop.Iatt, error) {
+	if err := p.header().Fence.Err(); err != nil {
+		return nil, err
+	}
 	p.done = make(chan struct{})
 	b.gather(c, p)
 	<-p.done

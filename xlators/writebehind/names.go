@@ -216,20 +216,19 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	if done == nil {
 		return nil
 	}
-	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags}
+	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags, resent: q.Fence != nil, failed: syscall.EBADF}
 	c := &change{dones: []func(error){done}, create: &later, file: f}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		if c.whole != nil {
-			f.failed = syscall.EBADF // it is closed
 			return b.together(c, &pending{make: c.whole})
 		}
 		at := b.now()
 		r, err := b.Child.Create(ctx, &later)
 		if err != nil {
-			f.failed = err
+			f.created(nil, err)
 			return nil, err
 		}
-		f.child = r.File
+		f.created(r.File, nil)
 		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}
@@ -250,7 +249,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	}
 	b.awaitName(q.Parent, q.Name)
 	b.awaitLine()
-	if err := b.awaitContent(q.Was.GFID); err != nil {
+	if err := b.awaitContent(&q.Req, q.Was.GFID); err != nil {
 		return nil, err
 	}
 	// An early chmod would find no file, and be reported as lost. If it is not known which file goes, it may be any.
@@ -423,7 +422,7 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 }
 
 // makesName does a fop that makes a name, when the bricks have what was changed of it before.
-func makesName[Q interface{ Header() *fop.Req }](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
+func makesName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)
 	b.awaitLine()

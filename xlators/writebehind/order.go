@@ -1,6 +1,7 @@
 package writebehind
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"syscall"
@@ -49,12 +50,12 @@ func without(cs []*change, c *change) []*change {
 
 // awaitContent returns when the bricks have all content that was answered until now, or never will. The error is as for
 // checkContent.
-func (b *writeBehind) awaitContent(goes fop.GFID) error {
+func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	b.mu.Lock()
 	unsent := slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
-	return checkContent(unsent, goes)
+	return cmp.Or(q.Fence.Err(), checkContent(unsent, goes))
 }
 
 // checkContent returns contentLost if one of some changes, which are done, has lost content. That of the file which

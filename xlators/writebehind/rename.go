@@ -65,10 +65,8 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	unsent, content := b.allUnsent(), slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
-	if q.CheckSource != nil { // the mount knows what was lost before
-		if err := q.CheckSource(); err != nil {
-			return err
-		}
+	if err := q.Fence.Err(); err != nil {
+		return err
 	}
 	lost := slices.DeleteFunc(unsent, func(c *change) bool { return c.err == nil })
 	file := q.Was.GFID

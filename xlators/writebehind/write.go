@@ -40,10 +40,11 @@ func (w *write) free() {
 }
 
 func (w *write) make(ctx context.Context) (*fop.Iatt, error) {
-	if w.file.child == nil {
-		return nil, w.file.failed
+	child, err := w.file.opened(ctx, &w.q.Req)
+	if err != nil {
+		return nil, err
 	}
-	r, err := xlator.WriteAll(ctx, w.file.child, &w.q)
+	r, err := xlator.WriteAll(ctx, child, &w.q)
 	if err != nil {
 		return nil, err
 	}

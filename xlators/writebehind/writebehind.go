@@ -19,6 +19,7 @@
 //   - A fop that sees or changes the inode otherwise waits until the queue is empty.
 //   - Some callback waits for each queue: that of the inode, or of a directory above it (fresh.go, directory.top).
 //   - No unlink, rename or truncation overtakes the content of any file (order.go).
+//   - No request is passed on once its fop.Fence is raised (fenced.go).
 //   - With option strict-write-ordering no change overtakes any other (strict.go).
 //   - While changes may be answered early, inode.iatt has the attributes as programs know them.
 //
@@ -71,6 +72,7 @@ type writeBehind struct {
 	watchers      xlator.Watchers
 	gatherings    map[gatherPlace]*gathering // guarded by mu
 	maker         xlator.FileMaker           // the child
+	promiser      xlator.Promiser            // the child, if it is one
 	makers        sync.WaitGroup             // of changes
 }
 
@@ -90,18 +92,20 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{Pass: xlator.Pass{Child: subvols[0]}, strict: strict, inodes: map[fop.GFID]*inode{},
-		dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
+	b := &writeBehind{Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}}, strict: strict,
+		inodes: map[fop.GFID]*inode{},
+		dirs:   map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
-	b.maker = xlator.FileMakerOf(b.Child)
+	b.maker = xlator.FileMakerOf(subvols[0])
+	b.promiser, _ = subvols[0].(xlator.Promiser)
 	b.Child.Watch(b.event)
 	return b, nil
 }
 
 // Promised implements xlator.Promiser.
 func (b *writeBehind) Promised() (epoch uint64, now bool) {
-	if p, ok := b.Child.(xlator.Promiser); ok {
-		return p.Promised()
+	if b.promiser != nil {
+		return b.promiser.Promised()
 	}
 	return 0, false
 }
@@ -215,7 +219,7 @@ func onInode[Q any](ctx context.Context, b *writeBehind, q Q, g fop.GFID, do fun
 }
 
 func (b *writeBehind) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-	if err := b.awaitContent(q.GFID); err != nil {
+	if err := b.awaitContent(&q.Req, q.GFID); err != nil {
 		return nil, err
 	}
 	return onInode(ctx, b, q, q.GFID, b.Child.Truncate)
@@ -274,7 +278,7 @@ func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 // Open implements xlator.Xlator.
 func (b *writeBehind) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
-		if err := b.awaitContent(q.GFID); err != nil {
+		if err := b.awaitContent(&q.Req, q.GFID); err != nil {
 			return nil, err
 		}
 		at := b.begin(q.GFID)
@@ -310,7 +314,7 @@ type dir struct {
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.b.await(d.gfid)
 	at := d.b.now()
-	r, err := d.Dir.Readdirp(ctx, q)
+	r, err := unlessFenced(ctx, q, d.Dir.Readdirp)
 	if err == nil {
 		for i := range r.Entries {
 			if a := &r.Entries[i].Iatt; !d.b.shows(at, a, false) {
@@ -324,7 +328,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 // Fsync waits for the names in the directory.
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	d.b.await(d.gfid)
-	return d.Dir.Fsync(ctx, q)
+	return unlessFenced(ctx, q, d.Dir.Fsync)
 }
 
 // Close waits until the bricks have everything.

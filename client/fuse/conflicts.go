@@ -1,0 +1,169 @@
+package fuse
+
+import (
+	"cmp"
+	"path"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// When another client has changed the same file or name during an outage, its change stays, since it may have been
+// synced and read by others. Ours is kept under a fop.ConflictName, and the log names both paths (TestConflicts).
+//
+//	our change             the other client has      outcome
+//	create, mkdir, rename  used the name             ours gets a conflict name in the same directory
+//	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
+//	write                  written to the file       our writes go to a conflict file, at their offsets
+//	write, append          removed or replaced it    the same
+//	append                 written to the file       no conflict: ours follows
+//	unlink, rmdir          added data or names       ours is skipped
+//	chmod, chown, utimes   changed the attributes    ours is skipped
+
+// lostAndFound is the directory at the top of the mount for conflict files whose own directory is gone. Only root may
+// enter it, because we no longer know who was allowed into the original.
+const lostAndFound = "lost+found"
+
+// isOverwritten reports whether another client has written to a file since this one last did. It compares timestamps,
+// so it misses a client whose clock is behind by more than the time it waited for our delegation to be revoked. The
+// mtime alone proves nothing, since programs can set it.
+func (r *replay) isOverwritten(a *fop.Iatt) bool {
+	ours := r.newest[a.GFID]
+	return ours.Before(a.Mtime) && ours.Before(a.Ctime)
+}
+
+// placeFor returns the name that p's inode gets: the one that it wants, unless that is taken or its directory is gone.
+func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, error) {
+	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, p.GFID)}
+	err := error(syscall.ENOENT)
+	if !want.Parent.IsZero() {
+		_, err = r.b.top.Lookup(background, &fop.LookupReq{Req: p.req(), GFID: want.Parent})
+	}
+	if fop.IsGone(err) {
+		aside.Parent, err = r.lostAndFound(p)
+	} else if !taken {
+		return want, err
+	}
+	return aside, err
+}
+
+// lostAndFound returns that directory, and creates it if necessary.
+func (r *replay) lostAndFound(p *pending) (fop.GFID, error) {
+	a, err := r.lookup(p, fop.Link{Parent: r.b.opts.Root, Name: lostAndFound})
+	if err != nil || a.IsDir() && a.UID == 0 && a.Mode&0o077 == 0 {
+		return a.GFID, err
+	}
+	q := &fop.MkdirReq{Req: p.req(), Parent: r.b.opts.Root, Name: lostAndFound, GFID: fop.NewGFID(), Mode: 0o700}
+	if !a.GFID.IsZero() { // a user has created it, and must not get other users' files
+		q.Name = fop.ConflictName(q.Name, q.GFID)
+	}
+	_, err = r.b.top.Mkdir(background, q)
+	return q.GFID, err
+}
+
+// noteDisplaced records that p's inode has got the name at instead of want.
+func (r *replay) noteDisplaced(p *pending, want, at fop.Link) {
+	r.displaced[named{want, p.GFID}] = at
+	r.logConflict(r.pathOfLink(want), at)
+	r.b.losses.add(want.Parent, syscall.EIO) // an fsync of the directory must not vouch for the name
+	r.b.discardCached(want.Parent)
+}
+
+func (r *replay) logConflict(path string, at fop.Link) {
+	r.b.log.Error("conflict: another client changed the same file while this one was disconnected; "+
+		"compare the two versions and delete the conflict file", "path", path, "conflict-file", r.pathOfLink(at))
+}
+
+// superseded skips a change that carries no data.
+func (r *replay) superseded(p *pending) {
+	r.b.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
+		"our removal or change of attributes was skipped", "path", r.path(p))
+	r.b.discardCached(p.GFID)
+}
+
+// divert sends writes to a conflict file instead of their own, whose attributes are a; nil: it is gone.
+func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
+	p := batch[0]
+	if r.diverted[p.GFID].IsZero() {
+		file := &pending{unsentChange: unsentChange{Kind: unsentCreate, GFID: fop.NewGFID(), Time: p.Time, Mode: 0o600}}
+		if a == nil && p.node != nil {
+			a = new(p.node.newest())
+		}
+		if a != nil && a.Known() {
+			file.UID, file.GID = a.UID, a.GID
+		}
+		at, err := r.placeFor(file, r.linkOf(p.GFID, p.node), true)
+		if err == nil {
+			err = r.createAt(file, at)
+		}
+		if err != nil {
+			return err
+		}
+		r.diverted[p.GFID], r.lostContent[p.GFID] = file.GFID, true
+		r.logConflict(r.path(p), at)
+		r.b.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
+	}
+	return r.writeTo(r.diverted[p.GFID], batch, 0)
+}
+
+// linkOf returns a name of the inode g, whose node n may be nil. It prefers the name that programs have used, which is
+// known without the bricks. If there is none, the Parent is zero and the Name is the GFID.
+func (r *replay) linkOf(g fop.GFID, n *node) fop.Link {
+	if at := cmp.Or(n, r.b.nodes.find(g)).lastName(); at != nil {
+		return at.link()
+	}
+	if links := xlator.LinksOn(background, r.b.top, &fop.Caller{}, g); len(links) > 0 {
+		return links[0]
+	}
+	return fop.Link{Name: "gfid:" + g.String()}
+}
+
+// path returns the path that a change is about, from the top of the mount.
+func (r *replay) path(p *pending) string {
+	if p.Parent.IsZero() {
+		return r.pathOf(p.GFID, p.node)
+	}
+	return path.Join(r.pathOf(p.Parent, p.dir), p.name)
+}
+
+func (r *replay) pathOfLink(l fop.Link) string { return path.Join(r.pathOf(l.Parent, nil), l.Name) }
+
+// pathOf returns the path of the inode g, whose node n may be nil.
+func (r *replay) pathOf(g fop.GFID, n *node) (below string) {
+	// Names that other clients have changed can form a cycle, hence the limit.
+	for !g.IsZero() && len(below) < syscall.PathMax {
+		if g == r.b.opts.Root {
+			return "/" + below
+		}
+		l := r.linkOf(g, n)
+		if at := cmp.Or(n, r.b.nodes.find(g)).lastName(); at != nil {
+			n = at.dir
+		} else {
+			n = nil
+		}
+		g, below = l.Parent, path.Join(l.Name, below)
+	}
+	return below
+}
+
+// lastName returns the name by which the kernel last reached n, or nil if n or its name is not known.
+func (n *node) lastName() *entry {
+	if n == nil {
+		return nil
+	}
+	return n.name.Load()
+}
+
+// noteName sets what lastName returns. n may be nil.
+func (n *node) noteName(at entry) {
+	if last := n.lastName(); n != nil && (last == nil || *last != at) {
+		n.name.Store(new(at))
+	}
+}
+
+func (n *node) isNameless() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.nameless
+}

@@ -1,0 +1,326 @@
+package fuse
+
+import (
+	"cmp"
+	"container/list"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The journal has every change that was acknowledged to a program and has not reached a quorum of bricks, in the order
+// in which programs made them. Its data is in Memory (unsent.go), so it also outlives this process.
+//
+//	state     begins                                               ends
+//	buffered  write-behind acknowledges the change (Bridge.later)  write-behind has sent it, or failed to
+//	retained  write-behind has failed, or its process has died     the replay has sent it, kept it as a conflict file,
+//	                                                               or reported it as lost (replay.go)
+//
+// Invariants:
+//
+//   - An outage never removes a change from the journal, however long it lasts (TestRetainedOutlastsOutage).
+//   - No request overtakes a retained change to the same inode or name (TestNothingOvertakes). The first failure raises
+//     the fence, which stops everything. After one pass of the replay we know exactly what is left, and only requests
+//     for those inodes and names are held back, so an offline replica set does not stop work on the others.
+//   - Nothing new is buffered while a change is retained.
+type journal struct {
+	fence  atomic.Pointer[fop.Fence] // the one that new requests get; written with mu held
+	holds  atomic.Pointer[holds]     // what the last pass has left; nil: nothing. Written with mu held
+	raised fop.Fence                 // always raised
+	wake   chan struct{}             // has a token when a change has been retained
+
+	mu       sync.Mutex // guards the fields below, and node.flushed
+	settled  sync.Cond  // signalled when a change stops being buffered or retained
+	changes  list.List  // of *pending, oldest first
+	last     uint64     // the newest change's sequence number
+	retained int        // how many of changes are retained
+}
+
+// pending is a change in the journal. Once it is retained, only the replay uses it.
+type pending struct {
+	unsentChange
+	seq     uint64
+	at      int // its place in Memory
+	element *list.Element
+	// name is the name in Parent, and newName that in NewParent.
+	name, newName string
+	// node and dir are those of GFID and Parent, if they were known. They give a path even after the kernel has
+	// forgotten them.
+	node, dir *node
+
+	retained bool
+	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
+	reportable   bool
+	refusedSince time.Time // when the bricks began to answer it with an error; zero: they have not
+}
+
+// links returns the names that the change creates or removes.
+func (p *pending) links() []fop.Link {
+	switch {
+	case p.Kind == unsentRename:
+		return []fop.Link{{Parent: p.Parent, Name: p.name}, {Parent: p.NewParent, Name: p.newName}}
+	case !p.Parent.IsZero():
+		return []fop.Link{{Parent: p.Parent, Name: p.name}}
+	}
+	return nil
+}
+
+func (j *journal) init() {
+	j.settled.L, j.wake = &j.mu, make(chan struct{}, 1)
+	j.fence.Store(&fop.Fence{})
+	j.raised.Raise()
+}
+
+func (b *Bridge) newPending(c *unsentChange, data []byte) *pending {
+	p := &pending{unsentChange: *c, node: b.nodes.find(c.GFID)}
+	p.Length = uint32(len(data))
+	if !c.Parent.IsZero() {
+		p.dir = b.nodes.find(c.Parent)
+		p.name, p.newName, _ = strings.Cut(string(data), "/")
+	}
+	return p
+}
+
+// later allows write-behind to buffer a change, and enters it into the journal if it does.
+func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
+	if !b.mayBuffer(c) {
+		return nil
+	}
+	return func(g fop.GFID) func(error) {
+		c.GFID = g
+		if c.Kind == unsentRename && b.losses.isUntold(g) { // the rename has to report the loss
+			return nil
+		}
+		if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
+			c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
+		}
+		j, p := &b.journal, b.newPending(c, data)
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if j.retained > 0 {
+			return nil
+		}
+		var fits bool
+		if p.at, fits = b.memory.noteUnsent(c, data); !fits {
+			return nil
+		}
+		j.add(p)
+		return func(err error) {
+			if err == nil {
+				b.finished(p)
+				return
+			}
+			j.mu.Lock()
+			defer j.mu.Unlock()
+			j.retain(p)
+		}
+	}
+}
+
+// add appends a change. mu is held.
+func (j *journal) add(p *pending) {
+	j.last++
+	p.seq, p.element = j.last, j.changes.PushBack(p)
+}
+
+// retain hands a change over to the replay. mu is held.
+func (j *journal) retain(p *pending) {
+	p.retained = true
+	p.reportable = p.Kind.writes() && p.node != nil && p.node.flushed < p.seq
+	j.retained++
+	j.fence.Load().Raise()
+	j.settled.Broadcast()
+	select {
+	case j.wake <- struct{}{}:
+	default:
+	}
+}
+
+// finished removes a change from the journal.
+func (b *Bridge) finished(p *pending) {
+	j := &b.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	b.memory.noteSent(p.at)
+	j.changes.Remove(p.element)
+	j.settled.Broadcast()
+}
+
+// inheritJournal retains what the previous process has left in Memory.
+func (b *Bridge) inheritJournal() {
+	j := &b.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !b.memory.unsent(func(c *unsentChange, data []byte, at int) {
+		p := b.newPending(c, data)
+		p.at, p.node = at, nil // we do not know whether the file has been closed
+		j.add(p)
+		j.retain(p)
+	}) {
+		b.log.Error(
+			"cannot read the saved state of the previous mount process; changes in its write-back cache may be lost")
+	}
+}
+
+// beginPass waits until write-behind has finished with every change, and returns the retained ones.
+func (j *journal) beginPass() (all []*pending) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.retained == 0 {
+		return nil
+	}
+	for j.retained < j.changes.Len() {
+		j.settled.Wait()
+	}
+	for e := j.changes.Front(); e != nil; e = e.Next() {
+		all = append(all, e.Value.(*pending))
+	}
+	return all
+}
+
+// endPass lets requests go ahead again, except for those that left holds back. It reports whether nothing is left.
+func (j *journal) endPass(left *holds) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.retained = j.changes.Len(); j.retained == 0 {
+		left = nil
+	}
+	j.holds.Store(left)
+	if j.isFenced() {
+		j.fence.Store(&fop.Fence{})
+	}
+	return left == nil
+}
+
+// isFenced reports whether changes are retained that the replay has not tried yet.
+func (j *journal) isFenced() bool { return j.fence.Load().Err() != nil }
+
+// fenceFor returns the fence for a request about an inode.
+func (j *journal) fenceFor(head uint64) *fop.Fence {
+	fence := j.fence.Load() // before holds, which endPass stores first
+	if j.holds.Load().onInode(head) != nil {
+		return &j.raised
+	}
+	return fence
+}
+
+// admit returns the reason why a request for an inode cannot go ahead yet, or nil. head is the first half of its GFID.
+func (j *journal) admit(head uint64) error {
+	if j.isFenced() {
+		return fop.ErrFenced
+	}
+	return j.holds.Load().onInode(head)
+}
+
+// closing is admit for a close, after which n's buffered writes are no longer reportable.
+func (j *journal) closing(n *node) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	err := j.admit(n.gfid.Head())
+	if err == nil {
+		n.flushed = j.last
+	}
+	return err
+}
+
+// await waits for the changes that are in the journal now. It returns ErrFenced if one of them is retained, since that
+// can take arbitrarily long.
+func (j *journal) await() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for last := j.last; ; j.settled.Wait() {
+		oldest := j.changes.Front()
+		if oldest == nil || oldest.Value.(*pending).seq > last {
+			return nil
+		}
+		if oldest.Value.(*pending).retained {
+			return fop.ErrFenced
+		}
+	}
+}
+
+// holds are the inodes and names that have retained changes, each with the error that a request for it gets: ENOSPC or
+// EDQUOT if that is what the change is waiting for, and otherwise ErrFenced, which pauses the request. Inodes are
+// identified by the first half of their GFID, because that is all we know of a node id from the previous process. The
+// journal's holds are immutable, and a nil *holds is empty.
+type holds struct {
+	inodes   map[uint64]error
+	listings map[uint64]error // directories that contain one of names
+	names    map[fop.Link]error
+	content  error // set if a new file or a write is among the changes
+}
+
+func newHolds() *holds {
+	return &holds{inodes: map[uint64]error{}, listings: map[uint64]error{}, names: map[fop.Link]error{}}
+}
+
+func (h *holds) add(p *pending, why error) {
+	if !fop.IsFull(why) {
+		why = fop.ErrFenced
+	}
+	h.inodes[p.GFID.Head()] = why
+	for _, l := range p.links() {
+		h.names[l], h.listings[l.Parent.Head()] = why, why
+	}
+	if p.Kind.hasContent() {
+		h.content = why
+	}
+}
+
+func (h *holds) onInode(head uint64) error {
+	if h == nil {
+		return nil
+	}
+	return h.inodes[head]
+}
+
+// onListing is for anything that depends on all names in a directory.
+func (h *holds) onListing(head uint64) error {
+	if h == nil {
+		return nil
+	}
+	return cmp.Or(h.inodes[head], h.listings[head])
+}
+
+func (h *holds) onName(l fop.Link) error {
+	if h == nil {
+		return nil
+	}
+	return cmp.Or(h.inodes[l.Parent.Head()], h.names[l])
+}
+
+// onChange is for a later change in the journal. An unlink or rename waits for the content of all files, because after
+// "cp a b; rm a" one of the two has to exist.
+func (h *holds) onChange(p *pending) error {
+	err := h.onListing(p.GFID.Head())
+	for _, l := range p.links() {
+		err = cmp.Or(err, h.onName(l))
+	}
+	if p.Kind == unsentUnlink || p.Kind == unsentRename {
+		err = cmp.Or(err, h.content)
+	}
+	return err
+}
+
+// admitName is journal.admit for a request that creates, removes or renames a name.
+func (b *Bridge) admitName(h *gofuse.InHeader, at entry) error {
+	held := b.journal.holds.Load()
+	if held == nil {
+		return nil
+	}
+	if err := held.onName(at.link()); err != nil {
+		return err
+	}
+	a, err := b.lookup(h, at)
+	if fop.IsGone(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return held.onListing(a.GFID.Head())
+}
