@@ -12,7 +12,8 @@ import (
 // returns once a quorum has them, and reports the error if it never will. So when a program has closed its files and
 // exited successfully, nothing that happens to this machine or its network can lose its work, as on NFS.
 //
-// With full write-back, close, changes of attributes and namespace operations are acknowledged from memory too.
+// With write-back, close, changes of attributes and namespace operations are acknowledged from memory too. The journal
+// and the barriers make that as safe as a local disk.
 
 // closeWaits reports which of the two modes is in force.
 func (b *Bridge) closeWaits() bool { return b.opts.CloseWaits != nil && b.opts.CloseWaits.Load() }

@@ -152,7 +152,8 @@ func TestKilledInOwnNamespace(t *testing.T) {
 	c := start(t, arbiter)
 	m := &mounted{c: c, dir: c.dir + "/private"}
 	// The namespace must not keep the filesystems of other tests busy.
-	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o log-file=%[1]s.log %[3]s:/v %[1]s`, m.dir, gofs, c.addr)
+	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o log-file=%[1]s.log %[3]s:/v %[1]s`,
+		m.dir, gofs, c.addr)
 	if err := m.findPid(); err != nil {
 		t.Fatal(err)
 	}

@@ -111,8 +111,8 @@ var acting = []spec{
 	{"performance.write-behind", "performance/write-behind", "write-behind", boolean, 0, 0, none, onBoth,
 		"Write-back caching: under a delegation, mounts acknowledge writes before they reach the bricks."},
 	{"performance.write-back", "debug/io-stats", "write-back", enum, 0, 0, []string{"auto", "always", "never"},
-		onClient, "With always, close and namespace operations return before the bricks have the change. That is " +
-			"faster, but a network outage, a client shutdown or a full disk can then silently lose recent files."},
+		onClient, "Whether close and namespace operations return before the bricks have the change. With auto they " +
+			"do if sync and umount can wait for the mount. With never, closed files survive a crash of the client."},
 	{"performance.strict-write-ordering", "performance/write-behind", "strict-write-ordering", boolean, 0, 0, none,
 		onBoth,
 		"Mounts send all changes in the order in which applications made them, so a client crash leaves no gaps."},
