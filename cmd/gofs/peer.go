@@ -168,7 +168,10 @@ func (c *cli) peerDetach(ctx context.Context, args []string) error {
 	if !c.ask(detachQuestion) {
 		return nil
 	}
-	err := mgmt.PeerDetach.Do(ctx, c.conn, &mgmt.DetachReq{Host: args[0], Force: len(args) == 2})
+	r, err := mgmt.PeerDetach.Call(ctx, c.conn, &mgmt.DetachReq{Host: args[0], Force: len(args) == 2})
+	if err == nil && r.Warning != "" {
+		fmt.Fprintln(c.stderr, "peer detach: warning:", r.Warning)
+	}
 	switch {
 	case err != nil && !refused(err):
 		return err

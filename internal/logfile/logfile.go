@@ -18,17 +18,18 @@ import (
 type File struct {
 	path string
 
-	mu sync.RWMutex // held for writing while f is replaced
-	f  *os.File
+	mu sync.Mutex // guards f
+	f  *os.File   // nil while the disk is too full to create the file
 }
 
-// Open opens path for appending, and makes its directory.
+// Open opens path for appending, and creates its directory. A full disk must not keep a process from starting, so if
+// there is no space to create the file, each Write tries again.
 func Open(path string) (*File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("cannot create the log directory: %w", err)
 	}
 	f, err := open(path)
-	if err != nil {
+	if err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return nil, err
 	}
 	return &File{path: path, f: f}, nil
@@ -43,9 +44,14 @@ func open(path string) (*os.File, error) {
 }
 
 // Write appends p.
-func (l *File) Write(p []byte) (int, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+func (l *File) Write(p []byte) (n int, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.f == nil {
+		if l.f, err = open(l.path); err != nil {
+			return 0, err
+		}
+	}
 	return l.f.Write(p)
 }
 
@@ -68,6 +74,9 @@ func (l *File) Reopen(anew bool) error {
 	}
 	old := l.f
 	l.f = f
+	if old == nil {
+		return nil
+	}
 	return old.Close()
 }
 
@@ -93,6 +102,9 @@ func (l *File) Close() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.f == nil {
+		return nil
+	}
 	return l.f.Close()
 }
 

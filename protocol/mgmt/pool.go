@@ -15,7 +15,7 @@ var (
 	// PeerProbe takes the daemon at a host into the pool.
 	PeerProbe = Method[NameReq, *ProbeReply]{"peer probe", Root}
 	// PeerDetach takes a node out of the pool.
-	PeerDetach = Method[DetachReq, None]{"peer detach", Root}
+	PeerDetach = Method[DetachReq, *DetachReply]{"peer detach", Root}
 	// PeerInvite makes an invitation for a machine on a network that is not trusted.
 	PeerInvite = Method[None, *Invitation]{"peer invite", Root}
 	// PeerUseInvitation takes this node into the pool of the daemon that has made the invitation.
@@ -136,6 +136,12 @@ type AdmitReq struct {
 type DetachReq struct {
 	Host  string `json:"hostname"`
 	Force bool   `json:"force,omitempty"`
+}
+
+// DetachReply is the result of a detach.
+type DetachReply struct {
+	// Warning says where the node's credentials may still work. Without Force, that is an error instead.
+	Warning string `json:"warning,omitempty"`
 }
 
 // CommitReply tells where a command is in the log.

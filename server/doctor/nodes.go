@@ -83,7 +83,7 @@ func (e *exam) configuration(n *mgmt.NodeHealth) {
 	if r := n.StateDisk.Room; r.Total > 0 && r.Free < minBytes || r.Inodes > 0 && r.FreeInodes < minInodes {
 		e.find(mgmt.Critical, "state-disk-full", at,
 			"The disk that holds the configuration on "+n.Host+" is full or nearly full. "+
-				"Without space, the daemon can neither store changes nor restart.",
+				"Without space, the daemon cannot store changes, and can restart only a few times.",
 			remedy("On "+n.Host+", find the disk to clean up", "df -h --output %s", n.StateDisk.Dir))
 	}
 	if n.Behind {

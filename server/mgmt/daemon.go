@@ -29,6 +29,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/ballast"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/audit"
@@ -89,12 +90,16 @@ type daemon struct {
 	devices     *devices.Devices
 	provisioner *provision.Provisioner
 	trail       *audit.Trail
+	ballast     *ballast.Ballast
 
 	mu    sync.Mutex
 	conns map[*mgmt.Conn]bool // guarded by mu; those to tell of changed volfiles
 
 	strangers strangers.Limit
 }
+
+// ballastPieces is about how many times the daemon can start on a disk that keeps filling up.
+const ballastPieces = 8
 
 // Run runs a daemon until ctx ends. Its bricks go on.
 func Run(ctx context.Context, cfg Config) error {
@@ -114,12 +119,16 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer local.Close()
+	// Raft cannot start without writing, and no brick starts without the daemon.
+	spare := ballast.New(filepath.Join(cfg.WorkDir, "ballast"), ballastPieces)
+	spare.MakeRoom()
+	spare.Refill()
 	base := cfg.BrickPorts
 	if base == 0 {
 		base = portmap.Base
 	}
 	ports := portmap.Open(filepath.Join(cfg.WorkDir, "ports.json"), cfg.Address, base, cfg.Log)
-	d := &daemon{cfg: cfg, routes: mgmt.Routes{}, conns: map[*mgmt.Conn]bool{}}
+	d := &daemon{cfg: cfg, ballast: spare, routes: mgmt.Routes{}, conns: map[*mgmt.Conn]bool{}}
 	if d.trail, err = audit.Open(filepath.Join(cfg.LogDir, "audit.log"), cfg.Log); err != nil {
 		return err
 	}
@@ -179,6 +188,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.volumes.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
+	wg.Go(func() { d.refillBallast(ctx) })
 	wg.Go(func() { d.followLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })
 	wg.Go(func() { d.serveMetrics(ctx) })
@@ -193,6 +203,18 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 		return nil
 	case err := <-lost:
 		return err
+	}
+}
+
+// refillBallast restores the ballast once the disk has space again. It returns when ctx ends.
+func (d *daemon) refillBallast(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Minute):
+			d.ballast.Refill()
+		}
 	}
 }
 

@@ -135,3 +135,16 @@ func TestRevokeNamesNodeWithFullDisk(t *testing.T) {
 		return ""
 	})
 }
+
+func TestNewSecretNamesOfflineNode(t *testing.T) {
+	n := testNodes(t, 141, 4)
+	a, offline := n[0], n[2]
+	mustProbe(t, a, n[1:]...)
+	offline.kill()
+	r := mustCall(a, mgmt.PeerDetach, &mgmt.DetachReq{Host: n[3].host, Force: true})
+	if !strings.Contains(r.Warning, "work on "+offline.host+", which") {
+		t.Errorf("detach warns %q, want it to name only %s", r.Warning, offline.host)
+	}
+	_, err := callAt(a, mgmt.ClusterRekey, nil)
+	wantRefusal(t, err, offline.host)
+}

@@ -53,6 +53,7 @@ var laws = []law{
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},
 	{of: "internal/brickid", not: "...", unless: "internal/durable",
 		why: "the daemon and the brick's process both read it"},
+	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/tuning", not: "...", why: "work-arounds know nothing of what they speed up"},
 	{of: "internal/inspect", not: "...", unless: "protocol/mgmt xlators/iostats",

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // TestStateDiskFull: a node whose disk with the state is full keeps nobody from changing the
@@ -18,6 +20,7 @@ func TestStateDiskFull(t *testing.T) {
 		// A small disk of its own for the state from now on.
 		full.kill()
 		work := full.path("work")
+		p.sh("rm -rf %s/ballast", work) // it does not fit
 		p.sh("mv %[1]s %[1]s.was && mkdir %[1]s && mount -t tmpfs -o size=1m none %[1]s && cp -a %[1]s.was/. %[1]s/",
 			work)
 		t.Cleanup(func() { full.kill(); p.sh("umount -l %s", work) })
@@ -52,6 +55,38 @@ func TestStateDiskFull(t *testing.T) {
 				}
 			}
 			return ""
+		})
+	}
+}
+
+// A server reboots several times while something keeps its system disk full, first alone and then with a peer.
+func TestStartsOnFullSystemDisk(t *testing.T) {
+	for _, fs := range []string{"xfs", "ext4"} {
+		t.Run(fs, func(t *testing.T) {
+			tier.Needs(t, "mkfs."+fs)
+			p := newPool(t, 2)
+			n := p.nodes[0]
+			n.end()
+			p.sh(`cd %s && rm -r work log && truncate -s 300M image && mkfs.%s -q image && mkdir disk &&
+				mount -o loop image disk && mkdir disk/{work,log} && ln -s disk/{work,log} .`, n.path(""), fs)
+			t.Cleanup(func() { n.end(); p.sh("umount -l %s", n.path("disk")) })
+			n.start()
+			n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
+			n.must("volume", "start", "vol")
+			reboot := func() {
+				n.end()
+				// Without its "create" directive, logrotate leaves no log file behind.
+				p.sh(`cd %s && find log -name '*.log' -delete && touch filler && for step in 16M 1M 64K 4K 1K; do
+					while fallocate -o $(stat -c %%s filler) -l $step filler; do :; done; sync -f .; done`,
+					n.path("disk"))
+				n.start()
+				n.showsBricks(1)
+			}
+			reboot()
+			p.probeAll()
+			reboot()
+			reboot()
+			p.connected()
 		})
 	}
 }

@@ -72,6 +72,11 @@ func (p *Pool) Revoke(ctx context.Context, c *store.Command) error {
 	if err != nil {
 		return err
 	}
+	return p.confirmRevoked(ctx, index)
+}
+
+// confirmRevoked returns an error that names the nodes which do not confirm the log up to index.
+func (p *Pool) confirmRevoked(ctx context.Context, index uint64) error {
 	var names []string
 	for id := range p.Confirm(ctx, p.State().NodeIDs(), index) {
 		names = append(names, p.NameOf(id))

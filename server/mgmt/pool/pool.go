@@ -105,7 +105,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.NodeInfo.Handle(r, p.node)
 	mgmt.PoolList.Handle(r, p.list)
 	mgmt.PeerProbe.Handle(r, p.probe)
-	mgmt.PeerDetach.Handle(r, mgmt.Done(p.detach))
+	mgmt.PeerDetach.Handle(r, p.detach)
 	mgmt.PeerGreeting.Handle(r, p.greeting)
 	mgmt.PeerJoin.Handle(r, mgmt.Done(p.join))
 	mgmt.PeerInvite.Handle(r, p.invite)

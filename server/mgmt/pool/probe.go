@@ -293,8 +293,21 @@ func (p *Pool) self() store.Node {
 	return n
 }
 
-// detach takes a node that has no bricks out of the pool.
-func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) error {
+// detach answers mgmt.PeerDetach. Force is meant for a pool with offline nodes, so it turns missing confirmations into
+// a warning.
+func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) (*mgmt.DetachReply, error) {
+	if err := p.remove(ctx, q); err != nil {
+		return nil, err
+	}
+	err := p.confirmShutOut(ctx)
+	if err != nil && q.Force {
+		return &mgmt.DetachReply{Warning: err.Error()}, nil
+	}
+	return &mgmt.DetachReply{}, err
+}
+
+// remove takes a node that has no bricks out of the pool.
+func (p *Pool) remove(ctx context.Context, q *mgmt.DetachReq) error {
 	if err := p.CatchUp(ctx); err != nil {
 		return err
 	}

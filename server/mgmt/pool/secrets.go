@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -38,17 +39,44 @@ func (p *Pool) secrets() ([][]byte, error) {
 
 // rekey answers mgmt.ClusterRekey.
 func (p *Pool) rekey(ctx context.Context, _ *mgmt.None) error {
-	if err := p.SameVersions(); err != nil {
+	index, err := p.replaceSecret(ctx)
+	if err != nil {
 		return err
+	}
+	return p.confirmRevoked(ctx, index)
+}
+
+// replaceSecret commits a new secret, and returns its index in the log.
+func (p *Pool) replaceSecret(ctx context.Context) (uint64, error) {
+	if err := p.SameVersions(); err != nil {
+		return 0, err
 	}
 	secrets, err := p.secrets()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	next := make([]byte, keySize)
 	rand.Read(next) // never fails
 	c := &store.Rekey{Later: append(secrets[1:], next), Readers: slices.Collect(maps.Keys(p.store.Members()))}
-	return p.Spread(ctx, &store.Command{Rekey: c})
+	return p.Commit(ctx, &store.Command{Rekey: c})
+}
+
+// confirmShutOut waits until the leader has replaced the secret that a detached node knows, and every node has the new
+// one. The error says where the old one may still work.
+func (p *Pool) confirmShutOut(ctx context.Context) error {
+	err := p.SameVersions()
+	if err == nil {
+		err = until(ctx, 2*patience, func() error {
+			if p.State().Secrets.Known {
+				return errors.New("the leader has not replaced it yet; run 'gofs cluster rekey'")
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return mgmt.Errorf("the node is detached, but still knows the pool's secret: %v", err)
+	}
+	return p.confirmRevoked(ctx, p.Index())
 }
 
 // SameVersions refuses what a daemon of an earlier version would drop from the log, or not understand.
@@ -68,7 +96,7 @@ func (p *Pool) SameVersions() error {
 func (p *Pool) withdraw(ctx context.Context) {
 	s := p.State()
 	if s.Secrets.Known && p.SameVersions() == nil {
-		if err := p.rekey(ctx, nil); err != nil {
+		if _, err := p.replaceSecret(ctx); err != nil {
 			p.cfg.Log.Warn("a detached node still knows the pool's secret", "reason", err)
 		}
 	}

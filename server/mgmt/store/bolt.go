@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -48,7 +49,10 @@ func openLog(path string) (l *logStore, err error) {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%v", p)
 		}
-		if err != nil && !errors.Is(err, bolterrors.ErrTimeout) {
+		switch {
+		case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT): // the file itself is intact
+			err = fmt.Errorf("%w; free some space on that disk", err)
+		case err != nil && !errors.Is(err, bolterrors.ErrTimeout):
 			err = damaged(path, err)
 		}
 	}()
