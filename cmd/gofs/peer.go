@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -41,6 +42,10 @@ func peerCommands() []command {
 			help:  "set a node's zone and tags, and whether its devices get new bricks",
 			group: groupDevices, run: (*cli).peerSet,
 			examples: []string{"peer label s2 zone rack2"}},
+		{pattern: "peer rename <HOSTNAME> <NEW-HOSTNAME> ...",
+			help:  "change the address or host name of one or more servers and their bricks",
+			group: groupPool, run: (*cli).peerRename,
+			examples: []string{"peer rename 10.0.0.3 s3", "peer rename 10.0.0.1 10.1.0.1 10.0.0.2 10.1.0.2"}},
 		{pattern: "peer status",
 			help:  "list status of peers",
 			about: "show the state of the other servers",
@@ -137,6 +142,20 @@ func (c *cli) peerJoin(ctx context.Context, args []string) error {
 	}
 	err := mgmt.PeerUseInvitation.Do(ctx, c.conn, &mgmt.UseInvitationReq{Host: args[0], Token: args[1]})
 	return c.plainly(nil, "peer join: success", "peer join: failed: ", err)
+}
+
+func (c *cli) peerRename(ctx context.Context, args []string) error {
+	if len(args) == 0 || len(args)%2 != 0 {
+		return usage{}
+	}
+	q := &mgmt.RenameReq{}
+	for pair := range slices.Chunk(args, 2) {
+		if !validHost(pair[1]) {
+			return c.badHost(pair[1])
+		}
+		q.Renames = append(q.Renames, mgmt.Rename{Old: pair[0], New: pair[1]})
+	}
+	return c.plainly(nil, "peer rename: success", "peer rename: failed: ", mgmt.PeerRename.Do(ctx, c.conn, q))
 }
 
 func (c *cli) peerFingerprint(ctx context.Context, args []string) error {

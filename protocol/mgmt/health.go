@@ -132,6 +132,8 @@ type BrickHealth struct {
 	Room   Room      `json:"room,omitzero"`  // zero: not known
 	Used   uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
 	Heal   *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
+	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.
+	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
 	Exposed bool `json:"exposed,omitempty"`
 }

@@ -16,6 +16,8 @@ var (
 	PeerProbe = Method[NameReq, *ProbeReply]{"peer probe", Root}
 	// PeerDetach takes a node out of the pool.
 	PeerDetach = Method[DetachReq, *DetachReply]{"peer detach", Root}
+	// PeerRename replaces addresses or host names of nodes throughout the configuration, all or none of them.
+	PeerRename = Method[RenameReq, None]{"peer rename", Root}
 	// PeerInvite makes an invitation for a machine on a network that is not trusted.
 	PeerInvite = Method[None, *Invitation]{"peer invite", Root}
 	// PeerUseInvitation takes this node into the pool of the daemon that has made the invitation.
@@ -43,6 +45,8 @@ var (
 	MemberIndex = Method[None, *CommitReply]{"peer index", Members}
 	// MemberHandOver makes the leader give the lead to the node with that UUID. Other nodes refuse.
 	MemberHandOver = Method[NameReq, None]{"peer hand over", Members}
+	// MemberLocate tells a node where to try others (IP:port, by UUID) before the configuration says so.
+	MemberLocate = Method[map[string]string, None]{"peer locate", Members}
 	// MemberDetached tells a node that it is no longer of the pool.
 	MemberDetached = Method[None, None]{"peer detached", Members}
 	// MemberReadmit tells a node to forget its log and to be given the pool's anew.
@@ -130,6 +134,17 @@ type UseInvitationReq struct {
 // AdmitReq has the secret of an invitation.
 type AdmitReq struct {
 	Secret string `json:"secret"`
+}
+
+// RenameReq lists the hosts to replace.
+type RenameReq struct {
+	Renames []Rename `json:"renames"`
+}
+
+// A Rename replaces one address or host name of a node. The node's daemon must answer at New.
+type Rename struct {
+	Old string `json:"old"`
+	New string `json:"new"`
 }
 
 // DetachReq asks to take a node out of the pool.

@@ -48,6 +48,9 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		case mgmt.BrickUnknown:
 			r, outcome = startDaemon(b.Host), "are probably unavailable" // bricks outlive their daemon
 		}
+		if b.Misaddressed {
+			r = renameHost(b.Host)
+		}
 		missing = append(missing, b.Name())
 		if !slices.Contains(remedies, r) {
 			remedies = append(remedies, r)
@@ -74,6 +77,10 @@ func (e *exam) sameNode(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	}
 }
 
+func renameHost(host string) mgmt.Remedy {
+	return remedy("If the server has a new address", "gofs peer rename %s NEW-ADDRESS", host)
+}
+
 func replaceBrick(when, volume, brick string) mgmt.Remedy {
 	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick)
 }
@@ -85,6 +92,10 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 		remedies = append(remedies, remedy("When its disk is ready",
 			"gofs volume reset-brick %s %s %s commit force", v.Name, b.Name(), b.Name()))
 	case mgmt.BrickOffline:
+		if b.Misaddressed {
+			remedies = append(remedies, renameHost(b.Host))
+			break
+		}
 		remedies = append(remedies, remedy("Once its disk is working", "gofs volume start %s force", v.Name))
 		if v.Replica > 1 {
 			remedies = append(remedies, replaceBrick("If its disk is lost", v.Name, b.Name()))

@@ -25,6 +25,7 @@ func operations() []*operation {
 		op("GET /peers", mgmt.PoolList, "List peers"),
 		op("POST /peers", mgmt.PeerProbe, "Probe peer"),
 		op("POST /peers/invitations", mgmt.PeerInvite, "Invite peer"),
+		op("POST /peers/renames", mgmt.PeerRename, "Rename peers"),
 		op("PATCH /peers/{hostname}", mgmt.PeerSet, "Change peer"),
 		op("DELETE /peers/{hostname}?force", mgmt.PeerDetach, "Detach peer"),
 

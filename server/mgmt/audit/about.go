@@ -24,6 +24,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		New     string        `json:"new"`
 		Bricks  []string      `json:"bricks"`
 		Options []mgmt.Option `json:"options"`
+		Renames []mgmt.Rename `json:"renames"`
 
 		Resolve mgmt.ResolveAsk `json:"resolve"`
 	}
@@ -34,7 +35,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeCreate.Name, mgmt.VolumeStart.Name, mgmt.VolumeStop.Name, mgmt.VolumeDelete.Name,
 		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
-		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name,
+		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name, mgmt.PeerRename.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
 		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name,
@@ -52,6 +53,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
+	}
+	for _, r := range q.Renames {
+		words = append(words, r.Old, r.New)
 	}
 	if method == mgmt.ClientInvite.Name {
 		var grant mgmt.Grant

@@ -18,7 +18,7 @@ type Spec struct {
 	Kind      Kind
 	Volume    string
 	VolumeID  string
-	Host      string // as in the volume's definition
+	Host      string // as the brick was first defined
 	Path      string // directory; tells the bricks of a node apart
 	VolfileID string // for the daemon
 	Part      Part   // of a Rebalance

@@ -152,7 +152,8 @@ func (b *Bricks) specs(v *store.Volume, which func(*store.Brick) bool) []brickpr
 }
 
 func specOf(v *store.Volume, b *store.Brick) brickproc.Spec {
-	return brickproc.Spec{Volume: v.Name, VolumeID: v.ID, Host: b.Host, Path: b.Path, VolfileID: volfiles.BrickID(v, b)}
+	return brickproc.Spec{Volume: v.Name, VolumeID: v.ID, Host: b.ProcessHost(), Path: b.Path,
+		VolfileID: volfiles.BrickID(v, b)}
 }
 
 func every(*store.Brick) bool { return true }
@@ -236,7 +237,7 @@ func (b *Bricks) AwaitEnded(ctx context.Context, v *store.Volume, paths []string
 func (b *Bricks) Forget(ctx context.Context, x *store.Discard) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTime)
 	defer cancel()
-	spec := brickproc.Spec{Volume: x.Volume, VolumeID: x.VolumeID, Host: x.Host, Path: x.Path}
+	spec := brickproc.Spec{Volume: x.Volume, VolumeID: x.VolumeID, Host: x.ProcessHost(), Path: x.Path}
 	b.Drive()
 	b.procs.StopStray(spec)
 	if err := b.procs.Gone(ctx, x.Path); err != nil {

@@ -35,6 +35,9 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		} else if !b.mayRun(v) {
 			h.Reason = "its node has lost the server quorum"
 		}
+		if h.Misaddressed = b.pool.Misaddressed(a.Host); h.Misaddressed {
+			online, h.Reason = false, misaddressed(a.Host)
+		}
 		if online {
 			h.State = mgmt.BrickOnline
 		}

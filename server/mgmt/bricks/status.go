@@ -65,6 +65,9 @@ func (b *Bricks) states(ctx context.Context, v *store.Volume, q *mgmt.StatusReq)
 			if why := b.whyStopped(v, s.ID); why != "" {
 				s.Reason = why
 			}
+			if b.pool.Misaddressed(s.Host) {
+				s.Online, s.Reason = false, misaddressed(s.Host)+"; run 'gofs peer rename "+s.Host+" NEW-ADDRESS'"
+			}
 			if q.Detail {
 				s.Disk = Capacity(v, s.ID, st.Used)
 			}
@@ -75,6 +78,11 @@ func (b *Bricks) states(ctx context.Context, v *store.Volume, q *mgmt.StatusReq)
 	}
 	wg.Wait()
 	return out
+}
+
+// misaddressed explains why a brick counts as offline even if its process is running.
+func misaddressed(host string) string {
+	return "clients cannot reach it, because " + host + " no longer leads to its server"
 }
 
 // view asks a brick what is in its memory; nil if it does not answer.

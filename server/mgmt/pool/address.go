@@ -31,6 +31,9 @@ func (p *Pool) ownAddr() (string, error) {
 			return net.JoinHostPort(ip.String(), port), nil
 		}
 	}
+	if addr := p.self().Addr; addr != "" {
+		return addr, nil // the network is down or the pool has moved, and the daemon must run to be told where
+	}
 	return "", errors.New("this machine has no address that its peers can reach")
 }
 

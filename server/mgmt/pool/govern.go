@@ -23,6 +23,7 @@ func (p *Pool) Run(ctx context.Context, looked func()) {
 	lastSeen := map[string]time.Time{} // when each peer was last alive, or first missed
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	wg.Go(func() { p.watchHosts(ctx) })
 	wg.Go(func() { p.followSecrets(ctx) })
 	for {
 		if p.saved.joined() {
@@ -56,6 +57,9 @@ func (p *Pool) govern(ctx context.Context, lastSeen map[string]time.Time) {
 			p.cfg.Log.Error("cannot leave the pool", "error", err)
 		}
 		return
+	}
+	if err := p.followAddress(); err != nil {
+		p.cfg.Log.Warn("cannot advertise this node's address to its peers", "error", err)
 	}
 	p.seekPeers(lastSeen)
 	alive := func(id string) bool { up, _ := p.Alive(id); return up }

@@ -30,6 +30,11 @@ type peers struct {
 	silentUntil map[string]time.Time
 	// expelled tells that a peer said that this node is not of the pool; guarded by mu.
 	expelled bool
+	// advertised is this node's address in the gossip protocol, or "" while it is alone; guarded by mu.
+	advertised string
+	// hints are addresses that are not in the configuration yet (see setHints); both guarded by mu.
+	hints      map[string]string
+	hintsUntil time.Time
 }
 
 func newPeers(p *Pool) *peers {
@@ -60,6 +65,7 @@ func (ps *peers) where(node string) []string {
 			out = append(out, addr)
 		}
 	}
+	add(ps.hint(node))
 	if m := ps.members(); m != nil {
 		add(m.Addr(node))
 	}
@@ -234,7 +240,7 @@ func (ps *peers) startGossip(addr string) error {
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.gossip = m
+	ps.gossip, ps.advertised = m, addr
 	return nil
 }
 
@@ -281,7 +287,7 @@ func (p *Pool) Disconnect() {
 	ps := p.peers
 	ps.stopGossip()
 	ps.mu.Lock()
-	ps.outdated, ps.expelled = map[string]uint64{}, false
+	ps.outdated, ps.expelled, ps.advertised = map[string]uint64{}, false, ""
 	ps.mu.Unlock()
 	ps.conns.closeAll()
 }

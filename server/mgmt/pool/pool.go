@@ -12,6 +12,7 @@
 //   - commit.go: appending to the log, through the leader.
 //   - each.go: calls on several nodes at once.
 //   - peers.go, conns.go, streams.go, secure.go: connections with the other daemons.
+//   - rename.go: servers whose address has changed.
 //   - address.go: which node a host name or address means.
 //
 // # What it changes
@@ -60,6 +61,8 @@ type Pool struct {
 	inviter atomic.Pointer[string] // the key of the daemon whose invitation this node is using; nil: none
 	shown   atomic.Pointer[shown]
 
+	misaddressed atomic.Pointer[[]string] // see Misaddressed
+
 	// probing is held while this node probes another or is probed. Two nodes that probe each other would otherwise each
 	// take the other into a pool of its own.
 	probing sync.Mutex
@@ -106,6 +109,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.PoolList.Handle(r, p.list)
 	mgmt.PeerProbe.Handle(r, p.probe)
 	mgmt.PeerDetach.Handle(r, p.detach)
+	mgmt.PeerRename.Handle(r, mgmt.Done(p.rename))
 	mgmt.PeerGreeting.Handle(r, p.greeting)
 	mgmt.PeerJoin.Handle(r, mgmt.Done(p.join))
 	mgmt.PeerInvite.Handle(r, p.invite)
@@ -129,6 +133,10 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.MemberIndex.Handle(r, p.indexFor)
 	mgmt.MemberHandOver.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {
 		return p.store.HandOver(q.Name)
+	}))
+	mgmt.MemberLocate.Handle(r, mgmt.Done(func(_ context.Context, hints *map[string]string) error {
+		p.peers.setHints(*hints)
+		return nil
 	}))
 	mgmt.MemberDetached.Handle(r, mgmt.Done(p.detached))
 	mgmt.MemberReadmit.Handle(r, mgmt.Done(p.readmitted))

@@ -18,6 +18,7 @@ type Command struct {
 	SetNode      *Node         `json:"setNode,omitempty"`
 	AddNode      *Node         `json:"addNode,omitempty"`
 	RemoveNode   *RemoveNode   `json:"removeNode,omitempty"`
+	RenameHosts  []RenameHost  `json:"renameHosts,omitempty"`
 	Rekey        *Rekey        `json:"rekey,omitempty"`
 	SetGlobals   []Option      `json:"setGlobals,omitempty"`
 	ResetGlobals []string      `json:"resetGlobals,omitempty"`
@@ -89,6 +90,8 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.addNode(c.AddNode)
 	case c.RemoveNode != nil:
 		return s.removeNode(c.RemoveNode)
+	case c.RenameHosts != nil:
+		return s.renameHosts(c.RenameHosts)
 	case c.Rekey != nil:
 		return s.rekey(c.Rekey)
 	case c.AddLogin != nil:

@@ -7,6 +7,7 @@
 package store
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -169,6 +170,8 @@ type Brick struct {
 	Host string `json:"host"` // as the user wrote it
 	Path string `json:"path"`
 	ID   string `json:"id"` // brick-id: VOL-client-N, for the life of its place in the volume
+	// FirstHost is the Host that the brick was created with, if that has been renamed since.
+	FirstHost string `json:"firstHost,omitempty"`
 	// Disk counts the directories that have had this place. So an earlier one has a lower number, and is not taken for
 	// the present one.
 	Disk uint64 `json:"disk,omitempty"`
@@ -191,6 +194,10 @@ type Brick struct {
 
 // Name is the brick as users write it.
 func (b *Brick) Name() string { return b.Host + ":" + b.Path }
+
+// ProcessHost is the host in the names of the brick's pid file, socket and volfile. It never changes, so the daemon
+// still recognizes a running brick after its server was renamed.
+func (b *Brick) ProcessHost() string { return cmp.Or(b.FirstHost, b.Host) }
 
 // BrickCalled returns where in the list the brick with this Name is, -1 if the volume has none.
 func (v *Volume) BrickCalled(name string) int {

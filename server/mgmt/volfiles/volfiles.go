@@ -15,7 +15,7 @@ import (
 
 // BrickID is the name under which a brick asks for its volfile, as in GlusterFS.
 func BrickID(v *store.Volume, b *store.Brick) string {
-	return v.Name + "." + b.Host + "." + strings.ReplaceAll(strings.TrimPrefix(b.Path, "/"), "/", "-")
+	return v.Name + "." + b.ProcessHost() + "." + strings.ReplaceAll(strings.TrimPrefix(b.Path, "/"), "/", "-")
 }
 
 // Definition is a volume as volgen wants it.
