@@ -37,7 +37,7 @@ func (b *Ballast) piece(i int) string { return filepath.Join(b.dir, strconv.Itoa
 func (b *Ballast) Refill() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.complete {
+	if b.complete || b.pieces == 0 {
 		return
 	}
 	var fs syscall.Statfs_t

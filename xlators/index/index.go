@@ -41,6 +41,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/ballast"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -66,6 +67,8 @@ type Index struct {
 	entries    *entrySet
 	tombstones *tombstoneSet
 	moves      *moveSet
+	// ballast makes room for entries on a full disk. Without an entry nothing can be changed, not even deleted.
+	ballast *ballast.Ballast
 }
 
 // New makes an index over one subvolume. Without a watchlist nothing is listed there.
@@ -93,6 +96,7 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	if err := makeDir(base); err != nil {
 		return err
 	}
+	x.ballast = newBallast(base)
 	var err error
 	for i, s := range [sets]struct{ dir, option string }{
 		{"xattrop", "xattrop-pending-watchlist"}, {"dirty", "xattrop-dirty-watchlist"},
@@ -109,6 +113,17 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	}
 	x.moves, err = newMoveSet(base, uuid, x.sets[Dirty])
 	return err
+}
+
+// newBallast sets 1 MiB aside, except on tmpfs, where that would cost memory and index entries need no blocks.
+func newBallast(base string) *ballast.Ballast {
+	pieces := 2
+	if fs := new(unix.Statfs_t); unix.Statfs(base, fs) == nil && fs.Type == unix.TMPFS_MAGIC {
+		pieces = 0
+	}
+	b := ballast.New(base+"/gofs-ballast", pieces)
+	b.Refill()
+	return b
 }
 
 func makeDir(path string) error {
@@ -144,7 +159,12 @@ func (x *Index) closeFds() {
 
 // Xattrop implements xlator.Cluster.
 func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
-	began, err := x.begin(q.GFID, q.Deltas)
+	x.ballast.Refill()
+	var began [sets]bool
+	err := x.ballast.Retry(func() (err error) {
+		began, err = x.begin(q.GFID, q.Deltas)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +223,7 @@ func (x *Index) record(ctx context.Context, q *fop.XattropReq) error {
 			}
 		}
 	}
-	return x.entries.add(q.GFID, q.EntryCreate)
+	return x.ballast.Retry(func() error { return x.entries.add(q.GFID, q.EntryCreate) })
 }
 
 // begin adds the links that a change of these xattrs may need, and forbids their removal

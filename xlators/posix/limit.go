@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -29,7 +30,7 @@ const (
 	doubtEvery = 3 * time.Minute
 	doubtTimes = 3
 	// usageFile, in .glusterfs, has the parts of the count, 8 bytes each.
-	usageFile = "gofs-usage"
+	usageFile = usagefile.Name
 )
 
 // usage is the count, in bytes.
@@ -176,10 +177,8 @@ func (u *usage) limited(disk *fop.StatfsReply) *fop.StatfsReply {
 func (b *brick) beginCounting(limit int64) {
 	b.usage = &usage{}
 	b.usage.limit.Store(limit)
-	if text, _ := os.ReadFile(b.dotPath + "/" + usageFile); len(text) == 8*len(b.usage.parts) {
-		for i := range b.usage.parts {
-			b.usage.add(byte(i), int64(binary.BigEndian.Uint64(text[8*i:])))
-		}
+	for i, n := range usagefile.Read(b.dir) {
+		b.usage.add(byte(i), n)
 	}
 	b.wg.Go(b.keepCounting)
 }

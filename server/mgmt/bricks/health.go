@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -37,6 +38,9 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		}
 		if h.Misaddressed = b.pool.Misaddressed(a.Host); h.Misaddressed {
 			online, h.Reason = false, misaddressed(a.Host)
+		}
+		if !online && v.Provision != nil {
+			h.Used = usagefile.Total(a.Path)
 		}
 		if online {
 			h.State = mgmt.BrickOnline

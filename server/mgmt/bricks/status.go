@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -133,11 +134,15 @@ func (b *Bricks) NoteWaiting(path, why string) {
 }
 
 // Capacity is DiskOf for the brick of v with this ID, but shows the brick's size limit if it has one. used is how many
-// bytes the brick has counted against that limit. Arbiters have no limit.
+// bytes the brick has counted against that limit; 0, as for an offline brick, means the count that it last saved.
+// Arbiters have no limit.
 func Capacity(v *store.Volume, id string, used uint64) *mgmt.Disk {
 	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == id })
 	disk, limit := DiskOf(v.Bricks[i].Path), v.Bricks[i].Size
 	if disk != nil && limit > 0 && !v.IsArbiter(i) {
+		if used == 0 {
+			used = usagefile.Total(v.Bricks[i].Path)
+		}
 		disk.Total, disk.Free = limit, min(disk.Free, limit-min(used, limit))
 	}
 	return disk
