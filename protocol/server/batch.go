@@ -44,7 +44,7 @@ var inBatch = map[wire.Op]batched{
 
 func batchable[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Context, *Q) (*R, error)) batched {
 	return func(q *request, msg []byte) ([]byte, error) {
-		m, err := f.Req.Parse(msg)
+		m, err := f.Req.ParseFor(q, msg)
 		if err != nil {
 			return nil, fmt.Errorf("op %d in a batch: %w", f.Op, err)
 		}
@@ -79,6 +79,9 @@ func batch(q *request) {
 		}
 		if size += len(msg) + 16; err == nil && size > wire.MaxReply {
 			err, msg = syscall.EMSGSIZE, nil
+		}
+		if !q.chargeReply(min(size, wire.MaxReply)) {
+			return
 		}
 		a.Errno, a.Message = uint32(fop.Errno(err)), msg
 	}

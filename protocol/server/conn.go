@@ -40,6 +40,12 @@ type conn struct {
 	calls  sync.WaitGroup
 	reads  *semaphore.Weighted // bytes in read buffers
 
+	open  context.Context // ends with ctx, or earlier with abort
+	shut  context.CancelFunc
+	frame grant // for the frame being read, until a call takes it over; only the reader uses it
+
+	requestRation, readRation chan struct{} // see budget.acquire
+
 	work chan *request // to idle workers; only the reader sends, and closes it
 	idle atomic.Int32  // workers that wait for work, or are about to
 	full atomic.Bool   // the reader waits for calls to end
@@ -69,6 +75,10 @@ type request struct {
 	replied bool
 	program bool // it counts in Server.programs
 
+	frame     grant // for msg and payload
+	charged   int   // bytes; see Charge
+	replySize int   // the part of charged that is for the reply
+
 	since      time.Time
 	caller     atomic.Pointer[fop.Caller] // once the message was parsed
 	prev, next *request                   // guarded by conn.mu; in conn.last's list
@@ -82,6 +92,9 @@ func newConn(s *Server, nc net.Conn, from Origin) *conn {
 	c.room.L = &c.mu
 	c.reads = semaphore.NewWeighted(int64(s.cfg.MaxBytes))
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	c.open, c.shut = context.WithCancel(c.ctx)
+	c.requestRation, c.readRation = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.w.Backlog = backlog
 	return c
 }
 
@@ -123,9 +136,20 @@ func (c *conn) handshake() error {
 // sign says in a request's caller over which connection it came.
 func (c *conn) sign(caller *fop.Caller) { caller.Client, caller.Mount = c.id, c.hello.Mount }
 
+// admitFrame waits until the process has memory for a frame. A message counts twice, because decoding copies it.
+func (c *conn) admitFrame(h wire.Header) (err error) {
+	c.full.Store(true)
+	defer c.full.Store(false)
+	c.frame, err = c.s.cfg.Memory.requests.acquire(c.open, int64(2*h.Message+h.Payload), c.requestRation)
+	return err
+}
+
 // read takes frames until the connection ends, and says why it did.
 func (c *conn) read() error {
+	c.r.Admit = c.admitFrame
+	defer c.frame.release()
 	for {
+		c.frame.release()
 		h, msg, err := c.r.Next()
 		if err != nil {
 			return err
@@ -173,6 +197,7 @@ func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 		msg.Free()
 		return fmt.Errorf("%w: payload with op %d", wire.ErrMalformed, h.Op)
 	}
+	q.frame, c.frame = c.frame, grant{}
 	c.enter(q)
 	if h.Payload > 0 {
 		q.payload = c.s.pool.Get(int(h.Payload))
@@ -263,6 +288,8 @@ func (c *conn) send(h wire.Header, head *xlator.Buf, payload []byte) {
 
 // leave gives the place back.
 func (c *conn) leave(q *request) {
+	q.frame.release()
+	c.s.cfg.Memory.refund(c, q.charged)
 	c.mu.Lock()
 	if q.waits {
 		c.waiting--
@@ -337,6 +364,7 @@ func (c *conn) abort(why error) {
 	}
 	c.room.Broadcast()
 	c.mu.Unlock()
+	c.shut()
 	c.nc.Close()
 }
 
@@ -382,7 +410,8 @@ func (c *conn) beat(now time.Time) {
 		return
 	}
 	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
-	if c.full.Load() && c.w.Idle(now) > cfg.FrameTimeout {
+	// Nor may it keep memory for which other clients are waiting.
+	if (c.full.Load() || len(c.requestRation)+len(c.readRation) > 0) && c.w.Idle(now) > cfg.FrameTimeout {
 		c.abort(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
 		return
 	}

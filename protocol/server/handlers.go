@@ -79,7 +79,7 @@ func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
 	if q.msg != nil {
 		b = q.msg.B
 	}
-	m, err := f.Req.Parse(b)
+	m, err := f.Req.ParseFor(q, b)
 	if err != nil {
 		q.c.abort(fmt.Errorf("op %d: %w", f.Op, err))
 		return nil
@@ -106,6 +106,14 @@ func reply[Q, R any](q *request, f *wire.Fop[Q, R], r *R, err error, payload []b
 		head.Free()
 		q.replied = false
 		q.fail(syscall.EMSGSIZE)
+		return
+	}
+	size := len(head.B)
+	if f.Op != wire.OpReadv { // whose buffer is counted already
+		size += len(payload)
+	}
+	if !q.chargeReply(size) {
+		head.Free()
 		return
 	}
 	q.c.send(wire.Header{Kind: wire.KindReply, Op: q.h.Op, ID: q.h.ID}, head, payload)
@@ -303,6 +311,12 @@ func readv(q *request) {
 		return
 	}
 	defer q.c.reads.Release(size)
+	memory, err := q.c.s.cfg.Memory.reads.acquire(q.c.open, int64(m.Size), q.c.readRation)
+	if err != nil {
+		q.fail(syscall.ENOTCONN)
+		return
+	}
+	defer memory.release()
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)

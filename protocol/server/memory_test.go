@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -51,6 +52,77 @@ type meteredFile struct {
 func (f *meteredFile) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	f.meter.hold(int64(len(q.Buf)))
 	return &fop.ReadvReply{}, nil
+}
+
+// Four connections to two bricks of one process each stay within their own limit.
+func TestMemoryIsBoundedForProcess(t *testing.T) {
+	ctx, cfg := t.Context(), server.Config{Memory: server.NewMemory(1 << 20)}
+	var clients []xlator.Xlator
+	shared := &meter{stub: newStub()}
+	for range 2 {
+		brick := serve(t, shared, cfg)
+		for range 2 {
+			p := connect(t, brick, nil)
+			p.wait(t, xlator.ChildUp)
+			clients = append(clients, p.Xlator)
+		}
+	}
+	for name, call := range map[string]func(xlator.Xlator) error{
+		"reads": func(x xlator.Xlator) error {
+			r, err := x.Open(ctx, &fop.OpenReq{Req: root, GFID: fop.RootGFID})
+			if err == nil {
+				defer r.File.Close()
+				_, err = r.File.Readv(ctx, &fop.ReadvReq{Req: root, Buf: make([]byte, 400<<10)})
+			}
+			return err
+		},
+		"requests": func(x xlator.Xlator) error {
+			_, err := x.Mknod(ctx, &fop.MknodReq{Req: root, Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+				Type: fop.TypeReg, Copy: &fop.Copy{Content: make([]byte, 400<<10)}})
+			return err
+		},
+	} {
+		var wg sync.WaitGroup
+		for _, x := range slices.Repeat(clients, 2) {
+			wg.Go(func() {
+				if err := call(x); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			})
+		}
+		if wg.Wait(); shared.exceeded.Swap(false) {
+			t.Errorf("%s exceeded the process's memory limit", name)
+		}
+	}
+}
+
+// generous is a brick whose files have as much content as a lookup asks for.
+type generous struct{ *stub }
+
+func (generous) Lookup(_ context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	return &fop.LookupReply{Content: make([]byte, q.Content)}, nil
+}
+
+func TestGreedyClientIsDisconnected(t *testing.T) {
+	brick := serve(t, generous{newStub()}, server.Config{Memory: server.NewMemory(1 << 20)})
+	modest := connect(t, brick, nil)
+	modest.wait(t, xlator.ChildUp)
+	content := &fop.LookupReq{Req: root, GFID: fop.RootGFID, Content: 200 << 10}
+	for name, batch := range map[string][]any{
+		"replies": slices.Repeat([]any{content}, 8),
+		"lists":   {&fop.LookupReq{Req: root, GFID: fop.RootGFID, Want: make([]string, 200_000)}},
+	} {
+		greedy := connect(t, brick, nil)
+		greedy.wait(t, xlator.ChildUp)
+		if err := xlator.Batch(t.Context(), greedy.Xlator, batch)[0].Err; !fop.IsDown(err) {
+			t.Errorf("%s beyond the limit: %v, want a lost connection", name, err)
+		}
+		for range 8 { // more than the limit in sum, but one at a time
+			if _, err := modest.Lookup(t.Context(), content); err != nil {
+				t.Fatalf("after another client's %s: %v", name, err)
+			}
+		}
+	}
 }
 
 func TestMemoryIsBounded(t *testing.T) {

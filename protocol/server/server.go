@@ -60,6 +60,8 @@ type Config struct {
 	Disk xlator.Xlator
 	// Identity is what the brick shows to clients that encrypt; nil: it refuses them.
 	Identity func(ctx context.Context) (*identity.Self, error)
+	// Memory is shared with the other servers of the process; nil means DefaultMemory for this one alone.
+	Memory *Memory
 
 	MaxInFlight      int           // calls at once per connection; default 256
 	MaxWaiting       int           // calls waiting for a lock per connection; default 65536
@@ -81,6 +83,9 @@ func (c *Config) defaults() {
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 10*time.Second)
 	c.FrameTimeout = cmp.Or(c.FrameTimeout, 60*time.Second)
+	if c.Memory == nil {
+		c.Memory = NewMemory(DefaultMemory)
+	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -236,6 +241,7 @@ func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
 	}
 	c := newConn(s, stream, from)
 	defer c.w.Close()
+	defer c.cancel()
 	if err := c.handshake(); err != nil {
 		level := visit.LogLevel(slog.LevelInfo)
 		if errors.Is(err, syscall.EAGAIN) { // for a moment only: it will ask many times

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -32,6 +33,38 @@ type message struct {
 	// While reading, the number and type of the next field, if its tag was taken from b already. 0: it was not.
 	next protowire.Number
 	typ  protowire.Type
+
+	// While reading, the bytes of memory that list elements take, and how many of them account has been charged.
+	listed, charged int
+	account         Account
+}
+
+const (
+	// maxListed bounds the memory, in bytes, of the list elements in one message. An empty element takes two bytes on
+	// the wire and up to hundreds in memory, so the length of the message is not enough of a bound.
+	maxListed = 16 << 20
+	// chargeStep is how many bytes of list elements are charged at a time. Ordinary messages have fewer.
+	chargeStep = 16 << 10
+)
+
+// An Account pays for the memory of decoded lists.
+type Account interface {
+	// Charge records that many more bytes, and reports whether decoding may go on.
+	Charge(bytes int) bool
+}
+
+// appendElement appends x to a list that is being read, or fails the message if that would take too much memory.
+func appendElement[T any](m *message, list *[]T, x T) bool {
+	m.listed += int(unsafe.Sizeof(x))
+	if due := m.listed - m.charged; due >= chargeStep {
+		if m.listed > maxListed || m.account != nil && !m.account.Charge(due) {
+			m.fail("its lists take too much memory")
+			return false
+		}
+		m.charged = m.listed
+	}
+	*list = append(*list, x)
+	return true
 }
 
 // A Codec turns values of T into messages and back.
@@ -45,8 +78,11 @@ func (c Codec[T]) Append(b []byte, v *T) []byte {
 }
 
 // Parse reads a message. The result does not refer to b. Errors wrap ErrMalformed.
-func (c Codec[T]) Parse(b []byte) (*T, error) {
-	m := message{b: b, reading: true, end: len(b)}
+func (c Codec[T]) Parse(b []byte) (*T, error) { return c.ParseFor(nil, b) }
+
+// ParseFor is Parse, but charges the memory of long lists to account, unless that is nil.
+func (c Codec[T]) ParseFor(account Account, b []byte) (*T, error) {
+	m := message{b: b, reading: true, end: len(b), account: account}
 	v := new(T)
 	c.fields(&m, v)
 	m.skip()
@@ -234,7 +270,7 @@ func (m *message) texts(num protowire.Number, v *[]string) {
 		return
 	}
 	for m.has(num, protowire.BytesType) {
-		*v = append(*v, string(m.get()))
+		appendElement(m, v, string(m.get()))
 	}
 }
 
@@ -270,7 +306,7 @@ func (m *message) gfids(num protowire.Number, v *[]fop.GFID) {
 			m.fail("GFID of %d bytes", len(b))
 			return
 		}
-		*v = append(*v, fop.GFID(b))
+		appendElement(m, v, fop.GFID(b))
 	}
 }
 
@@ -284,7 +320,7 @@ func numbers[T ~uint32 | ~int64](m *message, num protowire.Number, v *[]T) {
 			m.putVarint(uint64(x))
 		}
 		for m.reading && m.at < m.end {
-			*v = append(*v, T(m.varint()))
+			appendElement(m, v, T(m.varint()))
 		}
 	})
 }
@@ -353,8 +389,9 @@ func list[T any](m *message, num protowire.Number, v *[]T, fields func(*T)) {
 		if *v == nil {
 			*v = make([]T, 0, m.following(num))
 		}
-		*v = append(*v, *new(T))
-		m.within(func() { fields(&(*v)[len(*v)-1]) })
+		if appendElement(m, v, *new(T)) {
+			m.within(func() { fields(&(*v)[len(*v)-1]) })
+		}
 	}
 }
 

@@ -17,6 +17,9 @@ const readBuffer = 64 << 10
 // except Idle and Stuck.
 type Reader struct {
 	Most uint32 // if not 0, a longer message is an error
+	// Admit, if not nil, is called with each header before memory is allocated for the frame. It may block, and Next
+	// returns its error.
+	Admit func(Header) error
 
 	src  io.Reader
 	pool *xlator.Pool
@@ -89,6 +92,11 @@ func (r *Reader) Next() (Header, *xlator.Buf, error) {
 	r.r += HeaderSize
 	r.since.Clear()
 	r.payload = int(h.Payload)
+	if r.Admit != nil {
+		if err := r.Admit(h); err != nil {
+			return Header{}, nil, err
+		}
+	}
 	if h.Message == 0 {
 		return h, nil, nil
 	}

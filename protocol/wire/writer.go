@@ -31,6 +31,10 @@ var errNotReading = errors.New("the peer has stopped reading")
 //
 // The first error closes the stream and is returned ever after.
 type Writer struct {
+	// Backlog, if not 0, is how many bytes may be queued before Send waits until its frame is written. Set it before
+	// the first send.
+	Backlog int
+
 	dst    io.WriteCloser
 	gather bool // SendTogether lets others run first
 
@@ -117,6 +121,7 @@ func (w *Writer) SendTogether(h Header, head *xlator.Buf, payload []byte) error 
 func (w *Writer) send(f frame) error {
 	w.mu.Lock()
 	if w.err != nil || w.busy {
+		f.wait = f.wait || w.Backlog > 0 && w.queued+len(f.head.B) > w.Backlog
 		return w.enqueue(f) // unlocks
 	}
 	w.busy = true

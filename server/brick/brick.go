@@ -66,6 +66,8 @@ type Config struct {
 	Confine bool
 	// Shared: the process serves several bricks; see RunShared.
 	Shared bool
+
+	memory *server.Memory // of a shared process
 }
 
 // fetchTimeout is how long the daemon may take to send the volfile.
@@ -232,7 +234,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	defer cancel()
 	b.down = "starting"
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
-		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self})
+		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory})
 	top.Watch(b.event)
 	var wg sync.WaitGroup
 	fail := make(chan error, 1)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/server"
 )
 
 // A thousand processes would not fit into a node. So small bricks of one device share a process. Each still has its own
@@ -26,6 +27,7 @@ type shared struct {
 	dir       string
 	confined  os.FileInfo // what dir was when the process was confined to it
 	configure Configure
+	memory    *server.Memory
 	ctx       context.Context // of all bricks
 	wg        sync.WaitGroup  // bricks
 
@@ -47,7 +49,8 @@ func RunShared(ctx context.Context, cfg Config, configure Configure) error {
 		return err
 	}
 	defer pid.Close()
-	s := &shared{dir: cfg.Path, configure: configure, ctx: ctx, bricks: map[string]*attached{}}
+	s := &shared{dir: cfg.Path, configure: configure, ctx: ctx, bricks: map[string]*attached{},
+		memory: server.NewMemory(server.DefaultMemory)}
 	if s.confined, err = os.Stat(s.dir); err != nil {
 		return err
 	}
@@ -112,6 +115,7 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	ctx, stop := context.WithCancel(s.ctx)
 	a, name := &attached{stop, make(chan struct{})}, cfg.PidFile
 	s.bricks[name], cfg.PidFile, cfg.Confine, cfg.Shared = a, "", false, true
+	cfg.memory = s.memory
 	s.wg.Go(func() {
 		if err := Run(ctx, cfg); err != nil {
 			cfg.Log.Error("the brick failed", "vol", cfg.Volume, "brick", cfg.Path, "error", err)

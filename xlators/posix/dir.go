@@ -88,6 +88,7 @@ func (d *openDirectory) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.
 	}
 	left := min(max(q.Size, 1), maxReplySize)
 	r := &fop.ReaddirpReply{}
+	xattrs := 0 // bytes, which q.Size does not cover
 	for {
 		if len(d.rest) == 0 {
 			if eof, err := d.fill(); err != nil || eof {
@@ -107,7 +108,7 @@ func (d *openDirectory) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.
 		if q.Plus {
 			cost += entryCost
 		}
-		if len(r.Entries) > 0 && left < cost {
+		if len(r.Entries) > 0 && left < cost || xattrs > maxReplySize {
 			return r, nil
 		}
 		d.rest, d.pos = rd.buf, e.off
@@ -118,6 +119,9 @@ func (d *openDirectory) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.
 		if ok {
 			r.Entries = append(r.Entries, out)
 			left -= cost
+			for _, x := range out.Xattrs {
+				xattrs += xattrSize(x.Name, x.Value)
+			}
 		}
 	}
 }

@@ -127,12 +127,16 @@ func (b *brick) want(in *inode, names []string) ([]fop.Xattr, error) {
 		return nil, syscall.ESTALE
 	}
 	b.load(in)
+	size := 0
 	for _, n := range names {
 		v, ok, err := b.value(in, n)
 		if err != nil && cachedName(n) {
 			return nil, err
 		}
 		if ok {
+			if size += xattrSize(n, v); size > maxNamedXattrs {
+				return nil, syscall.E2BIG
+			}
 			out = append(out, fop.Xattr{Name: n, Value: v})
 		}
 	}

@@ -27,6 +27,7 @@ type brick struct {
 	staging   int    // .glusterfs/staging, open
 	parkDir   int    // .glusterfs/unlink, open
 	gfid2path bool
+	bigXattrs sync.Mutex // held while more than maxNamedXattrs of one inode are read, to bound their memory
 	syncs     syncs
 	reserve   reserve
 	left      atomic.Int64   // bytes that clients may add before the disk is asked for its room again

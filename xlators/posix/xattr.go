@@ -11,6 +11,16 @@ import (
 // virtualGFID is computed, never stored.
 const virtualGFID = "glusterfs.gfid.string"
 
+// Bounds on the xattrs of one inode in a reply, in bytes. A request could otherwise name a value of 64 KiB a million
+// times, and XFS lets an inode have thousands of such values.
+const (
+	maxNamedXattrs = 256 << 10 // those that a request names
+	maxAllXattrs   = 16 << 20  // all of them; the network carries no larger reply
+)
+
+// xattrSize is roughly how many bytes of memory an xattr takes in a reply.
+func xattrSize(name string, value []byte) int { return 40 + len(name) + len(value) }
+
 // Getxattr implements xlator.Inodes.
 func (b *brick) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	in, err := b.get(q.GFID)
@@ -93,6 +103,7 @@ func (b *brick) allXattrs(in *inode, internal bool) (*fop.GetxattrReply, error) 
 		return nil, err
 	}
 	r := &fop.GetxattrReply{}
+	size, big := 0, false
 	for _, n := range names {
 		if !internal && !forClients(n) {
 			continue
@@ -103,6 +114,14 @@ func (b *brick) allXattrs(in *inode, internal bool) (*fop.GetxattrReply, error) 
 		}
 		if err != nil {
 			return nil, err
+		}
+		if size += xattrSize(n, v); size > maxAllXattrs {
+			return nil, syscall.EMSGSIZE
+		}
+		if size > maxNamedXattrs && !big {
+			big = true
+			b.bigXattrs.Lock()
+			defer b.bigXattrs.Unlock()
 		}
 		if n == fop.StoredLabel && !internal {
 			n = fop.Label

@@ -33,10 +33,14 @@ func (b *brick) Xattrop(_ context.Context, q *fop.XattropReq) (*fop.XattropReply
 	if b.load(in); !in.loaded {
 		return nil, b.whyNotLoaded(in)
 	}
+	size := 0
 	for _, d := range q.Deltas {
 		v, err := b.combine(in, q.Op, d)
 		if err != nil {
 			return nil, err
+		}
+		if size += xattrSize(d.Name, v); size > maxNamedXattrs {
+			return nil, syscall.EMSGSIZE
 		}
 		r.Values = append(r.Values, fop.Xattr{Name: d.Name, Value: v})
 	}
