@@ -121,6 +121,10 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 			q.Frozen, q.Flags = nil, 0
 		}))
 	}
+	if !q.Internal {
+		send = withinLimits(t, send, r.undoSetxattr(q), syscall.ENOSPC, syscall.E2BIG, syscall.ERANGE,
+			syscall.EOPNOTSUPP)
+	}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), send)
 }
 
@@ -169,5 +173,5 @@ func (r *replicate) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.Xattro
 func (r *replicate) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	t := &transaction{r: r, class: changelog.Data, dataOnly: true, span: fop.From(int64(q.Size))}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Range(0, math.MaxInt64),
-		sending(r, q, xlator.Xlator.Truncate, nil))
+		withinLimits(t, sending(r, q, xlator.Xlator.Truncate, nil), r.undoGrowth, syscall.EFBIG))
 }

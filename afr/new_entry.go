@@ -66,11 +66,12 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if err := n.prepare(ctx); err != nil {
 		return nil, err
 	}
-	reply, err := run(ctx, n.t, n.req, sending(r, q, f, func(i int, q P) {
+	send := sending(r, q, f, func(i int, q P) {
 		if mark != nil {
 			mark(q, n.firstMarks(i))
 		}
-	}))
+	})
+	reply, err := run(ctx, n.t, n.req, withinLimits(n.t, send, n.undoName, syscall.ENAMETOOLONG, syscall.EMLINK))
 	if err != nil {
 		return nil, n.undo(ctx, err)
 	}
@@ -226,14 +227,19 @@ func (n *newEntry) blameMissed(ctx context.Context) {
 // get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
 func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
 	return notRemoved(replicas.Ask(t.done|t.outvoted, func(i int) (*fop.RemoveReply, error) {
-		req := h.undoing(i)
-		if made == fop.TypeDir {
-			q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}
-			return r.group.Children[i].Rmdir(context.WithoutCancel(ctx), q)
-		}
-		q := &fop.UnlinkReq{Req: req, Parent: h.dir, Name: h.names[0]}
-		return r.group.Children[i].Unlink(context.WithoutCancel(ctx), q)
+		return r.removeNew(ctx, i, h, made)
 	}))
+}
+
+// removeNew removes a name that was just created from replica i.
+func (r *replicate) removeNew(ctx context.Context, i int, h heldPlace, made fop.FileType) (*fop.RemoveReply, error) {
+	req := h.undoing(i)
+	if made == fop.TypeDir {
+		q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}
+		return r.group.Children[i].Rmdir(context.WithoutCancel(ctx), q)
+	}
+	q := &fop.UnlinkReq{Req: req, Parent: h.dir, Name: h.names[0]}
+	return r.group.Children[i].Unlink(context.WithoutCancel(ctx), q)
 }
 
 // undoing is the header of a request that takes a new name away from replica i. With a time of its own, a mover's

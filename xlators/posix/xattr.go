@@ -5,6 +5,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -148,6 +150,9 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 	return b.changeXattrs(q.GFID, q.Caller, func(in *inode) error {
 		for _, x := range q.Xattrs {
 			x.Name = onDisk(x.Name, q.Internal)
+			if !q.Internal && q.ByProgram() && b.crowdsOutCounters(in, x) {
+				return syscall.ENOSPC
+			}
 			if err := b.setx(in, x.Name, x.Value, int(q.Flags)); err != nil {
 				return err
 			}
@@ -166,6 +171,37 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 		}
 		return nil
 	})
+}
+
+// crowdsOutCounters reports whether setting x would leave too little space for gofs's own xattrs. On ext4 all xattrs of
+// an inode share one block, and a file that cannot store pending counters cannot be changed while a brick is offline.
+func (b *brick) crowdsOutCounters(in *inode, x fop.Xattr) bool {
+	var fs unix.Statfs_t
+	if unix.Fstatfs(b.dot, &fs) != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
+		return false
+	}
+	block := int(fs.Bsize)
+	cost := func(name string, value []byte) int {
+		const header = 20       // with padding
+		if len(value) > block { // ext4 refuses it, or stores it elsewhere (ea_inode)
+			return header + len(name)
+		}
+		return header + len(name) + len(value)
+	}
+	used := cost(x.Name, x.Value)
+	names, _ := b.listx(in) // setting x reports any problem with the inode
+	for _, name := range names {
+		if !forClients(name) {
+			continue
+		}
+		old, err := b.getx(in, name, nil)
+		if name != x.Name {
+			used += cost(name, old)
+		} else if err == nil && cost(name, old) >= cost(name, x.Value) {
+			return false
+		}
+	}
+	return used > block-min(1024, block/2)
 }
 
 // maySet reports why a client, or (internal) a translator, may not set name.
