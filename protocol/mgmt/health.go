@@ -25,6 +25,15 @@ type Health struct {
 	Volumes  []VolumeHealth `json:"volumes"` // by name
 	Devices  []Device       `json:"devices"`
 	Jobs     []Job          `json:"jobs"` // without the parts of single nodes
+	// Provisionable is the size in bytes of the largest volume that the devices still have space for.
+	Provisionable Provisionable `json:"provisionable"`
+}
+
+// Provisionable has a size in bytes for each of the usual kinds of volume.
+type Provisionable struct {
+	Replica3 uint64 `json:"replica3"`
+	Arbiter  uint64 `json:"arbiter"` // two copies and an arbiter
+	Single   uint64 `json:"single"`  // one copy
 }
 
 // Severity says how bad a Finding is.
@@ -97,10 +106,11 @@ type VolumeHealth struct {
 	Total    uint64      `json:"total"`          // bytes: Size, or what its disks hold
 	Used     uint64      `json:"used"`           // bytes of Total
 	SelfHeal bool        `json:"selfHeal"`       // heal daemons work for it
-	Pending  int         `json:"pending"`        // entries to heal
-	Split    int         `json:"split"`          // of Pending: in split-brain
+	Pending  int         `json:"pending"`        // entries to heal, not counting Split
+	Split    int         `json:"split"`          // entries in split-brain
 	Sets     []SetHealth `json:"sets"`
 	Mounts   []Mount     `json:"mounts,omitempty"`
+	Claim    string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
 
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`

@@ -57,7 +57,7 @@ func sumUp(v *mgmt.VolumeHealth) {
 		var used uint64
 		for _, b := range set.Bricks {
 			if used = max(used, b.Used); b.Heal != nil { // each good copy lists the same entries
-				pending, split = max(pending, b.Heal.Total), max(split, b.Heal.Split)
+				pending, split = max(pending, b.Heal.Total-b.Heal.Split), max(split, b.Heal.Split)
 			}
 		}
 		v.Pending, v.Split = v.Pending+pending, v.Split+split

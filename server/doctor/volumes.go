@@ -118,10 +118,10 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 			remedy("Choose a version, and keep the other beside it",
 				"gofs volume heal %s split-brain keep-both BRICK FILE", v.Name))
 	}
-	if v.Pending == v.Split {
+	if v.Pending == 0 {
 		return
 	}
-	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending-v.Split, "entry", "entries"))
+	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending, "entry", "entries"))
 	if v.SelfHeal {
 		e.find(mgmt.Notice, "heal-pending", at, problem+".",
 			remedy("Healing is automatic while the bricks are online; to watch its progress",

@@ -18,7 +18,7 @@ var (
 	deviceRoom = desc("device_bytes", "Capacity of a device on this node for provisioning volumes, in bytes.",
 		"device", "state")
 
-	healPending = desc("volume_heal_entries", "Entries waiting to be healed.", "volume")
+	healPending = desc("volume_heal_entries", "Entries waiting to be healed, not counting split-brains.", "volume")
 	splitBrain  = desc("volume_split_brain_entries", "Entries in split-brain.", "volume")
 	volumeBytes = desc("volume_bytes", "Capacity of a volume in bytes: its size limit, or the capacity of its disks.",
 		"volume", "state")

@@ -81,6 +81,10 @@ func TestSplitBrain(t *testing.T) {
 			return nil
 		})
 	}
+	if out, _ := c.try("--json", "doctor"); strings.Contains(out, "to heal") ||
+		!strings.Contains(strings.Join(strings.Fields(out), ""), `"pending":0,"split":2`) {
+		t.Errorf("doctor should count two split-brains and nothing to heal: %s", out)
+	}
 	if out, err := c.try("volume", "heal", c.vol); err == nil || !strings.Contains(out,
 		"Self-heal-daemon is disabled") {
 		t.Errorf("heal with the daemon off: %v %s", err, out)

@@ -110,8 +110,11 @@ func TestPage(t *testing.T) {
 	b.sees("This token is wrong")
 	b.logIn(p.Token)
 	b.sees("All is well", "Nodes connected 3 / 3", "demo healthy 2 copies + arbiter 3 of 3 online 1")
+	b.sees("Largest new volume", "GiB with 3 copies")
 
 	createAndGrowBySize(b)
+	p.Run(t, "volume", "set", "photos", "user.csi.claim", "shop/pictures")
+	b.sees("claim shop/pictures")
 	createAndGrowByBricks(b, p)
 	killAndHeal(t, b, p)
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/doctor"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -61,6 +62,11 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		return nil, err
 	}
 	h.Quorum, h.Devices = g.Pool.Led(), append(h.Devices, devices...)
+	h.Provisionable = mgmt.Provisionable{
+		Replica3: placement.Capacity(devices, mgmt.Placement{Replica: 3}),
+		Arbiter:  placement.Capacity(devices, mgmt.Placement{Replica: 3, Arbiter: 1}),
+		Single:   placement.Capacity(devices, mgmt.Placement{Replica: 1}),
+	}
 	for _, name := range s.Names() {
 		h.Volumes = append(h.Volumes, describe(s.Volumes[name], reports))
 	}
@@ -130,6 +136,7 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	if v.Provision != nil {
 		h.Size = v.Size()
 	}
+	h.Claim, _ = v.Option("user.csi.claim")
 	h.QuorumType, _ = v.Option("cluster.quorum-type")
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")
 	numbers := v.SetNumbers()

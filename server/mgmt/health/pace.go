@@ -34,7 +34,7 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 	}
 	p.peaks, p.looked = map[string]peak{}, h.Time
 	for _, v := range h.Volumes {
-		left := v.Pending - v.Split
+		left := v.Pending
 		if left <= 0 {
 			continue
 		}

@@ -98,7 +98,7 @@ function volumes(state, list, tools, most) {
 	const online = bricks => `${bricks.filter(b => b.state === "online").length} of ${bricks.length} online`;
 	return card("Volumes", [tools, !state.login.readOnly && button(".primary", "create", "", "New volume")],
 		list.length === 0 ? none("No volumes.") : table(state, worstFirst(list, volumeState), {
-			Volume: v => link("volumes", v.name),
+			Volume: v => [link("volumes", v.name), v.claim && h("div.dim", "claim " + v.claim)],
 			State: v => pill(volumeState(v)),
 			Copies: copies,
 			Bricks: v => online(bricksOf(v)),
@@ -112,7 +112,7 @@ function bricks(state, list, more) {
 		Brick: b => [link("nodes", b.host, b.node), ":" + b.path, b.arbiter && h("span.dim", " (arbiter)")],
 		State: b => pill([brickTones[b.state] ?? "idle", b.state]),
 		...more,
-		"To heal": b => b.heal?.total ?? "–",
+		"To heal": b => b.heal ? b.heal.total - (b.heal.split ?? 0) : "–",
 		Disk: b => room(b.room?.total - b.room?.free, b.room?.total),
 	}));
 }
@@ -134,11 +134,22 @@ function disks(bricks) {
 	return [sum(rooms, r => r.total - r.free), sum(rooms, r => r.total)];
 }
 
+// space shows what can still be provisioned. That is far less than the disks' free space, which counts every copy and
+// includes what is promised to existing volumes. A pool without devices provisions nothing.
+function space({devices, provisionable: {replica3, arbiter, single}}, bricks) {
+	if (devices.length > 0) {
+		return figure("Largest new volume", bytes(replica3),
+			`with 3 copies; ${bytes(arbiter)} with an arbiter, ${bytes(single)} with 1 copy`);
+	}
+	const [used, total] = disks(bricks);
+	return figure("Free disk space", bytes(total - used), `of ${bytes(total)}, before replication`);
+}
+
 // Pages.
 
 function overview(state) {
 	const {health} = state, started = health.volumes.filter(v => v.status === "Started");
-	const all = started.flatMap(bricksOf), [used, total] = disks(all);
+	const all = started.flatMap(bricksOf);
 	const share = (list, is) => `${list.filter(is).length} / ${list.length}`;
 	const tile = node => {
 		const [tone, word] = nodeState(health, node);
@@ -151,7 +162,7 @@ function overview(state) {
 				count(health.volumes.flatMap(mountsOf).length, "mount")),
 			figure("Bricks online", share(all, b => b.state === "online"),
 				count(sum(started, v => v.pending), "entry", "entries") + " to heal"),
-			figure("Free space", bytes(total - used), "of " + bytes(total))),
+			space(health, all)),
 		findings(state, health.findings),
 		jobs(state, health.jobs.filter(j => j.state !== "completed" && j.state !== "stopped")),
 		card("Nodes", false, h("div.tiles", health.nodes.map(tile))),
@@ -164,7 +175,7 @@ function volumePage(state, name) {
 	if (!v) return none("There is no such volume.");
 	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
 	return [
-		h("div.title", h("h1", v.name), pill(volumeState(v)),
+		h("div.title", h("h1", v.name), pill(volumeState(v)), v.claim && h("span.dim", "claim " + v.claim),
 			!state.login.readOnly && button(".primary", "grow", v.name, "Grow")),
 		h("div.figures",
 			figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
@@ -214,7 +225,8 @@ function nodePage(state, uuid) {
 function page(state, [kind, name]) {
 	switch (kind) {
 	case "volumes":
-		return name ? volumePage(state, name) : volumes(state, matching(state, state.health.volumes, v => v.name), search());
+		return name ? volumePage(state, name) :
+			volumes(state, matching(state, state.health.volumes, v => `${v.name} ${v.claim ?? ""}`), search());
 	case "nodes":
 		return name ? nodePage(state, name) : nodesPage(state);
 	case "mounts":
