@@ -110,7 +110,8 @@ func (c *rollbackCheck) check() error {
 		}
 		return fmt.Errorf("brick %s was online until %s, but its disk records %s: it was restored from a backup or "+
 			"lost acknowledged writes, and its stale data would be treated as current. Empty it and rebuild it with "+
-			"gofs volume reset-brick; if all replicas were restored together, remove %s",
+			"gofs volume reset-brick, which loses any data that no other brick has; "+
+			"if all replicas were restored together, remove %s",
 			c.dir, s.Until.UTC().Format(time.DateTime), has, c.file)
 	}
 	return nil

@@ -44,7 +44,8 @@ func (e *exam) quorum() {
 	remedies := []mgmt.Remedy{remedy("An election takes a few seconds; wait and check again", "gofs doctor")}
 	if away != nil {
 		remedies = []mgmt.Remedy{startDaemon(some(away)),
-			remedy("Only if they are permanently lost, never during a network partition", "gofs cluster recover")}
+			remedy("Only if they are permanently lost, never during a network partition "+
+				"(configuration changes that only they have will be lost)", "gofs cluster recover")}
 	}
 	e.find(mgmt.Critical, "pool-quorum", about{},
 		"The pool has no majority: its configuration cannot be changed. Bricks and mounts keep running.", remedies...)
@@ -102,7 +103,8 @@ func (e *exam) away(n *mgmt.NodeHealth, bricks int) {
 	gone := "If it is permanently lost"
 	if bricks > 0 {
 		problem += "; it has " + count(bricks, "brick", "bricks")
-		remedies = append(remedies, replaceBrick(gone+", for each of its bricks", "VOLUME", n.Host+":PATH"))
+		remedies = append(remedies, replaceBrick(gone+", for each of its bricks"+losesData,
+			"VOLUME", n.Host+":PATH"))
 		gone = "Then"
 	}
 	remedies = append(remedies, remedy(gone, "gofs peer detach %s force", n.Host))
@@ -206,7 +208,7 @@ func (e *exam) devices() {
 		if d.Problem != "" && answers[d.NodeID] {
 			e.find(mgmt.Warning, "device-unusable", at, fmt.Sprintf("Device %s cannot be used: %s.", name, d.Problem),
 				remedy("On "+d.Host+", if its disk is not mounted", "mount -a"),
-				remedy("If its disk is lost", "gofs device drain %s", name),
+				remedy("If its disk is lost"+losesData, "gofs device drain %s", name),
 				remedy("Then", "gofs device remove %s force", name))
 		}
 		if len(d.Strays) > 0 {

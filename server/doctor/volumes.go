@@ -81,6 +81,9 @@ func renameHost(host string) mgmt.Remedy {
 	return remedy("If the server has a new address", "gofs peer rename %s NEW-ADDRESS", host)
 }
 
+// losesData belongs with any advice to give up a brick that cannot be asked what it has.
+const losesData = " (data that no other brick has will be lost)"
+
 func replaceBrick(when, volume, brick string) mgmt.Remedy {
 	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick)
 }
@@ -98,7 +101,7 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 		}
 		remedies = append(remedies, remedy("Once its disk is working", "gofs volume start %s force", v.Name))
 		if v.Replica > 1 {
-			remedies = append(remedies, replaceBrick("If its disk is lost", v.Name, b.Name()))
+			remedies = append(remedies, replaceBrick("If its disk is lost"+losesData, v.Name, b.Name()))
 		}
 	default:
 		return

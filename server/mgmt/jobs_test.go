@@ -180,7 +180,8 @@ func TestGrowAndShrink(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := a.removal("commit", b.brick("new")); err == nil ||
-		err.Error() != "use 'force' option as migration is in progress" {
+		err.Error() != "use 'force' option as migration is in progress"+
+			", but force loses the files that have not moved yet; wait instead" {
 		t.Errorf("commit at once: %v", err)
 	}
 	if _, err := a.removal("status", a.brick("x")); err == nil {

@@ -100,12 +100,14 @@ func (w *walker) awaitAll(ctx context.Context) error {
 func (w *walker) notConnected(subvolumes []string) string {
 	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") {
 		return fmt.Sprintf("It will resume when these replica sets have a quorum: %s. For each brick that is "+
-			"permanently lost, run: gofs volume replace-brick %s BRICK NEW-BRICK commit force",
+			"permanently lost (which loses any changes that only it has), "+
+			"run: gofs volume replace-brick %s BRICK NEW-BRICK commit force",
 			strings.Join(subvolumes, ", "),
 			w.cfg.VolfileID)
 	}
-	return fmt.Sprintf("It will resume when these bricks are available: %s. If they are permanently lost, stop it "+
-		"and run: gofs volume remove-brick %s %s force", strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
+	return fmt.Sprintf("It will resume when these bricks are available: %s. If they are permanently lost, accept the "+
+		"loss of their files, stop it and run: gofs volume remove-brick %s %s force",
+		strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
 }
 
 // begin finds the directory with which the walk begins. names lead there from the root.

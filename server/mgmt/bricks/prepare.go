@@ -294,7 +294,7 @@ func (p *prepared) check(q *mgmt.PrepareReq) error {
 	}
 	if found != "" {
 		return mgmt.Errorf("%s:%s contains %s: a brick must be empty before it is healed from its replicas; empty "+
-			"it, including .glusterfs, or choose another directory", p.brick.Host, p.path, found)
+			"it, including .glusterfs, or choose another directory"+emptyingDestroys, p.brick.Host, p.path, found)
 	}
 	if !q.Joins {
 		return p.clearRoot()
@@ -326,18 +326,21 @@ func (p *prepared) checkSame(force bool) error {
 	case found == "":
 		return p.toBeFilled()
 	case id == nil:
-		return mgmt.Errorf("%s:%s contains %s and is not a brick: empty it, or mount the brick's disk",
+		return mgmt.Errorf("%s:%s contains %s and is not a brick: empty it, or mount the brick's disk"+emptyingDestroys,
 			p.brick.Host, p.path,
 			found)
 	case !bytes.Equal(id, own[:]):
-		return mgmt.Errorf("%s:%s is a brick of another volume: empty it, or mount the brick's disk", p.brick.Host,
-			p.path)
+		return mgmt.Errorf("%s:%s is a brick of another volume: empty it, or mount the brick's disk"+emptyingDestroys,
+			p.brick.Host, p.path)
 	case name != "" && name != p.brick.ID:
 		return mgmt.Errorf("%s:%s is brick %s of the volume and not %s: disks or paths were swapped; move each back "+
 			"to its original path", p.brick.Host, p.path, name, p.brick.ID)
 	}
 	return p.mustHeal()
 }
+
+// emptyingDestroys ends any message that advises emptying a directory.
+const emptyingDestroys = ". Emptying it loses any files that exist only there"
 
 // content returns the name of something that dir holds, "" if it is as good as empty.
 func content(dir string) (string, error) {

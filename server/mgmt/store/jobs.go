@@ -215,7 +215,7 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		return s.withStage(v, j.Leaving, Settled).withJob(v, &j), nil
 	case CommitJob:
 		if !c.Force && j.State != JobEnded {
-			return nil, refuse("use 'force' option as migration is in progress")
+			return nil, refuse(StillMigrating)
 		}
 		return s.withStage(v, j.Leaving, Going).withJob(v, nil), nil
 	default:
@@ -336,3 +336,7 @@ func (s *State) withJob(v *Volume, j *Job) *State {
 	}
 	return next
 }
+
+// StillMigrating refuses to commit an unfinished drain. It begins as GlusterFS's message does, which scripts match.
+const StillMigrating = "use 'force' option as migration is in progress" +
+	", but force loses the files that have not moved yet; wait instead"

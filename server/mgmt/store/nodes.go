@@ -80,7 +80,7 @@ func noNode(name string) error { return refuse("%s is not part of cluster", name
 func HostsBricks(name string) error {
 	return refuse("Peer %s hosts one or more bricks. If the peer is in not recoverable state then use either "+
 		"replace-brick or remove-brick command with force to remove all bricks from the peer and attempt the peer "+
-		"detach again.", name)
+		"detach again. Files that exist only on those bricks will be lost.", name)
 }
 
 // remember notes that the command with this ID has been applied.

@@ -31,7 +31,8 @@ func (vs *Volumes) removeSubvolumes(
 		j = nil // it is about other bricks
 	}
 	if first := &v.Bricks[leaving[0]]; j == nil && q.What != "start" && q.What != "force" {
-		return nil, mgmt.Errorf("Brick %s is not decommissioned. Use start or force option", first.Name())
+		return nil, mgmt.Errorf("Brick %s is not decommissioned. Use start or force option; force loses the "+
+			"files on it", first.Name())
 	}
 	var err error
 	switch q.What {
@@ -48,11 +49,11 @@ func (vs *Volumes) removeSubvolumes(
 		r.Job, err = vs.stopJob(ctx, v, j)
 	case "commit":
 		if j.State != store.JobEnded {
-			return nil, mgmt.Errorf("use 'force' option as migration is in progress")
+			return nil, mgmt.Errorf(store.StillMigrating)
 		}
 		if why := j.Failure(); why != "" {
-			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. To avoid losing files, stop it "+
-				"and start it again instead", why)
+			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. But force loses the files "+
+				"that have not moved; stop it and start it again instead", why)
 		}
 		if err = vs.checkDrained(ctx, v, ids); err == nil {
 			r.Warning, err = vs.letGo(ctx, v, j, false)
@@ -129,7 +130,7 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 			"gofs volume heal %s info shows nothing", some, v.Name)
 	}
 	return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status shows "+
-		"why. Stop and start it again to move them, or use 'force' to abandon them", some, v.Name)
+		"why. Stop and start it again to move them; 'force' would lose them", some, v.Name)
 }
 
 // nodesWith lists the nodes of the bricks with these IDs.
