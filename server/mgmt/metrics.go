@@ -101,6 +101,7 @@ func (d *daemon) gatherVolume(ctx context.Context, v *store.Volume) metrics.Volu
 				m.Online = p.Serving
 			}
 		}
+		m.Online = m.Online && !d.pool.Misaddressed(b.Host)
 		r.Bricks = append(r.Bricks, m)
 	}
 	return r

@@ -81,3 +81,18 @@ func TestPoolMovesToAnotherSubnet(t *testing.T) {
 		n.getsCopy("after", "kept\n")
 	}
 }
+
+// Bricks outlive their daemon, and would go on listening where its --address used to be.
+func TestDaemonGetsAnotherAddressFlag(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
+	n.must("volume", "start", "vol")
+	n.kill()
+	old := n.moveTo("10.99.0.51")
+	n.start()
+	n.must("peer", "rename", old, n.addr)
+	n.showsBricks(1)
+	p.mountFrom(n.addr + ":/vol")
+	p.sh("echo text > %s/f", p.mnt)
+}

@@ -62,6 +62,13 @@ func fakeBrick(args []string) error {
 	if file := *v["state-file"]; file != "" {
 		os.WriteFile(file, []byte(strings.Join(args, " ")), 0o600)
 	}
+	if *v["brick-path"] != "" {
+		clients, err := net.Listen("tcp", net.JoinHostPort(*v["listen"], fmt.Sprint(*port)))
+		if err != nil {
+			return err
+		}
+		defer clients.Close()
+	}
 	os.Remove(*v["socket"])
 	l, err := net.Listen("unix", *v["socket"])
 	if err != nil {

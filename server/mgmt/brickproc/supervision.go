@@ -234,6 +234,12 @@ func (s *Supervisor) awaitServing(ctx context.Context, k *supervision, p *proces
 			return
 		}
 		if err == nil && r.Serving && r.PID == p.pid {
+			if k.spec.Kind == Brick && p.port == 0 && s.cfg.Listen != "" && s.cfg.Ports.Free(r.Port) {
+				// An earlier daemon started it with another --address, where clients no longer look for it.
+				err := p.signal(syscall.SIGTERM)
+				s.cfg.Log.Warn("restarting a brick that listens on an old address", "brick", k.spec.Path, "error", err)
+				return
+			}
 			if k.spec.Kind != Brick {
 				// It has none.
 			} else if err := s.cfg.Ports.Keep(k.spec.Path, r.Port); err != nil {

@@ -55,7 +55,7 @@ func Open(file, host string, base int, log *slog.Logger) *Map {
 func (m *Map) Assign(path string) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if p, ok := m.ports[path]; ok && m.free(p) {
+	if p, ok := m.ports[path]; ok && m.Free(p) {
 		return p, nil
 	}
 	return m.choose(path)
@@ -81,7 +81,7 @@ func (m *Map) choose(path string) (int, error) {
 		}
 	}
 	for p := m.base; p <= 65535; p++ {
-		if !taken[p] && m.free(p) {
+		if !taken[p] && m.Free(p) {
 			return p, m.set(path, p)
 		}
 	}
@@ -109,9 +109,9 @@ func (m *Map) Forget(path string) error {
 	return m.write()
 }
 
-// free tells whether no program listens on port. Another one may take it in the next moment: then the brick cannot
+// Free tells whether no program listens on port. Another one may take it in the next moment: then the brick cannot
 // listen, and Assign is asked again.
-func (m *Map) free(port int) bool {
+func (m *Map) Free(port int) bool {
 	l, err := net.Listen("tcp", net.JoinHostPort(m.host, strconv.Itoa(port)))
 	if err != nil {
 		return false
