@@ -56,7 +56,10 @@ func sumUp(v *mgmt.VolumeHealth) {
 		var pending, split int
 		var used uint64
 		for _, b := range set.Bricks {
-			if used = max(used, b.Used); b.Heal != nil { // each good copy lists the same entries
+			if b.State == mgmt.BrickOnline || !set.Quorum { // an offline brick may have missed deletions
+				used = max(used, b.Used)
+			}
+			if b.Heal != nil { // each good copy lists the same entries
 				pending, split = max(pending, b.Heal.Total-b.Heal.Split), max(split, b.Heal.Split)
 			}
 		}
