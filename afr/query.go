@@ -204,6 +204,29 @@ func (r *replicate) askEarly(ctx context.Context, q *fop.StateReq) (*fop.StateRe
 	return &fop.StateReply{Yes: r.leases.MayAnswerEarly(l, true)}, nil
 }
 
+// askGrant answers fop.AskGrant with what every brick that is online has granted, or nothing if there is no quorum.
+func (r *replicate) askGrant(ctx context.Context, q *fop.StateReq) *fop.StateReply {
+	up := r.group.View().Up
+	answers := replicas.Ask(up, func(i int) (*fop.StateReply, error) {
+		one := *q
+		if i == r.group.Arbiter {
+			one.Want.Bytes, one.Committed.Bytes = 0, 0
+		}
+		return r.group.Children[i].State(ctx, &one)
+	})
+	if answers.OK() != up || !r.group.Usable(up) {
+		return &fop.StateReply{}
+	}
+	least := q.Want
+	for i, a := range answers.Each {
+		if i == r.group.Arbiter {
+			a.Reply.Grant.Bytes = q.Want.Bytes
+		}
+		least = least.Min(a.Reply.Grant)
+	}
+	return &fop.StateReply{Grant: least}
+}
+
 // State answers questions about inodes. Those about a brick are for its own clients.
 func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	ask := func(i int) (*fop.StateReply, error) { return r.group.Children[i].State(ctx, q) }
@@ -214,6 +237,8 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 		return r.changed(ctx, q, ask)
 	case fop.AskEarly:
 		return r.askEarly(ctx, q)
+	case fop.AskGrant:
+		return r.askGrant(ctx, q), nil
 	case fop.AskHeld:
 		return &fop.StateReply{Yes: r.holds(q.Number)}, nil
 	case fop.TellDecideNames:

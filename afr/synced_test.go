@@ -1,6 +1,7 @@
 package afr
 
 import (
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A write that is durable when it returns has missed a brick. The others must not forget that blame in a loss of power,
@@ -43,4 +45,31 @@ func TestBlameOfSyncedWriteIsDurable(t *testing.T) {
 			}
 		})
 	}
+}
+
+// SyncFS succeeds without a brick only after the others have synced their blame of it, and fails without a quorum.
+func TestSyncFSBlamesDurably(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bs := newBricks(t, 3)
+		c := bs.client(t, 1, nil)
+		defer c.Close()
+		f, g := create(t, c, "f")
+		defer f.Close()
+		write(t, f, 0, "x")
+		c.links[2].SetDown(true)
+		var synced atomic.Bool
+		c.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+			if r, ok := q.(*fop.ReleaseReq); ok && r.SyncsAll() {
+				synced.Store(strings.Count(bs.marks(t, 0, g)+bs.marks(t, 0, fop.RootGFID), "client-2") == 2)
+			}
+			return faults.Action{}
+		})
+		if err := xlator.SyncFS(ctx, c, req()); err != nil || !synced.Load() {
+			t.Errorf("SyncFS: %v; the blame for the file and its name is synced: %v", err, synced.Load())
+		}
+		c.links[1].SetDown(true)
+		if err := xlator.SyncFS(ctx, c, req()); fop.Errno(err) != syscall.ENOTCONN {
+			t.Errorf("without a quorum: %v, want ENOTCONN", err)
+		}
+	})
 }

@@ -35,6 +35,19 @@ func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
 	return !slices.ContainsFunc(got, refuses)
 }
 
+// askGrant answers fop.AskGrant with what every subvolume has granted. A directory is created on all of them, and the
+// place of a buffered file is not chosen until it is sent.
+func (d *distribute) askGrant(ctx context.Context, q *fop.StateReq) fop.Space {
+	least := q.Want
+	for _, a := range xlator.Wind(ctx, d.subs, xlator.Xlator.State, q) {
+		if a.Err != nil {
+			return fop.Space{}
+		}
+		least = least.Min(a.Reply.Grant)
+	}
+	return least
+}
+
 // streakPause is after how long without a change a directory's streak is over.
 const streakPause = time.Second
 

@@ -224,6 +224,8 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 	switch q.Ask {
 	case fop.AskEarly:
 		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
+	case fop.AskGrant:
+		return &fop.StateReply{Grant: d.askGrant(ctx, q)}, nil
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.subs[i].State(ctx, q) })
 	case fop.AskOthersOpen, fop.TellHeal, fop.TellDecideAttributes: // where Inodelk goes

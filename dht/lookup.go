@@ -296,7 +296,7 @@ func (d *distribute) lookAgain(ctx context.Context, q *fop.LookupReq, op operati
 func ownRequest(q *fop.Req) fop.Req {
 	c := fop.Caller{PID: -1}
 	if q.Caller != nil {
-		c.Time = q.Caller.Time
+		c.Time, c.Granted = q.Caller.Time, q.Caller.Granted
 	}
 	return fop.Req{Caller: &c, Still: q.Still}
 }

@@ -29,9 +29,7 @@ func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsR
 	if len(stats) == 0 {
 		return nil, err
 	}
-	sum := sumStatfs(stats)
-	sum.Copies = stats
-	return sum, nil
+	return sumStatfs(stats), nil
 }
 
 // sumStatfs adds up the room of some subvolumes. A disk with two bricks would count twice. So each brick has an equal

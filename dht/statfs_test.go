@@ -45,14 +45,18 @@ func TestSumStatfs(t *testing.T) {
 	}
 }
 
-// The sum of all subvolumes would hide that one of them is full.
-func TestFullestSubvolumeIsTold(t *testing.T) {
+// A volume grants only what each of its subvolumes does.
+func TestGrantNeedsEverySubvolume(t *testing.T) {
 	small, err := mem.New(xlator.Env{}, xlator.Options{"size": "1MB"}, nil)
 	must(t, err)
-	d := newDHT(t, append(newSubs(t, 2), brickOver(t, small)))
-	r, err := d.Statfs(ctx, &fop.StatfsReq{Req: req(), GFID: fop.RootGFID})
-	must(t, err)
-	if free := available(fop.LeastRoom(r.Copies)); free > 1<<20 {
-		t.Errorf("the fullest has %d bytes free", free)
+	q := &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.AskGrant, Want: fop.Space{Bytes: 2 << 20, Inodes: 1}}
+	for want, subs := range map[fop.Space][]xlator.Xlator{
+		q.Want: newSubs(t, 2),
+		{}:     append(newSubs(t, 2), brickOver(t, small)),
+	} {
+		r, err := newDHT(t, subs).State(ctx, q)
+		if err != nil || r.Grant != want {
+			t.Errorf("%d subvolumes: %+v, %v, want %+v", len(subs), r, err, want)
+		}
 	}
 }

@@ -154,6 +154,9 @@ func (b *brick) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 
 // State implements xlator.Cluster.
 func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	if q.Ask == fop.AskGrant && !b.full { // a brick that never runs out has nothing to set aside
+		return &fop.StateReply{Grant: q.Want}, nil
+	}
 	if q.Ask != fop.AskLinks {
 		return nil, syscall.ENODATA
 	}

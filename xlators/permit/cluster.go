@@ -94,6 +94,8 @@ func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, err
 	switch q.Ask {
 	case fop.AskPending, fop.AskPendingPromised, fop.AskBlamed, fop.AskDisk, fop.AskAtWork, fop.AskQuarantined,
 		fop.TellAck:
+	case fop.AskGrant:
+		c.require(c.free || !c.terms.ReadOnly || q.Want == fop.Space{}, syscall.EROFS)
 	case fop.AskTombstone: // clients heal, too; an inode that is gone has no place by which to judge
 	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskOpen, fop.AskProgramLocks, fop.AskHeld,
 		fop.TellDecideNames, fop.TellDecideAttributes, fop.AskOthersOpen, fop.AskMovedTo, fop.AskMovedFrom:

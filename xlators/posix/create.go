@@ -101,17 +101,20 @@ func (b *brick) makeNode(parent fop.GFID, n *newNode) (*inode, *fop.EntryReply, 
 	}
 	// A linkto file is allowed on a full disk: the file itself is then made where there is room.
 	if n.mode&07777 != syscall.S_ISVTX || n.copy != nil && len(n.copy.Content) > 0 {
-		if err := b.room(n.caller, newInode); err != nil {
+		need := fop.Space{Inodes: 1}
+		if n.copy != nil {
+			need.Bytes = wholeBlocks(uint64(len(n.copy.Content)))
+		}
+		if err := b.room(n.caller, need); err != nil {
 			return nil, nil, err
 		}
-		cost := int64(block)
-		if n.copy != nil {
-			cost += wholeBlocks(uint64(len(n.copy.Content)))
-		}
+		cost := amountsFor(need)[limitBytes]
 		if err := b.claim(n.caller, cost); err != nil {
 			return nil, nil, err
 		}
 		defer b.unclaim(cost)
+	} else {
+		b.drawIfFull(n.caller, fop.Space{Inodes: 1})
 	}
 	p, err := b.getDir(parent)
 	if err != nil {

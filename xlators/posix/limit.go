@@ -83,14 +83,25 @@ func Flush(x xlator.Xlator) {
 	}
 }
 
+// free returns how many bytes of the limit are neither used nor claimed, including granted ones. It can be negative.
+func (u *usage) free() int64 { return u.limit.Load() - u.claimed.Load() - u.used.Load() }
+
 // claim keeps n bytes for a change, or answers EDQUOT. unclaim must follow, when the change is counted.
 func (b *brick) claim(c *fop.Caller, n int64) error {
 	u := b.usage
-	if u == nil || n == 0 || u.claimed.Add(n)+u.used.Load() <= u.limit.Load() || exempt(c) {
+	if u == nil || n == 0 {
 		return nil
 	}
-	u.claimed.Add(-n)
-	return syscall.EDQUOT
+	for {
+		u.claimed.Add(n)
+		short := b.grants.total[limitBytes].Load() - u.free()
+		if short <= 0 || exempt(c) || b.grants.draw(c, limitBytes, n) {
+			return nil
+		}
+		if u.claimed.Add(-n); !b.grants.recall(limitBytes, short) {
+			return syscall.EDQUOT
+		}
+	}
 }
 
 func (b *brick) unclaim(n int64) {

@@ -220,6 +220,10 @@ func (b *brick) Statfs(_ context.Context, q *fop.StatfsReq) (*fop.StatfsReply, e
 	if err != nil {
 		return nil, err
 	}
+	// Granted space counts as free, because the brick recalls it when somebody else needs it.
+	if granted := uint64(b.grants.backing.bytes.Load()) / uint64(max(s.Frsize, 1)); free > 0 {
+		s.Bfree, free = s.Bfree+granted, free+granted
+	}
 	return b.usage.limited(&fop.StatfsReply{Bsize: uint64(s.Bsize), Frsize: uint64(s.Frsize), Blocks: s.Blocks,
 		Bfree: s.Bfree, Bavail: free, Files: s.Files, Ffree: s.Ffree, Favail: s.Ffree,
 		Namemax: uint64(s.Namelen), Disk: b.disk}), nil

@@ -30,8 +30,8 @@ type brick struct {
 	bigXattrs sync.Mutex // held while more than maxNamedXattrs of one inode are read, to bound their memory
 	syncs     syncs
 	reserve   reserve
-	left      atomic.Int64   // bytes that clients may add before the disk is asked for its room again
-	full      atomic.Int64   // when it had none for clients, in Unix seconds
+	grants    grants
+	full      atomic.Int64   // when the disk last had no space for clients, in Unix seconds
 	removed   xlator.Instant // when a file went with its data
 	usage     *usage         // nil: the brick has no limit
 	disk      uint64         // fop.StatfsReply.Disk
@@ -165,6 +165,7 @@ func (b *brick) Close() error {
 		b.ended.Store(true)
 		b.flush()
 		b.down.Store(true)
+		b.grants.close()
 		b.closeFds()
 	})
 	return nil
@@ -191,8 +192,9 @@ func (b *brick) Forget(_ context.Context, q *fop.ForgetReq) (*fop.Empty, error) 
 	return &fop.Empty{}, nil
 }
 
-// Disconnect implements xlator.Xlator. A client's state is kept above this translator.
-func (b *brick) Disconnect(context.Context, *fop.DisconnectReq) (*fop.Empty, error) {
+// Disconnect ends the client's grant. All its other state is kept above this translator.
+func (b *brick) Disconnect(_ context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	b.grants.end(q.Client)
 	return &fop.Empty{}, nil
 }
 

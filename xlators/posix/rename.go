@@ -22,6 +22,7 @@ type move struct {
 
 // Rename implements xlator.Entries.
 func (b *brick) Rename(_ context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	b.drawIfFull(q.Caller, fop.Space{Inodes: 1})
 	for {
 		if r, err := b.rename(q); err != errNewTarget {
 			return r, err

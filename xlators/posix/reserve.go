@@ -21,8 +21,9 @@ const fullAgain = 60
 // removalTime is how long the disk's filesystem may take to give back the room of a removed file.
 const removalTime = 200 * time.Millisecond
 
-// newInode is about what a new inode takes of a disk, in bytes.
-const newInode = 4096
+// inodeReserve is how many of the last inodes, but at most 1 %, only buffered changes and healers may use. Otherwise
+// another client could take an inode between its release from a grant and its use.
+const inodeReserve = 256
 
 // reserve is the room that clients may not fill, so that the bricks can still write their marks. The zero value keeps
 // none.
@@ -70,48 +71,65 @@ func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
 	return s, beyond(r, &s), nil
 }
 
-// room is ENOSPC when a client that adds n bytes would take from the reserve. A healer may take from it, but not from
-// marksRoom.
-func (b *brick) room(c *fop.Caller, n int) error { return b.roomBeyond(b.reserve, c, n) }
+// room returns ENOSPC if a client's change would take from the reserve or from a grant other than its own. A healer may
+// take from the reserve, but not from marksRoom.
+func (b *brick) room(c *fop.Caller, need fop.Space) error { return b.roomBeyond(b.reserve, c, need) }
+
+// drawIfFull precedes the changes that are tried even on a full disk, such as a rename. A buffered one must not fail
+// there, so it draws on its grant.
+func (b *brick) drawIfFull(c *fop.Caller, need fop.Space) {
+	if c != nil && c.Granted {
+		_ = b.roomBeyond(reserve{}, c, need)
+	}
+}
 
 // roomForDirectory is room for a Mkdir. A directory of a distributed volume must be on its name's hashed subvolume, and
 // cannot go where room is. Programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
 func (b *brick) roomForDirectory(q *fop.MkdirReq) error {
 	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
 	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
-		return b.room(q.Caller, newInode)
+		return b.room(q.Caller, fop.Space{Inodes: 1})
 	}
-	return b.roomBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, newInode)
+	return b.roomBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, fop.Space{Inodes: 1})
 }
 
-// roomBeyond is room with the reserve kept. The disk is asked again when half of what was free may be used, so that
-// fast writes do not pass the reserve. A full disk is asked each time, so that room is used as soon as it is free.
-func (b *brick) roomBeyond(kept reserve, c *fop.Caller, n int) error {
-	if c != nil && c.PID < 0 {
+// roomBeyond is room with the given reserve. It asks the filesystem every time, because others may be filling it.
+func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
+	if exempt(c) {
 		kept = reserve{}
-	} else if b.left.Add(-int64(n)) > 0 {
-		return nil
 	}
-	for {
+	for n := amountsFor(need); ; {
 		s, blocks, err := b.statDisk(kept)
 		if err != nil {
 			return nil // the health check is for that
 		}
-		free := int64(blocks) * int64(s.Frsize)
-		if kept == b.reserve {
-			b.left.Store(free / 2)
+		free := amounts{diskBytes: int64(blocks) * int64(s.Frsize), diskInodes: 1 << 40}
+		if s.Files > 0 {
+			free[diskInodes] = int64(min(s.Ffree-min(s.Ffree, inodeReserve, s.Files/100), 1<<40))
 		}
-		if free > int64(n) {
-			return nil
+		for _, r := range []resource{diskBytes, diskInodes} {
+			if n[r] > free[r] && b.grants.draw(c, r, n[r]) {
+				n[r] = 0
+			}
+		}
+		short := diskBytes
+		if n[diskBytes] <= free[diskBytes] {
+			if short = diskInodes; n[diskInodes] <= free[diskInodes] || exempt(c) {
+				return nil
+			}
+		}
+		if b.grants.recall(short, n[short]-free[short]) {
+			continue
 		}
 		now := time.Now()
-		if now.Sub(b.removed.Get()) < removalTime { // XFS frees a removed file's blocks some time after
+		// XFS frees the blocks of a removed file a little later, and a grant may have ended since we looked.
+		if now.Sub(b.removed.Get()) < removalTime || now.Sub(b.grants.returned.Get()) < removalTime {
 			time.Sleep(removalTime / 100)
 			continue
 		}
 		if now.Unix()-b.full.Swap(now.Unix()) > fullAgain {
 			b.log.Warn("free space is down to the brick's reserve: clients cannot add data", "brick",
-				b.dir, "free_bytes", s.Bavail*uint64(s.Frsize))
+				b.dir, "free_bytes", s.Bavail*uint64(s.Frsize), "free_inodes", s.Ffree)
 		}
 		return syscall.ENOSPC
 	}

@@ -43,7 +43,6 @@ func TestReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.reserve = reserve{share: 1}
-	b.left.Store(0)
 	if err := write(2, 1); fop.Errno(err) != syscall.ENOSPC {
 		t.Errorf("a write that makes the file longer: %v, want ENOSPC", err)
 	}
@@ -69,7 +68,6 @@ func TestReserve(t *testing.T) {
 		t.Errorf("unlink: %v", err)
 	}
 	b.reserve = reserve{}
-	b.left.Store(0)
 	if err := write(100, 1); err != nil {
 		t.Errorf("a write after there is room again: %v", err)
 	}

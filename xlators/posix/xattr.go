@@ -70,6 +70,8 @@ func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, erro
 			return nil, syscall.EIO
 		}
 		return &fop.StateReply{}, nil
+	case fop.AskGrant:
+		return &fop.StateReply{Grant: b.grant(q)}, nil
 	case fop.AskLinks:
 		in, err := b.get(q.GFID)
 		if err != nil {

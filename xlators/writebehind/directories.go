@@ -28,8 +28,9 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
+	cost := fop.Space{Inodes: 1}
 	if d == nil || !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
-		!b.room.take(b, blockSize, 1) {
+		!b.room.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -46,6 +47,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}}
+	c.cost, later.Caller = cost, withGrant(q.Caller)
 	made := b.dir(q.GFID)
 	made.iatt = newInode(&d.iatt, &b.likeDir.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
 	if made.top = d.top; made.top == nil {

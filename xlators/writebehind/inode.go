@@ -71,6 +71,7 @@ type change struct {
 	bytes  int
 	turn   int // see turnAfter; 0 for a change that waits for no other queue
 
+	cost     fop.Space     // what it has taken from the grant
 	unlinks  bool          // it removes a file's name
 	previous *change       // in writeBehind.line, when it was put there; nil: none
 	gathered chan struct{} // closed when it waits to be made with other files; nil: it is not in the line
@@ -267,7 +268,9 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			continue
 		}
 		pre, post = in.iatt, in.iatt
-		if !say(&post) || !b.room.take(b, max(bytes, int(post.Blocks-pre.Blocks)*512), 0) {
+		known := say(&post)
+		c.cost.Bytes = max(int64(bytes), int64(post.Blocks-pre.Blocks)*512)
+		if !known || !b.room.take(b, c.cost) {
 			b.mu.Unlock()
 			return pre, post, false
 		}
@@ -469,6 +472,7 @@ func (b *writeBehind) join(in *inode, c *change) bool {
 		return false
 	}
 	last.dones = append(last.dones, c.dones...)
+	last.cost = last.cost.Plus(c.cost)
 	return true
 }
 

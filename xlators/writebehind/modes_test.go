@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -87,5 +88,6 @@ func TestMasksAfterRestart(t *testing.T) {
 		m.mask = 0o750
 		r.w.Tell(xlator.Event{Kind: xlator.Recall})
 		m.check(p, 0o640, 0o640, 0o666)
+		time.Sleep(2 * idleTime) // until the grant is returned
 	})
 }

@@ -209,7 +209,8 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.room.take(b, blockSize, 1) {
+	cost := fop.Space{Inodes: 1}
+	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.room.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -218,6 +219,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	}
 	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags, resent: q.Fence != nil, failed: syscall.EBADF}
 	c := &change{dones: []func(error){done}, create: &later, file: f}
+	c.cost, later.Caller = cost, withGrant(q.Caller)
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		if c.whole != nil {
 			return b.together(c, &pending{make: c.whole})

@@ -103,6 +103,10 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	if from == nil || to == nil || over != nil && over.changing > 0 || waitsLong(b.content) {
 		return nil
 	}
+	cost := fop.Space{Inodes: 2} // the new name, and a linkto file
+	if !b.room.take(b, cost) {
+		return nil
+	}
 	done := q.Later(q.Was.GFID)
 	if done == nil {
 		return nil
@@ -112,6 +116,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	// one.
 	c := &change{dones: []func(error){done}, always: q.NameFree}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) { return b.renameAfter(ctx, &later, c.before) }
+	c.cost, later.Caller = cost, withGrant(q.Caller)
 	c.before = slices.Clone(b.content)
 	b.clock++
 	in := b.get(q.Was.GFID)

@@ -2,63 +2,151 @@ package writebehind
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
+
+// A change is buffered only if the bricks have set space aside for it (fop.AskGrant). The client renews its grant in
+// the background while programs are writing, and returns it when they stop, so no operation waits for one.
 
 const (
-	// spare is how much room there has to be on the bricks, at least. With less, programs wait for each write, and so
-	// hear of a full disk in time.
-	spare = 256 << 20
-	// spareInodes is the same for inodes.
-	spareInodes = 4096
-	// believed is how long what the bricks said of their room is believed, and askAgain after how long they are
-	// asked again.
-	believed = 10 * time.Second
-	askAgain = time.Second
+	// baseBytes and baseInodes are what the client asks for on top of twice its backlog.
+	baseBytes  = 32 << 20
+	baseInodes = 1024
+	// renewEvery is the longest interval between renewals, which is also how the client learns of a recall.
+	renewEvery = time.Second
+	// idleTime is how long an unused grant is kept.
+	idleTime = 10 * time.Second
 )
 
-// room is how much may be written before the bricks are asked again. It is guarded by writeBehind.mu.
+// room is the client's account of its grant. It is guarded by writeBehind.mu. The zero value has no grant.
 type room struct {
-	left   int64 // bytes
-	inodes int64
-	until  time.Time
-	asking bool
+	left     fop.Space     // what may still be buffered
+	low      fop.Space     // the grant is renewed early when left falls below this
+	used     time.Time     // when a change last asked for space
+	epoch    uint64        // counts the events that may have cost the client its grant
+	renewNow chan struct{} // wakes keepGrant; nil unless that is running
+	stop     func()        // ends keepGrant; nil if that has never run
+	closed   bool
 }
 
-// take takes so many bytes and inodes, if there are plenty. Else, or soon, the bricks are asked, in the background.
-func (r *room) take(b *writeBehind, bytes, inodes int) bool {
-	valid := time.Until(r.until)
-	if valid < believed-askAgain && !r.asking {
-		r.asking = true
-		b.makers.Go(b.askRoom)
+// take charges a change to the grant, and reports whether it fits. The caller must record the cost in change.cost
+// before it releases mu, and send the change with withGrant.
+func (r *room) take(b *writeBehind, cost fop.Space) bool {
+	r.used = time.Now()
+	// Even a change that takes no space needs some for its marks, so it is not buffered without a grant.
+	fits := r.left.Covers(cost) && r.left != fop.Space{}
+	if fits {
+		r.left = r.left.Minus(cost)
 	}
-	if valid <= 0 || r.left < int64(bytes) || r.inodes < int64(inodes) {
-		return false
+	switch {
+	case r.closed || fits && r.left.Covers(r.low):
+	case r.renewNow == nil:
+		ctx, stop := context.WithCancel(context.Background())
+		wake := make(chan struct{}, 1)
+		r.renewNow, r.stop = wake, stop
+		b.makers.Go(func() {
+			defer stop()
+			b.keepGrant(ctx, wake)
+		})
+	case r.low != fop.Space{}: // bricks that have just refused are not asked again for every change
+		r.hurry()
 	}
-	r.left, r.inodes = r.left-int64(bytes), r.inodes-int64(inodes)
-	return true
+	return fits
 }
 
-// askRoom asks the bricks for their room.
-func (b *writeBehind) askRoom() {
-	r, err := b.Child.Statfs(context.Background(), &fop.StatfsReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}},
-		GFID: fop.RootGFID}) // other inodes may not be on the bricks yet
+// hurry has the grant renewed at once.
+func (r *room) hurry() {
+	select {
+	case r.renewNow <- struct{}{}:
+	default:
+	}
+}
+
+// close stops the renewals. The bricks take the grant back when the connections end.
+func (r *room) close() {
+	if r.closed = true; r.stop != nil {
+		r.stop()
+	}
+}
+
+// withGrant returns a copy of a caller that may consume the grant.
+func withGrant(c *fop.Caller) *fop.Caller {
+	granted := *c
+	granted.Granted = true
+	return &granted
+}
+
+// followConnections forgets the grant when a brick may have connected or disconnected, because a new connection starts
+// without one. A replica set reports that as a recall of everything.
+func (b *writeBehind) followConnections(e xlator.Event) {
+	if e.Kind == xlator.ChildUp || e.Kind == xlator.ChildDown || e.Kind == xlator.Recall && e.GFID.IsZero() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.room.epoch++
+		b.room.left, b.room.low = fop.Space{}, fop.Space{Bytes: 1} // the next change asks again
+	}
+}
+
+// backlog returns the cost of all buffered changes. mu is held.
+func (b *writeBehind) backlog() (sum fop.Space) {
+	for _, in := range b.inodes {
+		for _, c := range in.queue {
+			sum = sum.Plus(c.cost)
+		}
+	}
+	return sum
+}
+
+// keepGrant renews the grant until it has been returned for lack of use, or ctx ends.
+func (b *writeBehind) keepGrant(ctx context.Context, wake <-chan struct{}) {
+	for want := (fop.Space{}); b.renew(ctx, &want); {
+		select {
+		case <-wake:
+		case <-time.After(renewEvery):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// renew renews or returns the grant, and reports whether it is still needed. want is the size to ask for, which only
+// grows while the client is busy, so that the bricks do not allocate and free blocks all the time.
+func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) {
+	r := &b.room
+	b.mu.Lock()
+	backlog, epoch, used := b.backlog(), r.epoch, r.used
+	*want = want.Max(fop.Space{Bytes: baseBytes, Inodes: baseInodes}.Plus(backlog).Plus(backlog))
+	idle := time.Since(used) >= idleTime && backlog == fop.Space{}
+	if idle {
+		*want, r.left = fop.Space{}, fop.Space{}
+	}
+	committed := backlog.Plus(r.left)
+	r.low = fop.Space{}
+	b.mu.Unlock()
+
+	var grant fop.Space
+	if a, err := b.Child.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: fop.RootGFID,
+		Ask: fop.AskGrant, Want: *want, Committed: committed}); err == nil {
+		grant = a.Grant
+	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.room = room{until: time.Now().Add(believed)}
-	if err != nil {
-		return
+	if idle && r.used.Equal(used) {
+		r.renewNow = nil
+		return false
 	}
-	// A file on a full subvolume may fit on no other one, and its writes would be lost. So the fullest one counts.
-	fullest := fop.LeastRoom(append(r.Copies, r))
-	b.room.left, b.room.inodes = share(fullest.Bavail*fullest.Frsize, spare), share(r.Favail, spareInodes)
-	if r.Files == 0 { // the disks do not count inodes
-		b.room.inodes = math.MaxInt64
+	if epoch != r.epoch {
+		return true
 	}
+	if idle || grant == (fop.Space{}) && r.left != (fop.Space{}) { // needed again, or recalled and now to be returned
+		r.hurry()
+	}
+	// The backlog, and everything buffered since we asked, may reach the bricks after they made the new grant.
+	r.left = grant.Minus(committed.Minus(r.left))
+	r.low = fop.Space{Bytes: r.left.Bytes / 2, Inodes: r.left.Inodes / 2}
+	return true
 }
-
-// share is how much of what is free this client counts on. Other clients use it, too.
-func share(free, spare uint64) int64 { return int64((free - min(free, spare)) / 8) }

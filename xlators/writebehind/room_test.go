@@ -2,45 +2,78 @@ package writebehind
 
 import (
 	"context"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// sized is a volume that tells a given room.
-type sized struct {
+// granting is a volume that grants up to a given amount.
+type granting struct {
 	xlator.Pass
-	room *fop.StatfsReply
+	mu         sync.Mutex
+	most, held fop.Space // guarded by mu
 }
 
-func (s *sized) Statfs(context.Context, *fop.StatfsReq) (*fop.StatfsReply, error) { return s.room, nil }
+func (g *granting) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	grant := q.Want.Min(g.most)
+	g.held = grant.Max(g.held.Min(q.Committed))
+	return &fop.StateReply{Grant: grant}, nil
+}
 
-// Writes are answered early only while every subvolume has room to spare.
-func TestRoomDecides(t *testing.T) {
-	free := func(bytes uint64, fullest *fop.StatfsReply) *fop.StatfsReply {
-		r := &fop.StatfsReply{Frsize: 1, Bavail: bytes}
-		if fullest != nil {
-			r.Copies = append(r.Copies, fullest)
+func TestLifeOfGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, err := mem.New(xlator.Env{}, nil, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return r
-	}
-	for name, c := range map[string]struct {
-		room  *fop.StatfsReply
-		early bool
-	}{
-		"plenty":                   {free(4*spare, nil), true},
-		"little":                   {free(spare, nil), false},
-		"plenty on each subvolume": {free(8*spare, free(4*spare, nil)), true},
-		"little on one subvolume":  {free(8*spare, free(spare, nil)), false},
-	} {
-		b, _ := over(t, &sized{xlator.Pass{Child: newBrick(t)}, c.room})
-		b.askRoom()
-		b.mu.Lock()
-		if early := b.room.take(b, blockSize, 0); early != c.early {
-			t.Errorf("%s: early is %v", name, early)
+		bricks := &granting{Pass: xlator.Pass{Child: m}, most: fop.Space{Bytes: 3 * blockSize}}
+		b, set := over(t, bricks)
+		defer b.Close()
+		b.room, set.delay = room{}, time.Minute
+		u, off := &user{t: t, b: b}, int64(0)
+		_, f := u.create(0)
+		defer f.Close()
+		fits := func(when string, want bool) {
+			t.Helper()
+			b.mu.Lock()
+			got := b.room.take(b, fop.Space{Bytes: 1})
+			b.mu.Unlock()
+			if time.Sleep(2 * renewEvery); got != want {
+				t.Errorf("%s: buffered is %v, want %v", when, got, want)
+			}
 		}
-		b.mu.Unlock()
-		b.Close()
-	}
+		holds := func(when string, after time.Duration, blocks int64) {
+			t.Helper()
+			time.Sleep(after)
+			bricks.mu.Lock()
+			defer bricks.mu.Unlock()
+			if bricks.held.Bytes != blocks*blockSize {
+				t.Errorf("%s: the bricks hold %d bytes, want %d blocks", when, bricks.held.Bytes, blocks)
+			}
+		}
+		fits("before the first grant", false)
+		for ; off < 3*blockSize; off += blockSize {
+			u.write(f, off, string(make([]byte, blockSize)))
+		}
+		holds("with a backlog", 2*idleTime, 3)
+		fits("while the backlog fills the grant", false)
+		holds("when idle", time.Hour, 0)
+		fits("after a pause", false)
+		fits("with a new grant", true)
+		set.w.Tell(xlator.Event{Kind: xlator.Recall})
+		fits("after a reconnect", false)
+		fits("with the new connection's grant", true)
+		bricks.mu.Lock()
+		bricks.most = fop.Space{}
+		bricks.mu.Unlock()
+		holds("after a recall", 2*renewEvery, 0)
+		fits("after a recall", false)
+	})
 }

@@ -20,6 +20,7 @@ type write struct {
 // newWrite copies a request, as its caller uses the memory again. q.More has to be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
+	w.q.Caller = withGrant(q.Caller)
 	w.extend(q.Data)
 	return w
 }

@@ -6,8 +6,8 @@
 // come to the bricks first. Those of an inode come in the order in which programs made them. So a file that takes
 // another one's place has its content. Fsync waits for them.
 //
-// The mount is told when the bricks have a change, or why they never will (fop.Later). There has to be plenty of
-// room on the bricks, so that a full disk is told of in time. docs/durability.md says what a crash can take.
+// The mount is told when the bricks have a change, or why they never will (fop.Later). The bricks grant the space
+// for buffered changes in advance (room.go). docs/durability.md says what a crash can take.
 //
 // A small file that is made, written and closed becomes one request (whole.go).
 //
@@ -98,6 +98,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
 	b.maker = xlator.FileMakerOf(subvols[0])
 	b.promiser, _ = subvols[0].(xlator.Promiser)
+	b.Child.Watch(b.followConnections)
 	b.Child.Watch(b.event)
 	return b, nil
 }
@@ -334,6 +335,9 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 // Close waits until the bricks have everything.
 func (b *writeBehind) Close() error {
 	b.finish()
+	b.mu.Lock()
+	b.room.close()
+	b.mu.Unlock()
 	b.makers.Wait()
 	return b.Child.Close()
 }

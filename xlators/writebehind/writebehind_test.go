@@ -110,7 +110,7 @@ func over(t *testing.T, brick xlator.Xlator) (*writeBehind, *replicas) {
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.room = room{left: 1 << 40, inodes: 1 << 40, until: time.Now().Add(time.Hour)}
+	b.room = room{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
 	return b, r
 }
 
