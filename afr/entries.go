@@ -175,12 +175,12 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	}
 	wrong := r.inheritWrongly(ctx, held[0])
 	in := r.leases.Get(q.GFID)
-	l := r.leases.ForNewFile(in, held[0].lease)
+	l := r.leases.ForNewFile(in, held[0].lease, q.Later != nil)
 	f := &file{r: r, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
 	t := r.changeNames(held[0])
 	send := sending(r, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
 		q.Flags &^= syscall.O_TRUNC
-		q.Lock = l.Lock(r.group.Name, q.Later != nil)
+		q.Lock = l.Lock(r.group.Name)
 		q.Mark = append(r.group.Blame(missedByNew(fop.TypeReg), t.absent()), l.Dirty())
 	})
 	reply, err := run(ctx, t, &q.Req, func(ctx context.Context, to set,

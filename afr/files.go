@@ -32,6 +32,10 @@ func (s several[R]) err() error {
 type together[R any] struct {
 	at      place
 	removes bool
+	// begin, if set, is called once the directory is locked.
+	begin func(t *transaction)
+	// done, if set, is called for each request k that child i has performed, even if the change fails.
+	done func(i, k int, reply R)
 	// request returns the one about name k for child i.
 	request func(t *transaction, i, k int, session uint64) any
 	// record is called with what was answered to request k, when a quorum has all changes.
@@ -53,9 +57,12 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 	}
 	t := r.changeNames(held[0])
 	t.removesNames = c.removes
+	if c.begin != nil {
+		c.begin(t)
+	}
 	all, err := run(ctx, t, q, func(ctx context.Context, to set,
 		header func(i int) fop.Req) replicas.Answers[several[R]] {
-		return replicas.Ask(to, func(i int) (several[R], error) {
+		answers := replicas.Ask(to, func(i int) (several[R], error) {
 			reqs := make([]any, len(c.at.names))
 			for k := range reqs {
 				reqs[k] = c.request(t, i, k, header(i).Session)
@@ -68,6 +75,14 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 			}
 			return out, out.err()
 		})
+		for i, a := range answers.Each {
+			for k, one := range a.Reply {
+				if one.Err == nil && c.done != nil {
+					c.done(i, k, one.Reply)
+				}
+			}
+		}
+		return answers
 	})
 	if err != nil {
 		return nil, err
@@ -109,9 +124,22 @@ func (r *replicate) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 		}
 	}
 	c := &together[*fop.EntryReply]{at: place{qs[0].Parent, names}}
+	files := make([]*wholeFile, len(qs))
+	defer func() {
+		for _, f := range files {
+			f.end()
+		}
+	}()
+	c.begin = func(t *transaction) {
+		for k, q := range qs {
+			files[k] = r.beginWhole(q, t.leases[0])
+		}
+	}
+	c.done = func(i, k int, reply *fop.EntryReply) { files[k].created(i, reply) }
 	c.request = func(t *transaction, i, k int, session uint64) any {
 		q := *qs[k]
 		q.Session, q.Mark = session, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
+		files[k].request(&q)
 		if i == r.group.Arbiter {
 			empty := *q.Copy
 			empty.Content, q.Copy = nil, &empty
@@ -119,7 +147,11 @@ func (r *replicate) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 		return &q
 	}
 	c.record = func(t *transaction, k int, reply *fop.EntryReply) {
-		r.leases.BlameNew(ctx, t.leases[0], qs[k].GFID, missedByNew(fop.TypeReg), t.failed(), t.done)
+		blamed := t.absent()
+		if r.leases.BlameNew(ctx, t.leases[0], qs[k].GFID, missedByNew(fop.TypeReg), t.failed(), t.done) {
+			blamed |= t.failed()
+		}
+		files[k].adopt(blamed, 0)
 		r.allowEarly(t.leases[0], &qs[k].Req, &reply.PostDir)
 	}
 	return c.change(ctx, r, &qs[0].Req)

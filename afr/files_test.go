@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/xlators/faults"
@@ -121,5 +122,38 @@ func TestRemoveFiles(t *testing.T) {
 			}
 		}
 		c.Close()
+	}
+}
+
+// A brick that goes offline before it has synced a file that was sent whole is blamed for the file's data, however the
+// file was sent. Without a failure no mark stays.
+func TestWholeFileIsMarkedUntilDurable(t *testing.T) {
+	for _, how := range []string{"alone", "in a batch", "by a migration"} {
+		for _, want := range []string{"", "client-2=1,1,0"} {
+			synctest.Test(t, func(t *testing.T) {
+				bs, qs := newBricks(t, 3), newFiles(0, 2)
+				c := bs.client(t, 1, nil)
+				defer c.Close()
+				c.links[2].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+					if op == fop.OpRelease && want != "" {
+						a.Err = syscall.ENOTCONN
+					}
+					return a
+				})
+				if how == "by a migration" {
+					qs[0].Caller.PID = -1
+				}
+				var err error
+				if how == "in a batch" {
+					_, err = c.Xlator.(*replicate).makeTogether(ctx, qs)
+				} else {
+					_, err = c.Mknod(ctx, qs[0])
+				}
+				time.Sleep(time.Minute)
+				if got := bs.marks(t, 0, qs[0].GFID); err != nil || got != want {
+					t.Errorf("%s: %v, marks %q, want %q", how, err, got, want)
+				}
+			})
+		}
 	}
 }

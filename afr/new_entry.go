@@ -66,17 +66,33 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if err := n.prepare(ctx); err != nil {
 		return nil, err
 	}
+	whole := r.beginWhole(n.mknod, n.at.lease)
+	defer whole.end()
 	send := sending(r, q, f, func(i int, q P) {
 		if mark != nil {
 			mark(q, n.firstMarks(i))
 		}
+		if mknod, ok := any(q).(*fop.MknodReq); ok {
+			whole.request(mknod)
+		}
 	})
-	reply, err := run(ctx, n.t, n.req, withinLimits(n.t, send, n.undoName, syscall.ENAMETOOLONG, syscall.EMLINK))
+	create := func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[*fop.EntryReply] {
+		answers := send(ctx, to, header)
+		for i := range answers.OK().Each {
+			whole.created(i, answers.Of(i))
+		}
+		return answers
+	}
+	reply, err := run(ctx, n.t, n.req, withinLimits(n.t, create, n.undoName, syscall.ENAMETOOLONG, syscall.EMLINK))
 	if err != nil {
 		return nil, n.undo(ctx, err)
 	}
 	n.t.tied = n.t.tied || n.before.wentBefore(reply)
-	n.blameMissed(ctx)
+	blamed := n.blameMissed(ctx)
+	whole.adopt(blamed, n.wrong)
+	if err := n.syncMigrated(ctx); err != nil {
+		return nil, err
+	}
 	r.allowEarly(n.at.lease, n.req, &reply.PostDir)
 	return reply, nil
 }
@@ -197,7 +213,8 @@ func (n *newEntry) wasLinked(ctx context.Context) bool {
 }
 
 // blameMissed blames the replicas that lack the inode after a fop that succeeded, or whose copy is not as it should be.
-func (n *newEntry) blameMissed(ctx context.Context) {
+// It returns those that a quorum now blames for lacking it.
+func (n *newEntry) blameMissed(ctx context.Context) (blamed set) {
 	r, t := n.r, n.t
 	// Marks that come with an inode call no client back. Distribution uses GFIDs again, and a client may remember which
 	// copies of the earlier inode were good. So the blame is stored once more (rebalanced replica 3, seed 13006320).
@@ -214,12 +231,16 @@ func (n *newEntry) blameMissed(ctx context.Context) {
 	if !r.group.Quorum.Met(blamers) || r.group.Quorum.Divides() {
 		blamers = t.done
 	}
-	r.leases.BlameNew(ctx, n.at.lease, n.gfid, missedByNew(n.made), missed, blamers)
+	blamed = n.before.lacking(t.absent())
+	if r.leases.BlameNew(ctx, n.at.lease, n.gfid, missedByNew(n.made), missed, blamers) {
+		blamed |= missed
+	}
 	t.markTie(ctx, n.gfid)
 	if n.req.ByProgram() && !n.links { // distribution's own requests may meet earlier inodes, with any mode
 		n.wrong |= t.inheritedOtherwise(n.wrong)
 	}
 	r.blameInherited(ctx, t, n.gfid, n.wrong)
+	return blamed
 }
 
 // undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about

@@ -8,13 +8,14 @@ import (
 )
 
 // ForNewFile makes the lease that a new file is created with: the request to create it carries lock and mark. parent
-// is the lease on the names of its directory. Then Adopt or Abandon must follow.
-func (t *Table) ForNewFile(in *Inode, parent *Lease) *Lease {
+// is the lease on the names of its directory. early asks for a write delegation too. Adopt or Abandon must follow.
+func (t *Table) ForNewFile(in *Inode, parent *Lease, early bool) *Lease {
 	l := &Lease{
 		in:          in,
 		owner:       t.NewOwner(),
 		dirty:       changelog.One(changelog.Data, changelog.Metadata),
 		connections: parent.connections,
+		askedEarly:  early,
 		lastUse:     time.Now(),
 	}
 	l.regions.synced = l.lastUse
@@ -24,9 +25,8 @@ func (t *Table) ForNewFile(in *Inode, parent *Lease) *Lease {
 }
 
 // Lock is the lock that the children grant with the new file.
-// early: programs may be answered early under it.
-func (l *Lease) Lock(domain string, early bool) *fop.Lock {
-	return &fop.Lock{Domain: domain, Owner: l.owner, Early: early}
+func (l *Lease) Lock(domain string) *fop.Lock {
+	return &fop.Lock{Domain: domain, Owner: l.owner, Early: l.askedEarly}
 }
 
 // Dirty is the mark that they store with it.
@@ -46,11 +46,14 @@ func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 // Adopt puts the lease of a new file into its slot. blamed are the children that lack the file, as a quorum has noted.
 // Those in wrong have it with other attributes, and are blamed for these.
 func (t *Table) Adopt(l *Lease, blamed, wrong set) {
-	l.complete, l.alike = l.granted, l.granted == t.group.All() && wrong == 0
-	l.good = [3]set{l.granted, l.granted, l.granted}
+	good := l.granted &^ blamed // a brick that fails one file of a batch is blamed for them all
+	l.complete, l.alike = good, good == t.group.All() && wrong == 0
+	l.good = [3]set{good, good, good}
 	l.good[changelog.Metadata] &^= wrong
 	l.blamed = [3]set{blamed, blamed, 0}
-	t.noteEarly(l, l.grantedEarly)
+	if l.askedEarly { // otherwise the first change that wants a delegation may ask at once
+		t.noteEarly(l, l.grantedEarly)
+	}
 	s := &l.in.contents
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()

@@ -56,6 +56,7 @@ type Lease struct {
 	granted set // children that granted the lock
 	// grantedEarly, of granted: children that call this client back before another one sees the inode.
 	grantedEarly set
+	askedEarly   bool   // for a new file: its creation asked for that
 	yields       uint64 // Inode.yields before the children were asked
 	// connections are those of the replicas.View before. If a child's has changed, the lock is lost there.
 	connections [changelog.MaxReplicas]uint64

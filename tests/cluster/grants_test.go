@@ -18,7 +18,7 @@ func takeAllSpace(dir string) {
 		if err != nil {
 			continue
 		}
-		for off, n := int64(0), int64(1<<30); n >= 64<<10; n /= 2 {
+		for off, n := int64(0), int64(1<<30); n >= 4096; n /= 2 {
 			if syscall.Fallocate(int(f.Fd()), 0, off, n) == nil {
 				off += n
 			}

@@ -135,6 +135,44 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
+// TestJournalWithoutData: a brick loses power when its journal has some new small files, but their data is not on its
+// disk. The empty copies are healed, whether or not the client survives.
+func TestJournalWithoutData(t *testing.T) {
+	for _, client := range []string{"survives", "dies"} {
+		t.Run(client, func(t *testing.T) {
+			t.Parallel()
+			lay := replica3
+			lay.heals = true
+			c := start(t, lay)
+			c.must("volume", "set", "v", "cluster.post-op-delay-secs", "5") // no sync before the power fails
+			m, data := c.mount(""), rubbish(1, 4096)
+			c.sh("mkdir %s/d", m.dir)
+			const files = 100
+			for i := range files {
+				if err := os.WriteFile(m.path(fmt.Sprint("d/", i)), data, 0o644); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			c.sh("ls %s/d && touch %s/x && sync %[2]s/x", m.dir, c.disks[0]) // writes the log, but not their data
+			var dying []*mounted
+			if client == "dies" {
+				dying = append(dying, m)
+			}
+			restore := c.cutPower(dying, 0)
+			if c.sh("find %s/d -type f -empty", c.bricks[0]) == "" {
+				t.Error("the brick has lost no data, so the test shows nothing")
+			}
+			restore()
+			c.waitOnline()
+			c.waitFor(time.Minute, c.unclean)
+			for i := range files {
+				sameContent(t, fmt.Sprint(c.bricks[0], "/d/", i), data)
+			}
+		})
+	}
+}
+
 // TestAllLosePower: bricks that lose power together do not wait for each other, and have what
 // was synced.
 func TestAllLosePower(t *testing.T) {

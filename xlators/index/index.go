@@ -317,8 +317,14 @@ func (x *Index) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 }
 
 // marked does a creation with a mark: make, with the links that mark needs around it.
-func marked[R any](x *Index, g fop.GFID, mark []fop.Xattr, make func() (R, error)) (R, error) {
+func marked[R any](x *Index, by *fop.Caller, g fop.GFID, mark []fop.Xattr, make func() (R, error)) (R, error) {
 	began, err := x.begin(g, mark)
+	if fop.IsFull(err) && by != nil && by.Granted { // its grant is released further down, too late for these links
+		err = x.ballast.Retry(func() (err error) {
+			began, err = x.begin(g, mark)
+			return err
+		})
+	}
 	if err != nil {
 		var none R
 		return none, err
@@ -348,22 +354,22 @@ func (x *Index) abandon(began [sets]bool, g fop.GFID) {
 
 // Create implements xlator.Entries.
 func (x *Index) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	return marked(x, q.GFID, q.Mark, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) })
+	return marked(x, q.Caller, q.GFID, q.Mark, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) })
 }
 
 // Mkdir implements xlator.Entries.
 func (x *Index) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	return marked(x, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
+	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
 }
 
 // Mknod implements xlator.Entries.
 func (x *Index) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return marked(x, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mknod(ctx, q) })
+	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mknod(ctx, q) })
 }
 
 // Symlink implements xlator.Entries.
 func (x *Index) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return marked(x, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
+	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
 }
 
 // List returns up to max inodes of a set, in no order, from cursor on, and the cursor that continues. 0 is the

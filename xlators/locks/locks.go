@@ -105,16 +105,7 @@ func (l *locks) Watch(f func(xlator.Event)) {
 // Create registers the lock before the child makes the inode. No other client knows the GFID yet, so nothing can
 // conflict.
 func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	var held *lock
-	if q.Lock != nil {
-		held = &lock{domain: q.Lock.Domain, owner: owner{q.Caller.Client, q.Lock.Owner}, typ: fop.LkWrite,
-			end: infinity, mark: dirtyOf(q.Mark)}
-		s := l.shard(q.GFID)
-		s.mu.Lock()
-		in := s.get(q.GFID)
-		in.granted = append(in.granted, held)
-		s.mu.Unlock()
-	}
+	held := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark)
 	r, err := l.Child.Create(ctx, q)
 	if err != nil {
 		if held != nil {
@@ -124,6 +115,21 @@ func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 	}
 	r.File = l.newFile(&q.Req, q.GFID, r.File)
 	return r, nil
+}
+
+// lockNew grants the lock that the creator of inode g asks for, or returns nil if it asks for none.
+func (l *locks) lockNew(q *fop.Req, g fop.GFID, want *fop.Lock, marks []fop.Xattr) *lock {
+	if want == nil {
+		return nil
+	}
+	held := &lock{domain: want.Domain, owner: owner{q.Caller.Client, want.Owner}, typ: fop.LkWrite, end: infinity,
+		mark: dirtyOf(marks)}
+	s := l.shard(g)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.get(g)
+	in.granted = append(in.granted, held)
+	return held
 }
 
 func (l *locks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {

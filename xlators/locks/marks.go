@@ -3,6 +3,7 @@ package locks
 import (
 	"context"
 	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -127,6 +128,16 @@ func (l *locks) addLateMarks(ctx context.Context, q *fop.Req, g fop.GFID, given 
 }
 
 func (l *locks) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	if q.Lock != nil && q.Copy == nil { // it could link an inode that somebody else has locked
+		return nil, syscall.EINVAL
+	}
+	if held := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark); held != nil {
+		r, err := l.Child.Mknod(ctx, q)
+		if err != nil {
+			l.drop(q.GFID, held)
+		}
+		return r, err
+	}
 	return l.makeMarked(ctx, &q.Req, q.GFID, q.Mark, func(marks []fop.Xattr) (*fop.EntryReply, error) {
 		marked := *q
 		marked.Mark = marks

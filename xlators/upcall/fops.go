@@ -184,7 +184,13 @@ func (x *Upcall) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, e
 }
 
 func (x *Upcall) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Mknod(ctx, q) })
+	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) {
+		r, err := x.Child.Mknod(ctx, q)
+		if err == nil && q.Lock != nil {
+			x.keepers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
+		}
+		return r, err
+	})
 }
 
 func (x *Upcall) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {

@@ -2,7 +2,7 @@ package writebehind
 
 import "slices"
 
-// A new file has no lease at first, and a small one that is made in one request gets none. So no brick calls back about
+// A new file has no delegation at first, and a small one that is sent whole gets none. So no brick calls back about
 // it, and after "cp a b; chmod +x b" another client could see b with its old mode. But other clients find the file only
 // through its directory. So the directory's callback waits for the whole queue of such a file, which is called fresh.
 
