@@ -45,8 +45,9 @@ func (o *Options) named(make xlator.New) xlator.New {
 // types returns the translators that a mount knows. All graphs that it has in the course of
 // time count into its statistics; conns follows this one's connections.
 func (o *Options) types(conns *connections) map[string]xlator.New {
+	toBrick := client.Reporting(client.New(o.resolve, o.toBricks), &o.closeWaits)
 	return map[string]xlator.New{
-		"protocol/client":          conns.watch(o.named(client.New(o.resolve, o.toBricks))),
+		"protocol/client":          conns.watch(o.named(toBrick)),
 		"cluster/replicate":        afr.New,
 		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,

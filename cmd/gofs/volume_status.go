@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -313,14 +314,15 @@ func human(n uint64) string {
 
 func (c *cli) printClients(v *mgmt.VolumeProcesses) {
 	const short = "----------------------------------------------"
-	const row = "%-48s %15s %15s %15s\n"
+	const row = "%-48s %15s %15s %15s %15s\n"
 	fmt.Fprintf(c.stdout, "Client connections for volume %s\n%s\n", v.Name, short)
 	for _, b := range v.Bricks {
 		fmt.Fprintf(c.stdout, "Brick : %s:%s\nClients connected : %d\n", b.Host, b.Path, len(b.Clients))
-		fmt.Fprintf(c.stdout, row, "Hostname", "BytesRead", "BytesWritten", "OpVersion")
-		fmt.Fprintf(c.stdout, row, "--------", "---------", "------------", "---------")
+		fmt.Fprintf(c.stdout, row, "Hostname", "BytesRead", "BytesWritten", "OpVersion", "Mode")
+		fmt.Fprintf(c.stdout, row, "--------", "---------", "------------", "---------", "----")
 		for _, cl := range b.Clients {
-			fmt.Fprintf(c.stdout, row, cl.Addr, fmt.Sprint(cl.Read), fmt.Sprint(cl.Wrote), "100000")
+			fmt.Fprintf(c.stdout, row, cl.Addr, fmt.Sprint(cl.Read), fmt.Sprint(cl.Wrote), "100000",
+				cmp.Or(cl.Mode, "-"))
 		}
 		fmt.Fprintln(c.stdout, short)
 	}
@@ -399,6 +401,9 @@ func brickXML(x *xmlText, b *mgmt.BrickState, show string) {
 			x.leaf("bytesRead", cl.Read)
 			x.leaf("bytesWrite", cl.Wrote)
 			x.leaf("opVersion", 100000)
+			if cl.Mode != "" {
+				x.leaf("mode", cl.Mode)
+			}
 			x.close("client")
 		}
 		x.close("clientsStatus")

@@ -213,6 +213,18 @@ func NewDialer(dial Dialer) xlator.New {
 	}
 }
 
+// Reporting wraps New for a mount, whose clients keep the bricks informed of its mode for volume status. A change of
+// closeWaits reaches them within a second.
+func Reporting(make xlator.New, closeWaits *atomic.Bool) xlator.New {
+	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+		x, err := make(env, opts, subvols)
+		if c, ok := x.(*client); ok {
+			c.closeWaits.Store(closeWaits)
+		}
+		return x, err
+	}
+}
+
 // client is the translator.
 //
 // Lock order: mu before locks.mu. eventMu is held while watchers are told.
@@ -228,6 +240,8 @@ type client struct {
 	ejected      atomic.Bool // the brick must write to its disk before it is used again
 	pool         xlator.Pool
 	watchers     xlator.Watchers
+
+	closeWaits atomic.Pointer[atomic.Bool] // see Reporting; nil unless the process is a mount
 
 	eventMu sync.Mutex
 	up      uint64 // the session that ChildUp was told of; 0: ChildDown

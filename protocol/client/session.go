@@ -287,7 +287,7 @@ func (s *session) watch() {
 	e := &examiner{s: s, ctx: ctx}
 	defer e.wg.Wait()
 	defer cancel()
-	for {
+	for told := s.reportMode(0); ; told = s.reportMode(told) {
 		select {
 		case <-s.dead:
 			return
@@ -304,6 +304,24 @@ func (s *session) watch() {
 			}
 		}
 	}
+}
+
+// reportMode returns the mount's mode, and sends it to the brick if it differs from what the brick was last told.
+func (s *session) reportMode(told wire.Mode) wire.Mode {
+	closeWaits := s.c.closeWaits.Load()
+	if closeWaits == nil {
+		return told
+	}
+	mode := wire.WriteBack
+	if closeWaits.Load() {
+		mode = wire.CloseWaits
+	}
+	if mode != told {
+		head := s.c.pool.Get(wire.HeaderSize)
+		head.B = wire.Statuses.Append(head.B, &wire.Status{Mode: mode})
+		s.w.Post(wire.Header{Kind: wire.KindPing}, head)
+	}
+	return mode
 }
 
 func text(msg *xlator.Buf) string {

@@ -48,6 +48,7 @@ type ClientInfo struct {
 	Read  uint64 `json:"read"`            // bytes received from it
 	Wrote uint64 `json:"wrote"`           // bytes sent to it
 	Mount bool   `json:"mount,omitempty"` // it is a mount, and no healer or rebalance
+	Mode  string `json:"mode,omitempty"`  // of a mount: write-back or close-waits
 }
 
 // SocketName is the name, in the run directory, of the daemon's socket.

@@ -34,6 +34,7 @@ type conn struct {
 	since time.Time
 	gone  chan struct{} // cleaned up
 	final atomic.Bool   // the client is not expected to come again, or may not
+	mode  atomic.Uint32 // the wire.Mode that it last reported
 
 	ctx    context.Context // of its calls
 	cancel context.CancelFunc
@@ -163,6 +164,7 @@ func (c *conn) read() error {
 		case wire.KindCancel:
 			c.cancelCall(h.ID)
 		case wire.KindPing:
+			err = c.noteStatus(msg)
 		case wire.KindBye:
 			c.final.Store(true)
 			err = errors.New("the client closed the session")
@@ -174,6 +176,18 @@ func (c *conn) read() error {
 			return err
 		}
 	}
+}
+
+// noteStatus records the status in a ping's message, if it has one.
+func (c *conn) noteStatus(msg *xlator.Buf) error {
+	if msg == nil {
+		return nil
+	}
+	s, err := wire.Statuses.Parse(msg.B)
+	if err == nil {
+		c.mode.Store(uint32(s.Mode))
+	}
+	return err
 }
 
 // dispatch starts the call of one request frame. It owns msg.
@@ -448,6 +462,6 @@ func (c *conn) info() ClientInfo {
 	defer c.mu.Unlock()
 	return ClientInfo{Client: c.id, Name: c.hello.ClientName, Addr: c.from.Addr.String(), Since: c.since,
 		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), OpVersion: c.hello.OpVersion, Mount: c.hello.Mount != 0,
-		Graph:   c.hello.Graph,
+		Graph: c.hello.Graph, Mode: wire.Mode(c.mode.Load()).String(),
 		Handles: len(c.handles), InFlight: c.inFlight + c.waiting}
 }

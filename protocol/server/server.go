@@ -208,6 +208,7 @@ type ClientInfo struct {
 	OpVersion uint32
 	Graph     uint64 // wire.Hello's
 	Mount     bool   // the client is a mount
+	Mode      string // of a mount: see wire.Mode
 	Handles   int    // open files and directories
 	InFlight  int    // calls being done
 }

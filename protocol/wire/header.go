@@ -44,7 +44,7 @@ const (
 	KindReply           //
 	KindCancel          // the caller of id no longer waits
 	KindEvent           // server to client
-	KindPing            // alive
+	KindPing            // alive; a client's may carry a Status
 	KindBye             // the sender closes; the message is a sentence that says why
 	kindEnd
 )

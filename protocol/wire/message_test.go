@@ -55,6 +55,7 @@ func halves() (out []half) {
 			CopyFileRange),
 		pair("Rchecksum", Rchecksum), pair("Readdirp", Readdirp), pair("Fsyncdir", Fsyncdir),
 		{halfOf("Hello", Hellos), halfOf("HelloReply", HelloReplies), halfOf("Event", Events)},
+		{halfOf("Status", Statuses)},
 	} {
 		out = append(out, p...)
 	}

@@ -24,10 +24,36 @@ type HelloReply struct {
 	Reason  string
 }
 
-// Hellos, HelloReplies and Events are the messages that are not fops.
+// Status is what a mount reports about itself, in a Ping frame, when it connects and whenever that changes.
+type Status struct {
+	Mode Mode
+}
+
+// Mode says whether a mount's close and namespace operations wait for the bricks. Zero means that it is not known.
+type Mode uint32
+
+// The modes of a mount.
+const (
+	WriteBack Mode = iota + 1
+	CloseWaits
+)
+
+// String returns the mode as volume status shows it, or "" if it is not known.
+func (m Mode) String() string {
+	switch m {
+	case WriteBack:
+		return "write-back"
+	case CloseWaits:
+		return "close-waits"
+	}
+	return ""
+}
+
+// Hellos, HelloReplies, Statuses and Events are the messages that are not fops.
 var (
 	Hellos       = Codec[Hello]{hello}
 	HelloReplies = Codec[HelloReply]{helloReply}
+	Statuses     = Codec[Status]{status}
 	Events       = Codec[xlator.Event]{event}
 )
 
@@ -48,6 +74,8 @@ func helloReply(m *message, h *HelloReply) {
 	number(m, 1, &h.Version)
 	m.text(3, &h.Reason)
 }
+
+func status(m *message, s *Status) { number(m, 1, &s.Mode) }
 
 func event(m *message, e *xlator.Event) {
 	number(m, 1, &e.Kind)

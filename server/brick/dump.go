@@ -87,7 +87,8 @@ func connection(brick string, c *server.Connection, fds bool) mgmt.Connection {
 }
 
 func clientInfo(c *server.ClientInfo) mgmt.ClientInfo {
-	return mgmt.ClientInfo{Addr: c.Addr, Name: c.Name, Read: c.BytesIn, Wrote: c.BytesOut, Mount: c.Mount}
+	return mgmt.ClientInfo{Addr: c.Addr, Name: c.Name, Read: c.BytesIn, Wrote: c.BytesOut, Mount: c.Mount,
+		Mode: c.Mode}
 }
 
 // dump writes the brick's state to a file and returns its name.
