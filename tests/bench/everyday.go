@@ -13,7 +13,7 @@ import (
 // everydaySteps are what single programs do all day long. amount scales how much each does.
 func everydaySteps(prefix string, amount int) []step {
 	line := []byte(strings.Repeat("a line of a log ", 6) + "\n")
-	return []step{
+	steps := []step{
 		{name: prefix + "writes of 512 bytes", unit: "writes/s", run: pieces("pieces", 0, block[:512], 20*amount)},
 		{name: prefix + "lines appended", unit: "lines/s", run: pieces("log", os.O_APPEND, line, 10*amount)},
 		{name: prefix + "two logs at once", unit: "lines/s", run: twoLogs(line, 5*amount)},
@@ -21,6 +21,10 @@ func everydaySteps(prefix string, amount int) []step {
 		{name: prefix + "one program creates", unit: "files/s", run: times(2*amount, createAlone)},
 		{name: prefix + "sqlite commits", unit: "commits/s", run: times(3*amount/10, commits)},
 	}
+	for i := range steps {
+		steps[i].writes = true
+	}
+	return steps
 }
 
 // times returns the run of a step that repeats its work n times.
@@ -83,9 +87,7 @@ func replaceFile(dir string, n int) error {
 			return err
 		}
 	}
-	// Hundreds of renames may still be on their way, one behind the other. The next row would pay for them.
-	_, err := os.ReadDir(dir)
-	return err
+	return nil
 }
 
 func createAlone(dir string, n int) error {

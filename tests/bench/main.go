@@ -4,7 +4,7 @@
 // Bricks are XFS on loop devices whose images lie in memory. Every system runs in a network and mount namespace of its
 // own making, on addresses that exist only there. Volumes are replica 2 arbiter 1.
 //
-//	go run ./tests/bench [-rounds 3] [-only REGEXP] [-systems xfs,gluster,gofs] [-json FILE] [-large MIB] [-names N]
+//	go run ./tests/bench [-rounds 3] [-only REGEXP] [-systems gluster,gofs] [-json FILE] [-large MIB] [-names N]
 //
 // A full run also replaces the chart and the table of docs/benchmarks.md. To do only that, from a saved run:
 //
@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	defaultSystems = "xfs,gluster,gofs"
+	defaultSystems = "xfs,gluster,gofs,never"
 	defaultBinary  = "bin/gofs"
 )
 
@@ -49,7 +49,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
 	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
 	flag.StringVar(&o.systems, "systems", defaultSystems,
-		"which of xfs, gluster, tuned, gofs, writeback, strict, plain, tls, in order")
+		"which of xfs, gluster, tuned, gofs, never, writeback, strict, plain, tls, in order")
 	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
 	flag.StringVar(&o.docs, "docs", "docs", "the directory whose chart and table a full run replaces")
 	flag.StringVar(&o.gofs, "gofs", defaultBinary, "the gofs binary")

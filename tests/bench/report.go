@@ -126,16 +126,20 @@ func (r report) caption() string {
 // table returns the results in Markdown.
 func (r report) table() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s\n\n| Workload | Unit | Local XFS | GlusterFS %s | gofs | gofs / GlusterFS |\n",
-		r.caption(), r.Gluster)
-	b.WriteString("|---|---|--:|--:|--:|--:|\n")
+	fmt.Fprintf(&b, "\n%s\n\n| Workload | Unit | Local XFS | GlusterFS %s | gofs | gofs / GlusterFS |"+
+		" gofs, `write-back never` | never / GlusterFS |\n", r.caption(), r.Gluster)
+	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, row := range r.Rows {
 		unit, xfs := row.Unit, withCommas(row.Median["xfs"])
 		if !row.isRate() {
 			unit, xfs = unit+" (less is better)", ""
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", row.Workload, unit, xfs,
-			withCommas(row.Median["gluster"]), withCommas(row.Median["gofs"]), formatRatio(row.ratio()))
+		never := "not measured |"
+		if v := row.Median["never"]; v > 0 {
+			never = withCommas(v) + " | " + formatRatio(v/row.Median["gluster"])
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", row.Workload, unit, xfs,
+			withCommas(row.Median["gluster"]), withCommas(row.Median["gofs"]), formatRatio(row.ratio()), never)
 	}
 	return b.String() + "\n"
 }

@@ -15,11 +15,12 @@ const docsDir = "../../docs"
 
 // sampleReport has a workload that gofs wins four to one, one that it loses by as much, and a row that is not a rate.
 func sampleReport() report {
-	theirs, ours := &gluster{}, &gofsSystem{}
-	res := newResults([]system{theirs, ours})
+	theirs, ours, never := &gluster{}, &gofsSystem{}, &gofsSystem{variant: "never"}
+	res := newResults([]system{theirs, ours, never})
 	for _, noise := range []float64{900, 0, -100} {
 		res.add(theirs, "small: a & b", 1000, "files/s")
 		res.add(ours, "small: a & b", 4000+noise, "files/s")
+		res.add(never, "small: a & b", 2000, "files/s")
 		res.add(theirs, "small: shared", 1000, "files/s")
 		res.add(ours, "small: shared", 250+noise, "files/s")
 		res.add(theirs, "memory", 200, "MiB")
@@ -62,7 +63,8 @@ func TestChartShowsLossesLikeWins(t *testing.T) {
 
 func TestTable(t *testing.T) {
 	table := sampleReport().table()
-	for _, want := range []string{"0123abcd", "| 1,000 | 4,000 | 4.0 |", "| 250 | 0.25 |", "MiB (less is better)"} {
+	for _, want := range []string{"0123abcd", "| 1,000 | 4,000 | 4.0 | 2,000 | 2.0 |", "| 250 | 0.25 |",
+		"MiB (less is better)"} {
 		if !strings.Contains(table, want) {
 			t.Errorf("the table lacks %q:%s", want, table)
 		}

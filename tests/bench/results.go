@@ -55,14 +55,14 @@ func (r *results) print(w io.Writer) {
 	for _, s := range r.systems {
 		fmt.Fprintf(w, " %12s", s)
 	}
-	fmt.Fprintf(w, "  %-8s %10s %10s\n", "unit", "gofs/glus.", "tls/plain")
+	fmt.Fprintf(w, "  %-8s %10s %11s %10s\n", "unit", "gofs/glus.", "never/glus.", "tls/plain")
 	for _, row := range r.rows {
 		fmt.Fprintf(w, "%-34s", row)
 		for _, s := range r.systems {
 			fmt.Fprintf(w, " %12.1f", median(r.values[row][s]))
 		}
-		fmt.Fprintf(w, "  %-8s %10s %10s\n", r.unit[row], r.ratio(row, "gofs", "gluster"),
-			r.ratio(row, "tls", "plain"))
+		fmt.Fprintf(w, "  %-8s %10s %11s %10s\n", r.unit[row], r.ratio(row, "gofs", "gluster"),
+			r.ratio(row, "never", "gluster"), r.ratio(row, "tls", "plain"))
 	}
 }
 

@@ -92,6 +92,8 @@ func newSystem(name, bin string) (system, error) {
 		return &gluster{tuned: name == "tuned"}, nil
 	case "gofs":
 		return &gofsSystem{bin: bin}, nil
+	case "never":
+		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
 	case "writeback":
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back always"}, nil
 	case "strict":

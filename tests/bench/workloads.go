@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // A step is one measured workload. Its result is a rate (more is better).
@@ -17,6 +19,8 @@ type step struct {
 	name string
 	unit string
 	cold bool // remount before
+	// writes adds a syncfs(2) to the step's time, so that it includes sending whatever the client has buffered.
+	writes bool
 	// run returns how much it did. Its time is taken, unless rated is set: then it returns the rate.
 	run   func(dir string) (amount float64, err error)
 	rated bool
@@ -35,29 +39,29 @@ const (
 	threads   = 4
 	perThread = 1000
 	perDir    = 100
-	treeFiles = 5000
+	treeFiles = 3000
 	farFiles  = 1000
 )
 
 var groups = []group{
 	{steps: []step{
-		{name: "small: create 4 KiB", unit: "files/s", run: small(createSmall)},
+		{name: "small: create 4 KiB", unit: "files/s", writes: true, run: small(createSmall)},
 		{name: "small: cold stat", unit: "files/s", cold: true, run: small(statSmall)},
 		{name: "small: cold read", unit: "files/s", cold: true, run: small(readSmall)},
 		{name: "small: ls -l", unit: "files/s", cold: true, run: listSmall},
-		{name: "small: rename", unit: "files/s", run: small(renameSmall)},
-		{name: "small: unlink", unit: "files/s", run: small(unlinkSmall)},
+		{name: "small: rename", unit: "files/s", writes: true, run: small(renameSmall)},
+		{name: "small: unlink", unit: "files/s", writes: true, run: small(unlinkSmall)},
 	}},
 	{prepare: makeTar(treeFiles), steps: treeSteps("tree: ", treeFiles)},
 	{steps: append(everydaySteps("everyday: ", 1000),
-		step{name: "everyday: two clients in turns", unit: "files/s", both: takeTurns})},
+		step{name: "everyday: two clients in turns", unit: "files/s", writes: true, both: takeTurns})},
 	{steps: []step{
 		{name: "fio: 1 MiB sequential write", unit: "MiB/s", rated: true, run: fio("write", 1024, 1,
 			"--bs=1m --size=512m --end_fsync=1")},
 		{name: "fio: 1 MiB sequential read", unit: "MiB/s", rated: true, cold: true,
 			run: fio("read", 1024, 1, "--bs=1m --size=512m")},
 		{name: "fio: 4 KiB random write", unit: "KiB/s", rated: true, run: fio("randwrite", 1, 4,
-			"--bs=4k --size=64m --runtime=5 --time_based")},
+			"--bs=4k --size=64m --runtime=5 --time_based --end_fsync=1")},
 		{name: "fio: 4 KiB random read", unit: "KiB/s", rated: true, cold: true,
 			run: fio("randread", 1, 4, "--bs=4k --size=64m --runtime=5 --time_based")},
 		{name: "fio: 4 KiB write+fsync", unit: "KiB/s", rated: true, run: fio("write", 1, 1,
@@ -75,10 +79,11 @@ func treeSteps(prefix string, files int) []step {
 			return float64(files), shell(root, command)
 		}}
 	}
+	writing := func(s step) step { s.writes = true; return s }
 	cold := func(s step) step { s.cold = true; return s }
 	return []step{
-		on("untar", "mkdir TREE && tar -xf TAR -C TREE"),
-		on("cp -a", "cp -a TREE copy"),
+		writing(on("untar", "mkdir TREE && tar -xf TAR -C TREE")),
+		writing(on("cp -a", "cp -a TREE copy")),
 		cold(on("ls -lR", "ls -lR TREE")),
 		cold(on("find", "find TREE -type f -size +1k | wc -l")),
 		on("find again", "find TREE -type f -size +1k | wc -l"),
@@ -87,7 +92,7 @@ func treeSteps(prefix string, files int) []step {
 		on("git status again", "cd TREE && git status"),
 		cold(on("grep -r", "grep -r --exclude-dir=.git 'file 77$' TREE")),
 		on("grep -r again", "grep -r --exclude-dir=.git 'file 77$' TREE"),
-		on("rm -rf", "rm -rf copy"),
+		writing(on("rm -rf", "rm -rf copy")),
 	}
 }
 
@@ -125,6 +130,9 @@ func runGroup(s system, g group, profile string, res *results) error {
 		before := costOf(s) // first, or reading /proc would count as the row's time
 		start := time.Now()
 		amount, err := run(s.dir())
+		if err == nil && w.writes {
+			err = syncFS(s.dir())
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
@@ -143,6 +151,15 @@ func runGroup(s system, g group, profile string, res *results) error {
 		fmt.Fprintln(os.Stderr)
 	}
 	return nil
+}
+
+func syncFS(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
 }
 
 // remountAndWait mounts anew, and waits until the old mount's processes have ended. They would share the processors
