@@ -50,11 +50,12 @@ RUNNER   = GOFS_TESTED=$(abspath $(or $(GOFS_TESTED),$(BIN))) $(GO) run ./tests/
 test: deps-test build $(if $(DIRS),,lint)
 	GOFS_TIER=test $(RUNNER) $(DIRS)
 
-# Tests have no network, so the packaging tool is fetched first. A plain "go build" uses cgo, and a brick must be able to
-# confine itself in such a build too.
+# Tests have no network, so the packaging tool and the test machines' software are fetched first. A plain "go build" uses
+# cgo, and a brick must be able to confine itself in such a build too.
 TEST = $(GO) test -count=1 -timeout 25m
 test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(GO) -C dist/package tool nfpm --version >/dev/null
+	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh && $(GO) -C csi mod download)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 

@@ -27,6 +27,7 @@ setfacl          acl                      acl                            test
 chromedriver     chromium-driver          chromedriver                   test-all
 chromium         chromium                 chromium                       test-all
 dbench           dbench                   dbench                         test
+debootstrap      debootstrap              debootstrap                    test-all
 exportfs         nfs-kernel-server        nfs-utils                      test-all
 ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all
 gcc              gcc                      gcc                            test-all

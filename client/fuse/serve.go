@@ -121,6 +121,9 @@ func refusePoll(dir string) {
 	unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 }
 
+// Dev returns the device number of the mounted filesystem, or 0 if it is not known.
+func (m *Mount) Dev() uint64 { return m.dev }
+
 // File returns the kernel's end of the mount: as long as a process has it open, another one can take the mount up. See
 // Bridge.Resume.
 func (m *Mount) File() *os.File { return m.device.file }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/internal/utab"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -221,7 +222,7 @@ func mountedHere(dir string) (line []string) {
 	if err != nil {
 		return nil
 	}
-	escaped := strings.NewReplacer("\\", `\134`, " ", `\040`, "\t", `\011`, "\n", `\012`).Replace(dir)
+	escaped := utab.Escape(dir)
 	for l := range strings.Lines(string(table)) {
 		f := strings.Fields(l)
 		if len(f) > 3 && f[1] == escaped {

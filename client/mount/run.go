@@ -60,6 +60,7 @@ func Run(ctx context.Context, o *Options) error {
 			return err
 		}
 	}
+	o.markNetwork()
 	if o.Foreground {
 		return o.serve(ctx, func() {})
 	}
@@ -158,6 +159,7 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 		}
 	})()
 	o.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers = true, m.HasBarriers() })
+	ended := o.prepareForShutdown(m.Dev(), log)
 	log.Info("mounted", "source", o.Source, "mountpoint", o.MountPoint)
 	ready()
 	if o.supervised != nil {
@@ -167,7 +169,9 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 		defer wg.Wait()
 		defer stay()
 	}
-	if m.Wait() {
+	left := m.Wait()
+	ended()
+	if left {
 		return &Exit{handOver, ""}
 	}
 	b.Drain()

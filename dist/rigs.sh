@@ -1,0 +1,60 @@
+#!/bin/sh
+# rigs.sh [debian] [kubernetes] [sidecars] downloads and builds what tests/rigs needs, by default all three. The tests
+# cannot do it themselves, because they have no network.
+#
+# The first run takes about ten minutes. The results (1.5 GB) are kept in ~/.cache/gofs, which all working trees share
+# and which is safe to delete, and are linked from bin/rigs.
+set -eu
+cd "$(dirname "$0")/.."
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/gofs
+
+debian_release=bookworm
+debian_packages=systemd,systemd-sysv,libpam-systemd,dbus,ifupdown,iproute2,fuse3,xfsprogs,procps,logrotate,openssl
+debian_packages=$debian_packages,containerd,runc,containernetworking-plugins,iptables,busybox-static,buildah
+conda_packages="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0"
+
+# The root filesystem of the machines. The mount namespace keeps an interrupted run from leaving /proc mounted in it.
+debian() {
+	unshare --mount debootstrap --variant=minbase --include="$debian_packages" "$debian_release" "$1"
+	rm "$1"/var/cache/apt/archives/*.deb
+}
+
+kubernetes() {
+	if ! command -v micromamba; then
+		echo "Kubernetes comes from conda-forge; install micromamba and try again" && exit 1
+	fi
+	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge $conda_packages
+}
+
+# The chart's sidecar programs, compiled without optimization to save time, and the definitions of snapshot resources.
+sidecars() {
+	CGO_ENABLED=0 go -C dist/sidecars build -gcflags='all=-N -l -dwarf=false' -ldflags=-s -o "$1/" tool
+	client=$(go -C dist/sidecars list -m -f '{{.Dir}}' github.com/kubernetes-csi/external-snapshotter/client/v8)
+	install -D -m 0644 -t "$1/crd" "$client"/config/crd/snapshot.*.yaml
+}
+
+# prepare PART INPUTS calls the function PART, unless the cache already has its result for these inputs.
+prepare() (
+	dir=$cache/$1-$(echo "$2" | sha256sum | cut -c-12)
+	exec 9>"$dir.lock"
+	flock 9
+	if [ ! -e "$dir.done" ]; then
+		echo "rigs: preparing $dir" >&2
+		rm -rf "$dir"
+		trap '[ -e "$dir.done" ] || tail "$dir.log" >&2' EXIT
+		("$1" "$dir") >"$dir.log" 2>&1
+		touch "$dir.done"
+	fi
+	ln -sfn "$dir" "bin/rigs/$1"
+)
+
+mkdir -p "$cache" bin/rigs
+[ $# -gt 0 ] || set -- debian kubernetes sidecars
+for part; do
+	case $part in
+	debian) prepare debian "$debian_release $debian_packages" ;;
+	kubernetes) prepare kubernetes "$conda_packages" ;;
+	sidecars) prepare sidecars "$(cat dist/sidecars/go.mod)" ;;
+	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars]" >&2 && exit 2 ;;
+	esac
+done
