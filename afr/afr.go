@@ -85,6 +85,10 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 	case xlator.ChildUp, xlator.ChildDown:
 		r.group.Follow(i, e)
 		r.leases.Wake()
+	case xlator.Rollback: // a data brick that is online has kept the changes, or has already reported that it has not
+		if storing := r.group.Storing(); storing.Has(i) && r.group.View().Up&storing == 0 {
+			r.group.Tell(e)
+		}
 	case xlator.ChildSlow:
 		r.childSlow(i, e.Reason)
 	case xlator.Contention:

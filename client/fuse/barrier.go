@@ -25,7 +25,7 @@ import (
 
 // syncFS is syncfs(2). It has the bricks flush their disks, unless this mount has changed nothing since the last time.
 func (b *Bridge) syncFS() error {
-	changes := b.nodes.clock.Load()
+	began, changes := time.Now(), b.nodes.clock.Load()
 	if err := b.journal.await(); err != nil {
 		return err
 	}
@@ -34,6 +34,7 @@ func (b *Bridge) syncFS() error {
 			return err
 		}
 		b.synced.Store(changes)
+		b.syncedAt.Store(began.UnixNano())
 	}
 	if losses := b.losses.count.Load(); b.syncedLosses.Swap(losses) != losses {
 		return unix.EIO

@@ -217,6 +217,9 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		b.log.Warn("the setuid bit may not have been cleared after a write",
 			"gfid", h.node.gfid.String(), "reason", err)
 	}
+	if (h.flags|q.Flags)&syscall.O_DSYNC == 0 {
+		h.node.noteUnsynced()
+	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
 		h.node.grew(in.Offset + uint64(r.N))
@@ -333,7 +336,11 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
+	unsynced := h.node.unsynced.Load()
 	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
+	if err == nil {
+		h.node.unsynced.CompareAndSwap(unsynced, 0)
+	}
 	if e := b.losses.tellThrough(h); e != 0 {
 		return gofuse.Status(e)
 	}
@@ -396,6 +403,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	if err != nil {
 		return 0, status(err)
 	}
+	dst.node.noteUnsynced()
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

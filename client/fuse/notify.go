@@ -120,7 +120,10 @@ func (q *noticeQueue) take() (forgets []fop.GFID, invalid map[fop.GFID]struct{})
 
 // event is told by the translators below, and must not block.
 func (b *Bridge) event(e xlator.Event) {
-	if e.Kind == xlator.Invalidate {
+	switch e.Kind {
+	case xlator.Rollback:
+		b.rolledBack(e.Lost)
+	case xlator.Invalidate:
 		if n := b.nodes.find(e.GFID); n != nil {
 			n.stale()
 			n.mixed.Store(true) // an open, or a lock, does not wait for the notice

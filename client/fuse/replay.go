@@ -350,7 +350,7 @@ func (r *replay) rename(p *pending) error {
 	case over.GFID.IsZero():
 	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
 		return r.unlink(p, from)
-	case r.lostContent[p.GFID]:
+	case r.lostContent[p.GFID] || r.b.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
 		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change

@@ -29,11 +29,17 @@ func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
 	backoff := firstBackoff
 	said := ""
+	var crash uint64   // what the brick said in the previous session
+	var lost time.Time // when that ended
 	for ctx.Err() == nil {
 		s, err := c.connect(ctx)
 		if err == nil {
 			began := time.Now()
+			if !lost.IsZero() && s.crash != 0 && s.crash != crash {
+				c.watchers.Tell(xlator.Event{Kind: xlator.Rollback, Lost: lost})
+			}
 			err = c.serve(ctx, s)
+			crash, lost = s.crash, time.Now()
 			if time.Since(began) > maxBackoff {
 				backoff = firstBackoff
 			}
@@ -123,6 +129,7 @@ func (s *session) handshake() error {
 	if h.Errno != 0 {
 		return fmt.Errorf("the brick refused this client: %s: %w", r.Reason, h.Errno)
 	}
+	s.crash = r.Crash
 	return nil
 }
 

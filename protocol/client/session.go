@@ -22,6 +22,7 @@ type session struct {
 	r    *wire.Reader
 	w    *wire.Writer
 
+	crash    uint64 // wire.HelloReply.Crash
 	borrowed borrowed
 
 	dead chan struct{} // the reader has stopped; reason is set

@@ -115,7 +115,7 @@ func (c *conn) handshake() error {
 		c.hello = &wire.Hello{}
 		return err
 	}
-	answer := wire.HelloReply{Version: wire.Version}
+	answer := wire.HelloReply{Version: wire.Version, Crash: c.s.cfg.Crash}
 	refused := c.s.admit(c)
 	if refused != nil {
 		answer.Reason = refused.Error()

@@ -72,6 +72,8 @@ type Config struct {
 	// IdleTimeout is after how long a silent client is dropped; default 10 s. See also calledTimeout.
 	IdleTimeout  time.Duration
 	FrameTimeout time.Duration // for each part of a frame; default 60 s
+	// Crash is wire.HelloReply.Crash.
+	Crash uint64
 }
 
 func (c *Config) defaults() {

@@ -81,7 +81,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},
-	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before"},
+	reflect.TypeFor[xlator.Event]():      {"Lost", "Session", "Client", "Local", "Refused", "Before"},
 }
 
 // fill sets v to random values, by its type.

@@ -22,6 +22,9 @@ type Hello struct {
 type HelloReply struct {
 	Version uint32
 	Reason  string
+	// Crash is a random number if the brick has started after a power failure, and otherwise 0. Like NFS's write
+	// verifier, it tells a client that reconnects that unsynced changes may be gone.
+	Crash uint64
 }
 
 // Status is what a mount reports about itself, in a Ping frame, when it connects and whenever that changes.
@@ -73,6 +76,7 @@ func hello(m *message, h *Hello) {
 func helloReply(m *message, h *HelloReply) {
 	number(m, 1, &h.Version)
 	m.text(3, &h.Reason)
+	number(m, 10, &h.Crash)
 }
 
 func status(m *message, s *Status) { number(m, 1, &s.Mode) }

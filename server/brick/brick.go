@@ -234,7 +234,8 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	defer cancel()
 	b.down = "starting"
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
-		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory})
+		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
+		Crash: b.marker.crash})
 	top.Watch(b.event)
 	var wg sync.WaitGroup
 	fail := make(chan error, 1)

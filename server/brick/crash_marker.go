@@ -27,6 +27,8 @@ import (
 type crashMarker struct {
 	dir string // the brick's
 	now string // what the file says while this process serves
+	// crash is a random number if begin has found a crash, and otherwise 0.
+	crash uint64
 }
 
 // servesFile is the file's name in .glusterfs. GlusterFS ignores names there that it does not know. The daemon does not

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -26,6 +27,9 @@ const (
 // forgotten as much as now.
 func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*quarantine.Quarantine, error) {
 	crashed, recorded := m.crashed()
+	if crashed {
+		m.crash = rand.Uint64() | 1
+	}
 	active := crashed && copies
 	write := func() error { return m.writeOrWarn(log) }
 	if !active && !recorded {

@@ -165,3 +165,31 @@ func TestConflictAfterOutage(t *testing.T) {
 	})
 	p.sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.dir)
 }
+
+// TestPowerLossIsReported: a program that is paused while all servers lose power is told that its unsynced writes may
+// be gone. Nobody is troubled about a file that was synced, or when one server alone loses power.
+func TestPowerLossIsReported(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	for _, n := range p.nodes {
+		n.ownDisk("400M")
+	}
+	p.probeAll()
+	p.create("vol")
+	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never,hard")
+	p.sh("cd %s && echo >synced && echo >unsynced && sync -f . && echo more >>unsynced", p.mnt)
+	p.nodes[0].losePower()
+	p.sh(`until [ $(grep -c 'child=vol-client-0 up=true' %s/mnt.log) -gt 1 ]; do sleep 0.2; done`, p.dir)
+	p.nodes[0].getsCopy("unsynced", "\nmore\n")
+	p.sh("cd %s && sync unsynced && echo more | tee -a synced unsynced && sync synced", p.mnt)
+
+	for _, n := range p.nodes {
+		p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
+		n.end()
+		p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
+	}
+	for _, n := range p.nodes {
+		n.start()
+	}
+	p.sh("cd %s && sync synced && ! sync unsynced && grep 'lost power.*path=/unsynced' %s/mnt.log", p.mnt, p.dir)
+}

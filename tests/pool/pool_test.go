@@ -117,7 +117,8 @@ func (p *pool) sh(format string, a ...any) {
 
 // switchOffClient kills the processes of the client machine, and removes its dead mount.
 func (p *pool) switchOffClient() {
-	p.sh("ip netns pids %s-100 | xargs -r kill -9; umount -lc %s; true", p.name, p.mnt)
+	// A thread of the test itself may have entered the namespace.
+	p.sh("ip netns pids %s-100 | grep -vx $PPID | xargs -r kill -9; umount -lc %s; true", p.name, p.mnt)
 }
 
 // remove ends everything.

@@ -21,6 +21,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -152,14 +153,18 @@ const (
 	// ChildSlow: a request has been waiting for an answer for longer than a working brick
 	// takes. It is told again and again until the answer comes. See Ejector.
 	ChildSlow
+	// Rollback: the brick (or all data bricks of a set) below has lost power, and with it changes that it had
+	// acknowledged and not synced. It is told before any fop can reach the brick again.
+	Rollback
 )
 
 // Event is what a translator reports to those above it.
 type Event struct {
 	Kind    EventKind
-	Session uint64 // ChildUp
-	Local   bool   // ChildUp: the brick is on this machine
-	Refused bool   // ChildDown: the brick does not admit this client
+	Session uint64    // ChildUp
+	Local   bool      // ChildUp: the brick is on this machine
+	Refused bool      // ChildDown: the brick does not admit this client
+	Lost    time.Time // Rollback: when the connection was lost
 	GFID    fop.GFID
 	Domain  string
 	Entry   bool // Contention about an entrylk
