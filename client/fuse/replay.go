@@ -44,8 +44,8 @@ type named struct {
 
 var errContentLost = fmt.Errorf("an earlier write did not reach its file: %w", syscall.EIO)
 
-// replayPause is the time between two passes.
-const replayPause = 200 * time.Millisecond
+// replayPause is the longest time between two passes.
+const replayPause = time.Second
 
 // keepReplaying replays whatever is retained, until the bridge is closed.
 func (b *Bridge) keepReplaying() {
@@ -55,11 +55,11 @@ func (b *Bridge) keepReplaying() {
 			return
 		case <-b.journal.wake:
 		}
-		for r := newReplay(b); !r.pass(); {
+		for r, pause := newReplay(b), shortestPause; !r.pass(); pause = min(2*pause, replayPause) {
 			select {
 			case <-b.closed:
 				return
-			case <-time.After(replayPause):
+			case <-time.After(pause):
 			}
 		}
 	}

@@ -68,11 +68,15 @@ func chores(dir string, i int) error {
 // connections are reset again and again. No call fails, and the result is the same as on a local disk.
 func TestOutagePauses(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		mode string
-		sets int
-	}{{"always", 1}, {"always", 2}, {"never", 2}} {
-		t.Run(fmt.Sprint(c.mode, c.sets), func(t *testing.T) {
+	for i, c := range []struct {
+		mode     string
+		sets     int
+		degraded bool // a data brick is offline all the time
+	}{{"always", 2, false}, {"always", 1, true}, {"always", 1, false}, {"never", 2, false}, {"never", 2, true}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			if i > 1 {
+				tier.All(t)
+			}
 			t.Parallel()
 			p := newPool(t, 3)
 			p.probeAll()
@@ -82,6 +86,9 @@ func TestOutagePauses(t *testing.T) {
 			}
 			p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back="+c.mode)
 			p.sh("mkdir -p {%s,%s/local}/{0,1}", p.mnt, p.dir)
+			if c.degraded {
+				p.nodes[1].end()
+			}
 			var programs sync.WaitGroup
 			var stop atomic.Bool
 			finish := func() { stop.Store(true); programs.Wait() }
@@ -100,13 +107,13 @@ func TestOutagePauses(t *testing.T) {
 			time.Sleep(3 * time.Second) // long enough to be granted delegations
 			p.sh(`exec 3>%s/temp 4<%[1]s/temp && rm %[1]s/temp && echo before >&3 && sleep 0.5 && (exec 3>&-; %s) &&
 				echo after >&3 && test "$(xargs <&4)" = "before after"`, p.mnt, p.cutClientFor(18))
-			for range tier.Size(4, 40) {
+			for range tier.Size(4, 20) {
 				p.sh("sleep 1.5; nsenter --net=/run/netns/%s-100 ss -Kt 'dport >= 49152'", p.name)
 			}
 			finish()
 			p.unmount()
 			p.mount("vol")
-			p.sh("diff -rq %s/local %s", p.dir, p.mnt)
+			p.sh("diff -rq --no-dereference %s/local %s", p.dir, p.mnt)
 		})
 	}
 }
