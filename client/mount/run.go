@@ -111,6 +111,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 		log.Error("cannot fetch the volfile", "volume", o.Volume, "reason", err)
 		return o.failed(err)
 	}
+	o.closeWaits.Store(true) // until we know whether the mount has barriers
 	o.conns = newConnections()
 	first, err := graph.Build(text, o.types(o.conns), log)
 	if err != nil {
