@@ -8,6 +8,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	kubelet "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
@@ -37,17 +39,23 @@ type Config struct {
 	Node, Zone string       // for the node service: this machine
 }
 
-// Serve answers on l until ctx ends.
+// Serve answers on l until ctx ends, l fails, or the kubelet refuses the driver. It returns nil in the first case.
 func Serve(ctx context.Context, l net.Listener, cfg *Config) error {
+	serving, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	s := grpc.NewServer(grpc.UnaryInterceptor(cfg.intercept), grpc.WaitForHandlers(true))
 	csi.RegisterIdentityServer(s, &identity{Config: cfg})
 	if cfg.Pool != nil {
 		csi.RegisterControllerServer(s, &controller{Config: cfg})
 	} else {
 		csi.RegisterNodeServer(s, &node{Config: cfg})
+		kubelet.RegisterRegistrationServer(s, &registration{Config: cfg, stop: stop})
 	}
-	defer context.AfterFunc(ctx, s.Stop)()
-	return s.Serve(l)
+	defer context.AfterFunc(serving, s.Stop)()
+	if err := s.Serve(l); ctx.Err() == nil {
+		return cmp.Or(context.Cause(serving), err)
+	}
+	return nil
 }
 
 // intercept gives errors their codes, and logs them. Requests are not logged: they may hold secrets.

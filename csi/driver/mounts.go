@@ -10,19 +10,35 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/utab"
 )
 
-// mountAt returns the topmost mount at path; nil: there is none. It does not touch path, whose mount may be dead.
-func mountAt(path string) (*mountinfo.Info, error) {
+// resolve returns path as the mount table shows it. It does not touch path itself, whose mount may be dead.
+func resolve(path string) (string, error) {
 	path = filepath.Clean(path)
 	parent, err := filepath.EvalSymlinks(filepath.Dir(path))
+	return filepath.Join(parent, filepath.Base(path)), err
+}
+
+// markNetwork makes systemd treat the coming mount of source on path as a network filesystem.
+func markNetwork(source, path string) error {
+	path, err := resolve(path)
+	if err != nil {
+		return err
+	}
+	return utab.System.MarkNetwork(source, path)
+}
+
+// mountAt returns the topmost mount at path, or nil if there is none. It does not touch the mount, which may be dead.
+func mountAt(path string) (*mountinfo.Info, error) {
+	path, err := resolve(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	path = filepath.Join(parent, filepath.Base(path))
 	found, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
 	if len(found) == 0 {
 		return nil, err
@@ -100,6 +116,9 @@ func unmount(path string) error {
 		switch err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW); err {
 		case nil:
 		case unix.EINVAL, unix.ENOENT: // nothing is mounted there
+			if path, err := resolve(path); err == nil {
+				utab.System.Forget(path) // an entry that stays behind has no effect
+			}
 			return nil
 		default:
 			return &os.PathError{Op: "unmount", Path: path, Err: err}

@@ -96,8 +96,8 @@ func (n *node) stage(ctx context.Context, h handle, path string, c *csi.VolumeCa
 		return err
 	}
 	if m, err = mountAt(path); err == nil && !shows(m, h) {
-		err = fmt.Errorf("the mount at %s is not visible in this pod; both it and the mounter need mountPropagation "+
-			"Bidirectional", path)
+		err = fmt.Errorf("the mount at %s is not visible in this pod, which needs the kubelet's directory with "+
+			"mountPropagation Bidirectional", path)
 	}
 	return err
 }
@@ -154,6 +154,10 @@ func (n *node) publish(ctx context.Context, h handle, q *csi.NodePublishVolumeRe
 	}
 	if err := os.MkdirAll(q.TargetPath, 0o750); err != nil {
 		return err
+	}
+	// systemd has a separate unit for the bind mount, and would take that one for a local filesystem.
+	if err := markNetwork(staged.Source, q.TargetPath); err != nil {
+		return fmt.Errorf("cannot mark %s as a network filesystem: %w", q.TargetPath, err)
 	}
 	if err := bind(q.StagingTargetPath, q.TargetPath, readOnly); err != nil {
 		return fmt.Errorf("cannot bind %s to %s: %w", q.StagingTargetPath, q.TargetPath, err)

@@ -1,8 +1,11 @@
 // Package mounter mounts volumes for the CSI driver, from a container of its own.
 //
-// A mount's processes end with the container that has started them, and the pods on it are cut off for good. The
-// driver's container ends with each update. So the driver only asks, through a socket, and this one is left alone. It
-// may be older than the driver: fields of requests may be added, and never change their meaning.
+// If a mount's processes died with that container, the pods that use the volume would be cut off for good. So the
+// mounter runs "gofs mount" as an administrator on the node would: in the node's mount namespace, from a program on the
+// node's disk. The mount then moves itself from the container's cgroup to a systemd scope (client/mount/shutdown.go).
+//
+// On a node without systemd that last step is missing, which is why updates of the driver leave the mounter running.
+// It may therefore be older than the driver: fields may be added to requests, but must never change their meaning.
 package mounter
 
 import (
@@ -60,7 +63,8 @@ type Config struct {
 	Gofs    string   // the binary
 	Servers []string // hosts
 	Client  string   // this machine's name in gofs client list
-	Dir     string   // for the credential and logs; it must outlive the container
+	Dir     string   // for the program, the credential and logs; a directory of the node, at the same path here
+	HostPID int      // a process in the node's mount namespace
 	// Pool connects with the pool. It is needed only until this machine has its credential.
 	Pool func() (*rest.Client, error)
 }
@@ -74,11 +78,15 @@ type mounter struct {
 // mountTime is how long gofs mount may take.
 const mountTime = 90 * time.Second
 
-// Routes are the answers of a mounter, for mgmt.ServeAdmin.
-func Routes(cfg Config) mgmt.Routes {
+// Routes returns a mounter's handlers, for mgmt.ServeAdmin. It fails if it cannot copy the program into cfg.Dir.
+func Routes(cfg Config) (mgmt.Routes, error) {
+	var err error
+	if cfg.Gofs, err = install(cfg.Gofs, cfg.Dir); err != nil {
+		return nil, fmt.Errorf("cannot install gofs in %s: %w", cfg.Dir, err)
+	}
 	m, routes := &mounter{Config: cfg}, mgmt.Routes{}
 	Mount.Handle(routes, mgmt.Done(func(_ context.Context, q *MountReq) error {
-		_, err, _ := m.running.Do(q.Target, func() (any, error) { return nil, m.mount(q) })
+		_, err, _ := m.running.Do(q.Target, func() (any, error) { return nil, m.mount(q, m.HostPID) })
 		return err
 	}))
 	for method, change := range map[mgmt.Method[DirectoryReq, mgmt.None]]func(*os.Root, *DirectoryReq) error{
@@ -92,24 +100,25 @@ func Routes(cfg Config) mgmt.Routes {
 		}))
 	}
 	FindDirectory.Handle(routes, m.findDirectory)
-	return routes
+	return routes, nil
 }
 
-// mount runs gofs mount, with an invitation if this machine has no credential yet.
-func (m *mounter) mount(q *MountReq) error {
+// mount runs gofs mount in the mount namespace of the process pid, with an invitation if this machine has no credential
+// yet.
+func (m *mounter) mount(q *MountReq, pid int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), mountTime)
 	defer cancel()
 	m.inviting.Lock()
 	if _, err := os.Stat(m.credential()); err == nil {
 		m.inviting.Unlock()
-		return m.run(ctx, q)
+		return inMountNamespace(pid, func() error { return m.run(ctx, q) })
 	}
 	defer m.inviting.Unlock()
 	token, err := m.invite(ctx)
 	if err != nil {
 		return fmt.Errorf("this machine has no credential and cannot get an invitation: %v", err)
 	}
-	return m.run(ctx, q, "invite="+token)
+	return inMountNamespace(pid, func() error { return m.run(ctx, q, "invite="+token) })
 }
 
 func (m *mounter) credential() string { return filepath.Join(m.Dir, "client.json") }
@@ -149,7 +158,9 @@ func (m *mounter) within(volume string, do func(*os.Root) error) error {
 		return err
 	}
 	defer os.Remove(dir) // not RemoveAll: the volume may still be mounted
-	if err := m.mount(&MountReq{Source: volume, Target: dir}); err != nil {
+	// This mount belongs to the container, so that it cannot be left behind.
+	q := &MountReq{Source: volume, Target: dir}
+	if err := m.mount(q, os.Getpid()); err != nil {
 		return err
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)

@@ -97,7 +97,8 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: 9808}, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
-            - {name: mounter, mountPath: /mounter}
+            - {name: mounter, mountPath: /mounter, readOnly: true}
+            - {name: hosts, mountPath: /etc/hosts, readOnly: true}
             - {name: csi, mountPath: /csi}
             - {name: login, mountPath: /login, readOnly: true}
         - name: provisioner
@@ -123,13 +124,9 @@ spec:
             - --leader-election
             - --timeout=20m
           volumeMounts: [{name: csi, mountPath: /csi}]
-        - name: livenessprobe
-          image: SIG_STORAGE/livenessprobe:v2.19.0
-          args:
-            - --csi-address=/csi/csi.sock
-            - --http-endpoint=:9808
-          volumeMounts: [{name: csi, mountPath: /csi}]
       volumes:
+        # The servers' names may be known only there.
+        - {name: hosts, hostPath: {path: /etc/hosts, type: File}}
         - name: mounter
           hostPath:
             path: /var/lib/kubelet/plugins/gofs.csi/mounter
@@ -156,7 +153,8 @@ provisioner: gofs.csi
 allowVolumeExpansion: true
 parameters: {"volumetype":"replicate:3"}
 ---
-# A node's mounts die with this pod, so it has no probe and updates do not replace it. Drain the node, then delete it.
+# Mounts outlive this pod, except on a node without systemd. For the sake of those, it has no probe and updates do not
+# replace it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -175,8 +173,7 @@ spec:
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
       hostNetwork: true
-      dnsPolicy: ClusterFirstWithHostNet
-      # A mount looks up the groups of the processes that use it, and the host's init reaps exited mount processes.
+      # Mounts run as processes of the node, in the mount namespace of its init.
       hostPID: true
       nodeSelector: {kubernetes.io/os: linux}
       tolerations: [{"operator":"Exists"}]
@@ -188,7 +185,7 @@ spec:
           args:
             - mounter
             - --socket=/mounter/mounter.sock
-            - --dir=/mounter
+            - --dir=/var/lib/kubelet/plugins/gofs.csi/mounter
             - --client=k8s-$(NODE)
             - --servers=POOL_SERVERS
             - --token-file=/login/token
@@ -199,18 +196,13 @@ spec:
             - {name: mounter, mountPath: /mounter}
             - {name: login, mountPath: /login, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            - name: kubelet
-              mountPath: /var/lib/kubelet
-              mountPropagation: Bidirectional
+            - name: mounter
+              mountPath: /var/lib/kubelet/plugins/gofs.csi/mounter
       volumes:
         - name: mounter
           hostPath:
             path: /var/lib/kubelet/plugins/gofs.csi/mounter
             type: DirectoryOrCreate
-        - name: kubelet
-          hostPath:
-            path: /var/lib/kubelet
-            type: Directory
         - name: login
           secret:
             secretName: gofs-login
@@ -243,7 +235,7 @@ spec:
           resources: {"requests":{"cpu":"10m","memory":"32Mi"}}
           args:
             - node
-            - --socket=/csi/csi.sock
+            - --socket=/registration/gofs.csi.sock
             - --name=gofs.csi
             - --mounter=/mounter/mounter.sock
             - --topology=false
@@ -255,31 +247,18 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: 9808}, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {privileged: true}
           volumeMounts:
-            - {name: mounter, mountPath: /mounter}
-            - {name: csi, mountPath: /csi}
+            - {name: mounter, mountPath: /mounter, readOnly: true}
+            - {name: utab, mountPath: /run/mount}
+            - {name: registration, mountPath: /registration}
             - name: kubelet
               mountPath: /var/lib/kubelet
               mountPropagation: Bidirectional
-        - name: registrar
-          image: SIG_STORAGE/csi-node-driver-registrar:v2.17.0
-          args:
-            - --csi-address=/csi/csi.sock
-            - --kubelet-registration-path=/var/lib/kubelet/plugins/gofs.csi/csi.sock
-          volumeMounts: [{name: csi, mountPath: /csi}, {name: registration, mountPath: /registration}]
-        - name: livenessprobe
-          image: SIG_STORAGE/livenessprobe:v2.19.0
-          args:
-            - --csi-address=/csi/csi.sock
-            - --http-endpoint=:9808
-          volumeMounts: [{name: csi, mountPath: /csi}]
       volumes:
+        # Here systemd learns which mounts are network filesystems.
+        - {name: utab, hostPath: {path: /run/mount, type: DirectoryOrCreate}}
         - name: mounter
           hostPath:
             path: /var/lib/kubelet/plugins/gofs.csi/mounter
-            type: DirectoryOrCreate
-        - name: csi
-          hostPath:
-            path: /var/lib/kubelet/plugins/gofs.csi
             type: DirectoryOrCreate
         - name: kubelet
           hostPath:

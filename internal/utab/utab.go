@@ -55,6 +55,9 @@ func (t Table) replace(target, entry string) error {
 	if err := os.WriteFile(path+".gofs", []byte(entry+strings.Join(others, "")), 0o644); err != nil {
 		return err
 	}
+	if err := os.Chmod(path+".gofs", 0o644); err != nil { // whatever the umask, every user must be able to read it
+		return err
+	}
 	return os.Rename(path+".gofs", path)
 }
 

@@ -55,6 +55,7 @@ var laws = []law{
 		why: "the daemon and the brick's process both read it"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
+	{of: "internal/systemd internal/utab", not: "...", why: "they speak to the operating system only"},
 	{of: "internal/tuning", not: "...", why: "work-arounds know nothing of what they speed up"},
 	{of: "internal/inspect", not: "...", unless: "protocol/mgmt xlators/iostats",
 		why: "bricks, mounts and the daemon share it"},

@@ -4,6 +4,8 @@
 //
 //	make test-all DIRS=tests/rigs RUN=TestSystemd
 //
+// The package and the image are always built from the working tree, whatever GOFS_TESTED says.
+//
 // A failed test prints the end of each machine's logs. To look around instead, set GOFS_RIGS_HOLD=10m: the machines
 // then keep running for that long, and "nsenter --all --target PID" with the PID of a systemd enters one.
 package rigs

@@ -76,11 +76,12 @@ func (c *cluster) socket(role string) string { return c.dir + "/" + role + ".soc
 // start runs a role as in a container: with its own mount table and no PATH.
 func (c *cluster) start(t *testing.T, role string) {
 	servers, token := "--servers="+strings.Join(c.pool.Hosts, ","), "--token-file="+c.pool.Dir+"/token"
-	mounter := "--mounter=" + c.socket("mounter")
+	mounter, health := "--mounter="+c.socket("mounter"), "--health=127.0.0.1:0"
 	cmd := exec.Command("/proc/self/exe", append([]string{role, "--socket=" + c.socket(role)}, map[string][]string{
-		"controller": {servers, token, mounter, "--topology"},
-		"node":       {"--node=worker", mounter, "--topology", "--zone=demo"},
-		"mounter":    {servers, token, "--client=k8s-worker", "--dir=" + c.dir, "--gofs=" + gofs},
+		"controller": {servers, token, mounter, health, "--topology"},
+		"node":       {"--node=worker", mounter, health, "--topology", "--zone=demo"},
+		"mounter": {servers, token, "--client=k8s-worker", "--dir=" + c.dir, "--gofs=" + gofs,
+			fmt.Sprint("--host-pid=", os.Getpid())},
 	}[role]...)...)
 	cmd.Env = []string{"GOFS_CSI_CONTAINER=1"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS}
@@ -97,23 +98,28 @@ func (c *cluster) start(t *testing.T, role string) {
 
 // kill ends all processes of a container: those that have its mount table.
 func (c *cluster) kill(t *testing.T, role string) {
-	table, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", c.containers[role].Process.Pid))
+	killAll(t, "ns/mnt", fmt.Sprintf("/proc/%d/ns/mnt", c.containers[role].Process.Pid))
+	c.containers[role].Wait()
+}
+
+// killAll kills the processes for which /proc/PID/link is the same file as path.
+func killAll(t *testing.T, link, path string) {
+	file, err := os.Open(path)
 	must(t, err)
-	defer table.Close() // until then no other table gets its number
-	own, err := table.Stat()
+	defer file.Close() // until then no other file gets its number
+	own, err := file.Stat()
 	must(t, err)
 	demo.Eventually(t, func() error {
 		processes, left := os.ReadDir("/proc")
 		for _, p := range processes {
 			pid, _ := strconv.Atoi(p.Name())
-			if its, err := os.Stat("/proc/" + p.Name() + "/ns/mnt"); pid > 0 && err == nil && os.SameFile(its, own) {
+			if its, err := os.Stat("/proc/" + p.Name() + "/" + link); pid > 0 && err == nil && os.SameFile(its, own) {
 				syscall.Kill(pid, syscall.SIGKILL)
-				left = fmt.Errorf("process %d of the %s does not end", pid, role)
+				left = fmt.Errorf("process %d does not end", pid)
 			}
 		}
 		return left
 	})
-	c.containers[role].Wait()
 }
 
 const (

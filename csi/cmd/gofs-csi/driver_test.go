@@ -67,7 +67,8 @@ func refused(t *testing.T, err error, want codes.Code) {
 	}
 }
 
-// restarts: a pod does not notice the end of the driver's container. After that of the mounter's, new pods work.
+// restarts checks that a pod does not notice the end of the driver's containers, and that new pods get a working volume
+// even if the mount's own processes were killed.
 func (c *cluster) restarts(t *testing.T) {
 	id := c.create(t, claim("restarts", nil))
 	newPod := c.stage(t, id, manyWriters)
@@ -77,19 +78,20 @@ func (c *cluster) restarts(t *testing.T) {
 	for i, step := range []func(){
 		func() { c.kill(t, "node") },
 		func() { c.start(t, "node") },
+		func() { c.kill(t, "mounter") },
 		func() { refused(t, c.delete(id), codes.FailedPrecondition) },
 	} {
 		step()
 		_, err := fmt.Fprint(f, i)
 		must(t, err)
 	}
-	c.kill(t, "mounter")
+	killAll(t, "exe", c.dir+"/gofs")
 	if _, err := f.WriteString("x"); err == nil {
-		t.Error("the mount has outlived the mounter: the test's containers prove nothing")
+		t.Error("the test has failed to kill the mount")
 	}
 	before := c.pool.Run(t, "client", "list")
 	c.start(t, "mounter")
-	holds(t, newPod(false)+"/log", "012")
+	holds(t, newPod(false)+"/log", "0123")
 	if now := c.pool.Run(t, "client", "list"); now != before || !strings.Contains(now, "k8s-worker") {
 		t.Errorf("the machine's credential was %q, and is %q", before, now)
 	}

@@ -28,7 +28,7 @@ const usage = "usage: gofs csi controller|node|mounter [FLAGS]; 'gofs-csi ROLE -
 // settings are what the arguments say.
 type settings struct {
 	role               string
-	socket             string
+	socket, health     string
 	servers, tokenFile string
 	driver             driver.Config
 	mounter            mounter.Config
@@ -57,11 +57,14 @@ func (s *settings) flags() *flag.FlagSet {
 	}
 	if s.role == "mounter" {
 		f.StringVar(&s.mounter.Client, "client", "", "this machine's `name` in 'gofs client list'")
-		f.StringVar(&s.mounter.Dir, "dir", "", "`directory` for this machine's credential and the mount logs")
+		f.StringVar(&s.mounter.Dir, "dir", "",
+			"`directory` for a copy of gofs, the credential and the mount logs; it must have the same path on the node")
+		f.IntVar(&s.mounter.HostPID, "host-pid", 1, "a `process` in the node's mount namespace")
 		f.StringVar(&s.mounter.Gofs, "gofs", "gofs", "the gofs `program` to mount with")
 		return f
 	}
 	f.StringVar(&s.driver.Name, "name", "gofs.csi", "the driver's `name` in Kubernetes")
+	f.StringVar(&s.health, "health", ":9808", "`address` at which to answer liveness probes for /healthz")
 	f.StringVar(&s.driver.Mounter, "mounter", "", "`path` of the mounter's socket")
 	f.BoolVar(&s.driver.Topology, "topology", false, "create bricks in the zones that Kubernetes allows")
 	if s.role == "node" {
@@ -109,6 +112,11 @@ func (s *settings) run() (err error) {
 	defer l.Close()
 	log.Info("ready", "role", s.role, "version", version, "socket", s.socket)
 	if s.role != "mounter" {
+		stopHealth, err := serveHealth(s.health, s.socket)
+		if err != nil {
+			return err
+		}
+		defer stopHealth()
 		s.driver.Version, s.driver.Log = version, log
 		return driver.Serve(ctx, l, &s.driver)
 	}
@@ -119,7 +127,11 @@ func (s *settings) run() (err error) {
 		s.mounter.Servers = append(s.mounter.Servers, server)
 	}
 	s.mounter.Pool = s.pool
-	mgmt.ServeAdmin(ctx, l, mounter.Routes(s.mounter), log)
+	routes, err := mounter.Routes(s.mounter)
+	if err != nil {
+		return err
+	}
+	mgmt.ServeAdmin(ctx, l, routes, log)
 	return nil
 }
 

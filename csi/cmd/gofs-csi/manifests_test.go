@@ -8,7 +8,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"text/template"
 
@@ -112,11 +111,9 @@ func (p *pod) check(t *testing.T) string {
 		if !slices.Contains(sidecar.Args, "--csi-address="+s.socket) {
 			t.Errorf("%v does not lead to %s", sidecar.Args, s.socket)
 		}
-		for _, arg := range sidecar.Args {
-			if told, ok := strings.CutPrefix(arg, "--kubelet-registration-path="); ok && told != p.onHost(t, s.socket) {
-				t.Errorf("the kubelet is sent to %s, and the socket is %s", told, p.onHost(t, s.socket))
-			}
-		}
+	}
+	if s.role == "node" && path.Dir(p.onHost(t, s.socket)) != "/var/lib/kubelet/plugins_registry" {
+		t.Errorf("the kubelet will not find the socket %s", p.onHost(t, s.socket))
 	}
 	return p.onHost(t, s.driver.Mounter)
 }

@@ -6,8 +6,6 @@ sidecars:
   provisioner: v6.3.0
   resizer: v2.2.1
   snapshotter: v8.6.0
-  registrar: v2.17.0
-  livenessprobe: v2.19.0
 
 # Name of the Secret whose "token" key holds a token from "gofs login create".
 secret: gofs-login
@@ -38,5 +36,5 @@ node:
   tolerations: [{operator: Exists}]
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 mounter:
-  # All mounts of a node run in this container. Do not set a memory limit: reaching it would kill them all.
+  # Do not set a memory limit if a node lacks systemd: its mounts run in this container, and would all be killed.
   resources: {requests: {cpu: 100m, memory: 256Mi}}

@@ -21,7 +21,7 @@ if [ ! -e brick.img ]; then
 	: >root/etc/machine-id
 	# These would act on the kernel and the disks that we share with the host, or waste its time.
 	for unit in systemd-sysctl.service systemd-binfmt.service systemd-modules-load.service e2scrub_reap.service \
-		proc-sys-fs-binfmt_misc.automount timers.target getty.target; do
+		proc-sys-fs-binfmt_misc.automount cron.service timers.target getty.target; do
 		ln -s /dev/null "root/etc/systemd/system/$unit"
 	done
 	rm root/etc/systemd/system/multi-user.target.wants/containerd.service

@@ -4,7 +4,10 @@
 set -eu
 mkdir -p /etc/kubernetes /etc/cni/net.d
 cd /etc/kubernetes
-start() { systemd-run --quiet --unit "${1##*/}" -p After=network-online.target -p Restart=on-failure -p RestartSec=2 "$@"; }
+start() {
+	systemd-run --quiet --unit "${1##*/}" -p After=network-online.target -p Restart=on-failure -p RestartSec=2 \
+		-p TimeoutStopSec=5 "$@"
+}
 
 ip address add 10.96.0.1/32 dev lo
 openssl req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=kubernetes \
@@ -56,7 +59,12 @@ image gofs-csi:test /shared/bin </shared/kubernetes/Containerfile
 mkdir busybox
 cp /bin/busybox busybox
 for program in sh sleep date cp mkdir; do ln -s busybox busybox/$program; done
-printf 'FROM scratch\nCOPY . /bin/\nCMD ["/bin/sleep", "1000000"]\n' | image busybox:test busybox
+# This is also the pause image. If that ignored SIGTERM, systemd would wait for it at the end of a shutdown.
+image busybox:test busybox <<END
+FROM scratch
+COPY . /bin/
+CMD ["/bin/sh", "-c", "trap exit TERM; sleep 1000000 & wait"]
+END
 for name in provisioner resizer snapshotter; do
 	version=$(sed -n "s/^  $name: //p" /shared/kubernetes/chart/values.yaml)
 	printf 'FROM scratch\nCOPY csi-%s /main\nENTRYPOINT ["/main"]\n' $name | image "csi-$name:$version" /opt/sidecars

@@ -35,7 +35,8 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: 9808}, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts:
-            - {name: mounter, mountPath: /mounter}
+            - {name: mounter, mountPath: /mounter, readOnly: true}
+            - {name: hosts, mountPath: /etc/hosts, readOnly: true}
             - {name: csi, mountPath: /csi}
             - {name: login, mountPath: /login, readOnly: true}
         - name: provisioner
@@ -63,13 +64,9 @@ spec:
             - --timeout=20m
           volumeMounts: [{name: csi, mountPath: /csi}]
         {{- end }}
-        - name: livenessprobe
-          image: {{ $sidecars }}/livenessprobe:{{ .Values.sidecars.livenessprobe }}
-          args:
-            - --csi-address=/csi/csi.sock
-            - --http-endpoint=:9808
-          volumeMounts: [{name: csi, mountPath: /csi}]
       volumes:
+        # The servers' names may be known only there.
+        - {name: hosts, hostPath: {path: /etc/hosts, type: File}}
         - name: mounter
           hostPath:
             path: {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter

@@ -1,4 +1,5 @@
-# A node's mounts die with this pod, so it has no probe and updates do not replace it. Drain the node, then delete it.
+# Mounts outlive this pod, except on a node without systemd. For the sake of those, it has no probe and updates do not
+# replace it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -17,8 +18,7 @@ spec:
       priorityClassName: system-node-critical
       automountServiceAccountToken: false
       hostNetwork: true
-      dnsPolicy: ClusterFirstWithHostNet
-      # A mount looks up the groups of the processes that use it, and the host's init reaps exited mount processes.
+      # Mounts run as processes of the node, in the mount namespace of its init.
       hostPID: true
       nodeSelector: {kubernetes.io/os: linux}
       tolerations: {{ toJson .Values.node.tolerations }}
@@ -30,7 +30,7 @@ spec:
           args:
             - mounter
             - --socket=/mounter/mounter.sock
-            - --dir=/mounter
+            - --dir={{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter
             - --client={{ .Values.clusterName }}-$(NODE)
             - --servers={{ required "servers are missing" (join "," .Values.servers) }}
             - --token-file=/login/token
@@ -41,18 +41,13 @@ spec:
             - {name: mounter, mountPath: /mounter}
             - {name: login, mountPath: /login, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            - name: kubelet
-              mountPath: {{ .Values.kubeletDir }}
-              mountPropagation: Bidirectional
+            - name: mounter
+              mountPath: {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter
       volumes:
         - name: mounter
           hostPath:
             path: {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter
             type: DirectoryOrCreate
-        - name: kubelet
-          hostPath:
-            path: {{ .Values.kubeletDir }}
-            type: Directory
         - name: login
           secret:
             secretName: {{ .Values.secret }}

@@ -1,4 +1,3 @@
-{{- $sidecars := required "sidecars.repository is missing" .Values.sidecars.repository -}}
 # These pods may be replaced at any time: no mount runs in them.
 apiVersion: apps/v1
 kind: DaemonSet
@@ -26,7 +25,7 @@ spec:
           resources: {{ toJson .Values.node.resources }}
           args:
             - node
-            - --socket=/csi/csi.sock
+            - --socket=/registration/{{ .Values.driverName }}.sock
             - --name={{ .Values.driverName }}
             - --mounter=/mounter/mounter.sock
             - --topology={{ .Values.topology }}
@@ -38,31 +37,18 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: 9808}, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {privileged: true}
           volumeMounts:
-            - {name: mounter, mountPath: /mounter}
-            - {name: csi, mountPath: /csi}
+            - {name: mounter, mountPath: /mounter, readOnly: true}
+            - {name: utab, mountPath: /run/mount}
+            - {name: registration, mountPath: /registration}
             - name: kubelet
               mountPath: {{ .Values.kubeletDir }}
               mountPropagation: Bidirectional
-        - name: registrar
-          image: {{ $sidecars }}/csi-node-driver-registrar:{{ .Values.sidecars.registrar }}
-          args:
-            - --csi-address=/csi/csi.sock
-            - --kubelet-registration-path={{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/csi.sock
-          volumeMounts: [{name: csi, mountPath: /csi}, {name: registration, mountPath: /registration}]
-        - name: livenessprobe
-          image: {{ $sidecars }}/livenessprobe:{{ .Values.sidecars.livenessprobe }}
-          args:
-            - --csi-address=/csi/csi.sock
-            - --http-endpoint=:9808
-          volumeMounts: [{name: csi, mountPath: /csi}]
       volumes:
+        # Here systemd learns which mounts are network filesystems.
+        - {name: utab, hostPath: {path: /run/mount, type: DirectoryOrCreate}}
         - name: mounter
           hostPath:
             path: {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter
-            type: DirectoryOrCreate
-        - name: csi
-          hostPath:
-            path: {{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}
             type: DirectoryOrCreate
         - name: kubelet
           hostPath:
