@@ -128,7 +128,7 @@ groups:
           description: "gofs job list"
 
       - alert: GofsNeedsAPerson
-        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind"}) > 0
+        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -8,6 +8,8 @@ var (
 	PoolHealth = Method[HealthReq, *Health]{"doctor", Root}
 	// MemberHealth asks a node about itself and its bricks.
 	MemberHealth = Method[HealthReq, *NodeReport]{"peer health", Members}
+	// AskConflicts asks a brick, on its admin socket, for its conflict files.
+	AskConflicts = Method[None, *Conflicts]{"conflict files", Root}
 )
 
 // HealthReq asks how the pool is doing.
@@ -112,8 +114,26 @@ type VolumeHealth struct {
 	Mounts   []Mount     `json:"mounts,omitempty"`
 	Claim    string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
 
+	Conflicts Conflicts `json:"conflicts,omitzero"`
+
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`
+}
+
+// MaxConflicts is how many conflict files are listed for a brick or a volume.
+const MaxConflicts = 10
+
+// Conflicts lists conflict files (docs/durability.md).
+type Conflicts struct {
+	Files []Conflict `json:"files"`
+	More  bool       `json:"more,omitempty"` // there are more than MaxConflicts
+}
+
+// A Conflict is a conflict file. Its paths start at the volume's root. Quotes, backslashes and unprintable bytes are
+// escaped as in a Go string, and "..." stands for the omitted part of a very long path or name.
+type Conflict struct {
+	Path     string `json:"path"`
+	Original string `json:"original,omitempty"` // may no longer exist; empty for a file in lost+found
 }
 
 // SetHealth is a replica set, or one brick of a volume without copies.
@@ -146,6 +166,8 @@ type BrickHealth struct {
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
 	Exposed bool `json:"exposed,omitempty"`
+	// Conflicts is set only in a NodeReport. A Health has them by volume.
+	Conflicts Conflicts `json:"conflicts,omitzero"`
 }
 
 // Room is what the filesystem below a brick holds.

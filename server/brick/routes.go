@@ -38,6 +38,7 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {
 		return b.blameForAll(ctx, q.Brick)
 	}))
+	mgmt.AskConflicts.Handle(r, b.conflicts)
 	mgmt.AskGraph.Handle(r, b.graph)
 	return r
 }

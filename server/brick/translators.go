@@ -20,6 +20,7 @@ type translators struct {
 	stats     *iostats.Stats
 	barrier   *barrier.Barrier
 	freeze    *freeze.Freeze
+	index     *index.Index
 	locks     locks.Table
 	locksName string // its name in the volfile
 	posix     xlator.Xlator
@@ -47,7 +48,11 @@ func (t *translators) types() map[string]xlator.New {
 			t.freeze, _ = x.(*freeze.Freeze)
 			return x, err
 		},
-		"features/index": index.New,
+		"features/index": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+			x, err := index.New(env, opts, subvols)
+			t.index, _ = x.(*index.Index)
+			return x, err
+		},
 		"features/upcall": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 			x, err := upcall.New(env, opts, subvols)
 			t.upcall, _ = x.(*upcall.Upcall)

@@ -19,7 +19,7 @@ import (
 var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
 	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
 	"state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays", "same-node", "two-copies",
-	"versions"}
+	"versions", "conflict-files"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.
@@ -29,6 +29,7 @@ func Examine(h *mgmt.Health) {
 	for i := range h.Volumes {
 		if v := &h.Volumes[i]; v.Status == "Started" {
 			sumUp(v)
+			mergeConflicts(v)
 			e.volume(v)
 		}
 	}

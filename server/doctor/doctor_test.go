@@ -59,6 +59,7 @@ func TestExamine(t *testing.T) {
 		{"no count", "notice heal-unknown", func(s scene) { s.b[0].Heal = nil }},
 		{"a disk is named once", "warning disk-full",
 			func(s scene) { s.b[0].Room.Free = 10; s.v.Sets = append(s.v.Sets, s.v.Sets[0]) }},
+		{"conflict", "warning conflict-files", func(s scene) { s.b[1].Conflicts.Files = []mgmt.Conflict{{}} }},
 		{"exposed", "warning brick-exposed", func(s scene) { s.b[0].Exposed = true }},
 		{"system disk", "critical state-disk-full, warning node-behind",
 			func(s scene) { s.Nodes[1].Behind, s.Nodes[1].StateDisk.Room.Total = true, 1<<30 }},
@@ -121,6 +122,19 @@ func TestDrainThatCannotBeCommitted(t *testing.T) {
 		if f := s.Findings[len(s.Findings)-1]; f.Check != "job-waits" || f.Remedies[0].Command != want {
 			t.Errorf("%s leaves: %+v, want first %q", leaving, f, want)
 		}
+	}
+}
+
+func TestConflictsAreMergedAndBounded(t *testing.T) {
+	s := healthy()
+	for i := range s.b {
+		for k := range mgmt.MaxConflicts {
+			s.b[i].Conflicts.Files = append(s.b[i].Conflicts.Files, mgmt.Conflict{Path: "/" + string(rune('a'+i+k))})
+		}
+	}
+	Examine(s.Health)
+	if got := s.Findings[0].Problem; !strings.Contains(got, "more than 10 ") || strings.Count(got, `"/c"`) != 1 {
+		t.Error(got)
 	}
 }
 

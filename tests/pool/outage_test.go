@@ -136,7 +136,7 @@ func TestBarriers(t *testing.T) {
 }
 
 // TestConflictAfterOutage: a client acknowledges a new file while its link is down, and another client creates the same
-// name. Both versions are kept, and the log names their paths.
+// name. Both versions are kept, and the log and gofs doctor name their paths.
 func TestConflictAfterOutage(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
@@ -171,6 +171,64 @@ func TestConflictAfterOutage(t *testing.T) {
 		return ""
 	})
 	p.sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.dir)
+	p.doctorNamesConflict(strings.TrimPrefix(kept[1], other), "/"+dir+"/report")
+	p.sh("rm %s", kept[1])
+	p.doctorNamesNoConflict()
+}
+
+// TestConflictFilesAreTracked: on a volume without replication, gofs doctor follows a conflict file through a rename of
+// its directory, a drain of its brick and a restart.
+func TestConflictFilesAreTracked(t *testing.T) {
+	t.Parallel()
+	const name = "f.gofs-conflict-0123abcd"
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	first, second := n.addr+":"+n.path("bricks/first"), n.addr+":"+n.path("bricks/second")
+	n.must("volume", "create", "vol", first, "force")
+	n.must("volume", "start", "vol")
+	p.mountFrom(n.addr + ":/vol")
+	p.sh("cd %s && mkdir old && echo ours >old/%s && sync old && mv old new", p.mnt, name)
+	p.doctorNamesConflict("/new/"+name, "/new/f")
+
+	n.must("volume", "add-brick", "vol", second, "force")
+	n.must("volume", "remove-brick", "vol", first, "start")
+	p.eventually(2*time.Minute, func() string {
+		if out, _, err := n.try("volume", "remove-brick", "vol", first, "commit"); err != nil {
+			return fmt.Sprint(err, out)
+		}
+		return ""
+	})
+	n.end()
+	n.start()
+	p.doctorNamesConflict("/new/"+name, "/new/f")
+	p.sh("cd %s/new && mv %s resolved", p.mnt, name)
+	p.doctorNamesNoConflict()
+}
+
+// doctorNamesConflict waits until gofs doctor reports just this conflict file, as text and as JSON.
+func (p *pool) doctorNamesConflict(path, original string) {
+	p.t.Helper()
+	p.eventually(time.Minute, func() string {
+		text, _, _ := p.nodes[0].try("doctor")
+		data, _, _ := p.nodes[0].try("--json", "doctor")
+		data = strings.Join(strings.Fields(data), "")
+		if !strings.Contains(text, fmt.Sprintf(": %q (original: %q).", path, original)) ||
+			!strings.Contains(data, fmt.Sprintf(`[{"path":%q,"original":%q}]`, path, original)) {
+			return fmt.Sprintf("doctor does not name %s:\n%s\n%s", path, text, data)
+		}
+		return ""
+	})
+}
+
+func (p *pool) doctorNamesNoConflict() {
+	p.t.Helper()
+	p.eventually(time.Minute, func() string {
+		if out, _, err := p.nodes[0].try("--json", "doctor"); !strings.Contains(out, `"findings"`) ||
+			strings.Contains(out, "conflict") {
+			return fmt.Sprint(err, out)
+		}
+		return ""
+	})
 }
 
 // TestPowerLossIsReported: a program that is paused while all servers lose power is told that its unsynced writes may

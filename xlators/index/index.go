@@ -21,6 +21,8 @@
 //
 // Lock order: set.mu only; it is not held across a call to the child.
 //
+// The translator also keeps a list of conflict files for gofs doctor, with rules of its own (conflicts.go).
+//
 // Volfile:
 //
 //	volume v-index
@@ -67,6 +69,7 @@ type Index struct {
 	entries    *entrySet
 	tombstones *tombstoneSet
 	moves      *moveSet
+	conflicts  *conflictSet
 	// ballast makes room for entries on a full disk. Without an entry nothing can be changed, not even deleted.
 	ballast *ballast.Ballast
 }
@@ -111,6 +114,7 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	if x.tombstones, err = newTombstoneSet(base, uuid); err != nil {
 		return err
 	}
+	x.conflicts = newConflictSet(base, x.Child, x.log)
 	x.moves, err = newMoveSet(base, uuid, x.sets[Dirty])
 	return err
 }
@@ -354,21 +358,25 @@ func (x *Index) abandon(began [sets]bool, g fop.GFID) {
 
 // Create implements xlator.Entries.
 func (x *Index) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	defer x.conflicts.creating(ctx, q.Parent, q.Name)()
 	return marked(x, q.Caller, q.GFID, q.Mark, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) })
 }
 
 // Mkdir implements xlator.Entries.
 func (x *Index) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	defer x.conflicts.creating(ctx, q.Parent, q.Name)()
 	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
 }
 
 // Mknod implements xlator.Entries.
 func (x *Index) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	defer x.conflicts.creating(ctx, q.Parent, q.Name)()
 	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Mknod(ctx, q) })
 }
 
 // Symlink implements xlator.Entries.
 func (x *Index) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	defer x.conflicts.creating(ctx, q.Parent, q.Name)()
 	return marked(x, q.Caller, q.GFID, q.Mark, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
 }
 

@@ -28,6 +28,7 @@ func (s *linkSet) clearBlame(g fop.GFID) {
 
 // Link implements xlator.Entries. A file that had no name blames again what its marks say.
 func (x *Index) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	defer x.conflicts.creating(ctx, q.Parent, q.Name)()
 	r, err := x.Child.Link(ctx, q)
 	if err != nil || r.Iatt.Nlink != 1 {
 		return r, err
@@ -44,6 +45,7 @@ func (x *Index) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, erro
 // Unlink implements xlator.Entries.
 func (x *Index) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	r, err := x.Child.Unlink(ctx, q)
+	x.conflicts.verify(ctx, fop.Link{Parent: q.Parent, Name: q.Name})
 	if err == nil {
 		x.noteUnlinked(&r.Iatt)
 	}
@@ -53,6 +55,7 @@ func (x *Index) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 // Rmdir implements xlator.Entries.
 func (x *Index) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	r, err := x.Child.Rmdir(ctx, q)
+	x.conflicts.verify(ctx, fop.Link{Parent: q.Parent, Name: q.Name})
 	if err == nil {
 		x.noteUnlinked(&r.Iatt)
 	}
@@ -61,8 +64,10 @@ func (x *Index) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 
 // Rename implements xlator.Entries.
 func (x *Index) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	defer x.conflicts.creating(ctx, q.NewParent, q.NewName)()
 	x.recordRename(q)
 	r, err := x.Child.Rename(ctx, q)
+	x.conflicts.verify(ctx, fop.Link{Parent: q.OldParent, Name: q.OldName})
 	if err == nil {
 		x.noteUnlinked(&r.Replaced)
 	}

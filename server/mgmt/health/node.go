@@ -71,8 +71,10 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 	r := &mgmt.NodeReport{Certificate: g.Certificate(), Bricks: map[string]mgmt.BrickHealth{},
 		Mounts: map[string][]mgmt.Mount{}}
 	var pending map[string]*mgmt.HealInfo
+	var conflicts map[string]mgmt.Conflicts
 	var wg sync.WaitGroup
 	wg.Go(func() { r.Healer, pending = g.Bricks.Healer(ctx).Online, g.pending(ctx, s) })
+	wg.Go(func() { conflicts = g.conflicts(ctx, s) })
 	var mu sync.Mutex // guards the maps of r
 	eachStarted(s, func(v *store.Volume) {
 		found, mounts := g.Bricks.Health(ctx, v)
@@ -87,7 +89,7 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 	})
 	wg.Wait()
 	for path, b := range r.Bricks {
-		b.Heal = pending[path]
+		b.Heal, b.Conflicts = pending[path], conflicts[path]
 		r.Bricks[path] = b
 	}
 	return r
@@ -105,6 +107,22 @@ func (g *gatherer) pending(ctx context.Context, s *store.State) map[string]*mgmt
 			if info, err := mgmt.AskHealInfo.Read(&a); err == nil {
 				mu.Lock()
 				out[a.Path] = info
+				mu.Unlock()
+			}
+		}
+	})
+	return out
+}
+
+// conflicts lists the conflict files, by the paths of this node's bricks.
+func (g *gatherer) conflicts(ctx context.Context, s *store.State) map[string]mgmt.Conflicts {
+	var mu sync.Mutex // guards out
+	out := map[string]mgmt.Conflicts{}
+	eachStarted(s, func(v *store.Volume) {
+		for _, a := range g.Bricks.Ask(ctx, v, mgmt.AskConflicts.Question(v.Name, "", &mgmt.None{})) {
+			if found, err := mgmt.AskConflicts.Read(&a); err == nil {
+				mu.Lock()
+				out[a.Path] = *found
 				mu.Unlock()
 			}
 		}

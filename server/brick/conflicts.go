@@ -1,0 +1,51 @@
+package brick
+
+import (
+	"context"
+	"path"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// conflicts answers mgmt.AskConflicts.
+func (b *process) conflicts(ctx context.Context, _ *mgmt.None) (*mgmt.Conflicts, error) {
+	if b.xlators.index == nil {
+		return &mgmt.Conflicts{}, nil
+	}
+	names, more := b.xlators.index.Conflicts(ctx, mgmt.MaxConflicts)
+	r := &mgmt.Conflicts{More: more}
+	for _, l := range names {
+		r.Files = append(r.Files, describeConflict(pathOf(b.cfg.Path, l.Parent), l.Name))
+	}
+	return r, nil
+}
+
+// maxShownDir is how many bytes of a directory's path are reported. Users can make paths of any length.
+const maxShownDir = 512
+
+// describeConflict describes the conflict file with this name in the directory dir.
+func describeConflict(dir, name string) mgmt.Conflict {
+	if len(dir) > maxShownDir {
+		dir = "..." + dir[len(dir)-maxShownDir:]
+	}
+	c := mgmt.Conflict{Path: escape(path.Join(dir, name))}
+	if strings.HasPrefix(path.Base(dir), "lost+found") { // where mounts put those whose directory is gone
+		return c
+	}
+	c.Original = strings.TrimSuffix(c.Path, path.Ext(name))
+	if len(name) > unix.NAME_MAX-utf8.UTFMax { // fop.ConflictName may have shortened it
+		c.Original += "..."
+	}
+	return c
+}
+
+// escape makes any bytes safe for a terminal and for JSON.
+func escape(s string) string {
+	quoted := strconv.Quote(s)
+	return quoted[1 : len(quoted)-1]
+}
