@@ -21,9 +21,14 @@ var gofs string
 
 func TestMain(m *testing.M) { os.Exit(gofsd.Main(m, &gofs)) }
 
-// run runs a script in namespaces of its own, while others run; its last line is to be end.
+// run is runScript in parallel with other tests.
 func run(t *testing.T, end, script string, args ...string) {
 	t.Parallel()
+	runScript(t, end, script, args...)
+}
+
+// runScript runs a script in namespaces of its own, and checks that its last line is end.
+func runScript(t *testing.T, end, script string, args ...string) {
 	tier.Needs(t, "glusterd")
 	path, err := filepath.Abs(script)
 	if err != nil {
