@@ -145,8 +145,10 @@ func TestConflictAfterOutage(t *testing.T) {
 	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=always,outage-timeout=0")
 	other, dir := p.mountOther("vol"), ""
 	p.eventually(3*time.Minute, func() string { // a delegation is never guaranteed, so it may take several tries
-		dir += "d"
 		p.plugInClient()
+		if dir += "d"; dir != "d" {
+			time.Sleep(20 * time.Second) // nothing is buffered for 12 s after the bricks have revoked a delegation
+		}
 		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
 		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
 			for i in $(seq 60); do sleep 0.05; echo >$i; done
