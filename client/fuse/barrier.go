@@ -9,7 +9,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unsafe"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -34,7 +36,7 @@ func (b *Bridge) syncFS() error {
 			return err
 		}
 		b.synced.Store(changes)
-		b.syncedAt.Store(began.UnixNano())
+		b.syncedAt.Set(began)
 	}
 	if losses := b.losses.count.Load(); b.syncedLosses.Swap(losses) != losses {
 		return unix.EIO
@@ -65,8 +67,36 @@ func (b *Bridge) Drain() {
 	}
 }
 
+// AnswerBarriers stands in for a bridge while a process that is to resume a mount cannot reach the volume, and is to be
+// called periodically. If no change is waiting in memory, it answers the barriers among the device's requests, because
+// otherwise neither an unmount nor a sync of the whole machine could ever end. Other requests go back to the kernel.
+func AnswerBarriers(device *os.File, memory *Memory) {
+	waiting := false
+	memory.unsent(func(*unsentChange, []byte, int) { waiting = true })
+	raw, err := device.SyscallConn()
+	if err != nil || waiting || !hasBarriers(memory.dev()) {
+		return
+	}
+	in, out := make([]byte, frame+maxRequest), make([]byte, frame)
+	h := (*gofuse.InHeader)(unsafe.Pointer(&in[0]))
+	raw.Control(func(fd uintptr) {
+		defer unix.Write(int(fd), resendMessage())
+		for {
+			if _, err := unix.Read(int(fd), in); err != nil { // the device is non-blocking
+				return
+			}
+			if h.Opcode == opSyncfs || h.Opcode == opDestroy {
+				unix.Write(int(fd), out[:replyWith(h, out, unix.ENOTCONN)])
+			}
+		}
+	})
+}
+
+// hasBarriers reports whether the filesystem with this device number is on a block device.
+func hasBarriers(dev uint64) bool { return unix.Major(dev) != 0 }
+
 // HasBarriers reports whether sync, syncfs and umount wait for this mount.
-func (m *Mount) HasBarriers() bool { return unix.Major(m.dev) != 0 }
+func (m *Mount) HasBarriers() bool { return hasBarriers(m.dev) }
 
 // PinMountNamespace must be called by each process that keeps a mount's device open, and lasts until it exits.
 //

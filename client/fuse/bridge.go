@@ -113,8 +113,8 @@ type Bridge struct {
 	pauses   pauses
 	// synced and syncedLosses are nodeTable.clock and losses.count as of the last syncFS.
 	synced, syncedLosses atomic.Uint64
-	syncedAt             atomic.Int64 // when that began, in Unix nanoseconds
-	unmounting           atomic.Bool  // this process has unmounted the filesystem itself
+	syncedAt             xlator.Instant // when that began
+	unmounting           atomic.Bool    // this process has unmounted the filesystem itself
 
 	prefetches prefetchSet
 	accesses   accessSet

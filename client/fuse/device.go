@@ -143,6 +143,13 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 // notifyResend is FUSE_NOTIFY_RESEND, of Linux 6.9.
 const notifyResend = 7
 
+// resendMessage asks the kernel to queue again the requests that have been read and not answered.
+func resendMessage() []byte {
+	m := gofuse.OutHeader{Status: notifyResend}
+	m.Length = uint32(unsafe.Sizeof(m))
+	return unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m))
+}
+
 // resume goes on where the process ended that file had been served by. Requests that were not answered come again. A
 // kernel that cannot do that leaves the programs waiting that made them.
 func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
@@ -159,10 +166,7 @@ func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error
 		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", syscall.Errno(st))
 	}
-	m := gofuse.OutHeader{Status: notifyResend}
-	m.Length = uint32(unsafe.Sizeof(m))
-	if err := d.write(unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m))); err != nil &&
-		err != syscall.EINVAL {
+	if err := d.write(resendMessage()); err != nil && err != syscall.EINVAL {
 		d.in.Close()
 		return nil, fmt.Errorf("asking the kernel to resend requests: %w", err)
 	}

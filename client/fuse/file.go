@@ -218,7 +218,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			"gfid", h.node.gfid.String(), "reason", err)
 	}
 	if (h.flags|q.Flags)&syscall.O_DSYNC == 0 {
-		h.node.noteUnsynced()
+		h.node.written.Set(time.Now())
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
@@ -336,10 +336,10 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	unsynced := h.node.unsynced.Load()
+	began := time.Now()
 	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
 	if err == nil {
-		h.node.unsynced.CompareAndSwap(unsynced, 0)
+		h.node.synced.Set(began)
 	}
 	if e := b.losses.tellThrough(h); e != 0 {
 		return gofuse.Status(e)
@@ -403,7 +403,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	if err != nil {
 		return 0, status(err)
 	}
-	dst.node.noteUnsynced()
+	dst.node.written.Set(time.Now())
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

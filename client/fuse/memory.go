@@ -255,6 +255,9 @@ func (m *Memory) setFirstRequest(q []byte) {
 	}
 }
 
+// dev returns what setDev has kept.
+func (m *Memory) dev() uint64 { return binary.NativeEndian.Uint64(m.data[memoryDev:]) }
+
 // setDev keeps the filesystem's device number.
 func (m *Memory) setDev(dev uint64) {
 	binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)

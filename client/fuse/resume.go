@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"os"
 	"sync"
@@ -455,7 +454,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	opts, _ := b.protocol(o)
 	b.takeOver()
 	b.inheritJournal()
-	m := &Mount{dir: dir, dev: binary.NativeEndian.Uint64(b.memory.data[memoryDev:])}
+	m := &Mount{dir: dir, dev: b.memory.dev()}
 	var err error
 	if m.device, err = resume(file, b, opts); err != nil {
 		return nil, fmt.Errorf("resuming the mount on %s: %w", dir, err)

@@ -15,16 +15,14 @@ import (
 // s.
 const flushedWithin = 2 * time.Minute
 
-// noteUnsynced is called after a change of n's data that need not be on the bricks' disks yet.
-func (n *node) noteUnsynced() { n.unsynced.Store(time.Now().UnixNano()) }
-
 // rolledBack handles xlator.Rollback for bricks that were lost at the given time.
 func (b *Bridge) rolledBack(lost time.Time) {
-	since := max(lost.Add(-flushedWithin).UnixNano(), b.syncedAt.Load())
 	var affected []*node
 	b.nodes.mu.RLock()
 	for _, n := range b.nodes.byID {
-		if at := n.unsynced.Load(); at > since && n.unsynced.CompareAndSwap(at, 0) {
+		at := n.written.Get()
+		if at.After(lost.Add(-flushedWithin)) && at.After(n.synced.Get()) && at.After(b.syncedAt.Get()) {
+			n.written.Clear()
 			affected = append(affected, n)
 		}
 	}

@@ -182,7 +182,7 @@ func raiseReadAhead(dir string) {
 		return
 	}
 	name := fmt.Sprintf("/sys/class/bdi/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
-	if unix.Major(st.Dev) != 0 {
+	if hasBarriers(st.Dev) {
 		name += "-fuseblk"
 	}
 	os.WriteFile(name+"/read_ahead_kb", []byte("2048"), 0)

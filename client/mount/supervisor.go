@@ -200,6 +200,7 @@ func (o *Options) whileMounted(ctx context.Context) (wanted context.Context, sto
 			case <-wanted.Done():
 				return
 			case <-tick.C:
+				fuse.AnswerBarriers(o.supervised.device, o.supervised.memory)
 			}
 		}
 		stop()
