@@ -159,8 +159,8 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 			log.Error("cannot unmount", "reason", err)
 		}
 	})()
-	o.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers = true, m.HasBarriers() })
 	ended := o.prepareForShutdown(m.Dev(), log)
+	o.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers, w.scope = true, m.HasBarriers(), inScope() })
 	log.Info("mounted", "source", o.Source, "mountpoint", o.MountPoint)
 	ready()
 	if o.supervised != nil {
@@ -321,18 +321,20 @@ type writeBackMode struct {
 	ofVolume string     // performance.write-back
 	mounted  bool
 	barriers bool // sync and umount wait for the mount
+	scope    bool // a shutdown does too
 }
 
 // changeMode changes those facts and applies the result. "auto" means write-back wherever that is as safe as a local
-// disk. Of the three conditions in docs/durability.md, only the barriers depend on the machine.
+// disk. Of the three conditions in docs/durability.md, only the second depends on the machine.
 func (o *Options) changeMode(log *slog.Logger, change func(*writeBackMode)) {
 	w := &o.mode
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(w)
 	mode := cmp.Or(o.WriteBack, w.ofVolume, "auto")
-	o.closeWaits.Store(mode != "always" && !(mode == "auto" && w.barriers))
+	o.closeWaits.Store(mode != "always" && !(mode == "auto" && w.barriers && w.scope))
 	if w.mounted {
-		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "close-waits", o.closeWaits.Load())
+		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "systemd-scope", w.scope,
+			"close-waits", o.closeWaits.Load())
 	}
 }

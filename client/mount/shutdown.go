@@ -109,11 +109,21 @@ func (o *Options) prepareForShutdown(dev uint64, log *slog.Logger) (ended func()
 	return func() { cancel(); wg.Wait() }
 }
 
+// scopeName returns the name of a serving process's scope, which is named after its supervisor.
+func scopeName() string { return fmt.Sprintf("gofs-mount-%d.scope", os.Getppid()) }
+
+// inScope reports whether this process or a predecessor has succeeded with enterScope. Without that, nothing tells us
+// that a shutdown or the end of a container will wait for buffered changes.
+func inScope() bool {
+	cgroups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", os.Getppid()))
+	return strings.Contains(string(cgroups), "/"+scopeName()+"\n")
+}
+
 // enterScope moves this process and its supervisor to a new scope. network says whether systemd treats the mount on dir
 // as a network filesystem.
 func enterScope(dir string, network bool) error {
 	scope := systemd.Scope{
-		Name:        fmt.Sprintf("gofs-mount-%d.scope", os.Getppid()),
+		Name:        scopeName(),
 		Description: fmt.Sprintf("gofs mount on %q", dir),
 		PIDs:        []uint32{uint32(os.Getppid()), uint32(os.Getpid())},
 		StopsAfter:  []string{"remote-fs.target"},

@@ -85,22 +85,21 @@ func (d *disks) remove() {
 }
 
 func newSystem(name, bin string) (system, error) {
+	// This is the mode that a mount has by default under systemd, which does not run in our namespaces.
+	const writeBack = "performance.write-back always"
 	switch name {
 	case "xfs":
 		return &bare{}, nil
 	case "gluster", "tuned":
 		return &gluster{tuned: name == "tuned"}, nil
 	case "gofs":
-		return &gofsSystem{bin: bin}, nil
+		return &gofsSystem{bin: bin, options: writeBack}, nil
 	case "never":
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
-	case "writeback":
-		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back always"}, nil
 	case "strict":
-		return &gofsSystem{bin: bin, variant: name,
-			options: "performance.write-back always performance.strict-write-ordering on"}, nil
+		return &gofsSystem{bin: bin, variant: name, options: writeBack + " performance.strict-write-ordering on"}, nil
 	case "plain", "tls":
-		return &overTCP{gofsSystem: gofsSystem{bin: bin}, encrypted: name == "tls"}, nil
+		return &overTCP{gofsSystem: gofsSystem{bin: bin, options: writeBack}, encrypted: name == "tls"}, nil
 	}
 	return nil, fmt.Errorf("no such system: %s", name)
 }

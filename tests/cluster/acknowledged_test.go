@@ -102,8 +102,8 @@ func TestWriteBackOption(t *testing.T) {
 	reports(0, "true false")
 	reports(1, "true true")
 	c.must("volume", "reset", "v", "performance.write-back")
-	// auto depends on the kernel
-	reports(0, fmt.Sprint("true false ", !strings.Contains(c.sh("cat %s/log/m0.log", c.dir), "barriers=true")))
+	promised := strings.Contains(c.sh("cat %s/log/m0.log", c.dir), "barriers=true systemd-scope=true")
+	reports(0, fmt.Sprint("true false ", !promised))
 }
 
 // TestCloseReportsUnsentWrites: the writes to a new file are buffered even when close waits. Close fails if they

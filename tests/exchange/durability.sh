@@ -7,7 +7,7 @@ GOFS=$1 SYSTEM=$2 CLIENTS=$3 TYPE="replica 3"
 MOUNT="$GOFS mount -o log-file=$W/clients.log"
 case $SYSTEM in
 gluster) gluster_up; MOUNT="glusterfs --volfile-server=$A --volfile-id=v" ;;
-write-back) gofs_up auth.allow '10.98.1.*'; MOUNT+=" $A:/v" ;;
+write-back) gofs_up auth.allow '10.98.1.*' performance.write-back always; MOUNT+=" $A:/v" ;;
 close-waits) gofs_up auth.allow '10.98.1.*' performance.write-back never; MOUNT+=" $A:/v" ;;
 no-barriers) gofs_up auth.allow '10.98.1.*'; MOUNT+=",write-back=never $A:/v" ;;
 esac

@@ -71,7 +71,7 @@ func (d *badDay) setUp() {
 		d.nodes[0].addSet(dir, d.nodes...)
 	}
 	d.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", d.name)
-	d.mount("vol")
+	d.mountAsUnderSystemd()
 	d.sh("cd %s && mkdir cp mv", d.mnt)
 	d.other = d.mountOther("vol")
 }

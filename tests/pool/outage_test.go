@@ -24,6 +24,17 @@ func (p *pool) cutClientFor(seconds int) string {
 
 func (p *pool) plugInClient() { p.sh("ip -n %s-sw link set v100 up", p.name) }
 
+// mountAsUnderSystemd mounts the volume vol in the mode that a machine with this kernel and systemd has by default. Our
+// namespaces have no systemd, so close would always wait.
+func (p *pool) mountAsUnderSystemd() {
+	p.mount("vol")
+	if log, _ := os.ReadFile(p.dir + "/mnt.log"); bytes.Contains(log, []byte("barriers=true")) {
+		p.unmount()
+		p.nodes[0].must("volume", "set", "vol", "performance.write-back", "always")
+		p.mount("vol")
+	}
+}
+
 // mountOther mounts a volume on a second client machine, and returns the mount point.
 func (p *pool) mountOther(vol string) string {
 	p.t.Helper()
@@ -126,7 +137,7 @@ func TestBarriers(t *testing.T) {
 	p.create("vol")
 	p.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", p.name)
 	p.sh("mkdir %s/local && cd %[1]s/local && head -c 2400000 /dev/urandom | split -b 8000", p.dir)
-	p.mount("vol")
+	p.mountAsUnderSystemd()
 	// Plain sync waits for every filesystem of the machine, including those of other tests.
 	barriers := []string{"sync -f " + p.mnt, "umount -c " + p.mnt, "sync"}[:tier.Size(2, 3)]
 	for i, barrier := range barriers {

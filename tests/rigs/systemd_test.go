@@ -36,6 +36,7 @@ func (s *site) followReadme(t *testing.T) {
 		}
 	}
 	s1.checkNetworkMounts(t, 1)
+	s1.sh(t, "grep -E 'barriers=false|systemd-scope=true close-waits=false' /var/log/gofs/mnt.log")
 	s1.sh(t, "cp /shared/payload /mnt/first; sync /mnt/first")
 	s.servers[1].await(t, "cmp /shared/payload /brick/vol/first")
 

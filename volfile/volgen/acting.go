@@ -112,7 +112,7 @@ var acting = []spec{
 		"Write-back caching: under a delegation, mounts acknowledge writes before they reach the bricks."},
 	{"performance.write-back", "debug/io-stats", "write-back", enum, 0, 0, []string{"auto", "always", "never"},
 		onClient, "Whether close and namespace operations return before the bricks have the change. With auto they " +
-			"do if sync and umount can wait for the mount. With never, closed files survive a crash of the client."},
+			"do if sync, umount and shutdown wait for the mount. With never, closed files survive a client crash."},
 	{"performance.strict-write-ordering", "performance/write-behind", "strict-write-ordering", boolean, 0, 0, none,
 		onBoth,
 		"Mounts send all changes in the order in which applications made them, so a client crash leaves no gaps."},
