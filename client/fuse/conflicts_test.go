@@ -88,6 +88,11 @@ func TestConflicts(t *testing.T) {
 			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
 			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
 		}, "a/f!=ours"},
+		{"write to a removed file that the bricks still hold open", func(s *site, f *node) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			s.top.Open(background, &fop.OpenReq{Req: anyone(), GFID: f.gfid})
+			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
+		}, "a/f!=ours"},
 		{"appends, of which one has arrived", func(s *site, f *node) {
 			s.leave(unsentChange{Kind: unsentAppend}, f.gfid, "x;")
 			s.leave(unsentChange{Kind: unsentAppend, Off: 2}, f.gfid, "x;")

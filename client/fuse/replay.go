@@ -375,6 +375,9 @@ func (r *replay) rename(p *pending) error {
 func (r *replay) write(batch []*pending) error {
 	p := batch[0]
 	a, err := r.before(p)
+	if a != nil && a.Nlink == 0 && !r.b.isOpen(p.GFID) { // it only lingers on the bricks, and would take our data along
+		a = nil
+	}
 	switch {
 	case err != nil:
 		return err

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -133,6 +134,14 @@ func (b *Bridge) reopenAll() {
 		case <-time.After(reopenPause):
 		}
 	}
+}
+
+// isOpen reports whether a program has the inode g open.
+func (b *Bridge) isOpen(g fop.GFID) bool {
+	b.unopened.mu.Lock()
+	inherited := slices.ContainsFunc(b.unopened.numbers[g], func(n uint64) bool { return b.unopened.left[n] != nil })
+	b.unopened.mu.Unlock()
+	return inherited || b.files.find(func(h *fileHandle) bool { return h.node.gfid == g }) != nil
 }
 
 // reopenOf makes sure that the bricks have an inode open for each program that does, before the replay removes its last
