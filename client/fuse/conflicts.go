@@ -15,23 +15,21 @@ import (
 //	our change             the other client has      outcome
 //	create, mkdir, rename  used the name             ours gets a conflict name in the same directory
 //	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
-//	write                  written to the file       our writes go to a conflict file, at their offsets
+//	write                  changed the file          our writes go to a conflict file, at their offsets
 //	write, append          removed or replaced it    the same
 //	append                 written to the file       no conflict: ours follows
-//	unlink, rmdir          added data or names       ours is skipped
+//	unlink, rmdir          changed or added to it    ours is skipped
+//	rename                 moved or removed it       ours is skipped
 //	chmod, chown, utimes   changed the attributes    ours is skipped
 
 // lostAndFound is the directory at the top of the mount for conflict files whose own directory is gone. Only root may
 // enter it, because we no longer know who was allowed into the original.
 const lostAndFound = "lost+found"
 
-// isOverwritten reports whether another client has written to a file since this one last did. It compares timestamps,
-// so it misses a client whose clock is behind by more than the time it waited for our delegation to be revoked. The
-// mtime alone proves nothing, since programs can set it.
-func (r *replay) isOverwritten(a *fop.Iatt) bool {
-	ours := r.newest[a.GFID]
-	return ours.Before(a.Mtime) && ours.Before(a.Ctime)
-}
+// isChanged reports whether another client has changed an inode since this one last did. Any change counts as one of
+// the content, because programs such as "cp -p" set the mtime back. It compares timestamps, so it misses a client whose
+// clock is behind by more than the time it waited for our delegation to be revoked.
+func (r *replay) isChanged(a *fop.Iatt) bool { return r.newest[a.GFID].Before(a.Ctime) }
 
 // placeFor returns the name that p's inode gets: the one that it wants, unless that is taken or its directory is gone.
 func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, error) {
@@ -78,8 +76,11 @@ func (r *replay) logConflict(path string, at fop.Link) {
 // superseded skips a change that carries no data.
 func (r *replay) superseded(p *pending) {
 	r.b.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
-		"our removal or change of attributes was skipped", "path", r.path(p))
+		"our removal, rename or change of attributes was skipped", "path", r.path(p))
 	r.b.discardCached(p.GFID)
+	for _, l := range p.links() {
+		r.b.losses.add(l.Parent, syscall.EIO)
+	}
 }
 
 // divert sends writes to a conflict file instead of their own, whose attributes are a; nil: it is gone.

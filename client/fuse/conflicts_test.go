@@ -46,6 +46,11 @@ func (s *site) leaveFile(dir fop.GFID, name string) fop.GFID {
 // TestConflicts goes through the table in conflicts.go. Each case begins with the empty file a/f.
 func TestConflicts(t *testing.T) {
 	theirs := func(s *site, name string) { s.another(s.file(s.a, name), "theirs") }
+	copyOld := func(s *site, f *node) { // as cp -p does
+		s.another(f, "theirs")
+		s.top.Setattr(background,
+			&fop.SetattrReq{Req: anyone(), GFID: f.gfid, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 1}})
+	}
 	rename := func(s *site, g fop.GFID, names string) {
 		s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, g, names)
 	}
@@ -84,6 +89,14 @@ func TestConflicts(t *testing.T) {
 			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
 			s.another(f, "theirs")
 		}, "a/f!=ours a/f=theirs"},
+		{"write over their cp -p", func(s *site, f *node) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			copyOld(s, f)
+		}, "a/f!=ours a/f=theirs"},
+		{"unlink of their cp -p", func(s *site, f *node) {
+			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
+			copyOld(s, f)
+		}, "a/f=theirs"},
 		{"write to a removed file", func(s *site, f *node) {
 			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
 			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
@@ -196,6 +209,7 @@ func TestNothingOvertakes(t *testing.T) {
 	for what, st := range map[string]gofuse.Status{
 		"an earlier request":         status(earlier.Fence.Err()),
 		"read":                       admit(written, opRead),
+		"utimes of the directory":    admit(s.z, opSetattr),
 		"readdir":                    admit(s.z, opReaddir),
 		"lookup of the new name":     lookup(s.z, "new"),
 		"lookup of the written file": lookup(s.a, "written"),
@@ -211,4 +225,35 @@ func TestNothingOvertakes(t *testing.T) {
 	s.ok(admit(other, opRead))
 	s.ok(admit(s.a, opReaddir))
 	s.mknod(s.z, "beside")
+}
+
+// unreachable fails renames without making them.
+type unreachable struct{ xlator.Xlator }
+
+func (unreachable) Rename(context.Context, *fop.RenameReq) (*fop.RenameReply, error) {
+	return nil, syscall.ENOTCONN
+}
+
+// TestRenameClaimedByAnother: during an outage, another client renames the file that we are renaming. If our rename was
+// paused it fails, even though its target exists. If it was buffered, an fsync of the directory does.
+func TestRenameClaimedByAnother(t *testing.T) {
+	for _, buffered := range []bool{false, true} {
+		s := newSite(t)
+		job := s.file(s.a, "job")
+		s.file(s.a, "ours")
+		s.b.top = unreachable{s.top}
+		in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}
+		if buffered {
+			s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, job.gfid, "job/ours")
+		} else {
+			s.b.Rename(nil, in, "job", "ours")
+		}
+		s.top.Rename(background,
+			&fop.RenameReq{Req: anyone(), OldParent: s.a.gfid, OldName: "job", NewParent: s.a.gfid, NewName: "theirs"})
+		s.b.sendUnsent()
+		in.Unique |= resentBit
+		if buffered && !s.b.losses.isUntold(s.a.gfid) || !buffered && s.b.Rename(nil, in, "job", "ours").Ok() {
+			t.Errorf("buffered %v: both clients have claimed the file", buffered)
+		}
+	}
 }

@@ -33,6 +33,7 @@ const (
 // Opcodes from linux/fuse.h.
 const (
 	opForget      = 2
+	opSetattr     = 4
 	opRead        = 15
 	opWrite       = 16
 	opRelease     = 18

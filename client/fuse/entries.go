@@ -299,6 +299,14 @@ func (b *Bridge) lostName(iatt *fop.Iatt) {
 
 // Rename is renameat2(2).
 func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName string) gofuse.Status {
+	st := b.rename(in, oldName, newName)
+	if isTransient(syscall.Errno(st)) && !resent(&in.InHeader) && in.Flags&fop.RenameExchange == 0 {
+		b.rememberSource(&in.InHeader, oldName)
+	}
+	return st
+}
+
+func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Status {
 	from, st := b.changing(&in.InHeader, in.NodeId, oldName)
 	if !st.Ok() {
 		return st

@@ -98,6 +98,9 @@ func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
 		}
 		if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
 			c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
+			if n := b.nodes.find(g); n != nil { // and so may another client's clock
+				c.Mtime = c.Mtime.Later(n.newest().Ctime)
+			}
 		}
 		j, p := &b.journal, b.newPending(c, data)
 		j.mu.Lock()

@@ -280,7 +280,8 @@ func (m *Memory) gfid(request uint64) fop.GFID {
 	return g
 }
 
-// exchange returns the GFIDs that two names had before a request exchanged them; false: no process began to.
+// exchange returns the GFIDs that two names had before a request exchanged them, or that of a paused rename's source.
+// It returns false if nothing was recorded.
 func (m *Memory) exchange(request uint64) (was [2]fop.GFID, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +45,9 @@ type Connections struct {
 type connectivity struct {
 	changes   uint64 // counts connects and disconnects
 	connected int
-	refused   bool // a brick has refused this client, and none has admitted it since
+	most      int       // the highest that connected has been
+	since     time.Time // when connected last rose from 0
+	refused   bool      // a brick has refused this client, and none has admitted it since
 }
 
 // Follow adds the client of one brick.
@@ -61,7 +64,10 @@ func (c *Connections) Follow(brick xlator.Xlator) {
 			s = *old
 		}
 		if e.Kind == xlator.ChildUp && !up {
-			s = connectivity{changes: s.changes + 1, connected: s.connected + 1}
+			if s.connected++; s.connected == 1 {
+				s.since = time.Now()
+			}
+			s.changes, s.most, s.refused = s.changes+1, max(s.most, s.connected), false
 		} else if e.Kind == xlator.ChildDown && up {
 			s.changes, s.connected = s.changes+1, s.connected-1
 		}
@@ -76,6 +82,17 @@ func (c *Connections) now() connectivity {
 		return *s
 	}
 	return connectivity{connected: 1}
+}
+
+// reconnectTime is how far apart the bricks may be reconnected when the network has come back.
+const reconnectTime = 1100 * time.Millisecond
+
+// awaitStragglers waits for the remaining bricks right after an outage. Work that resumed without them would have to be
+// healed, and listings would lack their files.
+func (c *Connections) awaitStragglers() {
+	for s := c.now(); c.now().connected < s.most && time.Since(s.since) < reconnectTime; {
+		time.Sleep(shortestPause)
+	}
 }
 
 // pauses are the requests that are waiting for an outage to end.
@@ -194,6 +211,7 @@ func (d *device) execute(q, out []byte) (int, error) {
 			return 0, nil
 		case <-time.After(wait):
 		}
+		b.opts.Connections.awaitStragglers()
 		before = b.opts.Connections.now()
 		n, err = d.attempt(q, out)
 	}
@@ -234,8 +252,9 @@ func (b *Bridge) admit(h *gofuse.InHeader) error {
 		head = b.opts.Root.Head()
 	}
 	err := b.journal.admit(head)
-	if err == nil && (h.Opcode == opReaddir || h.Opcode == opReaddirplus || h.Opcode == opFsyncdir) {
-		return b.journal.holds.Load().onListing(head)
+	switch h.Opcode {
+	case opReaddir, opReaddirplus, opFsyncdir, opSetattr: // a replayed name would undo a new mtime of its directory
+		return cmp.Or(err, b.journal.holds.Load().onListing(head))
 	}
 	return err
 }

@@ -60,6 +60,7 @@ func (b *Bridge) keepReplaying() {
 			case <-b.closed:
 				return
 			case <-time.After(pause):
+				b.opts.Connections.awaitStragglers()
 			}
 		}
 	}
@@ -245,7 +246,7 @@ func (r *replay) setattr(p *pending) error {
 		switch a, err := r.before(p); {
 		case a == nil:
 			return err
-		case !r.newest[p.GFID].Before(a.Ctime):
+		case !r.isChanged(a):
 		case a.Mtime == a.Ctime: // another client has changed the content, which only supersedes our mtime
 			q.Valid &^= fop.SetMtime
 		default:
@@ -321,7 +322,7 @@ func (r *replay) remove(p *pending) error {
 			return nil
 		}
 		return unlessGone(err)
-	case r.isOverwritten(&a):
+	case r.isChanged(&a):
 		r.superseded(p)
 		return nil
 	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
@@ -338,8 +339,8 @@ func (r *replay) unlink(p *pending, l fop.Link) error {
 
 func (r *replay) rename(p *pending) error {
 	from, a, err := r.source(p)
-	if a.GFID != p.GFID {
-		return err // it has been renamed already, or another client has moved or removed it
+	if err != nil {
+		return err
 	}
 	want := p.links()[1]
 	over, err := r.lookup(p, want)
@@ -347,6 +348,11 @@ func (r *replay) rename(p *pending) error {
 	switch {
 	case err != nil:
 		return err
+	case a.GFID != p.GFID:
+		if over.GFID != p.GFID { // otherwise an earlier attempt has renamed it
+			r.superseded(p)
+		}
+		return nil
 	case over.GFID.IsZero():
 	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
 		return r.unlink(p, from)
@@ -383,7 +389,7 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isNameless()):
 		return nil
-	case a == nil || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isOverwritten(a):
+	case a == nil || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch, 0)

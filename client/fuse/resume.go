@@ -345,6 +345,27 @@ func (b *Bridge) takenAgain(h *gofuse.InHeader, at entry) (bool, error) {
 // kernelKnows reports whether the kernel has an inode in its cache, as it does any that is being removed or renamed.
 func (b *Bridge) kernelKnows(g fop.GFID) bool { return b.invalidateAttrs(g.Head()) }
 
+// rememberSource records which inode a paused rename is about. The request has only its name, but the kernel has just
+// looked that up.
+func (b *Bridge) rememberSource(h *gofuse.InHeader, name string) {
+	if _, known := b.memory.exchange(h.Unique); known {
+		return
+	}
+	var source *node
+	b.nodes.mu.RLock()
+	for _, n := range b.nodes.byID {
+		at := n.lastName()
+		if at != nil && at.dir.id == h.NodeId && at.name == name && !n.isNameless() &&
+			(source == nil || n.used > source.used) {
+			source = n
+		}
+	}
+	b.nodes.mu.RUnlock()
+	if source != nil {
+		b.memory.setExchange(h.Unique, [2]fop.GFID{source.gfid})
+	}
+}
+
 // renamedBefore finds out what an earlier attempt at a rename has achieved. If done is false, it has to be repeated.
 func (b *Bridge) renamedBefore(h *gofuse.InHeader, from, to entry) (st gofuse.Status, done bool) {
 	if !resent(h) {
@@ -358,6 +379,9 @@ func (b *Bridge) renamedBefore(h *gofuse.InHeader, from, to entry) (st gofuse.St
 	case sourceErr != nil || !b.kernelKnows(source.GFID):
 		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
 		// programs that share a queue in this way rely on only one of them succeeding.
+		if was, known := b.memory.exchange(h.Unique &^ resentBit); known && was[0] != target.GFID {
+			return gofuse.ENOENT, true
+		}
 		return status(targetErr), true
 	case source.GFID == target.GFID && !source.IsDir():
 		// A rename across subvolumes was interrupted, and another one would leave both names. This cannot be what the
