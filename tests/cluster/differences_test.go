@@ -195,7 +195,8 @@ func TestDifferences(t *testing.T) {
 		t.Fatal(err)
 	}
 	tests := ""
-	for _, where := range []string{"../*/*_test.go", "../../client/*/*_test.go", "../../dht/*_test.go"} {
+	for _, where := range []string{"../*/*_test.go", "../../client/*/*_test.go", "../../dht/*_test.go",
+		"../../afr/*/*_test.go"} {
 		files, _ := filepath.Glob(where)
 		for _, name := range files {
 			code, _ := os.ReadFile(name)
