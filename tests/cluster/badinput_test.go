@@ -95,6 +95,8 @@ func TestBadDisk(t *testing.T) {
 		}
 	}
 	c.waitFor(30*time.Second, c.unclean)
+	// Once nothing is pending, a mount trusts any one brick, and sees the damage until a full heal has found it.
+	c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
 	release := c.hold(1)
 	text := func(n string) string { return "content of " + n }
 	for _, n := range []string{"mark-text", "mark-large", "clock"} { // brick 1 misses this, and is blamed
@@ -124,6 +126,7 @@ func TestBadDisk(t *testing.T) {
 	c.waitOnline()
 	m.remount()
 	check("when the brick is back")
+	c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "on")
 	pids := []int{c.pid(0), c.pid(1), c.pid(2)}
 
 	full := func() { // when the heal daemon has found the brick
