@@ -253,7 +253,9 @@ func TestXattrsLeaveNoRoomForMarks(t *testing.T) {
 		dir := dirs(t, d, fop.RootGFID, fmt.Sprint("dir", size))
 		name, g := misplacedWith(t, d, dir, 100)
 		big := fop.Xattr{Name: "user.big", Value: make([]byte, size)}
-		if _, err := d.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{big}}); err != nil {
+		// Programs may not store this much, but a file that comes from GlusterFS can have it.
+		q := &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{big}, Internal: true}
+		if _, err := d.Setxattr(ctx, q); err != nil {
 			break
 		}
 		d.MigrateSmall(ctx, dir, Group{0, 1, []string{name}})
