@@ -136,7 +136,7 @@ func (b *Bridge) leftOf(n *node) (iatt fop.Iatt, ok bool) {
 	defer n.mu.Unlock()
 	iatt = n.iatt
 	iatt.Nlink = 0
-	return iatt, iatt.Known() && (n.nameless || time.Since(n.told) > b.opts.EntryTimeout)
+	return iatt, iatt.Known() && (n.unlinked || time.Since(n.told) > b.opts.EntryTimeout)
 }
 
 // SetAttr is chmod, chown, utimens and truncate, alone or together.

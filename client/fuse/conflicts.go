@@ -163,8 +163,10 @@ func (n *node) noteName(at entry) {
 	}
 }
 
-func (n *node) isNameless() bool {
+// isUnlinked reports whether this mount has removed the last name of n. Otherwise the replay would take our own
+// deletion for that of another client, and create a conflict file.
+func (n *node) isUnlinked() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.nameless
+	return n.unlinked
 }

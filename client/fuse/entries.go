@@ -292,7 +292,7 @@ func (b *Bridge) removeName(h *gofuse.InHeader, at entry, c namesChanged,
 func (b *Bridge) lostName(iatt *fop.Iatt) {
 	if n := b.nodes.find(iatt.GFID); n != nil && iatt.Known() && iatt.Nlink == 0 {
 		n.mu.Lock()
-		n.nameless = true
+		n.unlinked = true
 		n.mu.Unlock()
 	}
 }

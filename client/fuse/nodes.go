@@ -90,8 +90,8 @@ type node struct {
 	until   time.Time
 	renamed uint64
 	iattAt  time.Time // when iatt was set
-	// nameless: this mount took its last name. What still has it open gets iatt once no brick has it any more.
-	nameless bool
+	// unlinked: this mount took its last name. What still has it open gets iatt once no brick has it any more.
+	unlinked bool
 }
 
 // renames counts fops that may have changed the links of inodes which they do not name. Example: unlink names a

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -157,7 +156,7 @@ func (p *pause) isInterrupted() bool {
 		return p.signalled.Load() && time.Now().After(p.deadline)
 	}
 	mask := func(name string) uint64 {
-		m, _ := strconv.ParseUint(strings.TrimSpace(statusLine(status, name)), 16, 64)
+		m, _ := strconv.ParseUint(statusLine(status, name), 16, 64)
 		return m
 	}
 	const terminating = 1<<(syscall.SIGHUP-1) | 1<<(syscall.SIGINT-1) | 1<<(syscall.SIGQUIT-1) |

@@ -387,7 +387,7 @@ func (r *replay) write(batch []*pending) error {
 	switch {
 	case err != nil:
 		return err
-	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isNameless()):
+	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isUnlinked()):
 		return nil
 	case a == nil || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)

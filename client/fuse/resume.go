@@ -355,7 +355,7 @@ func (b *Bridge) rememberSource(h *gofuse.InHeader, name string) {
 	b.nodes.mu.RLock()
 	for _, n := range b.nodes.byID {
 		at := n.lastName()
-		if at != nil && at.dir.id == h.NodeId && at.name == name && !n.isNameless() &&
+		if at != nil && at.dir.id == h.NodeId && at.name == name && !n.isUnlinked() &&
 			(source == nil || n.used > source.used) {
 			source = n
 		}
