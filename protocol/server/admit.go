@@ -66,8 +66,8 @@ func (s *Server) open(nc net.Conn, visit *strangers.Visit) (net.Conn, Origin, er
 func (s *Server) judge(c *conn) error {
 	h := c.hello
 	if h.Version != wire.Version {
-		return fmt.Errorf("this brick speaks version %d of the protocol, not %d: %w", wire.Version, h.Version,
-			syscall.EPROTONOSUPPORT)
+		return fmt.Errorf("this brick speaks version %d of the protocol, not %d; install the same gofs on servers "+
+			"and clients, then restart the bricks and mounts: %w", wire.Version, h.Version, syscall.EPROTONOSUPPORT)
 	}
 	if s.cfg.Auth != nil {
 		rights, err := s.cfg.Auth(c.from, h)

@@ -382,7 +382,7 @@ func TestRefusal(t *testing.T) {
 		{wire.Hello{Version: wire.Version}, ""},
 		{wire.Hello{Version: wire.Version, Volume: "demo", Brick: "/c"}, "this is brick /b, not /c"},
 		{wire.Hello{Version: wire.Version, Volume: "other", Brick: "/b"}, "belongs to volume demo, not other"},
-		{wire.Hello{Version: 99}, "version 1 of the protocol, not 99"},
+		{wire.Hello{Version: 1}, "of the protocol, not 1; install the same gofs"},
 		{wire.Hello{Version: wire.Version, ClientName: "eve"}, "eve may not"},
 	} {
 		if got := refusal(t, l, &c.hello); !strings.Contains(got, c.want) || c.want == "" && got != "" {

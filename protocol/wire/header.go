@@ -8,8 +8,11 @@ import (
 )
 
 const (
-	// Version is of the frame layout and of the messages.
-	Version = 1
+	// Version is the version of the messages. A brick refuses a client whose Hello names any other.
+	Version = 2
+	// frameVersion is the version of the header. It stays the same across Versions, as do Hello and HelloReply, so
+	// that a peer of any age can read why it is refused (TestHandshakeIsStable).
+	frameVersion = 1
 	// HeaderSize is the length of a frame's fixed part in bytes.
 	HeaderSize = 32
 	// MaxPayload bounds the raw bytes after a message.
@@ -67,7 +70,7 @@ type Header struct {
 func (h *Header) put(b []byte) {
 	_ = b[HeaderSize-1]
 	binary.BigEndian.PutUint16(b[0:], magic)
-	b[2] = Version
+	b[2] = frameVersion
 	b[3] = byte(h.Kind)
 	binary.BigEndian.PutUint16(b[4:], uint16(h.Op))
 	binary.BigEndian.PutUint16(b[6:], uint16(h.Errno))
@@ -84,8 +87,8 @@ func parseHeader(b []byte) (Header, error) {
 	if m := binary.BigEndian.Uint16(b); m != magic {
 		return Header{}, fmt.Errorf("%w: magic %#04x", ErrMalformed, m)
 	}
-	if b[2] != Version {
-		return Header{}, fmt.Errorf("%w: version %d, want %d", ErrMalformed, b[2], Version)
+	if b[2] != frameVersion {
+		return Header{}, fmt.Errorf("%w: version %d, want %d", ErrMalformed, b[2], frameVersion)
 	}
 	h := Header{
 		Kind:    Kind(b[3]),

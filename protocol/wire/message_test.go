@@ -2,14 +2,9 @@ package wire
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
-	"flag"
-	"fmt"
-	"os"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -200,91 +195,14 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestOldMessages reads what older versions have sent, and writes the same: no field has got another number or type.
-// Clients and bricks of different versions talk to each other. After a field was added, -update adds messages with it
-// to testdata/messages.
-func TestOldMessages(t *testing.T) {
-	const file = "testdata/messages"
-	old, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	kinds := map[string]half{}
-	var more strings.Builder
-	for _, h := range halves() {
-		kinds[h.name] = h
-		v, n := reflect.New(reflect.TypeOf(h.zero).Elem()), uint64(0)
-		count(v.Elem(), &n)
-		if line := fmt.Sprintf("%s %x\n", h.name, h.append(v.Interface())); !strings.Contains(string(old), line) {
-			more.WriteString(line)
-		}
-	}
-	for line := range strings.Lines(string(old)) {
-		name, digits, _ := strings.Cut(strings.TrimSpace(line), " ")
-		b, err := hex.DecodeString(digits)
-		if err != nil {
-			t.Fatal(err)
-		}
-		v, err := kinds[name].read(b)
-		if err != nil {
-			t.Errorf("%s of an older version: %v", name, err)
-		} else if now := kinds[name].append(v); !bytes.Equal(now, b) {
-			t.Errorf("%s of an older version was\n%x, and is\n%x", name, b, now)
-		}
-	}
-	switch {
-	case *update:
-		if err := os.WriteFile(file, append(old, more.String()...), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	case more.Len() > 0:
-		t.Errorf("a message has a new field; run this test with -update:\n%s", more.String())
-	}
-}
-
-var update = flag.Bool("update", false, "write testdata/messages anew")
-
-// count fills v with the numbers that follow n, by its type.
-func count(v reflect.Value, n *uint64) {
-	*n++
-	switch v.Kind() {
-	case reflect.Struct:
-		if spans, ok := v.Addr().Interface().(*fop.Spans); ok {
-			spans.Add(fop.Span{Off: int64(*n), End: int64(*n) + 1})
-			return
-		}
-		for i := range v.NumField() {
-			if !slices.Contains(travelsBeside[v.Type()], v.Type().Field(i).Name) {
-				count(v.Field(i), n)
-			}
-		}
-	case reflect.Pointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		count(v.Elem(), n)
-	case reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		if span, ok := v.Index(0).Addr().Interface().(*fop.Span); ok {
-			*span = fop.Span{Off: int64(*n), End: int64(*n) + 1}
-			return
-		}
-		count(v.Index(0), n)
-	case reflect.Array:
-		for i := range v.Len() {
-			count(v.Index(i), n)
-		}
-	case reflect.Map:
-		v.Set(reflect.ValueOf(map[string]uint32{fmt.Sprint(*n): uint32(*n)}))
-	case reflect.String:
-		v.SetString(fmt.Sprint(*n))
-	case reflect.Bool:
-		v.SetBool(true)
-	case reflect.Int, reflect.Int32, reflect.Int64:
-		v.SetInt(-int64(*n))
-	default:
-		if v.Type() == reflect.TypeFor[fop.FileType]() {
-			*n &= 15
-		}
-		v.SetUint(*n & 0xff)
+// Peers of different versions must be able to exchange their version numbers and the reason for a refusal.
+func TestHandshakeIsStable(t *testing.T) {
+	b := make([]byte, HeaderSize)
+	(&Header{Kind: KindHelloReply}).put(b)
+	b = Hellos.Append(b[:4], &Hello{Version: 7})
+	b = HelloReplies.Append(b, &HelloReply{Version: 7, Reason: "no"})
+	if want := "oF\x01\x02" + "\x08\x07" + "\x08\x07\x1a\x02no"; string(b) != want {
+		t.Errorf("got %q, want %q", b, want)
 	}
 }
 

@@ -4,9 +4,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Op is the number of a fop on the wire. Clients and bricks of different versions talk to each other: no number ever
-// changes, and none is given again. A new fop gets the next free number of its kind, and comes last. TestOpNumbers
-// holds them.
+// Op is the number of a fop on the wire. Changing one requires a new Version.
 type Op uint16
 
 // Fops on names, inodes and the cluster: 1 to 63.
