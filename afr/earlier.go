@@ -79,7 +79,7 @@ func (t *transaction) markTie(ctx context.Context, g fop.GFID) {
 		return
 	}
 	// Bricks would take any other caller's mark for that of a lease, and wait for its end (seed 1473).
-	asHealer := fop.Req{Caller: &fop.Caller{PID: fop.HealerPID}}
+	asHealer := fop.Req{Caller: &fop.Caller{Role: fop.Healer}}
 	replicas.AskFop(context.WithoutCancel(ctx), t.r.group, t.done, xlator.Xlator.Xattrop, func(int) *fop.XattropReq {
 		return &fop.XattropReq{Req: asHealer, GFID: g, Op: fop.XattropAdd32, Deltas: dirtyMark(true)}
 	})

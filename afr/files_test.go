@@ -141,7 +141,7 @@ func TestWholeFileIsMarkedUntilDurable(t *testing.T) {
 					return a
 				})
 				if how == "by a migration" {
-					qs[0].Caller.PID = -1
+					qs[0].Caller.Role = fop.Translator
 				}
 				var err error
 				if how == "in a batch" {

@@ -29,7 +29,7 @@ func withinLimits[R any](t *transaction, send sender[R], undo undoer[R], limits 
 				break
 			}
 			for i := range answers.OK().Each {
-				q := fop.Req{Caller: &fop.Caller{PID: replicas.Internal.PID, Time: fop.Unnoticed}}
+				q := fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: fop.Unnoticed}}
 				q.Session = header(i).Session
 				err := refusal.Err
 				if undo(ctx, q, i, unchanged, answers.Of(i)) != nil {

@@ -83,7 +83,7 @@ func notProgram(c *fop.Caller) *fop.Caller {
 	if c != nil {
 		own = *c
 	}
-	own.PID = -1
+	own.Role = fop.Translator
 	return &own
 }
 

@@ -266,5 +266,5 @@ func (r *replicate) removeNew(ctx context.Context, i int, h heldPlace, made fop.
 // undoing is the header of a request that takes a new name away from replica i. With a time of its own, a mover's
 // failed try would make the directory look changed.
 func (h heldPlace) undoing(i int) fop.Req {
-	return fop.Req{Caller: &fop.Caller{PID: replicas.Internal.PID, Time: fop.Unnoticed}, Session: h.lease.Session(i)}
+	return fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: fop.Unnoticed}, Session: h.lease.Session(i)}
 }

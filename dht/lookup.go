@@ -294,7 +294,7 @@ func (d *distribute) lookAgain(ctx context.Context, q *fop.LookupReq, op operati
 
 // ownRequest is the header of a request of the translator's own, at the caller's time.
 func ownRequest(q *fop.Req) fop.Req {
-	c := fop.Caller{PID: -1}
+	c := fop.Caller{Role: fop.Translator}
 	if q.Caller != nil {
 		c.Time, c.Granted = q.Caller.Time, q.Caller.Granted
 	}

@@ -290,7 +290,7 @@ type fullBrick struct {
 }
 
 func (b *fullBrick) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if b.is && q.Caller.PID >= 0 {
+	if b.is && q.Caller.Role == fop.Program {
 		return nil, syscall.ENOSPC
 	}
 	return b.Child.Create(ctx, q)

@@ -94,7 +94,7 @@ func only(i int) set {
 
 // caller is the sender of the healer's requests. If they changed mtimes, healing could hand such a time on to all
 // copies, and backups would see a change (TestMoversLeaveTimes). So they change none, and job.times sets them last.
-func caller() *fop.Caller { return &fop.Caller{PID: fop.HealerPID, Time: fop.Unnoticed} }
+func caller() *fop.Caller { return &fop.Caller{Role: fop.Healer, Time: fop.Unnoticed} }
 
 // Kind is how the healing of an inode ended; of several, the greatest counts.
 type Kind int

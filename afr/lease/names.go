@@ -129,7 +129,7 @@ func (t *Table) listNames(dir fop.GFID, i int) (names []string, ok bool) {
 		return nil, false
 	}
 	ctx := context.Background()
-	req := fop.Req{Caller: &fop.Caller{PID: replicas.Internal.PID, Time: fop.TimeOf(time.Now())}}
+	req := fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: fop.TimeOf(time.Now())}}
 	d, err := t.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: req, GFID: dir})
 	if err != nil {
 		return nil, false

@@ -23,7 +23,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	}
 	if began := r.group.Clean.Moment(); r.Leases.CleanFor(where, v) {
 		// gofs's own requests see more names than programs do.
-		if q.Name != "" && q.Caller != nil && q.Caller.PID >= 0 && r.Leases.Lacks(q.Parent, q.Name, v) {
+		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT
 		}
 		reply, err := r.group.Children[r.group.Prefer(where, v.Up)].Lookup(ctx, q)

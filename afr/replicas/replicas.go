@@ -27,7 +27,7 @@ type Set = changelog.Set
 const ErrDown = syscall.ENOTCONN
 
 // Internal is the caller of the requests that the client makes for itself: marks, locks, looks at other copies.
-var Internal = &fop.Caller{PID: -1}
+var Internal = &fop.Caller{Role: fop.Translator}
 
 // A Group is the replicas of one set. The fields that are exported do not change after New.
 type Group struct {

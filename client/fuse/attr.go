@@ -161,7 +161,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 			}
 		} else {
 			// The right to write was had when the file was opened.
-			t.Caller = &fop.Caller{PID: int32(in.Pid), Time: t.Caller.Time}
+			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time}
 		}
 		r, err := b.top.Truncate(background, t)
 		if err != nil {

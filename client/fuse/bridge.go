@@ -228,14 +228,14 @@ func (b *Bridge) caller(h *gofuse.InHeader) *fop.Caller {
 			if h.Uid != noID {
 				user.UID, user.GID = h.Uid, h.Gid
 			}
-			user.PID, user.Time, user.Check = int32(h.Pid), fop.TimeOf(time.Now()), true
+			user.PID, user.Time, user.Check = h.Pid, fop.TimeOf(time.Now()), true
 			return user
 		}
 	}
 	if h.Uid == noID {
-		return &fop.Caller{PID: int32(h.Pid), Time: fop.TimeOf(time.Now())}
+		return &fop.Caller{PID: h.Pid, Time: fop.TimeOf(time.Now())}
 	}
-	return &fop.Caller{UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Groups: b.groups.of(h.Pid, h.Uid, h.Gid),
+	return &fop.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Groups: b.groups.of(h.Pid, h.Uid, h.Gid),
 		Time: fop.TimeOf(time.Now())}
 }
 

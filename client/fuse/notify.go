@@ -149,7 +149,8 @@ func (b *Bridge) sendNotices() {
 		for len(forgets) > 0 {
 			n := min(len(forgets), forgetBatch)
 			// a hint
-			b.top.Forget(background, &fop.ForgetReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFIDs: forgets[:n]})
+			b.top.Forget(background, &fop.ForgetReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+				GFIDs: forgets[:n]})
 			forgets = forgets[n:]
 		}
 		for gfid := range invalid {

@@ -176,7 +176,7 @@ func (b *Bridge) reopen(number uint64) error {
 	n, held := b.nodes.ensure(l.gfid), b.journal.admit(l.gfid.Head())
 	// An inode that does not exist may still be waiting for the replay to create it.
 	isTooEarly := func(err error) bool { return fop.IsDown(err) || fop.IsGone(err) && held != nil }
-	q := fop.Req{Caller: &fop.Caller{PID: -1}} // the program that opened it was let in
+	q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}} // the program that opened it was let in
 	if l.kind == recordDir {
 		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.gfid})
 		if isTooEarly(err) {

@@ -12,7 +12,7 @@ import (
 )
 
 // reopener opens files again on a new graph. The bricks do not ask whether it may: the program's open was allowed.
-var reopener = fop.Caller{PID: -1}
+var reopener = fop.Caller{Role: fop.Translator}
 
 // openFile is an open file that follows the newest generation.
 type openFile struct {

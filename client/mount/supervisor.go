@@ -295,6 +295,7 @@ func takeNewVersion(ctx context.Context, m *fuse.Mount, top xlator.Xlator, log *
 	log.Info("received a signal; handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
 	time.AfterFunc(handOverTime, func() { os.Exit(handOver) })
-	top.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Programs: fop.KeepProgramLocks})
+	top.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+		Programs: fop.KeepProgramLocks})
 	m.HandOver()
 }

@@ -7,7 +7,7 @@
 // What is refused:
 //
 //   - To programs, all fops on a file that migrates or has migrated: here it has the sticky bit and
-//     layout.LinktoXattr. Translators are let through; their requests have a negative PID.
+//     layout.LinktoXattr. Translators are let through (fop.Role).
 //   - To programs, the sticky bit for a file that still has layout.LinktoXattr from its arrival.
 //   - To everybody, a name with a hash (fop.Req.Hash) that is not in the directory's range here, or whose layout has
 //     another commit hash. Nor is such a name said to be missing.
@@ -75,7 +75,7 @@ func Over(child xlator.Xlator) *Guard {
 }
 
 // own is the caller of the translator's own requests.
-var own = fop.Req{Caller: &fop.Caller{PID: -1}}
+var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
 // openAgain is how long clients may take to open their files and directories again after the brick's process has
 // begun anew. Until then any of these may be open.

@@ -27,7 +27,7 @@ func TestConformance(t *testing.T) {
 		xlatortest.HiddenNames, xlatortest.ACL)
 }
 
-var program, translator = fop.Req{Caller: &fop.Caller{PID: 9}}, fop.Req{Caller: &fop.Caller{PID: -1}}
+var program, translator = fop.Req{Caller: &fop.Caller{PID: 9}}, fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
 // put makes the regular file "f", open for writing, and returns its GFID.
 func put(t *testing.T, x *Guard) (fop.GFID, xlator.File) {
@@ -206,11 +206,11 @@ func TestHealedAfterMigration(t *testing.T) {
 	x := newGuard(t)
 	g, f := put(t, x)
 	defer f.Close()
-	for pid, want := range map[int32]syscall.Errno{-1: syscall.EREMCHG, fop.HealerPID: 0} {
-		_, err := x.Setxattr(t.Context(), &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: pid}}, GFID: g,
+	for role, want := range map[fop.Role]syscall.Errno{fop.Translator: syscall.EREMCHG, fop.Healer: 0} {
+		_, err := x.Setxattr(t.Context(), &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: role}}, GFID: g,
 			Internal: true, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("v-client-1\x00")}}})
 		if fop.Errno(err) != want {
-			t.Errorf("caller %d: %v, want %v", pid, err, want)
+			t.Errorf("caller %d: %v, want %v", role, err, want)
 		}
 	}
 }

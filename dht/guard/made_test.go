@@ -39,7 +39,7 @@ func TestAskedForWhileMade(t *testing.T) {
 		case <-time.After(100 * time.Millisecond): // it waits for the mknod
 		}
 	}}
-	if _, err := x.Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{PID: fop.HealerPID}}, Parent: fop.RootGFID,
+	if _, err := x.Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Healer}}, Parent: fop.RootGFID,
 		Name: "f", GFID: g, Type: fop.TypeReg, Mode: 0o644,
 		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
 		t.Fatal(err)

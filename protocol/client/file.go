@@ -15,7 +15,7 @@ import (
 
 // reopener is the caller for opening handles again. Their users had the permission when
 // they opened them, and may have lost it since.
-var reopener = fop.Caller{PID: -1}
+var reopener = fop.Caller{Role: fop.Translator}
 
 // opened is what a File and a Dir have in common.
 type opened struct {

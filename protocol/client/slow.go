@@ -73,7 +73,7 @@ func (e *examiner) ask() {
 
 // askDisk has the brick write to its disk.
 func askDisk(ctx context.Context, s *session) error {
-	q := &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: fop.RootGFID, Ask: fop.AskDisk}
+	q := &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: fop.RootGFID, Ask: fop.AskDisk}
 	_, err := do(ctx, s, &wire.State, q, transfer{})
 	return err
 }

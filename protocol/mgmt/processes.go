@@ -250,7 +250,7 @@ type FD struct {
 	GFID  string `json:"gfid"`
 	Path  string `json:"path,omitempty"`
 	Flags uint32 `json:"flags"`
-	PID   int32  `json:"pid"` // of the program that opened it
+	PID   uint32 `json:"pid"` // of the program that opened it
 	Refs  int    `json:"refs"`
 }
 
@@ -258,7 +258,7 @@ type FD struct {
 type Call struct {
 	UID     uint32  `json:"uid"`
 	GID     uint32  `json:"gid"`
-	PID     int32   `json:"pid"`
+	PID     uint32  `json:"pid"`
 	Unique  uint64  `json:"unique"`
 	Fop     string  `json:"fop"`
 	Seconds float64 `json:"seconds"` // since when

@@ -13,8 +13,7 @@ import (
 const lately = 100 * time.Millisecond
 
 // programs knows whether programs are at work on the brick, for healers, which give way to
-// them (fop.AskAtWork). What gofs does by itself has a negative pid. The zero value has
-// seen none.
+// them (fop.AskAtWork). gofs's own requests do not count.
 type programs struct {
 	calls atomic.Int64   // being performed, without the ones that may wait for locks
 	last  xlator.Instant // when one came or ended
@@ -22,7 +21,7 @@ type programs struct {
 
 // begin is called when a call begins. counts: end is to be called after it.
 func (p *programs) begin(op wire.Op, caller *fop.Caller) (counts bool) {
-	if caller.PID < 0 {
+	if caller.Role != fop.Program {
 		return false
 	}
 	p.last.Set(time.Now())

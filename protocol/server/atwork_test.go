@@ -12,7 +12,7 @@ import (
 func TestProgramsAtWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p programs
-		if p.begin(wire.OpLookup, &fop.Caller{PID: -6}) || p.atWork() {
+		if p.begin(wire.OpLookup, &fop.Caller{Role: fop.Healer}) || p.atWork() {
 			t.Error("a healer counts as a program")
 		}
 		if !p.begin(wire.OpLookup, &fop.Caller{PID: 100}) {

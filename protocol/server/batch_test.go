@@ -49,7 +49,7 @@ func testBatch(t *testing.T, x xlator.Xlator) {
 	if _, err := x.Setattr(ctx, q); err != nil {
 		t.Fatal(err)
 	}
-	owner := fop.Req{Caller: &fop.Caller{UID: 12, GID: 34, PID: -6}}
+	owner := fop.Req{Caller: &fop.Caller{UID: 12, GID: 34, Role: fop.Healer}}
 	when := [...]fop.Time{{Sec: 1000, Nsec: 1}, {Sec: 2000, Nsec: 2}, {Sec: 3000, Nsec: 3}}
 	mknod := &fop.MknodReq{Req: owner, Parent: fop.RootGFID, Name: "copy", GFID: g, Type: fop.TypeReg, Mode: 0o4751,
 		Umask: 0o77,
@@ -107,7 +107,7 @@ func TestBatchOfHealer(t *testing.T) {
 	defer brick.Close()
 	p := connect(t, serve(t, brick, server.Config{}), nil)
 	p.wait(t, xlator.ChildUp)
-	own := fop.Req{Caller: &fop.Caller{PID: -6}}
+	own := fop.Req{Caller: &fop.Caller{Role: fop.Healer}}
 	for _, r := range xlator.Batch(t.Context(), p.Xlator, []any{&fop.LookupReq{Req: own, GFID: fop.RootGFID}}) {
 		if r.Err != nil {
 			t.Fatal(r.Err)

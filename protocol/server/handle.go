@@ -15,7 +15,7 @@ type handle struct {
 
 	gfid  fop.GFID
 	flags uint32 // it was opened with
-	pid   int32  // of the process that opened it
+	pid   uint32 // of the process that opened it
 
 	refs    int
 	closing bool // close when refs is 0

@@ -234,7 +234,7 @@ func (q *request) opening(do func(h *handle) error) {
 }
 
 // install makes an opened file or directory usable.
-func (c *conn) install(h *handle, g fop.GFID, flags uint32, pid int32, file xlator.File, dir xlator.Dir) {
+func (c *conn) install(h *handle, g fop.GFID, flags uint32, pid uint32, file xlator.File, dir xlator.Dir) {
 	c.mu.Lock()
 	h.gfid, h.flags, h.pid, h.file, h.dir = g, flags, pid, file, dir
 	c.mu.Unlock()

@@ -20,7 +20,7 @@ type Connection struct {
 type Handle struct {
 	GFID  fop.GFID
 	Flags uint32 // open(2)'s; O_DIRECTORY for a directory
-	PID   int32  // of the process that opened it
+	PID   uint32 // of the process that opened it
 	Refs  int    // calls that use it now
 }
 

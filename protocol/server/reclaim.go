@@ -110,7 +110,7 @@ func (s *Server) isOrphan(h *handle) bool {
 	if h.file == nil {
 		return false
 	}
-	r, err := s.top.Stat(s.ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: h.gfid})
+	r, err := s.top.Stat(s.ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: h.gfid})
 	return err == nil && r.Iatt.Nlink == 0
 }
 
@@ -131,7 +131,7 @@ func (s *Server) endAllGrace() {
 // disconnect tells the translators that a connection is gone.
 func (s *Server) disconnect(id uint64, programs fop.ProgramLocks) {
 	q := &fop.DisconnectReq{Client: id, Programs: programs}
-	q.Caller = &fop.Caller{PID: -1, Client: id}
+	q.Caller = &fop.Caller{Role: fop.Translator, Client: id}
 	// Locks must be dropped even when the server stops.
 	if _, err := s.top.Disconnect(context.WithoutCancel(s.ctx), q); err != nil {
 		s.cfg.Log.Error("cannot clean up after a client", "brick", s.cfg.Brick, "client", id, "reason", err)

@@ -15,11 +15,11 @@ import (
 // A message is in protobuf's encoding, and is being written or read. Each kind of message has one function, which names
 // its fields. The same function writes them and reads them, so the two cannot differ.
 //
-// Rules for these functions, which keep old and new versions talking to each other:
+// Rules for these functions:
 //
 //   - Fields are named in the order of their numbers. A reader skips those that it does not know. It finds none that
 //     comes too early.
-//   - A number never gets another meaning, and no other type. A new field gets the next one.
+//   - A change that a peer could misread, or must not ignore, requires a new Version.
 //   - A field that has its zero value is not sent.
 //
 // What is written may be read by others meanwhile: writing changes nothing of it. Names are bytes: a POSIX name need
@@ -426,7 +426,7 @@ func (m *message) req(q *fop.Req) {
 		number(m, 1, &c.UID)
 		number(m, 2, &c.GID)
 		numbers(m, 3, &c.Groups)
-		signed(m, 4, &c.PID)
+		number(m, 4, &c.PID)
 		m.time(5, &c.Time)
 		if !m.reading && q.Hash.Known { // zero, too, is a hash
 			m.tag(6, protowire.Fixed64Type)
@@ -439,6 +439,7 @@ func (m *message) req(q *fop.Req) {
 		m.flag(7, &q.Keep)
 		m.flag(8, &c.Check)
 		m.flag(9, &c.Granted)
+		number(m, 10, &c.Role)
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 // What the daemon asks and records while it changes the bricks of a volume.
 
 // asDaemon is the caller of these requests.
-var asDaemon = fop.Req{Caller: &fop.Caller{PID: -1}}
+var asDaemon = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
 const (
 	// maxBlamed is how many inodes a report lists.

@@ -129,8 +129,8 @@ func (b *process) resolve(ctx context.Context, path string) (fop.GFID, error) {
 		case "..":
 			return g, syscall.ENOENT
 		}
-		r, err := b.xlators.posix.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Parent: g,
-			Name: name})
+		r, err := b.xlators.posix.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			Parent: g, Name: name})
 		if err != nil {
 			return g, err
 		}

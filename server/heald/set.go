@@ -250,7 +250,7 @@ func (s *set) closeChildren() error {
 }
 
 // asHealer is the header of a healer's request.
-var asHealer = fop.Req{Caller: &fop.Caller{PID: fop.HealerPID}}
+var asHealer = fop.Req{Caller: &fop.Caller{Role: fop.Healer}}
 
 // count asks a child how many inodes its index lists.
 func (s *set) count(ctx context.Context, child int) (int, error) {

@@ -132,7 +132,7 @@ func (w *walker) begin(ctx context.Context) (dir fop.GFID, names []string, err e
 }
 
 // own is the header of the process's own requests.
-var own = fop.Req{Caller: &fop.Caller{PID: -3}}
+var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 
 // directory rebalances a directory and all below it. names lead there from the root. resume leads from here to where an
 // earlier process was: directories before that are done, and so are the files of those on the way.

@@ -154,8 +154,8 @@ func TestUpgradeUndoneWithoutBrick(t *testing.T) {
 	must(t, first.lock(fop.LkRead))
 	must(t, first.lock(fop.LkWrite))
 	a.ways[0].set(true)
-	first.Lk(t.Context(), &fop.LkReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Cmd: fop.LkSet, Type: fop.LkRead,
-		Owner: 1, End: 1 << 62})
+	first.Lk(t.Context(), &fop.LkReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Cmd: fop.LkSet,
+		Type: fop.LkRead, Owner: 1, End: 1 << 62})
 	a.ways[0].set(false)
 	if err := b.lock(fop.LkRead); err != nil {
 		t.Errorf("a read lock beside a read lock: %v", err)

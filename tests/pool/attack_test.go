@@ -348,10 +348,11 @@ func (a *attacker) serves() bool {
 
 // can tells whether the attack works for any user that the client names, in any role.
 func (a *attacker) can(attack func() bool) string {
-	for _, pid := range []int32{-1, 1, 0, -6} {
+	for _, as := range []fop.Caller{{Role: fop.Translator}, {PID: 1}, {}, {Role: fop.Healer}, {Role: fop.Mover}} {
 		for _, id := range []uint32{0, 7, 65534, 1<<32 - 1} {
 			for _, check := range []bool{false, true} {
-				a.q.Caller = &fop.Caller{UID: id, GID: id, Groups: []uint32{0, 7}, PID: pid, Check: check}
+				a.q.Caller = &fop.Caller{UID: id, GID: id, Groups: []uint32{0, 7}, PID: as.PID, Role: as.Role,
+					Check: check}
 				if attack() {
 					return "yes"
 				}
@@ -419,7 +420,7 @@ func TestNoWayOut(t *testing.T) {
 			CombinedOutput()
 		return string(out)
 	}
-	ctx, a, before := t.Context(), &attacker{p, x, fop.Req{Caller: &fop.Caller{PID: -1}}}, look()
+	ctx, a, before := t.Context(), &attacker{p, x, fop.Req{Caller: &fop.Caller{Role: fop.Translator}}}, look()
 	part, one := a.gfid("part"), []byte{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1}
 	for _, name := range []string{"part/file", "part/dir", "part/device"} {
 		g := a.gfid(name)

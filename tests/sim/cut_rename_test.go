@@ -339,7 +339,8 @@ func TestRenameBetweenNamesOfCutRename(t *testing.T) {
 		time.Sleep(5 * time.Second) // the leases end
 
 		failing := func(op fop.Fop, q any) (a faults.Action) {
-			if l, ok := q.(*fop.LookupReq); op == fop.OpRename || ok && l.Name == c0.name && l.Caller.PID < 0 {
+			if l, ok := q.(*fop.LookupReq); op == fop.OpRename || ok && l.Name == c0.name &&
+				l.Caller.Role != fop.Program {
 				a.Err = syscall.EIO
 			}
 			return a

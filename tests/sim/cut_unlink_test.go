@@ -21,7 +21,7 @@ func TestNamelessCopyIsNoWitness(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "text")
 		time.Sleep(5 * time.Second) // the leases end
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		open, err := s.bricks[2].Open(ctx, &fop.OpenReq{Req: own, GFID: g})
 		if err != nil {
 			t.Fatal(err)
@@ -59,7 +59,7 @@ func TestUnlinkBesideMarkedReplica(t *testing.T) {
 		if _, err := s.confirmer.Inode(ctx, fop.RootGFID); err != nil {
 			t.Fatal(err)
 		}
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		_, marked := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}})
 		s.blameFor(g, 2, 0, changelog.Metadata)

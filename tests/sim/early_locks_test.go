@@ -172,8 +172,8 @@ func TestRivalWaitsWithoutInodeLock(t *testing.T) {
 		steps := []func() error{
 			func() error { return lockAll(f.file, 1, fop.LkSet, fop.LkRead) },
 			func() error {
-				_, err := writer.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: f.gfid,
-					Valid: fop.SetAtime})
+				_, err := writer.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+					GFID: f.gfid, Valid: fop.SetAtime})
 				return err
 			},
 			func() error { return lockAll(rival, 2, fop.LkSet, fop.LkRead) },

@@ -302,7 +302,7 @@ func (s *sim) leaveDirtyFor(g fop.GFID, class changelog.Class) {
 	s.t.Helper()
 	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(class).Bytes()}}
 	for _, b := range s.bricks {
-		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
+		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g,
 			Op: fop.XattropAdd32, Deltas: dirty}); err != nil {
 			s.t.Fatal(err)
 		}

@@ -89,7 +89,7 @@ func (w *indexTwins) rename() {
 	case 0:
 		q.Flags = fop.RenameExchange
 	case 1:
-		q.Caller = &fop.Caller{PID: fop.HealerPID}
+		q.Caller = &fop.Caller{Role: fop.Healer}
 	}
 	w.both(fmt.Sprint("rename ", short(q.OldParent), short(q.NewParent), q.Flags, q.ByHealer()),
 		func(x xlator.Xlator) error { return errorOf(x.Rename(ctx, new(q))) })

@@ -76,8 +76,9 @@ func TestUnlockBesideFirstMark(t *testing.T) {
 					}
 					s.markAsMover(s.bricks[1], f.gfid, layout.MigratingXattr, []byte{0})
 					time.AfterFunc(time.Second, func() {
-						s.bricks[1].Removexattr(ctx, &fop.RemovexattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}},
-							GFID: f.gfid, Names: []string{layout.MigratingXattr}, Internal: true})
+						s.bricks[1].Removexattr(ctx,
+							&fop.RemovexattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+								GFID: f.gfid, Names: []string{layout.MigratingXattr}, Internal: true})
 					})
 					if err := unlock(f); err != nil {
 						s.t.Fatal(err)

@@ -32,7 +32,7 @@ func TestReadOfMovedFile(t *testing.T) {
 		}
 		defer r.File.Close()
 		time.Sleep(5 * time.Second) // the lease ends
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		blame := func(by, whom int, k changelog.Class) error {
 			key := fmt.Sprint("trusted.afr.v-client-", whom)
 			_, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32,
@@ -68,7 +68,7 @@ func TestBlameByNewInode(t *testing.T) {
 				told.Store(true)
 			}
 		})
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		_, read := s.read(c, g)
 		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
 		_, made := mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
@@ -93,7 +93,7 @@ func TestLinktoBesideNamelessFile(t *testing.T) {
 		}
 		defer open.File.Close()
 		time.Sleep(5 * time.Second) // the leases end
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		unlink := &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}
 		mover.links[0].hold()
 		_, left := mover.Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX})
@@ -154,7 +154,7 @@ func TestStaleNameOfMigratingNode(t *testing.T) {
 		c.links[5].release()
 		time.Sleep(5 * time.Second) // the leases end
 		linkto := func(brick int, name string) error {
-			_, err := s.clinks[brick].Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}},
+			_, err := s.clinks[brick].Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
 				Parent: fop.RootGFID, Name: name, GFID: fifo, Type: fop.TypeReg, Mode: syscall.S_ISVTX})
 			return err
 		}
@@ -395,8 +395,8 @@ func (s *sim) blame(g fop.GFID, by, whom int) { s.blameFor(g, by, whom, changelo
 func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changelog.Class) {
 	s.t.Helper()
 	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changelog.One(classes...).Bytes()}
-	if _, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-		Op: fop.XattropAdd32, Deltas: []fop.Xattr{x}}); err != nil {
+	if _, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+		GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{x}}); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -414,7 +414,8 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 			errs := []error{m.FixLayout(ctx, fop.RootGFID)}
 			time.Sleep(time.Minute) // the leases end
 
-			own, root, hidden := fop.Req{Caller: &fop.Caller{PID: -1}}, fop.RootGFID, ".gofs-dht-"+g.String()
+			own, root, hidden := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, fop.RootGFID,
+				".gofs-dht-"+g.String()
 			leads := []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte(setName(&s.conf, 0) + "\x00")}}
 			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
 			for _, b := range s.bricks[3:] {
@@ -450,7 +451,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 func TestEarlierInodeBlamesNewOne(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		mover := s.connect(0)
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		linkto := &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("earlier\x00")}}}
 		dir := &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID(), Mode: 0o755}
@@ -488,7 +489,7 @@ func TestEarlierInodeBlamesNewOne(t *testing.T) {
 func TestSecondNameOfLinkto(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		mover := s.connect(0)
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		linkto := &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "first", GFID: fop.NewGFID(), Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("there\x00")}}}
 		_, made := mover.Mknod(ctx, linkto)
@@ -646,7 +647,7 @@ func delayFirst(c *client, delayed fop.Fop, meanwhile func(brick int)) {
 
 // outdate has the two other bricks blame a brick for g, and takes the content and the xattr user.x from its copy.
 func (s *sim) outdate(g fop.GFID, brick int) {
-	own := fop.Req{Caller: &fop.Caller{PID: -1}}
+	own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 	for _, by := range []int{(brick + 1) % 3, (brick + 2) % 3} {
 		s.blameFor(g, by, brick, changelog.Data, changelog.Metadata)
 	}
@@ -659,7 +660,7 @@ func (s *sim) outdate(g fop.GFID, brick int) {
 func TestEarlierInodeBesideCutMknod(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		mover := s.connect(0)
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		g, dir := s.create(mover, "old", "text"), fop.NewGFID()
 		_, dirMade := mover.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755})
 		time.Sleep(5 * time.Second) // the leases end
@@ -706,8 +707,9 @@ func TestReadBesideUndecidedMarks(t *testing.T) {
 		}
 		defer open.File.Close()
 		time.Sleep(5 * time.Second) // the lease ends
-		if _, err = s.bricks[2].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+		if _, err = s.bricks[2].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			GFID: g, Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr,
+				Value: []byte{0}}}}); err != nil {
 			s.t.Fatal(err)
 		}
 		s.blameFor(g, 1, 2, changelog.Data, changelog.Metadata)
@@ -750,7 +752,7 @@ func TestRemovalBetweenRivals(t *testing.T) {
 func TestTypeBesideOldBlame(t *testing.T) {
 	for _, voters := range [][]int{{0, 1}, {0}} {
 		script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
-			own, g := fop.Req{Caller: &fop.Caller{PID: -1}}, fop.NewGFID()
+			own, g := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, fop.NewGFID()
 			for i, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
 				if _, err := s.bricks[i].Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
 					Type: typ, Mode: 0o644}); err != nil {

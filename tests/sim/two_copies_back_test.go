@@ -16,7 +16,7 @@ import (
 // The scripts in this file are about files that have left a set of two, where one brick still has the old copy.
 
 // asMover is the header of a mover's requests.
-func asMover() fop.Req { return fop.Req{Caller: &fop.Caller{PID: -1}} }
+func asMover() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
 
 // comeBackBesideOldCopy has a file migrate away while it is open on brick 1, as kept. It comes back to brick 0 only,
 // and has a mover's marks still.

@@ -28,8 +28,9 @@ func TestOpenOfCopyThatMissedMigration(t *testing.T) {
 		g := s.create(c, "f", "old")
 		mover.links[0].hold()
 		time.Sleep(time.Minute) // the leases end
-		if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+		if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			GFID: g, Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr,
+				Value: []byte{0}}}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -62,8 +63,8 @@ func TestStaleCopyKeptOpen(t *testing.T) {
 			g, f := s.openOnFirstBrick(c)
 			defer f.Close()
 			mover.links[0].hold()
-			if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-				Valid: fop.SetMode, Mode: syscall.S_ISVTX}); err != nil {
+			if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+				GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}); err != nil {
 				t.Fatal(err)
 			}
 			mover.links[0].release()
@@ -141,7 +142,8 @@ func TestFileComesBackBesideOldCopy(t *testing.T) {
 		s.do(c, "rm f")
 		c.links[0].release()
 		time.Sleep(time.Minute)
-		_, err := c.Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Parent: s.path(c, "d"),
+		_, err := c.Mknod(ctx, &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Parent: s.path(c,
+			"d"),
 			Name: "f", GFID: g, Type: fop.TypeReg, Mode: 0o644})
 		if err != nil {
 			t.Fatal(err)
@@ -244,7 +246,7 @@ func TestParkedCopyThatBlamesItself(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "old")
 		time.Sleep(time.Minute) // the leases end
-		own := fop.Req{Caller: &fop.Caller{PID: -1}}
+		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		_, parked := s.clinks[0].Rename(ctx, &fop.RenameReq{Req: own, OldParent: fop.RootGFID, OldName: "f",
 			NewParent: fop.RootGFID, NewName: ".gofs-heal-" + g.String()})
 		_, removed := s.clinks[1].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
@@ -265,8 +267,9 @@ func TestNamesBesideMarksOfMigration(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		g := s.create(c, "f", "text")
-		if _, err := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-			Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+		if _, err := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			GFID: g, Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr,
+				Value: []byte{0}}}}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "new"}); err != nil {
@@ -297,8 +300,8 @@ func TestLinkOnCopyThatMissedMigration(t *testing.T) {
 		mover.links[0].hold()
 		time.Sleep(time.Minute) // the leases end
 		for of, name := range map[fop.GFID]string{fop.RootGFID: "trusted.for-the-layout", g: layout.MigratingXattr} {
-			if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: of,
-				Internal: true, Xattrs: []fop.Xattr{{Name: name, Value: []byte{0}}}}); err != nil {
+			if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+				GFID: of, Internal: true, Xattrs: []fop.Xattr{{Name: name, Value: []byte{0}}}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -312,7 +315,7 @@ func TestLinkOnCopyThatMissedMigration(t *testing.T) {
 
 // linktoRequest is a mover's request for a linkto file.
 func linktoRequest(parent fop.GFID, name string, g fop.GFID) *fop.MknodReq {
-	own := fop.Req{Caller: &fop.Caller{PID: -1, Time: fop.TimeOf(time.Now())}}
+	own := fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: fop.TimeOf(time.Now())}}
 	return &fop.MknodReq{Req: own, Parent: parent, Name: name, GFID: g, Type: fop.TypeReg, Mode: syscall.S_ISVTX}
 }
 
@@ -437,8 +440,8 @@ func TestNameLockOnCopyThatMissedLayout(t *testing.T) {
 // markAsMover sets one of distribution's xattrs, on a brick or on a volume.
 func (s *sim) markAsMover(x xlator.Xlator, g fop.GFID, name string, value []byte) {
 	s.t.Helper()
-	if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g, Internal: true,
-		Xattrs: []fop.Xattr{{Name: name, Value: value}}}); err != nil {
+	if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g,
+		Internal: true, Xattrs: []fop.Xattr{{Name: name, Value: value}}}); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -499,7 +502,7 @@ func TestHalfMarkedCopyKeptOpen(t *testing.T) {
 
 func keepHalfMarkedCopyOpen(t *testing.T, goodBrick faults.Rule) {
 	script(t, kind("replica 2"), func(s *sim) {
-		c, mover, own := s.connect(0), s.connect(1), fop.Req{Caller: &fop.Caller{PID: -1}}
+		c, mover, own := s.connect(0), s.connect(1), fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		defer c.Close()
 		defer mover.Close()
 		g, f := s.openOnFirstBrick(c)
@@ -557,8 +560,9 @@ func TestHealedCopyOfMarkedFile(t *testing.T) {
 		var g fop.GFID
 		s.whileAway(c, 0, func() {
 			g = s.create(c, "f", "")
-			if _, err := c.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: g,
-				Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}}); err != nil {
+			if _, err := c.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+				GFID: g, Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr,
+					Value: []byte{0}}}}); err != nil {
 				t.Fatal(err)
 			}
 		})

@@ -50,7 +50,7 @@ func (f *file) lost() {
 }
 
 func (f *file) reopen() {
-	r, err := f.x.Child.Open(context.Background(), &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{PID: -1,
+	r, err := f.x.Child.Open(context.Background(), &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator,
 		Client: f.x.client}},
 		GFID: f.gfid, Flags: f.flags})
 	f.mu.Lock()
@@ -173,7 +173,7 @@ func (d *dir) lost() {
 
 func (d *dir) reopen() {
 	r, err := d.x.Child.Opendir(context.Background(),
-		&fop.OpendirReq{Req: fop.Req{Caller: &fop.Caller{PID: -1, Client: d.x.client}}, GFID: d.gfid})
+		&fop.OpendirReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator, Client: d.x.client}}, GFID: d.gfid})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {

@@ -8,7 +8,8 @@ type Caller struct {
 	UID    uint32
 	GID    uint32
 	Groups []uint32 // supplementary groups
-	PID    int32    // negative: an internal actor (self-heal, rebalance)
+	PID    uint32   // of the application, or 0 if unknown; no value of it grants anything
+	Role   Role
 	// Time is the client's clock when the fop was made; it becomes ctime/mtime/atime
 	// in trusted.glusterfs.mdata. Zero: the brick's own clock.
 	Time Time
@@ -53,15 +54,27 @@ type Req struct {
 	Still func(context.Context) error
 }
 
-// HealerPID is the Caller.PID by which bricks know a healer's requests, as those of GlusterFS do.
-const HealerPID = -6
+// A Role says on whose behalf a request is made. The client declares it, and xlators/permit checks that the connection
+// may assume it. GlusterFS uses negative process IDs for this; here they have no meaning.
+type Role uint8
+
+const (
+	// Program is an application that uses the volume. It is subject to size limits and to the migration guard.
+	Program Role = iota
+	// Translator is a client's own bookkeeping, such as reopening a file or creating a linkto file. Every client may
+	// assume this role, within the limits of its rights.
+	Translator
+	// Healer repairs replicas. It requires unrestricted rights, since a partial heal would damage the inode.
+	Healer
+	// Mover is a rebalance process. Only the servers of the pool may assume this role.
+	Mover
+)
 
 // ByHealer reports whether a request is a healer's.
-func (q *Req) ByHealer() bool { return q.Caller != nil && q.Caller.PID == HealerPID }
+func (q *Req) ByHealer() bool { return q.Caller != nil && q.Caller.Role == Healer }
 
-// ByProgram reports whether a request is a program's. Those of movers, healers and distribution have a negative PID.
-// Only these may use a file that has migrated, or make an inode with a GFID that was used.
-func (q *Req) ByProgram() bool { return q.Caller == nil || q.Caller.PID >= 0 }
+// ByProgram reports whether a request is an application's, as opposed to one of gofs's own.
+func (q *Req) ByProgram() bool { return q.Caller == nil || q.Caller.Role == Program }
 
 // Later is called by a translator before it answers a change that the bricks do not have yet, with the inode that is
 // changed. What it returns is called once, perhaps before the answer: when the bricks have the change, with the reason

@@ -19,8 +19,8 @@ func markNames(t *testing.T, x *Index, dir fop.GFID, n int32) {
 	}
 }
 
-// moved renames a file from the root to a new directory, as process pid. marks is added to both dirty marks before.
-func moved(t *testing.T, x *Index, marks, pid int32) move {
+// moved renames a file from the root to a new directory, in that role. marks is added to both dirty marks before.
+func moved(t *testing.T, x *Index, marks int32, role fop.Role) move {
 	t.Helper()
 	m := move{fop.RootGFID, fop.NewGFID()}
 	mknod(t, x, "f")
@@ -29,7 +29,7 @@ func moved(t *testing.T, x *Index, marks, pid int32) move {
 	}
 	markNames(t, x, m.from, marks)
 	markNames(t, x, m.to, marks)
-	if _, err := x.Rename(t.Context(), &fop.RenameReq{Req: fop.Req{Caller: &fop.Caller{PID: pid}}, OldParent: m.from,
+	if _, err := x.Rename(t.Context(), &fop.RenameReq{Req: fop.Req{Caller: &fop.Caller{Role: role}}, OldParent: m.from,
 		OldName: "f", NewParent: m.to, NewName: "f"}); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func wantMove(t *testing.T, x *Index, m move, want bool) {
 
 func TestMoveOutlivesProcess(t *testing.T) {
 	dir := t.TempDir()
-	m := moved(t, over(t, dir), 1, 1)
+	m := moved(t, over(t, dir), 1, fop.Program)
 	next := restarted(t, dir)
 	wantMove(t, next, m, true)
 	wantMove(t, next, move{m.to, m.from}, false)
@@ -57,7 +57,7 @@ func TestMoveOutlivesProcess(t *testing.T) {
 func TestMoveGoesWithLastDirtyMark(t *testing.T) {
 	for k := range 2 {
 		x := over(t, t.TempDir())
-		m := moved(t, x, 2, 1)
+		m := moved(t, x, 2, fop.Program)
 		for _, stays := range []bool{true, false} {
 			markNames(t, x, []fop.GFID{m.from, m.to}[k], -1)
 			wantMove(t, x, m, stays)
@@ -70,7 +70,7 @@ func TestMoveGoesWithLastDirtyMark(t *testing.T) {
 
 func TestMoveGoesWithItsDirectory(t *testing.T) {
 	x := over(t, t.TempDir())
-	m := moved(t, x, 1, 1)
+	m := moved(t, x, 1, fop.Program)
 	purge(t, x, m.to)
 	wantMove(t, x, m, false)
 }
@@ -79,7 +79,7 @@ func TestMoveGoesWithItsDirectory(t *testing.T) {
 func TestOutdatedMoveGoesAtStart(t *testing.T) {
 	dir := t.TempDir()
 	x := over(t, dir)
-	m := moved(t, x, 1, 1)
+	m := moved(t, x, 1, fop.Program)
 	if err := x.sets[Dirty].purge(m.to); err != nil {
 		t.Fatal(err)
 	}
@@ -88,15 +88,15 @@ func TestOutdatedMoveGoesAtStart(t *testing.T) {
 
 func TestNoMoveWithoutReplicationOrByHealer(t *testing.T) {
 	plain, healed := over(t, t.TempDir()), over(t, t.TempDir())
-	wantMove(t, plain, moved(t, plain, 0, 1), false)
-	wantMove(t, healed, moved(t, healed, 1, fop.HealerPID), false)
+	wantMove(t, plain, moved(t, plain, 0, fop.Program), false)
+	wantMove(t, healed, moved(t, healed, 1, fop.Healer), false)
 }
 
 // One client's last mark has gone, and another client renames before the index hears of that.
 func TestLaterMoveStays(t *testing.T) {
 	x := over(t, t.TempDir())
 	before := x.moves.renames.Load()
-	m := moved(t, x, 1, 1)
+	m := moved(t, x, 1, fop.Program)
 	x.moves.drop(m.from, before)
 	wantMove(t, x, m, true)
 }
@@ -106,7 +106,7 @@ func TestMoveThatTheDiskRefuses(t *testing.T) {
 	if err := os.WriteFile(x.moves.dir.path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantMove(t, x, moved(t, x, 1, 1), true)
+	wantMove(t, x, moved(t, x, 1, fop.Program), true)
 }
 
 // A name that passes is the one by which its link is removed later.

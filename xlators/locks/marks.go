@@ -122,7 +122,7 @@ func (l *locks) addLateMarks(ctx context.Context, q *fop.Req, g fop.GFID, given 
 		return
 	}
 	// The translators below would take any other caller's mark for one more of a lease, and wait for its end.
-	asHealer := fop.Req{Caller: &fop.Caller{PID: fop.HealerPID, Client: ownerOf(q, 0).client}}
+	asHealer := fop.Req{Caller: &fop.Caller{Role: fop.Healer, Client: ownerOf(q, 0).client}}
 	l.Child.Xattrop(context.WithoutCancel(ctx), &fop.XattropReq{Req: asHealer, GFID: g, Op: fop.XattropAdd32,
 		Deltas: late})
 }

@@ -15,7 +15,7 @@ import (
 const openPatience = 250 * time.Millisecond
 
 // opener is the caller for opening a file on the bricks: the program was allowed to open it.
-var opener = fop.Caller{PID: -1}
+var opener = fop.Caller{Role: fop.Translator}
 
 // file is an open file. The bricks may not know of it yet.
 type file struct {

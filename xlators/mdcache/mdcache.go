@@ -99,7 +99,7 @@ type question struct {
 
 // ask begins a question of a program's.
 func (c *cache) ask(q *fop.Req) question {
-	if c.source == nil || q.Caller == nil || q.Caller.PID < 0 {
+	if c.source == nil || q.Caller == nil || q.Caller.Role != fop.Program {
 		return question{}
 	}
 	epoch, now := c.source.Promised()

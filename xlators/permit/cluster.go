@@ -14,7 +14,7 @@ func (v *View) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRepl
 	h := q.Req
 	if q.ByHealer() && onlyDirties(q) { // it heals nothing: a mount leaves a mark for a healer so (afr's markTie)
 		caller := *h.Caller
-		caller.PID, h.Caller = -1, &caller
+		caller.Role, h.Caller = fop.Translator, &caller
 	}
 	c := v.check(ctx, &h)
 	c.counters(q.Deltas)

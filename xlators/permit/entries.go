@@ -121,7 +121,7 @@ func (v *View) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRepl
 func (v *View) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	c := v.check(ctx, &q.Req)
 	c.makes(q.Parent, q.GFID, q.Xattrs, q.Mark)
-	if !c.free && q.Caller.PID < 0 { // a copy of another subvolume's directory must not get another owner
+	if !c.free && q.Caller.Role != fop.Program { // a copy of another subvolume's directory must not get another owner
 		c.require(c.user.UID == q.Caller.UID && c.user.GID == q.Caller.GID, syscall.EACCES)
 	}
 	return then(&c, v.child.Mkdir, asSquashed(&c, q))

@@ -127,9 +127,15 @@ type check struct {
 func (v *View) check(ctx context.Context, q *fop.Req) check {
 	t, caller := v.now(), q.Caller
 	c := check{ctx: ctx, disk: v.disk, terms: t, user: userOf(&t.Rights, caller)}
-	c.free = t.Server && (caller.PID < 0 || caller.Mount == 0) || !t.limited() && c.user.root
-	if !c.free && caller.PID == fop.HealerPID {
-		c.err = syscall.EACCES // with a part of the rights it would heal a part of an inode
+	c.free = t.Server && (caller.Role != fop.Program || caller.Mount == 0) || !t.limited() && c.user.root
+	switch caller.Role {
+	case fop.Program, fop.Translator:
+	case fop.Healer:
+		c.require(c.free, syscall.EACCES) // with restricted rights it would heal only a part of an inode
+	case fop.Mover:
+		c.require(t.Server, syscall.EPERM)
+	default:
+		c.err = syscall.EINVAL
 	}
 	return c
 }

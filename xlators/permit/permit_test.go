@@ -110,7 +110,8 @@ func TestRefusedUndoLeavesMarks(t *testing.T) {
 	x := &releases{Xlator: memBrick(t)}
 	undo := []fop.Xattr{{Name: fop.DirtyXattr, Value: fop.Negated32([]byte{0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0})}}
 	_, err := Over(x, x, Rights{ReadOnly: true}).Release(t.Context(), &fop.ReleaseReq{
-		Req: fop.Req{Caller: &fop.Caller{PID: -1}}, Items: []fop.ReleaseItem{{GFID: fop.RootGFID, Undo: undo}}})
+		Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Items: []fop.ReleaseItem{{GFID: fop.RootGFID,
+			Undo: undo}}})
 	if err != nil || x.items[0].Undo != nil || x.items[0].MarksLeft != 2 {
 		t.Errorf("the brick gets %+v, %v", x.items, err)
 	}
@@ -137,7 +138,7 @@ func TestMarkForHealer(t *testing.T) {
 		{Rights{ReadOnly: true}, fop.Xattr{Name: fop.DirtyXattr, Value: one}, syscall.EROFS},
 	} {
 		_, err := Over(x, x, c.rights).Xattrop(t.Context(), &fop.XattropReq{GFID: r.Iatt.GFID, Op: fop.XattropAdd32,
-			Req: fop.Req{Caller: &fop.Caller{PID: fop.HealerPID}}, Deltas: []fop.Xattr{c.delta}})
+			Req: fop.Req{Caller: &fop.Caller{Role: fop.Healer}}, Deltas: []fop.Xattr{c.delta}})
 		if err != c.want {
 			t.Errorf("%+v adds %v: %v, want %v", c.rights, c.delta, err, c.want)
 		}
@@ -148,9 +149,10 @@ func TestMarkForHealer(t *testing.T) {
 func TestLinkOfRootsFile(t *testing.T) {
 	for _, c := range []struct {
 		dirMode uint32
-		pid     int32
+		role    fop.Role
 		want    error
-	}{{0o777, -1, nil}, {0o777, 1, syscall.EPERM}, {0o755, -1, syscall.EPERM}, {0o1777, -1, syscall.EPERM}} {
+	}{{0o777, fop.Translator, nil}, {0o777, fop.Program, syscall.EPERM}, {0o755, fop.Translator, syscall.EPERM},
+		{0o1777, fop.Translator, syscall.EPERM}} {
 		x, ctx, from, to, g := memBrick(t), t.Context(), fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
 		if err := errors.Join(
 			errOf(x.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "a", GFID: from, Mode: c.dirMode})),
@@ -160,9 +162,29 @@ func TestLinkOfRootsFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := Over(x, x, Rights{Squash: SquashRoot, AnonUID: 5}).Link(ctx, &fop.LinkReq{GFID: g, Parent: to,
-			Name: "f", Req: fop.Req{Caller: &fop.Caller{UID: 7, PID: c.pid, Mount: 1, Check: true}}})
+			Name: "f", Req: fop.Req{Caller: &fop.Caller{UID: 7, PID: 1<<32 - 1, Role: c.role, Mount: 1, Check: true}}})
 		if err != c.want {
-			t.Errorf("directory %o, PID %d: %v, want %v", c.dirMode, c.pid, err, c.want)
+			t.Errorf("directory %o, role %d: %v, want %v", c.dirMode, c.role, err, c.want)
+		}
+	}
+}
+
+func TestRoles(t *testing.T) {
+	for _, c := range []struct {
+		rights Rights
+		role   fop.Role
+		want   error
+	}{
+		{Rights{ReadOnly: true}, fop.Translator, nil},
+		{Rights{ReadOnly: true}, fop.Healer, syscall.EACCES},
+		{Rights{}, fop.Healer, nil},
+		{Rights{}, fop.Mover, syscall.EPERM},
+		{Rights{Server: true, ReadOnly: true}, fop.Mover, nil},
+		{Rights{Server: true}, fop.Mover + 1, syscall.EINVAL},
+	} {
+		x, q := memBrick(t), fop.Req{Caller: &fop.Caller{Role: c.role, Mount: 1}}
+		if _, err := Over(x, x, c.rights).Stat(t.Context(), &fop.StatReq{Req: q, GFID: fop.RootGFID}); err != c.want {
+			t.Errorf("role %d with %+v: %v, want %v", c.role, c.rights, err, c.want)
 		}
 	}
 }

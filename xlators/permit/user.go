@@ -20,7 +20,7 @@ type user struct {
 
 // userOf returns what a request of caller is judged for.
 func userOf(r *Rights, caller *fop.Caller) user {
-	named := caller.PID > 0 && (caller.Mount == 0 || caller.Check)
+	named := caller.Role == fop.Program && caller.PID != 0 && (caller.Mount == 0 || caller.Check)
 	u := user{Caller: r.squashed(caller), reach: !named}
 	if named {
 		u.root = u.UID == 0
@@ -96,7 +96,7 @@ func (u *user) mayUnname(dir, in *inode) bool {
 }
 
 // own is the header of the questions to the disk.
-var own = fop.Req{Caller: &fop.Caller{PID: -1}}
+var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
 // read returns the inode that a name in the directory g refers to; without a name, g itself.
 func (c *check) read(g fop.GFID, name string) (*inode, error) {

@@ -143,7 +143,7 @@ func (f *file) claimAllocation(q *fop.FallocateReq, pre *fop.Iatt) (claimed int6
 	return f.claimRange(q.Caller, pre, q.Off, q.Len)
 }
 
-func exempt(c *fop.Caller) bool { return c != nil && c.PID < 0 }
+func exempt(c *fop.Caller) bool { return c != nil && c.Role != fop.Program }
 
 // written counts the file anew after a change of its data.
 func (f *file) written(claimed int64) {

@@ -16,7 +16,7 @@ import (
 func TestLimit(t *testing.T) {
 	dir, ctx := xfs(t)+"/b", t.Context()
 	b := serve(t, dir, "size-limit", fmt.Sprint(10*block))
-	program, healer := fop.Req{Caller: &fop.Caller{}}, fop.Req{Caller: &fop.Caller{PID: -6}}
+	program, healer := fop.Req{Caller: &fop.Caller{}}, fop.Req{Caller: &fop.Caller{Role: fop.Healer}}
 	r, err := b.Create(ctx, &fop.CreateReq{Req: program, Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
 		Flags: unix.O_RDWR})
 	if err != nil {

@@ -29,7 +29,7 @@ func hidden(g fop.GFID, name string, c *fop.Caller) bool {
 	if name == fop.HiddenDir {
 		return true
 	}
-	return strings.HasPrefix(name, anonPrefix) && (c == nil || c.PID >= 0)
+	return strings.HasPrefix(name, anonPrefix) && (c == nil || c.Role == fop.Program)
 }
 
 // checkEntry is checkName, and EPERM for a hidden name.

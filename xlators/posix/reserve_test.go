@@ -34,22 +34,23 @@ func TestReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.File.Close()
-	write := func(off int64, pid int32) error {
-		_, err := c.File.Writev(t.Context(), &fop.WritevReq{Req: fop.Req{Caller: &fop.Caller{PID: pid}}, Off: off,
+	write := func(off int64, role fop.Role) error {
+		as := &fop.Caller{Role: role, PID: 1<<32 - 1} // geo-replication's PID, -1, bypasses nothing
+		_, err := c.File.Writev(t.Context(), &fop.WritevReq{Req: fop.Req{Caller: as}, Off: off,
 			Data: []byte("text")})
 		return err
 	}
-	if err := write(0, 1); err != nil {
+	if err := write(0, fop.Program); err != nil {
 		t.Fatal(err)
 	}
 	b.reserve = reserve{share: 1}
-	if err := write(2, 1); fop.Errno(err) != syscall.ENOSPC {
+	if err := write(2, fop.Program); fop.Errno(err) != syscall.ENOSPC {
 		t.Errorf("a write that makes the file longer: %v, want ENOSPC", err)
 	}
-	if err := write(0, 1); err != nil {
+	if err := write(0, fop.Program); err != nil {
 		t.Errorf("a write inside of the file: %v", err)
 	}
-	if err := write(4, -6); err != nil {
+	if err := write(4, fop.Healer); err != nil {
 		t.Errorf("a healer's write: %v", err)
 	}
 	_, cerr := b.Create(t.Context(), &fop.CreateReq{Parent: fop.RootGFID, Name: "g", GFID: fop.NewGFID(), Mode: 0644,
@@ -68,7 +69,7 @@ func TestReserve(t *testing.T) {
 		t.Errorf("unlink: %v", err)
 	}
 	b.reserve = reserve{}
-	if err := write(100, 1); err != nil {
+	if err := write(100, fop.Program); err != nil {
 		t.Errorf("a write after there is room again: %v", err)
 	}
 }

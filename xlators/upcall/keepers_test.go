@@ -150,10 +150,10 @@ func TestEarlyOutlastsOtherLease(t *testing.T) {
 		t.Fatal("the client may not answer early again")
 	}
 	healer := by(1)
-	healer.Caller.PID = fop.HealerPID
+	healer.Caller.Role = fop.Healer
 	for _, q := range []fop.Req{by(1), healer} {
 		if w.unlock(q, 0, 1, 0); !w.x.early.has(1) {
-			t.Fatalf("after an unlock by PID %d other clients do not wait for it", q.Caller.PID)
+			t.Fatalf("after an unlock in role %d other clients do not wait for it", q.Caller.Role)
 		}
 	}
 	if w.unlock(by(1), 0, 0, 1); w.x.early.has(1) {

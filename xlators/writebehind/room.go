@@ -128,8 +128,8 @@ func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) 
 	b.mu.Unlock()
 
 	var grant fop.Space
-	if a, err := b.Child.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{PID: -1}}, GFID: fop.RootGFID,
-		Ask: fop.AskGrant, Want: *want, Committed: committed}); err == nil {
+	if a, err := b.Child.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+		GFID: fop.RootGFID, Ask: fop.AskGrant, Want: *want, Committed: committed}); err == nil {
 		grant = a.Grant
 	}
 
