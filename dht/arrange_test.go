@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -19,13 +21,13 @@ func TestArrangingGivesWay(t *testing.T) {
 		subs := newSubs(t, 2)
 		user := newDHT(t, subs[:1])
 		dir := dirs(t, user, fop.RootGFID, "dir")
-		const names = 3 * arrangedAtOnce
+		const names = 3 * locate.ArrangedAtOnce
 		for i := range names {
 			make1(t, user, dir, fmt.Sprint("f", i), fop.NewGFID(), false)
 		}
 		mover := drainer(t, subs, "v-dht-client-0")
-		must(t, mover.FixLayout(ctx, dir))
-		lay, err := mover.layoutOf(ctx, new(unnoticed()), dir)
+		must(t, mover.tree.FixLayout(ctx, dir))
+		lay, err := mover.tree.LayoutOf(ctx, new(subvols.Unnoticed()), dir)
 		must(t, err)
 
 		var linktos atomic.Int64
@@ -37,17 +39,17 @@ func TestArrangingGivesWay(t *testing.T) {
 			return a
 		})
 		var arranging sync.WaitGroup
-		arranging.Go(func() { client.arrange(ctx, dir, lay) })
+		arranging.Go(func() { client.finder.ArrangeBy(ctx, dir, lay) })
 		time.Sleep(10 * time.Millisecond)
-		end, err := mover.BeginMoves(ctx, dir)
+		end, err := mover.finder.BeginMoves(ctx, dir)
 		must(t, err)
-		if n := linktos.Load(); n == 0 || n > arrangedAtOnce {
-			t.Errorf("the mover has waited for %d linkto files, want 1 to %d", n, arrangedAtOnce)
+		if n := linktos.Load(); n == 0 || n > locate.ArrangedAtOnce {
+			t.Errorf("the mover has waited for %d linkto files, want 1 to %d", n, locate.ArrangedAtOnce)
 		}
 		arranging.Wait()
 		end()
 
-		must(t, client.arrange(ctx, dir, lay))
+		must(t, client.finder.ArrangeBy(ctx, dir, lay))
 		if n := linktos.Load(); n != names {
 			t.Errorf("%d of %d names have got a linkto file", n, names)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -43,7 +44,7 @@ func TestDirectoryRemovedDuringArrival(t *testing.T) {
 		"names in it, and a hole": func(t *testing.T, old, d *distribute) {
 			dir := dirs(t, old, root, "d")
 			name := nameOn(old, dir, 1, "sub")
-			_, err := d.subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: dir, Internal: true,
+			_, err := d.vol.Subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: dir, Internal: true,
 				Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: layout.Entry{}.Bytes()}}})
 			must(t, err)
 			dirs(t, d, dir, name)
@@ -59,7 +60,7 @@ func TestDirectoryRemovedDuringArrival(t *testing.T) {
 			_, err := old.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: root, Name: "d"})
 			must(t, err)
 			settled := newDHT(t, subs)
-			must(t, settled.FixLayout(ctx, root))
+			must(t, settled.tree.FixLayout(ctx, root))
 			_, err = settled.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: root, Name: "d"})
 			if fop.Errno(err) != syscall.ENOENT {
 				t.Errorf("its lookup gives %v", err)
@@ -77,12 +78,12 @@ func TestArrivalEndsForOthersFirst(t *testing.T) {
 		without := dirs(t, d, root, "without")
 		dirs(t, d, root, "moves")
 		settled := newDHT(t, subs) // as the first client it would give the new subvolume a range of the root
-		if !d.arriving.any() {
+		if !d.vol.Arriving.Any() {
 			t.Fatal("the arrival has ended too early")
 		}
 		with := root
 		if inRoot {
-			must(t, settled.FixLayout(ctx, root))
+			must(t, settled.tree.FixLayout(ctx, root))
 		} else {
 			with = dirs(t, settled, root, "with")
 		}

@@ -8,7 +8,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -53,11 +55,11 @@ func connect(t *testing.T, subs []xlator.Xlator, id uint64, away ...int) *linked
 // placed returns the subvolume to which a name belongs.
 func placed(t *testing.T, x *linked, parent fop.GFID, name string) int {
 	t.Helper()
-	lay, err := x.layoutOf(ctx, &fop.Req{Caller: req().Caller}, parent)
+	lay, err := x.tree.LayoutOf(ctx, &fop.Req{Caller: req().Caller}, parent)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return lay.Search(x.munger.Hash(name))
+	return lay.Search(x.vol.Munger.Hash(name))
 }
 
 // TestOneSubvolumeAway: while a subvolume is away, clients that knew it and clients that did not make files and
@@ -311,14 +313,14 @@ func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
 	first := newDHT(t, subs)
 	dir := dirs(t, first, fop.RootGFID, "dir")
 	name := nameOn(first, dir, 1, "f")
-	if _, err := subs[1].Removexattr(ctx, &fop.RemovexattrReq{Req: unnoticed(), GFID: dir,
+	if _, err := subs[1].Removexattr(ctx, &fop.RemovexattrReq{Req: subvols.Unnoticed(), GFID: dir,
 		Names: []string{layout.Xattr}, Internal: true}); err != nil {
 		t.Fatal(err)
 	}
 	d := newMortal(t, subs, 1, math.MaxInt)
 	var locked atomic.Bool
 	d.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
-		if l, is := q.(*fop.InodelkReq); is && l.Domain == layoutDomain {
+		if l, is := q.(*fop.InodelkReq); is && l.Domain == directory.LayoutDomain {
 			locked.Store(l.Cmd != fop.LockUnlock)
 		}
 		return faults.Action{}
@@ -329,7 +331,7 @@ func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
 		}
 		return a
 	})
-	if _, err := d.hashedOf(ctx, new(req()), dir, name); !fop.IsDown(err) {
+	if _, err := d.tree.HashedOf(ctx, new(req()), dir, name); !fop.IsDown(err) {
 		t.Errorf("where the name belongs: %v, want ENOTCONN", err)
 	}
 }

@@ -30,7 +30,7 @@ func newRivals(t *testing.T, meanwhile func(r rival, q any)) (*linked, rival) {
 	subs := newSubs(t, 2)
 	other := rival{t, newDHT(t, subs)}
 	client, h := connect(t, subs, 1), req()
-	hashed, err := client.hashedOf(ctx, &h, fop.RootGFID, "f")
+	hashed, err := client.tree.HashedOf(ctx, &h, fop.RootGFID, "f")
 	must(t, err)
 	client.links[hashed].SetRule(func(_ fop.Fop, q any) faults.Action {
 		meanwhile(other, q)

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -24,7 +26,7 @@ type Contents struct {
 	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
 	Stuck []error
 
-	waiting []leftover // data of renames that were cut short, or are under way
+	waiting []subvols.Leftover // data of renames that were cut short, or are under way
 	// unsized are the misplaced files that were listed without their sizes, by subvolume. Bytes lacks them.
 	unsized map[int][]fop.GFID
 }
@@ -37,12 +39,12 @@ type Dir struct {
 
 // Contents implements Migrator.
 func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*Contents, error) {
-	own := ownRequest(&fop.Req{})
+	own := subvols.OwnRequest(&fop.Req{})
 	lay := layout.Layout{{Stop: 1<<32 - 1}}
-	if !d.single() {
+	if !d.vol.Single() {
 		var err error
-		d.outdate(dir) // other processes change layouts, too
-		if lay, err = d.layoutOf(ctx, &own, dir); err != nil {
+		d.tree.Outdate(dir) // other processes change layouts, too
+		if lay, err = d.tree.LayoutOf(ctx, &own, dir); err != nil {
 			return nil, err
 		}
 	}
@@ -52,7 +54,7 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 	}
 	var stuck []error
 	for _, data := range in.waiting {
-		if err := d.endWaiting(ctx, new(unnoticed()), dir, data); err != nil {
+		if err := d.finder.EndWaiting(ctx, new(subvols.Unnoticed()), dir, data); err != nil {
 			stuck = append(stuck, fmt.Errorf("cannot recover an interrupted rename: %w", err))
 		}
 	}
@@ -67,19 +69,19 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 	lay layout.Layout) (*Contents, error) {
 	out, dirs := &Contents{unsized: map[int][]fop.GFID{}}, map[string]fop.GFID{}
 	for _, name := range subvolumes {
-		i := slices.Index(d.names, name)
+		i := slices.Index(d.vol.Names, name)
 		if i < 0 {
 			return nil, fmt.Errorf("the volume no longer has subvolume %s", name)
 		}
-		away := make([]Group, len(d.subs)) // by the subvolume where they belong
-		err := d.eachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
+		away := make([]Group, len(d.vol.Subs)) // by the subvolume where they belong
+		err := d.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			switch {
-			case isWaiting(e):
-				out.waiting = append(out.waiting, leftover{i, *e})
-			case hidden(e.Name):
-			case !isMigrating(&e.Iatt, e.Xattrs) && d.isSurelyLinkto(ctx, own, i, dir, e):
+			case locate.IsWaiting(e):
+				out.waiting = append(out.waiting, subvols.Leftover{Sub: i, Dirent: *e})
+			case subvols.Hidden(e.Name):
+			case !locate.IsMigrating(&e.Iatt, e.Xattrs) && d.vol.IsSurelyLinkto(ctx, own, i, dir, e):
 				// A linkto file that a dead mover has left marked counts: only its mark may know the file's sticky bit.
-				if lay.Search(d.munger.Hash(e.Name)) != i {
+				if lay.Search(d.vol.Munger.Hash(e.Name)) != i {
 					out.Needless++
 				}
 			case e.Iatt.IsDir():
@@ -87,11 +89,11 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 			default:
 				links := uint64(max(e.Iatt.Nlink, 1))
 				out.Files++
-				out.Room += occupied(&e.Iatt) / links
-				if to := lay.Search(d.munger.Hash(e.Name)); to != i && to >= 0 {
+				out.Room += subvols.Occupied(&e.Iatt) / links
+				if to := lay.Search(d.vol.Munger.Hash(e.Name)); to != i && to >= 0 {
 					away[to].Names = append(away[to].Names, e.Name)
 					out.Bytes += e.Iatt.Size / links
-					out.RoomToMove += occupied(&e.Iatt) / links
+					out.RoomToMove += subvols.Occupied(&e.Iatt) / links
 					if e.Iatt.Nlink == 0 {
 						out.unsized[i] = append(out.unsized[i], e.Iatt.GFID)
 					}
@@ -123,7 +125,7 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 // addUnsized adds to in.Bytes what the listings did not tell. A replica set lists no sizes while a brick is away, or
 // anything is to be healed, and a dry run would tell 0 bytes. A file that cannot be asked counts as empty.
 func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
-	for i, sub := range d.subs {
+	for i, sub := range d.vol.Subs {
 		for _, g := range in.unsized[i] {
 			if r, err := sub.Stat(ctx, &fop.StatReq{Req: *own, GFID: g}); err == nil {
 				in.Bytes += r.Iatt.Size / uint64(max(r.Iatt.Nlink, 1))
@@ -132,40 +134,11 @@ func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents)
 	}
 }
 
-// isSurelyLinkto is isLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a
-// drain would leave a file behind that has kept a dead mover's xattrs. An entry that has gone counts as a linkto file.
-func (d *distribute) isSurelyLinkto(ctx context.Context, own *fop.Req, i int, dir fop.GFID, e *fop.Dirent) bool {
-	if link := isLinkto(e); !link || e.Iatt.Nlink != 0 {
-		return link
-	}
-	r, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: *own, Parent: dir, Name: e.Name, Want: lookupWant})
-	if err != nil {
-		return fop.IsGone(err) // Migrate meets another error, too, and tells of it
-	}
-	_, link := d.linkto(r)
-	return link
-}
-
-// eachEntry lists directory g on subvolume i.
-func (d *distribute) eachEntry(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func(e *fop.Dirent)) error {
-	o, err := d.subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: g})
-	if err != nil {
-		return err
-	}
-	defer o.Dir.Close()
-	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: *q, Size: 64 << 10, Plus: true,
-		Want: []string{layout.LinktoXattr, layout.MigratingXattr}}, func(es []fop.Dirent) error {
-		for k := range es {
-			f(&es[k])
-		}
-		return nil
-	})
-}
-
 // AtWork implements Migrator.
 func (d *distribute) AtWork(ctx context.Context) bool {
-	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.StateReply, error) {
-		return d.subs[i].State(ctx, &fop.StateReq{Req: ownRequest(&fop.Req{}), GFID: fop.RootGFID, Ask: fop.AskAtWork})
+	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.StateReply, error) {
+		return d.vol.Subs[i].State(ctx, &fop.StateReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: fop.RootGFID,
+			Ask: fop.AskAtWork})
 	}) {
 		if a.Err == nil && a.Reply.Yes {
 			return true

@@ -65,7 +65,7 @@ func TestRootAfterAddBrick(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 			subs = append(subs, tmpfsBrick(t))
 			d = newDHT(t, subs)
-			must(t, d.FixLayout(ctx, fop.RootGFID))
+			must(t, d.tree.FixLayout(ctx, fop.RootGFID))
 			if a := attributesOf(t, d, fop.RootGFID); a.Mode != was.Mode || a.UID != was.UID {
 				t.Errorf("the root was %o %d:%d, and is %o %d:%d", was.Mode, was.UID, was.GID, a.Mode, a.UID, a.GID)
 			}
@@ -90,15 +90,15 @@ func TestTimesAfterDrain(t *testing.T) {
 	must(t, err)
 	defer x.Close()
 	d = x.(*distribute)
-	d.stays[0], d.stays[1] = false, false
+	d.vol.Stays[0], d.vol.Stays[1] = false, false
 	attributesOf(t, d, fop.RootGFID)
 	for _, g := range []fop.GFID{fop.RootGFID, dir} {
-		must(t, d.FixLayout(ctx, g))
+		must(t, d.tree.FixLayout(ctx, g))
 	}
 	if n := migrateAll(t, d, dir); n != 1 {
 		t.Fatal(n, "moved")
 	}
-	must(t, d.Arrange(ctx, dir))
+	must(t, d.finder.Arrange(ctx, dir))
 	if a := attributesOf(t, newDHT(t, subs[2:]), dir); a.Mtime.Sec != 200 {
 		t.Errorf("mtime is %d, and was 200", a.Mtime.Sec)
 	}
@@ -178,7 +178,7 @@ func TestCopyCutShort(t *testing.T) {
 	}), dir)
 	d = newDHT(t, subs)
 	attributesOf(t, d, dir)
-	must(t, d.FixLayout(ctx, dir))
+	must(t, d.tree.FixLayout(ctx, dir))
 	wantXattrs(t, subs, dir, fop.ACLDefault)
 }
 
@@ -258,7 +258,7 @@ func TestXattrRefused(t *testing.T) {
 		}
 		return a
 	})
-	if err := d.FixLayout(ctx, dir); !strings.Contains(fmt.Sprint(err), "too large") {
+	if err := d.tree.FixLayout(ctx, dir); !strings.Contains(fmt.Sprint(err), "too large") {
 		t.Errorf("FixLayout: %v", err)
 	}
 	_, err := d.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "dir"})

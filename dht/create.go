@@ -5,14 +5,15 @@ import (
 	"errors"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Create makes a file on its hashed subvolume. If that is full, the data goes to another one.
 func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if d.single() {
-		r, err := d.subs[0].Create(ctx, q)
+	if d.vol.Single() {
+		r, err := d.vol.Subs[0].Create(ctx, q)
 		if err == nil {
 			d.showParent(&r.PreDir, &r.PostDir)
 		}
@@ -39,13 +40,13 @@ func (n *newName) makeFile(ctx context.Context, do func(sub xlator.Xlator, h fop
 		return 0, err
 	}
 	for {
-		hashed, err := d.hashedOf(ctx, q, n.parent, n.name)
+		hashed, err := d.tree.HashedOf(ctx, q, n.parent, n.name)
 		if err != nil {
 			return 0, err
 		}
-		target := d.place(hashed, d.room(ctx, q))
+		target := d.vol.Place(hashed, d.vol.Room(ctx, q))
 		if n.full {
-			if i := d.roomiest(d.askRoom(ctx, q), hashed, newFileRoom); i >= 0 {
+			if i := d.vol.Roomiest(d.vol.AskRoom(ctx, q), hashed, newFileRoom); i >= 0 {
 				target = i
 			}
 		}
@@ -55,13 +56,13 @@ func (n *newName) makeFile(ctx context.Context, do func(sub xlator.Xlator, h fop
 			if target == hashed {
 				h.Hash = n.hash
 			} else {
-				h.Still = link.lock.checkHeld
+				h.Still = link.lock.CheckHeld
 			}
-			err = do(d.subs[target], h)
+			err = do(d.vol.Subs[target], h)
 			link.finish(ctx, err)
 		}
 		if err == nil {
-			d.inodes.set(n.gfid, &knownInode{cached: target})
+			d.vol.Inodes.Set(n.gfid, &subvols.Inode{Cached: target})
 			return target, nil
 		}
 		if n.findsFull(ctx, err) {
@@ -89,8 +90,8 @@ const newFileRoom = 1 << 20
 // Mknod makes a node on its hashed subvolume. If the GFID is that of a file elsewhere, the file gets one more name.
 // A file with content goes where Create would put it.
 func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	c := d.inodes.get(q.GFID)
-	if c == nil && q.Copy != nil && !d.single() {
+	c := d.vol.Inodes.Get(q.GFID)
+	if c == nil && q.Copy != nil && !d.vol.Single() {
 		n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
 		var r *fop.EntryReply
 		_, err := n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
@@ -99,12 +100,12 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryRepl
 		})
 		return d.entryReply(r, err)
 	}
-	if c != nil && !d.single() && !c.isDir() {
-		hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name)
+	if c != nil && !d.vol.Single() && !c.IsDir() {
+		hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
 		if err != nil {
 			return nil, err
 		}
-		if c.cached != hashed {
+		if c.Cached != hashed {
 			return d.Link(ctx, &fop.LinkReq{Req: q.Req, GFID: q.GFID, Parent: q.Parent, Name: q.Name})
 		}
 	}
@@ -130,25 +131,25 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.Entry
 func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, name string, g fop.GFID,
 	do func(sub xlator.Xlator, h fop.Req) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	h := *q
-	if d.single() {
-		return d.entryReply(do(d.subs[0], h))
+	if d.vol.Single() {
+		return d.entryReply(do(d.vol.Subs[0], h))
 	}
 	n := newName{d: d, q: q, parent: parent, name: name, gfid: g}
 	if err := n.checkFree(ctx); err != nil {
 		return nil, err
 	}
 	for {
-		hashed, err := d.hashedOf(ctx, q, parent, name)
+		hashed, err := d.tree.HashedOf(ctx, q, parent, name)
 		if err != nil {
 			return nil, err
 		}
 		h.Hash = n.hash
-		r, err := do(d.subs[hashed], h)
+		r, err := do(d.vol.Subs[hashed], h)
 		if err == nil {
-			d.inodes.set(g, &knownInode{cached: hashed})
+			d.vol.Inodes.Set(g, &subvols.Inode{Cached: hashed})
 			return d.entryReply(r, nil)
 		}
-		if d.inodes.get(g) == nil && n.findsFull(ctx, err) { // a file that is there gets its names where it is
+		if d.vol.Inodes.Get(g) == nil && n.findsFull(ctx, err) { // a file that is there gets its names where it is
 			_, err = n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
 				r, err = do(sub, h)
 				return err
@@ -163,28 +164,29 @@ func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, 
 
 // Link gives a file another name. All names of a file are on its cached subvolume.
 func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	if d.single() {
+	if d.vol.Single() {
 		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
-			func(i int) (*fop.EntryReply, error) { return d.subs[i].Link(ctx, q) }))
+			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) }))
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name}
 	if err := n.checkFree(ctx); err != nil {
 		return nil, err
 	}
 	for {
-		d.clearLastingMarks(ctx, n.moved, q.GFID)
-		file, err := d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Want: lookupWant})
+		d.finder.ClearLastingMarks(ctx, n.moved, q.GFID)
+		file, err := d.finder.LookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID,
+			Want: subvols.LookupWant})
 		if err != nil {
 			return nil, err
 		}
 		if file.Iatt.IsDir() {
 			return nil, syscall.EPERM
 		}
-		cached, err := d.dataOf(ctx, &q.Req, q.GFID)
+		cached, err := d.finder.DataOf(ctx, &q.Req, q.GFID)
 		if err != nil {
 			return nil, err
 		}
-		hashed, err := d.hashedOf(ctx, &q.Req, q.Parent, q.Name)
+		hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -195,9 +197,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			if cached == hashed {
 				there.Hash = n.hash
 			} else {
-				there.Still = link.lock.checkHeld
+				there.Still = link.lock.CheckHeld
 			}
-			if r, err = d.subs[cached].Link(ctx, &there); err == nil {
+			if r, err = d.vol.Subs[cached].Link(ctx, &there); err == nil {
 				err = link.restore(ctx)
 			}
 			n.halfMade = n.halfMade || fop.IsHalfDone(err)
@@ -233,7 +235,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
 		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
-	case fop.Errno(found) == syscall.ENOENT && n.taken < raceTries:
+	case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
 		n.taken, n.led = n.taken+1, false
 		return nil, true, nil
 	}
@@ -252,8 +254,8 @@ func (d *distribute) entryReply(r *fop.EntryReply, err error) (*fop.EntryReply, 
 // there is no other copy; else they are not known.
 func (d *distribute) showParent(as ...*fop.Iatt) {
 	for _, a := range as {
-		if d.single() {
-			showDir(a)
+		if d.vol.Single() {
+			subvols.ShowDir(a)
 		} else {
 			*a = fop.Iatt{}
 		}
@@ -278,26 +280,27 @@ type newName struct {
 }
 
 func (n *newName) lookup(ctx context.Context) (*fop.LookupReply, error) {
-	return n.d.find(ctx, &fop.LookupReq{Req: fop.Req{Caller: n.q.Caller}, Parent: n.parent, Name: n.name},
-		operation{making: true})
+	return n.d.finder.Find(ctx, &fop.LookupReq{Req: fop.Req{Caller: n.q.Caller}, Parent: n.parent, Name: n.name},
+		subvols.Operation{Making: true})
 }
 
 // checkFree returns EEXIST if the name is there, as far as its hashed subvolume cannot tell. In a directory that is not
-// arranged (arrange.go) the name may be on another subvolume.
+// arranged (dht/locate/arrange.go) the name may be on another subvolume.
 func (n *newName) checkFree(ctx context.Context) error {
-	if hidden(n.name) || n.name == missingNames {
+	if subvols.Hidden(n.name) || n.name == missingNames {
 		return syscall.EPERM
 	}
-	n.d.evenOutReturned(ctx, n.q, n.parent)
-	lay, err := n.d.layoutOf(ctx, n.q, n.parent)
+	n.d.tree.EvenOutReturned(ctx, n.q, n.parent)
+	lay, err := n.d.tree.LayoutOf(ctx, n.q, n.parent)
 	if err != nil {
 		return err
 	}
-	n.hash = n.d.hashOf(n.name)
+	n.hash = n.d.vol.HashOf(n.name)
 	hashed := lay.Search(n.hash.Sum)
 	name := fop.Link{Parent: n.parent, Name: n.name}
-	absent := n.d.absent.forget(name, hashed) // in any case: it would be believed after the layout has changed back
-	if n.d.hashedDecides(lay, hashed) {
+	// In any case: it would be believed after the layout has changed back.
+	absent := n.d.finder.Absent.Forget(name, hashed)
+	if n.d.tree.HashedDecides(lay, hashed) {
 		n.hash.Commit = lay[hashed].Commit // or names may be elsewhere, that nobody has looked for
 		return nil
 	}
@@ -305,7 +308,7 @@ func (n *newName) checkFree(ctx context.Context) error {
 		return nil
 	}
 	there, err := n.lookup(ctx)
-	n.d.absent.forget(name, hashed) // as the lookup may have noted
+	n.d.finder.Absent.Forget(name, hashed) // as the lookup may have noted
 	switch {
 	case err == nil && n.isOwn(there):
 		return syscall.ENOTCONN
@@ -320,26 +323,23 @@ func (n *newName) checkFree(ctx context.Context) error {
 // isOwn reports whether the name is there of an earlier try, which failed after the deed. That is not EEXIST.
 func (n *newName) isOwn(there *fop.LookupReply) bool { return there.Iatt.GFID == n.gfid }
 
-// copyTries is how often an operation is tried again after missing copies of its directory were made.
-const copyTries = 3
-
 // prepareAgain puts right what kept a subvolume from making the name. nil: it can be tried again; else the error for
 // the caller.
 func (n *newName) prepareAgain(ctx context.Context, err error) error {
 	switch e := fop.Errno(err); {
-	case e == syscall.EREMCHG && n.moved < settleTries: // the name belongs elsewhere now, or the file migrates
+	case e == syscall.EREMCHG && n.moved < subvols.SettleTries: // the name belongs elsewhere now, or the file migrates
 		n.moved++
-		n.d.doubtLayout(ctx, n.moved, n.parent)
+		n.d.tree.DoubtLayout(ctx, n.moved, n.parent)
 		return n.checkFree(ctx)
 	case e == syscall.EREMCHG:
 		return syscall.ENOTCONN
-	case e == syscall.ESTALE && n.copies < copyTries: // the subvolume lacks a copy of the directory
+	case e == syscall.ESTALE && n.copies < subvols.CopyTries: // the subvolume lacks a copy of the directory
 		n.copies++
-		return n.d.makeAllCopies(ctx, n.q, n.parent)
+		return n.d.tree.MakeAllCopies(ctx, n.q, n.parent)
 	case e == syscall.EEXIST: // perhaps by a linkto file that leads nowhere: looking removes that
 		there, found := n.lookup(ctx)
 		switch {
-		case fop.Errno(found) == syscall.ENOENT && n.taken < raceTries:
+		case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
 			n.taken, n.copies = n.taken+1, 0
 			return nil
 		case fop.Errno(found) == syscall.ENOENT: // a disk does not let it go
@@ -357,7 +357,7 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 // locked meanwhile: another client would take the linkto file for a leftover.
 type leadingLink struct {
 	n              *newName
-	lock           *nameLock
+	lock           *subvols.NameLock
 	hashed, target int
 	file           *fop.Iatt
 }
@@ -367,21 +367,21 @@ func (n *newName) leadTo(ctx context.Context, hashed, target int, file *fop.Iatt
 	if hashed == target {
 		return nil, nil
 	}
-	lock, err := n.d.lockName(ctx, n.q, hashed, n.parent, n.name)
+	lock, err := n.d.vol.LockName(ctx, n.q, hashed, n.parent, n.name)
 	if err != nil {
 		return nil, err
 	}
 	q := *n.q
 	q.Hash = n.hash
-	err = n.d.makeLinkto(ctx, &q, hashed, target, n.parent, n.name, file, false)
-	if _, there := errors.AsType[*named](err); there || err == nil {
+	err = n.d.vol.MakeLinkto(ctx, &q, hashed, target, n.parent, n.name, file, false)
+	if _, there := errors.AsType[*subvols.Named](err); there || err == nil {
 		n.led = true
 	}
 	if err == nil {
-		err = n.d.makeDurable(ctx, n.q, hashed, n.parent, file.GFID)
+		err = n.d.vol.MakeDurable(ctx, n.q, hashed, n.parent, file.GFID)
 	}
 	if err != nil {
-		lock.unlock(ctx)
+		lock.Unlock(ctx)
 		return nil, err
 	}
 	return &leadingLink{n, lock, hashed, target, file}, nil
@@ -396,11 +396,12 @@ func (l *leadingLink) restore(ctx context.Context) error {
 		return nil
 	}
 	n := l.n
-	_, err := n.d.subs[l.hashed].Lookup(ctx, &fop.LookupReq{Req: ownRequest(n.q), Parent: n.parent, Name: n.name})
+	_, err := n.d.vol.Subs[l.hashed].Lookup(ctx,
+		&fop.LookupReq{Req: subvols.OwnRequest(n.q), Parent: n.parent, Name: n.name})
 	if !fop.IsGone(err) {
 		return nil
 	}
-	return n.d.makeLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, false)
+	return n.d.vol.MakeLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, false)
 }
 
 // finish removes the linkto file if target failed to make the name, and unlocks the name. If it is gone, another client
@@ -410,8 +411,8 @@ func (l *leadingLink) finish(ctx context.Context, err error) {
 		return
 	}
 	if n := l.n; err != nil {
-		gone, _ := n.d.takeBackLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, err)
+		gone, _ := n.d.finder.TakeBackLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, err)
 		n.led = !gone
 	}
-	l.lock.unlock(ctx)
+	l.lock.Unlock(ctx)
 }

@@ -56,9 +56,9 @@
 //
 // A rebalance (server/rebalance) gives each subvolume its range of a directory, moves the files to their hashed
 // subvolumes, and then has a linkto file for each name that is still elsewhere. The steps, their crash points, and what
-// clients do meanwhile are in relayout.go, migrate.go, migrate_small.go, migrate_node.go
+// clients do meanwhile are in dht/directory/relayout.go, migrate.go, migrate_small.go, migrate_node.go
 // and moved.go. A file that outgrows its subvolume migrates in the same steps (outgrow.go). A new
-// subvolume gets nothing, not even directories, while some clients do not know it (arriving.go).
+// subvolume gets nothing, not even directories, while some clients do not know it (dht/subvols/arriving.go).
 //
 // # Crash points
 //
@@ -74,7 +74,8 @@
 //   - rename of a file, after step 3: the old name, or its linkto file, may be left.
 //   - rename of a directory: copies have different names. A lookup of either name moves them to one place.
 //
-// A loss of power leads to these, too: steps on different subvolumes are made durable in their order (durable.go).
+// A loss of power leads to these, too: steps on different subvolumes are made durable in their order
+// (dht/subvols/durable.go).
 //
 // # Locks
 //
@@ -84,10 +85,11 @@
 //   - create, link and unlink, if the data is on another subvolume.
 //
 // The locks of a migration are in migrate_locks.go. A directory's layout is locked on the first subvolume while it is
-// changed. A lock dies with its connection: held_lock.go says what keeps its client from going on.
+// changed. A lock dies with its connection: dht/subvols/held_lock.go says what keeps its client from going on.
 //
 // Two names are locked in the order of (subvolume, directory, name). Healing may need one lock more, out of that order,
-// and so waits for it for a second at most. An operation that needs the healing tries a few times (busy.go).
+// and so waits for it for a second at most. An operation that needs the healing tries a few times
+// (dht/subvols/retry.go).
 //
 // In memory: inodeShard.mu and the other mutexes are held alone, and not across calls to a subvolume.
 //

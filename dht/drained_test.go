@@ -5,7 +5,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -13,9 +15,9 @@ import (
 
 // hasMDS reports whether a subvolume's copy of a directory has the mds xattr.
 func hasMDS(t *testing.T, sub xlator.Xlator, g fop.GFID) bool {
-	r, err := sub.Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g, Want: []string{layout.MDSXattr}})
+	r, err := sub.Lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), GFID: g, Want: []string{layout.MDSXattr}})
 	must(t, err)
-	_, has := mdsOf(r.Xattrs)
+	_, has := directory.MdsOf(r.Xattrs)
 	return has
 }
 
@@ -26,7 +28,7 @@ func refusingModes(t *testing.T, subs []xlator.Xlator) (seen []xlator.Xlator) {
 			a.Err = syscall.EIO
 		}
 		return a
-	}).subs
+	}).vol.Subs
 }
 
 // A drain does not pass a directory whose copies differ, and whose mds xattr is still on the subvolume that leaves.
@@ -37,10 +39,10 @@ func TestDrainWaitsForEqualCopies(t *testing.T) {
 	refusing := refusingModes(t, subs)
 	_, err := newDHT(t, refusing).Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
 	must(t, err)
-	if err := drainer(t, refusing, "v-dht-client-0").FixLayout(ctx, g); fop.Errno(err) != syscall.EAGAIN {
+	if err := drainer(t, refusing, "v-dht-client-0").tree.FixLayout(ctx, g); fop.Errno(err) != syscall.EAGAIN {
 		t.Errorf("while the copies differ: %v, want EAGAIN", err)
 	}
-	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	must(t, drainer(t, subs, "v-dht-client-0").tree.FixLayout(ctx, g))
 	if mode := attributesOf(t, subs[1], g).Mode; hasMDS(t, subs[0], g) || !hasMDS(t, subs[1], g) || mode != 0o700 {
 		t.Errorf("the copy that stays has the mode %o, or is not the only one with the mds xattr", mode)
 	}
@@ -51,7 +53,7 @@ func TestMissedChangeAfterDrain(t *testing.T) {
 	subs := newSubs(t, 3)
 	d := newDHT(t, subs)
 	g := dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
-	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	must(t, drainer(t, subs, "v-dht-client-0").tree.FixLayout(ctx, g))
 	d = drainer(t, refusingModes(t, subs), "v-dht-client-0")
 	_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
 	must(t, err)
@@ -69,16 +71,16 @@ func TestChmodWhileMDSMovesBack(t *testing.T) {
 	var back *distribute // the second mover, until it has done its work
 	d := newDHT(t, ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (none faults.Action) {
 		if op == fop.OpSetattr && i == 1 && back != nil {
-			if err := back.FixLayout(ctx, g); err != nil {
+			if err := back.tree.FixLayout(ctx, g); err != nil {
 				t.Error(err)
 			}
 			back = nil
 		}
 		return none
-	}).subs)
+	}).vol.Subs)
 	g = dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
 	attributesOf(t, d, g)
-	must(t, drainer(t, subs, "v-dht-client-0").FixLayout(ctx, g))
+	must(t, drainer(t, subs, "v-dht-client-0").tree.FixLayout(ctx, g))
 	back = drainer(t, subs, "v-dht-client-1")
 	_, err := d.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
 	must(t, err)
@@ -97,8 +99,8 @@ func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
 			gone, moved := nameOn(d, root, on, "gone"), nameOn(d, root, on, "moved")
 			all := []fop.GFID{root, dirs(t, d, root, gone), dirs(t, d, root, moved)}
 			for _, g := range all {
-				must(t, m.FixLayout(ctx, g))
-				must(t, m.Arrange(ctx, g))
+				must(t, m.tree.FixLayout(ctx, g))
+				must(t, m.finder.Arrange(ctx, g))
 			}
 			late, err := New(xlator.Env{Name: "v-dht"},
 				xlator.Options{"decommissioned-bricks": "v-dht-client-2", "lookup-optimize": optimize}, subs)
@@ -122,7 +124,8 @@ func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
 func TestMkdirCutShortOnLeavingSubvolume(t *testing.T) {
 	subs := newSubs(t, 2)
 	name, g := nameOn(newDHT(t, subs), fop.RootGFID, 1, "d"), fop.NewGFID()
-	_, err := subs[1].Mkdir(ctx, copyRequest(&fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g},
+	_, err := subs[1].Mkdir(ctx, directory.CopyRequest(&fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name,
+		GFID: g},
 		layout.Entry{}, true))
 	must(t, err)
 	if look(t, drainer(t, subs, "v-dht-client-1"), fop.RootGFID, name)[name] != g {
@@ -135,14 +138,14 @@ func TestMkdirCutShortOnLeavingSubvolume(t *testing.T) {
 func TestOnlyCopyOnLeavingSubvolume(t *testing.T) {
 	subs, root := newSubs(t, 2), fop.RootGFID
 	name, g := nameOn(newDHT(t, subs), root, 0, "d"), fop.NewGFID()
-	_, err := subs[1].Mkdir(ctx, copyRequest(&fop.MkdirReq{Req: req(), Parent: root, Name: name, GFID: g},
+	_, err := subs[1].Mkdir(ctx, directory.CopyRequest(&fop.MkdirReq{Req: req(), Parent: root, Name: name, GFID: g},
 		layout.Entry{}, false))
 	must(t, err)
 	m := drainer(t, subs, "v-dht-client-1")
-	m.isMover = true
-	must(t, m.FixLayout(ctx, root))
-	must(t, m.Arrange(ctx, root))
-	if err := m.FixLayout(ctx, g); err != nil {
+	m.tree.IsMover = true
+	must(t, m.tree.FixLayout(ctx, root))
+	must(t, m.finder.Arrange(ctx, root))
+	if err := m.tree.FixLayout(ctx, g); err != nil {
 		t.Errorf("the mover cannot go into the directory: %v", err)
 	}
 }

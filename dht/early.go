@@ -19,18 +19,18 @@ import (
 
 // askEarly answers fop.AskEarly.
 func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
-	if d.single() {
-		r, err := d.subs[0].State(ctx, q)
+	if d.vol.Single() {
+		r, err := d.vol.Subs[0].State(ctx, q)
 		return err == nil && r.Yes
 	}
 	// A lease on each subvolume costs more than a few changes do.
-	if d.streaks.add(q.GFID, 1) < max(2, len(d.subs)/2) {
+	if d.streaks.add(q.GFID, 1) < max(2, len(d.vol.Subs)/2) {
 		return false
 	}
-	if _, clean := d.Promised(); !clean || d.arrangedLayout(q.GFID) == nil {
+	if _, clean := d.Promised(); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
 		return false
 	}
-	got := xlator.Wind(ctx, d.subs, xlator.Xlator.State, q)
+	got := xlator.Wind(ctx, d.vol.Subs, xlator.Xlator.State, q)
 	refuses := func(a xlator.Result[*fop.StateReply]) bool { return a.Err != nil || !a.Reply.Yes }
 	return !slices.ContainsFunc(got, refuses)
 }
@@ -39,7 +39,7 @@ func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
 // place of a buffered file is not chosen until it is sent.
 func (d *distribute) askGrant(ctx context.Context, q *fop.StateReq) fop.Space {
 	least := q.Want
-	for _, a := range xlator.Wind(ctx, d.subs, xlator.Xlator.State, q) {
+	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Xlator.State, q) {
 		if a.Err != nil {
 			return fop.Space{}
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,8 +16,8 @@ import (
 
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
-	if d.single() || len(qs) == 0 {
-		made := xlator.FileMakerOf(d.subs[0]).MakeFiles(ctx, qs)
+	if d.vol.Single() || len(qs) == 0 {
+		made := xlator.FileMakerOf(d.vol.Subs[0]).MakeFiles(ctx, qs)
 		for k := range made {
 			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, made[k].Err)
 		}
@@ -25,11 +26,11 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	if len(qs) > 1 && qs[0].InOrder {
 		return singly(ctx, qs, d.MakeFiles)
 	}
-	lay, room := d.arrangedLayout(qs[0].Parent), d.room(ctx, &qs[0].Req)
+	lay, room := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Room(ctx, &qs[0].Req)
 	var b batches[*fop.MknodReq, *fop.EntryReply]
 	for _, q := range qs {
 		sub, h := d.atHashed(lay, q.Req, q.Name)
-		if sub >= 0 && d.place(sub, room) != sub {
+		if sub >= 0 && d.vol.Place(sub, room) != sub {
 			sub = -1
 		}
 		b.add(sub, fop.With(q, h))
@@ -37,7 +38,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	made := b.send(ctx, d, xlator.FileMaker.MakeFiles)
 	for k, sub := range b.subs {
 		if sub >= 0 && made[k].Err == nil {
-			d.inodes.set(qs[k].GFID, &knownInode{cached: sub})
+			d.vol.Inodes.Set(qs[k].GFID, &subvols.Inode{Cached: sub})
 			d.showParent(&made[k].Reply.PreDir, &made[k].Reply.PostDir)
 		}
 	}
@@ -46,8 +47,8 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 
 // RemoveFiles implements xlator.FileMaker.
 func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
-	if d.single() || len(qs) == 0 {
-		removed := xlator.FileMakerOf(d.subs[0]).RemoveFiles(ctx, qs)
+	if d.vol.Single() || len(qs) == 0 {
+		removed := xlator.FileMakerOf(d.vol.Subs[0]).RemoveFiles(ctx, qs)
 		for k := range removed {
 			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, removed[k].Err)
 		}
@@ -56,7 +57,7 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	if len(qs) > 1 && qs[0].InOrder {
 		return singly(ctx, qs, d.RemoveFiles)
 	}
-	lay := d.arrangedLayout(qs[0].Parent)
+	lay := d.tree.ArrangedLayout(qs[0].Parent)
 	var b batches[*fop.UnlinkReq, *fop.RemoveReply]
 	for _, q := range qs {
 		sub, h := d.atHashed(lay, q.Req, q.Name)
@@ -91,28 +92,19 @@ func singly[Q interface{ Header() *fop.Req }, R any](ctx context.Context, qs []Q
 
 // takePlace returns the subvolume with the data of a file that is about to be removed, if that is known without asking.
 func (d *distribute) takePlace(g fop.GFID) (sub int, known bool) {
-	if c := d.inodes.get(g); c != nil {
-		return c.cached, !c.isDir()
+	if c := d.vol.Inodes.Get(g); c != nil {
+		return c.Cached, !c.IsDir()
 	}
-	return d.listed.take(g)
-}
-
-// arrangedLayout returns a directory's layout if that is known, and the directory is arranged; else nil.
-func (d *distribute) arrangedLayout(dir fop.GFID) layout.Layout {
-	c := d.inodes.get(dir)
-	if c == nil || !c.isDir() || c.outdated || !d.optimize || !d.arranged(c.layout) {
-		return nil
-	}
-	return c.layout
+	return d.finder.Listed.Take(g)
 }
 
 // atHashed returns the subvolume that alone decides about a name, and the header with which it refuses if that is not
-// so any more. lay is from arrangedLayout. -1: there is no such subvolume.
+// so any more. lay is from ArrangedLayout. -1: there is no such subvolume.
 func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, fop.Req) {
-	if lay == nil || hidden(name) || name == missingNames {
+	if lay == nil || subvols.Hidden(name) || name == missingNames {
 		return -1, h
 	}
-	h.Hash = d.hashOf(name)
+	h.Hash = d.vol.HashOf(name)
 	sub := lay.Search(h.Hash.Sum)
 	h.Hash.Commit = lay[sub].Commit
 	return sub, h
@@ -129,7 +121,7 @@ func (b *batches[Q, R]) add(sub int, q Q) { b.subs, b.qs = append(b.subs, sub), 
 // send gives all subvolumes their requests at once. The results are in the order of add.
 func (b *batches[Q, R]) send(ctx context.Context, d *distribute,
 	do func(xlator.FileMaker, context.Context, []Q) []xlator.Result[R]) []xlator.Result[R] {
-	qs := make([][]Q, len(d.subs))
+	qs := make([][]Q, len(d.vol.Subs))
 	var asked []int
 	for k, sub := range b.subs {
 		if sub < 0 {
@@ -139,8 +131,8 @@ func (b *batches[Q, R]) send(ctx context.Context, d *distribute,
 			asked = append(asked, sub)
 		}
 	}
-	got := xlator.EachOf(len(d.subs), slices.Values(asked), func(i int) ([]xlator.Result[R], error) {
-		return do(xlator.FileMakerOf(d.subs[i]), ctx, qs[i]), nil
+	got := xlator.EachOf(len(d.vol.Subs), slices.Values(asked), func(i int) ([]xlator.Result[R], error) {
+		return do(xlator.FileMakerOf(d.vol.Subs[i]), ctx, qs[i]), nil
 	})
 	out := make([]xlator.Result[R], len(b.qs))
 	for k, sub := range b.subs {

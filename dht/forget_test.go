@@ -5,6 +5,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -53,17 +54,18 @@ func TestForgottenMeanwhile(t *testing.T) {
 func TestDirectoryForgottenMeanwhile(t *testing.T) {
 	subs := newSubs(t, 2)
 	dir := dirs(t, newDHT(t, subs), fop.RootGFID, "dir")
-	if err := drainer(t, subs, "v-dht-client-1").FixLayout(ctx, dir); err != nil { // so the next lookup arranges it
+	// So the next lookup arranges it.
+	if err := drainer(t, subs, "v-dht-client-1").tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	d := newMortal(t, subs, 1, math.MaxInt)
 	d.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
-		if l, is := q.(*fop.InodelkReq); is && l.Domain == arrangeDomain {
-			d.inodes.drop(dir)
+		if l, is := q.(*fop.InodelkReq); is && l.Domain == locate.ArrangeDomain {
+			d.vol.Inodes.Drop(dir)
 		}
 		return faults.Action{}
 	})
-	if _, err := d.layoutOf(ctx, new(req()), dir); err != nil {
+	if _, err := d.tree.LayoutOf(ctx, new(req()), dir); err != nil {
 		t.Error(err)
 	}
 }

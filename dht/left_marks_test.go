@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -35,13 +36,13 @@ func afterDeadMover(t *testing.T, typ fop.FileType, test func(t *testing.T, d *d
 					m.Migrate(ctx, dir, name, nil)
 				}
 				dead = m.die()
-				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), Parent: dir, Name: name})
+				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), Parent: dir, Name: name})
 				if err != nil || r.Iatt.Mode&07777 == syscall.S_ISVTX {
 					continue
 				}
 				t.Run(fmt.Sprint(c, how, left), func(t *testing.T) {
 					d := newDHT(t, subs[:c.after])
-					d.inodes.set(g, &knownInode{cached: 0}) // as after an earlier stay of the file
+					d.vol.Inodes.Set(g, &subvols.Inode{Cached: 0}) // as after an earlier stay of the file
 					test(t, d, dir, g, name)
 				})
 			}
@@ -96,7 +97,8 @@ func TestSymlinkAfterDeadMover(t *testing.T) {
 func makeArrived(t *testing.T, sub xlator.Xlator, dir fop.GFID, name string, g fop.GFID) {
 	t.Helper()
 	removed := []byte("removed\x00")
-	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: dir, Name: name, GFID: g, Type: fop.TypeReg,
+	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: dir, Name: name, GFID: g,
+		Type: fop.TypeReg,
 		Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed},
 			{Name: layout.ArrivedXattr, Value: removed}}})
 	must(t, err)
@@ -135,7 +137,7 @@ func TestDrainAfterDeadMoverKeepsStickyBit(t *testing.T) {
 		m := newMortal(t, subs, 1, left)
 		m.Migrate(ctx, dir, name, nil)
 		dead = m.die()
-		in, err := d.Contents(ctx, dir, d.names[1:])
+		in, err := d.Contents(ctx, dir, d.vol.Names[1:])
 		must(t, err)
 		if len(in.Misplaced) > 0 {
 			_, _, err = d.Migrate(ctx, dir, name, nil)
@@ -166,7 +168,7 @@ func TestSubvolumesRenamedAfterDeadMover(t *testing.T) {
 			dead = m.die()
 			t.Run(fmt.Sprint(typ, left), func(t *testing.T) {
 				d := newDHT(t, subs)
-				d.names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
+				d.vol.Names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
 				r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
 				must(t, err)
 				if at := holder(t, subs, g); len(at) != 1 || r.Iatt.Mode != 0o640 {
@@ -189,7 +191,8 @@ func (*keepsXattrs) Removexattr(context.Context, *fop.RemovexattrReq) (*fop.Inod
 func TestArrivedStickyFileIsFoundReadOnly(t *testing.T) {
 	sub := newSubs(t, 1)[0]
 	arrived := []fop.Xattr{{Name: layout.ArrivedXattr, Value: []byte("removed\x00")}}
-	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
+	_, err := sub.Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "f",
+		GFID: fop.NewGFID(),
 		Type: fop.TypeReg, Mode: 0o1644, Xattrs: arrived})
 	must(t, err)
 	d := newDHT(t, []xlator.Xlator{&keepsXattrs{xlator.Pass{Child: sub}}})
@@ -234,7 +237,7 @@ func TestOldCopyAwayAfterSubvolumesRenamed(t *testing.T) {
 			t.Run(fmt.Sprint(how, left), func(t *testing.T) {
 				old := &unreachable{Pass: xlator.Pass{Child: subs[2]}}
 				d := newDHT(t, []xlator.Xlator{subs[0], subs[1], old})
-				d.names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
+				d.vol.Names = []string{"v-replicate-0", "v-replicate-1", "v-replicate-2"}
 				_, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir})
 				must(t, err)
 				old.away = true
@@ -263,7 +266,7 @@ func TestStaleMarkOnLinkto(t *testing.T) {
 		make1(t, d, dir, was, g, false)
 		must(t, move1(d, dir, was, name))
 		want := attributesOf(t, d, g).Mode
-		_, err := subs[0].Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: g, Internal: true,
+		_, err := subs[0].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mark}}})
 		must(t, err)
 		r, err := newDHT(t, subs).Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -105,7 +106,7 @@ func TestSquashedCopiesNothingInVain(t *testing.T) {
 		if _, err := f.Fallocate(ctx, &fop.FallocateReq{Req: req(), Len: 2 << 20}); fop.Errno(err) != c.want {
 			t.Errorf("group %d: %v, want %v", c.gid, err, c.want)
 		}
-		r, err := subs[1].Stat(ctx, &fop.StatReq{Req: unnoticed(), GFID: g})
+		r, err := subs[1].Stat(ctx, &fop.StatReq{Req: subvols.Unnoticed(), GFID: g})
 		if c.want != 0 && err == nil && r.Iatt.Size > 0 {
 			t.Errorf("%d bytes are left on the other subvolume", r.Iatt.Size)
 		}
@@ -124,7 +125,7 @@ func TestReadOnlyAfterDeadMover(t *testing.T) {
 		dead = m.die()
 		d := newLimited(t, subs, permit.Rights{ReadOnly: true})
 		var log bytes.Buffer
-		d.log = slog.New(slog.NewTextHandler(&log, nil))
+		d.vol.Log = slog.New(slog.NewTextHandler(&log, nil))
 		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name}); err != nil {
 			if fop.Errno(err) != syscall.EIO || !strings.Contains(log.String(), "on a writable mount") {
 				t.Errorf("after %d requests: %v; the log: %s", left, err, &log)

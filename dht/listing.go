@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -64,25 +66,26 @@ const (
 
 // Opendir opens all copies that are there.
 func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
-	if d.single() {
-		r, err := d.subs[0].Opendir(ctx, q)
+	if d.vol.Single() {
+		r, err := d.vol.Subs[0].Opendir(ctx, q)
 		if err == nil {
-			showDir(&r.Iatt)
+			subvols.ShowDir(&r.Iatt)
 			r.Dir = &singleDir{r.Dir, d, q.GFID}
 		}
 		return r, err
 	}
-	lay, err := d.layoutOf(ctx, &q.Req, q.GFID)
+	lay, err := d.tree.LayoutOf(ctx, &q.Req, q.GFID)
 	if err != nil {
 		return nil, err
 	}
-	x := &dir{d: d, gfid: q.GFID, lay: lay, dirs: make([]xlator.Dir, len(d.subs)), listed: map[uint64]uint64{},
+	x := &dir{d: d, gfid: q.GFID, lay: lay, dirs: make([]xlator.Dir, len(d.vol.Subs)), listed: map[uint64]uint64{},
 		seed: maphash.MakeSeed(), misplaced: map[string]struct{}{}, linktos: map[string]fop.GFID{},
-		absent: make([]bool, len(d.subs)), away: make([]bool, len(d.subs)), ledTo: make([]bool, len(d.subs))}
+		absent: make([]bool, len(d.vol.Subs)), away: make([]bool, len(d.vol.Subs)),
+		ledTo: make([]bool, len(d.vol.Subs))}
 	var iatt *fop.Iatt
 	down := false
-	for i, a := range xlator.Each(len(d.subs), func(i int) (*xlator.OpendirReply, error) {
-		return d.subs[i].Opendir(ctx, q)
+	for i, a := range xlator.Each(len(d.vol.Subs), func(i int) (*xlator.OpendirReply, error) {
+		return d.vol.Subs[i].Opendir(ctx, q)
 	}) {
 		switch {
 		case a.Err == nil:
@@ -97,8 +100,8 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		}
 	}
 	if down { // what was known of the layout decides whether that one has names
-		d.outdate(q.GFID)
-		if x.lay, err = d.layoutOf(ctx, &q.Req, q.GFID); err != nil {
+		d.tree.Outdate(q.GFID)
+		if x.lay, err = d.tree.LayoutOf(ctx, &q.Req, q.GFID); err != nil {
 			x.Close()
 			return nil, err
 		}
@@ -112,7 +115,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 	default:
 		return nil, syscall.ESTALE
 	}
-	showDir(iatt)
+	subvols.ShowDir(iatt)
 	iatt.Flags &^= fop.IattKept // the bricks of one copy only say so
 	return &xlator.OpendirReply{Dir: x, Iatt: *iatt}, nil
 }
@@ -142,7 +145,7 @@ func decodeOff(y uint64, n int) (x uint64, id int) {
 func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	r, err := x.next(ctx, q)
 	if err == nil {
-		x.d.listAsLookedUp(ctx, &q.Req, x.gfid, r.Entries)
+		x.d.finder.ListAsLookedUp(ctx, &q.Req, x.gfid, r.Entries)
 	}
 	return r, err
 }
@@ -158,7 +161,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		clear(x.misplaced)
 		clear(x.linktos)
 		clear(x.away)
-		x.late, x.losses, x.resumed, x.unseen = nil, x.d.losses(), false, 0
+		x.late, x.losses, x.resumed, x.unseen = nil, x.d.vol.Losses(), false, 0
 		x.openNewCopies(ctx, &q.Req)
 	} else if q.Off == afterMissing {
 		return &fop.ReaddirpReply{EOF: true}, nil
@@ -207,13 +210,13 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	incomplete := x.incomplete(ctx, &q.Req) || !x.listAgain(ctx, &q.Req) || !x.findLate(ctx, q)
 	for name := range x.misplaced {
 		if _, ok := x.linktos[name]; !ok && !incomplete {
-			x.d.rearrange(ctx, x.gfid)
+			x.d.finder.NoteMisplaced(ctx, x.gfid)
 			break
 		}
 	}
 	if incomplete {
-		if lost := x.d.losses(); x.d.saidIncomplete.Swap(lost) != lost {
-			x.d.log.Warn("a subvolume is offline: directory listings omit its entries and end with "+missingNames,
+		if lost := x.d.vol.Losses(); x.d.saidIncomplete.Swap(lost) != lost {
+			x.d.vol.Log.Warn("a subvolume is offline: directory listings omit its entries and end with "+missingNames,
 				"gfid", x.gfid)
 		}
 		x.late = append(x.late, fop.Dirent{Name: missingNames, Off: afterMissing, Iatt: fop.Iatt{Type: fop.TypeReg}})
@@ -228,7 +231,7 @@ func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
 		if x.dirs[i] != nil || x.absent[i] || x.failed != nil {
 			continue
 		}
-		switch r, err := x.d.subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid}); {
+		switch r, err := x.d.vol.Subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid}); {
 		case err == nil:
 			x.dirs[i] = r.Dir
 		case fop.IsDown(err):
@@ -255,7 +258,7 @@ func (x *dir) endWith(q *fop.ReaddirpReq, late []fop.Dirent, out *fop.ReaddirpRe
 // directory is listed. So files that migrated from there left no linkto file (seed 351 of the rebalanced simulation,
 // 72423 of rebalanced replica sets). false: some may be on a subvolume that is away.
 func (x *dir) listAgain(ctx context.Context, q *fop.Req) (all bool) {
-	if !x.resumed && (x.losses == 0 || x.d.losses() == x.losses) {
+	if !x.resumed && (x.losses == 0 || x.d.vol.Losses() == x.losses) {
 		return true
 	}
 	o, err := x.d.Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid})
@@ -286,7 +289,7 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 		if _, ok := x.listed[maphash.String(x.seed, name)]; ok {
 			continue
 		}
-		r, err := x.d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: x.gfid, Name: name}, operation{})
+		r, err := x.d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: x.gfid, Name: name}, subvols.Operation{})
 		switch {
 		case fop.IsGone(err):
 		case err != nil:
@@ -303,8 +306,8 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 // with a linkto file on a later subvolume would come twice. Exception: a migration has left a linkto file with a GFID
 // of its own (leaveName), so the file was there until then.
 func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
-	c := x.d.inodes.get(g)
-	return c != nil && c.cached < x.unseen && x.linktos[name] == g
+	c := x.d.vol.Inodes.Get(g)
+	return c != nil && c.Cached < x.unseen && x.linktos[name] == g
 }
 
 // incomplete reports whether names may be missing from what was listed. A subvolume that was away from the start has
@@ -317,9 +320,9 @@ func (x *dir) incomplete(ctx context.Context, q *fop.Req) bool {
 	if !slices.Contains(x.absent, true) {
 		return false
 	}
-	x.d.outdate(x.gfid)
-	lay, err := x.d.layoutOf(ctx, q, x.gfid)
-	if err != nil || !x.d.arranged(lay) || !x.d.arranged(x.lay) {
+	x.d.tree.Outdate(x.gfid)
+	lay, err := x.d.tree.LayoutOf(ctx, q, x.gfid)
+	if err != nil || !x.d.tree.Arranged(lay) || !x.d.tree.Arranged(x.lay) {
 		return true
 	}
 	for i := range x.dirs {
@@ -367,18 +370,18 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 			name := maphash.String(x.seed, e.Name)
 			if was, twice := x.listed[name]; twice && was != e.Off {
 				if _, on := decodeOff(was, len(x.dirs)); on != i && !e.Iatt.IsDir() {
-					x.d.noteTwice(ctx, x.gfid, e.Name)
+					x.d.finder.NoteTwice(ctx, x.gfid, e.Name)
 				}
 				continue
 			}
 			x.listed[name] = e.Off
-			if !e.Iatt.IsDir() && x.lay.Search(x.d.munger.Hash(e.Name)) != i {
+			if !e.Iatt.IsDir() && x.lay.Search(x.d.vol.Munger.Hash(e.Name)) != i {
 				x.misplaced[e.Name] = struct{}{}
 			}
 			if x.needsLookup(i, &e) {
 				e.Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}
-			} else if q.Plus && e.Iatt.Nlink != 0 && x.d.inodes.get(e.Iatt.GFID) == nil {
-				x.d.listed.remember(e.Iatt.GFID, i)
+			} else if q.Plus && e.Iatt.Nlink != 0 && x.d.vol.Inodes.Get(e.Iatt.GFID) == nil {
+				x.d.finder.Listed.Remember(e.Iatt.GFID, i)
 			}
 			e.Xattrs = slices.DeleteFunc(e.Xattrs, func(a fop.Xattr) bool { return !slices.Contains(q.Want, a.Name) })
 			out.Entries = append(out.Entries, e)
@@ -392,13 +395,13 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 	}
 }
 
-// isLinkto reports whether an entry of subvolume i is a linkto file. A file that is left to findLate would be missed if
+// IsLinkto reports whether an entry of subvolume i is a linkto file. A file that is left to findLate would be missed if
 // another handle ends the listing. So an entry with the mark of an arrival is looked up at once; those are few.
 func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bool {
 	if _, arrived := fop.XattrOf(e.Xattrs, layout.ArrivedXattr); arrived {
-		return x.d.isSurelyLinkto(ctx, new(ownRequest(q)), i, x.gfid, e)
+		return x.d.vol.IsSurelyLinkto(ctx, new(subvols.OwnRequest(q)), i, x.gfid, e)
 	}
-	return isLinkto(e)
+	return subvols.IsLinkto(e)
 }
 
 // noteLinkto notes a linkto file for findLate. One that leads to no subvolume of the volume hides nothing.
@@ -406,11 +409,11 @@ func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bo
 // Exception: its mode is not known, so that it may be the file itself. Example: GlusterFS's mover died before it
 // took the xattr away, the old subvolume has been removed since, and a brick is being healed.
 func (x *dir) noteLinkto(e *fop.Dirent) {
-	to, _ := x.d.linktoTarget(e.Xattrs)
+	to, _ := x.d.vol.LinktoTarget(e.Xattrs)
 	if to >= 0 {
 		x.ledTo[to] = true
 	}
-	if (to >= 0 || e.Iatt.Nlink == 0) && !hidden(e.Name) {
+	if (to >= 0 || e.Iatt.Nlink == 0) && !subvols.Hidden(e.Name) {
 		x.linktos[e.Name] = e.Iatt.GFID
 	}
 }
@@ -419,13 +422,13 @@ func (x *dir) noteLinkto(e *fop.Dirent) {
 // of a file that is leaving, are not what programs see. Of a file that has just arrived, the old copy may be left: only
 // a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
 func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
-	_, arrived := x.d.arrivalMark(i, e.Xattrs)
-	return e.Iatt.IsDir() || isMigrating(&e.Iatt, e.Xattrs) || arrived
+	_, arrived := x.d.finder.ArrivalMark(i, e.Xattrs)
+	return e.Iatt.IsDir() || locate.IsMigrating(&e.Iatt, e.Xattrs) || arrived
 }
 
 // isListedFrom reports whether subvolume i is the one from which this entry is listed. It is no linkto file.
 func (x *dir) isListedFrom(i int, e *fop.Dirent) bool {
-	if hidden(e.Name) {
+	if subvols.Hidden(e.Name) {
 		return false
 	}
 	if e.Iatt.IsDir() {
@@ -437,24 +440,10 @@ func (x *dir) isListedFrom(i int, e *fop.Dirent) bool {
 
 // hashed returns a name's hashed subvolume; -1: it is away, or its part of the layout is not known.
 func (x *dir) hashed(name string) int {
-	if h := x.lay.Search(x.d.munger.Hash(name)); h >= 0 && x.dirs[h] != nil {
+	if h := x.lay.Search(x.d.vol.Munger.Hash(name)); h >= 0 && x.dirs[h] != nil {
 		return h
 	}
 	return -1
-}
-
-// isLinkto reports whether an entry is a linkto file. If its mode is not known, a file that has kept a dead mover's
-// xattr passes for one, too. So callers look such a name up before they rely on that.
-func isLinkto(e *fop.Dirent) bool {
-	_, link := fop.XattrOf(e.Xattrs, layout.LinktoXattr)
-	switch {
-	case !link || e.Iatt.Type != fop.TypeReg:
-		return false
-	case e.Iatt.Nlink != 0:
-		return e.Iatt.Mode&07777 == syscall.S_ISVTX
-	}
-	_, migrates := fop.XattrOf(e.Xattrs, layout.MigratingXattr)
-	return !migrates
 }
 
 func (x *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -39,7 +41,7 @@ func TestListedFilesAreNotRemembered(t *testing.T) {
 			t.Fatalf("listing: %+v, %v", r, err)
 		}
 		for _, g := range made {
-			if d.inodes.get(g) != nil {
+			if d.vol.Inodes.Get(g) != nil {
 				t.Errorf("%v is remembered after a listing (with attributes: %v)", g, plus)
 			}
 		}
@@ -59,10 +61,10 @@ func TestListedFilesAreNotRemembered(t *testing.T) {
 func TestArrivedFileIsListedWithoutAttributes(t *testing.T) {
 	subs := newSubs(t, 2)
 	d, g := newDHT(t, subs), fop.NewGFID()
-	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
-	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
+	here := d.vol.Inodes.Get(fop.RootGFID).Layout.Search(d.vol.Munger.Hash("f"))
+	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
 		Type: fop.TypeReg, Mode: 0o644,
-		Xattrs: []fop.Xattr{d.linktoXattr(1 - here), d.arrivedXattr(1 - here)}}); err != nil {
+		Xattrs: []fop.Xattr{d.vol.LinktoXattr(1 - here), d.vol.ArrivedXattr(1 - here)}}); err != nil {
 		t.Fatal(err)
 	}
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeReg})
@@ -72,9 +74,10 @@ func TestArrivedFileIsListedWithoutAttributes(t *testing.T) {
 func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
 	subs := newSubs(t, 2)
 	d, g := newDHT(t, subs), fop.NewGFID()
-	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
-	if _, err := subs[here].Symlink(ctx, &fop.SymlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
-		Target: "t", Xattrs: []fop.Xattr{d.arrivedXattr(1 - here)}}); err != nil {
+	here := d.vol.Inodes.Get(fop.RootGFID).Layout.Search(d.vol.Munger.Hash("f"))
+	if _, err := subs[here].Symlink(ctx, &fop.SymlinkReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "f",
+		GFID:   g,
+		Target: "t", Xattrs: []fop.Xattr{d.vol.ArrivedXattr(1 - here)}}); err != nil {
 		t.Fatal(err)
 	}
 	wantOnlyEntry(t, d, fop.Iatt{GFID: g, Type: fop.TypeLink})
@@ -85,9 +88,9 @@ func TestArrivedSymlinkIsListedWithoutAttributes(t *testing.T) {
 func TestArrivedFromRemovedSubvolumeIsListed(t *testing.T) {
 	subs := newSubs(t, 2)
 	d, g := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}}), fop.NewGFID()
-	here := d.inodes.get(fop.RootGFID).layout.Search(d.munger.Hash("f"))
+	here := d.vol.Inodes.Get(fop.RootGFID).Layout.Search(d.vol.Munger.Hash("f"))
 	removed := []byte("removed\x00")
-	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
+	if _, err := subs[here].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "f", GFID: g,
 		Type: fop.TypeReg, Mode: 0o644, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: removed}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -101,13 +104,13 @@ func TestContentsTellFileFromLinktoWithoutAttributes(t *testing.T) {
 	d := newDHT(t, []xlator.Xlator{unsure{subs[0]}, unsure{subs[1]}})
 	file, linkto := elsewhere(d, fop.RootGFID, 0, "file"), elsewhere(d, fop.RootGFID, 0, "linkto")
 	for name, mode := range map[string]uint32{file: 0o644, linkto: syscall.S_ISVTX} {
-		if _, err := subs[0].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name,
+		if _, err := subs[0].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: name,
 			GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: mode,
 			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("removed\x00")}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	in, err := d.Contents(ctx, fop.RootGFID, d.names[:1])
+	in, err := d.Contents(ctx, fop.RootGFID, d.vol.Names[:1])
 	if want := []Group{{0, 1, []string{file}}}; err != nil || !reflect.DeepEqual(in.Misplaced, want) {
 		t.Errorf("contents: %+v, %v; want to move %v", in, err, want)
 	}
@@ -142,7 +145,7 @@ func TestPlanWithoutSizes(t *testing.T) {
 	must(t, write(f, 0, "seven b"))
 	f.Close()
 	d := drainer(t, []xlator.Xlator{unsure{subs[0]}, subs[1]}, "v-dht-client-0")
-	if in, _, err := d.Plan(ctx, fop.RootGFID, "", d.names[:1]); err != nil || in.Bytes != 7 {
+	if in, _, err := d.Plan(ctx, fop.RootGFID, "", d.vol.Names[:1]); err != nil || in.Bytes != 7 {
 		t.Errorf("the plan is %+v, %v; want 7 bytes", in, err)
 	}
 }
@@ -174,19 +177,19 @@ func (c *counted) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupRepl
 
 // TestListedIsBounded: however many files are listed, only the latest are known.
 func TestListedIsBounded(t *testing.T) {
-	var l listed
+	l := &new(locate.Finder).Listed
 	var last fop.GFID
-	for i := range 5 * listedAtOnce {
+	for i := range 5 * locate.ListedAtOnce {
 		last = fop.NewGFID()
-		l.remember(last, i%3)
+		l.Remember(last, i%3)
 	}
-	if n := l.len(); n > 2*listedAtOnce {
+	if n := l.Len(); n > 2*locate.ListedAtOnce {
 		t.Errorf("%d files are remembered", n)
 	}
-	if sub, ok := l.take(last); !ok || sub != (5*listedAtOnce-1)%3 {
+	if sub, ok := l.Take(last); !ok || sub != (5*locate.ListedAtOnce-1)%3 {
 		t.Errorf("the last one is said to be on %d, %v", sub, ok)
 	}
-	if _, ok := l.take(last); ok {
+	if _, ok := l.Take(last); ok {
 		t.Error("it is taken twice")
 	}
 }
@@ -297,7 +300,7 @@ func TestListedAnewWithNewCopy(t *testing.T) {
 	defer o.Dir.Close()
 	other := newDHT(t, subs)
 	look(t, other, fop.RootGFID, name)
-	if err := other.FixLayout(ctx, dir); err != nil {
+	if err := other.tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	const files = 10

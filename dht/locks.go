@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -130,11 +132,11 @@ func (d *distribute) bringLocks(g fop.GFID) {
 	if !d.locks.begin(g) {
 		return
 	}
-	d.work.Go(func() {
+	d.vol.Work.Go(func() {
 		defer d.locks.end(g)
 		var files sync.WaitGroup
 		for _, f := range d.locks.of(g) {
-			files.Go(func() { f.bringLocks(d.life) })
+			files.Go(func() { f.bringLocks(d.vol.Life) })
 		}
 		files.Wait()
 	})
@@ -147,25 +149,25 @@ func (f *openFile) bringLocks(ctx context.Context) {
 		return
 	}
 	defer f.endFollowing()
-	d, own := f.d, ownRequest(&fop.Req{})
+	d, own := f.d, subvols.OwnRequest(&fop.Req{})
 	old := f.use()
 	defer f.release(old)
-	r, err := d.subs[old.sub].Lookup(ctx, &fop.LookupReq{Req: own, GFID: f.gfid, Want: lookupWant})
-	if err != nil || !isMigrating(&r.Iatt, r.Xattrs) {
+	r, err := d.vol.Subs[old.sub].Lookup(ctx, &fop.LookupReq{Req: own, GFID: f.gfid, Want: subvols.LookupWant})
+	if err != nil || !locate.IsMigrating(&r.Iatt, r.Xattrs) {
 		return
 	}
-	to, ok := d.linktoTarget(r.Xattrs)
+	to, ok := d.vol.LinktoTarget(r.Xattrs)
 	if !ok || to < 0 || to == old.sub {
 		return
 	}
-	o, err := d.subs[to].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
+	o, err := d.vol.Subs[to].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
 	if err != nil {
 		return
 	}
 	now := &openAt{File: o.File, sub: to, uses: 1}
 	held := d.locks.heldThrough(f)
 	err = takeLocks(ctx, now, held)
-	if err == nil && d.awaitMigration(ctx, &own, &migrating{old.sub, f.gfid}) != nil {
+	if err == nil && d.AwaitMigration(ctx, &own, &locate.Migrating{From: old.sub, GFID: f.gfid}) != nil {
 		d.awaitArrival(ctx, to, f.gfid)
 	}
 	left := now
@@ -181,25 +183,27 @@ func (f *openFile) bringLocks(ctx context.Context) {
 // awaitArrival returns when no mover is about to make the inode on subvolume i the file. It is for a client that has
 // lost the old subvolume. The mover may still reach that, and relies on the locks that were brought.
 func (d *distribute) awaitArrival(ctx context.Context, i int, g fop.GFID) {
-	if l, err := d.lockInode(ctx, i, unnoticed().Caller, g, arrivalDomain, fop.LockWait, fop.LkWrite); err == nil {
-		l.unlock(ctx)
+	if l, err := d.vol.LockInode(ctx, i, subvols.Unnoticed().Caller, g, arrivalDomain, fop.LockWait,
+		fop.LkWrite); err == nil {
+		l.Unlock(ctx)
 	}
 }
 
 // hasFile reports whether subvolume i has file g, and not only a linkto file. The file may be about to leave it again.
 func (d *distribute) hasFile(ctx context.Context, i int, g fop.GFID) bool {
-	r, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: ownRequest(&fop.Req{}), GFID: g, Want: lookupWant})
+	r, err := d.vol.Subs[i].Lookup(ctx, &fop.LookupReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g,
+		Want: subvols.LookupWant})
 	if err != nil {
 		return false
 	}
-	_, link := d.linkto(r)
-	return !link || isMigrating(&r.Iatt, r.Xattrs)
+	_, link := d.vol.Linkto(r)
+	return !link || locate.IsMigrating(&r.Iatt, r.Xattrs)
 }
 
 // takeLocks takes locks that programs have at another place.
 func takeLocks(ctx context.Context, at *openAt, held []fop.LkReq) error {
 	for _, l := range held {
-		l.Req, l.Cmd = ownRequest(&fop.Req{}), fop.LkSet
+		l.Req, l.Cmd = subvols.OwnRequest(&fop.Req{}), fop.LkSet
 		if _, err := at.Lk(ctx, &l); err != nil {
 			return err
 		}
@@ -210,7 +214,7 @@ func takeLocks(ctx context.Context, at *openAt, held []fop.LkReq) error {
 // dropLocks gives up the locks at a place where the file is not any more.
 func dropLocks(ctx context.Context, at *openAt, held []fop.LkReq) {
 	for _, l := range held {
-		l.Req, l.Cmd, l.Type = ownRequest(&fop.Req{}), fop.LkSet, fop.LkUnlock
+		l.Req, l.Cmd, l.Type = subvols.OwnRequest(&fop.Req{}), fop.LkSet, fop.LkUnlock
 		at.Lk(ctx, &l) // if it fails, they go when the file is closed there
 	}
 }
@@ -289,7 +293,7 @@ func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, erro
 // checkLeftLocks returns EAGAIN if clients still have locks where the file is to go, since it was there a moment ago.
 // They are about to give them up, and would be taken for the locks that they have now.
 func (m *migration) checkLeftLocks(ctx context.Context) error {
-	r, err := m.d.subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
+	r, err := m.d.vol.Subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
 	if err == nil && r.Yes {
 		err = syscall.EAGAIN
 	}
@@ -298,7 +302,7 @@ func (m *migration) checkLeftLocks(ctx context.Context) error {
 
 // callLocks has clients bring the locks that their programs have of the file.
 func (m *migration) callLocks(ctx context.Context) error {
-	r, err := m.d.subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
+	r, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
 	if err == nil {
 		m.programLocks = r.Yes
 	}
@@ -312,11 +316,11 @@ func (m *migration) awaitLocks(ctx context.Context) error {
 		return nil
 	}
 	for end := time.Now().Add(lockPatience); ; {
-		old, err := m.d.subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
+		old, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
 		if err != nil {
 			return err
 		}
-		now, err := m.d.subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
+		now, err := m.d.vol.Subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
 		if err != nil {
 			return err
 		}

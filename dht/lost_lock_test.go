@@ -152,7 +152,7 @@ func (c lostLock) check(t *testing.T, subs []xlator.Xlator, dir fop.GFID, name s
 	if r.Iatt.Mode != 0o600 {
 		t.Errorf("the mode is %o, want 600", r.Iatt.Mode)
 	}
-	if on := d.FilesNamed(ctx, dir, name); len(on) != 1 {
+	if on := d.finder.FilesNamed(ctx, dir, name); len(on) != 1 {
 		t.Errorf("the file is on %v", on)
 	}
 	if c.how != "fifo" {

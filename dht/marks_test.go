@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -24,11 +26,11 @@ func TestMarksGo(t *testing.T) {
 	behind := func() (n int) {
 		t.Helper()
 		for _, s := range subs {
-			r, err := s.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir, Want: lookupWant})
+			r, err := s.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir, Want: subvols.LookupWant})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if count, ok := mdsOf(r.Xattrs); ok && count < 0 {
+			if count, ok := directory.MdsOf(r.Xattrs); ok && count < 0 {
 				n++
 			}
 		}
@@ -65,7 +67,7 @@ func TestClearedMarksKeepTheMode(t *testing.T) {
 			return faults.Action{}
 		})
 	}
-	m.clearMarks(ctx, g)
+	m.ClearMarks(ctx, g)
 	if r, err := program.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil || r.Iatt.Mode != 0o600 {
 		t.Errorf("after chmod 600 the file is %+v, %v", r, err)
 	}
@@ -84,7 +86,7 @@ func TestChmodEvenedOutBeforeItsMark(t *testing.T) {
 		if changed && !lost && op == fop.OpEntrylk {
 			lost = true
 			q := req()
-			must(t, other.evenOut(ctx, &q, g))
+			must(t, other.tree.EvenOut(ctx, &q, g))
 		}
 		if lost {
 			a.Err = syscall.ENOTCONN

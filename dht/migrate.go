@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -52,36 +54,36 @@ type migration struct {
 	// programLocks: programs have locks of it.
 	programLocks bool
 	// held are the locks that changes are bound to, and unlocks gives them up (migrate_locks.go).
-	held    heldLocks
+	held    subvols.HeldLocks
 	unlocks []func(context.Context)
 }
 
 // Migrate implements Migrator.
 func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64,
 	err error) {
-	if d.single() {
+	if d.vol.Single() {
 		return false, 0, nil
 	}
-	own := ownRequest(&fop.Req{})
-	r, err := d.find(ctx, &fop.LookupReq{Req: own, Parent: parent, Name: name}, operation{})
+	own := subvols.OwnRequest(&fop.Req{})
+	r, err := d.finder.Find(ctx, &fop.LookupReq{Req: own, Parent: parent, Name: name}, subvols.Operation{})
 	if fop.IsGone(err) {
 		return false, 0, nil // a program has removed it
 	} else if err != nil || r.Iatt.IsDir() {
 		return false, 0, err
 	}
-	from, err := d.dataOf(ctx, &own, r.Iatt.GFID)
+	from, err := d.finder.DataOf(ctx, &own, r.Iatt.GFID)
 	if err != nil {
 		return false, 0, err
 	}
-	to, err := d.hashedOf(ctx, &own, parent, name)
+	to, err := d.tree.HashedOf(ctx, &own, parent, name)
 	if err != nil || from == to {
 		return false, 0, err
 	}
-	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID, from: from, to: to, file: r.Iatt, rest: rest,
+	m := &migration{d: d, own: subvols.Unnoticed(), gfid: r.Iatt.GFID, from: from, to: to, file: r.Iatt, rest: rest,
 		foundAs: []fop.Link{{Parent: parent, Name: name}}}
 	if m.lacksRoom(ctx) {
-		if m.outgrown = !d.stays[from]; m.outgrown { // else the subvolume could not be removed
-			m.to = d.roomiest(d.askRoom(ctx, &own), from, occupied(&r.Iatt))
+		if m.outgrown = !d.vol.Stays[from]; m.outgrown { // else the subvolume could not be removed
+			m.to = d.vol.Roomiest(d.vol.AskRoom(ctx, &own), from, subvols.Occupied(&r.Iatt))
 		}
 		if !m.outgrown || m.to < 0 {
 			return false, 0, ErrFull
@@ -118,15 +120,15 @@ func (d *distribute) Migrate(ctx context.Context, parent fop.GFID, name string, 
 // and a large file could never follow. So only what that copy lacks needs room. If that is too much, the copy would
 // take its room for ever, and is emptied.
 func (m *migration) lacksRoom(ctx context.Context) bool {
-	stats, need := m.d.room(ctx, new(ownRequest(&fop.Req{}))), occupied(&m.file)
-	if m.to >= len(stats) || !m.d.fullWith(stats[m.to], need) {
+	stats, need := m.d.vol.Room(ctx, new(subvols.OwnRequest(&fop.Req{}))), subvols.Occupied(&m.file)
+	if m.to >= len(stats) || !m.d.vol.FullWith(stats[m.to], need) {
 		return false
 	}
-	r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
-	if err != nil || occupied(&r.Iatt) == 0 {
+	r, err := m.d.vol.Subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
+	if err != nil || subvols.Occupied(&r.Iatt) == 0 {
 		return true
 	}
-	if !m.d.fullWith(stats[m.to], need-min(need, occupied(&r.Iatt))) {
+	if !m.d.vol.FullWith(stats[m.to], need-min(need, subvols.Occupied(&r.Iatt))) {
 		return false
 	}
 	m.emptyDeadCopy(ctx)
@@ -148,8 +150,8 @@ func (m *migration) emptyNewInode(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	if _, link := m.d.linkto(r); link {
-		m.d.subs[m.to].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.to), GFID: m.gfid})
+	if _, link := m.d.vol.Linkto(r); link {
+		m.d.vol.Subs[m.to].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.to), GFID: m.gfid})
 	}
 }
 
@@ -185,7 +187,7 @@ func (m *migration) run(ctx context.Context) error {
 	defer c.close()
 	// If lock 1 was lost before lock 3 was taken, the new subvolume may have the file by now, which the copy would
 	// overwrite. Opening the old file has told of such a loss.
-	if err := m.held.check(ctx); err != nil {
+	if err := m.held.Check(ctx); err != nil {
 		return err
 	}
 	// A squashed mount may lack the right to give the new inode its attributes, e.g. root's group. A refusal after the
@@ -232,7 +234,7 @@ func (m *migration) run(ctx context.Context) error {
 		err = m.awaitLocks(ctx)
 	}
 	if err == nil {
-		err = m.held.check(ctx)
+		err = m.held.Check(ctx)
 	}
 	if err != nil {
 		if e := m.undo(ctx); e != nil {
@@ -244,19 +246,19 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.decide(ctx); err != nil {
 		return err // it may have happened: the next client finds out
 	}
-	m.d.inodes.set(m.gfid, &knownInode{cached: m.to})
+	m.d.vol.Inodes.Set(m.gfid, &subvols.Inode{Cached: m.to})
 	if err = c.sync(ctx); err == nil {
 		err = m.finish(ctx)
 	}
 	if err != nil {
-		m.d.log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
+		m.d.vol.Log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
 			fop.Errno(err))
 	}
 	return nil
 }
 
 func (m *migration) warnMarked(err error) {
-	m.d.log.Warn("a migration failed; the file remains marked as migrating until a client next accesses it",
+	m.d.vol.Log.Warn("a migration failed; the file remains marked as migrating until a client next accesses it",
 		"gfid", m.gfid, "op_errno",
 		fop.Errno(err))
 }
@@ -265,11 +267,11 @@ func (m *migration) warnMarked(err error) {
 // of older versions take no lock against that. The marks are the other client's, and must stay: without them the old
 // file, which is empty, would be taken for the file.
 func (m *migration) checkUnmarked(ctx context.Context) error {
-	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
+	r, err := m.d.vol.Subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: subvols.LookupWant})
 	if err != nil {
 		return err
 	}
-	if _, link := m.d.linkto(r); link || isMigrating(&r.Iatt, r.Xattrs) {
+	if _, link := m.d.vol.Linkto(r); link || locate.IsMigrating(&r.Iatt, r.Xattrs) {
 		return syscall.EAGAIN
 	}
 	return nil
@@ -279,7 +281,7 @@ func (m *migration) checkUnmarked(ctx context.Context) error {
 // on programs are refused. Then the file's mode is noted in the mark, and changed. That is for a brick that begins
 // anew.
 func (m *migration) begin(ctx context.Context) error {
-	if _, err := m.d.subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
+	if _, err := m.d.vol.Subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
 		return err
 	}
 	// A program may have changed it just before the mark. If a write failed, the size could come from a replica that
@@ -289,7 +291,7 @@ func (m *migration) begin(ctx context.Context) error {
 		return err
 	}
 	m.file, m.modeNoted = r.Iatt, true
-	if _, err := m.d.subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
+	if _, err := m.d.vol.Subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
 		return err
 	}
 	if err := m.setMode(ctx, m.from, m.file.Mode|syscall.S_ISVTX|syscall.S_ISGID); err != nil {
@@ -306,11 +308,11 @@ func (m *migration) markRequest() *fop.SetxattrReq {
 		mode, frozen = binary.BigEndian.AppendUint32(nil, m.file.Mode&07777), nil
 	}
 	return &fop.SetxattrReq{Req: m.on(m.from), GFID: m.gfid, Internal: true, Frozen: frozen,
-		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mode}, m.d.linktoXattr(m.to)}}
+		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mode}, m.d.vol.LinktoXattr(m.to)}}
 }
 
 func (m *migration) setMode(ctx context.Context, i int, mode uint32) error {
-	_, err := m.d.subs[i].Setattr(ctx, m.modeRequest(i, mode))
+	_, err := m.d.vol.Subs[i].Setattr(ctx, m.modeRequest(i, mode))
 	return err
 }
 
@@ -330,7 +332,7 @@ func (m *migration) undo(ctx context.Context) error {
 
 // removeXattrs removes those that are there.
 func (m *migration) removeXattrs(ctx context.Context, i int, names ...string) error {
-	_, err := m.d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: m.on(i), GFID: m.gfid, Names: names,
+	_, err := m.d.vol.Subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: m.on(i), GFID: m.gfid, Names: names,
 		Internal: true})
 	return err
 }
@@ -346,8 +348,8 @@ func (m *migration) complete(ctx context.Context, c *fileCopy) error {
 	if err := m.copyAttributes(ctx); err != nil {
 		return err
 	}
-	if _, err := m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Internal: true,
-		Xattrs: []fop.Xattr{m.d.arrivedXattr(m.from)}}); err != nil {
+	if _, err := m.d.vol.Subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Internal: true,
+		Xattrs: []fop.Xattr{m.d.vol.ArrivedXattr(m.from)}}); err != nil {
 		return err
 	}
 	return c.sync(ctx)
@@ -357,7 +359,7 @@ func (m *migration) complete(ctx context.Context, c *fileCopy) error {
 // that sees other replicas may have healed it. Then writes are gone that were never acknowledged. The copy would have
 // the old size, with zeros at its end (rebalanced replica 3, seed 756).
 func (m *migration) checkData(ctx context.Context) error {
-	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
+	r, err := m.d.vol.Subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: subvols.LookupWant})
 	if err == nil && (r.Iatt.Size != m.file.Size || r.Iatt.Mtime != m.file.Mtime) {
 		err = syscall.EAGAIN
 	}
@@ -376,7 +378,7 @@ func (m *migration) decide(ctx context.Context) error {
 func (m *migration) finish(ctx context.Context) error {
 	var needless []fop.Link // the old subvolume needs no linkto file for them
 	for _, l := range m.links {
-		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+		hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name)
 		if err != nil || hashed == m.from {
 			continue // without a layout, a lookup puts the linkto file right
 		}
@@ -386,14 +388,15 @@ func (m *migration) finish(ctx context.Context) error {
 		if hashed == m.to {
 			continue
 		}
-		if err := m.d.pointLinkto(ctx, &m.own, hashed, m.gfid, []fop.Xattr{m.d.linktoXattr(m.to)}); err != nil &&
+		if err := m.d.vol.PointLinkto(ctx, &m.own, hashed, m.gfid,
+			[]fop.Xattr{m.d.vol.LinktoXattr(m.to)}); err != nil &&
 			!fop.IsGone(err) {
 			return err
 		}
 	}
 	err := m.setMode(ctx, m.from, syscall.S_ISVTX)
 	if err == nil {
-		_, err = m.d.subs[m.from].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.from), GFID: m.gfid})
+		_, err = m.d.vol.Subs[m.from].Truncate(ctx, &fop.TruncateReq{Req: m.on(m.from), GFID: m.gfid})
 	}
 	if err != nil && !fop.IsGone(err) { // most replicas may have removed it, when this was done before
 		return err
@@ -420,7 +423,7 @@ func (m *migration) finish(ctx context.Context) error {
 // makeMarksDurable comes before the decisive request. Else the old inode could come back without its marks, as the file
 // that it was, beside the new one.
 func (m *migration) makeMarksDurable(ctx context.Context) error {
-	return m.d.makeDurable(ctx, &m.own, m.from, m.gfid)
+	return m.d.vol.MakeDurable(ctx, &m.own, m.from, m.gfid)
 }
 
 // endArrival takes the last mark from the new inode, when the old one is durably gone. Else a loss of power could
@@ -433,7 +436,7 @@ func (m *migration) endArrival(ctx context.Context) error {
 	for _, l := range m.links {
 		changed = append(changed, l.Parent)
 	}
-	if err := m.d.makeDurable(ctx, &m.own, m.from, changed...); err != nil {
+	if err := m.d.vol.MakeDurable(ctx, &m.own, m.from, changed...); err != nil {
 		return err
 	}
 	return m.removeXattrs(ctx, m.to, layout.ArrivedXattr)
@@ -456,8 +459,8 @@ func (m *migration) settle(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if !isMigrating(&old.Iatt, old.Xattrs) {
-		if _, link := d.linkto(old); link {
+	if !locate.IsMigrating(&old.Iatt, old.Xattrs) {
+		if _, link := d.vol.Linkto(old); link {
 			return m.forgetOld(ctx)
 		}
 		return nil
@@ -474,12 +477,12 @@ func (m *migration) settle(ctx context.Context) error {
 	if m.links, err = m.namesThere(ctx); err != nil {
 		return err
 	}
-	if m.to, _ = d.linktoTarget(old.Xattrs); m.to < 0 {
+	if m.to, _ = d.vol.LinktoTarget(old.Xattrs); m.to < 0 {
 		if m.to, err = m.findNewCopy(ctx); err != nil {
 			return err
 		}
 	}
-	_, emptied := d.linkto(old)
+	_, emptied := d.vol.Linkto(old)
 	switch {
 	case m.file.Type != fop.TypeReg && (m.to < 0 || m.to == m.from):
 		return m.removeXattrs(ctx, m.from, layout.MigratingXattr, layout.LinktoXattr)
@@ -489,7 +492,7 @@ func (m *migration) settle(ctx context.Context) error {
 		return m.undo(ctx)
 	}
 	if err := m.lockArrival(ctx); err != nil && !fop.IsGone(err) {
-		return fmt.Errorf("a file was about to migrate to %s: %w", d.names[m.to], err)
+		return fmt.Errorf("a file was about to migrate to %s: %w", d.vol.Names[m.to], err)
 	}
 	if m.file.Type != fop.TypeReg {
 		return m.settleNode(ctx)
@@ -500,7 +503,7 @@ func (m *migration) settle(ctx context.Context) error {
 	}
 	gone := fop.IsGone(err)
 	if err != nil && !gone {
-		return fmt.Errorf("a file was about to migrate to %s: %w", d.names[m.to], err)
+		return fmt.Errorf("a file was about to migrate to %s: %w", d.vol.Names[m.to], err)
 	}
 	if emptied && gone { // it had migrated, and was removed since
 		return m.removeXattrs(ctx, m.from, layout.MigratingXattr)
@@ -508,7 +511,7 @@ func (m *migration) settle(ctx context.Context) error {
 	if gone {
 		return m.undo(ctx)
 	}
-	if _, link := d.linkto(now); link {
+	if _, link := d.vol.Linkto(now); link {
 		return m.undo(ctx)
 	}
 	// The old inode's mark may come from a stale replica, and tell a wrong mode (rebalanced replica 2, seed 1766).
@@ -516,7 +519,7 @@ func (m *migration) settle(ctx context.Context) error {
 	if _, arrives := fop.XattrOf(now.Xattrs, layout.ArrivedXattr); !arrives {
 		m.file.Mode &^= syscall.S_ISVTX
 	}
-	if _, err := d.subs[m.to].Release(ctx, &fop.ReleaseReq{Req: m.on(m.to), Sync: true}); err != nil {
+	if _, err := d.vol.Subs[m.to].Release(ctx, &fop.ReleaseReq{Req: m.on(m.to), Sync: true}); err != nil {
 		return err
 	}
 	return m.finish(ctx)
@@ -534,17 +537,17 @@ func (m *migration) lookupDecided(ctx context.Context, i int) (*fop.LookupReply,
 
 // lookupAfter looks the file up on subvolume i after the replicas there were told to decide.
 func (m *migration) lookupAfter(ctx context.Context, i int, decide *fop.StateReq) (*fop.LookupReply, error) {
-	sub := m.d.subs[i]
+	sub := m.d.vol.Subs[i]
 	_, err := sub.State(ctx, decide)
 	if err != nil && fop.Errno(err) != syscall.ENODATA {
 		return nil, err
 	}
-	return sub.Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
+	return sub.Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: subvols.LookupWant})
 }
 
 // forgetOld takes the marks of a new inode that name its old subvolume. There nothing is left of the file.
 func (m *migration) forgetOld(ctx context.Context) error {
-	for i := range m.d.except(m.from) {
+	for i := range m.d.vol.Except(m.from) {
 		if err := m.forgetOldAt(ctx, i); err != nil {
 			return err
 		}
@@ -556,14 +559,14 @@ func (m *migration) forgetOld(ctx context.Context) error {
 // without them there would be two files.
 func (m *migration) forgetOldAt(ctx context.Context, i int) error {
 	r, err := m.lookupDecided(ctx, i)
-	if err != nil || m.d.comesFrom(i, r) != m.from {
+	if err != nil || m.d.finder.ComesFrom(i, r) != m.from {
 		return nil
 	}
 	if m.lockFile(ctx, i, migrationDomain, fop.LockTry) != nil {
 		return nil
 	}
 	r, err = m.lookupDecided(ctx, i)
-	if err != nil || m.d.comesFrom(i, r) != m.from || isMigrating(&r.Iatt, r.Xattrs) {
+	if err != nil || m.d.finder.ComesFrom(i, r) != m.from || locate.IsMigrating(&r.Iatt, r.Xattrs) {
 		return nil
 	}
 	return m.removeXattrs(ctx, i, layout.LinktoXattr, layout.ArrivedXattr)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -11,7 +13,7 @@ import (
 // the file's capabilities away.
 func (m *migration) copyAttributes(ctx context.Context) error {
 	a := &m.file
-	if _, err := m.d.subs[m.to].Setattr(ctx, &fop.SetattrReq{Req: m.on(m.to), GFID: m.gfid,
+	if _, err := m.d.vol.Subs[m.to].Setattr(ctx, &fop.SetattrReq{Req: m.on(m.to), GFID: m.gfid,
 		Valid: fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime | fop.SetCtime, UID: a.UID, GID: a.GID,
 		Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}); err != nil {
 		return err
@@ -43,7 +45,7 @@ func (m *migration) copyXattrs(ctx context.Context) error {
 	if len(want) == 0 {
 		return nil
 	}
-	_, err = m.d.subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Xattrs: want,
+	_, err = m.d.vol.Subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Xattrs: want,
 		Internal: true})
 	return err
 }
@@ -62,8 +64,8 @@ func (m *migration) xattrsTooLarge(ctx context.Context) bool {
 	if size < largeXattrs {
 		return false
 	}
-	room := m.d.askRoom(ctx, &m.own)[m.to]
-	return room != nil && !m.d.fullWith(room, occupied(&m.file))
+	room := m.d.vol.AskRoom(ctx, &m.own)[m.to]
+	return room != nil && !m.d.vol.FullWith(room, subvols.Occupied(&m.file))
 }
 
 // xattrEntry is what ext4 needs for an xattr besides its name and value.
@@ -71,7 +73,7 @@ const xattrEntry = 16
 
 // xattrsOn returns what migratingXattrs makes of the xattrs that the file has on subvolume i.
 func (m *migration) xattrsOn(ctx context.Context, i int) ([]fop.Xattr, error) {
-	r, err := m.d.subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: m.own, GFID: m.gfid, Internal: true})
+	r, err := m.d.vol.Subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: m.own, GFID: m.gfid, Internal: true})
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +87,7 @@ func migratingXattrs(stored []fop.Xattr) (out []fop.Xattr) {
 			x.Value = withoutMode(x.Value)
 		}
 		// The label that programs see has another name on the disk. The other one is from the old brick's kernel.
-		if x.Name == fop.StoredLabel || isProgramXattr(x.Name) && x.Name != fop.Label {
+		if x.Name == fop.StoredLabel || directory.IsProgramXattr(x.Name) && x.Name != fop.Label {
 			out = append(out, x)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -53,7 +54,7 @@ func (m *migration) openCopy(ctx context.Context) (*fileCopy, error) {
 	if err != nil {
 		return nil, err
 	}
-	dst, err := m.d.subs[m.to].Open(ctx, &fop.OpenReq{Req: m.own, GFID: m.gfid, Flags: syscall.O_RDWR})
+	dst, err := m.d.vol.Subs[m.to].Open(ctx, &fop.OpenReq{Req: m.own, GFID: m.gfid, Flags: syscall.O_RDWR})
 	if err != nil {
 		src.Close()
 		return nil, err
@@ -63,7 +64,7 @@ func (m *migration) openCopy(ctx context.Context) (*fileCopy, error) {
 }
 
 func (c *fileCopy) openSource(ctx context.Context) (xlator.File, error) {
-	r, err := c.m.d.subs[c.m.from].Open(ctx, &fop.OpenReq{Req: c.m.own, GFID: c.m.gfid, Flags: syscall.O_RDONLY})
+	r, err := c.m.d.vol.Subs[c.m.from].Open(ctx, &fop.OpenReq{Req: c.m.own, GFID: c.m.gfid, Flags: syscall.O_RDONLY})
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +126,8 @@ func (c *fileCopy) restWhileRoom(ctx context.Context) Rest {
 		return nil
 	}
 	return func(took time.Duration, bytes uint64) {
-		stats := m.d.room(ctx, &m.own)
-		if m.from >= len(stats) || stats[m.from] == nil || available(stats[m.from]) >= littleRoom {
+		stats := m.d.vol.Room(ctx, &m.own)
+		if m.from >= len(stats) || stats[m.from] == nil || subvols.Available(stats[m.from]) >= littleRoom {
 			m.rest(took, bytes)
 		}
 	}
@@ -134,7 +135,7 @@ func (c *fileCopy) restWhileRoom(ctx context.Context) Rest {
 
 // follow has the bricks note what changes from now on.
 func (c *fileCopy) follow(ctx context.Context) error {
-	r, err := c.m.d.subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: fop.TellFollow})
+	r, err := c.m.d.vol.Subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: fop.TellFollow})
 	if err != nil {
 		return cmp.Or(ctx.Err(), errUnknown)
 	}
@@ -144,7 +145,7 @@ func (c *fileCopy) follow(ctx context.Context) error {
 
 // changed returns what has changed since follow, or since fop.TakeChanged was asked last.
 func (c *fileCopy) changed(ctx context.Context, ask fop.Question) ([]fop.Span, error) {
-	r, err := c.m.d.subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: ask, Number: c.note})
+	r, err := c.m.d.vol.Subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: ask, Number: c.note})
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), errUnknown)
 	}
@@ -153,7 +154,7 @@ func (c *fileCopy) changed(ctx context.Context, ask fop.Question) ([]fop.Span, e
 
 // sizeNow is the size of a file that programs change.
 func (c *fileCopy) sizeNow(ctx context.Context) (int64, error) {
-	r, err := c.m.d.subs[c.m.from].Stat(ctx, &fop.StatReq{Req: c.m.own, GFID: c.m.gfid})
+	r, err := c.m.d.vol.Subs[c.m.from].Stat(ctx, &fop.StatReq{Req: c.m.own, GFID: c.m.gfid})
 	if err != nil {
 		return 0, err
 	}
@@ -272,7 +273,7 @@ func (c *fileCopy) copyChanged(ctx context.Context, spans []fop.Span, size int64
 }
 
 func (c *fileCopy) resize(ctx context.Context, size int64) error {
-	_, err := c.m.d.subs[c.m.to].Truncate(ctx, &fop.TruncateReq{Req: c.m.on(c.m.to), GFID: c.m.gfid,
+	_, err := c.m.d.vol.Subs[c.m.to].Truncate(ctx, &fop.TruncateReq{Req: c.m.on(c.m.to), GFID: c.m.gfid,
 		Size: uint64(size)})
 	return err
 }
@@ -380,7 +381,7 @@ func (p *pieces) next() (fop.Span, bool) {
 
 // copyOne copies one piece. buf has room for it.
 func (c *fileCopy) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
-	if err := c.m.held.check(ctx); err != nil { // the rest would be copied in vain
+	if err := c.m.held.Check(ctx); err != nil { // the rest would be copied in vain
 		return err
 	}
 	for off := s.Off; off < s.End; {

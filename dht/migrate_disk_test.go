@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -201,7 +202,7 @@ func TestFullInTheMiddle(t *testing.T) {
 	if _, _, err := mover.Migrate(ctx, dir, name, nil); err != ErrFull {
 		t.Fatal(err)
 	}
-	if r, err := subs[1].Stat(ctx, &fop.StatReq{Req: unnoticed(), GFID: g}); err == nil && r.Iatt.Size > 0 {
+	if r, err := subs[1].Stat(ctx, &fop.StatReq{Req: subvols.Unnoticed(), GFID: g}); err == nil && r.Iatt.Size > 0 {
 		t.Errorf("the full subvolume keeps %d bytes", r.Iatt.Size)
 	}
 }

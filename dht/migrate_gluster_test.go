@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -41,7 +42,7 @@ func TestGlusterFSMigrationCutShort(t *testing.T) {
 				content string
 				leads   bool
 			}{{from, c.oldMode, c.old, true}, {1 - from, c.newMode, c.new, c.leadsBack}}
-			own := ownRequest(&fop.Req{})
+			own := subvols.OwnRequest(&fop.Req{})
 			for _, k := range copies {
 				brick := subs[k.sub].(*guard.Guard).Child // GlusterFS's bricks refuse nothing
 				o, err := brick.Open(ctx, &fop.OpenReq{Req: own, GFID: g, Flags: syscall.O_RDWR})
@@ -52,7 +53,7 @@ func TestGlusterFSMigrationCutShort(t *testing.T) {
 				o.File.Close()
 				if err == nil && k.leads {
 					_, err = brick.Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
-						Xattrs: []fop.Xattr{d.linktoXattr(1 - k.sub)}})
+						Xattrs: []fop.Xattr{d.vol.LinktoXattr(1 - k.sub)}})
 				} else if err == nil {
 					_, err = brick.Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Internal: true,
 						Names: []string{layout.LinktoXattr}})

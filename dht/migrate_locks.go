@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -40,10 +41,10 @@ const (
 )
 
 // on returns the header of a change on subvolume i. It is refused once one of the migration's locks there is lost.
-func (m *migration) on(i int) fop.Req { return m.held.bind(m.own, i) }
+func (m *migration) on(i int) fop.Req { return m.held.Bind(m.own, i) }
 
 // keep notes a lock that was just taken, and how it is given up.
-func (m *migration) keep(l *heldLock, unlock func(context.Context)) {
+func (m *migration) keep(l *subvols.HeldLock, unlock func(context.Context)) {
 	m.held, m.unlocks = append(m.held, l), append(m.unlocks, unlock)
 }
 
@@ -56,9 +57,9 @@ func (m *migration) unlockAll(ctx context.Context) {
 
 // lockFile locks the file on subvolume i, until unlockAll.
 func (m *migration) lockFile(ctx context.Context, i int, domain string, cmd fop.LockCmd) error {
-	l, err := m.d.lockInode(ctx, i, m.own.Caller, m.gfid, domain, cmd, fop.LkWrite)
+	l, err := m.d.vol.LockInode(ctx, i, m.own.Caller, m.gfid, domain, cmd, fop.LkWrite)
 	if err == nil {
-		m.keep(&l.heldLock, l.unlock)
+		m.keep(&l.HeldLock, l.Unlock)
 	}
 	return err
 }
@@ -86,11 +87,11 @@ func (m *migration) lockDirs(ctx context.Context) error {
 		if i > 0 && l.Parent == m.links[i-1].Parent {
 			continue
 		}
-		lock, err := m.d.lockArrange(ctx, l.Parent, fop.LockWait, fop.LkRead)
+		lock, err := m.d.finder.LockArrange(ctx, l.Parent, fop.LockWait, fop.LkRead)
 		if err != nil {
 			return err
 		}
-		m.keep(&lock.heldLock, lock.unlock)
+		m.keep(&lock.HeldLock, lock.Unlock)
 	}
 	return nil
 }
@@ -112,22 +113,22 @@ func (m *migration) lockNames(ctx context.Context) error {
 	}
 	var places []place
 	for _, l := range m.links {
-		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+		hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name)
 		if err != nil {
 			return err
 		}
 		places = append(places, place{hashed, l})
 	}
 	slices.SortFunc(places, func(a, b place) int {
-		return cmp.Or(cmp.Compare(m.d.names[a.sub], m.d.names[b.sub]), a.Compare(b.Link))
+		return cmp.Or(cmp.Compare(m.d.vol.Names[a.sub], m.d.vol.Names[b.sub]), a.Compare(b.Link))
 	})
-	owner := m.d.newOwner()
+	owner := m.d.vol.NewOwner()
 	for _, p := range places {
-		l, err := m.d.lockNameAs(ctx, &m.own, owner, p.sub, p.Parent, p.Name)
+		l, err := m.d.vol.LockNameAs(ctx, &m.own, owner, p.sub, p.Parent, p.Name)
 		if err != nil {
 			return err
 		}
-		m.keep(&l.heldLock, l.unlock)
+		m.keep(&l.HeldLock, l.Unlock)
 	}
 	m.locked = true
 	return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -19,7 +20,7 @@ func (m *migration) findNames(ctx context.Context) error {
 		return err
 	}
 	for _, l := range m.links { // else a file with several names would go to and fro
-		if hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name); err != nil || hashed == m.from {
+		if hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name); err != nil || hashed == m.from {
 			return cmp.Or(err, errStays)
 		}
 	}
@@ -29,12 +30,12 @@ func (m *migration) findNames(ctx context.Context) error {
 // namesOnOld returns all names of the file, sorted. EAGAIN: the old subvolume does not know them all, or they are being
 // changed.
 func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
-	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: lookupWant})
+	r, err := m.d.vol.Subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: subvols.LookupWant})
 	if err != nil {
 		return nil, err
 	}
 	// Another client may have moved it. Then the new subvolume has the file, which must not be written over.
-	if _, link := m.d.linkto(r); link {
+	if _, link := m.d.vol.Linkto(r); link {
 		return nil, syscall.EAGAIN
 	}
 	links, err := m.namesThere(ctx)
@@ -42,7 +43,7 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 		return nil, err
 	}
 	// A rename is under way, or was cut short, if there is a hidden name.
-	underWay := slices.ContainsFunc(links, func(l fop.Link) bool { return hidden(l.Name) })
+	underWay := slices.ContainsFunc(links, func(l fop.Link) bool { return subvols.Hidden(l.Name) })
 	if underWay || len(links) > int(r.Iatt.Nlink) {
 		return nil, syscall.EAGAIN
 	}
@@ -64,7 +65,7 @@ func (m *migration) namesOnOld(ctx context.Context) ([]fop.Link, error) {
 // One replica alone may have a stand-in under the name. Without that name settleNode would undo a migration that has
 // happened, and the file would be on two subvolumes (seed 100000448).
 func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error) {
-	sub := m.d.subs[m.from]
+	sub := m.d.vol.Subs[m.from]
 	noted, err := xlator.AskLinks(ctx, sub, m.own.Caller, m.gfid)
 	if err != nil {
 		return nil, err
@@ -76,7 +77,7 @@ func (m *migration) namesThere(ctx context.Context) (links []fop.Link, err error
 		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name}
 		r, err := sub.Lookup(ctx, look)
 		if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.gfid { // an undecided name may look so, too
-			if err = m.d.decideNamesOn(ctx, &m.own, m.from, l.Parent, ""); err == nil {
+			if err = m.d.vol.DecideNamesOn(ctx, &m.own, m.from, l.Parent, ""); err == nil {
 				r, err = sub.Lookup(ctx, look)
 			}
 		}
@@ -98,7 +99,7 @@ func (m *migration) decideLinks(ctx context.Context, sub int) error {
 		if i > 0 && l.Parent == m.links[i-1].Parent {
 			continue
 		}
-		if err := m.d.decideNamesOn(ctx, &m.own, sub, l.Parent, ""); err != nil && !fop.IsGone(err) {
+		if err := m.d.vol.DecideNamesOn(ctx, &m.own, sub, l.Parent, ""); err != nil && !fop.IsGone(err) {
 			return err
 		}
 	}
@@ -111,36 +112,37 @@ func (m *migration) decideLinks(ctx context.Context, sub int) error {
 // A node may die with a brick and a mover, when one of the two other replicas has made or removed an inode. These
 // cannot tell that from a file that one has lost. Programs and movers would get ENOTCONN until the node is back.
 func (m *migration) giveUpHalfMade(ctx context.Context, i int, links []fop.Link) (asked bool) {
-	if !m.d.isUp(i) {
+	if !m.d.vol.IsUp(i) {
 		return false
 	}
 	for _, l := range links {
-		m.d.decideNamesOn(ctx, &m.own, i, l.Parent, l.Name) // an error may be about other names
+		m.d.vol.DecideNamesOn(ctx, &m.own, i, l.Parent, l.Name) // an error may be about other names
 	}
 	return len(links) > 0
 }
 
 // makeName gives the new subvolume a linkto file for a name.
 func (m *migration) makeName(ctx context.Context, l fop.Link) error {
-	sub := m.d.subs[m.to]
+	sub := m.d.vol.Subs[m.to]
 	for try := 0; ; try++ {
-		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: lookupWant}
+		look := &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: subvols.LookupWant}
 		r, err := sub.Lookup(ctx, look)
 		if err == nil {
-			if _, link := m.d.linkto(r); !link || try == settleTries {
+			if _, link := m.d.vol.Linkto(r); !link || try == subvols.SettleTries {
 				return syscall.EAGAIN // another file has the name now
 			}
 			if r.Iatt.GFID == m.gfid {
-				return m.d.pointLinkto(ctx, &m.own, m.to, m.gfid, []fop.Xattr{m.d.linktoXattr(m.from)})
+				return m.d.vol.PointLinkto(ctx, &m.own, m.to, m.gfid, []fop.Xattr{m.d.vol.LinktoXattr(m.from)})
 			}
 			// It is of a file that had the name before, or was left by a migration. In the name's own place it is
 			// replaced in one step: other clients rely on finding a linkto file there.
-			if hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name); err != nil {
+			if hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name); err != nil {
 				return err
 			} else if hashed == m.to {
-				return m.d.redirectLinkto(ctx, look, operation{}, m.to, m.from, r, &fop.LookupReply{Iatt: m.file})
+				return m.d.finder.RedirectLinkto(ctx, look, subvols.Operation{}, m.to, m.from, r,
+					&fop.LookupReply{Iatt: m.file})
 			}
-			if err := m.d.dropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, r.Iatt.GFID); err != nil {
+			if err := m.d.vol.DropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, r.Iatt.GFID); err != nil {
 				return err
 			}
 			continue
@@ -148,17 +150,17 @@ func (m *migration) makeName(ctx context.Context, l fop.Link) error {
 		if !fop.IsGone(err) {
 			return err
 		}
-		own := unnoticed()
+		own := subvols.Unnoticed()
 		own.Caller.UID, own.Caller.GID = m.file.UID, m.file.GID
 		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: own, Parent: l.Parent, Name: l.Name, GFID: m.gfid, Type: fop.TypeReg,
-			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.d.linktoXattr(m.from)}})
+			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.d.vol.LinktoXattr(m.from)}})
 		if fop.IsDown(err) && try == 0 && m.giveUpHalfMade(ctx, m.to, []fop.Link{l}) {
 			continue
 		}
-		if fop.Errno(err) == syscall.ESTALE && try < copyTries { // it lacks a copy of the directory
-			err = m.d.makeAllCopies(ctx, &m.own, l.Parent)
+		if fop.Errno(err) == syscall.ESTALE && try < subvols.CopyTries { // it lacks a copy of the directory
+			err = m.d.tree.MakeAllCopies(ctx, &m.own, l.Parent)
 		}
-		if err != nil && fop.Errno(err) != syscall.EEXIST || try == settleTries {
+		if err != nil && fop.Errno(err) != syscall.EEXIST || try == subvols.SettleTries {
 			return err
 		}
 	}
@@ -181,7 +183,7 @@ func (m *migration) checkNames(ctx context.Context) error {
 			return cmp.Or[error](err, syscall.EAGAIN) // the file was removed, and made again
 		}
 	}
-	noted, err := xlator.AskLinks(ctx, m.d.subs[m.to], m.own.Caller, m.gfid)
+	noted, err := xlator.AskLinks(ctx, m.d.vol.Subs[m.to], m.own.Caller, m.gfid)
 	if err != nil {
 		return err
 	}
@@ -201,8 +203,8 @@ func (m *migration) checkNames(ctx context.Context) error {
 // Another file may have the name, by a rename that was cut short. Without a linkto file on the name's hashed subvolume,
 // lookups would not find that file. So a stand-in takes the name there (rebalanced arbiter, seed 100025810).
 func (m *migration) dropFormerName(ctx context.Context, l fop.Link) error {
-	if !hidden(l.Name) {
-		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+	if !subvols.Hidden(l.Name) {
+		hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name)
 		if err == nil && hashed == m.to && m.mayBeElsewhere(ctx, l) {
 			err = m.replaceOldLinkto(ctx, l)
 		}
@@ -210,14 +212,15 @@ func (m *migration) dropFormerName(ctx context.Context, l fop.Link) error {
 			return err
 		}
 	}
-	_, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: l.Name, GFID: m.gfid})
+	_, err := m.d.vol.Subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: l.Name,
+		GFID: m.gfid})
 	return err
 }
 
 // mayBeElsewhere reports whether another subvolume than the new one has the name, or cannot say. A name that is nowhere
 // else needs no stand-in, which would only be litter. In doubt it gets one: a missing one would hide a file.
 func (m *migration) mayBeElsewhere(ctx context.Context, l fop.Link) bool {
-	got := m.d.lookupOn(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	got := m.d.finder.LookupOn(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
 	return slices.ContainsFunc(slices.Delete(got, m.to, m.to+1), func(a xlator.Result[*fop.LookupReply]) bool {
 		return !fop.IsGone(a.Err) || fop.IsUndecided(a.Err)
 	})
@@ -236,7 +239,7 @@ func (m *migration) checkNamesOnOld(ctx context.Context) error {
 // takes the name's place. That is an inode of its own: the file's other names must not keep it there. It goes when
 // the directory is arranged.
 func (m *migration) leaveName(ctx context.Context, l fop.Link) error {
-	sub := m.d.subs[m.from]
+	sub := m.d.vol.Subs[m.from]
 	listed, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: l.Parent, Ask: fop.AskOpen})
 	if err == nil && !listed.Yes {
 		_, err := sub.Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.from), Parent: l.Parent, Name: l.Name, GFID: m.gfid})

@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -37,7 +38,7 @@ func (m *migration) migrateNode(ctx context.Context) error {
 		err = m.lockArrival(ctx)
 	}
 	if err == nil { // it fails if another client has ended the migration before the new inode was locked
-		_, err = m.d.subs[m.from].Setxattr(ctx, m.markRequest())
+		_, err = m.d.vol.Subs[m.from].Setxattr(ctx, m.markRequest())
 	}
 	if err == nil {
 		err = m.completeNode(ctx)
@@ -46,7 +47,7 @@ func (m *migration) migrateNode(ctx context.Context) error {
 		err = m.makeMarksDurable(ctx)
 	}
 	if err == nil {
-		err = m.held.check(ctx)
+		err = m.held.Check(ctx)
 	}
 	if err != nil {
 		if e := m.undoNode(ctx); e != nil {
@@ -57,9 +58,9 @@ func (m *migration) migrateNode(ctx context.Context) error {
 	if err := m.takeName(ctx, m.links[0]); err != nil {
 		return err // it may have happened: the next client finds out
 	}
-	m.d.inodes.set(m.gfid, &knownInode{cached: m.to})
+	m.d.vol.Inodes.Set(m.gfid, &subvols.Inode{Cached: m.to})
 	if err := m.finishNode(ctx); err != nil {
-		m.d.log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
+		m.d.vol.Log.Info("the old copy of a migrated file is still marked as migrating", "gfid", m.gfid, "op_errno",
 			fop.Errno(err))
 	}
 	return nil
@@ -67,10 +68,10 @@ func (m *migration) migrateNode(ctx context.Context) error {
 
 // markNode marks the inode, and checks that it has still the names that were locked.
 func (m *migration) markNode(ctx context.Context) error {
-	if _, err := m.d.subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
+	if _, err := m.d.vol.Subs[m.from].Setxattr(ctx, m.markRequest()); err != nil {
 		return err
 	}
-	r, err := m.d.subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
+	r, err := m.d.vol.Subs[m.from].Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid})
 	if err != nil {
 		return err
 	}
@@ -83,11 +84,11 @@ func (m *migration) markNode(ctx context.Context) error {
 
 // makeNewNode makes the inode on the new subvolume, under a hidden name.
 func (m *migration) makeNewNode(ctx context.Context) error {
-	sub := m.d.subs[m.to]
+	sub := m.d.vol.Subs[m.to]
 	for _, l := range m.links {
-		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: lookupWant})
+		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name, Want: subvols.LookupWant})
 		if err == nil {
-			if _, link := m.d.linkto(r); !link {
+			if _, link := m.d.vol.Linkto(r); !link {
 				return syscall.EAGAIN // another file has the name there, and would be lost
 			}
 		} else if !fop.IsGone(err) {
@@ -105,8 +106,8 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 		return err
 	}
 	for _, l := range noted {
-		if hidden(l.Name) {
-			err = m.d.dropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, m.gfid)
+		if subvols.Hidden(l.Name) {
+			err = m.d.vol.DropLinkto(ctx, &m.own, m.to, l.Parent, l.Name, m.gfid)
 		} else {
 			err = m.replaceOldLinkto(ctx, l)
 		}
@@ -114,16 +115,16 @@ func (m *migration) makeNewNode(ctx context.Context) error {
 			return err
 		}
 	}
-	xs := []fop.Xattr{m.d.arrivedXattr(m.from)}
+	xs := []fop.Xattr{m.d.vol.ArrivedXattr(m.from)}
 	if m.file.Type == fop.TypeLink {
 		var r *fop.ReadlinkReply
-		if r, err = m.d.subs[m.from].Readlink(ctx, &fop.ReadlinkReq{Req: m.own, GFID: m.gfid}); err != nil {
+		if r, err = m.d.vol.Subs[m.from].Readlink(ctx, &fop.ReadlinkReq{Req: m.own, GFID: m.gfid}); err != nil {
 			return err
 		}
-		_, err = sub.Symlink(ctx, &fop.SymlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: hiddenName(m.gfid),
+		_, err = sub.Symlink(ctx, &fop.SymlinkReq{Req: m.on(m.to), Parent: l.Parent, Name: subvols.HiddenName(m.gfid),
 			GFID: m.gfid, Target: r.Target, Xattrs: xs})
 	} else {
-		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: m.on(m.to), Parent: l.Parent, Name: hiddenName(m.gfid),
+		_, err = sub.Mknod(ctx, &fop.MknodReq{Req: m.on(m.to), Parent: l.Parent, Name: subvols.HiddenName(m.gfid),
 			GFID: m.gfid, Type: m.file.Type, Mode: m.file.Mode & 07777, Rdev: m.file.Rdev, Xattrs: xs})
 	}
 	if fop.Errno(err) == syscall.EEXIST { // another client has led a name there meanwhile
@@ -146,7 +147,7 @@ func (m *migration) completeNode(ctx context.Context) error {
 //
 // EAGAIN: the name is not a linkto file's. The new subvolume has such an inode already, and it would lose the name.
 func (m *migration) replaceOldLinkto(ctx context.Context, l fop.Link) error {
-	r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	r, err := m.d.vol.Subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
 	switch {
 	case fop.IsGone(err) || err == nil && r.Iatt.GFID != m.gfid:
 		return nil
@@ -155,15 +156,15 @@ func (m *migration) replaceOldLinkto(ctx context.Context, l fop.Link) error {
 	case r.Iatt.Type != fop.TypeReg:
 		return syscall.EAGAIN
 	}
-	hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+	hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name)
 	if err != nil {
 		return err
 	}
-	lock, err := m.d.lockNameToHeal(ctx, &m.own, hashed, l.Parent, l.Name)
+	lock, err := m.d.vol.LockNameToHeal(ctx, &m.own, hashed, l.Parent, l.Name)
 	if err != nil {
 		return err
 	}
-	defer lock.unlock(ctx)
+	defer lock.Unlock(ctx)
 	if has, err := m.hasName(ctx, m.to, l); !has {
 		return err
 	}
@@ -172,7 +173,7 @@ func (m *migration) replaceOldLinkto(ctx context.Context, l fop.Link) error {
 
 // hasName reports whether an inode with the file's GFID has a name on subvolume sub.
 func (m *migration) hasName(ctx context.Context, sub int, l fop.Link) (bool, error) {
-	r, err := m.d.subs[sub].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+	r, err := m.d.vol.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
 	if fop.IsGone(err) {
 		return false, nil
 	}
@@ -183,32 +184,33 @@ func (m *migration) hasName(ctx context.Context, sub int, l fop.Link) (bool, err
 // target.
 func (m *migration) standIn(ctx context.Context, sub, target int, l fop.Link) error {
 	g := fop.NewGFID()
-	mknod := &fop.MknodReq{Req: m.own, Parent: l.Parent, Name: hiddenName(g), GFID: g, Type: fop.TypeReg,
-		Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.d.linktoXattr(target)}}
-	_, err := m.d.subs[sub].Mknod(ctx, mknod)
+	mknod := &fop.MknodReq{Req: m.own, Parent: l.Parent, Name: subvols.HiddenName(g), GFID: g, Type: fop.TypeReg,
+		Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.d.vol.LinktoXattr(target)}}
+	_, err := m.d.vol.Subs[sub].Mknod(ctx, mknod)
 	if fop.Errno(err) == syscall.ESTALE { // it lacks a copy of the directory
-		if err = m.d.makeAllCopies(ctx, &m.own, l.Parent); err == nil {
-			_, err = m.d.subs[sub].Mknod(ctx, mknod)
+		if err = m.d.tree.MakeAllCopies(ctx, &m.own, l.Parent); err == nil {
+			_, err = m.d.vol.Subs[sub].Mknod(ctx, mknod)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	_, err = m.d.subs[sub].Rename(ctx, &fop.RenameReq{Req: m.on(sub), OldParent: l.Parent, OldName: hiddenName(g),
+	_, err = m.d.vol.Subs[sub].Rename(ctx, &fop.RenameReq{Req: m.on(sub), OldParent: l.Parent,
+		OldName:   subvols.HiddenName(g),
 		NewParent: l.Parent, NewName: l.Name})
 	return err
 }
 
 // takeName gives the new inode a name that a stand-in has, from its hidden one.
 func (m *migration) takeName(ctx context.Context, l fop.Link) error {
-	_, err := m.d.subs[m.to].Rename(ctx, &fop.RenameReq{Req: m.on(m.to), OldParent: l.Parent,
-		OldName: hiddenName(m.gfid), NewParent: l.Parent, NewName: l.Name})
+	_, err := m.d.vol.Subs[m.to].Rename(ctx, &fop.RenameReq{Req: m.on(m.to), OldParent: l.Parent,
+		OldName: subvols.HiddenName(m.gfid), NewParent: l.Parent, NewName: l.Name})
 	return err
 }
 
 // finishNode gives the new inode all names, has linkto files lead to it, and removes the old one. It may be done again.
 func (m *migration) finishNode(ctx context.Context) error {
-	sub := m.d.subs[m.to]
+	sub := m.d.vol.Subs[m.to]
 	for _, l := range m.links {
 		if has, err := m.hasName(ctx, m.to, l); err != nil {
 			return err
@@ -216,7 +218,7 @@ func (m *migration) finishNode(ctx context.Context) error {
 			continue
 		}
 		if _, err := sub.Link(ctx, &fop.LinkReq{Req: m.on(m.to), GFID: m.gfid, Parent: l.Parent,
-			Name: hiddenName(m.gfid)}); err != nil && fop.Errno(err) != syscall.EEXIST {
+			Name: subvols.HiddenName(m.gfid)}); err != nil && fop.Errno(err) != syscall.EEXIST {
 			return err
 		}
 		if err := m.takeName(ctx, l); err != nil {
@@ -228,9 +230,9 @@ func (m *migration) finishNode(ctx context.Context) error {
 		return err
 	}
 	for _, l := range m.links {
-		hashed, err := m.d.hashedOf(ctx, &m.own, l.Parent, l.Name)
+		hashed, err := m.d.tree.HashedOf(ctx, &m.own, l.Parent, l.Name)
 		if err == nil && hashed != m.to && hashed != m.from {
-			err = m.d.pointLinkto(ctx, &m.own, hashed, m.gfid, []fop.Xattr{m.d.linktoXattr(m.to)})
+			err = m.d.vol.PointLinkto(ctx, &m.own, hashed, m.gfid, []fop.Xattr{m.d.vol.LinktoXattr(m.to)})
 		}
 		if err != nil && !fop.IsGone(err) {
 			return err
@@ -250,8 +252,8 @@ func (m *migration) finishNode(ctx context.Context) error {
 // undoNode removes the new inode, which has no name that programs see, and takes the marks away.
 func (m *migration) undoNode(ctx context.Context) error {
 	for _, l := range m.links {
-		if _, err := m.d.subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent,
-			Name: hiddenName(m.gfid), GFID: m.gfid}); err != nil && !fop.IsGone(err) {
+		if _, err := m.d.vol.Subs[m.to].Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.to), Parent: l.Parent,
+			Name: subvols.HiddenName(m.gfid), GFID: m.gfid}); err != nil && !fop.IsGone(err) {
 			return err
 		}
 	}
@@ -265,7 +267,7 @@ func (m *migration) settleNode(ctx context.Context) error {
 		return err
 	}
 	for _, l := range m.links {
-		r, err := m.d.subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
+		r, err := m.d.vol.Subs[m.to].Lookup(ctx, &fop.LookupReq{Req: m.own, Parent: l.Parent, Name: l.Name})
 		if err == nil && r.Iatt.GFID == m.gfid && r.Iatt.Type == m.file.Type {
 			return m.finishNode(ctx)
 		} else if err != nil && !fop.IsGone(err) {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -58,15 +59,15 @@ type smallFileMigration struct {
 
 // A smallLock is a lock that is taken, and given up, together with those of other files.
 type smallLock struct {
-	*heldLock
+	*subvols.HeldLock
 	item fop.ReleaseItem
 }
 
 // MigrateSmall implements Migrator.
 func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved int, size uint64,
 	others []string) {
-	m := &smallMigration{d: d, dir: dir, from: g.From, to: g.To, own: unnoticed()}
-	if stats := d.room(ctx, &m.own); m.to < len(stats) && d.full(stats[m.to]) {
+	m := &smallMigration{d: d, dir: dir, from: g.From, to: g.To, own: subvols.Unnoticed()}
+	if stats := d.vol.Room(ctx, &m.own); m.to < len(stats) && d.vol.Full(stats[m.to]) {
 		return 0, 0, g.Names
 	}
 	m.look(ctx, g.Names)
@@ -79,7 +80,7 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 
 	ctx = context.WithoutCancel(ctx)
 	m.mark(ctx)
-	err := d.decideNamesOn(ctx, &m.own, m.from, dir, "") // see decideLinks
+	err := d.vol.DecideNamesOn(ctx, &m.own, m.from, dir, "") // see decideLinks
 	if err == nil {
 		m.read(ctx)
 		err = m.make(ctx)
@@ -98,7 +99,7 @@ func (d *distribute) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (m
 		err = m.finish(ctx)
 	}
 	if err != nil {
-		d.log.Info("the old copies of migrated files are still marked as migrating",
+		d.vol.Log.Info("the old copies of migrated files are still marked as migrating",
 			"gfid", dir, "op_errno", fop.Errno(err))
 	}
 
@@ -127,7 +128,7 @@ func (m *smallMigration) ask(ctx context.Context, i int, q func(f *smallFileMigr
 			of, each = append(of, f), append(each, qs)
 		}
 	}
-	sub := m.d.subs[i]
+	sub := m.d.vol.Subs[i]
 	if _, ok := sub.(xlator.Batcher); !ok {
 		for k, r := range xlator.Each(len(of), func(k int) ([]xlator.Result[any], error) {
 			return xlator.Batch(ctx, sub, each[k]), nil
@@ -163,7 +164,7 @@ func (m *smallMigration) look(ctx context.Context, names []string) {
 	}
 	size := uint64(0)
 	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
-		return []any{&fop.LookupReq{Req: m.own, Parent: m.dir, Name: f.name, Want: lookupWant}}
+		return []any{&fop.LookupReq{Req: m.own, Parent: m.dir, Name: f.name, Want: subvols.LookupWant}}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
 		if leaveFailed(f, got); f.left {
 			return
@@ -191,9 +192,9 @@ func canMigrateSmall(r *fop.LookupReply) bool {
 // has locked are left.
 func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 	return m.lock(ctx, m.to, func(f *smallFileMigration) (any, fop.ReleaseItem) {
-		q := &fop.EntrylkReq{Req: unnoticed(), GFID: m.dir, Domain: entryDomain,
-			Owner: m.d.newOwner(), Cmd: fop.LockTry, Name: f.name}
-		q.Hash = m.d.hashOf(f.name)
+		q := &fop.EntrylkReq{Req: subvols.Unnoticed(), GFID: m.dir, Domain: subvols.EntryDomain,
+			Owner: m.d.vol.NewOwner(), Cmd: fop.LockTry, Name: f.name}
+		q.Hash = m.d.vol.HashOf(f.name)
 		return q, fop.ReleaseItem{GFID: m.dir, Domain: q.Domain, Owner: q.Owner, Entry: true, Name: q.Name}
 	})
 }
@@ -201,7 +202,7 @@ func (m *smallMigration) lockNames(ctx context.Context) (unlock func()) {
 // lockFiles locks the files on subvolume i, in one of the domains of migrate_locks.go.
 func (m *smallMigration) lockFiles(ctx context.Context, i int, domain string) (unlock func()) {
 	return m.lock(ctx, i, func(f *smallFileMigration) (any, fop.ReleaseItem) {
-		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: m.d.newOwner(),
+		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: m.d.vol.NewOwner(),
 			Cmd: fop.LockTry, Type: fop.LkWrite}
 		return q, fop.ReleaseItem{GFID: f.gfid, Domain: q.Domain, Owner: q.Owner}
 	})
@@ -213,7 +214,7 @@ func (m *smallMigration) lock(ctx context.Context, i int,
 	var held []fop.ReleaseItem
 	m.ask(ctx, i, func(f *smallFileMigration) []any {
 		q, item := lockOf(f)
-		l := m.d.beforeLock(i, m.own.Caller, item.GFID)
+		l := m.d.vol.BeforeLock(i, m.own.Caller, item.GFID)
 		f.lock = smallLock{&l, item}
 		return []any{q}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
@@ -221,13 +222,13 @@ func (m *smallMigration) lock(ctx context.Context, i int,
 			held = append(held, f.lock.item)
 		}
 		if !f.left {
-			f.lock.noteGrant(got[0].Reply.(*fop.LockReply))
-			f.held = append(f.held, f.lock.heldLock)
+			f.lock.NoteGrant(got[0].Reply.(*fop.LockReply))
+			f.held = append(f.held, f.lock.HeldLock)
 		}
 	})
 	return func() {
 		if len(held) > 0 {
-			m.d.subs[i].Release(context.WithoutCancel(ctx), &fop.ReleaseReq{Req: m.own, Items: held})
+			m.d.vol.Subs[i].Release(context.WithoutCancel(ctx), &fop.ReleaseReq{Req: m.own, Items: held})
 		}
 	}
 }
@@ -246,7 +247,7 @@ func (m *smallMigration) mark(ctx context.Context) {
 func (m *smallMigration) read(ctx context.Context) {
 	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
 		qs := []any{
-			&fop.LookupReq{Req: f.own, Parent: m.dir, Name: f.name, Want: lookupWant, Content: smallFile},
+			&fop.LookupReq{Req: f.own, Parent: m.dir, Name: f.name, Want: subvols.LookupWant, Content: smallFile},
 			&fop.StateReq{Req: f.own, GFID: f.gfid, Ask: fop.AskProgramLocks},
 			&fop.StateReq{Req: f.own, GFID: f.gfid, Ask: fop.AskLinks},
 		}
@@ -284,16 +285,16 @@ func (m *smallMigration) markModes(ctx context.Context) {
 		return []any{f.modeRequest(m.from, f.file.Mode|syscall.S_ISVTX|syscall.S_ISGID)}
 	}, leaveFailed)
 	for _, f := range m.files {
-		f.left = f.left || f.held.check(ctx) != nil
+		f.left = f.left || f.held.Check(ctx) != nil
 	}
 }
 
 // make makes the files on the new subvolume, as linkto files that have their content. Where a linkto file has the name
 // already, that goes first.
 func (m *smallMigration) make(ctx context.Context) error {
-	marks, taken := []fop.Xattr{m.d.linktoXattr(m.from), m.d.arrivedXattr(m.from)}, false
+	marks, taken := []fop.Xattr{m.d.vol.LinktoXattr(m.from), m.d.vol.ArrivedXattr(m.from)}, false
 	mknod := func(f *smallFileMigration) []any {
-		own, a := f.held.bind(unnoticed(), m.to), &f.file
+		own, a := f.held.Bind(subvols.Unnoticed(), m.to), &f.file
 		own.Caller.UID, own.Caller.GID = a.UID, a.GID
 		// see checkLeftLocks
 		locks := &fop.StateReq{Req: m.own, GFID: f.gfid, Ask: fop.AskProgramLocks}
@@ -310,7 +311,7 @@ func (m *smallMigration) make(ctx context.Context) error {
 		f.left = f.left || got[0].Err != nil || got[0].Reply.(*fop.StateReply).Yes
 	})
 	if taken {
-		if err := m.d.distrust(ctx, m.dir); err != nil {
+		if err := m.d.tree.Distrust(ctx, m.dir); err != nil {
 			return err
 		}
 		m.ask(ctx, m.to, func(f *smallFileMigration) []any {
@@ -341,7 +342,7 @@ func (m *smallMigration) makeOldDurable(ctx context.Context) error {
 			inodes = append(inodes, f.gfid)
 		}
 	}
-	return m.d.makeDurable(ctx, &m.own, m.from, inodes...)
+	return m.d.vol.MakeDurable(ctx, &m.own, m.from, inodes...)
 }
 
 // sync makes the new files durable.
@@ -354,7 +355,7 @@ func (m *smallMigration) sync(ctx context.Context) error {
 			inodes = append(inodes, f.gfid)
 		}
 	}
-	_, err := m.d.subs[m.to].Release(ctx, fop.SyncOf(header, inodes...))
+	_, err := m.d.vol.Subs[m.to].Release(ctx, fop.SyncOf(header, inodes...))
 	return err
 }
 
@@ -375,7 +376,7 @@ func (m *smallMigration) decide(ctx context.Context) error {
 		return []any{f.modeRequest(m.to, f.file.Mode)}
 	}, func(f *smallFileMigration, got []xlator.Result[any]) {
 		if leaveFailed(f, got); !f.left {
-			m.d.inodes.set(f.gfid, &knownInode{cached: m.to})
+			m.d.vol.Inodes.Set(f.gfid, &subvols.Inode{Cached: m.to})
 		}
 	})
 	return m.sync(ctx)
@@ -383,7 +384,7 @@ func (m *smallMigration) decide(ctx context.Context) error {
 
 // finish removes the old files, and then takes the marks from the new ones.
 func (m *smallMigration) finish(ctx context.Context) error {
-	listed, err := m.d.subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.dir, Ask: fop.AskOpen})
+	listed, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.dir, Ask: fop.AskOpen})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -20,10 +22,10 @@ import (
 func grow(t *testing.T, subs []xlator.Xlator, dir fop.GFID, n int) {
 	t.Helper()
 	d := newDHT(t, subs[:n])
-	if err := d.FixLayout(ctx, dir); err != nil {
+	if err := d.tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Arrange(ctx, dir); err != nil {
+	if err := d.finder.Arrange(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -116,7 +118,7 @@ func TestVolumeGrows(t *testing.T) {
 			t.Errorf("%s is not there", name)
 		}
 		at := holder(t, subs, g)
-		if hashed, _ := fresh.hashedOf(ctx, &fop.Req{}, dir, name); len(at) != 1 || at[0] != hashed {
+		if hashed, _ := fresh.tree.HashedOf(ctx, &fop.Req{}, dir, name); len(at) != 1 || at[0] != hashed {
 			t.Errorf("%s is on subvolumes %v, and belongs on %d", name, at, hashed)
 		}
 	}
@@ -126,12 +128,12 @@ func TestVolumeGrows(t *testing.T) {
 func holder(t *testing.T, subs []xlator.Xlator, g fop.GFID) (at []int) {
 	t.Helper()
 	for i, s := range subs {
-		r, err := s.Lookup(ctx, &fop.LookupReq{Req: ownRequest(&fop.Req{}), GFID: g, Want: lookupWant})
+		r, err := s.Lookup(ctx, &fop.LookupReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g, Want: subvols.LookupWant})
 		if err != nil {
 			continue
 		}
 		if _, link := fop.XattrOf(r.Xattrs, layout.LinktoXattr); !link || r.Iatt.Mode&07777 != syscall.S_ISVTX {
-			if isMigrating(&r.Iatt, r.Xattrs) {
+			if locate.IsMigrating(&r.Iatt, r.Xattrs) {
 				t.Errorf("%v is marked on subvolume %d", g, i)
 			}
 			at = append(at, i)
@@ -144,7 +146,7 @@ func holder(t *testing.T, subs []xlator.Xlator, g fop.GFID) (at []int) {
 func elsewhere(d *distribute, dir fop.GFID, i int, prefix string) string {
 	for k := 0; ; k++ {
 		name := fmt.Sprint(prefix, k)
-		if h, err := d.hashedOf(ctx, &fop.Req{}, dir, name); err != nil || h != i {
+		if h, err := d.tree.HashedOf(ctx, &fop.Req{}, dir, name); err != nil || h != i {
 			return name
 		}
 	}
@@ -269,9 +271,9 @@ func TestFixLayoutCutShort(t *testing.T) {
 		user := newDHT(t, subs)
 		look(t, user, dir, "f0")
 		m := newMortal(t, subs, 7, left)
-		err := m.FixLayout(ctx, dir)
+		err := m.tree.FixLayout(ctx, dir)
 		if err == nil {
-			err = m.Arrange(ctx, dir)
+			err = m.finder.Arrange(ctx, dir)
 		}
 		dead := m.die()
 		if !dead && err != nil {
@@ -293,7 +295,7 @@ func TestFixLayoutCutShort(t *testing.T) {
 				t.Errorf("stopped after %d requests: %d names are listed, want %d", left, len(got), len(want))
 			}
 		}
-		if lay, err := after.layoutOf(ctx, &fop.Req{}, dir); err != nil || !lay.Whole() {
+		if lay, err := after.tree.LayoutOf(ctx, &fop.Req{}, dir); err != nil || !lay.Whole() {
 			t.Errorf("stopped after %d requests: layout %v, %v", left, lay, err)
 		}
 		if !dead || t.Failed() {
@@ -320,15 +322,15 @@ func TestLeavingSubvolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, g := range []fop.GFID{fop.RootGFID, dir} {
-		if err := d.FixLayout(ctx, g); err != nil {
+		if err := d.tree.FixLayout(ctx, g); err != nil {
 			t.Fatal(err)
 		}
 		migrateAll(t, d, g)
-		if err := d.Arrange(ctx, g); err != nil {
+		if err := d.finder.Arrange(ctx, g); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r, err := subs[1].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir, Want: lookupWant})
+	r, err := subs[1].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: dir, Want: subvols.LookupWant})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -410,7 +412,7 @@ func TestMigrateNodeCutShort(t *testing.T) {
 // groups returns the files of dir that belong elsewhere.
 func groups(t *testing.T, d *distribute, dir fop.GFID) []Group {
 	t.Helper()
-	in, err := d.Contents(ctx, dir, d.names)
+	in, err := d.Contents(ctx, dir, d.vol.Names)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -445,7 +447,7 @@ func TestMigrateSmallCutShort(t *testing.T) {
 			}
 		}
 		user = newDHT(t, subs)
-		if err := user.FixLayout(ctx, dir); err != nil {
+		if err := user.tree.FixLayout(ctx, dir); err != nil {
 			t.Fatal(err)
 		}
 		open1 := open(t, user, want["f0"])
@@ -506,11 +508,11 @@ func testNeedlessLinktos(t *testing.T) {
 		make1(t, user, dir, fmt.Sprint("f", i), fop.NewGFID(), false)
 	}
 	d := newDHT(t, subs)
-	end, err := d.BeginMoves(ctx, dir)
+	end, err := d.finder.BeginMoves(ctx, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.FixLayout(ctx, dir); err != nil {
+	if err := d.tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	o, err := d.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
@@ -522,8 +524,8 @@ func testNeedlessLinktos(t *testing.T) {
 	}
 	linktos := func() (n int) {
 		for i := range subs {
-			if err := d.eachEntry(ctx, &fop.Req{}, i, dir, func(e *fop.Dirent) {
-				if isLinkto(e) {
+			if err := d.vol.EachEntry(ctx, &fop.Req{}, i, dir, func(e *fop.Dirent) {
+				if subvols.IsLinkto(e) {
 					n++
 				}
 			}); err != nil {
@@ -538,7 +540,7 @@ func testNeedlessLinktos(t *testing.T) {
 	end()
 	o.Dir.Close()
 	time.Sleep(time.Minute) // a brick that has just started takes all directories for open
-	if err := d.Arrange(ctx, dir); err != nil {
+	if err := d.finder.Arrange(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	if n := linktos(); n != 0 {
@@ -553,8 +555,8 @@ func TestMigratedAndRemovedElsewhere(t *testing.T) {
 	make1(t, user, fop.RootGFID, "f", g, false)
 	f := open(t, user, g)
 	defer f.Close()
-	other := drainer(t, subs, user.names[user.inodes.get(g).cached])
-	if err := other.FixLayout(ctx, fop.RootGFID); err != nil || migrateAll(t, other, fop.RootGFID) != 1 {
+	other := drainer(t, subs, user.vol.Names[user.vol.Inodes.Get(g).Cached])
+	if err := other.tree.FixLayout(ctx, fop.RootGFID); err != nil || migrateAll(t, other, fop.RootGFID) != 1 {
 		t.Fatalf("the file has not migrated: %v", err)
 	}
 	if _, err := other.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
@@ -572,13 +574,14 @@ func TestTwinOfMigratingNode(t *testing.T) {
 	d, g := newDHT(t, subs), fop.NewGFID()
 	names := []string{elsewhere(d, fop.RootGFID, 1, "a"), elsewhere(d, fop.RootGFID, 0, "b")}
 	for i, name := range names {
-		if _, err := subs[i].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name, GFID: g,
+		if _, err := subs[i].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: name,
+			GFID: g,
 			Type: fop.TypeFifo, Mode: 0o644}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	mover := drainer(t, subs, "v-dht-client-0")
-	if err := mover.FixLayout(ctx, fop.RootGFID); err != nil {
+	if err := mover.tree.FixLayout(ctx, fop.RootGFID); err != nil {
 		t.Fatal(err)
 	}
 	mover.Migrate(ctx, fop.RootGFID, names[0], nil) // it may stay

@@ -7,7 +7,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -68,11 +70,8 @@ var (
 		"KiB per file); remove or shorten one (getfattr -d -m - FILE lists them)")
 )
 
-// ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
-var ErrFixed = errors.New("its hash ranges were set manually with setfattr and are left unchanged")
-
 // MoverOption is "on" for the translator of a rebalance process, and is in no volfile. That one believes copies of
-// directories that a mount would not (passOverDrained).
+// directories that a mount would not (PassOverDrained).
 const MoverOption = "mover"
 
 // MigratorOf returns x as a Migrator, if it is a distribute translator.
@@ -81,33 +80,13 @@ func MigratorOf(x xlator.Xlator) (Migrator, bool) {
 	if !ok {
 		return nil, false
 	}
-	return d, true
-}
-
-// FilesNamed implements Migrator. A file that is on the move does not count.
-func (d *distribute) FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string) {
-	q := &fop.LookupReq{Req: ownRequest(&fop.Req{}), Parent: parent, Name: name,
-		Want: lookupWant}
-	for i, a := range d.lookupOn(ctx, q) {
-		if a.Err != nil || a.Reply.Iatt.IsDir() {
-			continue
-		}
-		if _, link := d.linkto(a.Reply); link {
-			continue
-		}
-		if _, arrived := fop.XattrOf(a.Reply.Xattrs, layout.ArrivedXattr); arrived ||
-			isMigrating(&a.Reply.Iatt, a.Reply.Xattrs) {
-			return nil
-		}
-		subvolumes = append(subvolumes, d.names[i])
-	}
-	return subvolumes
+	return migrator{d, d.tree, d.finder}, true
 }
 
 // Away implements Migrator.
 func (d *distribute) Away() (names []string) {
-	for i, name := range d.names {
-		if !d.isUp(i) {
+	for i, name := range d.vol.Names {
+		if !d.vol.IsUp(i) {
 			names = append(names, name)
 		}
 	}
@@ -116,9 +95,9 @@ func (d *distribute) Away() (names []string) {
 
 // Used implements Migrator.
 func (d *distribute) Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64) {
-	own := ownRequest(&fop.Req{})
-	for i, s := range d.askRoom(ctx, &own) {
-		if s != nil && slices.Contains(subvolumes, d.names[i]) {
+	own := subvols.OwnRequest(&fop.Req{})
+	for i, s := range d.vol.AskRoom(ctx, &own) {
+		if s != nil && slices.Contains(subvolumes, d.vol.Names[i]) {
 			inodes += s.Files - min(s.Ffree, s.Files)
 			bytes += (s.Blocks - min(s.Bfree, s.Blocks)) * s.Frsize
 		}
@@ -129,20 +108,20 @@ func (d *distribute) Used(ctx context.Context, subvolumes []string) (inodes, byt
 // Plan implements Migrator. It does not look the directory up as programs do, for that would heal it.
 func (d *distribute) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*Contents, bool,
 	error) {
-	own := ownRequest(&fop.Req{})
-	m, err := d.mergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: lookupWant}, -1, dir)
+	own := subvols.OwnRequest(&fop.Req{})
+	m, err := d.tree.MergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}, -1, dir)
 	if err != nil {
 		return nil, false, err
-	} else if len(m.down) > 0 {
+	} else if len(m.Down) > 0 {
 		return nil, false, syscall.ENOTCONN
 	}
-	want, err := d.wantedLayout(ctx, &own, dir, &knownInode{layout: m.layout, parent: fop.RootGFID, name: path})
+	want, err := d.tree.WantedLayout(ctx, &own, dir, &subvols.Inode{Layout: m.Layout, Parent: fop.RootGFID, Name: path})
 	if err != nil {
 		return nil, false, err
 	}
-	relayout := d.changes(m.layout, want)
+	relayout := d.tree.Changes(m.Layout, want)
 	if !relayout {
-		want = m.layout
+		want = m.Layout
 	}
 	in, err := d.contents(ctx, &own, dir, subvolumes, want)
 	if err != nil {
@@ -150,4 +129,14 @@ func (d *distribute) Plan(ctx context.Context, dir fop.GFID, path string, subvol
 	}
 	d.addUnsized(ctx, &own, in)
 	return in, relayout, ctx.Err()
+}
+
+// ErrFixed and ErrTwice are the errors of the parts that a rebalance reports.
+var ErrFixed, ErrTwice = directory.ErrFixed, locate.ErrTwice
+
+// migrator collects the methods of Migrator from the parts.
+type migrator struct {
+	*distribute
+	*directory.Tree
+	*locate.Finder
 }

@@ -35,7 +35,7 @@ func TestFull(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := x.(*distribute).full(c.disk); got != c.want {
+		if got := x.(*distribute).vol.Full(c.disk); got != c.want {
 			t.Errorf("%v: full(%+v) = %v, want %v", c.opts, c.disk, got, c.want)
 		}
 		x.Close()

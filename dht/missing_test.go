@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -66,19 +67,19 @@ func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
 		dir := dirs(t, d, fop.RootGFID, "dir")
 		drain := func(name string) *distribute {
 			mover := drainer(t, subs, name)
-			if err := mover.FixLayout(ctx, dir); err != nil {
+			if err := mover.tree.FixLayout(ctx, dir); err != nil {
 				t.Fatal(err)
 			}
 			return mover
 		}
 		drain("v-dht-client-1")
-		d.absent.remember(fop.Link{Parent: dir, Name: "f"}, 0)
-		if err := drain("v-dht-client-0").Arrange(ctx, dir); err != nil {
+		d.finder.Absent.Remember(fop.Link{Parent: dir, Name: "f"}, 0)
+		if err := drain("v-dht-client-0").finder.Arrange(ctx, dir); err != nil {
 			t.Fatal(err)
 		}
-		d.outdate(dir)
+		d.tree.Outdate(dir)
 		make1(t, d, dir, "f", fop.NewGFID(), false)
-		end, err := drain("v-dht-client-1").BeginMoves(ctx, dir) // or the client would arrange the directory
+		end, err := drain("v-dht-client-1").finder.BeginMoves(ctx, dir) // or the client would arrange the directory
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -100,22 +101,23 @@ func TestAbsenceEndsWithRename(t *testing.T) {
 		dir := dirs(t, d, fop.RootGFID, "dir")
 		drain := func(name string) *distribute {
 			mover := drainer(t, subs, name)
-			if err := mover.FixLayout(ctx, dir); err != nil {
+			if err := mover.tree.FixLayout(ctx, dir); err != nil {
 				t.Fatal(err)
 			}
 			return mover
 		}
-		end, err := drain("v-dht-client-1").BeginMoves(ctx, dir) // or the client would arrange the directory
+		end, err := drain("v-dht-client-1").finder.BeginMoves(ctx, dir) // or the client would arrange the directory
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.outdate(dir)
+		d.tree.Outdate(dir)
 		make1(t, d, dir, "old", fop.NewGFID(), false)
 		_, renamed := d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: dir, OldName: "old", NewParent: dir,
 			NewName: "f"})
 		end()
 		moved, _, err := drain("v-dht-client-0").Migrate(ctx, dir, "f", nil)
-		_, dropped := subs[0].Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: dir, Name: "f", OnlyLinkto: true})
+		_, dropped := subs[0].Unlink(ctx, &fop.UnlinkReq{Req: subvols.Unnoticed(), Parent: dir, Name: "f",
+			OnlyLinkto: true})
 		if err := errors.Join(renamed, err, dropped); err != nil || !moved {
 			t.Fatalf("the file has moved: %v, %v", moved, err)
 		}
@@ -142,7 +144,7 @@ func TestRmdirInVainAfterNewLayout(t *testing.T) {
 			if op == fop.OpRmdir {
 				once.Do(func() {
 					mover := drainer(t, subs, "v-dht-client-1")
-					if err := mover.FixLayout(ctx, dir); err != nil {
+					if err := mover.tree.FixLayout(ctx, dir); err != nil {
 						t.Error(err)
 					}
 					make1(t, mover, dir, file, fop.NewGFID(), false)
@@ -170,8 +172,8 @@ func TestAbsenceEndsBetweenJobs(t *testing.T) {
 		dir := dirs(t, d, fop.RootGFID, "dir")
 		drain := func(name string) (end func()) {
 			mover := drainer(t, subs, name)
-			must(t, mover.FixLayout(ctx, dir))
-			end, err := mover.BeginMoves(ctx, dir) // or clients would arrange the directory
+			must(t, mover.tree.FixLayout(ctx, dir))
+			end, err := mover.finder.BeginMoves(ctx, dir) // or clients would arrange the directory
 			must(t, err)
 			return end
 		}

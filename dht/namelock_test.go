@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -28,9 +29,9 @@ func TestLayoutChangesWhileRenamed(t *testing.T) {
 				return
 			}
 			go func() {
-				l, err := other.lockName(ctx, &fop.Req{Caller: req().Caller}, 0, dir, allNames)
+				l, err := other.vol.LockName(ctx, &fop.Req{Caller: req().Caller}, 0, dir, subvols.AllNames)
 				if err == nil {
-					l.unlock(ctx)
+					l.Unlock(ctx)
 				}
 				got <- err
 			}()
@@ -59,11 +60,11 @@ func TestMissingCopyWhileNameIsHeld(t *testing.T) {
 		dir := dirs(t, d, fop.RootGFID, dirName)
 		name := nameOn(d, dir, 1, "g")
 		make1(t, d, fop.RootGFID, old, fop.NewGFID(), false)
-		_, err := subs[0].Rmdir(ctx, &fop.RmdirReq{Req: unnoticed(), Parent: fop.RootGFID, Name: dirName})
+		_, err := subs[0].Rmdir(ctx, &fop.RmdirReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: dirName})
 		must(t, err)
-		lock, err := other.lockName(ctx, new(unnoticed()), 1, fop.RootGFID, dirName)
+		lock, err := other.vol.LockName(ctx, new(subvols.Unnoticed()), 1, fop.RootGFID, dirName)
 		must(t, err)
-		time.AfterFunc(healPatience*3/2, func() { lock.unlock(ctx) })
+		time.AfterFunc(subvols.HealPatience*3/2, func() { lock.Unlock(ctx) })
 		_, err = d.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: old, NewParent: dir,
 			NewName: name})
 		must(t, err)
@@ -86,12 +87,12 @@ func TestDirectoryGoesWhileLayoutIsHeld(t *testing.T) {
 				d, mover := newDHT(t, subs), newDHT(t, subs)
 				dirs(t, d, fop.RootGFID, "other")
 				dir := dirs(t, d, fop.RootGFID, "dir")
-				lock, err := mover.lockLayout(ctx, new(unnoticed()), dir)
+				lock, err := mover.tree.LockLayout(ctx, new(subvols.Unnoticed()), dir)
 				must(t, err)
-				_, err = subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: dir, Internal: true,
+				_, err = subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: dir, Internal: true,
 					Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: layout.Entry{}.Bytes()}}})
 				must(t, err)
-				time.AfterFunc(healPatience*5/2, func() { lock.unlock(ctx) })
+				time.AfterFunc(subvols.HealPatience*5/2, func() { lock.Unlock(ctx) })
 				must(t, remove(d))
 			})
 		})
@@ -107,12 +108,13 @@ func TestDecidingCopyUnderHeldName(t *testing.T) {
 		root := fop.RootGFID
 		name, stray, to := nameOn(d, root, 1, "dir"), nameOn(d, root, 1, "stray"), nameOn(d, root, 0, "to")
 		dirs(t, d, root, name)
-		_, err := subs[0].Rename(ctx, &fop.RenameReq{Req: unnoticed(), OldParent: root, OldName: name, NewParent: root,
-			NewName: stray})
+		_, err := subs[0].Rename(ctx, &fop.RenameReq{Req: subvols.Unnoticed(), OldParent: root, OldName: name,
+			NewParent: root,
+			NewName:   stray})
 		must(t, err)
-		lock, err := other.lockName(ctx, new(unnoticed()), 1, root, stray)
+		lock, err := other.vol.LockName(ctx, new(subvols.Unnoticed()), 1, root, stray)
 		must(t, err)
-		time.AfterFunc(healPatience*3/2, func() { lock.unlock(ctx) })
+		time.AfterFunc(subvols.HealPatience*3/2, func() { lock.Unlock(ctx) })
 		must(t, move1(d, root, name, to))
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -47,7 +48,7 @@ func (o *openFiles) of(g fop.GFID) []*openFile {
 // and come back, so their places do not tell whether that is needed. They follow when they use the file next.
 func (d *distribute) keepOpen(ctx context.Context, sub int, g fop.GFID) {
 	for _, f := range d.opened.of(g) {
-		r, err := d.subs[sub].Open(ctx, &fop.OpenReq{Req: ownRequest(&fop.Req{}), GFID: g, Flags: f.flags})
+		r, err := d.vol.Subs[sub].Open(ctx, &fop.OpenReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g, Flags: f.flags})
 		if err == nil { // else it stays open only where it was
 			f.keep(r.File)
 		}

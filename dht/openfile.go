@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -48,8 +50,8 @@ func (d *distribute) newOpenFile(f xlator.File, sub int, g fop.GFID, flags uint3
 // Open opens a file on its subvolume.
 func (d *distribute) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	return read(ctx, d, &q.Req, q.GFID, func(i int) (*xlator.OpenReply, error) {
-		r, err := d.subs[i].Open(ctx, q)
-		if err != nil || d.single() {
+		r, err := d.vol.Subs[i].Open(ctx, q)
+		if err != nil || d.vol.Single() {
 			return r, err
 		}
 		if r.Iatt.Mode&syscall.S_ISVTX != 0 {
@@ -68,11 +70,12 @@ func (d *distribute) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenRepl
 // lookupStill looks up a file that was opened on subvolume i. EREMCHG: it has begun to migrate since. A replica set may
 // ask for its attributes after that, and get a mode that is a mark of the migration (seed 1731).
 func (d *distribute) lookupStill(ctx context.Context, i int, q *fop.OpenReq) (*fop.LookupReply, error) {
-	r, err := d.lookupAt(ctx, i, &fop.LookupReq{Req: ownRequest(&q.Req), GFID: q.GFID, Want: lookupWant})
+	r, err := d.finder.LookupAt(ctx, i, &fop.LookupReq{Req: subvols.OwnRequest(&q.Req), GFID: q.GFID,
+		Want: subvols.LookupWant})
 	if err != nil {
 		return nil, err
 	}
-	if _, link := d.linkto(r); link {
+	if _, link := d.vol.Linkto(r); link {
 		return nil, syscall.EREMCHG
 	}
 	return r, nil
@@ -143,12 +146,12 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	if !f.isAt(left) {
 		return nil
 	}
-	own := ownRequest(&fop.Req{}) // the program was allowed to open it
-	f.d.forgetPlace(f.gfid)
+	own := subvols.OwnRequest(&fop.Req{}) // the program was allowed to open it
+	f.d.finder.ForgetPlace(f.gfid)
 	var sub int
-	r, err := onFile(ctx, f.d, &own, f.gfid, func(i int) (*xlator.OpenReply, error) {
+	r, err := locate.OnFile(ctx, f.d.finder, &own, f.gfid, func(i int) (*xlator.OpenReply, error) {
 		sub = i
-		return f.d.subs[i].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
+		return f.d.vol.Subs[i].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
 	})
 	if err != nil {
 		return err
@@ -170,10 +173,10 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 func (f *openFile) followIfAway(ctx context.Context) {
 	at := f.use()
 	defer f.release(at)
-	if f.d.isUp(at.sub) || len(f.d.locks.heldThrough(f)) > 0 { // a lost lock must be noticed
+	if f.d.vol.IsUp(at.sub) || len(f.d.locks.heldThrough(f)) > 0 { // a lost lock must be noticed
 		return
 	}
-	if c := f.d.inodes.get(f.gfid); c != nil && c.cached != at.sub {
+	if c := f.d.vol.Inodes.Get(f.gfid); c != nil && c.Cached != at.sub {
 		f.follow(ctx, at) // where that fails, the fop says that the subvolume is away
 	}
 }
@@ -194,19 +197,20 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		switch {
 		case fop.IsHalfDone(err) && !fop.IsFull(err) && f.appends(q):
 			return r, syscall.ENOTCONN // as if the connection had been lost: it may be there, or not
-		case isLost(err) && try < copyTries && len(f.d.locks.heldThrough(f)) == 0: // a lost lock must be noticed
+		// A lost lock must be noticed.
+		case isLost(err) && try < subvols.CopyTries && len(f.d.locks.heldThrough(f)) == 0:
 			// The connection was lost, and the file could not be opened again, since it was migrating. Or some replicas
 			// have forgotten it since it migrated.
 		case !fop.IsMoved(err):
 			return r, err
-		case try == settleTries:
+		case try == subvols.SettleTries:
 			return r, syscall.ENOTCONN
 		}
-		if try > 0 && try%clearAfter == 0 {
-			f.d.clearMarks(ctx, f.gfid)
+		if try > 0 && try%locate.ClearAfter == 0 {
+			f.d.ClearMarks(ctx, f.gfid)
 		}
 		// The lock of a file that stays is not to be taken anew: another program could get it first (seed 50109).
-		if try < clearAfter && f.wasLocked() && f.stays(ctx, at.sub) {
+		if try < locate.ClearAfter && f.wasLocked() && f.stays(ctx, at.sub) {
 			continue
 		}
 		if err := f.follow(ctx, at); err != nil {
@@ -218,14 +222,14 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 // stays waits for a client that may move the file from subvolume i, and reports whether it has not done so: it leaves
 // files that programs have locked.
 func (f *openFile) stays(ctx context.Context, i int) bool {
-	own := ownRequest(&fop.Req{})
-	r, err := untilSettled(ctx, f.d, &own, nil, func(int) (*fop.LookupReply, error) {
-		return f.d.lookupAt(ctx, i, &fop.LookupReq{Req: own, GFID: f.gfid, Want: lookupWant})
+	own := subvols.OwnRequest(&fop.Req{})
+	r, err := locate.UntilSettled(ctx, f.d.finder, &own, nil, func(int) (*fop.LookupReply, error) {
+		return f.d.finder.LookupAt(ctx, i, &fop.LookupReq{Req: own, GFID: f.gfid, Want: subvols.LookupWant})
 	})
 	if err != nil {
 		return false
 	}
-	_, link := f.d.linkto(r)
+	_, link := f.d.vol.Linkto(r)
 	return !link
 }
 

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -33,7 +34,7 @@ var errLocked = errors.New("an application has locked the file, and its machine 
 func growing[R any](ctx context.Context, d *distribute, g fop.GFID, need int64, do func() (R, error)) (R, error) {
 	for try := 0; ; try++ {
 		r, err := do()
-		if fop.IsHalfDone(err) || !fop.IsFull(err) || d.single() || try == growTries ||
+		if fop.IsHalfDone(err) || !fop.IsFull(err) || d.vol.Single() || try == growTries ||
 			!d.makeRoom(ctx, g, uint64(max(need, 0))) {
 			return r, err
 		}
@@ -50,21 +51,21 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	case <-ctx.Done():
 		return false
 	}
-	own := unnoticed()
-	r, err := d.lookupGFID(ctx, &fop.LookupReq{Req: own, GFID: g, Want: lookupWant})
+	own := subvols.Unnoticed()
+	r, err := d.finder.LookupGFID(ctx, &fop.LookupReq{Req: own, GFID: g, Want: subvols.LookupWant})
 	if err != nil {
 		return false
 	}
-	from, err := d.dataOf(ctx, &own, g)
+	from, err := d.finder.DataOf(ctx, &own, g)
 	if err != nil {
 		return false
 	}
-	stats := d.askRoom(ctx, &own)
-	if stats[from] != nil && available(stats[from]) > need {
+	stats := d.vol.AskRoom(ctx, &own)
+	if stats[from] != nil && subvols.Available(stats[from]) > need {
 		return true // there is room by now, or another client has moved the file, or the disk is broken and not full
 	}
-	size := occupied(&r.Iatt)
-	to := d.roomiest(stats, from, size+need+size/leastGrowth)
+	size := subvols.Occupied(&r.Iatt)
+	to := d.vol.Roomiest(stats, from, size+need+size/leastGrowth)
 	if to < 0 {
 		return false
 	}
@@ -73,8 +74,8 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	d.recall(g) // it may have moved in spite of an error
 	switch {
 	case err == nil:
-		d.log.Info("moved a file that outgrew its subvolume", "gfid", g, "from", d.names[from], "to",
-			d.names[to])
+		d.vol.Log.Info("moved a file that outgrew its subvolume", "gfid", g, "from", d.vol.Names[from], "to",
+			d.vol.Names[to])
 		return true
 	case errors.Is(err, errLocked), errors.Is(err, errStays):
 		return false
@@ -84,12 +85,12 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 		return sleep(ctx, growPause)
 	case fop.IsMoved(err):
 		for _, l := range m.links { // the layout of one has changed
-			d.outdate(l.Parent)
+			d.tree.Outdate(l.Parent)
 		}
 		return true
 	}
-	d.log.Warn("cannot move a file that has outgrown its subvolume", "gfid", g, "from", d.names[from],
-		"to", d.names[to], "op_errno", fop.Errno(err))
+	d.vol.Log.Warn("cannot move a file that has outgrown its subvolume", "gfid", g, "from", d.vol.Names[from],
+		"to", d.vol.Names[to], "op_errno", fop.Errno(err))
 	return false
 }
 
@@ -109,25 +110,4 @@ func sleep(ctx context.Context, pause time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
-}
-
-// available is how many bytes a subvolume has room for.
-func available(s *fop.StatfsReply) uint64 { return s.Bavail * max(s.Frsize, 1) }
-
-// occupied is how much room a file takes. Holes take none.
-func occupied(a *fop.Iatt) uint64 { return min(a.Size, a.Blocks*512) }
-
-// roomiest returns the subvolume with the most room, other than from; -1: none has room for n bytes.
-func (d *distribute) roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
-	best := -1
-	for i := range d.except(from) {
-		s := stats[i]
-		if s == nil || !d.stays[i] || !d.isUp(i) || s.Files > 0 && s.Favail == 0 || available(s) < n {
-			continue
-		}
-		if best < 0 || available(s) > available(stats[best]) {
-			best = i
-		}
-	}
-	return best
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -37,7 +38,7 @@ func newSmallSubs(t *testing.T, sizes ...string) []xlator.Xlator {
 func nameOn(d *distribute, dir fop.GFID, i int, prefix string) string {
 	for k := 0; ; k++ {
 		name := fmt.Sprint(prefix, k)
-		if h, err := d.hashedOf(ctx, &fop.Req{}, dir, name); err != nil || h == i {
+		if h, err := d.tree.HashedOf(ctx, &fop.Req{}, dir, name); err != nil || h == i {
 			return name
 		}
 	}
@@ -183,7 +184,7 @@ func TestOutgrowTogether(t *testing.T) {
 	}
 }
 
-// beforeLock is a brick on which then is called before a name is locked.
+// BeforeLock is a brick on which then is called before a name is locked.
 type beforeLock struct {
 	xlator.Pass
 	then func()
@@ -254,11 +255,11 @@ func TestDrainWhereRoomIs(t *testing.T) {
 	defer x.Close()
 	d := x.(*distribute)
 	look(t, d, fop.RootGFID, "dir")
-	if err := d.FixLayout(ctx, dir); err != nil {
+	if err := d.tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	migrateAll(t, d, dir)
-	if err := d.Arrange(ctx, dir); err != nil {
+	if err := d.finder.Arrange(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	after := newDHT(t, subs)
@@ -274,7 +275,7 @@ func TestDrainWhereRoomIs(t *testing.T) {
 		if len(at) != 1 || at[0] == 1 {
 			t.Errorf("%s is on subvolumes %v", name, at)
 		}
-		if hashed, err := after.hashedOf(ctx, &fop.Req{}, dir, name); err == nil && at[0] != hashed {
+		if hashed, err := after.tree.HashedOf(ctx, &fop.Req{}, dir, name); err == nil && at[0] != hashed {
 			elsewhere++
 		}
 	}
@@ -498,7 +499,7 @@ func TestDeadMoversCopyGoes(t *testing.T) {
 			dead = m.die()
 			must(t, write(filler, 0, content[:900<<10]))
 			sizeOnNew := func() uint64 {
-				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g})
+				r, err := subs[0].Lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), GFID: g})
 				must(t, err)
 				return r.Iatt.Size
 			}

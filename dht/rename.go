@@ -6,34 +6,37 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Rename renames a file (move) or a directory (renameDir).
 func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	if d.single() {
+	if d.vol.Single() {
 		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName},
-			func(i int) (*fop.RenameReply, error) { return d.subs[i].Rename(ctx, q) })
+			func(i int) (*fop.RenameReply, error) { return d.vol.Subs[i].Rename(ctx, q) })
 		if err != nil {
 			return nil, err
 		}
 		if r.Iatt.IsDir() {
-			d.inodes.set(r.Iatt.GFID, &knownInode{parent: q.NewParent, name: q.NewName})
-			showDir(&r.Iatt)
+			d.vol.Inodes.Set(r.Iatt.GFID, &subvols.Inode{Parent: q.NewParent, Name: q.NewName})
+			subvols.ShowDir(&r.Iatt)
 		}
 		d.showParent(&r.PreOldDir, &r.PostOldDir, &r.PreNewDir, &r.PostNewDir)
 		return r, nil
 	}
-	if hidden(q.OldName) || hidden(q.NewName) || q.NewName == missingNames {
+	if subvols.Hidden(q.OldName) || subvols.Hidden(q.NewName) || q.NewName == missingNames {
 		return nil, syscall.EPERM
 	}
 	// The rename's own lookup may note the absence, too (rebalanced replica 3, seed 4719).
-	defer d.absent.forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
+	defer d.finder.Absent.Forget(fop.Link{Parent: q.NewParent, Name: q.NewName}, -1)
 	var before earlierTry
-	for try := range raceTries {
-		r, err := whileBusy(func() (*fop.RenameReply, error) { return d.renameSettled(ctx, q, &before) })
+	for try := range subvols.RaceTries {
+		r, err := subvols.WhileBusy(func() (*fop.RenameReply, error) { return d.renameSettled(ctx, q, &before) })
 		if fop.Errno(err) == syscall.ENOENT && !before.begun.IsZero() {
 			r, err = d.wasRenamed(ctx, q, before.begun)
 		}
@@ -41,9 +44,9 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 		case e == 0:
 			d.showParent(&r.PreOldDir, &r.PostOldDir, &r.PreNewDir, &r.PostNewDir)
 			return r, nil
-		case e == syscall.ESTALE && try < copyTries: // a subvolume lacks a copy of one of the directories
+		case e == syscall.ESTALE && try < subvols.CopyTries: // a subvolume lacks a copy of one of the directories
 			for _, g := range []fop.GFID{q.OldParent, q.NewParent} {
-				if err := d.makeAllCopies(ctx, &q.Req, g); err != nil {
+				if err := d.tree.MakeAllCopies(ctx, &q.Req, g); err != nil {
 					return nil, err
 				}
 			}
@@ -58,24 +61,25 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 // 100809), or another client was at work on a name.
 func (d *distribute) renameSettled(ctx context.Context, q *fop.RenameReq, before *earlierTry) (*fop.RenameReply,
 	error) {
-	return untilSettled(ctx, d, &q.Req, []fop.GFID{q.OldParent, q.NewParent}, func(try int) (*fop.RenameReply, error) {
-		d.clearLastingMarks(ctx, try, before.files...)
-		return d.renameOnce(ctx, q, before)
-	})
+	return locate.UntilSettled(ctx, d.finder, &q.Req, []fop.GFID{q.OldParent, q.NewParent},
+		func(try int) (*fop.RenameReply, error) {
+			d.finder.ClearLastingMarks(ctx, try, before.files...)
+			return d.renameOnce(ctx, q, before)
+		})
 }
 
 // wasRenamed answers for a file whose old name is gone after an earlier try, which was cut short. If it has the new
 // name, it was renamed. Else another client has renamed or removed it since, and programs are not told which
 // (rebalanced replica 3, seed 63113).
 func (d *distribute) wasRenamed(ctx context.Context, q *fop.RenameReq, g fop.GFID) (*fop.RenameReply, error) {
-	r, err := d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, operation{})
+	r, err := d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, subvols.Operation{})
 	if fop.IsGone(err) || err == nil && r.Iatt.GFID != g {
 		return nil, syscall.EIO
 	} else if err != nil {
 		return nil, err
 	}
 	if r.Iatt.IsDir() {
-		showDir(&r.Iatt)
+		subvols.ShowDir(&r.Iatt)
 	}
 	return &fop.RenameReply{Iatt: r.Iatt, PostNewDir: r.Parent}, nil
 }
@@ -90,18 +94,18 @@ type earlierTry struct {
 // renameOnce is one try.
 func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *earlierTry) (*fop.RenameReply, error) {
 	if !before.begun.IsZero() { // replicas may differ about both names
-		own := ownRequest(&q.Req)
+		own := subvols.OwnRequest(&q.Req)
 		for _, g := range slices.Compact([]fop.GFID{q.OldParent, q.NewParent}) {
-			if err := d.decideNames(ctx, &own, g, ""); err != nil {
+			if err := d.vol.DecideNames(ctx, &own, g, ""); err != nil {
 				return nil, err
 			}
 		}
 	}
-	oldHashed, err := d.hashedOf(ctx, &q.Req, q.OldParent, q.OldName)
+	oldHashed, err := d.tree.HashedOf(ctx, &q.Req, q.OldParent, q.OldName)
 	if err != nil {
 		return nil, err
 	}
-	newHashed, err := d.hashedOf(ctx, &q.Req, q.NewParent, q.NewName)
+	newHashed, err := d.tree.HashedOf(ctx, &q.Req, q.NewParent, q.NewName)
 	if err != nil {
 		return nil, err
 	}
@@ -111,11 +115,12 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 	}
 	defer func() {
 		for _, l := range locks {
-			l.unlock(ctx)
+			l.Unlock(ctx)
 		}
 	}()
-	op := operation{locked: []fop.Link{{Parent: q.OldParent, Name: q.OldName}, {Parent: q.NewParent, Name: q.NewName}}}
-	src, err := d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName}, op)
+	op := subvols.Operation{Locked: []fop.Link{{Parent: q.OldParent, Name: q.OldName},
+		{Parent: q.NewParent, Name: q.NewName}}}
+	src, err := d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName}, op)
 	if err != nil {
 		return nil, err
 	}
@@ -125,9 +130,9 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 		return nil, syscall.ENOENT // wasRenamed answers
 	}
 	if !before.decided { // else the lookup finishes what the earlier try has begun
-		op.renaming = src.Iatt.GFID
+		op.Renaming = src.Iatt.GFID
 	}
-	dst, err := d.find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, op)
+	dst, err := d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, op)
 	if err != nil && fop.Errno(err) != syscall.ENOENT {
 		return nil, err
 	}
@@ -159,7 +164,8 @@ func (d *distribute) renameOnce(ctx context.Context, q *fop.RenameReq, before *e
 }
 
 // lockBoth locks both names in the order of (subvolume, directory, name).
-func (d *distribute) lockBoth(ctx context.Context, q *fop.RenameReq, oldHashed, newHashed int) ([]*nameLock, error) {
+func (d *distribute) lockBoth(ctx context.Context, q *fop.RenameReq, oldHashed,
+	newHashed int) ([]*subvols.NameLock, error) {
 	type place struct {
 		sub    int
 		parent fop.GFID
@@ -167,16 +173,16 @@ func (d *distribute) lockBoth(ctx context.Context, q *fop.RenameReq, oldHashed, 
 	}
 	places := []place{{oldHashed, q.OldParent, q.OldName}, {newHashed, q.NewParent, q.NewName}}
 	slices.SortFunc(places, func(a, b place) int {
-		return cmp.Or(cmp.Compare(d.names[a.sub], d.names[b.sub]), a.parent.Compare(b.parent),
+		return cmp.Or(cmp.Compare(d.vol.Names[a.sub], d.vol.Names[b.sub]), a.parent.Compare(b.parent),
 			cmp.Compare(a.name, b.name))
 	})
-	owner := d.newOwner()
-	var locks []*nameLock
+	owner := d.vol.NewOwner()
+	var locks []*subvols.NameLock
 	for _, p := range slices.Compact(places) {
-		l, err := d.lockNameAs(ctx, &q.Req, owner, p.sub, p.parent, p.name)
+		l, err := d.vol.LockNameAs(ctx, &q.Req, owner, p.sub, p.parent, p.name)
 		if err != nil {
 			for _, l := range locks {
-				l.unlock(ctx)
+				l.Unlock(ctx)
 			}
 			return nil, err
 		}
@@ -210,16 +216,16 @@ func (d *distribute) exchange(ctx context.Context, q *fop.RenameReq, oldHashed, 
 	if src.Iatt.IsDir() || dst.Iatt.IsDir() {
 		return nil, syscall.EINVAL
 	}
-	data, err := d.dataOf(ctx, &q.Req, src.Iatt.GFID)
+	data, err := d.finder.DataOf(ctx, &q.Req, src.Iatt.GFID)
 	if err != nil {
 		return nil, err
 	}
-	if other, err := d.dataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
+	if other, err := d.finder.DataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 		return nil, err
 	} else if other != data {
 		return nil, syscall.EINVAL
 	}
-	r, err := d.subs[data].Rename(ctx, q)
+	r, err := d.vol.Subs[data].Rename(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -232,8 +238,9 @@ func (d *distribute) exchange(ctx context.Context, q *fop.RenameReq, oldHashed, 
 		if l.hashed == data {
 			continue
 		}
-		if err := d.replaceWithLinkto(ctx, &q.Req, l.hashed, data, l.parent, l.name, l.now, false); err != nil {
-			d.log.Info("cannot create a linkto file", "subvol", d.names[l.hashed], "gfid", l.now.GFID, "op_errno",
+		if err := d.vol.ReplaceWithLinkto(ctx, &q.Req, l.hashed, data, l.parent, l.name, l.now, false); err != nil {
+			d.vol.Log.Info("cannot create a linkto file", "subvol", d.vol.Names[l.hashed], "gfid", l.now.GFID,
+				"op_errno",
 				fop.Errno(err))
 		}
 	}
@@ -242,21 +249,22 @@ func (d *distribute) exchange(ctx context.Context, q *fop.RenameReq, oldHashed, 
 
 // staysMissing reports whether subvolume i has nothing to rename, after a copy could not be made there because of err.
 func (d *distribute) staysMissing(ctx context.Context, q *fop.Req, i int, err error, dirs ...*fop.LookupReply) bool {
-	if !forbidden(err) {
+	if !directory.Forbidden(err) {
 		return false
 	}
 	return !slices.ContainsFunc(dirs, func(dir *fop.LookupReply) bool {
 		if dir == nil {
 			return false
 		}
-		_, err := d.subs[i].Lookup(ctx, &fop.LookupReq{Req: ownRequest(q), GFID: dir.Iatt.GFID})
+		_, err := d.vol.Subs[i].Lookup(ctx, &fop.LookupReq{Req: subvols.OwnRequest(q), GFID: dir.Iatt.GFID})
 		return !fop.IsGone(err)
 	})
 }
 
 // renameDir renames the copy on the new name's hashed subvolume, which decides, and then the others. If one of these
 // cannot be renamed, all are renamed back, and the copies of a directory that was replaced are made again.
-func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operation, locks []*nameLock, newHashed int,
+func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op subvols.Operation, locks []*subvols.NameLock,
+	newHashed int,
 	src, dst *fop.LookupReply) (*fop.RenameReply, error) {
 	if dst != nil {
 		if err := d.checkEmpty(ctx, &q.Req, dst.Iatt.GFID); err != nil {
@@ -266,22 +274,22 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 			return nil, err
 		}
 	}
-	if !d.allUp() {
+	if !d.vol.AllUp() {
 		return nil, syscall.ENOTCONN
 	}
-	others := slices.Values(d.withCopies(newHashed))
+	others := slices.Values(d.vol.WithCopies(newHashed))
 	if dst != nil { // else files that were moved out of it could be back, and no name lead to them
-		if err := d.makeDurableOn(ctx, &q.Req, slices.Collect(others), dst.Iatt.GFID); err != nil {
+		if err := d.vol.MakeDurableOn(ctx, &q.Req, slices.Collect(others), dst.Iatt.GFID); err != nil {
 			return nil, err
 		}
 	}
 	qq := *q
 	qq.Flags = 0
 	first := qq
-	first.Hash, first.Still = d.hashOf(q.NewName), heldOf(locks).checkHeld
-	r, err := d.subs[newHashed].Rename(ctx, &first)
+	first.Hash, first.Still = d.vol.HashOf(q.NewName), subvols.HeldOf(locks).CheckHeld
+	r, err := d.vol.Subs[newHashed].Rename(ctx, &first)
 	if fop.Errno(err) == syscall.ENOENT { // it lacks the copy, and the lookup has not been able to make it
-		if err = d.unhealed(src.Iatt.GFID); fop.IsDown(err) {
+		if err = d.tree.Unhealed(src.Iatt.GFID); fop.IsDown(err) {
 			return nil, syscall.EAGAIN // the bricks that it lacked may be back (distributed replica 3, seed 17001161)
 		}
 		return nil, err
@@ -289,10 +297,10 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		return nil, err
 	}
 	// Else the old name's hashed copy could have the new name, and the new name's the old one. Neither would be found.
-	if err := d.makeDurable(ctx, &q.Req, newHashed, q.OldParent, q.NewParent); err != nil {
+	if err := d.vol.MakeDurable(ctx, &q.Req, newHashed, q.OldParent, q.NewParent); err != nil {
 		return nil, err
 	}
-	got := xlator.EachOf(len(d.subs), others, func(i int) (*fop.RenameReply, error) {
+	got := xlator.EachOf(len(d.vol.Subs), others, func(i int) (*fop.RenameReply, error) {
 		return nil, d.renameCopy(ctx, &qq, op, i, &src.Iatt, dst == nil)
 	})
 	done := []int{newHashed}
@@ -309,28 +317,28 @@ func (d *distribute) renameDir(ctx context.Context, q *fop.RenameReq, op operati
 		return nil, failed
 	}
 	// Later renames rely on this one: else copies could end up below each other. It has happened in any case.
-	if err := d.makeDurableOn(ctx, &q.Req, done[1:], q.OldParent, q.NewParent); err != nil {
-		d.log.Info("a directory rename could not be synced to disk on all subvolumes",
+	if err := d.vol.MakeDurableOn(ctx, &q.Req, done[1:], q.OldParent, q.NewParent); err != nil {
+		d.vol.Log.Info("a directory rename could not be synced to disk on all subvolumes",
 			"gfid", src.Iatt.GFID, "op_errno",
 			fop.Errno(err))
 	}
-	if heldOf(locks).checkHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
+	if subvols.HeldOf(locks).CheckHeld(ctx) != nil && d.mayBeMovedBack(ctx, q, src.Iatt.GFID) {
 		return nil, syscall.ENOTCONN
 	}
 	if dst != nil {
 		r.Replaced = dst.Iatt
 		r.Replaced.Nlink = 0
-		d.inodes.drop(dst.Iatt.GFID)
+		d.vol.Inodes.Drop(dst.Iatt.GFID)
 	}
-	if c := d.inodes.get(src.Iatt.GFID); c != nil {
+	if c := d.vol.Inodes.Get(src.Iatt.GFID); c != nil {
 		moved := *c
-		moved.parent, moved.name = q.NewParent, q.NewName
-		d.inodes.set(src.Iatt.GFID, &moved)
+		moved.Parent, moved.Name = q.NewParent, q.NewName
+		d.vol.Inodes.Set(src.Iatt.GFID, &moved)
 	}
 	// The copy that has answered may have seen none of the last changes of names. Mounts would keep its old mtime,
 	// and a link count that lacks subdirectories.
 	r.Iatt.Atime, r.Iatt.Mtime, r.Iatt.Nlink = src.Iatt.Atime, src.Iatt.Mtime, src.Iatt.Nlink
-	showDir(&r.Iatt)
+	subvols.ShowDir(&r.Iatt)
 	return r, nil
 }
 
@@ -345,14 +353,14 @@ func (d *distribute) renameBack(ctx context.Context, q *fop.RenameReq, dst *fop.
 	if dst != nil {
 		lay = d.prepareRemake(ctx, &q.Req, dst.Iatt.GFID, done)
 	}
-	back := &fop.RenameReq{Req: ownRequest(&q.Req), OldParent: q.NewParent, OldName: q.NewName,
+	back := &fop.RenameReq{Req: subvols.OwnRequest(&q.Req), OldParent: q.NewParent, OldName: q.NewName,
 		NewParent: q.OldParent, NewName: q.OldName}
-	for i, a := range xlator.EachOf(len(d.subs), slices.Values(done), func(i int) (*fop.RenameReply, error) {
-		return d.subs[i].Rename(ctx, back)
+	for i, a := range xlator.EachOf(len(d.vol.Subs), slices.Values(done), func(i int) (*fop.RenameReply, error) {
+		return d.vol.Subs[i].Rename(ctx, back)
 	}) {
 		if a.Err != nil {
-			d.log.Error("a directory has two names: its rename failed and could not be rolled back", "subvol",
-				d.names[i], "op_errno", fop.Errno(a.Err))
+			d.vol.Log.Error("a directory has two names: its rename failed and could not be rolled back", "subvol",
+				d.vol.Names[i], "op_errno", fop.Errno(a.Err))
 		}
 	}
 	if dst != nil {
@@ -366,7 +374,7 @@ func (d *distribute) renameBack(ctx context.Context, q *fop.RenameReq, dst *fop.
 // acknowledged then. Nor is it repeated: a program on another client may have renamed the directory back.
 func (d *distribute) mayBeMovedBack(ctx context.Context, q *fop.RenameReq, g fop.GFID) bool {
 	old := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.OldParent, Name: q.OldName}
-	return slices.ContainsFunc(d.lookupOn(ctx, old), func(a xlator.Result[*fop.LookupReply]) bool {
+	return slices.ContainsFunc(d.finder.LookupOn(ctx, old), func(a xlator.Result[*fop.LookupReply]) bool {
 		return !fop.IsGone(a.Err) && (a.Err != nil || a.Reply.Iatt.GFID == g)
 	})
 }
@@ -375,19 +383,19 @@ func (d *distribute) mayBeMovedBack(ctx context.Context, q *fop.RenameReq, g fop
 //
 // free: programs see nothing under the new name. The subvolume may have a copy of another directory there all the same,
 // whose rename was cut short. It may have names, or the right mode, and is not replaced (distributed, seed 17014301).
-func (d *distribute) renameCopy(ctx context.Context, q *fop.RenameReq, op operation, i int, a *fop.Iatt,
+func (d *distribute) renameCopy(ctx context.Context, q *fop.RenameReq, op subvols.Operation, i int, a *fop.Iatt,
 	free bool) error {
-	to := &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName, Want: lookupWant}
+	to := &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName, Want: subvols.LookupWant}
 	if free {
-		if _, err := d.subs[i].Lookup(ctx, to); err == nil {
-			return d.makeCopy(ctx, to, op, i, a)
+		if _, err := d.vol.Subs[i].Lookup(ctx, to); err == nil {
+			return d.tree.MakeCopy(ctx, to, op, i, a)
 		} else if !fop.IsGone(err) {
 			return err
 		}
 	}
-	_, err := d.subs[i].Rename(ctx, q)
+	_, err := d.vol.Subs[i].Rename(ctx, q)
 	if fop.IsGone(err) { // the copy is missing, or has another name since a rename that was cut short
-		return d.makeCopy(ctx, to, op, i, a)
+		return d.tree.MakeCopy(ctx, to, op, i, a)
 	}
 	return err
 }

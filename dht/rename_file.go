@@ -4,6 +4,8 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -20,7 +22,7 @@ import (
 type move struct {
 	d                    *distribute
 	q                    *fop.RenameReq
-	locks                []*nameLock
+	locks                []*subvols.NameLock
 	src, dst             *fop.LookupReply // dst: nil if the new name is free
 	oldHashed, newHashed int              // the hashed subvolumes of the names
 	data, replaced       int              // the subvolumes with the data of both files; -1: there is none
@@ -32,11 +34,11 @@ type move struct {
 
 func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	locked := *m.q
-	locked.Still = heldOf(m.locks).checkHeld
+	locked.Still = subvols.HeldOf(m.locks).CheckHeld
 	m.q = &locked
 	d, q, src, dst := m.d, m.q, m.src, m.dst
 	var err error
-	if m.data, err = d.dataOf(ctx, &q.Req, src.Iatt.GFID); err != nil {
+	if m.data, err = d.finder.DataOf(ctx, &q.Req, src.Iatt.GFID); err != nil {
 		return nil, err
 	}
 	// Another client may have removed the new name since. Renamed again, the file would be back (distributed replica 3,
@@ -52,16 +54,17 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 			}
 			return m.keepBothNames(ctx)
 		}
-		if m.replaced, err = d.dataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
+		if m.replaced, err = d.finder.DataOf(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 			return nil, err
 		}
-		if err := d.checkOnlyCopy(ctx, m.replaced, dst); err != nil {
+		if err := d.finder.CheckOnlyCopy(ctx, m.replaced, dst); err != nil {
 			return nil, err
 		}
 		d.keepOpen(ctx, m.replaced, dst.Iatt.GFID)
 	}
 
-	if err := d.dropOldLinktos(ctx, &q.Req, q.OldParent, q.OldName, src.Iatt.GFID, m.oldHashed, m.data); err != nil {
+	if err := d.finder.DropOldLinktos(ctx, &q.Req, q.OldParent, q.OldName, src.Iatt.GFID, m.oldHashed,
+		m.data); err != nil {
 		return nil, err
 	}
 
@@ -77,7 +80,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	switch {
 	case m.data == m.newHashed || m.replaced == m.data:
 		if r, err = m.renameData(ctx); err == nil && aside { // else the name could have neither file in the end
-			err = d.makeDurable(ctx, &q.Req, m.data, q.NewParent)
+			err = d.vol.MakeDurable(ctx, &q.Req, m.data, q.NewParent)
 		}
 	case dst == nil:
 		r, err = m.renameToFree(ctx)
@@ -89,7 +92,7 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 	}
 
 	if m.oldHashed != m.data {
-		err := d.dropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, src.Iatt.GFID)
+		err := d.vol.DropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, src.Iatt.GFID)
 		if err != nil {
 			return nil, err
 		}
@@ -99,17 +102,17 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 		r.Replaced.Nlink--
 	}
 	if aside {
-		u, err := d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.NewParent,
-			Name: waitingName(dst.Iatt.GFID, q.NewName), GFID: dst.Iatt.GFID})
+		u, err := d.vol.Subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.NewParent,
+			Name: locate.WaitingName(dst.Iatt.GFID, q.NewName), GFID: dst.Iatt.GFID})
 		if err != nil {
-			d.log.Warn("cannot remove the data of a replaced file",
-				"subvol", d.names[m.replaced], "gfid", dst.Iatt.GFID, "op_errno",
+			d.vol.Log.Warn("cannot remove the data of a replaced file",
+				"subvol", d.vol.Names[m.replaced], "gfid", dst.Iatt.GFID, "op_errno",
 				fop.Errno(err))
 		} else {
 			r.Replaced = u.Iatt
 		}
 		if dst.Iatt.Nlink > 1 { // its other names may have the same linkto file, which setAside has marked
-			d.endMoving(ctx, &q.Req, m.newHashed, dst.Iatt.GFID, q.NewParent, q.NewName)
+			d.vol.EndMoving(ctx, &q.Req, m.newHashed, dst.Iatt.GFID, q.NewParent, q.NewName)
 		}
 	}
 	return r, nil
@@ -119,13 +122,13 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 // rename that was cut short on one replica, and would vanish later. So the replicas agree on it first (rebalanced
 // replica 3, seed 3385). EREMCHG: it has gone, or is another file's; the rename begins anew.
 func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
-	own := ownRequest(&m.q.Req)
+	own := subvols.OwnRequest(&m.q.Req)
 	decide := &fop.StateReq{Req: own, GFID: m.q.NewParent, Ask: fop.TellDecideNames, Only: m.q.NewName}
 	look := &fop.LookupReq{Req: own, Parent: m.q.NewParent, Name: m.q.NewName}
-	if _, err := m.d.subs[m.data].State(ctx, decide); err != nil && fop.Errno(err) != syscall.ENODATA {
+	if _, err := m.d.vol.Subs[m.data].State(ctx, decide); err != nil && fop.Errno(err) != syscall.ENODATA {
 		return nil, err
 	}
-	r, err := m.d.subs[m.data].Lookup(ctx, look)
+	r, err := m.d.vol.Subs[m.data].Lookup(ctx, look)
 	if fop.IsGone(err) || err == nil && r.Iatt.GFID != m.src.Iatt.GFID {
 		return nil, syscall.EREMCHG
 	} else if err != nil {
@@ -139,7 +142,7 @@ func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
 func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 	d, q, g := m.d, m.q, m.src.Iatt.GFID
 	r := &fop.RenameReply{Iatt: m.src.Iatt}
-	u, err := d.subs[m.data].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName, GFID: g,
+	u, err := d.vol.Subs[m.data].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName, GFID: g,
 		NotLast: true})
 	if err == nil {
 		r.Iatt = u.Iatt
@@ -149,7 +152,7 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	if m.oldHashed != m.data {
-		err = d.dropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, g)
+		err = d.vol.DropLinktoAfter(ctx, &q.Req, m.oldHashed, m.data, q.OldParent, q.OldName, g)
 		if err != nil {
 			return nil, err
 		}
@@ -158,12 +161,12 @@ func (m *move) dropOldName(ctx context.Context) (*fop.RenameReply, error) {
 }
 
 // checkLocked returns an error if another client may have one of the names: then no further request may be sent.
-func (m *move) checkLocked(ctx context.Context) error { return heldOf(m.locks).checkHeld(ctx) }
+func (m *move) checkLocked(ctx context.Context) error { return subvols.HeldOf(m.locks).CheckHeld(ctx) }
 
 // afterDurable is checkLocked, after the step that was made on subvolume sub is durable. Else a loss of power could
 // keep the next step without that one, and no name lead to the file.
 func (m *move) afterDurable(ctx context.Context, sub int, inodes ...fop.GFID) error {
-	if err := m.d.makeDurable(ctx, &m.q.Req, sub, inodes...); err != nil {
+	if err := m.d.vol.MakeDurable(ctx, &m.q.Req, sub, inodes...); err != nil {
 		return err
 	}
 	return m.checkLocked(ctx)
@@ -173,20 +176,21 @@ func (m *move) afterDurable(ctx context.Context, sub int, inodes ...fop.GFID) er
 // file: its linkto file is marked first, so that a lookup finds the data by its GFID.
 func (m *move) setAside(ctx context.Context) error {
 	d, q, g := m.d, m.q, m.dst.Iatt.GFID
-	l, err := d.subs[m.newHashed].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,
-		Name: q.NewName, Want: lookupWant})
+	l, err := d.vol.Subs[m.newHashed].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,
+		Name: q.NewName, Want: subvols.LookupWant})
 	if err != nil && !fop.IsGone(err) {
 		return err
 	}
 	leads := false
 	if err == nil {
-		target, is := d.linkto(l)
+		target, is := d.vol.Linkto(l)
 		leads = is && target == m.replaced && l.Iatt.GFID == g
 	}
 	if leads {
-		err = d.pointLinkto(ctx, &q.Req, m.newHashed, g, d.linktoXattrs(m.replaced, q.NewParent, q.NewName, true))
+		err = d.vol.PointLinkto(ctx, &q.Req, m.newHashed, g,
+			d.vol.LinktoXattrs(m.replaced, q.NewParent, q.NewName, true))
 	} else { // there is none, or it is of a rename that was cut short
-		err = d.replaceWithLinkto(ctx, &q.Req, m.newHashed, m.replaced, q.NewParent, q.NewName, &m.dst.Iatt, true)
+		err = d.vol.ReplaceWithLinkto(ctx, &q.Req, m.newHashed, m.replaced, q.NewParent, q.NewName, &m.dst.Iatt, true)
 	}
 	if err == nil {
 		err = m.afterDurable(ctx, m.newHashed, q.NewParent, g)
@@ -195,14 +199,15 @@ func (m *move) setAside(ctx context.Context) error {
 		return err
 	}
 	// If the data has the hidden name already, of a rename that was cut short, the rename would leave both names.
-	own, aside := ownRequest(&q.Req), waitingName(g, q.NewName)
-	d.subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: q.NewParent, Name: aside, GFID: g, NotLast: true})
-	_, err = d.subs[m.replaced].Rename(ctx, &fop.RenameReq{Req: own, OldParent: q.NewParent, OldName: q.NewName,
+	own, aside := subvols.OwnRequest(&q.Req), locate.WaitingName(g, q.NewName)
+	d.vol.Subs[m.replaced].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: q.NewParent, Name: aside, GFID: g,
+		NotLast: true})
+	_, err = d.vol.Subs[m.replaced].Rename(ctx, &fop.RenameReq{Req: own, OldParent: q.NewParent, OldName: q.NewName,
 		NewParent: q.NewParent, NewName: aside})
 	if err != nil {
 		return err
 	}
-	return d.makeDurable(ctx, &q.Req, m.replaced, q.NewParent) // or two subvolumes could have a file of that name
+	return d.vol.MakeDurable(ctx, &q.Req, m.replaced, q.NewParent) // or two subvolumes could have a file of that name
 }
 
 // renameData renames on the subvolume with the data: the decisive request.
@@ -213,14 +218,14 @@ func (m *move) renameData(ctx context.Context) (*fop.RenameReply, error) {
 	q := *m.q
 	q.Flags = 0
 	if m.data == m.newHashed {
-		q.Hash = m.d.hashOf(q.NewName)
+		q.Hash = m.d.vol.HashOf(q.NewName)
 	}
-	r, err := m.d.subs[m.data].Rename(ctx, &q)
+	r, err := m.d.vol.Subs[m.data].Rename(ctx, &q)
 	m.begun = err == nil || fop.IsHalfDone(err)
 	if err != nil || m.data == m.newHashed {
 		return r, err
 	}
-	return r, m.d.replaceWithLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, &m.src.Iatt, false)
+	return r, m.d.vol.ReplaceWithLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, &m.src.Iatt, false)
 }
 
 // renameToFree makes the linkto file for the new name, the decisive request, and then renames the data.
@@ -230,11 +235,12 @@ func (m *move) renameData(ctx context.Context) (*fop.RenameReply, error) {
 // would refer to neither file (seed 17163).
 func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 	d, q, a := m.d, *m.q, &m.src.Iatt
-	err := d.makeLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, true)
+	err := d.vol.MakeLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, true)
 	made := err == nil
 	if fop.Errno(err) == syscall.EEXIST {
-		if l, e := d.subs[m.newHashed].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,
-			Name: q.NewName}); e == nil && l.Iatt.GFID == a.GFID {
+		if l, e := d.vol.Subs[m.newHashed].Lookup(ctx,
+			&fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,
+				Name: q.NewName}); e == nil && l.Iatt.GFID == a.GFID {
 			err = nil
 		}
 	}
@@ -248,10 +254,10 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	q.Flags = 0
-	r, err := d.subs[m.data].Rename(ctx, &q)
+	r, err := d.vol.Subs[m.data].Rename(ctx, &q)
 	if err != nil {
 		if made {
-			gone, e := d.takeBackLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, err)
+			gone, e := d.finder.TakeBackLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, err)
 			m.begun = !gone || fop.IsHalfDone(err)
 			if e != nil {
 				return nil, e
@@ -259,7 +265,7 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 		}
 		return nil, err
 	}
-	d.endMoving(ctx, &q.Req, m.newHashed, a.GFID, q.NewParent, q.NewName)
+	d.vol.EndMoving(ctx, &q.Req, m.newHashed, a.GFID, q.NewParent, q.NewName)
 	return r, nil
 }
 
@@ -268,8 +274,8 @@ func (m *move) renameToFree(ctx context.Context) (*fop.RenameReply, error) {
 // new name, and loses the old one.
 func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 	d, q, a := m.d, m.q, &m.src.Iatt
-	own, temp := ownRequest(&q.Req), waitingName(a.GFID, q.NewName)
-	if _, err := d.subs[m.data].Link(ctx, &fop.LinkReq{Req: own, GFID: a.GFID, Parent: q.NewParent,
+	own, temp := subvols.OwnRequest(&q.Req), locate.WaitingName(a.GFID, q.NewName)
+	if _, err := d.vol.Subs[m.data].Link(ctx, &fop.LinkReq{Req: own, GFID: a.GFID, Parent: q.NewParent,
 		Name: temp}); err != nil && fop.Errno(err) != syscall.EEXIST {
 		return nil, err
 	}
@@ -277,27 +283,28 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	m.begun = true
-	if err := d.replaceWithLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, true); err != nil {
+	if err := d.vol.ReplaceWithLinkto(ctx, &q.Req, m.newHashed, m.data, q.NewParent, q.NewName, a, true); err != nil {
 		return nil, err // the hidden name stays, as the linkto file may be there
 	}
 	m.decided = true
-	if err := d.makeDurable(ctx, &q.Req, m.newHashed, q.NewParent, a.GFID); err != nil {
+	if err := d.vol.MakeDurable(ctx, &q.Req, m.newHashed, q.NewParent, a.GFID); err != nil {
 		return nil, err
 	}
-	r, err := d.subs[m.data].Rename(ctx, &fop.RenameReq{Req: q.Req, OldParent: q.NewParent, OldName: temp,
+	r, err := d.vol.Subs[m.data].Rename(ctx, &fop.RenameReq{Req: q.Req, OldParent: q.NewParent, OldName: temp,
 		NewParent: q.NewParent, NewName: q.NewName})
 	if fop.IsGone(err) { // another client has finished the rename, or a mover has removed the hidden name (seed 30041)
 		r = &fop.RenameReply{Iatt: *a}
-		err = d.nameData(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, m.data, a.GFID)
+		err = d.finder.NameData(ctx, &fop.LookupReq{Req: q.Req, Parent: q.NewParent, Name: q.NewName}, m.data, a.GFID)
 	}
 	if err == nil {
-		err = d.makeDurable(ctx, &q.Req, m.data, q.NewParent)
+		err = d.vol.MakeDurable(ctx, &q.Req, m.data, q.NewParent)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.endMoving(ctx, &q.Req, m.newHashed, a.GFID, q.NewParent, q.NewName)
-	u, err := d.subs[m.data].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName, GFID: a.GFID})
+	d.vol.EndMoving(ctx, &q.Req, m.newHashed, a.GFID, q.NewParent, q.NewName)
+	u, err := d.vol.Subs[m.data].Unlink(ctx, &fop.UnlinkReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName,
+		GFID: a.GFID})
 	if err == nil {
 		r.Iatt = u.Iatt
 	} else if !fop.IsGone(err) {
@@ -314,6 +321,6 @@ func (m *move) renameOverOther(ctx context.Context) (*fop.RenameReply, error) {
 // in the middle of a change (distributed replica 3, seed 9001675).
 func (m *move) keptAllNames(ctx context.Context) bool {
 	// As the program, like the lookup of src: replicas count links more carefully for programs.
-	r, err := m.d.subs[m.data].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: m.q.Caller}, GFID: m.src.Iatt.GFID})
+	r, err := m.d.vol.Subs[m.data].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: m.q.Caller}, GFID: m.src.Iatt.GFID})
 	return err == nil && r.Iatt.Nlink > m.src.Iatt.Nlink
 }

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -117,9 +118,10 @@ func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
 	dir := dirs(t, d, fop.RootGFID, "dir")
 	make1(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "old"), g, false)
 	name := nameOn(d, dir, 1, "new")
-	must(t, d.makeLinkto(ctx, &h, 1, 0, dir, name, &fop.Iatt{GFID: g}, true))
-	_, err := d.subs[0].Mknod(ctx, &fop.MknodReq{Req: ownRequest(&h), Parent: dir, Name: name, GFID: fop.NewGFID(),
-		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{d.linktoXattr(1)}})
+	must(t, d.vol.MakeLinkto(ctx, &h, 1, 0, dir, name, &fop.Iatt{GFID: g}, true))
+	_, err := d.vol.Subs[0].Mknod(ctx, &fop.MknodReq{Req: subvols.OwnRequest(&h), Parent: dir, Name: name,
+		GFID: fop.NewGFID(),
+		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{d.vol.LinktoXattr(1)}})
 	must(t, err)
 	_, err = d.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: fop.RootGFID, Name: "dir"})
 	if fop.Errno(err) != syscall.ENOTEMPTY {
@@ -136,7 +138,7 @@ func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
 // A rename over a file with two names was cut short: the name's linkto file is still the replaced file's. That file
 // migrates to the linkto file's subvolume. The name is still found (rebalanced arbiter, seed 100025810).
 func TestMigrationKeepsLinktoOfRenamedFile(t *testing.T) {
-	subs, h := newSubs(t, 2), ownRequest(new(req()))
+	subs, h := newSubs(t, 2), subvols.OwnRequest(new(req()))
 	d, replaced, renamed := newDHT(t, subs), fop.NewGFID(), fop.NewGFID()
 	dir, other := dirs(t, d, fop.RootGFID, "dir"), dirs(t, d, fop.RootGFID, "other")
 	name, old, second := nameOn(d, dir, 0, "f"), nameOn(d, dir, 1, "old"), nameOn(d, other, 1, "second")
@@ -148,7 +150,7 @@ func TestMigrationKeepsLinktoOfRenamedFile(t *testing.T) {
 	must(t, err)
 
 	mover := drainer(t, subs, "v-dht-client-1")
-	must(t, mover.FixLayout(ctx, other))
+	must(t, mover.tree.FixLayout(ctx, other))
 	if moved, _, err := mover.Migrate(ctx, other, second, nil); !moved {
 		t.Fatalf("the replaced file stays: %v", err)
 	}

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -16,17 +18,17 @@ import (
 
 // lookupSingle is Lookup with one subvolume.
 func (d *distribute) lookupSingle(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	r, err := d.subs[0].Lookup(ctx, q)
+	r, err := d.vol.Subs[0].Lookup(ctx, q)
 	if fop.IsMoved(err) || err == nil && mayBeLeftOver(&r.Iatt) {
 		if err := d.clearLeftOver(ctx, q); err != nil {
 			return nil, err
 		}
-		r, err = d.subs[0].Lookup(ctx, q)
+		r, err = d.vol.Subs[0].Lookup(ctx, q)
 	}
 	if err == nil && r.Iatt.IsDir() {
-		showDir(&r.Iatt)
-		if q.Name != "" && d.inodes.get(r.Iatt.GFID) == nil {
-			d.inodes.set(r.Iatt.GFID, &knownInode{parent: q.Parent, name: q.Name})
+		subvols.ShowDir(&r.Iatt)
+		if q.Name != "" && d.vol.Inodes.Get(r.Iatt.GFID) == nil {
+			d.vol.Inodes.Set(r.Iatt.GFID, &subvols.Inode{Parent: q.Parent, Name: q.Name})
 		}
 	}
 	return r, err
@@ -38,20 +40,21 @@ func mayBeLeftOver(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Mode&sy
 // clearLeftOver ends the migration of what q looks up. If that is a linkto file, its name is removed: the error is
 // ENOENT then, or ESTALE if q has no name.
 func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error {
-	own := &fop.LookupReq{Req: ownRequest(&q.Req), GFID: q.GFID, Parent: q.Parent, Name: q.Name, Want: lookupWant}
-	r, err := untilSettled(ctx, d, &own.Req, nil, func(int) (*fop.LookupReply, error) {
-		return d.lookupAt(ctx, 0, own)
+	own := &fop.LookupReq{Req: subvols.OwnRequest(&q.Req), GFID: q.GFID, Parent: q.Parent, Name: q.Name,
+		Want: subvols.LookupWant}
+	r, err := locate.UntilSettled(ctx, d.finder, &own.Req, nil, func(int) (*fop.LookupReply, error) {
+		return d.finder.LookupAt(ctx, 0, own)
 	})
 	if err != nil {
 		return err
 	}
-	if _, link := d.linkto(r); !link {
+	if _, link := d.vol.Linkto(r); !link {
 		return d.clearArrival(ctx, r)
 	}
 	if q.Name == "" {
 		return syscall.ESTALE
 	}
-	d.dropLinkto(ctx, &q.Req, 0, q.Parent, q.Name, r.Iatt.GFID) // if it stays, the next lookup tries again
+	d.vol.DropLinkto(ctx, &q.Req, 0, q.Parent, q.Name, r.Iatt.GFID) // if it stays, the next lookup tries again
 	return syscall.ENOENT
 }
 
@@ -64,7 +67,7 @@ func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error
 	if !leads && (!arrived || r.Iatt.Type == fop.TypeReg) {
 		return nil
 	}
-	m := &migration{d: d, own: unnoticed(), gfid: r.Iatt.GFID}
+	m := &migration{d: d, own: subvols.Unnoticed(), gfid: r.Iatt.GFID}
 	return m.removeXattrs(ctx, 0, layout.LinktoXattr, layout.ArrivedXattr)
 }
 
@@ -101,7 +104,7 @@ func (x *singleDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Read
 		})
 		for i := range r.Entries {
 			if a := &r.Entries[i].Iatt; a.IsDir() && a.Nlink != 0 {
-				showDir(a)
+				subvols.ShowDir(a)
 			} else if mayBeLeftOver(a) { // its mode may have been a mark: a client that needs it looks it up
 				*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
 			}

@@ -10,15 +10,15 @@ import (
 
 // Statfs adds up what the subvolumes have that are there.
 func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
-	if d.single() {
-		return d.subs[0].Statfs(ctx, q)
+	if d.vol.Single() {
+		return d.vol.Subs[0].Statfs(ctx, q)
 	}
 	qq := *q
 	qq.GFID = fop.RootGFID
 	var stats []*fop.StatfsReply
 	err := error(syscall.ENOTCONN)
-	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.StatfsReply, error) {
-		return d.subs[i].Statfs(ctx, &qq)
+	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.StatfsReply, error) {
+		return d.vol.Subs[i].Statfs(ctx, &qq)
 	}) {
 		if a.Err != nil {
 			err = a.Err

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -29,14 +30,14 @@ func leftByRebalance(t *testing.T, commits [2]uint32) (subs []xlator.Xlator, dir
 			fop.RootGFID: {Name: layout.CommitHashXattr, Value: []byte("4711\x00")},
 			dir:          {Name: layout.Xattr, Value: ranges[i].Bytes()},
 		} {
-			_, err := s.Setxattr(ctx, &fop.SetxattrReq{Req: unnoticed(), GFID: g, Internal: true,
+			_, err := s.Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: g, Internal: true,
 				Xattrs: []fop.Xattr{x}})
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	end, err := d.BeginMoves(ctx, dir)
+	end, err := d.finder.BeginMoves(ctx, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,8 +82,9 @@ func TestGlusterFSRebalanceEndedOnOneNode(t *testing.T) {
 func TestCommitHashOnSomeRoots(t *testing.T) {
 	checkOldIsThere(t, func(t *testing.T) (xlator.Xlator, fop.GFID, fop.GFID) {
 		subs, dir, file := leftByRebalance(t, [2]uint32{0, 0})
-		_, err := subs[0].Removexattr(ctx, &fop.RemovexattrReq{Req: unnoticed(), GFID: fop.RootGFID, Internal: true,
-			Names: []string{layout.CommitHashXattr}})
+		_, err := subs[0].Removexattr(ctx, &fop.RemovexattrReq{Req: subvols.Unnoticed(), GFID: fop.RootGFID,
+			Internal: true,
+			Names:    []string{layout.CommitHashXattr}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -56,7 +57,7 @@ func TestRebalanceKeepsTimes(t *testing.T) {
 	if n := migrateAll(t, mover, dir); together < 4 || n < 1 { // the symlinks are left
 		t.Fatalf("only %d files moved together, and %d alone", together, n)
 	}
-	if err := mover.Arrange(ctx, dir); err != nil {
+	if err := mover.finder.Arrange(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	for i, now := range times(t, newDHT(t, subs), all) {
@@ -87,12 +88,12 @@ func TestLookupKeepsTimes(t *testing.T) {
 
 	grow(t, subs, fop.RootGFID, 3)
 	mover := newDHT(t, subs)
-	end, err := mover.BeginMoves(ctx, dir)
+	end, err := mover.finder.BeginMoves(ctx, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer end()
-	if err := mover.FixLayout(ctx, dir); err != nil {
+	if err := mover.tree.FixLayout(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 20 {
@@ -136,14 +137,14 @@ func TestMoverKeepsLaterTime(t *testing.T) {
 	}
 	mknod(0, 200)
 	mover := connect(t, subs, 7)
-	mover.stays[0] = false
+	mover.vol.Stays[0] = false
 	mover.links[1].SetRule(func(op fop.Fop, _ any) faults.Action {
 		if op == fop.OpSetattr {
 			mknod(1, 300)
 		}
 		return faults.Action{}
 	})
-	if err := mover.keepTimes(ctx, unnoticed(), dir); err != nil {
+	if err := mover.tree.KeepTimes(ctx, subvols.Unnoticed(), dir); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := d.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}); err != nil || r.Iatt.Mtime.Sec != 300 {
@@ -249,7 +250,7 @@ func TestLinktoFilesHaveOneTime(t *testing.T) {
 	_, err := d.Link(ctx, &fop.LinkReq{Req: program, GFID: g, Parent: fop.RootGFID,
 		Name: nameOn(d, fop.RootGFID, 1, "l")})
 	must(t, err)
-	linkto, err := subs[1].Lookup(ctx, &fop.LookupReq{Req: unnoticed(), GFID: g})
+	linkto, err := subs[1].Lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), GFID: g})
 	must(t, err)
 	if got := linkto.Iatt.Mtime; got != fop.Unnoticed {
 		t.Errorf("the linkto file's mtime is %v, and a mover's has %v", got, fop.Unnoticed)

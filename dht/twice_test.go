@@ -18,7 +18,7 @@ func TestNameOnTwoSubvolumes(t *testing.T) {
 			subs := newSubs(t, 3)
 			d := newDHT(t, subs)
 			var log bytes.Buffer
-			d.log = slog.New(slog.NewTextHandler(&log, nil))
+			d.vol.Log = slog.New(slog.NewTextHandler(&log, nil))
 			dir := dirs(t, d, fop.RootGFID, "dir")
 			for i := range others {
 				make1(t, d, dir, fmt.Sprint("other", i), fop.NewGFID(), false)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -19,13 +21,13 @@ func isVirtual(name string) bool {
 
 // virtual reads such an xattr: of a file from its subvolume, of a directory from all, joined as GlusterFS does.
 func (d *distribute) virtual(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	c, err := d.where(ctx, &q.Req, q.GFID)
+	c, err := d.finder.Where(ctx, &q.Req, q.GFID)
 	if err != nil {
 		return nil, err
 	}
-	if !c.isDir() {
-		r, err := onFile(ctx, d, &q.Req, q.GFID, func(i int) (*fop.GetxattrReply, error) {
-			return d.subs[i].Getxattr(ctx, q)
+	if !c.IsDir() {
+		r, err := locate.OnFile(ctx, d.finder, &q.Req, q.GFID, func(i int) (*fop.GetxattrReply, error) {
+			return d.vol.Subs[i].Getxattr(ctx, q)
 		})
 		if err != nil || !fop.IsPathinfo(q.Name) {
 			return r, err
@@ -34,10 +36,10 @@ func (d *distribute) virtual(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	}
 	var parts []string
 	why := error(syscall.ENODATA)
-	for _, a := range xlator.Each(len(d.subs), func(i int) (*fop.GetxattrReply, error) {
-		return d.subs[i].Getxattr(ctx, q)
+	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.GetxattrReply, error) {
+		return d.vol.Subs[i].Getxattr(ctx, q)
 	}) {
-		if a.Err == nil && !(fop.IsRealName(q.Name) && hidden(a.Reply.Text())) {
+		if a.Err == nil && !(fop.IsRealName(q.Name) && subvols.Hidden(a.Reply.Text())) {
 			parts = append(parts, a.Reply.Text())
 		} else if a.Err != nil && fop.Errno(why) == syscall.ENODATA && !fop.IsGone(a.Err) {
 			why = a.Err
@@ -51,7 +53,7 @@ func (d *distribute) virtual(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	case q.Name == fop.NodeXattr:
 		return fop.VirtualReply(q.Name, strings.Join(parts, " ")), nil
 	}
-	lay, err := d.layoutOf(ctx, &q.Req, q.GFID)
+	lay, err := d.tree.LayoutOf(ctx, &q.Req, q.GFID)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +66,7 @@ func (d *distribute) virtual(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(lay[a].Start, lay[b].Start) })
 	ranges := ""
 	for _, i := range order {
-		ranges += fmt.Sprintf(" (%s %d %d)", d.names[i], lay[i].Start, lay[i].Stop)
+		ranges += fmt.Sprintf(" (%s %d %d)", d.vol.Names[i], lay[i].Start, lay[i].Stop)
 	}
 	return fop.VirtualReply(q.Name, fmt.Sprintf("((<DISTRIBUTE:%s> %s) (%s-layout%s))", d.name,
 		strings.Join(parts, " "), d.name, ranges)), nil

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -61,7 +62,7 @@ func TestDrainAfterCutRename(t *testing.T) {
 		cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 			name := fmt.Sprint("v-dht-client-", leaving)
 			mover := drainer(t, subs, name)
-			if err := mover.FixLayout(ctx, fop.RootGFID); err != nil {
+			if err := mover.tree.FixLayout(ctx, fop.RootGFID); err != nil {
 				t.Fatal(err)
 			}
 			in, err := mover.Contents(ctx, fop.RootGFID, []string{name})
@@ -75,7 +76,7 @@ func TestDrainAfterCutRename(t *testing.T) {
 					}
 				}
 			}
-			if err := mover.Arrange(ctx, fop.RootGFID); err != nil {
+			if err := mover.finder.Arrange(ctx, fop.RootGFID); err != nil {
 				t.Fatal(err)
 			}
 			seen := look(t, mover, fop.RootGFID, "old", "new")
@@ -83,12 +84,12 @@ func TestDrainAfterCutRename(t *testing.T) {
 				t.Errorf("there is %v", seen)
 			}
 			for g := range maps.Values(seen) {
-				if at, err := mover.dataOf(ctx, new(req()), g); err != nil || at == leaving {
+				if at, err := mover.finder.DataOf(ctx, new(req()), g); err != nil || at == leaving {
 					t.Errorf("%v of %v is on subvolume %d: %v", g, seen, at, err)
 				}
 			}
-			must(t, mover.eachEntry(ctx, new(req()), leaving, fop.RootGFID, func(e *fop.Dirent) {
-				if !e.Iatt.IsDir() && !isLinkto(e) {
+			must(t, mover.vol.EachEntry(ctx, new(req()), leaving, fop.RootGFID, func(e *fop.Dirent) {
+				if !e.Iatt.IsDir() && !subvols.IsLinkto(e) {
 					t.Errorf("%s is left on subvolume %d", e.Name, leaving)
 				}
 			}))
@@ -109,7 +110,7 @@ func TestStuckRenameIsTold(t *testing.T) {
 				return a
 			})
 		}
-		in, err := mover.Contents(ctx, fop.RootGFID, mover.names)
+		in, err := mover.Contents(ctx, fop.RootGFID, mover.vol.Names)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +136,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 func TestCutRenameOfMarkedFile(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
-		m := &migration{d: d, own: unnoticed(), gfid: src, from: from, to: (from + 1) % len(subs)}
+		m := &migration{d: d, own: subvols.Unnoticed(), gfid: src, from: from, to: (from + 1) % len(subs)}
 		if err := m.begin(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -154,9 +155,9 @@ func TestCutRenameOfMarkedFile(t *testing.T) {
 func staleLinkto(t *testing.T, d *distribute, i int) string {
 	t.Helper()
 	name := elsewhere(d, fop.RootGFID, i, "new")
-	if _, err := d.subs[i].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: name,
+	if _, err := d.vol.Subs[i].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: name,
 		GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: syscall.S_ISVTX,
-		Xattrs: []fop.Xattr{d.linktoXattr((i + 1) % len(d.subs))}}); err != nil {
+		Xattrs: []fop.Xattr{d.vol.LinktoXattr((i + 1) % len(d.vol.Subs))}}); err != nil {
 		t.Fatal(err)
 	}
 	return name
@@ -172,7 +173,7 @@ func TestRenameBesideStaleLinkto(t *testing.T) {
 	name := staleLinkto(t, m.distribute, data)
 	m.links[data].SetRule(func(op fop.Fop, _ any) faults.Action {
 		if op == fop.OpRename {
-			subs[data].Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "old"})
+			subs[data].Unlink(ctx, &fop.UnlinkReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "old"})
 		}
 		return faults.Action{}
 	})
@@ -214,9 +215,9 @@ func TestRemovedAfterCutRename(t *testing.T) {
 		if _, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err != nil {
 			t.Fatal(err)
 		}
-		m := &migration{d: d, own: unnoticed(), gfid: src}
-		m.from, _ = d.dataOf(ctx, &m.own, src)
-		if m.to, _ = d.hashedOf(ctx, &m.own, fop.RootGFID, "new"); m.to == m.from {
+		m := &migration{d: d, own: subvols.Unnoticed(), gfid: src}
+		m.from, _ = d.finder.DataOf(ctx, &m.own, src)
+		if m.to, _ = d.tree.HashedOf(ctx, &m.own, fop.RootGFID, "new"); m.to == m.from {
 			return
 		}
 		if err := m.makeName(ctx, fop.Link{Parent: fop.RootGFID, Name: "new"}); err != nil {
@@ -232,22 +233,22 @@ func TestRemovedAfterCutRename(t *testing.T) {
 // keep the name from getting a linkto file (rebalanced replica 3, seed 42660).
 func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	subs := newSubs(t, 3)
-	d, g, own := newDHT(t, subs), fop.NewGFID(), unnoticed()
+	d, g, own := newDHT(t, subs), fop.NewGFID(), subvols.Unnoticed()
 	make1(t, d, fop.RootGFID, "old", g, false)
 	data := holder(t, subs, g)[0]
 	name, hashed := "", data
 	for hashed == data {
 		name += "n"
-		hashed, _ = d.hashedOf(ctx, &own, fop.RootGFID, name)
+		hashed, _ = d.tree.HashedOf(ctx, &own, fop.RootGFID, name)
 	}
 	if err := move1(subs[data], fop.RootGFID, "old", name); err != nil {
 		t.Fatal(err)
 	}
 	standIn := &fop.Iatt{GFID: fop.NewGFID()}
-	make1(t, subs[hashed], fop.RootGFID, hiddenName(g), g, false)
+	make1(t, subs[hashed], fop.RootGFID, subvols.HiddenName(g), g, false)
 	m := &migration{d: d, own: own, gfid: g, from: hashed, to: data}
 	if err := errors.Join(m.begin(ctx),
-		d.makeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn, false)); err != nil {
+		d.vol.MakeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn, false)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -275,25 +276,25 @@ func (u *undecided) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 }
 
 func (u *undecided) decide() {
-	u.Child.Unlink(ctx, &fop.UnlinkReq{Req: unnoticed(), Parent: fop.RootGFID, Name: u.name})
+	u.Child.Unlink(ctx, &fop.UnlinkReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: u.name})
 }
 
 // A rename was cut short when the data got the new name, on one replica. A client sees that, and healing takes it back.
 // The name is the file's all the same (rebalanced replica 3, seed 1000001836).
 func TestCutRenameOnOneReplica(t *testing.T) {
-	subs, own := newSubs(t, 2), unnoticed()
+	subs, own := newSubs(t, 2), subvols.Unnoticed()
 	d := newDHT(t, subs)
 	old, name, g := nameOn(d, fop.RootGFID, 0, "a"), nameOn(d, fop.RootGFID, 1, "b"), fop.NewGFID()
 	make1(t, d, fop.RootGFID, old, g, false)
 	_, linked := subs[0].Link(ctx, &fop.LinkReq{Req: own, GFID: g, Parent: fop.RootGFID, Name: name})
-	led := d.makeLinkto(ctx, &own, 1, 0, fop.RootGFID, name, &fop.Iatt{GFID: g}, true)
+	led := d.vol.MakeLinkto(ctx, &own, 1, 0, fop.RootGFID, name, &fop.Iatt{GFID: g}, true)
 	if err := errors.Join(linked, led); err != nil {
 		t.Fatal(err)
 	}
 
 	set := &undecided{xlator.Pass{Child: subs[0]}, name}
-	q := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: name, Want: lookupWant}
-	if _, err := newDHT(t, []xlator.Xlator{set, subs[1]}).find(ctx, q, operation{}.with(q)); err != nil {
+	q := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: name, Want: subvols.LookupWant}
+	if _, err := newDHT(t, []xlator.Xlator{set, subs[1]}).finder.Find(ctx, q, subvols.Operation{}.With(q)); err != nil {
 		t.Fatal(err)
 	}
 	set.decide()
@@ -308,8 +309,10 @@ func TestCutRenameFailsAgain(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		m := newMortal(t, subs, 8, 1000)
 		data := holder(t, subs, src)[0]
-		subs[data].Mknod(ctx, &fop.MknodReq{Req: unnoticed(), Parent: fop.RootGFID, Name: "new", GFID: fop.NewGFID(),
-			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.linktoXattr((data + 1) % 3)}}) // or EEXIST
+		subs[data].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "new",
+			GFID: fop.NewGFID(),
+			// Or EEXIST.
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{m.vol.LinktoXattr((data + 1) % 3)}})
 		m.links[data].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpRename {
 				a.Err = syscall.EIO
@@ -375,15 +378,15 @@ func TestChmodWhileSubvolumeGoes(t *testing.T) {
 		name := nameOn(first, fop.RootGFID, n-1, "d")
 		dir, behind := dirs(t, first, fop.RootGFID, name), drainer(t, subs, fmt.Sprint("v-dht-client-", n-1))
 		for _, g := range []fop.GFID{fop.RootGFID, dir} {
-			must(t, behind.FixLayout(ctx, g))
-			must(t, behind.Arrange(ctx, g))
+			must(t, behind.tree.FixLayout(ctx, g))
+			must(t, behind.finder.Arrange(ctx, g))
 		}
 		ahead := newDHT(t, subs[:n-1])
 		_, err := ahead.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: dir, Valid: fop.SetMode, Mode: 0o700})
 		must(t, err)
 		for _, d := range []*distribute{behind, ahead} {
 			if mode := attributesOf(t, d, dir).Mode; mode != 0o700 {
-				t.Errorf("with %d of %d subvolumes its mode is %o", len(d.subs), n, mode)
+				t.Errorf("with %d of %d subvolumes its mode is %o", len(d.vol.Subs), n, mode)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package dht
+package subvols
 
 import (
 	"slices"
@@ -15,27 +15,27 @@ import (
 // arrivals has, by subvolume, whether it arrives. That only ever changes to false.
 type arrivals []atomic.Bool
 
-// has reports whether subvolume i arrives.
-func (a arrivals) has(i int) bool { return a[i].Load() }
+// Has reports whether subvolume i arrives.
+func (a arrivals) Has(i int) bool { return a[i].Load() }
 
-// any reports whether some subvolume arrives.
-func (a arrivals) any() bool {
+// Any reports whether some subvolume arrives.
+func (a arrivals) Any() bool {
 	for i := range a {
-		if a.has(i) {
+		if a.Has(i) {
 			return true
 		}
 	}
 	return false
 }
 
-// end notes that subvolume i has an inode besides the root, or a range of the root.
-func (a arrivals) end(i int) {
-	if a.has(i) { // each lookup comes by: most only read
+// End notes that subvolume i has an inode besides the root, or a range of the root.
+func (a arrivals) End(i int) {
+	if a.Has(i) { // each lookup comes by: most only read
 		a[i].Store(false)
 	}
 }
 
-// withCopies returns the subvolumes that are to have a copy of each directory, but for those given.
-func (d *distribute) withCopies(skip ...int) []int {
-	return slices.DeleteFunc(slices.Collect(d.except(skip...)), d.arriving.has)
+// WithCopies returns the subvolumes that are to have a copy of each directory, but for those given.
+func (v *Volume) WithCopies(skip ...int) []int {
+	return slices.DeleteFunc(slices.Collect(v.Except(skip...)), v.Arriving.Has)
 }

@@ -1,4 +1,4 @@
-package dht
+package locate
 
 import (
 	"sync"
@@ -6,8 +6,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// listedAtOnce is how many files of listings are remembered at least, and half of how many at most.
-const listedAtOnce = 1 << 16
+// ListedAtOnce is how many files of listings are remembered at least, and half of how many at most.
+const ListedAtOnce = 1 << 16
 
 // listed remembers which subvolume has the data of files that were listed, and not looked up. The layer above sends
 // Forget only for what it has looked up, so that a context for each would stay for ever. So only the latest files are
@@ -29,17 +29,17 @@ type listedFile struct {
 	sub  int
 }
 
-func (l *listed) remember(g fop.GFID, sub int) {
+func (l *listed) Remember(g fop.GFID, sub int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.young.len() >= listedAtOnce {
+	if l.young.len() >= ListedAtOnce {
 		l.old, l.young = l.young, listedFiles{recent: l.old.recent[:0]}
 	}
 	l.young.recent = append(l.young.recent, listedFile{g, sub})
 }
 
-// take returns the subvolume of a file, and forgets it.
-func (l *listed) take(g fop.GFID) (sub int, ok bool) {
+// Take returns the subvolume of a file, and forgets it.
+func (l *listed) Take(g fop.GFID) (sub int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	sub, ok = l.old.take(g)
@@ -49,7 +49,7 @@ func (l *listed) take(g fop.GFID) (sub int, ok bool) {
 	return sub, ok
 }
 
-func (l *listed) len() int {
+func (l *listed) Len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.young.len() + l.old.len()

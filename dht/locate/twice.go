@@ -1,4 +1,4 @@
-package dht
+package locate
 
 import (
 	"context"
@@ -6,8 +6,30 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
+
+// FilesNamed implements Migrator. A file that is on the move does not count.
+func (f *Finder) FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string) {
+	q := &fop.LookupReq{Req: subvols.OwnRequest(&fop.Req{}), Parent: parent, Name: name,
+		Want: subvols.LookupWant}
+	for i, a := range f.LookupOn(ctx, q) {
+		if a.Err != nil || a.Reply.Iatt.IsDir() {
+			continue
+		}
+		if _, link := f.vol.Linkto(a.Reply); link {
+			continue
+		}
+		if _, arrived := fop.XattrOf(a.Reply.Xattrs, layout.ArrivedXattr); arrived ||
+			IsMigrating(&a.Reply.Iatt, a.Reply.Xattrs) {
+			return nil
+		}
+		subvolumes = append(subvolumes, f.vol.Names[i])
+	}
+	return subvolumes
+}
 
 // Files with one name may be on two subvolumes, if they were put on bricks past the volume. A listing meets that of the
 // earlier subvolume first, while a lookup prefers the hashed one. So a listing that meets a name again notes it, and
@@ -56,10 +78,10 @@ func (t *namesTwice) among(dir fop.GFID, es []fop.Dirent) (places []int) {
 }
 
 // NamesTwice implements Migrator.
-func (d *distribute) NamesTwice(dir fop.GFID) (names []string) {
-	d.twice.mu.Lock()
-	defer d.twice.mu.Unlock()
-	for l := range d.twice.names {
+func (f *Finder) NamesTwice(dir fop.GFID) (names []string) {
+	f.twice.mu.Lock()
+	defer f.twice.mu.Unlock()
+	for l := range f.twice.names {
 		if l.Parent == dir {
 			names = append(names, l.Name)
 		}
@@ -68,18 +90,18 @@ func (d *distribute) NamesTwice(dir fop.GFID) (names []string) {
 	return names
 }
 
-// noteTwice is told a name that a listing or lookup has met twice. Mostly its file has only migrated meanwhile.
-func (d *distribute) noteTwice(ctx context.Context, dir fop.GFID, name string) {
-	if on := d.FilesNamed(ctx, dir, name); len(on) > 1 && d.twice.add(fop.Link{Parent: dir, Name: name}) {
-		d.log.Warn(ErrTwice.Error(), "parent", dir, "name", name, "subvols", on)
+// NoteTwice is told a name that a listing or lookup has met twice. Mostly its file has only migrated meanwhile.
+func (f *Finder) NoteTwice(ctx context.Context, dir fop.GFID, name string) {
+	if on := f.FilesNamed(ctx, dir, name); len(on) > 1 && f.twice.add(fop.Link{Parent: dir, Name: name}) {
+		f.vol.Log.Warn(ErrTwice.Error(), "parent", dir, "name", name, "subvols", on)
 	}
 }
 
-// listAsLookedUp gives entries whose name is on several subvolumes the file that a lookup finds.
-func (d *distribute) listAsLookedUp(ctx context.Context, q *fop.Req, dir fop.GFID, es []fop.Dirent) {
-	for _, k := range d.twice.among(dir, es) {
+// ListAsLookedUp gives entries whose name is on several subvolumes the file that a lookup finds.
+func (f *Finder) ListAsLookedUp(ctx context.Context, q *fop.Req, dir fop.GFID, es []fop.Dirent) {
+	for _, k := range f.twice.among(dir, es) {
 		e := &es[k]
-		r, err := d.find(ctx, &fop.LookupReq{Req: *q, Parent: dir, Name: e.Name}, operation{})
+		r, err := f.Find(ctx, &fop.LookupReq{Req: *q, Parent: dir, Name: e.Name}, subvols.Operation{})
 		if err == nil && r.Iatt.GFID != e.Iatt.GFID {
 			*e = fop.Dirent{Name: e.Name, Off: e.Off, Iatt: fop.Iatt{GFID: r.Iatt.GFID, Type: r.Iatt.Type}}
 		}

@@ -1,4 +1,4 @@
-package dht
+package directory
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -38,7 +39,7 @@ type marks struct {
 func noMarks() marks { return marks{attrs: newest{copy: -1}, xattrs: newest{copy: -1}} }
 
 func (m *marks) add(i int, xs []fop.Xattr) {
-	count, ok := mdsOf(xs)
+	count, ok := MdsOf(xs)
 	if !ok {
 		return
 	}
@@ -62,8 +63,8 @@ func (n *newest) consider(i int, count int32, at fop.Time) {
 	}
 }
 
-// mdsOf returns the value of the mds xattr; ok is false if there is none.
-func mdsOf(xs []fop.Xattr) (count int32, ok bool) {
+// MdsOf returns the value of the mds xattr; ok is false if there is none.
+func MdsOf(xs []fop.Xattr) (count int32, ok bool) {
 	v, ok := fop.XattrOf(xs, layout.MDSXattr)
 	if !ok || len(v) != 4 {
 		return 0, false
@@ -80,41 +81,41 @@ func timeOf(xs []fop.Xattr, name string) fop.Time {
 	return fop.Time{Sec: int64(binary.BigEndian.Uint64(v)), Nsec: binary.BigEndian.Uint32(v[8:])}
 }
 
-// changeCopies changes a directory: first on the copy whose attributes count, or on another one if that is away, and
+// ChangeCopies changes a directory: first on the copy whose attributes count, or on another one if that is away, and
 // then on the others. That one of these fails is no error. timeIn are the xattrs in which the time of such a change is
 // noted.
-func changeCopies[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, c *knownInode, timeIn []string,
+func ChangeCopies[R any](ctx context.Context, t *Tree, q *fop.Req, g fop.GFID, c *subvols.Inode, timeIn []string,
 	do func(i int) (R, error)) (R, error) {
-	r, first, err := onCopy(d, c, do)
+	r, first, err := OnCopy(t, c, do)
 	if err != nil {
 		return r, err
 	}
 	ctx = context.WithoutCancel(ctx)
-	did := changeOthers(ctx, d, first, do)
-	if len(did) == len(d.subs) {
+	did := changeOthers(ctx, t, first, do)
+	if len(did) == len(t.vol.Subs) {
 		return r, nil
 	}
 	// Where a copy is missing, another client may be about to make it, and to even all of them out by what it read
 	// before this change (seed 674 of the rebalanced simulation). So the change is made again when that is over.
-	if unlock, err := whileBusy(func() (func(), error) { return d.lockAttributes(ctx, q, g) }); err == nil {
+	if unlock, err := subvols.WhileBusy(func() (func(), error) { return t.lockAttributes(ctx, q, g) }); err == nil {
 		defer unlock()
 		_, err := do(first)
-		if did = changeOthers(ctx, d, first, do); fop.IsDown(err) { // the others may have been evened out all the same
+		if did = changeOthers(ctx, t, first, do); fop.IsDown(err) { // the others may have been evened out all the same
 			did = did[1:]
 		}
 		if len(did) == 0 {
 			return r, err
 		}
 	}
-	if len(did) == len(d.subs) {
+	if len(did) == len(t.vol.Subs) {
 		return r, nil
 	}
-	return r, d.noteMissed(ctx, q, g, did, timeIn)
+	return r, t.NoteMissed(ctx, q, g, did, timeIn)
 }
 
-// noteMissed notes on the copies in did that the others have missed a change. timeIn is as for changeCopies. An error
+// NoteMissed notes on the copies in did that the others have missed a change. timeIn is as for ChangeCopies. An error
 // means that no client could tell which copy is right.
-func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did []int, timeIn []string) (err error) {
+func (t *Tree) NoteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did []int, timeIn []string) (err error) {
 	now := q.Caller.Time
 	if now == (fop.Time{}) {
 		now = fop.TimeOf(time.Now())
@@ -125,11 +126,12 @@ func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did
 			uint64(now.Sec)), now.Nsec)}
 	}
 	// All that had the change note it: any of them may be away when the others are back.
-	noted := xlator.EachOf(len(d.subs), slices.Values(did), func(i int) (*fop.XattropReply, error) {
-		r, err := d.subs[i].Xattrop(ctx, &fop.XattropReq{Req: ownRequest(q), GFID: g, Op: fop.XattropWrap32,
+	noted := xlator.EachOf(len(t.vol.Subs), slices.Values(did), func(i int) (*fop.XattropReply, error) {
+		r, err := t.vol.Subs[i].Xattrop(ctx, &fop.XattropReq{Req: subvols.OwnRequest(q), GFID: g, Op: fop.XattropWrap32,
 			Deltas: []fop.Xattr{{Name: layout.MDSXattr, Value: []byte{0xff, 0xff, 0xff, 0xff}}}})
 		if err == nil { // if this fails, the count alone tells
-			d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: ownRequest(q), GFID: g, Internal: true, Xattrs: times})
+			t.vol.Subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.OwnRequest(q), GFID: g, Internal: true,
+				Xattrs: times})
 		}
 		return r, err
 	})
@@ -140,7 +142,7 @@ func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did
 			continue
 		}
 		err = noted[i].Err
-		d.log.Error("cannot record that the copies of a directory differ", "gfid", g, "op_errno", fop.Errno(err))
+		t.vol.Log.Error("cannot record that the copies of a directory differ", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	if known {
 		return nil
@@ -149,9 +151,9 @@ func (d *distribute) noteMissed(ctx context.Context, q *fop.Req, g fop.GFID, did
 }
 
 // changeOthers makes a change on all copies but the first, and returns those that have it now: first, then others.
-func changeOthers[R any](ctx context.Context, d *distribute, first int, do func(i int) (R, error)) []int {
-	did, others := []int{first}, d.except(first)
-	got := xlator.EachOf(len(d.subs), others, do)
+func changeOthers[R any](ctx context.Context, t *Tree, first int, do func(i int) (R, error)) []int {
+	did, others := []int{first}, t.vol.Except(first)
+	got := xlator.EachOf(len(t.vol.Subs), others, do)
 	for i := range others {
 		if err := got[i].Err; err == nil || fop.Errno(err) == syscall.ENODATA || fop.Errno(err) == syscall.EEXIST {
 			did = append(did, i)
@@ -163,16 +165,16 @@ func changeOthers[R any](ctx context.Context, d *distribute, first int, do func(
 // lockAttributes lets one client at a time even a directory's copies out. It locks a name that no file has, on all
 // subvolumes that it reaches. One would not do: another client may reach others (seed 922 of the rebalanced
 // simulation).
-func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID) (unlock func(), err error) {
-	var locks []*nameLock
+func (t *Tree) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID) (unlock func(), err error) {
+	var locks []*subvols.NameLock
 	unlock = func() {
 		for _, l := range locks {
-			l.unlock(ctx)
+			l.Unlock(ctx)
 		}
 	}
 	var away error
-	for _, i := range d.inLockOrder() {
-		l, err := d.lockNameToHeal(ctx, q, i, g, hiddenPrefix+"attributes")
+	for _, i := range t.vol.InLockOrder() {
+		l, err := t.vol.LockNameToHeal(ctx, q, i, g, subvols.HiddenPrefix+"attributes")
 		switch {
 		case err == nil:
 			locks = append(locks, l)
@@ -193,28 +195,28 @@ func (d *distribute) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID)
 // become the only one (checkAlike; distributed, seed 100034651).
 var errCopyLeftOut = fmt.Errorf("a subvolume with a copy of the directory did not respond: %w", syscall.ENOTCONN)
 
-// evenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
+// EvenOut makes owner, mode and programs' xattrs of a directory's copies equal. Bare copies get its times, too, and
 // then an empty range. So if that is cut short, the next lookup does it again. It returns errCopyLeftOut if only
 // the copies that answered were made equal.
-func (d *distribute) evenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
-	err := d.tryEvenOut(ctx, q, g)
+func (t *Tree) EvenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	err := t.tryEvenOut(ctx, q, g)
 	if err != nil && !errors.Is(err, errCopyLeftOut) {
-		d.log.Warn("cannot reconcile the attributes of a directory", "gfid", g, "op_errno", fop.Errno(err))
+		t.vol.Log.Warn("cannot reconcile the attributes of a directory", "gfid", g, "op_errno", fop.Errno(err))
 	}
 	return err
 }
 
-func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
-	look := func() (lookups, *merged, error) {
-		got := d.lookupOn(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: lookupWant})
-		m := d.merge(got, -1)
+func (t *Tree) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	look := func() (subvols.Lookups, *merged, error) {
+		got := t.vol.LookupAll(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: subvols.LookupWant})
+		m := t.Merge(got, -1)
 		if m.reply == nil {
 			return nil, nil, syscall.ESTALE
 		}
 		return got, m, nil
 	}
 	// One client does it at a time. Another one that looked before a change would undo it.
-	unlock, err := d.lockAttributes(ctx, q, g)
+	unlock, err := t.lockAttributes(ctx, q, g)
 	if err != nil {
 		return err
 	}
@@ -222,10 +224,10 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 	got, m, err := look()
 	for try := 0; err == nil; try++ {
 		attrs, xattrs := m.right(got, m.marks.attrs), m.right(got, m.marks.xattrs)
-		if err := d.copyXattrs(ctx, q, g, xattrs, m); err != nil {
+		if err := t.copyXattrs(ctx, q, g, xattrs, m); err != nil {
 			return err
 		}
-		if err := d.copyAttributes(ctx, q, g, attrs, m); err != nil {
+		if err := t.copyAttributes(ctx, q, g, attrs, m); err != nil {
 			return err
 		}
 		// Programs change the directory without this lock: was what was copied still right?
@@ -238,9 +240,9 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 			return got[i].Err == nil && got[i].Reply.Iatt.Ctime == before[i].Reply.Iatt.Ctime
 		}
 		if now.right(got, now.marks.attrs) == attrs && now.right(got, now.marks.xattrs) == xattrs && unchanged(attrs) &&
-			unchanged(xattrs) || try == copyTries {
-			d.takeMarksBack(ctx, q, g, m)
-			if err = d.endBare(ctx, q, g, m.bare); err == nil && len(m.down) > 0 {
+			unchanged(xattrs) || try == subvols.CopyTries {
+			t.takeMarksBack(ctx, q, g, m)
+			if err = t.endBare(ctx, q, g, m.bare); err == nil && len(m.Down) > 0 {
 				return errCopyLeftOut
 			}
 			return err
@@ -252,12 +254,13 @@ func (d *distribute) tryEvenOut(ctx context.Context, q *fop.Req, g fop.GFID) err
 
 // endBare gives copies an empty range, unless another client has given them one meanwhile. Without a range they would
 // count as new for ever, and changes of attributes that only they have would be undone.
-func (d *distribute) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare []int) error {
-	own := ownRequest(q)
+func (t *Tree) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare []int) error {
+	own := subvols.OwnRequest(q)
 	own.Caller.Time = fop.Unnoticed
 	empty := layout.Entry{Commit: layout.NoCommit}
 	for _, i := range bare {
-		_, err := d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true, Flags: unix.XATTR_CREATE,
+		_, err := t.vol.Subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
+			Flags:  unix.XATTR_CREATE,
 			Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: empty.Bytes()}}, Frozen: []fop.Link{{Parent: g}}})
 		if err != nil && fop.Errno(err) != syscall.EEXIST {
 			return err
@@ -266,27 +269,27 @@ func (d *distribute) endBare(ctx context.Context, q *fop.Req, g fop.GFID, bare [
 	return nil
 }
 
-// evenOutReturned has a directory looked up if a subvolume has come back since that was done last. Its copy may be
+// EvenOutReturned has a directory looked up if a subvolume has come back since that was done last. Its copy may be
 // behind, and a new file would inherit from it.
-func (d *distribute) evenOutReturned(ctx context.Context, q *fop.Req, g fop.GFID) {
-	if c := d.inodes.get(g); c != nil && c.isDir() && c.ups != d.ups.Load() {
-		d.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: lookupWant})
+func (t *Tree) EvenOutReturned(ctx context.Context, q *fop.Req, g fop.GFID) {
+	if c := t.vol.Inodes.Get(g); c != nil && c.IsDir() && c.Ups != t.vol.Ups.Load() {
+		t.lookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: subvols.LookupWant})
 	}
 }
 
 // copyAttributes gives the copies that are there the owner and mode of copy from, which are in m.
-func (d *distribute) copyAttributes(ctx context.Context, q *fop.Req, g fop.GFID, from int, m *merged) error {
+func (t *Tree) copyAttributes(ctx context.Context, q *fop.Req, g fop.GFID, from int, m *merged) error {
 	a := &m.reply.Iatt
-	own := ownRequest(q)
+	own := subvols.OwnRequest(q)
 	own.Caller.Time = a.Ctime // nothing has changed now
-	for _, r := range xlator.EachOf(len(d.subs), d.except(slices.Concat(m.down, m.missing, []int{from})...),
+	for _, r := range xlator.EachOf(len(t.vol.Subs), t.vol.Except(slices.Concat(m.Down, m.missing, []int{from})...),
 		func(i int) (*fop.InodeReply, error) {
 			set := &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode | fop.SetUID | fop.SetGID, Mode: a.Mode,
 				UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
 			if slices.Contains(m.bare, i) || slices.Contains(m.timeless, i) {
 				set.Valid |= fop.SetAtime | fop.SetMtime
 			}
-			return d.subs[i].Setattr(ctx, set)
+			return t.vol.Subs[i].Setattr(ctx, set)
 		}) {
 		if r.Err != nil {
 			return r.Err
@@ -296,25 +299,26 @@ func (d *distribute) copyAttributes(ctx context.Context, q *fop.Req, g fop.GFID,
 }
 
 // copyXattrs gives the copies that are there the programs' xattrs of copy from, and no others.
-func (d *distribute) copyXattrs(ctx context.Context, q *fop.Req, g fop.GFID, from int, m *merged) error {
-	own := ownRequest(q)
+func (t *Tree) copyXattrs(ctx context.Context, q *fop.Req, g fop.GFID, from int, m *merged) error {
+	own := subvols.OwnRequest(q)
 	own.Caller.Time = m.reply.Iatt.Ctime // nothing has changed now
-	right, err := d.subs[from].Getxattr(ctx, &fop.GetxattrReq{Req: own, GFID: g})
+	right, err := t.vol.Subs[from].Getxattr(ctx, &fop.GetxattrReq{Req: own, GFID: g})
 	if err != nil {
 		return err
 	}
-	keep := slices.DeleteFunc(right.Xattrs, func(x fop.Xattr) bool { return !isProgramXattr(x.Name) })
-	for _, r := range xlator.EachOf(len(d.subs), d.except(slices.Concat(m.down, m.missing, []int{from})...),
+	keep := slices.DeleteFunc(right.Xattrs, func(x fop.Xattr) bool { return !IsProgramXattr(x.Name) })
+	for _, r := range xlator.EachOf(len(t.vol.Subs), t.vol.Except(slices.Concat(m.Down, m.missing, []int{from})...),
 		func(i int) (*fop.InodeReply, error) {
-			has, err := d.subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: own, GFID: g})
+			has, err := t.vol.Subs[i].Getxattr(ctx, &fop.GetxattrReq{Req: own, GFID: g})
 			if err != nil {
 				return nil, err
 			}
 			for _, x := range has.Xattrs {
-				if _, stays := fop.XattrOf(keep, x.Name); stays || !isProgramXattr(x.Name) {
+				if _, stays := fop.XattrOf(keep, x.Name); stays || !IsProgramXattr(x.Name) {
 					continue
 				}
-				_, err := d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{x.Name}})
+				_, err := t.vol.Subs[i].Removexattr(ctx,
+					&fop.RemovexattrReq{Req: own, GFID: g, Names: []string{x.Name}})
 				if err != nil && fop.Errno(err) != syscall.ENODATA {
 					return nil, err
 				}
@@ -322,7 +326,7 @@ func (d *distribute) copyXattrs(ctx context.Context, q *fop.Req, g fop.GFID, fro
 			if len(keep) == 0 {
 				return nil, nil
 			}
-			return d.subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Xattrs: keep})
+			return t.vol.Subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Xattrs: keep})
 		}) {
 		if r.Err != nil {
 			return r.Err
@@ -333,15 +337,15 @@ func (d *distribute) copyXattrs(ctx context.Context, q *fop.Req, g fop.GFID, fro
 
 // takeMarksBack subtracts the marks of m, if all copies are equal now. What was added since stays. One copy keeps the
 // mds xattr: the first that stays, or the work of keepMDS would be undone.
-func (d *distribute) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, m *merged) {
-	if !m.marks.behind || len(m.down)+len(m.missing) > 0 {
+func (t *Tree) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, m *merged) {
+	if !m.marks.behind || len(m.Down)+len(m.missing) > 0 {
 		return
 	}
-	own := ownRequest(q)
+	own := subvols.OwnRequest(q)
 	own.Caller.Time = m.reply.Iatt.Ctime
-	keeper := max(0, slices.IndexFunc(m.marks.on, func(i int) bool { return d.stays[i] }))
+	keeper := max(0, slices.IndexFunc(m.marks.on, func(i int) bool { return t.vol.Stays[i] }))
 	for k, i := range m.marks.on {
-		r, err := d.subs[i].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropWrap32,
+		r, err := t.vol.Subs[i].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropWrap32,
 			Deltas: []fop.Xattr{{Name: layout.MDSXattr, Value: binary.BigEndian.AppendUint32(nil,
 				uint32(-m.marks.counts[k]))}}})
 		if err != nil || len(r.Values) != 1 || !bytes.Equal(r.Values[0].Value, make([]byte, 4)) {
@@ -351,12 +355,29 @@ func (d *distribute) takeMarksBack(ctx context.Context, q *fop.Req, g fop.GFID, 
 		if k != keeper {
 			gone = append(gone, layout.MDSXattr)
 		}
-		d.subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: gone, Internal: true})
+		t.vol.Subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: gone, Internal: true})
 	}
 }
 
-// isProgramXattr reports whether an xattr of a directory was set by a program, and belongs on all copies.
-func isProgramXattr(name string) bool {
+// IsProgramXattr reports whether an xattr of a directory was set by a program, and belongs on all copies.
+func IsProgramXattr(name string) bool {
 	return fop.IsRootsXattr(name) || strings.HasPrefix(name, "user.") ||
 		strings.HasPrefix(name, "system.posix_acl_") || strings.HasPrefix(name, "security.")
+}
+
+var AttrsChanged, XattrsChanged = []string{layout.ChangedXattr}, []string{layout.XattrsChangedXattr}
+
+// OnCopy does a fop on the copy of a directory whose attributes count, or, if that is away, on another one; at says
+// which. A copy may be missing since its subvolume was away when the directory was made. So ENOENT from another copy
+// does not mean that the directory is gone.
+func OnCopy[R any](t *Tree, c *subvols.Inode, do func(i int) (R, error)) (r R, at int, err error) {
+	if r, err = do(c.MDS); !fop.IsDown(err) {
+		return r, c.MDS, err
+	}
+	for i := range t.vol.Except(c.MDS) {
+		if o, e := do(i); !fop.IsDown(e) && !fop.IsGone(e) {
+			return o, i, e
+		}
+	}
+	return r, c.MDS, err
 }

@@ -1,4 +1,4 @@
-package dht
+package subvols
 
 import (
 	"context"
@@ -13,26 +13,26 @@ import (
 // name is lost. No lookup would find the file, although it was synced long ago.
 //
 // So a step is made durable before a step on another subvolume relies on it. What a loss of power leaves is then one of
-// the crash points in doc.go. Steps on one subvolume need nothing, as a brick's journal keeps their order.
+// the crash points in dht/doc.go. Steps on one subvolume need nothing, as a brick's journal keeps their order.
 // TestBlackout in tests/sim takes the power at all moments.
 
-// makeDurable waits until subvolume sub has these inodes on its disks; of a directory also the names. After an error
+// MakeDurable waits until subvolume sub has these inodes on its disks; of a directory also the names. After an error
 // the next step must not be made: the subvolume may just be losing them. With option ensure-durability off it does
 // nothing.
-func (d *distribute) makeDurable(ctx context.Context, q *fop.Req, sub int, inodes ...fop.GFID) error {
-	if !d.ensuresDurability || len(inodes) == 0 {
+func (v *Volume) MakeDurable(ctx context.Context, q *fop.Req, sub int, inodes ...fop.GFID) error {
+	if !v.ensuresDurability || len(inodes) == 0 {
 		return nil
 	}
-	sync := fop.SyncOf(fop.Req{Caller: ownRequest(q).Caller}, slices.Compact(inodes)...)
-	_, err := d.subs[sub].Release(context.WithoutCancel(ctx), sync)
+	sync := fop.SyncOf(fop.Req{Caller: OwnRequest(q).Caller}, slices.Compact(inodes)...)
+	_, err := v.Subs[sub].Release(context.WithoutCancel(ctx), sync)
 	return err
 }
 
-// makeDurableOn is makeDurable on several subvolumes at once.
-func (d *distribute) makeDurableOn(ctx context.Context, q *fop.Req, subs []int, inodes ...fop.GFID) error {
+// MakeDurableOn is MakeDurable on several subvolumes at once.
+func (v *Volume) MakeDurableOn(ctx context.Context, q *fop.Req, subs []int, inodes ...fop.GFID) error {
 	inodes = slices.Compact(inodes)
 	for _, a := range xlator.Each(len(subs), func(k int) (struct{}, error) {
-		return struct{}{}, d.makeDurable(ctx, q, subs[k], inodes...)
+		return struct{}{}, v.MakeDurable(ctx, q, subs[k], inodes...)
 	}) {
 		if a.Err != nil {
 			return a.Err

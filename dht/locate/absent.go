@@ -1,4 +1,4 @@
-package dht
+package locate
 
 import (
 	"sync/atomic"
@@ -31,11 +31,11 @@ func (a *absences) slot(l fop.Link) *atomic.Pointer[absence] {
 	return &a.slots[(layout.Hash(l.Name)+uint32(l.Parent[15]))%uint32(len(a.slots))]
 }
 
-func (a *absences) remember(l fop.Link, hashed int) { a.slot(l).Store(&absence{l, hashed, time.Now()}) }
+func (a *absences) Remember(l fop.Link, hashed int) { a.slot(l).Store(&absence{l, hashed, time.Now()}) }
 
-// forget reports whether the name l is known to be absent, before this client makes it. That is not believed twice: the
+// Forget reports whether the name l is known to be absent, before this client makes it. That is not believed twice: the
 // new file may migrate away, and its name belong here again at once (rebalanced replica 3, seed 82204).
-func (a *absences) forget(l fop.Link, hashed int) (was bool) {
+func (a *absences) Forget(l fop.Link, hashed int) (was bool) {
 	n := a.slot(l).Load()
 	return n != nil && n.at == l && a.slot(l).CompareAndSwap(n, nil) && n.hashed == hashed &&
 		time.Since(n.is) < absentFor

@@ -1,0 +1,240 @@
+// Package directory keeps the copies of each directory, one on every subvolume, consistent: their names, their
+// attributes and their layout. It knows nothing about the files in them.
+package directory
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Tree is a client's access to the directories of a volume. It is safe for concurrent use.
+type Tree struct {
+	// Optimize lets the hashed subvolume alone report a name as missing in an arranged directory (option
+	// lookup-optimize).
+	Optimize bool
+	// IsMover is set before use in a rebalance process; see PassOverDrained.
+	IsMover bool
+	// Seen is set before use. It is called when a lookup has found all copies of a directory in order.
+	Seen     func(context.Context, *fop.Iatt)
+	RootDone atomic.Bool   // the root's layout has been read or written
+	Commit   atomic.Uint32 // the volume's commit hash, from the root's xattr
+
+	vol      *subvols.Volume
+	spread   int  // option directory-layout-spread
+	weighted bool // option weighted-rebalance
+	byGFID   bool // option randomize-hash-range-by-gfid
+}
+
+// New reads the options that concern directories.
+func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
+	t = &Tree{vol: vol}
+	if t.Optimize, err = opts.Bool("lookup-optimize", true); err != nil {
+		return nil, err
+	}
+	if t.weighted, err = opts.Bool("weighted-rebalance", true); err != nil {
+		return nil, err
+	}
+	if t.byGFID, err = opts.Bool("randomize-hash-range-by-gfid", false); err != nil {
+		return nil, err
+	}
+	spread, err := opts.Int("directory-layout-spread", 0)
+	t.spread = int(spread)
+	return t, err
+}
+
+// lookup finds and heals a directory, by name or by GFID. It returns ENOTDIR if it finds only other kinds of inodes.
+func (t *Tree) lookup(ctx context.Context, q *fop.LookupReq, op subvols.Operation) (*fop.LookupReply, error) {
+	hashed, err := -1, error(syscall.ESTALE)
+	if q.Name != "" {
+		lay, e := t.LayoutOf(ctx, &q.Req, q.Parent)
+		if e != nil {
+			return nil, e
+		}
+		hashed, err = lay.Search(t.vol.Munger.Hash(q.Name)), syscall.ENOENT
+	} else if q.GFID == fop.RootGFID {
+		q = &fop.LookupReq{Req: q.Req, GFID: q.GFID, Want: append(slices.Clone(q.Want), layout.CommitHashXattr)}
+	}
+	ups := t.vol.Ups.Load()
+	got := t.vol.LookupAll(ctx, q)
+	t.PassOverDrained(got, hashed)
+	if hashed >= 0 && got[hashed].Err == nil && !got[hashed].Reply.Iatt.IsDir() {
+		return nil, syscall.ENOTDIR
+	}
+	for _, a := range got {
+		switch {
+		case a.Err == nil && a.Reply.Iatt.IsDir():
+			return t.AnswerDirectory(ctx, q, op, hashed, ups, got)
+		case !fop.IsGone(a.Err):
+			err = cmp.Or[error](a.Err, syscall.ENOTDIR)
+		}
+	}
+	return nil, err
+}
+
+// lookupGFID is lookup for a caller that holds no locks.
+func (t *Tree) lookupGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	return t.lookup(ctx, q, subvols.Operation{})
+}
+
+// learn looks a directory up and returns its cache entry. It repeats that if a concurrent Forget drops the entry.
+func (t *Tree) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inode, error) {
+	for range subvols.SettleTries {
+		look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: subvols.LookupWant}
+		if _, err := t.lookupGFID(ctx, look); err != nil {
+			return nil, err
+		}
+		if c := t.vol.Inodes.Get(g); c != nil {
+			return c, nil
+		}
+	}
+	return nil, syscall.ENOTCONN
+}
+
+// HashedDecides reports whether a name that is missing on its hashed subvolume is on no other one.
+//
+// The hashed copy alone does not tell. In GlusterFS's rebalance a copy gets the commit hash when its own files have
+// left, perhaps before others have come. So all ranges that are known must have it.
+func (t *Tree) HashedDecides(lay layout.Layout, hashed int) bool {
+	return t.Optimize && hashed >= 0 && t.hasCommitHash(lay)
+}
+
+// Arranged reports whether that holds for all names of a directory.
+func (t *Tree) Arranged(lay layout.Layout) bool {
+	return lay.Whole() && t.hasCommitHash(lay)
+}
+
+// hasCommitHash reports whether all known ranges of a layout have the volume's commit hash.
+func (t *Tree) hasCommitHash(lay layout.Layout) bool {
+	c := lay.Commit()
+	return c != layout.NoCommit && c == t.Commit.Load()
+}
+
+// Unhealed returns the error of a step that needs a copy or a range of directory g, which its last lookup could not
+// make. ENOTCONN: a subvolume was away. EAGAIN: another client was at work on the directory. Else it is EIO.
+func (t *Tree) Unhealed(g fop.GFID) error {
+	switch c := t.vol.Inodes.Get(g); {
+	case c != nil && fop.IsDown(c.Why):
+		return syscall.ENOTCONN
+	case c != nil && fop.Errno(c.Why) == syscall.EAGAIN:
+		return syscall.EAGAIN
+	}
+	return syscall.EIO
+}
+
+// ArrangedLayout returns a directory's layout if that is known, and the directory is arranged; else nil.
+func (t *Tree) ArrangedLayout(dir fop.GFID) layout.Layout {
+	c := t.vol.Inodes.Get(dir)
+	if c == nil || !c.IsDir() || c.Outdated || !t.Optimize || !t.Arranged(c.Layout) {
+		return nil
+	}
+	return c.Layout
+}
+
+// LayoutOf returns a directory's layout.
+func (t *Tree) LayoutOf(ctx context.Context, q *fop.Req, dir fop.GFID) (layout.Layout, error) {
+	if err := t.vol.Reports.Wait(ctx); err != nil {
+		return nil, err
+	}
+	if c := t.vol.Inodes.Get(dir); c != nil && c.IsDir() && !c.Outdated &&
+		(c.Ups == t.vol.Ups.Load() || c.Layout.Whole()) {
+		return c.Layout, nil
+	}
+	c, err := t.learn(ctx, q, dir)
+	if err != nil {
+		return nil, err
+	}
+	if !c.IsDir() {
+		return nil, syscall.ENOTDIR
+	}
+	return c.Layout, nil
+}
+
+// HashedOf returns a name's hashed subvolume. If the layout has a hole there that cannot be filled: ENOTCONN if a
+// subvolume is down, or another client changes the layout for long; else EIO.
+func (t *Tree) HashedOf(ctx context.Context, q *fop.Req, parent fop.GFID, name string) (int, error) {
+	if t.vol.Single() {
+		return 0, nil
+	}
+	lay, err := t.LayoutOf(ctx, q, parent)
+	if err != nil {
+		return 0, err
+	}
+	hash := t.vol.Munger.Hash(name)
+	if h := lay.Search(hash); h >= 0 {
+		return h, nil
+	}
+	return subvols.WhileBusy(func() (int, error) { return t.fillHole(ctx, q, parent, hash) })
+}
+
+// fillHole has a lookup fill the hole that a directory's layout has at a hash, and returns the subvolume that got it.
+// EAGAIN: another client was at work on the layout.
+func (t *Tree) fillHole(ctx context.Context, q *fop.Req, dir fop.GFID, hash uint32) (int, error) {
+	if !t.vol.AllUp() {
+		return 0, syscall.ENOTCONN
+	}
+	t.Outdate(dir)
+	lay, err := t.LayoutOf(ctx, q, dir)
+	if err != nil {
+		return 0, err
+	}
+	if h := lay.Search(hash); h >= 0 {
+		return h, nil
+	}
+	if !t.vol.AllUp() {
+		return 0, syscall.ENOTCONN
+	}
+	// Another operation has looked at it since.
+	if c := t.vol.Inodes.Get(dir); c == nil || !slices.Equal(c.Layout, lay) {
+		return 0, syscall.EAGAIN
+	}
+	return 0, t.Unhealed(dir)
+}
+
+// readCommit takes the volume's commit hash from the first copy of the root that has one. A subvolume that was added
+// after GlusterFS's last rebalance has none. With 0 in its place, directories would pass for arranged that are not.
+func (t *Tree) readCommit(root subvols.Lookups) {
+	for _, a := range root {
+		if a.Err != nil {
+			continue
+		}
+		v, _ := fop.XattrOf(a.Reply.Xattrs, layout.CommitHashXattr)
+		if n, err := strconv.ParseUint(string(bytes.TrimRight(v, "\x00")), 10, 32); err == nil {
+			t.Commit.Store(uint32(n))
+			return
+		}
+	}
+}
+
+// DoubtLayout is outdate after bricks have refused a name. try is how often the operation was tried before.
+//
+// A mover that died may have left a new layout on some replicas only. If the others are no quorum, names are refused by
+// whichever layout is read. So now and then the replicas are made to agree (tests/sim: TestLayoutOnOneReplica).
+func (t *Tree) DoubtLayout(ctx context.Context, try int, dir fop.GFID) {
+	if try > 0 && try%decideLayoutAfter == 0 { // where it fails, the operation goes on to be refused, and says so
+		xlator.Wind(ctx, t.vol.Subs, xlator.Xlator.State, &fop.StateReq{Req: subvols.Unnoticed(), GFID: dir,
+			Ask: fop.TellDecideAttributes})
+	}
+	t.Outdate(dir)
+}
+
+// decideLayoutAfter is more than ClearAfter: a file's marks are the likelier reason.
+const decideLayoutAfter = 15
+
+// Outdate has a directory's layout read again before it is next used.
+func (t *Tree) Outdate(dir fop.GFID) {
+	if c := t.vol.Inodes.Get(dir); c != nil && c.IsDir() {
+		old := *c
+		old.Outdated = true
+		t.vol.Inodes.Set(dir, &old)
+	}
+}

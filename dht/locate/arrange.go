@@ -1,0 +1,366 @@
+package locate
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A directory is arranged when each of its names, or a linkto file for it, is on the name's hashed subvolume.
+// Directories that gofs makes are so from the start. Others are not: those that were on the bricks before the volume,
+// and those whose layout was changed. A name that is missing on its hashed subvolume may be on another one there. While
+// that is away, no client could tell whether the name is free, and it could not be made.
+//
+// So each such directory is arranged once, while all subvolumes are up. The volume's commit hash in its layout says
+// that it is.
+//
+// Crash point: before the layout is written, nothing says so, and another client does it again. Each part of the layout
+// is written after the last name was put in its place.
+
+const (
+	// arrangePatience is how long a lookup waits for that; then it goes on without.
+	arrangePatience = 200 * time.Millisecond
+	// arrangeAgain is when it is tried again if it failed.
+	arrangeAgain = time.Minute
+	// rearrangeAgain is how often listings may ask for it.
+	rearrangeAgain = 100 * time.Millisecond
+	// ArrangedAtOnce is for how many names a mover has to wait, at most.
+	ArrangedAtOnce = 1000
+)
+
+// arrangeSoon arranges directory a, of which all copies were just seen, unless that failed a moment ago.
+func (f *Finder) arrangeSoon(ctx context.Context, a *fop.Iatt) {
+	c := f.vol.Inodes.Get(a.GFID)
+	if c != nil && c.IsDir() && !f.tree.Arranged(c.Layout) && time.Since(c.Tried) >= arrangeAgain {
+		f.arrangeNow(ctx, a, c)
+	}
+}
+
+// NoteMisplaced arranges a directory again, since a listing has shown a name on another subvolume than its hashed one,
+// and no linkto file for it. The file was put on a brick past the volume. Or it was there before, on too few bricks of
+// its replica set to be seen.
+func (f *Finder) NoteMisplaced(ctx context.Context, g fop.GFID) {
+	c := f.vol.Inodes.Get(g)
+	if c == nil || !c.IsDir() || time.Since(c.Tried) < rearrangeAgain {
+		return
+	}
+	r, err := f.LookupGFID(ctx, &fop.LookupReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g, Want: subvols.LookupWant})
+	if c = f.vol.Inodes.Get(g); err == nil && c != nil {
+		f.arrangeNow(ctx, &r.Iatt, c)
+	}
+}
+
+func (f *Finder) arrangeNow(ctx context.Context, a *fop.Iatt, c *subvols.Inode) {
+	g := a.GFID
+	if !f.tree.Optimize || !c.Layout.Whole() || !f.vol.AllUp() || f.vol.Arriving.Any() {
+		return
+	}
+	tried := *c
+	tried.Tried = time.Now()
+	f.vol.Inodes.Set(g, &tried)
+	done := make(chan struct{})
+	f.vol.Work.Go(func() {
+		defer close(done)
+		if err := f.ArrangeBy(f.vol.Life, g, c.Layout); err != nil && err != errOthers && f.vol.Life.Err() == nil {
+			f.vol.Log.Info("cannot fix the layout of a directory; will retry", "gfid", g, "op_errno", fop.Errno(err))
+		}
+	})
+	wait := time.NewTimer(arrangePatience)
+	defer wait.Stop()
+	select {
+	case <-done:
+	case <-wait.C:
+	case <-ctx.Done():
+	}
+}
+
+// ArrangeDomain is the lock domain of clients that arrange a directory, on the first subvolume. Movers share the lock.
+const ArrangeDomain = "gofs.dht.arrange"
+
+// errOthers: other clients arrange the directory, or move its files.
+var errOthers = errors.New("other clients are modifying the directory")
+
+// LockArrange locks a directory for one client that arranges it, or for movers.
+func (f *Finder) LockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd,
+	typ fop.LkType) (*subvols.InodeLock, error) {
+	return f.vol.LockInode(ctx, 0, subvols.Unnoticed().Caller, g, ArrangeDomain, cmd, typ)
+}
+
+// BeginMoves implements Migrator.
+func (f *Finder) BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error) {
+	if f.vol.Single() {
+		return func() {}, nil
+	}
+	l, err := f.LockArrange(ctx, dir, fop.LockWait, fop.LkRead)
+	if err != nil {
+		return nil, err
+	}
+	return func() { l.Unlock(ctx) }, nil
+}
+
+// ArrangeBy puts all names of a directory in their places, and notes that in the layout.
+//
+// In a large directory that takes minutes. A mover would wait for it, and then need none of the linkto files. So the
+// names are put in place in parts, and the lock is given up after each. A mover may have worked in between. So a last
+// pass lists the directory again, and writes the commit hash under the same lock.
+func (f *Finder) ArrangeBy(ctx context.Context, g fop.GFID, lay layout.Layout) error {
+	tooMany, err := f.arrangeUpTo(ctx, g, lay, ArrangedAtOnce)
+	if tooMany == nil {
+		return err
+	}
+	for part := range slices.Chunk(tooMany, ArrangedAtOnce) {
+		if err := f.arrangePart(ctx, g, lay, part); err != nil {
+			return err
+		}
+	}
+	_, err = f.arrangeUpTo(ctx, g, lay, math.MaxInt)
+	return err
+}
+
+// lockAlone locks a directory for this client to arrange it, or returns errOthers.
+func (f *Finder) lockAlone(ctx context.Context, g fop.GFID) (*subvols.InodeLock, error) {
+	alone, err := f.LockArrange(ctx, g, fop.LockTry, fop.LkWrite)
+	if fop.Errno(err) == syscall.EAGAIN {
+		return nil, errOthers
+	}
+	return alone, err
+}
+
+// arrangePart puts some names of a directory in their places.
+func (f *Finder) arrangePart(ctx context.Context, g fop.GFID, lay layout.Layout, names []string) error {
+	alone, err := f.lockAlone(ctx, g)
+	if err != nil {
+		return err
+	}
+	defer alone.Unlock(ctx)
+	return f.putAllInPlace(ctx, new(subvols.Unnoticed()), g, lay, names)
+}
+
+// arrangeUpTo arranges a directory under one lock. If more than most names are misplaced, it only returns these.
+func (f *Finder) arrangeUpTo(ctx context.Context, g fop.GFID, lay layout.Layout, most int) (tooMany []string,
+	err error) {
+	q := subvols.Unnoticed()
+	alone, err := f.lockAlone(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	defer alone.Unlock(ctx)
+	held := subvols.HeldLocks{&alone.HeldLock}
+	commit := f.tree.Commit.Load()
+	if err := f.vol.DecideNames(ctx, &q, g, ""); err != nil {
+		return nil, err
+	}
+	names, needless, err := f.misplaced(ctx, &q, g, lay)
+	if err != nil {
+		return nil, err
+	} else if len(names) > most {
+		return names, nil
+	}
+	halfMoved, err := f.halfMoved(ctx, &q, g, lay, needless)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.putAllInPlace(ctx, &q, g, lay, append(names, halfMoved...)); err != nil {
+		return nil, err
+	}
+	if err := f.dropNeedless(ctx, &q, held, g, needless); err != nil {
+		return nil, err
+	}
+	return nil, f.tree.NoteArranged(ctx, q, held, g, lay, commit)
+}
+
+// halfMoved returns the names of needless linkto files whose data is not on their hashed subvolume. A rename may have
+// been cut short before the data had the name. Only the needless one may tell of it then (rebalanced, seed 9004385;
+// rebalanced replica 3, seeds 50594 and 72060).
+func (f *Finder) halfMoved(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout,
+	needless []map[string]fop.GFID) (out []string, err error) {
+	ask := make([][]any, len(f.vol.Subs))
+	for _, links := range needless {
+		for _, name := range slices.Sorted(maps.Keys(links)) {
+			at := lay.Search(f.vol.Munger.Hash(name))
+			ask[at] = append(ask[at], &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: subvols.LookupWant})
+		}
+	}
+	for i, qs := range ask {
+		for some := range slices.Chunk(qs, batchMax) {
+			for k, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {
+				name := some[k].(*fop.LookupReq).Name
+				if fop.IsGone(a.Err) {
+					out = append(out, name)
+					continue
+				} else if a.Err != nil {
+					return nil, a.Err
+				}
+				if _, link := f.vol.Linkto(a.Reply.(*fop.LookupReply)); link {
+					out = append(out, name)
+				}
+			}
+		}
+	}
+	return out, nil
+}
+
+// batchMax is how many requests go in one message: wire.MaxBatch bounds them.
+const batchMax = 1000
+
+// dropNeedless removes linkto files from subvolumes that are not the hashed ones of their names. Migrations have left
+// them for programs that were listing the directory (migration.leaveName). What a program is listing now stays, but
+// does not say any more that a rename gives the file that name. Else the name could come back long after it has gone,
+// when it belongs on that subvolume again (seed 24021 of rebalanced replica sets).
+func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.HeldLocks, g fop.GFID,
+	needless []map[string]fop.GFID) error {
+	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (struct{}, error) {
+		if len(needless[i]) == 0 {
+			return struct{}{}, nil
+		}
+		r, err := f.vol.Subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.AskOpen})
+		if err != nil {
+			return struct{}{}, err
+		}
+		var qs []any
+		for _, name := range slices.Sorted(maps.Keys(needless[i])) {
+			link := needless[i][name]
+			if r.Yes {
+				qs = append(qs, &fop.RemovexattrReq{Req: *q, GFID: link, Names: []string{layout.Moving(g, name)},
+					Internal: true})
+				continue
+			}
+			own := *q
+			own.Hash = f.vol.HashOf(name) // the layout may have changed since
+			qs = append(qs, &fop.UnlinkReq{Req: own, Parent: g, Name: name, GFID: link, OnlyLinkto: true})
+		}
+		for some := range slices.Chunk(qs, batchMax) {
+			if err := held.Check(ctx); err != nil { // a mover may be at work, and need them
+				return struct{}{}, err
+			}
+			for _, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {
+				if a.Err != nil && !fop.IsGone(a.Err) && !fop.IsMoved(a.Err) && fop.Errno(a.Err) != syscall.EBUSY {
+					return struct{}{}, a.Err
+				}
+			}
+		}
+		return struct{}{}, nil
+	}) {
+		if a.Err != nil {
+			return a.Err
+		}
+	}
+	return nil
+}
+
+// misplaced lists the names in directory g that their hashed subvolume does not have. needless are linkto files on
+// other subvolumes than that, by subvolume.
+func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout) (out []string,
+	needless []map[string]fop.GFID, err error) {
+	// Of one subvolume: here are linkto files and directories whose hashed subvolume it is, away are names that it has
+	// for another.
+	type names struct{ here, away map[string]fop.GFID }
+	all := make([]names, len(f.vol.Subs))
+	needless = make([]map[string]fop.GFID, len(f.vol.Subs))
+	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (struct{}, error) {
+		n := names{map[string]fop.GFID{}, map[string]fop.GFID{}}
+		needless[i] = map[string]fop.GFID{}
+		err := f.vol.EachEntry(ctx, q, i, g, func(e *fop.Dirent) {
+			link := subvols.IsLinkto(e)
+			switch at := lay.Search(f.vol.Munger.Hash(e.Name)); {
+			case subvols.Hidden(e.Name):
+			case e.Iatt.GFID.IsZero():
+				n.away[e.Name] = e.Iatt.GFID // looking it up gives it one
+			case at != i && link:
+				needless[i][e.Name] = e.Iatt.GFID
+			case at != i:
+				n.away[e.Name] = e.Iatt.GFID
+			case at == i && (link || e.Iatt.IsDir()):
+				n.here[e.Name] = e.Iatt.GFID
+			}
+		})
+		all[i] = n
+		return struct{}{}, err
+	}) {
+		if a.Err != nil {
+			return nil, nil, a.Err
+		}
+	}
+	found := map[string]struct{}{}
+	for _, n := range all {
+		for name, file := range n.away { // the linkto file may be of another file, which had the name before
+			if led, known := all[lay.Search(f.vol.Munger.Hash(name))].here[name]; !known || led != file {
+				found[name] = struct{}{}
+			}
+		}
+	}
+	for name := range found {
+		out = append(out, name)
+	}
+	slices.Sort(out)
+	return out, needless, nil
+}
+
+// putAllInPlace is putInPlace for several names, until one fails.
+func (f *Finder) putAllInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout,
+	names []string) error {
+	for _, name := range names {
+		if err := f.putInPlace(ctx, q, g, lay, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// putInPlace looks a name up on all subvolumes, which puts a linkto file on the hashed one, and checks that it is
+// there.
+func (f *Finder) putInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout, name string) error {
+	look := &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: append(slices.Clone(subvols.LookupWant),
+		layout.Moving(g, name))}
+	hashed := lay.Search(f.vol.Munger.Hash(name))
+	if _, err := UntilSettled(ctx, f, q, nil, func(int) (*fop.LookupReply, error) {
+		return f.findEverywhere(ctx, look, subvols.Operation{}, hashed, nil)
+	}); fop.Errno(err) == syscall.ENOENT {
+		return nil // it was removed
+	} else if err != nil {
+		return err
+	}
+	_, err := f.vol.Subs[hashed].Lookup(ctx, look)
+	return err
+}
+
+// Arrange implements Migrator: it does step 4.
+func (f *Finder) Arrange(ctx context.Context, dir fop.GFID) error {
+	return f.arrangeUnless(ctx, dir, f.tree.Arranged)
+}
+
+// Rearrange implements Migrator.
+func (f *Finder) Rearrange(ctx context.Context, dir fop.GFID) error {
+	return f.arrangeUnless(ctx, dir, func(layout.Layout) bool { return false })
+}
+
+// arrangeUnless does step 4, unless done says of the directory's layout that this is not needed.
+func (f *Finder) arrangeUnless(ctx context.Context, dir fop.GFID, done func(layout.Layout) bool) error {
+	if f.vol.Single() || !f.tree.Optimize {
+		return nil
+	}
+	own := subvols.Unnoticed()
+	if _, err := f.LookupGFID(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}); err != nil {
+		return err
+	}
+	lay, err := f.tree.LayoutOf(ctx, &own, dir)
+	if err != nil || done(lay) {
+		return err
+	}
+	if !lay.Whole() || !f.vol.AllUp() {
+		return syscall.ENOTCONN
+	}
+	if err := f.ArrangeBy(ctx, dir, lay); err != errOthers {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package subvols
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// disks remembers how full the subvolumes are.
+type disks struct {
+	mu    sync.Mutex
+	at    time.Time          // guarded by mu
+	stats []*fop.StatfsReply // guarded by mu; nil: not known
+}
+
+// statfsEvery is how old the numbers used for placing new files may be.
+const statfsEvery = 5 * time.Second
+
+// Room returns recent statfs numbers of each subvolume, nil where not known.
+func (v *Volume) Room(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
+	v.disks.mu.Lock()
+	if time.Since(v.disks.at) < statfsEvery {
+		defer v.disks.mu.Unlock()
+		return v.disks.stats
+	}
+	v.disks.at = time.Now() // one asks, the others use the old numbers
+	v.disks.mu.Unlock()
+	return v.AskRoom(ctx, q)
+}
+
+// AskRoom asks all subvolumes for their statfs numbers.
+func (v *Volume) AskRoom(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
+	stats := make([]*fop.StatfsReply, len(v.Subs))
+	for i, a := range xlator.Each(len(v.Subs), func(i int) (*fop.StatfsReply, error) {
+		return v.Subs[i].Statfs(ctx, &fop.StatfsReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID})
+	}) {
+		if a.Err == nil {
+			stats[i] = a.Reply
+		}
+	}
+	v.disks.mu.Lock()
+	defer v.disks.mu.Unlock()
+	v.disks.stats = stats
+	return stats
+}
+
+// parseMinFree reads option min-free-disk: "10%" or "20GB".
+func parseMinFree(s string) (share float64, size uint64, err error) {
+	if p, ok := strings.CutSuffix(s, "%"); ok {
+		share, err = parsePercent("min-free-disk", p)
+		return share, 0, err
+	}
+	size, ok := xlator.ParseSize(s)
+	if !ok {
+		return 0, 0, fmt.Errorf("option min-free-disk: %q is neither a percentage nor a size", s)
+	}
+	return 0, size, nil
+}
+
+// parsePercent reads a percentage, with or without %, as a share of 1.
+func parsePercent(option, s string) (float64, error) {
+	f, err := strconv.ParseFloat(strings.TrimSpace(strings.TrimSuffix(s, "%")), 64)
+	if err != nil || !(f >= 0 && f <= 100) {
+		return 0, fmt.Errorf("option %s: %q is not a percentage", option, s)
+	}
+	return f / 100, nil
+}
+
+// Full reports whether a subvolume should get no new files.
+func (v *Volume) Full(s *fop.StatfsReply) bool {
+	if s == nil || s.Blocks == 0 {
+		return false
+	}
+	if v.minFreeSize > 0 && s.Bavail*s.Frsize < v.minFreeSize {
+		return true
+	}
+	if v.minFree > 0 && float64(s.Bavail) < v.minFree*float64(s.Blocks) {
+		return true
+	}
+	return s.Files > 0 && float64(s.Favail) < v.minInodes*float64(s.Files)
+}
+
+// FullWith reports whether a subvolume would be full if it had n bytes more. A file that had outgrown it would come
+// back, and soon outgrow it again.
+func (v *Volume) FullWith(s *fop.StatfsReply, n uint64) bool {
+	if s == nil || s.Blocks == 0 {
+		return false
+	}
+	if Available(s) < n {
+		return true
+	}
+	with := *s
+	with.Bavail -= min(with.Bavail, n/max(s.Frsize, 1))
+	return v.Full(&with)
+}
+
+// Place returns where the data of a new file goes: to its hashed subvolume, or to the
+// one with the most room if that is full.
+func (v *Volume) Place(hashed int, stats []*fop.StatfsReply) int {
+	if hashed >= len(stats) || !v.Full(stats[hashed]) {
+		return hashed
+	}
+	best := hashed
+	for i, s := range stats {
+		if s != nil && v.Stays[i] && v.IsUp(i) && !v.Full(s) && (best == hashed ||
+			s.Bavail*s.Frsize > stats[best].Bavail*stats[best].Frsize) {
+			best = i
+		}
+	}
+	return best
+}
+
+// Available is how many bytes a subvolume has room for.
+func Available(s *fop.StatfsReply) uint64 { return s.Bavail * max(s.Frsize, 1) }
+
+// Occupied is how much room a file takes. Holes take none.
+func Occupied(a *fop.Iatt) uint64 { return min(a.Size, a.Blocks*512) }
+
+// Roomiest returns the subvolume with the most room, other than from; -1: none has room for n bytes.
+func (v *Volume) Roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
+	best := -1
+	for i := range v.Except(from) {
+		s := stats[i]
+		if s == nil || !v.Stays[i] || !v.IsUp(i) || s.Files > 0 && s.Favail == 0 || Available(s) < n {
+			continue
+		}
+		if best < 0 || Available(s) > Available(stats[best]) {
+			best = i
+		}
+	}
+	return best
+}

@@ -1,0 +1,266 @@
+// Package subvols is the bottom layer of distribution. It knows a volume's subvolumes, which of them are online and
+// how full they are, and provides the single steps that the other parts combine: locking, syncing, and reading or
+// writing a linkto file. Subvolumes are identified by their index in the volfile.
+package subvols
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Volume is a client's view of the subvolumes. It is safe for concurrent use; its fields are not reassigned after
+// Start.
+type Volume struct {
+	Log    *slog.Logger
+	Subs   []xlator.Xlator
+	Names  []string
+	Munger *layout.Munger
+	// Stays is false for subvolumes that are being added or removed, and so get no new files (option
+	// decommissioned-bricks).
+	Stays    []bool
+	Arriving arrivals // option arriving-subvolumes
+	Inodes   inodeTable
+	Reports  *xlator.FirstReports
+	// Ups counts how often any subvolume came online. What was read at a lower count may be incomplete.
+	Ups atomic.Uint64
+	// Work holds background goroutines. Close cancels Life and waits for them.
+	Work sync.WaitGroup
+	Life context.Context
+	end  context.CancelFunc
+
+	minFree           float64 // option min-free-disk as a fraction
+	minFreeSize       uint64  // the same option in bytes
+	minInodes         float64 // option min-free-inodes as a fraction
+	ensuresDurability bool    // option ensure-durability
+	disks             disks
+	owners            atomic.Uint64   // the last lock owner handed out
+	downs             []atomic.Uint64 // how often each subvolume went offline, which releases its locks
+
+	mu sync.Mutex
+	up []bool // guarded by mu
+}
+
+// New reads the options that concern subvolumes. Call Start before using the result.
+func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, err error) {
+	n := len(subs)
+	if n == 0 {
+		return nil, errors.New("needs at least one subvolume")
+	}
+	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Subs: subs, Arriving: make(arrivals, n),
+		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), downs: make([]atomic.Uint64, n)}
+	v.Inodes.init()
+	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
+	arriving := strings.Fields(opts.Str("arriving-subvolumes", ""))
+	for i, name := range v.Names {
+		v.Stays = append(v.Stays, !slices.Contains(leaving, name))
+		v.Arriving[i].Store(!v.Stays[i] && slices.Contains(arriving, name))
+	}
+	if !slices.Contains(v.Stays, true) {
+		return nil, errors.New("option decommissioned-bricks: no subvolume would be left")
+	}
+	v.Munger, err = layout.NewMunger(opts.Str("extra-hash-regex", ""), opts.Str("rsync-hash-regex", layout.RsyncRegex))
+	if err != nil {
+		return nil, err
+	}
+	if v.ensuresDurability, err = opts.Bool("ensure-durability", true); err != nil {
+		return nil, err
+	}
+	if v.minFree, v.minFreeSize, err = parseMinFree(opts.Str("min-free-disk", "10%")); err != nil {
+		return nil, err
+	}
+	v.minInodes, err = parsePercent("min-free-inodes", opts.Str("min-free-inodes", "5%"))
+	return v, err
+}
+
+// Start watches the subvolumes and passes their events to tell. ChildUp is passed on only for the first subvolume to
+// come online, and ChildDown for the last to go offline.
+func (v *Volume) Start(tell func(xlator.Event)) {
+	v.Life, v.end = context.WithCancel(context.Background())
+	v.Reports = xlator.NewFirstReports(len(v.Subs), func() {})
+	for i, s := range v.Subs {
+		s.Watch(func(e xlator.Event) {
+			if e.Kind != xlator.ChildUp && e.Kind != xlator.ChildDown || v.setUp(i, e.Kind == xlator.ChildUp) {
+				tell(e)
+			}
+		})
+	}
+}
+
+// setUp records a subvolume's state, and reports whether that changed the result of AnyUp.
+func (v *Volume) setUp(i int, up bool) bool {
+	defer v.Reports.Note(i)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	before := slices.Contains(v.up, true)
+	if v.up[i] = up; up {
+		v.Ups.Add(1)
+	} else {
+		v.downs[i].Add(1)
+	}
+	return before != slices.Contains(v.up, true)
+}
+
+// Close ends the background work and closes the subvolumes. It returns the first error.
+func (v *Volume) Close() (err error) {
+	v.Reports.Stop()
+	v.end()
+	v.Work.Wait()
+	for _, s := range v.Subs {
+		err = cmp.Or(err, s.Close())
+	}
+	return err
+}
+
+// LookupAll sends a lookup to all subvolumes in parallel.
+func (v *Volume) LookupAll(ctx context.Context, q *fop.LookupReq) Lookups {
+	return xlator.Each(len(v.Subs), func(i int) (*fop.LookupReply, error) {
+		r, err := v.Subs[i].Lookup(ctx, q)
+		if err == nil && r.Iatt.GFID != fop.RootGFID {
+			v.Arriving.End(i)
+		}
+		return r, err
+	})
+}
+
+// DecideNames has the replicas of each subvolume agree on the names in directory g: what they list is believed.
+// again is fop.StateReq.Again.
+func (v *Volume) DecideNames(ctx context.Context, q *fop.Req, g fop.GFID, again string) error {
+	for _, a := range xlator.Each(len(v.Subs), func(i int) (struct{}, error) {
+		return struct{}{}, v.DecideNamesOn(ctx, q, i, g, again)
+	}) {
+		if a.Err != nil {
+			return a.Err
+		}
+	}
+	return nil
+}
+
+// DecideNamesOn is DecideNames for one subvolume.
+func (v *Volume) DecideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFID, again string) error {
+	_, err := v.Subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.TellDecideNames, Again: again})
+	if fop.Errno(err) == syscall.ENODATA { // there is one copy only
+		return nil
+	}
+	if fop.IsGone(err) && v.Arriving.Has(i) { // it gets no copy of the directory
+		return nil
+	}
+	return err
+}
+
+// EachEntry lists directory g on subvolume i.
+func (v *Volume) EachEntry(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func(e *fop.Dirent)) error {
+	o, err := v.Subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: g})
+	if err != nil {
+		return err
+	}
+	defer o.Dir.Close()
+	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: *q, Size: 64 << 10, Plus: true,
+		Want: []string{layout.LinktoXattr, layout.MigratingXattr}}, func(es []fop.Dirent) error {
+		for k := range es {
+			f(&es[k])
+		}
+		return nil
+	})
+}
+
+// Losses counts how often a subvolume was lost; from 1 on, for one may have been away from the start.
+func (v *Volume) Losses() uint64 {
+	n := uint64(1)
+	for i := range v.downs {
+		n += v.downs[i].Load()
+	}
+	return n
+}
+
+// AnyUp reports whether at least one subvolume is online.
+func (v *Volume) AnyUp() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Contains(v.up, true)
+}
+
+func (v *Volume) IsUp(i int) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.up[i]
+}
+
+func (v *Volume) AllUp() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return !slices.Contains(v.up, false)
+}
+
+// Single reports whether there is nothing to distribute.
+func (v *Volume) Single() bool { return len(v.Subs) == 1 }
+
+// Except yields all subvolumes but those given.
+func (v *Volume) Except(skip ...int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i := range v.Subs {
+			if !slices.Contains(skip, i) && !yield(i) {
+				return
+			}
+		}
+	}
+}
+
+// LookupWant are the xattrs of dht's own that lookups of subvolumes ask for.
+var LookupWant = []string{layout.Xattr, layout.LinktoXattr, layout.MDSXattr, layout.ChangedXattr,
+	layout.XattrsChangedXattr, layout.MigratingXattr, layout.ArrivedXattr}
+
+// Lookups are the subvolumes' answers to a lookup, by subvolume.
+type Lookups = []xlator.Result[*fop.LookupReply]
+
+// dirSize is the size that every directory shows. Those of its copies say nothing.
+const dirSize = 4096
+
+func ShowDir(a *fop.Iatt) { a.Size, a.Blocks = dirSize, 8 }
+
+// OwnRequest is the header of a request of the translator's own, at the caller's time.
+func OwnRequest(q *fop.Req) fop.Req {
+	c := fop.Caller{Role: fop.Translator}
+	if q.Caller != nil {
+		c.Time, c.Granted = q.Caller.Time, q.Caller.Granted
+	}
+	return fop.Req{Caller: &c, Still: q.Still}
+}
+
+// Unnoticed is the header of a request that changes nothing for programs.
+func Unnoticed() fop.Req { return OwnRequest(&fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}) }
+
+// HashOf is the hash for requests about a name to its hashed subvolume, if they do not rely on that one to know all
+// such names. A hidden name may be on any.
+func (v *Volume) HashOf(name string) fop.NameHash {
+	if name == AllNames || Hidden(name) {
+		return fop.NameHash{}
+	}
+	return fop.NameHash{Known: true, Sum: v.Munger.Hash(name), Commit: fop.NoCommit}
+}
+
+// InLockOrder lists the subvolumes in the order in which several names are locked.
+func (v *Volume) InLockOrder() []int {
+	order := make([]int, len(v.Subs))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int {
+		if v.Names[a] < v.Names[b] {
+			return -1
+		}
+		return 1
+	})
+	return order
+}
