@@ -107,9 +107,12 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		f.closeAll()
 		return nil, err
 	}
-	if err := r.checkRefusing(ctx, q.GFID, s.Present, moved); err != nil {
-		f.closeAll()
-		return nil, err
+	if g.Quorum.Met(moved) { // only the copies that refused may know that the others are stale
+		var err error
+		if s, err = r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID, Want: q.Want}, v); err != nil {
+			f.closeAll()
+			return nil, err
+		}
 	}
 	reply, err := r.reader.Answer(ctx, &fop.LookupReq{Req: q.Req, Want: q.Want}, s)
 	if fop.IsDown(err) && moved != 0 {
@@ -127,27 +130,6 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	out := &xlator.OpenReply{File: f}
 	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
 	return out, nil
-}
-
-// checkRefusing returns an error unless a file may be used on the replicas that have opened it. Those in moved have
-// refused, since it has migrated. EREMCHG: one of them has missed no change of the attributes, and is right.
-//
-// Where one brick is a quorum, only these may know that the others are stale. A program would read the old copy of a
-// brick that has missed the migration (rebalanced replica 2, seed 84).
-func (r *replicate) checkRefusing(ctx context.Context, g fop.GFID, opened, moved set) error {
-	if !r.group.Quorum.Met(moved) {
-		return nil
-	}
-	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}, r.group.View())
-	switch {
-	case err != nil:
-		return err
-	case s.Marks.Readable(changelog.Metadata)&moved != 0:
-		return syscall.EREMCHG
-	case s.Marks.Readable(changelog.Data)&opened == 0:
-		return &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}
-	}
-	return nil
 }
 
 func (f *file) closeAll() {

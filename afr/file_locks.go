@@ -129,7 +129,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	if !g.Usable(v.Up) {
 		return nil, replicas.ErrDown
 	}
-	var have, moved set
+	var have set
 	var replies [changelog.MaxReplicas]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
@@ -146,7 +146,6 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 				errs = append(errs, a.Err)
 			}
 		}
-		moved |= saidMoved(answers.Errs())
 		if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 			f.takeBack(ctx, q, &replies)
 			return nil, errs[k]
@@ -160,26 +159,12 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		f.takeBack(ctx, q, &replies)
 		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
-	if err := f.checkHere(ctx, have, moved); err != nil {
-		f.takeBack(ctx, q, &replies)
-		return nil, err
-	}
 	if q.Cmd != fop.LkGet {
 		f.dropOlder(ctx, q, g.All()&^have)
 		f.noteLock(q, have)
 		f.r.locked.add(f)
 	}
 	return reply, nil
-}
-
-// checkHere returns an error if the children in moved are right that the file has left, though those in did have taken
-// a request about its locks. Where one brick is a quorum, that one may have missed the migration. Its lock would not
-// keep out the programs that find the file at its new place.
-func (f *file) checkHere(ctx context.Context, did, moved set) error {
-	if err := f.r.checkRefusing(ctx, f.in.GFID(), did, moved); fop.IsMoved(err) || fop.IsGone(err) {
-		return err
-	}
-	return nil
 }
 
 // unlock gives a lock up on all children at once. Those that are away are told, too: else they would get the lock again
@@ -197,12 +182,9 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if !f.r.group.Quorum.Met(answers.OK()) {
 		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
-	err := f.dropRefused(ctx, answers.OK(), saidMoved(errs), func(c xlator.File) {
+	f.dropRefused(ctx, saidMoved(errs), func(c xlator.File) {
 		c.Lk(context.WithoutCancel(ctx), fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
 	})
-	if err != nil {
-		return nil, err
-	}
 	return answers.Of(answers.OK().Lowest()), nil
 }
 
@@ -225,19 +207,14 @@ func (f *file) tellMissed(missed set, tell func(c xlator.File)) {
 	}
 }
 
-// dropRefused is for locks that the children in did have given up, and those in moved have not, for a mover's mark. If
-// the file stays after all, these would keep other programs out until it is closed. So drop asks each of them again, as
-// gofs itself. Exception: if they are right (checkHere), the layer above gives the locks up after the migration.
-func (f *file) dropRefused(ctx context.Context, did, moved set, drop func(c xlator.File)) error {
-	if err := f.checkHere(ctx, did, moved); err != nil {
-		return err
-	}
-	for i := range moved.Each {
+// dropRefused releases locks on the fenced copies that refused to, after a quorum has released them. Otherwise they
+// would block other applications once the fence is lifted. drop repeats the request as an internal one.
+func (f *file) dropRefused(ctx context.Context, fenced set, drop func(c xlator.File)) {
+	for i := range fenced.Each {
 		if c, err := f.on(ctx, i); err == nil {
 			drop(c)
 		}
 	}
-	return nil
 }
 
 func (f *file) lkOn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
@@ -372,11 +349,8 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	if on != 0 && answers.OK() == 0 {
 		return nil, answers.Worst()
 	}
-	err := f.dropRefused(ctx, answers.OK(), saidMoved(answers.Errs()), func(c xlator.File) {
+	f.dropRefused(ctx, saidMoved(answers.Errs()), func(c xlator.File) {
 		c.Flush(ctx, fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
 	})
-	if fop.IsMoved(err) {
-		return nil, err
-	}
 	return &fop.Empty{}, nil
 }

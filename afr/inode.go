@@ -51,7 +51,10 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 		l, err := r.leases.Begin(ctx, q, in, t.class, f)
 		if err == nil {
 			var held []heldPlace
-			if err = r.reader.CheckLease(l, t.class); err == nil {
+			if err = r.reader.CheckLease(l, t.class); err == nil && q.Binding {
+				err = r.checkBinding(l, t.class)
+			}
+			if err == nil {
 				held, err = r.holdOnce(ctx, q, t.frozen)
 			}
 			if err == nil {
@@ -70,6 +73,18 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 			return none, err
 		}
 	}
+}
+
+// checkBinding returns fop.ErrDegraded if too few good copies take part in l for a change with fop.Req.Binding. If the
+// missing bricks are online, the error asks for a heal.
+func (r *replicate) checkBinding(l *lease.Lease, class changelog.Class) error {
+	switch v := r.group.View(); {
+	case !r.group.Quorum.Divides() || r.group.Quorum.Binds(l.Good(class)&l.Members(v)):
+		return nil
+	case r.group.Quorum.Binds(v.Up):
+		return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: fop.ErrDegraded}
+	}
+	return fop.ErrDegraded
 }
 
 // allowEarly flags what a change has left of an inode: whether the next changes under the lease may be answered before

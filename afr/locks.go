@@ -151,6 +151,10 @@ func (r *replicate) holds(ticket uint64) bool {
 }
 
 func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	up := r.group.View().Up
+	if q.Binding && q.Cmd != fop.LockUnlock && r.group.Usable(up) && !r.group.Quorum.Binds(up) {
+		return nil, fop.ErrDegraded
+	}
 	return r.lockAll(ctx, q.GFID, q.Cmd, xlator.LockOn, func(ctx context.Context, i int,
 		cmd fop.LockCmd) (*fop.LockReply, error) {
 		qq := *q
@@ -180,6 +184,9 @@ func (r *replicate) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 	ok := answers.OK()
 	if ok == 0 || q.Sync && !r.group.Quorum.Met(ok) {
 		return nil, answers.Worst()
+	}
+	if q.Binding && !r.group.Quorum.Binds(ok) {
+		return nil, fop.ErrDegraded
 	}
 	if q.SyncsAll() {
 		if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {

@@ -37,7 +37,7 @@ func insist[R any](ctx context.Context, t *transaction, send sender[R], header f
 	if refusing == 0 || !t.r.group.Quorum.Met(made) {
 		return
 	}
-	if !t.file.IsZero() && t.findStale(ctx, t.file) != nil || made&t.current() == 0 {
+	if made&t.current() == 0 {
 		return
 	}
 	for i, a := range send(ctx, refusing, func(i int) fop.Req { return t.unguarded(header(i)) }).Each {
@@ -71,7 +71,7 @@ func (t *transaction) findStaleMakers(ctx context.Context, makers set, errs []er
 // unguarded returns h as the header of a request that bricks refuse neither for a layout nor for a migration. A new
 // inode keeps its caller: gofs's own requests are exempt from a brick's limits.
 func (t *transaction) unguarded(h fop.Req) fop.Req {
-	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || !t.file.IsZero() {
+	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || t.removesNames || t.links {
 		h.Caller = notProgram(h.Caller)
 	}
 	return h

@@ -105,7 +105,7 @@ func (n *newEntry) withContent() bool { return n.mknod != nil && n.mknod.Copy !=
 func (n *newEntry) prepare(ctx context.Context) error {
 	r, t := n.r, n.t
 	if n.links {
-		t.file = n.gfid
+		t.links = true
 	} else {
 		n.wrong = r.inheritWrongly(ctx, n.at)
 	}

@@ -57,7 +57,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq, once *staleNam
 			return nil, err
 		}
 		t := r.changeNames(held[0])
-		t.removesNames, t.excluded, t.file = true, target.excluded, q.GFID
+		t.removesNames, t.excluded = true, target.excluded
 		if err := t.prepareRemoval(ctx, target); err != nil {
 			return nil, err
 		}
@@ -389,35 +389,7 @@ func (t *transaction) prepareRemoval(ctx context.Context, target unlinkTarget) e
 		about = r.group.All()
 	}
 	t.deferred = cmp.Or(needed, r.shareBlame(ctx, target.file, &s.Marks, about))
-	t.excluded |= r.oldCopiesToKeep(ctx, target, s)
 	return nil
-}
-
-// oldCopiesToKeep returns the copies of a file that have missed its migration, where one brick is a quorum. They must
-// keep their name until the healer comes: with it they are known as removed (read.CheckNotRemoved).
-//
-// Else a program could keep such a copy open, while the good one goes with its blame. It would take writes that no
-// program reads (rebalanced replica 2, seed 925). Other stale copies do go: they would make the directory stale, too.
-func (r *replicate) oldCopiesToKeep(ctx context.Context, target unlinkTarget, s *read.Survey) set {
-	var marked set
-	for i := range s.Present.Each {
-		if s.Replies[i].Iatt.Mode&syscall.S_ISVTX != 0 {
-			marked |= changelog.Of(i)
-		}
-	}
-	stale := s.Marks.Blamed(changelog.Metadata)
-	if target.notLast || !r.group.Quorum.Divides() || !r.group.Quorum.Met(target.holders&marked&^stale) {
-		return 0
-	}
-	if target.holders&stale&marked == 0 {
-		return target.holders & stale
-	}
-	asProgram := r.reader.StatEach(ctx, s.Present, &fop.Caller{}, target.file)
-	if asProgram.OK()&^stale != 0 { // the sticky bit is a program's; an error does not tell that
-		return target.holders & stale &^ marked
-	}
-	// A stale copy may have got the mode, and missed the xattrs without which that is no mark (seed 1000000313).
-	return target.holders & stale &^ saidMoved(asProgram.Errs())
 }
 
 // checkNamesOnStale looks at the children that are stale in the directory, and keep their copy of the file. Healing

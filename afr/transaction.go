@@ -55,8 +55,8 @@ type transaction struct {
 	made fop.GFID
 	// vetoing are replicas whose EEXIST makes mknod fail on all, although the others are a quorum: see outvote.
 	vetoing set
-	// file is the inode that a link or an unlink names, or zero. Bricks refuse these while it migrates: see insist.
-	file fop.GFID
+	// links: the fop gives an existing inode another name.
+	links bool
 
 	// What the steps find out:
 	members set // replicas that take part
@@ -74,7 +74,7 @@ type transaction struct {
 	tied bool
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage
-	// staleInFile are replicas that have missed a change of the attributes of file, or of made. That is found out only
+	// staleInFile are replicas that have missed a change of the attributes of made. That is found out only
 	// after a refusal for a mover (moved.go).
 	staleInFile set
 }
@@ -154,6 +154,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 			err = &fop.HalfDone{Why: err}
 		}
 		return none, err
+	}
+	if q.Binding && !t.r.group.Quorum.Binds(t.stand&t.good) {
+		return none, fop.ErrDegraded
 	}
 	if t.syncs {
 		if err := t.r.leases.SyncBlame(ctx, t.leases[0], t.stand); err != nil {

@@ -307,7 +307,7 @@ func (m *migration) markRequest() *fop.SetxattrReq {
 	if m.modeNoted { // bricks refuse to remove the names already
 		mode, frozen = binary.BigEndian.AppendUint32(nil, m.file.Mode&07777), nil
 	}
-	return &fop.SetxattrReq{Req: m.on(m.from), GFID: m.gfid, Internal: true, Frozen: frozen,
+	return &fop.SetxattrReq{Req: binding(m.on(m.from)), GFID: m.gfid, Internal: true, Frozen: frozen,
 		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: mode}, m.d.vol.LinktoXattr(m.to)}}
 }
 
@@ -317,7 +317,14 @@ func (m *migration) setMode(ctx context.Context, i int, mode uint32) error {
 }
 
 func (m *migration) modeRequest(i int, mode uint32) *fop.SetattrReq {
-	return &fop.SetattrReq{Req: m.on(i), GFID: m.gfid, Valid: fop.SetMode, Mode: mode & 07777}
+	q := &fop.SetattrReq{Req: m.on(i), GFID: m.gfid, Valid: fop.SetMode, Mode: mode & 07777}
+	q.Binding = mode != m.file.Mode && mode&syscall.S_ISGID != 0
+	return q
+}
+
+func binding(q fop.Req) fop.Req {
+	q.Binding = true
+	return q
 }
 
 // undo takes the marks away: the file stays where it is.
@@ -348,7 +355,8 @@ func (m *migration) complete(ctx context.Context, c *fileCopy) error {
 	if err := m.copyAttributes(ctx); err != nil {
 		return err
 	}
-	if _, err := m.d.vol.Subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: m.on(m.to), GFID: m.gfid, Internal: true,
+	if _, err := m.d.vol.Subs[m.to].Setxattr(ctx, &fop.SetxattrReq{Req: binding(m.on(m.to)),
+		GFID: m.gfid, Internal: true,
 		Xattrs: []fop.Xattr{m.d.vol.ArrivedXattr(m.from)}}); err != nil {
 		return err
 	}

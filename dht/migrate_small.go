@@ -204,6 +204,7 @@ func (m *smallMigration) lockFiles(ctx context.Context, i int, domain string) (u
 	return m.lock(ctx, i, func(f *smallFileMigration) (any, fop.ReleaseItem) {
 		q := &fop.InodelkReq{Req: f.own, GFID: f.gfid, Domain: domain, Owner: m.d.vol.NewOwner(),
 			Cmd: fop.LockTry, Type: fop.LkWrite}
+		q.Binding = true
 		return q, fop.ReleaseItem{GFID: f.gfid, Domain: q.Domain, Owner: q.Owner}
 	})
 }

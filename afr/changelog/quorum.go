@@ -46,6 +46,9 @@ func (q Quorum) Divides() bool {
 	return q.N > 1
 }
 
+// Binds reports whether every quorum includes a child in s.
+func (q Quorum) Binds(s Set) bool { return !q.Met(All(q.N) &^ s) }
+
 // ParseQuorum reads options quorum-type and quorum-count of a set of n children. Without a type
 // it is auto for three and more, else none.
 func ParseQuorum(typ, count string, n int) (Quorum, error) {

@@ -3,7 +3,6 @@ package heal
 import (
 	"context"
 	"fmt"
-	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -104,27 +103,6 @@ func (c *copies) isNameless() bool { return c.m.Replied != 0 && c.nameless() == 
 func (h *Healer) needsNameless(c *copies) bool {
 	named := c.m.Replied &^ c.nameless()
 	return h.unheard(c) != 0 && named != 0 && !h.Quorum.Met(named) && h.Quorum.Met(c.m.Replied)
-}
-
-// oldCopies returns the stale copies without a name that must not be healed before they have one. There are such only
-// where one brick is a quorum, and a named copy has missed nothing.
-//
-// Such a copy may be left of a migration, and refuse programs by its marks. Healing would take those away, and may fail
-// at the rest. When the file leaves again, nothing tells that the copy is old (rebalanced replica 2, seed 33849).
-//
-// Exception: a copy without such marks is healed at once. Example: it has missed a write, and the other brick the
-// unlink. It never gets a name, and the blame of it goes with the other copy.
-func (h *Healer) oldCopies(c *copies) (old set) {
-	stale := c.m.Blamed(changelog.Data, changelog.Metadata)
-	if !h.Quorum.Divides() || !h.Quorum.Met(c.m.Replied&^c.nameless()&^stale) {
-		return 0
-	}
-	for i := range (c.nameless() & stale).Each {
-		if a := &c.iatt[i]; a.Type != fop.TypeReg || a.Mode&syscall.S_ISVTX != 0 || !c.m.Pending[i][i].IsZero() {
-			old |= only(i)
-		}
-	}
-	return old
 }
 
 // blamesAny reports whether some copy blames a child in s.

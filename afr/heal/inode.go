@@ -173,12 +173,6 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 		j.out.note(Partly, "bricks connected or disconnected")
 		return nil
 	}
-	if old := j.h.oldCopies(c); old != 0 {
-		l.release(ctx)
-		j.h.markParents(ctx, j.gfid, c, old)
-		j.out.note(Partly, "the directory entry of a stale copy must be healed first")
-		return nil
-	}
 	done, err := j.attributes(ctx, l, c)
 	switch {
 	case err != nil:

@@ -120,7 +120,6 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 				l.good[c] &^= unlinked
 			}
 			t.noteLost(l, answers, gone)
-			t.spareOldCopies(l, named)
 			return nil
 		}
 		// Perhaps another client is just removing the file, or making it.
@@ -154,20 +153,6 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	if l.lost = gone; t.group.Quorum.Met(gone) {
 		l.blamed[changelog.Data], l.blamed[changelog.Metadata] = gone, gone
 		l.contended = true
-	}
-}
-
-// spareOldCopies takes stale copies without a name out of the lease, where one brick is a quorum. named are the others.
-//
-// Such a copy may be left of a migration, and refuse programs by its marks. Changes of the file that has come back
-// would take those away. When the file leaves again, its blame goes, and programs would read the old copy (rebalanced
-// replica 2, seed 21292).
-//
-// Exception: a copy that has all data stays, as it may be the only one. Example: it has missed a chmod, and the other
-// brick a write and the unlink.
-func (t *Table) spareOldCopies(l *Lease, named set) {
-	if good := l.good[changelog.Metadata]; t.group.Quorum.Divides() && t.group.Quorum.Met(named&good) {
-		l.complete &= named | good | l.good[changelog.Data]
 	}
 }
 

@@ -118,7 +118,7 @@ func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.M
 			if lacking, good, _ := r.WithoutName(ctx, link, g); good != 0 && lacking == good {
 				named = true
 			} else if !heal.Parked(link.Name) {
-				return staleIf(r.cameBack(ctx, g, m.Replied, gone))
+				return nil
 			}
 		}
 	}
@@ -147,20 +147,6 @@ func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, er
 		return nil, nil
 	}
 	return known.Links, nil
-}
-
-// cameBack reports whether a child in gone has the inode by now, and blames the copies in old. Its name says nothing
-// about these then. Example: the file has migrated back since that child answered (rebalanced replica 2, seed 21894).
-func (r *Reader) cameBack(ctx context.Context, g fop.GFID, old, gone set) bool {
-	now := r.group.Matrix()
-	for i, a := range replicas.AskFop(ctx, r.group, gone, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g, Want: r.group.Marks}
-	}).Each {
-		if a.Err == nil {
-			r.group.EnterMarks(&now, i, a.Reply.Xattrs)
-		}
-	}
-	return old&^now.Blamed(changelog.Data, changelog.Metadata) == 0
 }
 
 // AwaitRemovers waits for clients that may be removing an inode, which the children in present have and others lack.

@@ -383,11 +383,15 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	begin := time.Now()
 	var firstPiece sync.Once
 	var endLarge func() // nil: the file is not copied in pieces
-	moved, size, err := w.volume.Migrate(ctx, dir, name, func(took time.Duration, bytes uint64) {
+	rest := func(took time.Duration, bytes uint64) {
 		firstPiece.Do(func() { endLarge = w.state.beginLarge() })
 		w.pace.rest(ctx, took, bytes, w.volume.AtWork)
 		w.state.countCopied(bytes)
-	})
+	}
+	moved, size, err := w.volume.Migrate(ctx, dir, name, rest)
+	for errors.Is(err, fop.ErrDegraded) && w.awaitBricks(ctx, path.Join(path.Join(names...), name)) {
+		moved, size, err = w.volume.Migrate(ctx, dir, name, rest)
+	}
 	if endLarge != nil {
 		endLarge()
 	}
@@ -417,4 +421,14 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 		w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
 	}
 	w.pace.awaitResume(ctx) // not between pieces: the file's locks would be kept
+}
+
+// awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
+// status. It returns false if ctx ends.
+func (w *walker) awaitBricks(ctx context.Context, file string) bool {
+	w.state.count(func(p *mgmt.RebalanceProgress) {
+		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
+			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
+	})
+	return sleep(ctx, patience) == nil
 }

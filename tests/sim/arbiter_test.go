@@ -88,26 +88,18 @@ func (s *sim) migrateWithoutFirst(name string) {
 	}
 }
 
-// A file has migrated without brick 0. That brick makes a quorum with the arbiter, or alone in a set of two. A write
-// that comes to it is not lost.
+// A file has migrated without brick 0, which makes a quorum with the arbiter. A write that reaches it is not lost.
 func TestWriteToCopyThatMissedMigration(t *testing.T) {
-	for _, name := range []string{"rebalanced arbiter", "rebalanced replica 2"} {
-		script(t, kind(name), func(s *sim) {
-			c, other := s.connect(0), s.connect(1)
-			defer c.Close()
-			defer other.Close()
-			f := s.openOnFirstSet(c, syscall.O_RDWR)
-			defer f.Close()
-			s.migrateWithoutFirst(f.name)
-			if s.conf.arbiter {
-				c.links[1].hold()
-			}
-			written := f.writeMore()
-			if text, err := s.read(other, f.gfid); written != nil || text != "text and more" {
-				s.t.Errorf("%s: the write: %v; the file has %q, %v", name, written, text, err)
-			}
-		})
-	}
+	script(t, kind("rebalanced arbiter"), func(s *sim) {
+		c, other := s.connect(0), s.connect(1)
+		defer c.Close()
+		defer other.Close()
+		f := s.openOnFirstSet(c, syscall.O_RDWR)
+		defer f.Close()
+		s.migrateWithoutFirst(f.name)
+		c.links[1].hold()
+		s.wantAppended(other, f)
+	})
 }
 
 // A file has migrated, and the disk of one data brick fails at the next append. That comes to the file all the same

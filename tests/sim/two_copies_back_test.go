@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -10,90 +9,12 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // The scripts in this file are about files that have left a set of two, where one brick still has the old copy.
 
 // asMover is the header of a mover's requests.
 func asMover() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
-
-// comeBackBesideOldCopy has a file migrate away while it is open on brick 1, as kept. It comes back to brick 0 only,
-// and has a mover's marks still.
-func (s *sim) comeBackBesideOldCopy(mover *client) (g fop.GFID, kept xlator.File) {
-	p := &earlyProgram{t: s.t, c: mover}
-	g, linkto := s.create(mover, "f", "text"), fop.Xattr{Name: layout.LinktoXattr, Value: []byte("other\x00")}
-	opened, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
-	p.check(opened, err)
-	p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}))
-	s.markAsMover(mover, g, linkto.Name, linkto.Value)
-	p.check(mover.Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "f"}))
-	time.Sleep(time.Minute) // the leases end
-	mover.links[1].hold()
-	p.check(mover.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: g,
-		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{linkto}}))
-	mover.links[1].release()
-	time.Sleep(time.Minute)
-	return g, opened.File
-}
-
-// unmarkAsMover takes away the xattr by which a file that has arrived refuses programs.
-func (s *sim) unmarkAsMover(mover *client, g fop.GFID) {
-	s.t.Helper()
-	if _, err := mover.Removexattr(ctx, &fop.RemovexattrReq{Req: asMover(), GFID: g, Internal: true,
-		Names: []string{layout.LinktoXattr}}); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// A file has migrated away, and brick 1 keeps its old copy open. The file comes back, to brick 0 only. The old copy
-// keeps the marks by which it refuses programs: the blame of it goes when the file leaves again (rebalanced replica 2,
-// seed 21292).
-func TestOldCopyKeepsItsMarks(t *testing.T) {
-	script(t, kind("replica 2"), func(s *sim) {
-		mover := s.connect(0)
-		defer mover.Close()
-		g, kept := s.comeBackBesideOldCopy(mover)
-		defer kept.Close()
-		s.unmarkAsMover(mover, g)
-		if _, err := s.bricks[1].Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
-			t.Errorf("the old copy answers a program with %v", err)
-		}
-	})
-}
-
-// Brick 0 has missed a chmod, and that the file migrated away. Brick 1 says that it lacks the file, and has it again
-// before brick 0 answers. Its name is there then, but brick 0 is not believed (rebalanced replica 2, seed 21894).
-func TestFileComesBackDuringLookup(t *testing.T) {
-	script(t, kind("replica 2"), func(s *sim) {
-		mover, c := s.connect(0), s.connect(1)
-		defer mover.Close()
-		defer c.Close()
-		p := &earlyProgram{t: s.t, c: mover}
-		g := s.create(mover, "f", "text")
-		time.Sleep(time.Minute) // the leases end
-		mover.links[0].hold()
-		p.check(mover.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
-		s.do(mover, "rm f")
-		time.Sleep(time.Minute)
-		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-			if op == fop.OpLookup {
-				a.Late = after(500 * time.Millisecond)
-			}
-			return a
-		})
-		var back sync.WaitGroup
-		back.Go(func() {
-			time.Sleep(100 * time.Millisecond)
-			p.check(mover.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: g,
-				Type: fop.TypeReg, Mode: 0o600}))
-		})
-		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g})
-		if back.Wait(); err == nil && r.Iatt.Mode != 0o600 {
-			t.Errorf("the program sees the old mode %o", r.Iatt.Mode)
-		}
-	})
-}
 
 // Brick 0 misses an unlink, while a client has the lease on the file. That client truncates it afterwards, by a name
 // that its kernel still knows. Brick 0 would do that, and healing bring the file back (rebalanced replica 2, seed
@@ -115,24 +36,6 @@ func TestChangeOfRemovedFileUnderLease(t *testing.T) {
 		if s.healSet(0); s.tree(c) != "" {
 			t.Errorf("after healing there is %q", s.tree(c))
 		}
-	})
-}
-
-// As in TestOldCopyKeepsItsMarks, but a healer comes to the old copy before it has a name (rebalanced replica 2, seed
-// 33849). Once it has one, it is healed.
-func TestOldCopyIsNotHealedWithoutName(t *testing.T) {
-	script(t, kind("replica 2"), func(s *sim) {
-		mover := s.connect(0)
-		defer mover.Close()
-		g, kept := s.comeBackBesideOldCopy(mover)
-		defer kept.Close()
-		s.unmarkAsMover(mover, g)
-		time.Sleep(time.Minute) // the leases end
-		s.confirmer.Inode(ctx, g)
-		if _, err := s.bricks[1].Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); !fop.IsMoved(err) {
-			t.Errorf("the old copy answers a program with %v", err)
-		}
-		s.healSet(0)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -50,34 +51,6 @@ func (s *sim) openOnFirstBrick(c *client) (fop.GFID, xlator.File) {
 		s.t.Fatal(err)
 	}
 	return g, r.File
-}
-
-// Brick 0 has missed the marks of a migration, and keeps the old copy open when its name goes. Writes are refused, so
-// that distribution looks for the file elsewhere (rebalanced replica 2, seeds 636 and 925).
-func TestStaleCopyKeptOpen(t *testing.T) {
-	for _, healed := range []bool{false, true} {
-		script(t, kind("replica 2"), func(s *sim) {
-			c, mover := s.connect(0), s.connect(1)
-			defer c.Close()
-			defer mover.Close()
-			g, f := s.openOnFirstBrick(c)
-			defer f.Close()
-			mover.links[0].hold()
-			if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
-				GFID: g, Valid: fop.SetMode, Mode: syscall.S_ISVTX}); err != nil {
-				t.Fatal(err)
-			}
-			mover.links[0].release()
-			time.Sleep(time.Minute)
-			s.do(mover, "rm f")
-			if time.Sleep(time.Minute); healed {
-				s.confirmer.Inode(ctx, fop.RootGFID)
-			}
-			if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
-				t.Errorf("healed %v: the write: %v", healed, err)
-			}
-		})
-	}
 }
 
 // Brick 0 has missed that a file with two names migrated away, and keeps the old copy open. The healer removes both
@@ -210,7 +183,7 @@ func TestFullBrickLosesRemovedFile(t *testing.T) {
 	})
 }
 
-// As in TestStaleCopyKeptOpen, but brick 0 has no room for the mark by which its old copy would blame itself. The copy
+// Brick 0 has missed an unlink, and has no room for the mark by which its open copy would blame itself. The copy
 // keeps its name while it is open, and goes afterwards (rebalanced replica 2, seeds 12072 and 12701).
 func TestStaleCopyKeptOpenOnFullBrick(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
@@ -466,69 +439,6 @@ func TestLastNameBesideMarksOfMigration(t *testing.T) {
 	})
 }
 
-// Brick 0 was away while a mover marked a file, and has missed nothing of the directory. It changes a name that brick 1
-// refuses to. The program is sent on: the mover knows the names already, and would lose a link or undo an unlink.
-func TestNamesOnCopyThatMissedMarksOnly(t *testing.T) {
-	for _, links := range []bool{true, false} {
-		script(t, kind("replica 2"), func(s *sim) {
-			c, mover := s.connect(0), s.connect(1)
-			defer c.Close()
-			defer mover.Close()
-			g := s.create(c, "f", "text")
-			mover.links[0].hold()
-			time.Sleep(time.Minute) // the leases end
-			s.markAsMover(mover, g, layout.MigratingXattr, []byte{0})
-			time.Sleep(time.Minute)
-			var err error
-			if links {
-				_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "new"})
-			} else {
-				_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"})
-			}
-			names, _ := listAll(c, fop.RootGFID, "", func() {})
-			if !fop.IsMoved(err) || len(names) != 1 {
-				t.Errorf("link %v: %v, want EREMCHG; the names are %v", links, err, names)
-			}
-		})
-	}
-}
-
-// Brick 0 has missed the xattr of a migration, and has got the mode that followed. It would take a program's writes all
-// the same, if its copy had no name any more (rebalanced replica 2, seed 1000000313).
-func TestHalfMarkedCopyKeptOpen(t *testing.T) {
-	t.Run("good brick answers", func(t *testing.T) { keepHalfMarkedCopyOpen(t, nil) })
-	t.Run("good brick fails a stat", func(t *testing.T) { keepHalfMarkedCopyOpen(t, refuse(fop.OpStat)) })
-}
-
-func keepHalfMarkedCopyOpen(t *testing.T, goodBrick faults.Rule) {
-	script(t, kind("replica 2"), func(s *sim) {
-		c, mover, own := s.connect(0), s.connect(1), fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-		defer c.Close()
-		defer mover.Close()
-		g, f := s.openOnFirstBrick(c)
-		defer f.Close()
-		s.whileAway(mover, 0, func() {
-			if _, err := mover.Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
-				Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}},
-					{Name: layout.LinktoXattr, Value: []byte("other\x00")}}}); err != nil {
-				t.Fatal(err)
-			}
-		})
-		if _, err := mover.Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode,
-			Mode: syscall.S_ISVTX}); err != nil {
-			t.Fatal(err)
-		}
-		mover.links[1].misbehave(goodBrick)
-		if _, err := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		if _, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("lost")}); !fop.IsGone(err) {
-			t.Errorf("the write: %v", err)
-		}
-	})
-}
-
 // A program's own sticky bit is no mark of a migration: the file goes from a brick that has missed a chmod, too.
 func TestStickyFileRemovedFromStaleCopy(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
@@ -650,4 +560,56 @@ func TestChmodBesideNotedMode(t *testing.T) {
 			t.Errorf("the mode is %o after a chmod to 600", r.Iatt.Mode)
 		}
 	})
+}
+
+// The mover loses one brick of a set of two at each of its requests in turn. If the file moves at all, neither of its
+// old bricks serves it any more, so either may serve alone. An application that has the file open loses nothing.
+func TestMigrationNeedsBothBricks(t *testing.T) {
+	for _, lost := range []int{0, 3} {
+		for nth, reached := int32(0), true; reached && !t.Failed(); nth++ {
+			script(t, kind("rebalanced replica 2"), func(s *sim) { reached = s.migrateLosingBrick(lost, nth) })
+		}
+	}
+}
+
+// migrateLosingBrick reports whether the mover sent nth requests to the lost brick.
+func (s *sim) migrateLosingBrick(lost int, nth int32) bool {
+	c := s.connect(0)
+	defer c.Close()
+	p := &earlyProgram{t: s.t, c: c}
+	name, g := s.createOnFirstSet(c, "old")
+	f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
+	p.check(f, err)
+	defer f.File.Close()
+	time.Sleep(time.Minute) // the leases end
+	mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
+	m, _ := dht.MigratorOf(mover.volume)
+	p.check(nil, m.FixLayout(ctx, fop.RootGFID))
+	var sent atomic.Int32
+	mover.links[lost].misbehave(func(fop.Fop, any) (a faults.Action) {
+		if sent.Add(1) == nth {
+			time.AfterFunc(0, mover.links[lost].hold)
+			a.Wait = make(chan struct{})
+		}
+		return a
+	})
+	if nth == 0 {
+		mover.links[lost].hold()
+	}
+	moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
+	if mover.Close(); nth == 0 && !errors.Is(err, fop.ErrDegraded) {
+		s.t.Errorf("without brick %d: moved %v, %v", lost, moved, err)
+	}
+	for i, b := range s.bricks[:2] {
+		if _, err := b.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); moved && err == nil {
+			s.t.Errorf("brick %d was lost at request %d, and brick %d still serves the file", lost, nth, i)
+		}
+	}
+	s.overwrite(f.File, "new")
+	other := s.connect(1)
+	defer other.Close()
+	if text, err := s.read(other, g); text != "new" {
+		s.t.Errorf("brick %d was lost at request %d: read %q, %v", lost, nth, text, err)
+	}
+	return sent.Load() >= nth
 }

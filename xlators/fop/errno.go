@@ -3,6 +3,7 @@ package fop
 import (
 	"context"
 	"errors"
+	"fmt"
 	"syscall"
 )
 
@@ -27,6 +28,10 @@ func Errno(err error) syscall.Errno {
 // IsDown reports whether err says that the brick could not be reached (ENOTCONN),
 // as opposed to an answer from it.
 func IsDown(err error) bool { return Errno(err) == syscall.ENOTCONN }
+
+// ErrDegraded is the ENOTCONN of a request with Req.Binding.
+var ErrDegraded = fmt.Errorf("a replica set without quorum needs all of its bricks online and healed for this: %w",
+	syscall.ENOTCONN)
 
 // IsFull reports whether err says that a brick has no room: on its disk (ENOSPC), or within its limit (EDQUOT).
 func IsFull(err error) bool { return Errno(err) == syscall.ENOSPC || Errno(err) == syscall.EDQUOT }

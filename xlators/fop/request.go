@@ -47,6 +47,10 @@ type Req struct {
 	// InOrder is for the requests that an xlator.FileMaker gets together: none may come to a brick before the earlier
 	// ones. It is not sent.
 	InOrder bool
+	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
+	// that. Where bricks may serve alone it takes all of them, and otherwise the request fails with ErrDegraded, after
+	// which a change may still have taken effect. It is not sent.
+	Binding bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.
 	Hash NameHash
 	// Still, if it is set, is asked just before replicas get a change: an error calls it off. A replica set may have to

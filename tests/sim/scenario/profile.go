@@ -54,6 +54,8 @@ func Profiles() []Profile {
 		{Name: "rough", Workload: Concurrent, kinds: all, caches: mixed, rough: true},
 		{Name: "wide", Workload: Concurrent, kinds: distributed(3), caches: mixed, rough: true},
 		{Name: "brittle", Workload: Concurrent, kinds: all, caches: mixed, rough: true, moreFops: true},
+		{Name: "moving", Workload: Concurrent, caches: mixed, rough: true,
+			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return !k.rebalanced })},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
