@@ -47,28 +47,6 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	})
 }
 
-// isScarce answers fop.AskScarce.
-func (r *replicate) isScarce(ctx context.Context, g fop.GFID) bool {
-	answers := r.reader.StatEach(ctx, r.group.View().Up, replicas.Internal, g)
-	have := answers.OK()
-	return have != 0 && !r.group.Quorum.Met(have) && slices.ContainsFunc(answers.Errs(), fop.IsGone)
-}
-
-// healWithNames answers fop.TellHeal.
-func (r *replicate) healWithNames(ctx context.Context, g fop.GFID) (*fop.StateReply, error) {
-	inodes := []fop.GFID{g}
-	for _, at := range xlator.LinksOn(ctx, r, replicas.Internal, g) {
-		inodes = append(inodes, at.Parent)
-	}
-	for _, g := range inodes {
-		_, err := r.reader.Healer.Want(ctx, g, true)
-		if r.leases.Forget(g); err != nil {
-			return nil, err
-		}
-	}
-	return &fop.StateReply{}, nil
-}
-
 // decideNames answers fop.TellDecideNames.
 func (r *replicate) decideNames(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
 	reply, err := r.decide(ctx, q, changelog.Entry)
@@ -245,10 +223,6 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 		return r.decideNames(ctx, q)
 	case fop.TellDecideAttributes:
 		return r.decide(ctx, q, changelog.Metadata)
-	case fop.AskScarce:
-		return &fop.StateReply{Yes: r.isScarce(ctx, q.GFID)}, nil
-	case fop.TellHeal:
-		return r.healWithNames(ctx, q.GFID)
 	case fop.AskAtWork:
 		for _, a := range replicas.Ask(r.group.View().Up, ask).Each {
 			if a.Err == nil && a.Reply.Yes {
@@ -256,7 +230,7 @@ func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply
 			}
 		}
 		return &fop.StateReply{}, nil
-	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen, fop.AskOthersOpen:
+	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen:
 		answers := replicas.Ask(r.group.View().Up, ask)
 		if !r.group.Quorum.Met(answers.OK()) {
 			return nil, answers.Worst()

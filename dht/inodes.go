@@ -144,7 +144,7 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		return &fop.StateReply{Grant: d.askGrant(ctx, q)}, nil
 	case fop.AskLinks:
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.vol.Subs[i].State(ctx, q) })
-	case fop.AskOthersOpen, fop.TellHeal, fop.TellDecideAttributes: // where Inodelk goes
+	case fop.TellDecideAttributes: // where Inodelk goes
 		if d.vol.Single() {
 			return d.vol.Subs[0].State(ctx, q)
 		}
@@ -155,13 +155,6 @@ func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateRepl
 		if !c.IsDir() {
 			return d.vol.Subs[c.Cached].State(ctx, q)
 		}
-	case fop.AskScarce: // no subvolume would own to such a file
-		for _, sub := range d.vol.Subs {
-			if r, err := sub.State(ctx, q); err == nil && r.Yes {
-				return r, nil
-			}
-		}
-		return &fop.StateReply{}, nil
 	case fop.TellDecideNames:
 		if err := d.vol.DecideNames(ctx, &q.Req, q.GFID, q.Again); err != nil {
 			return nil, err

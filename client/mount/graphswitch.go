@@ -2,7 +2,6 @@ package mount
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -19,10 +18,10 @@ import (
 // open, when the volume's definition or options changed.
 //
 // New fops go to the newest generation. Open files move there at once, or at their next fop if that comes first: they
-// are opened by their GFID, with the flags that they had, and take the locks of programs along (locks.go). A file that
-// cannot be opened, since it has no name any more, is copied (nameless.go). Directories move, also while programs list
-// them (opendir.go). A generation is closed when nothing uses it any more: bricks wait for that before new ones join
-// them.
+// are opened by their GFID, with the flags that they had, and take the locks of programs along (locks.go). An unlinked
+// file whose bricks have left the volume, or no longer form a quorum, stays on its old generation until it is closed.
+// Directories move even while programs list them (opendir.go). A generation is closed when nothing uses it any more;
+// new bricks wait for that before they join.
 //
 // Intercepts: everything.
 type graphSwitch struct {
@@ -36,16 +35,12 @@ type graphSwitch struct {
 	older   atomic.Int32    // generations that are still to be emptied so
 	ctx     context.Context // of the moving; ends with Close
 	stop    context.CancelFunc
-	filesMu sync.Mutex
+	filesMu sync.Mutex                      // taken before openFile.mu
 	files   map[fop.GFID]map[*openFile]bool // guarded by filesMu; the open ones
-	copying sync.Mutex                      // held while files without a name are copied; taken before openFile.mu
 	log     *slog.Logger
 	dirs    map[*openDir]bool // guarded by filesMu; the open ones
 
 	replaced sync.Map // the set of *generation that are no longer the newest, and not yet closed
-
-	sweeping sync.WaitGroup // of leftovers; ends with ctx
-	sweepNow chan struct{}  // a listing has met a hidden name
 
 	held        fop.LockTable             // the locks of programs, by the numbers of open files
 	number      atomic.Uint64             // the last open file's
@@ -71,9 +66,7 @@ var _ xlator.Xlator = (*graphSwitch)(nil)
 func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 	s := &graphSwitch{log: log, files: map[fop.GFID]map[*openFile]bool{}, dirs: map[*openDir]bool{}}
 	s.ctx, s.stop = context.WithCancel(context.Background()) // until Close
-	s.sweepNow = make(chan struct{}, 1)
 	s.install(top)
-	s.sweeping.Go(s.keepSweeping)
 	return s
 }
 
@@ -152,7 +145,6 @@ func (s *graphSwitch) moveFiles() {
 	for _, d := range dirs {
 		d.leave()
 	}
-	s.copyNameless(files)
 }
 
 // use returns the newest generation with a reference to it.
@@ -190,48 +182,69 @@ func through[Q, R any](ctx context.Context, s *graphSwitch, f func(xlator.Xlator
 	return f(g.top, ctx, q)
 }
 
+// onInode is through for a fop that may come from an open file, such as fstat or ftruncate. If that file had to stay on
+// an older generation, the fop goes there.
+func onInode[Q, R any](ctx context.Context, s *graphSwitch, gfid fop.GFID,
+	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
+	f := s.unmoved(gfid)
+	if f == nil {
+		return through(ctx, s, do, q)
+	}
+	p := f.use(ctx)
+	defer f.release(p)
+	if f.hasToStay() {
+		return do(p.g.top, ctx, q)
+	}
+	r, err := through(ctx, s, do, q)
+	if fop.IsGone(err) && p.g != s.cur.Load() {
+		return do(p.g.top, ctx, q)
+	}
+	return r, err
+}
+
+// unmoved returns an open file of the inode that is still on an older generation, or nil.
+func (s *graphSwitch) unmoved(gfid fop.GFID) *openFile {
+	if s.older.Load() == 0 {
+		return nil
+	}
+	s.filesMu.Lock()
+	defer s.filesMu.Unlock()
+	for f := range s.files[gfid] {
+		f.mu.Lock()
+		behind := f.at.g != s.cur.Load()
+		f.mu.Unlock()
+		if behind {
+			return f
+		}
+	}
+	return nil
+}
+
 func (s *graphSwitch) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	r, err := through(ctx, s, xlator.Xlator.Lookup, q)
-	if err == nil && isHidden(q.Parent, q.Name, r.Iatt.GFID) {
+	if err == nil && isLeftover(q.Parent, q.Name, r.Iatt.GFID) {
 		return nil, syscall.ENOENT
 	}
 	return r, err
 }
 
 func (s *graphSwitch) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	if isReserved(q.Parent, q.Name) {
-		return nil, syscall.EPERM
-	}
 	return through(ctx, s, xlator.Xlator.Mkdir, q)
 }
 
 func (s *graphSwitch) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	if isReserved(q.Parent, q.Name) {
-		return nil, syscall.EPERM
-	}
 	return through(ctx, s, xlator.Xlator.Mknod, q)
 }
 
 func (s *graphSwitch) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	if isReserved(q.Parent, q.Name) {
-		return nil, syscall.EPERM
-	}
 	return through(ctx, s, xlator.Xlator.Symlink, q)
 }
 
 func (s *graphSwitch) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	if isReserved(q.Parent, q.Name) {
-		return nil, syscall.EPERM
-	}
 	return through(ctx, s, xlator.Xlator.Link, q)
 }
 
 func (s *graphSwitch) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	if isReserved(q.Parent, q.Name) { // it may be hidden
-		if _, err := s.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); err != nil {
-			return nil, err
-		}
-	}
 	return through(ctx, s, xlator.Xlator.Unlink, q)
 }
 
@@ -240,9 +253,6 @@ func (s *graphSwitch) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 }
 
 func (s *graphSwitch) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	if isReserved(q.OldParent, q.OldName) || isReserved(q.NewParent, q.NewName) {
-		return nil, syscall.EPERM
-	}
 	return through(ctx, s, xlator.Xlator.Rename, q)
 }
 
@@ -278,19 +288,11 @@ func (s *graphSwitch) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Ge
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Getxattr, q)
 }
 
-// Setxattr refuses the file's halfMark. With it the file could never move, or would be copied over itself.
 func (s *graphSwitch) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	if _, marks := fop.XattrOf(q.Xattrs, halfMark(q.GFID)); marks {
-		return nil, syscall.EPERM
-	}
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Setxattr, q)
 }
 
-// Removexattr refuses the file's halfMark. Without it other mounts would move to half a copy.
 func (s *graphSwitch) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	if slices.Contains(q.Names, halfMark(q.GFID)) {
-		return nil, syscall.EPERM
-	}
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Removexattr, q)
 }
 
@@ -345,9 +347,6 @@ func (s *graphSwitch) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fo
 }
 
 func (s *graphSwitch) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if isReserved(q.Parent, q.Name) {
-		return nil, syscall.EPERM
-	}
 	g := s.use()
 	r, err := g.top.Create(ctx, q)
 	if err != nil {
@@ -358,22 +357,9 @@ func (s *graphSwitch) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Cre
 	return r, nil
 }
 
-// Open gives ESTALE for half a copy, which has wrong data and would undo writes. A file without a name is opened by the
-// mount's next process (fuse.Bridge.Resume), or by a program through /proc. Other opens need not ask for the mark.
 func (s *graphSwitch) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	f := s.unmoved(q.GFID)
-	if f != nil {
-		defer f.release(f.use(ctx)) // the open and this mount's copy wait for each other
-	}
 	g := s.use()
 	r, err := g.top.Open(ctx, q)
-	if err == nil && (f != nil || !q.ByProgram()) {
-		// With any other error an ordinary file would be lost for good to the mount's next process.
-		if e := checkWhole(ctx, g.top, q.GFID); errors.Is(e, errHalf) || fop.IsDown(e) {
-			r.File.Close()
-			err = e
-		}
-	}
 	if err != nil {
 		g.drop()
 		return nil, err
@@ -404,7 +390,6 @@ func (s *graphSwitch) Watch(f func(xlator.Event)) {
 // Close closes the newest generation and waits for those before it.
 func (s *graphSwitch) Close() error {
 	s.stop()
-	s.sweeping.Wait()
 	s.moving.Wait()
 	s.cur.Load().drop()
 	s.closing.Wait()

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -444,105 +442,5 @@ func TestReplacedBusily(t *testing.T) {
 	s.Close()
 	if n := closed.Load(); n != 201 {
 		t.Errorf("%d graphs of 201 were closed", n)
-	}
-}
-
-// TestNamelessFilesAreCopied replaces the graph by one on another brick, while a program has a file open that has no
-// name. All that it was stays, through each descriptor: what was written, its locks, what is appended since.
-func TestNamelessFilesAreCopied(t *testing.T) {
-	ctx := t.Context()
-	var closed atomic.Int32
-	graph := func() *graphOn { return &graphOn{Pass: xlator.Pass{Child: newBrick(t)}, closed: &closed} }
-	s := newGraphSwitch(graph(), slog.New(slog.DiscardHandler))
-	defer s.Close()
-	f, gfid := create(t, s, "f")
-	write(t, f, "content")
-	if _, err := f.Writev(ctx, &fop.WritevReq{Req: asRoot, Off: 5 << 20, Data: []byte("after a hole")}); err != nil {
-		t.Fatal(err)
-	}
-	log, err := s.Open(ctx, &fop.OpenReq{Req: asRoot, GFID: gfid, Flags: syscall.O_WRONLY | syscall.O_APPEND})
-	if err != nil {
-		t.Fatal(err)
-	}
-	lock := fop.LkReq{Req: asRoot, Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1, End: 10}
-	if _, err := f.Lk(ctx, &lock); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Unlink(ctx, &fop.UnlinkReq{Req: asRoot, Parent: fop.RootGFID, Name: "f"}); err != nil {
-		t.Fatal(err)
-	}
-	s.install(graph())
-	s.moving.Wait()
-	s.closing.Wait()
-	if n := closed.Load(); n != 1 {
-		t.Errorf("%d graphs were closed, want the old one", n)
-	}
-	write(t, log.File, "!")
-	buf := make([]byte, 20)
-	for off, want := range map[int64]string{0: "content\x00", 5 << 20: "after a hole!"} {
-		r, err := f.Readv(ctx, &fop.ReadvReq{Req: asRoot, Off: off, Buf: buf})
-		if err != nil || !strings.HasPrefix(string(buf[:r.N]), want) {
-			t.Errorf("at %d: %q, %v; want %q", off, buf[:r.N], err, want)
-		}
-	}
-	lock.Cmd, lock.Owner = fop.LkGet, 2
-	if r, err := log.File.Lk(ctx, &lock); err != nil || r.Type != fop.LkWrite {
-		t.Errorf("the lock after the move: %+v, %v", r, err)
-	}
-	if a, err := s.Stat(ctx, &fop.StatReq{Req: asRoot, GFID: gfid}); err != nil || a.Iatt.Mode != 0o644 ||
-		a.Iatt.Size != 5<<20+13 || a.Iatt.Nlink != 0 {
-		t.Errorf("the copy is %+v, %v", a, err)
-	}
-	if names := namesInRoot(t, s.cur.Load().top); len(names) != 0 {
-		t.Errorf("the copy has a name: %v", names)
-	}
-	f.Close()
-	log.File.Close()
-}
-
-// slowToCreate is a graph that tells when it has made a file, and answers when it is told to.
-type slowToCreate struct {
-	xlator.Pass
-	made, answer chan struct{}
-}
-
-func (g *slowToCreate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	r, err := g.Pass.Create(ctx, q)
-	close(g.made)
-	<-g.answer
-	return r, err
-}
-
-// TestAttributesOfNamelessFiles: fstat, fchmod and ftruncate name an inode, not an open file. They must not meet a half
-// copy of a file without a name, and have to find the file where no copy can be made.
-func TestAttributesOfNamelessFiles(t *testing.T) {
-	for _, copied := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx := t.Context()
-			s := newGraphSwitch(newBrick(t), slog.New(slog.DiscardHandler))
-			defer s.Close()
-			f, gfid := create(t, s, "f")
-			defer f.Close()
-			write(t, f, "content")
-			if _, err := s.Unlink(ctx, &fop.UnlinkReq{Req: asRoot, Parent: fop.RootGFID, Name: "f"}); err != nil {
-				t.Fatal(err)
-			}
-			if next := (xlator.Pass{Child: newBrick(t)}); copied {
-				slow := &slowToCreate{next, make(chan struct{}), make(chan struct{})}
-				s.install(slow)
-				<-slow.made
-				time.AfterFunc(time.Second, func() { close(slow.answer) })
-			} else {
-				s.install(&graphOn{Pass: next, closed: new(atomic.Int32), gone: gfid})
-			}
-			r, err := s.Truncate(ctx, &fop.TruncateReq{Req: asRoot, GFID: gfid, Size: 3})
-			if err != nil || r.Post.Mode != 0o644 || r.Post.Nlink != 0 {
-				t.Errorf("copied %v: truncate says %+v, %v", copied, r, err)
-			}
-			time.Sleep(time.Minute)
-			if a, err := s.Stat(ctx, &fop.StatReq{Req: asRoot, GFID: gfid}); err != nil || a.Iatt.Size != 3 {
-				t.Errorf("copied %v: then the file is %+v, %v", copied, a, err)
-			}
-		})
 	}
 }

@@ -91,7 +91,7 @@ func (d *openDir) use(ctx context.Context) error {
 	return nil
 }
 
-// list is Readdirp with the hidden names. A directory that was removed since is empty.
+// list is Readdirp including leftovers. A directory that was removed since is empty.
 func (d *openDir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -3,9 +3,7 @@ package mount
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -20,19 +18,12 @@ type openFile struct {
 	gfid   fop.GFID
 	flags  uint32
 	number uint64
-	// unusedCopy: the last copy may have become whole, but the file has not moved there.
-	unusedCopy atomic.Bool
 
-	mu     sync.Mutex
-	at     *handle       // where it is open
-	stays  bool          // it could not move: it has no name (nameless.go)
-	scarce bool          // it stays since too few of its bricks have it (nameless_scarce.go)
-	paused chan struct{} // not nil: it is being copied, and fops wait until the channel is closed
-	moving bool          // it is being opened on another generation
+	mu     sync.Mutex // guards the fields below
+	at     *handle    // where it is open
+	stays  bool       // the newest generation did not have it, so only move tries again, and fops do not
+	moving bool       // it is being opened on another generation
 	closed bool
-	// A copy has failed so often, and is not tried before nextCopy: programs wait for each.
-	failedCopies int
-	nextCopy     time.Time
 }
 
 // handle is a file open on one generation. It closes when the last fop on it is done.
@@ -41,7 +32,7 @@ type handle struct {
 	file xlator.File
 	refs int // guarded by openFile.mu; 1 for being openFile.at
 
-	// current ends when the file has moved on, is paused, or the handle is closed. Both are guarded by openFile.mu.
+	// current ends when the file has moved on or the handle is closed. Both are guarded by openFile.mu.
 	current context.Context
 	leave   context.CancelFunc
 	closed  sync.Once // a move may take a reference again after the program has closed the file
@@ -79,95 +70,74 @@ func (f *openFile) move(ctx context.Context) {
 	closed := f.closed
 	f.mu.Unlock()
 	if !closed {
-		f.release(f.use(ctx))
+		f.release(f.follow(ctx, true))
 	}
 }
 
-// use returns where the file is open, after moving it to the newest generation.
-func (f *openFile) use(ctx context.Context) *handle {
+// use returns where the file is open, with a reference, after moving it to the newest generation if it can.
+func (f *openFile) use(ctx context.Context) *handle { return f.follow(ctx, false) }
+
+// follow implements use. With retry, it also tries to move a file that the newest generation did not have before.
+func (f *openFile) follow(ctx context.Context, retry bool) *handle {
 	f.mu.Lock()
-	for f.paused != nil {
-		over := f.paused
+	p := f.at
+	p.refs++
+	if f.stays && !retry || f.moving || p.g == f.s.cur.Load() {
 		f.mu.Unlock()
-		<-over
-		f.mu.Lock()
-	}
-	if f.stays || f.moving || f.at.g == f.s.cur.Load() {
-		defer f.mu.Unlock()
-		f.at.refs++
-		return f.at
+		return p
 	}
 	f.moving = true // other fops go on where the file is
-	old := f.at.g
-	old.refs.Add(1)
-	defer old.drop()
 	f.mu.Unlock()
+	defer f.release(p)
 
 	g := f.s.use()
-	file, err := f.reopen(ctx, g.top)
-	if err != nil {
-		scarce := isScarceOn(ctx, g.top, f.gfid) && hasNoName(ctx, old.top, f.gfid)
+	file, err := f.openOn(ctx, g.top)
+	if err == nil {
+		defer f.release(f.moveTo(ctx, newHandle(g, file)))
+	} else {
 		g.drop()
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.moving, f.stays, f.scarce = false, scarce || fop.IsGone(err), scarce // anything else may pass
-		f.at.refs++
-		return f.at
 	}
-	left, _ := moveTo(ctx, []*openFile{f}, []*handle{newHandle(g, file)}) // if it fails, the next fop tries again
+	stays := fop.IsGone(err) || err != nil && f.isUnlinked(ctx, p.g) // any other failure may be temporary
 	f.mu.Lock()
-	f.moving = false
+	defer f.mu.Unlock()
+	if stays && !f.stays {
+		f.s.log.Warn("a deleted file that is still open keeps this mount on the old brick list until it is closed",
+			"gfid", f.gfid)
+	}
+	f.moving, f.stays = false, stays
 	f.at.refs++
-	p := f.at
-	f.mu.Unlock()
-	f.release(left[0])
-	return p
+	return f.at
 }
 
-// moveTo has files of one inode used on another generation, where they were opened as now, with all their locks. If a
-// lock cannot be taken there, none moves. It returns for each file the handle that is not needed any more.
-func moveTo(ctx context.Context, files []*openFile, now []*handle) (left []*handle, err error) {
-	changing := files[0].s.changing(files[0].gfid)
+func (f *openFile) isUnlinked(ctx context.Context, on *generation) bool {
+	r, err := on.top.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid})
+	return err == nil && r.Iatt.Nlink == 0
+}
+
+func (f *openFile) hasToStay() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.stays && !f.closed
+}
+
+// moveTo switches the file to the handle now, together with its locks. If a lock cannot be taken there, or the file has
+// been closed, it does not move. moveTo returns the handle that is no longer needed.
+func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
+	changing := f.s.changing(f.gfid)
 	changing.Lock()
 	defer changing.Unlock()
-	for i, f := range files {
-		if err := f.takeLocks(ctx, now[i]); err != nil {
-			for _, f := range files[:i+1] {
-				f.takeLocks(ctx, f.at) // else those that were taken would go with the new handles
-			}
-			return now, err
-		}
+	if err := f.takeLocks(ctx, now); err != nil {
+		f.takeLocks(ctx, f.at) // otherwise closing now would release those that it did get
+		return now
 	}
-	for i, f := range files {
-		left = append(left, f.replace(now[i]))
-	}
-	return left, nil
-}
-
-// replace has the file used through now, and returns the handle that it had. A file that has been closed returns now.
-func (f *openFile) replace(now *handle) (left *handle) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
 		return now
 	}
-	left, f.at, f.stays, f.scarce = f.at, now, false, false
-	f.unusedCopy.Store(false)
+	left, f.at = f.at, now
 	left.leave()
 	return left
-}
-
-// reopen opens the file on another graph. errHalf: that has only half a copy of it.
-func (f *openFile) reopen(ctx context.Context, top xlator.Xlator) (xlator.File, error) {
-	file, err := f.openOn(ctx, top)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkWhole(ctx, top, f.gfid); err != nil {
-		file.Close()
-		return nil, err
-	}
-	return file, nil
 }
 
 // openOn opens the inode on another graph. If the volume has become read-only, what was

@@ -1,15 +1,12 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -144,78 +141,6 @@ func TestNamelessFilesStay(t *testing.T) {
 			if err != nil || rerr != io.EOF || serr != nil || string(got[:n]) != "before, after" ||
 				st.Size() != int64(n) {
 				t.Errorf("file %d has %q; write: %v, read: %v, stat: %v, %v", i, got[:n], err, rerr, st, serr)
-			}
-		}
-	}
-}
-
-// TestSharedNamelessFilesStay removes drained bricks while two mounts write to the same removed files. Both see all
-// of it afterwards, and so does a third one that has them open for reading.
-func TestSharedNamelessFilesStay(t *testing.T) {
-	t.Parallel()
-	for _, lay := range []layout{twoArbiters, plain3} {
-		c := start(t, lay)
-		mounts := []*mounted{c.mount(""), c.mount("")}
-		var files [2][]*os.File
-		for i := range 10 {
-			for k, m := range mounts {
-				f, err := os.OpenFile(m.path(fmt.Sprint("f", i)), os.O_CREATE|os.O_RDWR, 0o644)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer f.Close()
-				files[k] = append(files[k], f)
-			}
-		}
-		reader, read := c.mount(""), []*os.File{}
-		for i := range files[0] {
-			f, err := os.Open(reader.path(fmt.Sprint("f", i)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer f.Close()
-			read = append(read, f)
-		}
-		c.sh("rm %s/f*", mounts[0].dir)
-		pid := c.pid(0)
-		remove := func(what string) string {
-			return c.must(slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:lay.set],
-				[]string{what})...)
-		}
-		remove("start")
-		c.waitFor(2*time.Minute, func() error { return ended(remove("status")) })
-		const apart = 1 << 20 // each mount has its own part of a file
-		var writers sync.WaitGroup
-		var written [2]int
-		var over atomic.Bool
-		stop := func() { over.Store(true); writers.Wait() }
-		defer stop()
-		for k := range mounts {
-			writers.Go(func() {
-				for ; !over.Load() && !t.Failed() && written[k] < apart; written[k]++ {
-					for _, f := range files[k] {
-						if _, err := f.WriteAt([]byte("x"), int64(k*apart+written[k])); err != nil {
-							t.Error(err)
-						}
-					}
-				}
-			})
-		}
-		remove("commit")
-		c.waitFor(time.Minute, func() error {
-			if syscall.Kill(pid, 0) == nil {
-				return errors.New("the brick that was removed still runs")
-			}
-			return nil
-		})
-		stop()
-		for i, f := range slices.Concat(files[0], files[1], read) {
-			if err := syscall.Flock(int(f.Fd()), syscall.LOCK_SH); err != nil { // the kernel drops old pages
-				t.Error(err)
-			}
-			got, err := io.ReadAll(f)
-			if n := bytes.Count(got, []byte("x")); err != nil || n != written[0]+written[1] {
-				t.Errorf("descriptor %d reads %d of the %v bytes that were written, %v", i, n, written, err)
 			}
 		}
 	}

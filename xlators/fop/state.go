@@ -83,14 +83,6 @@ const (
 	// TellEndEarly ends this graph's own early answers for good. It is answered when the bricks have all that was
 	// answered so. Bricks are not told this.
 	TellEndEarly
-	// AskOthersOpen: does another mount have the file open, and hold no inodelk of it in Domain? → Yes
-	AskOthersOpen
-	// TellHeal has the file healed, and the directories with its names. It is answered when that has been tried. Bricks
-	// refuse this.
-	TellHeal
-	// AskScarce: do some bricks of a replica set have the inode, but no quorum, while others lack it? → Yes. Bricks
-	// refuse this.
-	AskScarce
 	// AskTombstone: was it removed here while it blamed some brick? → Yes. The question is for bricks that lack it.
 	AskTombstone
 	// TellDropTombstone has the brick forget that removal.

@@ -21,7 +21,6 @@ type owner struct {
 type lock struct {
 	domain     string
 	owner      owner
-	mount      program // of an inodelk: see mountOf
 	typ        fop.LkType
 	entry      bool
 	name       string // entry: "" is all names

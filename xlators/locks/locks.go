@@ -11,7 +11,7 @@
 //   - Create may carry a Lock;
 //   - Release undoes marks and unlocks many inodes in one message.
 //
-// Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks, fop.TellLocksMigrate and fop.AskOthersOpen,
+// Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks and fop.TellLocksMigrate,
 // Inodelk, Entrylk, Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
@@ -49,7 +49,6 @@ type locks struct {
 type shard struct {
 	mu     sync.Mutex
 	inodes map[fop.GFID]*inode // guarded by mu, with everything below it
-	open   map[opener]int      // guarded by mu; how often
 }
 
 // An inode has at least one lock or waiter, or it is not in the map.
@@ -72,7 +71,6 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	l := &locks{Pass: xlator.Pass{Child: subvols[0]}}
 	for i := range l.shards {
 		l.shards[i].inodes = map[fop.GFID]*inode{}
-		l.shards[i].open = map[opener]int{}
 	}
 	return l, nil
 }
@@ -113,7 +111,7 @@ func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 		}
 		return nil, err
 	}
-	r.File = l.newFile(&q.Req, q.GFID, r.File)
+	r.File = &file{PassFile: xlator.PassFile{Child: r.File}, l: l, gfid: q.GFID}
 	return r, nil
 }
 
@@ -137,7 +135,7 @@ func (l *locks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	if err != nil {
 		return nil, err
 	}
-	r.File = l.newFile(&q.Req, q.GFID, r.File)
+	r.File = &file{PassFile: xlator.PassFile{Child: r.File}, l: l, gfid: q.GFID}
 	return r, nil
 }
 
@@ -147,8 +145,6 @@ func (l *locks) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, er
 	case fop.AskLocked:
 	case fop.AskProgramLocks, fop.TellLocksMigrate:
 		return l.programLocks(q), nil
-	case fop.AskOthersOpen:
-		return &fop.StateReply{Yes: l.othersOpen(q)}, nil
 	default:
 		return l.Child.State(ctx, q)
 	}
@@ -191,8 +187,7 @@ func (l *locks) programLocks(q *fop.StateReq) *fop.StateReply {
 
 // Inodelk locks a byte range.
 func (l *locks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
-	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: q.Type, start: q.Start, end: infinity,
-		mount: mountOf(&q.Req)}
+	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: q.Type, start: q.Start, end: infinity}
 	if q.Len > 0 && q.Start+q.Len-1 >= q.Start {
 		k.end = q.Start + q.Len - 1
 	}

@@ -185,9 +185,8 @@ func (t *posixTable) dropFile(o program, flock bool, f *file) {
 // A file remembers which owners locked through it.
 type file struct {
 	xlator.PassFile
-	l     *locks
-	gfid  fop.GFID
-	mount program // that has opened it: see mountOf
+	l    *locks
+	gfid fop.GFID
 
 	mu     sync.Mutex
 	closed bool                  // guarded by mu
@@ -331,7 +330,6 @@ func (f *file) Close() error {
 	f.owners, f.closed = nil, true
 	f.mu.Unlock()
 	if !again {
-		f.countOpen(-1)
 	}
 	for b := range owners {
 		f.drop(func(t *posixTable) { t.dropFile(b.owner, b.flock, f) })

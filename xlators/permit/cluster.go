@@ -98,7 +98,7 @@ func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, err
 		c.require(c.free || !c.terms.ReadOnly || q.Want == fop.Space{}, syscall.EROFS)
 	case fop.AskTombstone: // clients heal, too; an inode that is gone has no place by which to judge
 	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskOpen, fop.AskProgramLocks, fop.AskHeld,
-		fop.TellDecideNames, fop.TellDecideAttributes, fop.AskOthersOpen, fop.AskMovedTo, fop.AskMovedFrom:
+		fop.TellDecideNames, fop.TellDecideAttributes, fop.AskMovedTo, fop.AskMovedFrom:
 		c.sees(q.GFID)
 	case fop.TellFollow, fop.AskChanged, fop.TakeChanged, fop.TellLocksMigrate: // a file outgrows its brick
 		c.marks(q.GFID)

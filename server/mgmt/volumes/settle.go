@@ -16,8 +16,7 @@ import (
 // Subvolumes come into a volume, and go, in the stages of store.Stage. The command that begins it takes the steps; if
 // it cannot, or its daemon dies, the pool's leader does.
 
-// goingFor is how long clients that hold on to an older list of bricks keep subvolumes from being removed. They may be
-// copying files that programs have open, and that have no name any more (client/mount/nameless.go).
+// goingFor is how long clients that hold on to an older list of bricks keep subvolumes from being removed.
 const goingFor = 5 * time.Minute
 
 // goings says since when subvolumes of volumes are going, as this daemon knows.
