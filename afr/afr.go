@@ -119,14 +119,14 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 		for _, b := range before {
 			b.Wait()
 		}
-		if _, err := r.group.AskState(context.Background(), i, fop.StateReq{Ask: fop.TellAck,
-			Number: e.Callback}); err != nil {
+		ack := &fop.AckReq{Req: fop.Req{Caller: replicas.Internal}, Callback: e.Callback}
+		if _, err := r.group.Children[i].Brick().Ack(context.Background(), ack); err != nil {
 			r.group.Log.Debug("cannot send an acknowledgement to a brick", "child", r.group.Names[i], "error", err)
 		}
 	})
 }
 
-// Promised implements xlator.Promiser. It holds while all bricks are up, and no copy has missed anything. Then each
+// Promised implements xlator.Delegator. It holds while all bricks are up, and no copy has missed anything. Then each
 // change comes to the brick that has answered, and that one calls back.
 func (r *replicate) Promised() (epoch uint64, now bool) {
 	c := &r.group.Clean

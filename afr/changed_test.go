@@ -17,18 +17,22 @@ type noted struct {
 	forgot bool // it has begun anew
 }
 
-func (b *noted) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	r := &fop.StateReply{}
-	switch q.Ask {
-	case fop.TellFollow:
-	case fop.AskChanged, fop.TakeChanged:
-		if b.forgot {
-			return nil, syscall.ENODATA
-		}
-		r.Regions.Spans.Add(fop.Span{Off: b.at, End: b.at + 1})
-	default:
-		return b.Child.State(ctx, q)
+type notedControl struct {
+	xlator.Brick
+	b *noted
+}
+
+func (b *noted) Brick() xlator.Brick { return notedControl{b.Child.Brick(), b} }
+
+func (c notedControl) TrackWrites(_ context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
+	r := &fop.TrackReply{}
+	if q.Do == fop.StartTracking {
+		return r, nil
 	}
+	if c.b.forgot {
+		return nil, syscall.ENODATA
+	}
+	r.Spans.Add(fop.Span{Off: c.b.at, End: c.b.at + 1})
 	return r, nil
 }
 
@@ -43,12 +47,14 @@ func TestChangedAnywhere(t *testing.T) {
 		c := bs.client(t, 1, nil)
 		defer c.Close()
 		g := createIn(t, c, fop.RootGFID, "f")
-		told, err := c.State(ctx, &fop.StateReq{Req: req(), GFID: g, Ask: fop.TellFollow})
+		told, err := c.Xlator.(xlator.Subvolume).TrackWrites(ctx, &fop.TrackReq{Req: req(), GFID: g,
+			Do: fop.StartTracking})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ask := func() (*fop.StateReply, error) {
-			return c.State(ctx, &fop.StateReq{Req: req(), GFID: g, Ask: fop.TakeChanged, Number: told.Count})
+		ask := func() (*fop.TrackReply, error) {
+			return c.Xlator.(xlator.Subvolume).TrackWrites(ctx, &fop.TrackReq{Req: req(), GFID: g, Token: told.Token,
+				Do: fop.TakeWrites})
 		}
 		r, err := ask()
 		if err != nil {
@@ -56,11 +62,11 @@ func TestChangedAnywhere(t *testing.T) {
 		}
 		for i := range bs {
 			n := 0
-			for range r.Regions.Spans.Within(fop.Span{Off: int64(i) << 30, End: int64(i)<<30 + 1}) {
+			for range r.Spans.Within(fop.Span{Off: int64(i) << 30, End: int64(i)<<30 + 1}) {
 				n++
 			}
 			if n == 0 {
-				t.Errorf("what brick %d has noted is not told: %+v", i, r.Regions.Spans.All())
+				t.Errorf("what brick %d has noted is not told: %+v", i, r.Spans.All())
 			}
 		}
 

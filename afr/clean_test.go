@@ -16,11 +16,15 @@ import (
 // nothingPending is a brick whose index lists nothing.
 type nothingPending struct{ xlator.Pass }
 
-func (b *nothingPending) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskPendingPromised {
-		return &fop.StateReply{}, nil
-	}
-	return b.Child.State(ctx, q)
+type nothingPendingControl struct {
+	xlator.Brick
+	b *nothingPending
+}
+
+func (b *nothingPending) Brick() xlator.Brick { return nothingPendingControl{b.Child.Brick(), b} }
+
+func (c nothingPendingControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return &fop.PendingReply{}, nil
 }
 
 // TestRequestsOfACleanSet: no copy has missed anything, so that one brick answers for all. A program that looks at

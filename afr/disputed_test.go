@@ -128,7 +128,7 @@ func TestRepeatedWhileBrickAway(t *testing.T) {
 					t.Fatal(err)
 				}
 				bs.cutMkdir(t, &fop.MkdirReq{Parent: root}) // only the marks
-				_, err := c.State(ctx, &fop.StateReq{Req: req(), GFID: root, Ask: fop.TellDecideNames, Again: name})
+				_, err := c.Decide(ctx, &fop.DecideReq{Req: req(), GFID: root, Again: name, What: fop.DecideNames})
 				if a, b := bs.under(0, root, name), bs.under(2, root, name); err != nil || a != b {
 					t.Errorf("%s on brick %d: %v; the name leads to %v and %v", name, reached, err, a, b)
 				}
@@ -153,7 +153,7 @@ func TestRepeatedKeepsChangesOfOthers(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second) // the leases end
 		c.links[1].SetDown(true)
-		c.State(ctx, &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.TellDecideNames, Again: "x"})
+		c.Decide(ctx, &fop.DecideReq{Req: req(), GFID: fop.RootGFID, Again: "x", What: fop.DecideNames})
 		if !bs.has(0, fop.RootGFID, "x") {
 			t.Error("the directory is lost, with its acknowledged change")
 		}

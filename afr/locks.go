@@ -137,10 +137,10 @@ func lockMost(ctx context.Context) locking {
 // view before they did.
 func ticket(v *replicas.View, s set) uint64 { return v.Version<<changelog.MaxReplicas | uint64(s) }
 
-// holds reports whether a quorum still keeps the lock with a ticket. A child forgets locks when the connection is lost,
+// Holds reports whether a quorum still keeps the lock with a ticket. A child forgets locks when the connection is lost,
 // and is not asked again. Two that go one after the other leave too few, although the set can be used all the time.
 // Another client has the lock then (rebalanced replica 3, seed 65057).
-func (r *replicate) holds(ticket uint64) bool {
+func (r *replicate) Holds(ticket uint64) bool {
 	v, have := r.group.View(), set(ticket)
 	for i := range have.Each {
 		if v.Connections[i] > ticket>>changelog.MaxReplicas {

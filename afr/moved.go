@@ -18,7 +18,7 @@ import (
 // A file's marks and a directory's layout change without the lease on the names. So one replica may have them, and the
 // other one not yet. Where one brick is a quorum, the change stands, and the refusing replica would be blamed without a
 // fault. It would serve old names if the other one goes before healing (rebalanced replica 2, seed 8553). The mover
-// misses no name, as it waits for changes that are under way (fop.TellDecideNames).
+// misses no name, as it waits for changes that are under way (fop.DecideNames).
 //
 // So it is with a change of a file, if a mover has died while it marked the copies, or took its marks away (seed
 // 33840).

@@ -47,8 +47,11 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	})
 }
 
-// decideNames answers fop.TellDecideNames.
-func (r *replicate) decideNames(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+// Decide implements xlator.Cluster.
+func (r *replicate) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.What != fop.DecideNames {
+		return r.decide(ctx, q, changelog.Metadata)
+	}
 	reply, err := r.decide(ctx, q, changelog.Entry)
 	if !fop.IsDown(err) || q.Again == "" {
 		return reply, err
@@ -59,9 +62,8 @@ func (r *replicate) decideNames(ctx context.Context, q *fop.StateReq) (*fop.Stat
 	return r.decide(ctx, q, changelog.Entry)
 }
 
-// decide answers fop.TellDecideAttributes, and does most for decideNames: it has the inode healed if a change
-// was cut short.
-func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog.Class) (*fop.StateReply, error) {
+// decide has the inode healed if a change of this class was interrupted.
+func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changelog.Class) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
 	for tries := 0; ; tries++ {
@@ -76,7 +78,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 			r.leases.End(l, lease.Attributes())
 		}
 		if err == nil {
-			return &fop.StateReply{}, nil
+			return &fop.Answer{Yes: true}, nil
 		}
 		if e := r.leases.Retire(ctx, q.GFID); e != nil { // it would go on to say that the copies differ
 			return nil, e
@@ -97,11 +99,11 @@ func (r *replicate) decide(ctx context.Context, q *fop.StateReq, class changelog
 
 // agreeEnough reports whether a request asks about a part of an inode only, and healing could not change that part.
 // Healing all of it takes long with a large file, and may never end beside a failing disk.
-func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.StateReq) bool {
+func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.DecideReq) bool {
 	if q.Only != "" {
 		return r.mostHaveName(ctx, l, q.Only)
 	}
-	return q.Number == fop.ButSizeAndTimes && r.agreeOnAttributes(ctx, l)
+	return q.What == fop.DecideMetadata && r.agreeOnAttributes(ctx, l)
 }
 
 // mostHaveName reports whether a name leads to one inode on more than half of the replicas. Only good copies of the
@@ -146,10 +148,10 @@ func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool 
 // decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether they did for
 // any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
 // lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
-func (r *replicate) decideRemoval(ctx context.Context, q *fop.StateReq) (decided bool) {
+func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decided bool) {
 	links, _ := r.linksOf(ctx, q.GFID, r.group.View().Up)
 	for _, l := range links {
-		_, err := r.decide(ctx, &fop.StateReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
+		_, err := r.decide(ctx, &fop.DecideReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
 		decided = decided || err == nil
 	}
 	return decided
@@ -167,109 +169,98 @@ func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop
 	return links, answers.OK()
 }
 
-// askEarly answers fop.AskEarly.
-func (r *replicate) askEarly(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+// Delegate takes the lease on a directory's names.
+func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
 	if !r.group.Clean.Now() || r.leases.Shared(in) {
-		return &fop.StateReply{}, nil
+		return &fop.Answer{}, nil
 	}
 	l, err := r.leases.Begin(ctx, &q.Req, in, changelog.Entry, lease.Attributes())
 	if err != nil {
 		return nil, err
 	}
 	defer r.leases.End(l, lease.Attributes())
-	return &fop.StateReply{Yes: r.leases.MayAnswerEarly(l, true)}, nil
+	return &fop.Answer{Yes: r.leases.MayAnswerEarly(l, true)}, nil
 }
 
-// askGrant answers fop.AskGrant with what every brick that is online has granted, or nothing if there is no quorum.
-func (r *replicate) askGrant(ctx context.Context, q *fop.StateReq) *fop.StateReply {
+// Grant returns what every brick that is online has granted, or nothing if there is no quorum.
+func (r *replicate) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	up := r.group.View().Up
-	answers := replicas.Ask(up, func(i int) (*fop.StateReply, error) {
+	answers := replicas.Ask(up, func(i int) (*fop.Space, error) {
 		one := *q
 		if i == r.group.Arbiter {
 			one.Want.Bytes, one.Committed.Bytes = 0, 0
 		}
-		return r.group.Children[i].State(ctx, &one)
+		return r.group.Children[i].Brick().Grant(ctx, &one)
 	})
 	if answers.OK() != up || !r.group.Usable(up) {
-		return &fop.StateReply{}
+		return &fop.Space{}, nil
 	}
 	least := q.Want
 	for i, a := range answers.Each {
 		if i == r.group.Arbiter {
-			a.Reply.Grant.Bytes = q.Want.Bytes
+			a.Reply.Bytes = q.Want.Bytes
 		}
-		least = least.Min(a.Reply.Grant)
+		least = least.Min(*a.Reply)
 	}
-	return &fop.StateReply{Grant: least}
+	return &least, nil
 }
 
-// State answers questions about inodes. Those about a brick are for its own clients.
-func (r *replicate) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	ask := func(i int) (*fop.StateReply, error) { return r.group.Children[i].State(ctx, q) }
-	switch q.Ask {
-	case fop.AskLinks:
-		return r.links(ask)
-	case fop.TellFollow, fop.AskChanged, fop.TakeChanged:
-		return r.changed(ctx, q, ask)
-	case fop.AskEarly:
-		return r.askEarly(ctx, q)
-	case fop.AskGrant:
-		return r.askGrant(ctx, q), nil
-	case fop.AskHeld:
-		return &fop.StateReply{Yes: r.holds(q.Number)}, nil
-	case fop.TellDecideNames:
-		return r.decideNames(ctx, q)
-	case fop.TellDecideAttributes:
-		return r.decide(ctx, q, changelog.Metadata)
-	case fop.AskAtWork:
-		for _, a := range replicas.Ask(r.group.View().Up, ask).Each {
-			if a.Err == nil && a.Reply.Yes {
-				return a.Reply, nil
-			}
-		}
-		return &fop.StateReply{}, nil
-	case fop.AskProgramLocks, fop.TellLocksMigrate, fop.AskOpen:
-		answers := replicas.Ask(r.group.View().Up, ask)
-		if !r.group.Quorum.Met(answers.OK()) {
-			return nil, answers.Worst()
-		}
-		// A lock is on a quorum of bricks, an open directory on one. That may be a brick which has not answered.
-		all := &fop.StateReply{Yes: q.Ask == fop.AskOpen && answers.OK() != r.group.All()}
-		for _, a := range answers.Each {
-			all.Yes = all.Yes || a.Err == nil && a.Reply.Yes
-		}
-		all.Locks = r.heldLocks(answers)
-		return all, nil
-	}
-	return nil, syscall.EOPNOTSUPP
+var _ xlator.Subvolume = (*replicate)(nil)
+
+func (*replicate) Brick() xlator.Brick { return nil }
+
+func (r *replicate) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
+	return &fop.Answer{Yes: anyYes(replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.Busy, q))}, nil
 }
 
-// heldLocks returns the locks that a quorum of the replicas has. One that fewer have was refused, or is being taken.
-func (r *replicate) heldLocks(answers replicas.Answers[*fop.StateReply]) (held []fop.ProgramLock) {
-	has := map[fop.ProgramLock]set{}
-	for i, a := range answers.Each {
-		if a.Err != nil {
-			continue
+func (r *replicate) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+	answers := replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.InUse, q)
+	if !r.group.Quorum.Met(answers.OK()) {
+		return nil, answers.Worst()
+	}
+	// A directory is open on one brick only, which may be one that has not answered.
+	return &fop.Answer{Yes: answers.OK() != r.group.All() || anyYes(answers)}, nil
+}
+
+func anyYes(answers replicas.Answers[*fop.Answer]) bool {
+	for _, a := range answers.Each {
+		if a.Err == nil && a.Reply.Yes {
+			return true
 		}
-		for _, l := range a.Reply.Locks {
-			if has[l] |= changelog.Of(i); r.group.Quorum.Met(has[l]) && !slices.Contains(held, l) {
-				held = append(held, l)
+	}
+	return false
+}
+
+// ProgramLocks returns the locks that a quorum holds. A lock on fewer bricks was refused, or is still being taken.
+func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
+	answers := replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.ProgramLocks, q)
+	if !r.group.Quorum.Met(answers.OK()) {
+		return nil, answers.Worst()
+	}
+	all, has := &fop.ProgramLocksReply{}, map[fop.ProgramLock]set{}
+	for i := range answers.OK().Each {
+		all.Any = all.Any || answers.Of(i).Any
+		for _, l := range answers.Of(i).Locks {
+			if has[l] |= changelog.Of(i); r.group.Quorum.Met(has[l]) && !slices.Contains(all.Locks, l) {
+				all.Locks = append(all.Locks, l)
 			}
 		}
 	}
-	return held
+	return all, nil
 }
 
-// links returns all names of an inode that any copy knows. A copy that has missed a name does not say so: only that
+// Links returns all names of an inode that any copy knows. A copy that has missed a name does not say so: only that
 // name's directory has marks for it.
-func (r *replicate) links(ask func(i int) (*fop.StateReply, error)) (*fop.StateReply, error) {
-	answers := replicas.Ask(r.group.View().Up, ask)
+func (r *replicate) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.LinksReply, error) {
+		return r.group.Children[i].Links(ctx, q)
+	})
 	if !r.group.Usable(answers.OK()) {
 		return nil, answers.Worst()
 	}
-	all := &fop.StateReply{}
+	all := &fop.LinksReply{}
 	for i := range answers.OK().Each {
 		for _, l := range answers.Of(i).Links {
 			if !slices.Contains(all.Links, l) {
@@ -280,33 +271,32 @@ func (r *replicate) links(ask func(i int) (*fop.StateReply, error)) (*fop.StateR
 	return all, nil
 }
 
-// changed has all copies note where a file's data changes, or tells what any of them has noted.
+// TrackWrites has all copies note where a file's data changes, or tells what any of them has noted.
 //
 // A write that is under way when the bricks are asked may have come to one copy before that, and come to another one
 // later. What a client reads from that one meanwhile is old, and only that brick tells of the write next time. So all
 // bricks that the client may have read from must answer: if one has come or gone since the last question, or cannot
 // tell, nothing is known. Nor is it if a copy is blamed that was good at the last question. It may have been read from,
 // and lacks a write that the others had before they took notes (rebalanced replica 3, seed 63911).
-func (r *replicate) changed(ctx context.Context, q *fop.StateReq, ask func(i int) (*fop.StateReply,
-	error)) (*fop.StateReply, error) {
+func (r *replicate) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
 	v := r.group.View()
-	if q.Ask == fop.TellFollow {
+	if q.Do == fop.StartTracking {
 		r.openAll(ctx, q.GFID) // bricks note changes of open files only
 	}
 	good, err := r.reader.GoodCopies(ctx, q.GFID, changelog.Data)
 	number := ticket(v, good)
-	if err != nil || q.Ask != fop.TellFollow && q.Number != number {
+	if err != nil || q.Do != fop.StartTracking && q.Token != number {
 		return nil, syscall.ENODATA
 	}
 	asked := v.Up & r.group.Storing()
-	answers := replicas.Ask(asked, ask)
+	answers := replicas.AskBricks(ctx, r.group, asked, xlator.Brick.TrackWrites, q)
 	if !r.group.Usable(v.Up) || answers.OK() != asked {
 		return nil, syscall.ENODATA
 	}
-	all := &fop.StateReply{Count: number}
+	all := &fop.TrackReply{Token: number}
 	for _, a := range answers.Each {
-		for _, s := range a.Reply.Regions.Spans.All() {
-			all.Regions.Spans.Add(s)
+		for _, s := range a.Reply.Spans.All() {
+			all.Spans.Add(s)
 		}
 	}
 	return all, nil

@@ -65,12 +65,12 @@ func (m *missing) rest() {
 // are all.
 func (m *missing) says(i int, spans ...fop.Span) {
 	m.t.Helper()
-	r, err := m.bricks[i].State(ctx, &fop.StateReq{Req: req(), GFID: m.gfid, Ask: fop.AskRegions})
+	r, err := m.bricks[i].Brick().Regions(ctx, &fop.InodeReq{Req: req(), GFID: m.gfid})
 	if err != nil {
 		m.t.Errorf("brick %d: %v", i, err)
 		return
 	}
-	got := r.Regions
+	got := *r
 	marks, err := m.bricks[i].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: m.gfid,
 		Want: []string{"trusted.afr.v-client-1"}})
 	if err != nil {

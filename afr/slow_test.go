@@ -19,11 +19,15 @@ type ejectable struct {
 
 func (e *ejectable) Eject(string) { e.ejected <- struct{}{} }
 
-func (e *ejectable) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskBlamed {
-		return &fop.StateReply{Blamed: strings.Split(e.blamed, ",")}, nil
-	}
-	return e.Xlator.State(ctx, q)
+type ejectableControl struct {
+	xlator.Brick
+	e *ejectable
+}
+
+func (e *ejectable) Brick() xlator.Brick { return ejectableControl{e.Xlator.Brick(), e} }
+
+func (c ejectableControl) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
+	return &fop.BlamedReply{Blamed: strings.Split(c.e.blamed, ",")}, nil
 }
 
 // A brick that keeps requests waiting is given up only if the others can do without it.

@@ -117,12 +117,12 @@ func (h halfRenames) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	return r, err
 }
 
-func (h halfRenames) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask != fop.TellDecideNames {
-		return h.Xlator.State(ctx, q)
+func (h halfRenames) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.What != fop.DecideNames {
+		return h.Xlator.Decide(ctx, q)
 	}
 	_, err := h.Lookup(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID})
-	return &fop.StateReply{}, err
+	return &fop.Answer{}, err
 }
 
 // A rename is tried again in a directory of which the arriving subvolume has no copy. It succeeds.

@@ -136,9 +136,8 @@ func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents)
 
 // AtWork implements Migrator.
 func (d *distribute) AtWork(ctx context.Context) bool {
-	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.StateReply, error) {
-		return d.vol.Subs[i].State(ctx, &fop.StateReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: fop.RootGFID,
-			Ask: fop.AskAtWork})
+	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.Answer, error) {
+		return d.vol.Subs[i].Busy(ctx, new(subvols.OwnRequest(&fop.Req{})))
 	}) {
 		if a.Err == nil && a.Reply.Yes {
 			return true

@@ -69,15 +69,15 @@ func (d *distribute) subEvent(e xlator.Event) {
 	d.w.Tell(e)
 }
 
-// Promised implements xlator.Promiser: all subvolumes must keep their promises.
+var _ xlator.Volume = (*distribute)(nil)
+
+func (*distribute) Brick() xlator.Brick { return nil }
+
+// Promised implements xlator.Delegator: all subvolumes must keep their promises.
 func (d *distribute) Promised() (epoch uint64, now bool) {
 	now = true
 	for _, s := range d.vol.Subs {
-		p, ok := s.(xlator.Promiser)
-		if !ok {
-			return 0, false
-		}
-		e, still := p.Promised()
+		e, still := s.Promised()
 		epoch += e
 		now = now && still
 	}

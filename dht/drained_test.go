@@ -23,12 +23,12 @@ func hasMDS(t *testing.T, sub xlator.Xlator, g fop.GFID) bool {
 
 // refusingModes returns the subvolumes as a client sees them for which the last one refuses each chmod.
 func refusingModes(t *testing.T, subs []xlator.Xlator) (seen []xlator.Xlator) {
-	return ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (a faults.Action) {
+	return childrenOf(ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (a faults.Action) {
 		if op == fop.OpSetattr && i == len(subs)-1 {
 			a.Err = syscall.EIO
 		}
 		return a
-	}).vol.Subs
+	}))
 }
 
 // A drain does not pass a directory whose copies differ, and whose mds xattr is still on the subvolume that leaves.
@@ -69,7 +69,7 @@ func TestChmodWhileMDSMovesBack(t *testing.T) {
 	subs := newSubs(t, 2)
 	var g fop.GFID
 	var back *distribute // the second mover, until it has done its work
-	d := newDHT(t, ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (none faults.Action) {
+	d := newDHT(t, childrenOf(ruled(t, subs, 1, func(i int, op fop.Fop, _ any) (none faults.Action) {
 		if op == fop.OpSetattr && i == 1 && back != nil {
 			if err := back.tree.FixLayout(ctx, g); err != nil {
 				t.Error(err)
@@ -77,7 +77,7 @@ func TestChmodWhileMDSMovesBack(t *testing.T) {
 			back = nil
 		}
 		return none
-	}).vol.Subs)
+	})))
 	g = dirs(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "d"))
 	attributesOf(t, d, g)
 	must(t, drainer(t, subs, "v-dht-client-0").tree.FixLayout(ctx, g))
@@ -148,4 +148,11 @@ func TestOnlyCopyOnLeavingSubvolume(t *testing.T) {
 	if err := m.tree.FixLayout(ctx, g); err != nil {
 		t.Errorf("the mover cannot go into the directory: %v", err)
 	}
+}
+
+func childrenOf(d *distribute) (out []xlator.Xlator) {
+	for _, sub := range d.vol.Subs {
+		out = append(out, sub)
+	}
+	return out
 }

@@ -11,41 +11,40 @@ import (
 )
 
 // Another client may look for a name on any subvolume. So changes of names may be answered early only if all subvolumes
-// allow it (fop.IattEarly). A reply comes from one of them, and cannot say that: the layer above asks (fop.AskEarly).
-// The first xlator.Yield of any subvolume ends it.
+// allow it (fop.IattEarly). A reply comes from one of them, and cannot say that: the layer above asks
+// (xlator.Delegator.Delegate). The first xlator.Yield of any subvolume ends it.
 //
 // The changes are made later as any others, under the same locks. Bricks keep other clients from holding these locks
 // meanwhile (xlators/locks/early.go). So no layout changes then, and no file of the directory migrates.
 
-// askEarly answers fop.AskEarly.
-func (d *distribute) askEarly(ctx context.Context, q *fop.StateReq) bool {
+// Delegate implements xlator.Delegator.
+func (d *distribute) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	if d.vol.Single() {
-		r, err := d.vol.Subs[0].State(ctx, q)
-		return err == nil && r.Yes
+		return d.vol.Subs[0].Delegate(ctx, q)
 	}
 	// A lease on each subvolume costs more than a few changes do.
 	if d.streaks.add(q.GFID, 1) < max(2, len(d.vol.Subs)/2) {
-		return false
+		return &fop.Answer{}, nil
 	}
 	if _, clean := d.Promised(); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
-		return false
+		return &fop.Answer{}, nil
 	}
-	got := xlator.Wind(ctx, d.vol.Subs, xlator.Xlator.State, q)
-	refuses := func(a xlator.Result[*fop.StateReply]) bool { return a.Err != nil || !a.Reply.Yes }
-	return !slices.ContainsFunc(got, refuses)
+	got := xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Delegate, q)
+	refuses := func(a xlator.Result[*fop.Answer]) bool { return a.Err != nil || !a.Reply.Yes }
+	return &fop.Answer{Yes: !slices.ContainsFunc(got, refuses)}, nil
 }
 
-// askGrant answers fop.AskGrant with what every subvolume has granted. A directory is created on all of them, and the
+// Grant returns what every subvolume has granted. A directory is created on all of them, and the
 // place of a buffered file is not chosen until it is sent.
-func (d *distribute) askGrant(ctx context.Context, q *fop.StateReq) fop.Space {
+func (d *distribute) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	least := q.Want
-	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Xlator.State, q) {
+	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Grant, q) {
 		if a.Err != nil {
-			return fop.Space{}
+			return &fop.Space{}, nil
 		}
-		least = least.Min(a.Reply.Grant)
+		least = least.Min(*a.Reply)
 	}
-	return least
+	return &least, nil
 }
 
 // streakPause is after how long without a change a directory's streak is over.

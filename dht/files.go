@@ -17,7 +17,7 @@ import (
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
 	if d.vol.Single() || len(qs) == 0 {
-		made := xlator.FileMakerOf(d.vol.Subs[0]).MakeFiles(ctx, qs)
+		made := d.vol.Subs[0].MakeFiles(ctx, qs)
 		for k := range made {
 			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, made[k].Err)
 		}
@@ -48,7 +48,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 // RemoveFiles implements xlator.FileMaker.
 func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
 	if d.vol.Single() || len(qs) == 0 {
-		removed := xlator.FileMakerOf(d.vol.Subs[0]).RemoveFiles(ctx, qs)
+		removed := d.vol.Subs[0].RemoveFiles(ctx, qs)
 		for k := range removed {
 			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, removed[k].Err)
 		}
@@ -132,7 +132,7 @@ func (b *batches[Q, R]) send(ctx context.Context, d *distribute,
 		}
 	}
 	got := xlator.EachOf(len(d.vol.Subs), slices.Values(asked), func(i int) ([]xlator.Result[R], error) {
-		return do(xlator.FileMakerOf(d.vol.Subs[i]), ctx, qs[i]), nil
+		return do(d.vol.Subs[i], ctx, qs[i]), nil
 	})
 	out := make([]xlator.Result[R], len(b.qs))
 	for k, sub := range b.subs {

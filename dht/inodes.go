@@ -135,33 +135,26 @@ func (d *distribute) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Get
 	})
 }
 
-// State answers questions about inodes. Those about a brick are for its own clients.
-func (d *distribute) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskEarly:
-		return &fop.StateReply{Yes: d.askEarly(ctx, q)}, nil
-	case fop.AskGrant:
-		return &fop.StateReply{Grant: d.askGrant(ctx, q)}, nil
-	case fop.AskLinks:
-		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.StateReply, error) { return d.vol.Subs[i].State(ctx, q) })
-	case fop.TellDecideAttributes: // where Inodelk goes
-		if d.vol.Single() {
-			return d.vol.Subs[0].State(ctx, q)
-		}
-		c, err := d.finder.Where(ctx, &q.Req, q.GFID)
-		if err != nil {
-			return nil, err
-		}
-		if !c.IsDir() {
-			return d.vol.Subs[c.Cached].State(ctx, q)
-		}
-	case fop.TellDecideNames:
-		if err := d.vol.DecideNames(ctx, &q.Req, q.GFID, q.Again); err != nil {
-			return nil, err
-		}
-		return &fop.StateReply{}, nil
+func (d *distribute) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.LinksReply, error) { return d.vol.Subs[i].Links(ctx, q) })
+}
+
+// Decide settles a directory's names on all subvolumes, or a file's attributes where its data is.
+func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if d.vol.Single() {
+		return d.vol.Subs[0].Decide(ctx, q)
 	}
-	return nil, syscall.EOPNOTSUPP
+	if q.What == fop.DecideNames {
+		return &fop.Answer{Yes: true}, d.vol.DecideNames(ctx, &q.Req, q.GFID, q.Again)
+	}
+	c, err := d.finder.Where(ctx, &q.Req, q.GFID)
+	if err != nil {
+		return nil, err
+	}
+	if c.IsDir() {
+		return nil, syscall.EOPNOTSUPP
+	}
+	return d.vol.Subs[c.Cached].Decide(ctx, q)
 }
 
 func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
@@ -271,6 +264,6 @@ func (d *distribute) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, 
 
 // Disconnect tells all subvolumes.
 func (d *distribute) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
-	xlator.Wind(ctx, d.vol.Subs, xlator.Xlator.Disconnect, q)
+	xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Disconnect, q)
 	return &fop.Empty{}, nil
 }

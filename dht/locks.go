@@ -16,7 +16,7 @@ import (
 // Locks of programs migrate with their file. Each client brings its own ones, as bricks bind them to its connection:
 //
 //  1. The file is marked, so that its locks do not change any more. The mover has the old bricks call the clients
-//     (fop.TellLocksMigrate).
+//     (xlator.Brick.ProgramLocks).
 //  2. Each client opens the file on its new subvolume, and takes the locks there, too (bringLocks).
 //  3. When all locks of the old subvolume are on the new one, the mover decides that the file has moved. If a client
 //     does not answer within lockPatience, the file stays.
@@ -293,8 +293,8 @@ func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, erro
 // checkLeftLocks returns EAGAIN if clients still have locks where the file is to go, since it was there a moment ago.
 // They are about to give them up, and would be taken for the locks that they have now.
 func (m *migration) checkLeftLocks(ctx context.Context) error {
-	r, err := m.d.vol.Subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
-	if err == nil && r.Yes {
+	r, err := m.d.vol.Subs[m.to].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid})
+	if err == nil && r.Any {
 		err = syscall.EAGAIN
 	}
 	return err
@@ -302,9 +302,9 @@ func (m *migration) checkLeftLocks(ctx context.Context) error {
 
 // callLocks has clients bring the locks that their programs have of the file.
 func (m *migration) callLocks(ctx context.Context) error {
-	r, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
+	r, err := m.d.vol.Subs[m.from].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid, Migrate: true})
 	if err == nil {
-		m.programLocks = r.Yes
+		m.programLocks = r.Any
 	}
 	return err
 }
@@ -316,11 +316,12 @@ func (m *migration) awaitLocks(ctx context.Context) error {
 		return nil
 	}
 	for end := time.Now().Add(lockPatience); ; {
-		old, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellLocksMigrate})
+		old, err := m.d.vol.Subs[m.from].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid,
+			Migrate: true})
 		if err != nil {
 			return err
 		}
-		now, err := m.d.vol.Subs[m.to].State(ctx, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.AskProgramLocks})
+		now, err := m.d.vol.Subs[m.to].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid})
 		if err != nil {
 			return err
 		}

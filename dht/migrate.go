@@ -17,7 +17,7 @@ import (
 //
 //  1. The new subvolume gets the file's names: linkto files that lead to the old one. They are one inode, with the
 //     file's GFID. That gets the data.
-//  2. A large file is copied while programs go on. The bricks note what changes meanwhile (fop.TellFollow). That is
+//  2. A large file is copied while programs go on. The bricks note what changes meanwhile (fop.StartTracking). That is
 //     copied, too, in rounds, until little is left.
 //  3. The names are locked, and the file is marked (begin). From now on bricks refuse programs, whose clients wait
 //     until step 6 is done (moved.go). What has changed since it was copied, or a small file, is copied.
@@ -286,7 +286,7 @@ func (m *migration) begin(ctx context.Context) error {
 	}
 	// A program may have changed it just before the mark. If a write failed, the size could come from a replica that
 	// has it, and the data from one that has not (rebalanced replica 3, seed 17000292).
-	r, err := m.lookupAfter(ctx, m.from, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellDecideAttributes})
+	r, err := m.lookupAfter(ctx, m.from, &fop.DecideReq{Req: m.own, GFID: m.gfid, What: fop.DecideAttributes})
 	if err != nil {
 		return err
 	}
@@ -539,15 +539,14 @@ func (m *migration) settle(ctx context.Context) error {
 //
 // Size and times may still differ. Programs wait for this, and would get errors while a large copy is healed.
 func (m *migration) lookupDecided(ctx context.Context, i int) (*fop.LookupReply, error) {
-	return m.lookupAfter(ctx, i, &fop.StateReq{Req: m.own, GFID: m.gfid, Ask: fop.TellDecideAttributes,
-		Number: fop.ButSizeAndTimes})
+	return m.lookupAfter(ctx, i, &fop.DecideReq{Req: m.own, GFID: m.gfid, What: fop.DecideMetadata})
 }
 
 // lookupAfter looks the file up on subvolume i after the replicas there were told to decide.
-func (m *migration) lookupAfter(ctx context.Context, i int, decide *fop.StateReq) (*fop.LookupReply, error) {
+func (m *migration) lookupAfter(ctx context.Context, i int, decide *fop.DecideReq) (*fop.LookupReply, error) {
 	sub := m.d.vol.Subs[i]
-	_, err := sub.State(ctx, decide)
-	if err != nil && fop.Errno(err) != syscall.ENODATA {
+	_, err := sub.Decide(ctx, decide)
+	if err != nil {
 		return nil, err
 	}
 	return sub.Lookup(ctx, &fop.LookupReq{Req: m.own, GFID: m.gfid, Want: subvols.LookupWant})

@@ -125,9 +125,16 @@ type forgetful struct {
 	rng *rand.Rand
 }
 
-func (b *forgetful) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	r, err := b.Child.State(ctx, q)
-	if (q.Ask == fop.TakeChanged || q.Ask == fop.AskChanged) && b.rng.IntN(3) == 0 {
+type forgetfulControl struct {
+	xlator.Brick
+	b *forgetful
+}
+
+func (b *forgetful) Brick() xlator.Brick { return forgetfulControl{b.Child.Brick(), b} }
+
+func (c forgetfulControl) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
+	r, err := c.Brick.TrackWrites(ctx, q)
+	if q.Do != fop.StartTracking && c.b.rng.IntN(3) == 0 {
 		return nil, syscall.ENODATA
 	}
 	return r, err

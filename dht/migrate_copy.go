@@ -44,7 +44,7 @@ type fileCopy struct {
 	m        *migration
 	src, dst xlator.File
 	follows  bool   // all was copied, and the bricks note what changes since
-	note     uint64 // what they answered to fop.TellFollow
+	note     uint64 // what they answered to fop.StartTracking
 	reserved bool   // the file had room for all of its size, when that was asked last
 }
 
@@ -135,21 +135,23 @@ func (c *fileCopy) restWhileRoom(ctx context.Context) Rest {
 
 // follow has the bricks note what changes from now on.
 func (c *fileCopy) follow(ctx context.Context) error {
-	r, err := c.m.d.vol.Subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: fop.TellFollow})
+	r, err := c.m.d.vol.Subs[c.m.from].TrackWrites(ctx, &fop.TrackReq{Req: c.m.own, GFID: c.m.gfid,
+		Do: fop.StartTracking})
 	if err != nil {
 		return cmp.Or(ctx.Err(), errUnknown)
 	}
-	c.note = r.Count
+	c.note = r.Token
 	return nil
 }
 
-// changed returns what has changed since follow, or since fop.TakeChanged was asked last.
-func (c *fileCopy) changed(ctx context.Context, ask fop.Question) ([]fop.Span, error) {
-	r, err := c.m.d.vol.Subs[c.m.from].State(ctx, &fop.StateReq{Req: c.m.own, GFID: c.m.gfid, Ask: ask, Number: c.note})
+// changed returns what has changed since follow, or since fop.TakeWrites was asked last.
+func (c *fileCopy) changed(ctx context.Context, do fop.TrackAction) ([]fop.Span, error) {
+	r, err := c.m.d.vol.Subs[c.m.from].TrackWrites(ctx, &fop.TrackReq{Req: c.m.own, GFID: c.m.gfid, Do: do,
+		Token: c.note})
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), errUnknown)
 	}
-	return r.Regions.Spans.All(), nil
+	return r.Spans.All(), nil
 }
 
 // sizeNow is the size of a file that programs change.
@@ -174,7 +176,7 @@ func (c *fileCopy) catchUp(ctx context.Context) error {
 		if err := c.sync(ctx); err != nil { // else programs would wait for the disk at the end
 			return err
 		}
-		spans, err := c.changed(ctx, fop.TakeChanged)
+		spans, err := c.changed(ctx, fop.TakeWrites)
 		if err != nil {
 			return err
 		}
@@ -232,7 +234,7 @@ func (c *fileCopy) reserve(ctx context.Context, s fop.Span) error {
 func (c *fileCopy) copyRest(ctx context.Context) error {
 	size := c.sizeOf(&c.m.file)
 	if c.follows {
-		if spans, err := c.changed(ctx, fop.AskChanged); err == nil {
+		if spans, err := c.changed(ctx, fop.PeekWrites); err == nil {
 			_, err := c.copyChanged(ctx, spans, size)
 			return err
 		}

@@ -240,7 +240,7 @@ func (m *migration) checkNamesOnOld(ctx context.Context) error {
 // the directory is arranged.
 func (m *migration) leaveName(ctx context.Context, l fop.Link) error {
 	sub := m.d.vol.Subs[m.from]
-	listed, err := sub.State(ctx, &fop.StateReq{Req: m.own, GFID: l.Parent, Ask: fop.AskOpen})
+	listed, err := sub.InUse(ctx, &fop.InodeReq{Req: m.own, GFID: l.Parent})
 	if err == nil && !listed.Yes {
 		_, err := sub.Unlink(ctx, &fop.UnlinkReq{Req: m.on(m.from), Parent: l.Parent, Name: l.Name, GFID: m.gfid})
 		if fop.IsGone(err) {

@@ -249,8 +249,8 @@ func (m *smallMigration) read(ctx context.Context) {
 	m.ask(ctx, m.from, func(f *smallFileMigration) []any {
 		qs := []any{
 			&fop.LookupReq{Req: f.own, Parent: m.dir, Name: f.name, Want: subvols.LookupWant, Content: smallFile},
-			&fop.StateReq{Req: f.own, GFID: f.gfid, Ask: fop.AskProgramLocks},
-			&fop.StateReq{Req: f.own, GFID: f.gfid, Ask: fop.AskLinks},
+			&fop.ProgramLocksReq{Req: f.own, GFID: f.gfid},
+			&fop.LinksReq{Req: f.own, GFID: f.gfid},
 		}
 		if f.file.Flags&fop.IattNoXattrs == 0 {
 			qs = append(qs, &fop.GetxattrReq{Req: f.own, GFID: f.gfid, Internal: true})
@@ -260,10 +260,10 @@ func (m *smallMigration) read(ctx context.Context) {
 		if leaveFailed(f, got); f.left {
 			return
 		}
-		r, locked := got[0].Reply.(*fop.LookupReply), got[1].Reply.(*fop.StateReply).Yes
+		r, locked := got[0].Reply.(*fop.LookupReply), got[1].Reply.(*fop.ProgramLocksReply).Any
 		had, now := f.file, r.Iatt
 		// A replica that has missed a link has too small a count, and no mark for that.
-		others := slices.ContainsFunc(got[2].Reply.(*fop.StateReply).Links, func(l fop.Link) bool {
+		others := slices.ContainsFunc(got[2].Reply.(*fop.LinksReply).Links, func(l fop.Link) bool {
 			return l != f.links[0]
 		})
 		f.left = locked || others || now.GFID != f.gfid || now.Nlink != 1 || now.Mode&syscall.S_ISVTX != 0 ||
@@ -298,7 +298,7 @@ func (m *smallMigration) make(ctx context.Context) error {
 		own, a := f.held.Bind(subvols.Unnoticed(), m.to), &f.file
 		own.Caller.UID, own.Caller.GID = a.UID, a.GID
 		// see checkLeftLocks
-		locks := &fop.StateReq{Req: m.own, GFID: f.gfid, Ask: fop.AskProgramLocks}
+		locks := &fop.ProgramLocksReq{Req: m.own, GFID: f.gfid}
 		return []any{locks, &fop.MknodReq{Req: own, Parent: m.dir, Name: f.name, GFID: f.gfid, Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX, Xattrs: slices.Concat(marks, f.xattrs),
 			Copy: &fop.Copy{Content: f.content, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}}
@@ -309,7 +309,7 @@ func (m *smallMigration) make(ctx context.Context) error {
 		} else {
 			leaveFailed(f, got)
 		}
-		f.left = f.left || got[0].Err != nil || got[0].Reply.(*fop.StateReply).Yes
+		f.left = f.left || got[0].Err != nil || got[0].Reply.(*fop.ProgramLocksReply).Any
 	})
 	if taken {
 		if err := m.d.tree.Distrust(ctx, m.dir); err != nil {
@@ -385,7 +385,7 @@ func (m *smallMigration) decide(ctx context.Context) error {
 
 // finish removes the old files, and then takes the marks from the new ones.
 func (m *smallMigration) finish(ctx context.Context) error {
-	listed, err := m.d.vol.Subs[m.from].State(ctx, &fop.StateReq{Req: m.own, GFID: m.dir, Ask: fop.AskOpen})
+	listed, err := m.d.vol.Subs[m.from].InUse(ctx, &fop.InodeReq{Req: m.own, GFID: m.dir})
 	if err != nil {
 		return err
 	}

@@ -123,9 +123,9 @@ func (m *move) run(ctx context.Context) (*fop.RenameReply, error) {
 // replica 3, seed 3385). EREMCHG: it has gone, or is another file's; the rename begins anew.
 func (m *move) keepBothNames(ctx context.Context) (*fop.RenameReply, error) {
 	own := subvols.OwnRequest(&m.q.Req)
-	decide := &fop.StateReq{Req: own, GFID: m.q.NewParent, Ask: fop.TellDecideNames, Only: m.q.NewName}
+	decide := &fop.DecideReq{Req: own, GFID: m.q.NewParent, Only: m.q.NewName, What: fop.DecideNames}
 	look := &fop.LookupReq{Req: own, Parent: m.q.NewParent, Name: m.q.NewName}
-	if _, err := m.d.vol.Subs[m.data].State(ctx, decide); err != nil && fop.Errno(err) != syscall.ENODATA {
+	if _, err := m.d.vol.Subs[m.data].Decide(ctx, decide); err != nil {
 		return nil, err
 	}
 	r, err := m.d.vol.Subs[m.data].Lookup(ctx, look)

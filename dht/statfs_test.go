@@ -49,13 +49,13 @@ func TestSumStatfs(t *testing.T) {
 func TestGrantNeedsEverySubvolume(t *testing.T) {
 	small, err := mem.New(xlator.Env{}, xlator.Options{"size": "1MB"}, nil)
 	must(t, err)
-	q := &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.AskGrant, Want: fop.Space{Bytes: 2 << 20, Inodes: 1}}
+	q := &fop.GrantReq{Req: req(), Want: fop.Space{Bytes: 2 << 20, Inodes: 1}}
 	for want, subs := range map[fop.Space][]xlator.Xlator{
 		q.Want: newSubs(t, 2),
 		{}:     append(newSubs(t, 2), brickOver(t, small)),
 	} {
-		r, err := newDHT(t, subs).State(ctx, q)
-		if err != nil || r.Grant != want {
+		r, err := newDHT(t, subs).Grant(ctx, q)
+		if err != nil || *r != want {
 			t.Errorf("%d subvolumes: %+v, %v, want %+v", len(subs), r, err, want)
 		}
 	}

@@ -268,11 +268,11 @@ type undecided struct {
 	name string // in the root
 }
 
-func (u *undecided) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.TellDecideNames {
+func (u *undecided) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.What == fop.DecideNames {
 		u.decide()
 	}
-	return u.Child.State(ctx, q)
+	return u.Child.Decide(ctx, q)
 }
 
 func (u *undecided) decide() {

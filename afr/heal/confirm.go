@@ -56,7 +56,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case !forgetful.Has(i):
 		return false, nil
 	case !h.Quorum.Met(present):
-		h.tell(ctx, i, fop.TellWaitOn) // an older brick does not know that, and waits as long as it always did
+		h.tell(ctx, i, fop.ExtendQuarantine)
 		return true, ErrAlone
 	case err != nil && (!withoutAway || forgetful != present || present.Len() == 1):
 		return true, err
@@ -89,7 +89,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 		if !forgetful.Has(k) {
 			continue
 		}
-		if _, err := h.tell(ctx, k, fop.TellConfirmed); err != nil {
+		if _, err := h.tell(ctx, k, fop.EndQuarantine); err != nil {
 			return true, err
 		}
 	}
@@ -99,16 +99,15 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 }
 
 // tell tells child i something about its quarantine.
-func (h *Healer) tell(ctx context.Context, i int, what fop.Question) (*fop.StateReply, error) {
-	return h.children[i].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID, Ask: what})
+func (h *Healer) tell(ctx context.Context, i int, what fop.QuarantineAction) (*fop.Answer, error) {
+	return h.children[i].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: caller()}, Do: what})
 }
 
 // quarantined asks all children whether they are quarantined. present are those that answer. The error is of one that
 // does not.
 func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err error) {
-	got := on(h.all(), func(k int) (*fop.StateReply, error) {
-		return h.children[k].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID,
-			Ask: fop.AskQuarantined})
+	got := on(h.all(), func(k int) (*fop.Answer, error) {
+		return h.children[k].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: caller()}})
 	})
 	for k := range h.all().Each {
 		if e := got[k].Err; e != nil {
@@ -184,12 +183,12 @@ func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
 		t.long = true
 		h.longTries.Add(1)
 	}
-	all, what := true, fop.AskQuarantined
+	all, what := true, fop.QueryQuarantine
 	if int64(t.handled) > h.furthestConfirmed.Load() {
 		h.furthestConfirmed.Store(int64(t.handled))
-		what = fop.TellWaitOn
+		what = fop.ExtendQuarantine
 	} else if t.long && h.longTries.Load() <= patientTries {
-		what = fop.TellWaitOn
+		what = fop.ExtendQuarantine
 	}
 	for k := range t.forgetful.Each {
 		if r, err := h.tell(ctx, k, what); err == nil && !r.Yes {

@@ -242,11 +242,11 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 
 // askRegions asks child i which bytes others have missed. It has no regions if it does not say.
 func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
-	r, err := j.h.children[i].State(ctx, &fop.StateReq{Req: l.req(i), GFID: j.gfid, Ask: fop.AskRegions})
+	r, err := j.h.children[i].Brick().Regions(ctx, &fop.InodeReq{Req: l.req(i), GFID: j.gfid})
 	if err != nil {
 		return fop.Regions{}
 	}
-	return r.Regions
+	return *r
 }
 
 // open opens the file on the source and the sinks. false: it cannot be copied.

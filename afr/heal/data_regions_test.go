@@ -259,11 +259,15 @@ func TestPowerLostWhileHealed(t *testing.T) {
 // busyBrick says that programs are at work on it.
 type busyBrick struct{ xlator.Xlator }
 
-func (b busyBrick) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskAtWork {
-		return &fop.StateReply{Yes: true}, nil
-	}
-	return b.Xlator.State(ctx, q)
+type busyBrickControl struct {
+	xlator.Brick
+	b busyBrick
+}
+
+func (b busyBrick) Brick() xlator.Brick { return busyBrickControl{b.Xlator.Brick(), b} }
+
+func (c busyBrickControl) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
+	return &fop.Answer{Yes: true}, nil
 }
 
 // A writer takes long to give up its lease, and the healer needs that for each stretch. So stretches become longer.

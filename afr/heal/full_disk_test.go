@@ -61,11 +61,11 @@ func fillDisk(t *testing.T, disk string) {
 
 func TestFullDiskIsHealthy(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, r *rig, fill func()) {
-		check := &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.AskDisk}
-		ok[*fop.StateReply](t)(r.bricks[0].State(ctx, check)) // the others have yet to create their health file
+		check := new(req())
+		ok[*fop.Empty](t)(r.bricks[0].Brick().ProbeDisk(ctx, check)) // the others have yet to create their health file
 		fill()
 		for i, b := range r.bricks {
-			if _, err := b.State(ctx, check); err != nil {
+			if _, err := b.Brick().ProbeDisk(ctx, check); err != nil {
 				t.Errorf("health check of brick %d: %v", i, err)
 			}
 		}

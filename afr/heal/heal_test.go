@@ -567,8 +567,8 @@ func TestDecidedBesideMarksThatStay(t *testing.T) {
 		}
 		return a
 	})
-	decide := &fop.StateReq{Req: req(), GFID: g, Ask: fop.TellDecideAttributes}
-	if _, err := r.client.State(ctx, decide); err != nil {
+	decide := &fop.DecideReq{Req: req(), GFID: g, What: fop.DecideAttributes}
+	if _, err := r.client.Decide(ctx, decide); err != nil {
 		t.Error(err)
 	}
 	for i := range r.dirs {

@@ -144,8 +144,8 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 	if c.m.Replied == 0 || c.blamed() {
 		return false
 	}
-	q := &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: g, Ask: fop.AskLocked, Domain: h.Name}
-	for _, a := range xlator.Wind(ctx, h.childrenIn(c.m.Replied), xlator.Xlator.State, q) {
+	q := &fop.LockedReq{Req: fop.Req{Caller: caller()}, GFID: g, Domain: h.Name}
+	for _, a := range xlator.Wind(ctx, h.childrenIn(c.m.Replied), xlator.OfBrick(xlator.Brick.Locked), q) {
 		if a.Err == nil && a.Reply.Yes {
 			return true
 		}

@@ -109,8 +109,7 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 	if !fop.IsFull(err) {
 		return err
 	}
-	open, errOpen := r.h.children[r.on].State(ctx, &fop.StateReq{Req: r.n.dir.held.req(r.on), GFID: g,
-		Ask: fop.AskOpen})
+	open, errOpen := r.h.children[r.on].Brick().InUse(ctx, &fop.InodeReq{Req: r.n.dir.held.req(r.on), GFID: g})
 	if errOpen != nil || open.Yes {
 		return err
 	}

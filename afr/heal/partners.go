@@ -151,9 +151,9 @@ func (h *Healer) findPartners(ctx context.Context, g fop.GFID, c *copies) (*part
 // addPartnersOf enters the directories that the children have recorded as partners of dir.
 func (p *partnership) addPartnersOf(ctx context.Context, dir *partner) error {
 	for i := range (dir.copies.m.Replied &^ dir.copies.m.NotDirty(changelog.Entry)).Each {
-		for _, ask := range [...]fop.Question{fop.AskMovedTo, fop.AskMovedFrom} {
-			q := &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: dir.gfid, Ask: ask}
-			r, err := p.h.children[i].State(ctx, q)
+		for _, into := range [...]bool{false, true} {
+			q := &fop.PartnersReq{Req: fop.Req{Caller: caller()}, GFID: dir.gfid, Into: into}
+			r, err := p.h.children[i].Brick().Partners(ctx, q)
 			if isUnknownQuestion(err) {
 				continue
 			}
@@ -161,7 +161,7 @@ func (p *partnership) addPartnersOf(ctx context.Context, dir *partner) error {
 				return errPartnersUnknown
 			}
 			for _, l := range r.Links {
-				if other := p.partner(ctx, l.Parent); ask == fop.AskMovedTo {
+				if other := p.partner(ctx, l.Parent); !into {
 					p.addMove(move{i, dir, other})
 				} else {
 					p.addMove(move{i, other, dir})
@@ -172,7 +172,7 @@ func (p *partnership) addPartnersOf(ctx context.Context, dir *partner) error {
 	return nil
 }
 
-// isUnknownQuestion reports whether err is the answer of a brick whose version does not know a fop.Question.
+// isUnknownQuestion reports whether err is the answer of a brick that keeps no index.
 func isUnknownQuestion(err error) bool {
 	return fop.Errno(err) == syscall.ENODATA || fop.Errno(err) == syscall.EPERM
 }

@@ -130,8 +130,8 @@ func (t *turn) much(few, many int) int {
 
 // besidePrograms asks the bricks whether programs are at work there.
 func (h *Healer) besidePrograms(ctx context.Context) bool {
-	q := &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: fop.RootGFID, Ask: fop.AskAtWork}
-	for _, a := range xlator.Wind(ctx, h.children, xlator.Xlator.State, q) {
+	q := &fop.Req{Caller: caller()}
+	for _, a := range xlator.Wind(ctx, h.children, xlator.OfBrick(xlator.Brick.Busy), q) {
 		if a.Err == nil && a.Reply.Yes {
 			return true
 		}

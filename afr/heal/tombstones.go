@@ -40,8 +40,8 @@ func (n *nameHealing) tombstonesOf(ctx context.Context, g fop.GFID) tombstones {
 // askTombstones asks the children that lack an inode for its tombstone.
 func (n *nameHealing) askTombstones(ctx context.Context, g fop.GFID) tombstones {
 	c := n.copiesOf(ctx, g)
-	got := on(c.missing, func(i int) (*fop.StateReply, error) {
-		return n.h.children[i].State(ctx, &fop.StateReq{Req: n.dir.held.req(i), GFID: g, Ask: fop.AskTombstone})
+	got := on(c.missing, func(i int) (*fop.Answer, error) {
+		return n.h.children[i].Brick().Tombstone(ctx, &fop.TombstoneReq{Req: n.dir.held.req(i), GFID: g})
 	})
 	t := tombstones{unsure: n.h.unheard(c)}
 	for i := range c.missing.Each {
@@ -107,8 +107,8 @@ func (h *Healer) DropTombstones(ctx context.Context, child int) error {
 		case h.unheard(c) != 0, c.m.Replied != 0 && !c.m.Replied.Has(child):
 			return nil
 		}
-		_, err := h.children[child].State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller()}, GFID: e.Iatt.GFID,
-			Ask: fop.TellDropTombstone})
+		_, err := h.children[child].Brick().Tombstone(ctx, &fop.TombstoneReq{Req: fop.Req{Caller: caller()},
+			GFID: e.Iatt.GFID, Drop: true})
 		return err
 	})
 }

@@ -23,7 +23,7 @@ func TestTombstonesStayAsLongAsAStaleCopy(t *testing.T) {
 		t.Helper()
 		r.healer.Inode(ctx, f)
 		r.healer.DropTombstones(ctx, 1)
-		got, err := r.bricks[1].State(ctx, &fop.StateReq{Req: req(), GFID: f, Ask: fop.AskTombstone})
+		got, err := r.bricks[1].Brick().Tombstone(ctx, &fop.TombstoneReq{Req: req(), GFID: f})
 		if err != nil || got.Yes != want {
 			t.Errorf("a tombstone %s: %+v, %v", when, got, err)
 		}

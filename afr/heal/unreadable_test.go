@@ -210,15 +210,18 @@ type quarantined struct {
 	is bool
 }
 
-func (s *quarantined) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskQuarantined:
-		return &fop.StateReply{Yes: s.is}, nil
-	case fop.TellConfirmed:
-		s.is = false
-		return &fop.StateReply{}, nil
+type quarantinedControl struct {
+	xlator.Brick
+	s *quarantined
+}
+
+func (s *quarantined) Brick() xlator.Brick { return quarantinedControl{s.Xlator.Brick(), s} }
+
+func (c quarantinedControl) Quarantine(_ context.Context, q *fop.QuarantineReq) (*fop.Answer, error) {
+	if q.Do == fop.EndQuarantine {
+		c.s.is = false
 	}
-	return s.Xlator.State(ctx, q)
+	return &fop.Answer{Yes: c.s.is}, nil
 }
 
 // One file with unreadable marks does not keep a brick out for ever that has lost power: it is

@@ -136,7 +136,7 @@ func staleIf(removed bool) error {
 // would pass for a removal that it has missed. Example: a program has a removed file open, and the other brick is new.
 func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, error) {
 	x, own := r.group.Children[i], fop.Req{Caller: replicas.Internal}
-	known, err := x.State(ctx, &fop.StateReq{Req: own, GFID: g, Ask: fop.AskLinks})
+	known, err := x.Links(ctx, &fop.LinksReq{Req: own, GFID: g})
 	if replicas.MayHaveChanged(err) {
 		return nil, err
 	}

@@ -7,21 +7,19 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// AskState asks child i a question about the brick.
-func (g *Group) AskState(ctx context.Context, i int, q fop.StateReq) (*fop.StateReply, error) {
-	q.Req, q.GFID = fop.Req{Caller: Internal}, fop.RootGFID
-	return g.Children[i].State(ctx, &q)
+// AskBricks makes one call of xlator.Brick on all children in s at once.
+func AskBricks[Q, R any](ctx context.Context, g *Group, s Set, call func(xlator.Brick, context.Context,
+	Q) (R, error), q Q) Answers[R] {
+	return Ask(s, func(i int) (R, error) { return call(g.Children[i].Brick(), ctx, q) })
 }
 
 // Blamed returns the children that some child in by blames for having missed a change of any inode. The error says
 // which child did not answer.
 func (g *Group) Blamed(ctx context.Context, by Set) (blamed Set, err error) {
-	answers := Ask(by, func(i int) (*fop.StateReply, error) {
-		return g.AskState(ctx, i,
-			fop.StateReq{Ask: fop.AskBlamed})
-	})
+	answers := AskBricks(ctx, g, by, xlator.Brick.Blamed, &fop.Req{Caller: Internal})
 	for i, a := range answers.Each {
 		if a.Err != nil {
 			return 0, fmt.Errorf("cannot get the pending heals of %s: %w", g.Names[i], a.Err)

@@ -148,12 +148,11 @@ func (g *Group) pollClean() {
 // nothingPending asks all children how many inodes they know of which a copy has missed something, and reports whether
 // each says 0. breaks is the sum of what they say of callbacks that may have been missed.
 func (g *Group) nothingPending(ctx context.Context) (breaks uint64, clean bool) {
-	answers := Ask(g.All(), func(i int) (*fop.StateReply, error) {
-		return g.AskState(ctx, i, fop.StateReq{Ask: fop.AskPendingPromised})
-	})
+	answers := AskBricks(ctx, g, g.All(), xlator.Brick.Pending,
+		&fop.PendingReq{Req: fop.Req{Caller: Internal}, Promise: true})
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) && !g.Clean.unanswered.Swap(true) {
-			g.Log.Warn("a brick does not report whether heals are pending and may be running a different version; "+
+			g.Log.Warn("a brick does not report whether heals are pending; "+
 				"until it does, applications wait for all bricks on every file", "child", g.Names[i], "error", a.Err)
 		}
 		if a.Err != nil || a.Reply.Count != 0 {

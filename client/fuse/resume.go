@@ -300,10 +300,10 @@ func (b *Bridge) refersTo(h *gofuse.InHeader, at entry, g fop.GFID) bool {
 
 // decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
 // made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
-// again is fop.StateReq.Again. It returns false if they could not agree.
+// again is fop.DecideReq.Again. It returns false if they could not agree.
 func (b *Bridge) decideNames(dir fop.GFID, again string) bool {
-	_, err := b.top.State(background, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
-		Ask: fop.TellDecideNames, Again: again})
+	_, err := b.top.Decide(background, &fop.DecideReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
+		Again: again, What: fop.DecideNames})
 	return !fop.IsDown(err)
 }
 
@@ -417,7 +417,7 @@ func (b *Bridge) exchangedBefore(h *gofuse.InHeader, one, other entry) (bool, er
 func (b *Bridge) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done int, err error) {
 	q := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
 	// The attempt may have reached some replicas only, and what we read has to be what healing will keep.
-	_, err = b.top.State(background, &fop.StateReq{Req: q, GFID: g, Ask: fop.TellDecideAttributes})
+	_, err = b.top.Decide(background, &fop.DecideReq{Req: q, GFID: g, What: fop.DecideAttributes})
 	if fop.IsDown(err) {
 		return 0, err
 	}

@@ -148,11 +148,11 @@ type decisions struct {
 	dirs []fop.GFID
 }
 
-func (d *decisions) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.TellDecideNames {
+func (d *decisions) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.What == fop.DecideNames {
 		d.dirs = append(d.dirs, q.GFID)
 	}
-	return d.Xlator.State(ctx, q)
+	return d.Xlator.Decide(ctx, q)
 }
 
 // A rename that looks done may have come to most replicas only. They are asked to agree on both directories, once.

@@ -107,8 +107,7 @@ const (
 func (g *generation) endEarly() {
 	ctx, cancel := context.WithTimeout(g.s.ctx, sendPatience)
 	defer cancel()
-	// It is refused by a graph that gives no early answers.
-	g.top.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &reopener}, GFID: fop.RootGFID, Ask: fop.TellEndEarly})
+	g.top.Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: &reopener}, Delegations: true})
 }
 
 // empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
@@ -280,9 +279,15 @@ func (s *graphSwitch) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply,
 	return through(ctx, s, xlator.Xlator.Find, q)
 }
 
-func (s *graphSwitch) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	return through(ctx, s, xlator.Xlator.State, q)
+func (s *graphSwitch) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return through(ctx, s, xlator.Xlator.Links, q)
 }
+
+func (s *graphSwitch) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	return through(ctx, s, xlator.Xlator.Decide, q)
+}
+
+func (*graphSwitch) Brick() xlator.Brick { return nil }
 
 func (s *graphSwitch) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	return onInode(ctx, s, q.GFID, xlator.Xlator.Getxattr, q)

@@ -221,8 +221,8 @@ func (t *Tree) readCommit(root subvols.Lookups) {
 // whichever layout is read. So now and then the replicas are made to agree (tests/sim: TestLayoutOnOneReplica).
 func (t *Tree) DoubtLayout(ctx context.Context, try int, dir fop.GFID) {
 	if try > 0 && try%decideLayoutAfter == 0 { // where it fails, the operation goes on to be refused, and says so
-		xlator.Wind(ctx, t.vol.Subs, xlator.Xlator.State, &fop.StateReq{Req: subvols.Unnoticed(), GFID: dir,
-			Ask: fop.TellDecideAttributes})
+		xlator.Wind(ctx, t.vol.Subs, xlator.Subvolume.Decide, &fop.DecideReq{Req: subvols.Unnoticed(), GFID: dir,
+			What: fop.DecideAttributes})
 	}
 	t.Outdate(dir)
 }

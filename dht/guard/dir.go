@@ -14,7 +14,7 @@ type dir struct {
 	g fop.GFID
 }
 
-// Opendir counts how often directories are open (fop.AskOpen).
+// Opendir counts how often directories are open (xlator.Brick.InUse).
 func (x *Guard) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	x.count(q.GFID, 1) // before the child has it open, so that none is missed
 	r, err := x.Child.Opendir(ctx, q)

@@ -451,43 +451,49 @@ func (x *Guard) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeRep
 	return r, err
 }
 
-// State answers fop.TellFollow, fop.AskChanged, fop.TakeChanged and fop.AskOpen.
-func (x *Guard) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskOpen {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		open := x.dirs[q.GFID] > 0 || x.open[q.GFID] != nil
-		return &fop.StateReply{Yes: open || time.Since(x.started) < openAgain}, nil
-	}
-	if q.Ask != fop.TellFollow && q.Ask != fop.AskChanged && q.Ask != fop.TakeChanged {
-		return x.Child.State(ctx, q)
-	}
-	unlock, err := x.exclude(ctx, &q.Req, q.GFID) // no change is under way
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	x *Guard
+}
+
+// Brick implements xlator.Xlator.
+func (x *Guard) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
+
+func (c control) InUse(_ context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+	c.x.mu.Lock()
+	defer c.x.mu.Unlock()
+	open := c.x.dirs[q.GFID] > 0 || c.x.open[q.GFID] != nil
+	return &fop.Answer{Yes: open || time.Since(c.x.started) < openAgain}, nil
+}
+
+func (c control) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
+	unlock, err := c.x.exclude(ctx, &q.Req, q.GFID) // no change is under way
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	x.mu.Lock()
-	in := x.open[q.GFID]
-	x.mu.Unlock()
+	c.x.mu.Lock()
+	in := c.x.open[q.GFID]
+	c.x.mu.Unlock()
 	if in == nil {
 		return nil, syscall.ENODATA
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if q.Ask == fop.TellFollow {
+	if q.Do == fop.StartTracking {
 		in.follows, in.changed = true, fop.Spans{}
-		return &fop.StateReply{}, nil
+		return &fop.TrackReply{}, nil
 	}
 	if !in.follows {
 		return nil, syscall.ENODATA
 	}
-	if q.Ask == fop.TakeChanged {
+	if q.Do == fop.TakeWrites {
 		taken := in.changed
 		in.changed = fop.Spans{}
-		return &fop.StateReply{Regions: fop.Regions{Spans: taken}}, nil
+		return &fop.TrackReply{Spans: taken}, nil
 	}
-	return &fop.StateReply{Regions: fop.Regions{Spans: in.changed.Clone()}}, nil
+	return &fop.TrackReply{Spans: in.changed.Clone()}, nil
 }
 
 // note notes that data in s may have changed.

@@ -155,13 +155,15 @@ func TestRange(t *testing.T) {
 	}
 }
 
-// TestChanged: what changes after TellFollow is told.
+// TestChanged: what changes after StartTracking is told.
 func TestChanged(t *testing.T) {
 	x, ctx := newGuard(t), t.Context()
 	g, f := put(t, x)
-	ask := func(q fop.Question) (*fop.StateReply, error) { return x.State(ctx, &fop.StateReq{GFID: g, Ask: q}) }
-	if _, err := ask(fop.AskChanged); fop.Errno(err) != syscall.ENODATA {
-		t.Errorf("before TellFollow: %v", err)
+	ask := func(do fop.TrackAction) (*fop.TrackReply, error) {
+		return x.Brick().TrackWrites(ctx, &fop.TrackReq{GFID: g, Do: do})
+	}
+	if _, err := ask(fop.PeekWrites); fop.Errno(err) != syscall.ENODATA {
+		t.Errorf("before StartTracking: %v", err)
 	}
 	write := func(off int64, n int) {
 		t.Helper()
@@ -170,32 +172,32 @@ func TestChanged(t *testing.T) {
 		}
 	}
 	write(0, 10)
-	if _, err := ask(fop.TellFollow); err != nil {
+	if _, err := ask(fop.StartTracking); err != nil {
 		t.Fatal(err)
 	}
 	write(100, 5)
 	write(3, 2)
-	r, err := ask(fop.AskChanged)
+	r, err := ask(fop.PeekWrites)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The file grew from 10 bytes: the hole is new, too.
-	if got := r.Regions.Spans.All(); len(got) != 2 || got[0] != (fop.Span{Off: 3, End: 5}) ||
+	if got := r.Spans.All(); len(got) != 2 || got[0] != (fop.Span{Off: 3, End: 5}) ||
 		got[1] != (fop.Span{Off: 10, End: 105}) {
 		t.Errorf("changed: %v", got)
 	}
-	if r, err := ask(fop.TakeChanged); err != nil || len(r.Regions.Spans.All()) != 2 {
+	if r, err := ask(fop.TakeWrites); err != nil || len(r.Spans.All()) != 2 {
 		t.Errorf("taken: %+v, %v", r, err)
 	}
 	if _, err := x.Truncate(ctx, &fop.TruncateReq{Req: program, GFID: g, Size: 7}); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := ask(fop.TakeChanged); err != nil || len(r.Regions.Spans.All()) != 1 ||
-		r.Regions.Spans.All()[0] != fop.From(7) {
+	if r, err := ask(fop.TakeWrites); err != nil || len(r.Spans.All()) != 1 ||
+		r.Spans.All()[0] != fop.From(7) {
 		t.Errorf("taken after that: %+v, %v", r, err)
 	}
 	f.Close()
-	if _, err := ask(fop.AskChanged); fop.Errno(err) != syscall.ENODATA {
+	if _, err := ask(fop.PeekWrites); fop.Errno(err) != syscall.ENODATA {
 		t.Errorf("after the file was closed: %v", err)
 	}
 }
@@ -355,11 +357,18 @@ func (x *waits) wait() {
 	}
 }
 
-func (x *waits) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.TellOthersYield {
-		x.wait()
+type waitsControl struct {
+	xlator.Brick
+	x *waits
+}
+
+func (x *waits) Brick() xlator.Brick { return waitsControl{x.Child.Brick(), x} }
+
+func (c waitsControl) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
+	if q.Recall {
+		c.x.wait()
 	}
-	return x.Child.State(ctx, q)
+	return c.Brick.Delegated(ctx, q)
 }
 
 func (x *waits) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {

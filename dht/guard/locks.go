@@ -77,7 +77,8 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 // lock would keep their changes out, so this comes before the lock. EINTR: ctx has ended.
 func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
 	// Other errors say that no client can answer early here.
-	if _, err := x.Child.State(ctx, &fop.StateReq{Req: *h, GFID: g, Ask: fop.TellOthersYield}); err == syscall.EINTR {
+	if _, err := x.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *h, GFID: g,
+		Recall: true}); err == syscall.EINTR {
 		return err
 	}
 	return nil

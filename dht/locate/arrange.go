@@ -222,7 +222,7 @@ func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.Held
 		if len(needless[i]) == 0 {
 			return struct{}{}, nil
 		}
-		r, err := f.vol.Subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.AskOpen})
+		r, err := f.vol.Subs[i].InUse(ctx, &fop.InodeReq{Req: *q, GFID: g})
 		if err != nil {
 			return struct{}{}, err
 		}

@@ -219,8 +219,8 @@ func (f *Finder) clearDangling(ctx context.Context, q *fop.LookupReq, op subvols
 			err := f.vol.EnsureAbsent(ctx, &own, target, q.Parent, q.Name, g, true)
 			if fop.Errno(err) == syscall.EIO {
 				// Some replica has the file, by its last name. They agree now on whether it is there (seed 8020).
-				if _, e := f.vol.Subs[target].State(ctx, &fop.StateReq{Req: own, GFID: q.Parent,
-					Ask: fop.TellDecideNames}); e == nil {
+				if r, e := f.vol.Subs[target].Decide(ctx, &fop.DecideReq{Req: own, GFID: q.Parent,
+					What: fop.DecideNames}); e == nil && r.Yes {
 					return nil, syscall.EREMCHG
 				}
 			}

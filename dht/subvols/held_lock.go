@@ -25,7 +25,7 @@ type HeldLock struct {
 	caller *fop.Caller
 	gfid   fop.GFID // of the inode that is locked, or of the name's directory
 	downs  uint64   // how often the subvolume was lost before
-	// Of these two one is 0: a brick tells a session (fop.Req.Session), a replica set a ticket (fop.AskHeld).
+	// Of these two one is 0: a brick tells a session (fop.Req.Session), a replica set a ticket.
 	session, ticket uint64
 }
 
@@ -43,15 +43,10 @@ func (l *HeldLock) CheckHeld(ctx context.Context) error {
 	if l.v.downs[l.sub].Load() != l.downs {
 		return syscall.ENOTCONN
 	}
-	if l.ticket == 0 {
-		return nil
-	}
-	r, err := l.v.Subs[l.sub].State(ctx, &fop.StateReq{Req: fop.Req{Caller: l.caller}, GFID: l.gfid,
-		Ask: fop.AskHeld, Number: l.ticket})
-	if err == nil && !r.Yes {
+	if l.ticket != 0 && !l.v.Subs[l.sub].Holds(l.ticket) {
 		return syscall.EREMCHG
 	}
-	return err
+	return nil
 }
 
 // HeldLocks are the locks that a piece of work relies on.

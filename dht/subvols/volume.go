@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -24,7 +23,7 @@ import (
 // Start.
 type Volume struct {
 	Log    *slog.Logger
-	Subs   []xlator.Xlator
+	Subs   []xlator.Subvolume
 	Names  []string
 	Munger *layout.Munger
 	// Stays is false for subvolumes that are being added or removed, and so get no new files (option
@@ -58,8 +57,15 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 	if n == 0 {
 		return nil, errors.New("needs at least one subvolume")
 	}
-	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Subs: subs, Arriving: make(arrivals, n),
+	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Arriving: make(arrivals, n),
 		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), downs: make([]atomic.Uint64, n)}
+	for _, x := range subs {
+		sub, err := xlator.As[xlator.Subvolume](x)
+		if err != nil {
+			return nil, err
+		}
+		v.Subs = append(v.Subs, sub)
+	}
 	v.Inodes.init()
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
 	arriving := strings.Fields(opts.Str("arriving-subvolumes", ""))
@@ -135,7 +141,7 @@ func (v *Volume) LookupAll(ctx context.Context, q *fop.LookupReq) Lookups {
 }
 
 // DecideNames has the replicas of each subvolume agree on the names in directory g: what they list is believed.
-// again is fop.StateReq.Again.
+// again is fop.DecideReq.Again.
 func (v *Volume) DecideNames(ctx context.Context, q *fop.Req, g fop.GFID, again string) error {
 	for _, a := range xlator.Each(len(v.Subs), func(i int) (struct{}, error) {
 		return struct{}{}, v.DecideNamesOn(ctx, q, i, g, again)
@@ -149,10 +155,7 @@ func (v *Volume) DecideNames(ctx context.Context, q *fop.Req, g fop.GFID, again 
 
 // DecideNamesOn is DecideNames for one subvolume.
 func (v *Volume) DecideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFID, again string) error {
-	_, err := v.Subs[i].State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.TellDecideNames, Again: again})
-	if fop.Errno(err) == syscall.ENODATA { // there is one copy only
-		return nil
-	}
+	_, err := v.Subs[i].Decide(ctx, &fop.DecideReq{Req: *q, GFID: g, Again: again, What: fop.DecideNames})
 	if fop.IsGone(err) && v.Arriving.Has(i) { // it gets no copy of the directory
 		return nil
 	}

@@ -93,8 +93,10 @@ func partOf(q any) (part, error) {
 		return newPart(&wire.Removexattr, q, nil), nil
 	case *fop.UnlinkReq:
 		return newPart(&wire.Unlink, q, nil), nil
-	case *fop.StateReq:
-		return newPart(&wire.State, q, nil), nil
+	case *fop.LinksReq:
+		return newPart(&wire.Links, q, nil), nil
+	case *fop.ProgramLocksReq:
+		return newPart(&wire.ProgramLocks, q, nil), nil
 	}
 	return part{}, fmt.Errorf("%T cannot be in a batch: %w", q, syscall.EOPNOTSUPP)
 }

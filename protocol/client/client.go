@@ -369,8 +369,13 @@ func (c *client) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply
 	return call(ctx, c, &wire.Statfs, q)
 }
 
-func (c *client) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	return call(ctx, c, &wire.State, q)
+func (c *client) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return call(ctx, c, &wire.Links, q)
+}
+
+// Decide has nothing to do, because a brick is a single copy.
+func (*client) Decide(context.Context, *fop.DecideReq) (*fop.Answer, error) {
+	return &fop.Answer{}, nil
 }
 
 func (c *client) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {

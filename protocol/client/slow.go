@@ -73,8 +73,8 @@ func (e *examiner) ask() {
 
 // askDisk has the brick write to its disk.
 func askDisk(ctx context.Context, s *session) error {
-	q := &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: fop.RootGFID, Ask: fop.AskDisk}
-	_, err := do(ctx, s, &wire.State, q, transfer{})
+	q := &fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
+	_, err := do(ctx, s, &wire.ProbeDisk, q, transfer{})
 	return err
 }
 

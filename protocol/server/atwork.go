@@ -13,7 +13,7 @@ import (
 const lately = 100 * time.Millisecond
 
 // programs knows whether programs are at work on the brick, for healers, which give way to
-// them (fop.AskAtWork). gofs's own requests do not count.
+// them (xlator.Brick.Busy). gofs's own requests do not count.
 type programs struct {
 	calls atomic.Int64   // being performed, without the ones that may wait for locks
 	last  xlator.Instant // when one came or ended
@@ -41,17 +41,9 @@ func (p *programs) atWork() bool {
 	return p.calls.Load() > 0 || time.Since(p.last.Get()) < lately
 }
 
-// state handles State, and answers fop.AskAtWork itself.
-func state(q *request) {
-	f := &wire.State
-	m := parse(q, f)
-	if m == nil {
-		return
+// busy answers xlator.Brick.Busy, which only the server can know.
+func busy(q *request) {
+	if parse(q, &wire.Busy) != nil {
+		reply(q, &wire.Busy, &fop.Answer{Yes: q.c.s.programs.atWork()}, nil, nil)
 	}
-	if m.Ask == fop.AskAtWork {
-		reply(q, f, &fop.StateReply{Yes: q.c.s.programs.atWork()}, nil, nil)
-		return
-	}
-	r, err := xlator.Xlator.State(q.c.top, q.ctx, m)
-	reply(q, f, r, err, nil)
 }

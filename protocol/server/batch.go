@@ -35,11 +35,12 @@ var inBatch = map[wire.Op]batched{
 			}
 			return x.Entrylk(ctx, q)
 		}),
-	wire.OpSetattr:     batchable(&wire.Setattr, xlator.Xlator.Setattr),
-	wire.OpSetxattr:    batchable(&wire.Setxattr, xlator.Xlator.Setxattr),
-	wire.OpRemovexattr: batchable(&wire.Removexattr, xlator.Xlator.Removexattr),
-	wire.OpUnlink:      batchable(&wire.Unlink, xlator.Xlator.Unlink),
-	wire.OpState:       batchable(&wire.State, xlator.Xlator.State),
+	wire.OpSetattr:      batchable(&wire.Setattr, xlator.Xlator.Setattr),
+	wire.OpSetxattr:     batchable(&wire.Setxattr, xlator.Xlator.Setxattr),
+	wire.OpRemovexattr:  batchable(&wire.Removexattr, xlator.Xlator.Removexattr),
+	wire.OpUnlink:       batchable(&wire.Unlink, xlator.Xlator.Unlink),
+	wire.OpLinks:        batchable(&wire.Links, xlator.Xlator.Links),
+	wire.OpProgramLocks: batchable(&wire.ProgramLocks, xlator.OfBrick(xlator.Brick.ProgramLocks)),
 }
 
 func batchable[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Context, *Q) (*R, error)) batched {

@@ -113,7 +113,7 @@ func TestBatchOfHealer(t *testing.T) {
 			t.Fatal(r.Err)
 		}
 	}
-	r, err := p.State(t.Context(), &fop.StateReq{Req: own, GFID: fop.RootGFID, Ask: fop.AskAtWork})
+	r, err := p.Brick().Busy(t.Context(), &own)
 	if err != nil || r.Yes {
 		t.Errorf("programs are at work: %+v, %v", r, err)
 	}

@@ -72,14 +72,20 @@ func (s *stub) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, 
 	return &fop.LockReply{}, nil
 }
 
-// State is asked of the disk, which hangs if hung is set.
-func (s *stub) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if s.hung.Load() {
+type stubControl struct {
+	xlator.Brick
+	s *stub
+}
+
+func (s *stub) Brick() xlator.Brick { return stubControl{xlator.BareBrick{}, s} }
+
+func (c stubControl) ProbeDisk(ctx context.Context, _ *fop.Req) (*fop.Empty, error) {
+	if c.s.hung.Load() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	s.entered <- "state"
-	return &fop.StateReply{}, nil
+	c.s.entered <- "state"
+	return &fop.Empty{}, nil
 }
 
 func (s *stub) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {

@@ -1,11 +1,7 @@
 package wire
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/gofs/gofs/xlators/fop"
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 func xattropReq(m *message, q *fop.XattropReq) {
@@ -77,67 +73,6 @@ func releaseReply(m *message, a *fop.ReleaseReply) { numbers(m, 1, &a.Errnos) }
 func forgetReq(m *message, q *fop.ForgetReq) {
 	m.req(&q.Req)
 	m.gfids(2, &q.GFIDs)
-}
-
-func stateReq(m *message, q *fop.StateReq) {
-	m.inode(&q.Req, &q.GFID)
-	number(m, 3, &q.Ask)
-	number(m, 4, &q.Number)
-	m.text(5, &q.Domain)
-	m.space(6, &q.Want)
-	m.space(7, &q.Committed)
-}
-
-func stateReply(m *message, a *fop.StateReply) {
-	m.flag(1, &a.Yes)
-	number(m, 2, &a.Count)
-	m.texts(3, &a.Blamed)
-	list(m, 4, &a.Links, func(l *fop.Link) {
-		m.gfid(1, &l.Parent)
-		m.text(2, &l.Name)
-	})
-	m.regions(5, &a.Regions)
-	list(m, 7, &a.Locks, func(l *fop.ProgramLock) {
-		number(m, 1, &l.Owner)
-		m.flag(2, &l.Flock)
-		number(m, 3, &l.Type)
-		number(m, 4, &l.Start)
-		number(m, 5, &l.End)
-		number(m, 6, &l.Mount)
-	})
-	number(m, 8, &a.Breaks)
-	m.space(9, &a.Grant)
-}
-
-func (m *message) space(num protowire.Number, s *fop.Space) {
-	m.nested(num, *s != fop.Space{}, func() {
-		signed(m, 1, &s.Bytes)
-		signed(m, 2, &s.Inodes)
-	})
-}
-
-// regions are the fields num, how many changes are covered by pending key, and num+1, the spans.
-func (m *message) regions(num protowire.Number, a *fop.Regions) {
-	keys := slices.Sorted(maps.Keys(a.Covered))
-	list(m, num, &keys, func(key *string) {
-		var count uint32
-		if !m.reading {
-			count = a.Covered[*key]
-		}
-		m.text(1, key)
-		if number(m, 2, &count); m.reading {
-			if a.Covered == nil {
-				a.Covered = map[string]uint32{}
-			}
-			a.Covered[*key] = count
-		}
-	})
-	spans := a.Spans.All()
-	if m.spans(num+1, &spans); m.reading {
-		for _, s := range spans {
-			a.Spans.Add(s)
-		}
-	}
 }
 
 func empty(*message, *fop.Empty) {}

@@ -16,11 +16,15 @@ var opNames = [OpEnd]string{
 	OpSetxattr: fop.OpSetxattr.String(), OpRemovexattr: fop.OpRemovexattr.String(), OpOpen: fop.OpOpen.String(),
 	OpOpendir: fop.OpOpendir.String(), OpXattrop: fop.OpXattrop.String(), OpInodelk: fop.OpInodelk.String(),
 	OpEntrylk: fop.OpEntrylk.String(), OpRelease: fop.OpRelease.String(), OpForget: "FORGET",
-	OpFind: "FIND", OpState: "STATE", OpReadv: fop.OpReadv.String(),
+	OpFind: "FIND", OpLinks: "LINKS", OpReadv: fop.OpReadv.String(),
 	OpWritev: fop.OpWritev.String(), OpFsync: fop.OpFsync.String(),
 	OpFlush: fop.OpFlush.String(), OpFallocate: fop.OpFallocate.String(), OpSeek: fop.OpSeek.String(),
 	OpLk: fop.OpLk.String(), OpCopyFileRange: fop.OpCopyFileRange.String(), OpRchecksum: fop.OpRchecksum.String(),
 	OpReaddirp: fop.OpReaddirp.String(), OpFsyncdir: fop.OpFsyncdir.String(),
+	OpBusy: "BUSY", OpGrant: "GRANT", OpInUse: "INUSE", OpProgramLocks: "PROGRAMLOCKS", OpTrackWrites: "TRACKWRITES",
+	OpPending: "PENDING", OpBlamed: "BLAMED", OpProbeDisk: "PROBEDISK", OpQuarantine: "QUARANTINE", OpAck: "ACK",
+	OpLocked: "LOCKED", OpRegions: "REGIONS", OpDelegated: "DELEGATED", OpTombstone: "TOMBSTONE",
+	OpPartners: "PARTNERS",
 }
 
 // String is the fop's name as GlusterFS writes it.

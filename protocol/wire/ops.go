@@ -7,7 +7,7 @@ import (
 // Op is the number of a fop on the wire. Changing one requires a new Version.
 type Op uint16
 
-// Fops on names, inodes and the cluster: 1 to 63.
+// Fops on names, inodes and the cluster: 1 to 39.
 const (
 	OpLookup      Op = 1
 	OpCreate      Op = 2
@@ -35,7 +35,26 @@ const (
 	OpForget      Op = 24
 	OpBatch       Op = 25
 	OpFind        Op = 26
-	OpState       Op = 27
+	OpLinks       Op = 27
+)
+
+// The methods of xlator.Brick: 40 to 63.
+const (
+	OpBusy Op = iota + 40
+	OpGrant
+	OpInUse
+	OpProgramLocks
+	OpTrackWrites
+	OpPending
+	OpBlamed
+	OpProbeDisk
+	OpQuarantine
+	OpAck
+	OpLocked
+	OpRegions
+	OpDelegated
+	OpTombstone
+	OpPartners
 )
 
 // Fops on a handle: from 64 on.
@@ -120,7 +139,23 @@ var (
 	Forget      = fopOf(OpForget, forgetReq, empty)
 	Batch       = fopOf(OpBatch, batchReq, batchReply)
 	Find        = fopOf(OpFind, findReq, findReply)
-	State       = fopOf(OpState, stateReq, stateReply)
+	Links       = fopOf(OpLinks, linksReq, linksReply)
+
+	Busy         = fopOf(OpBusy, plainReq, answer)
+	Grant        = fopOf(OpGrant, grantReq, grantReply)
+	InUse        = fopOf(OpInUse, inodeReq, answer)
+	ProgramLocks = fopOf(OpProgramLocks, programLocksReq, programLocksReply)
+	TrackWrites  = fopOf(OpTrackWrites, trackReq, trackReply)
+	Pending      = fopOf(OpPending, pendingReq, pendingReply)
+	Blamed       = fopOf(OpBlamed, plainReq, blamedReply)
+	ProbeDisk    = fopOf(OpProbeDisk, plainReq, empty)
+	Quarantine   = fopOf(OpQuarantine, quarantineReq, answer)
+	Ack          = fopOf(OpAck, ackReq, empty)
+	Locked       = fopOf(OpLocked, lockedReq, answer)
+	Regions      = fopOf(OpRegions, inodeReq, regionsReply)
+	Delegated    = fopOf(OpDelegated, delegatedReq, answer)
+	Tombstone    = fopOf(OpTombstone, tombstoneReq, answer)
+	Partners     = fopOf(OpPartners, partnersReq, linksReply)
 
 	Readv         = fopOf(OpReadv, readvReq, readvReply)
 	Writev        = fopOf(OpWritev, writevReq, writevReply)

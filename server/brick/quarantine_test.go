@@ -31,7 +31,7 @@ func newMem(t *testing.T) xlator.Xlator {
 }
 
 func confirm(x xlator.Xlator) error {
-	_, err := x.State(context.Background(), &fop.StateReq{Req: asDaemon, GFID: fop.RootGFID, Ask: fop.TellConfirmed})
+	_, err := x.Brick().Quarantine(context.Background(), &fop.QuarantineReq{Req: asDaemon, Do: fop.EndQuarantine})
 	return err
 }
 
@@ -169,7 +169,7 @@ func TestQuarantineWhileAlone(t *testing.T) {
 			defer healer.Wait()
 			healer.Go(func() {
 				for ; time.Since(began) <= alone; time.Sleep(time.Second) {
-					s.State(t.Context(), &fop.StateReq{Req: asDaemon, GFID: fop.RootGFID, Ask: fop.TellWaitOn})
+					s.Brick().Quarantine(t.Context(), &fop.QuarantineReq{Req: asDaemon, Do: fop.ExtendQuarantine})
 				}
 			})
 			endQuarantine(t.Context(), s, slog.New(slog.DiscardHandler))
@@ -213,7 +213,7 @@ func TestBrickInQuarantine(t *testing.T) {
 		wantEvent(t, news, false)
 		x, visit := come(t, port, xlator.Options{"confirms": "on"})
 		wantEvent(t, visit, true)
-		r, err := x.State(t.Context(), &fop.StateReq{Req: asDaemon, GFID: fop.RootGFID, Ask: fop.AskQuarantined})
+		r, err := x.Brick().Quarantine(t.Context(), &fop.QuarantineReq{Req: asDaemon})
 		if err != nil || !r.Yes {
 			t.Errorf("it says of itself: %v, %v", r, err)
 		}

@@ -104,7 +104,7 @@ func (c *crawler) away(ctx context.Context) bool {
 
 // isQuarantined asks a brick. false: it is not, or does not answer.
 func isQuarantined(ctx context.Context, brick xlator.Xlator) bool {
-	r, err := brick.State(ctx, &fop.StateReq{Req: asHealer, GFID: fop.RootGFID, Ask: fop.AskQuarantined})
+	r, err := brick.Brick().Quarantine(ctx, &fop.QuarantineReq{Req: asHealer})
 	return err == nil && r.Yes
 }
 

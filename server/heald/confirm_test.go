@@ -103,13 +103,27 @@ func (p *path) Getxattr(context.Context, *fop.GetxattrReq) (*fop.GetxattrReply, 
 	return nil, syscall.ENODATA // fop.ForeignXattr
 }
 
-func (p *path) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if !p.serves() {
+type pathControl struct {
+	xlator.Brick
+	p *path
+}
+
+func (p *path) Brick() xlator.Brick { return pathControl{xlator.BareBrick{}, p} }
+
+func (c pathControl) Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error) {
+	if !c.p.serves() {
 		return nil, syscall.ENOTCONN
 	}
-	p.d.mu.Lock()
-	defer p.d.mu.Unlock()
-	return &fop.StateReply{Yes: q.Ask == fop.AskQuarantined && p.d.quarantined}, nil
+	c.p.d.mu.Lock()
+	defer c.p.d.mu.Unlock()
+	return &fop.Answer{Yes: c.p.d.quarantined}, nil
+}
+
+func (c pathControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	if !c.p.serves() {
+		return nil, syscall.ENOTCONN
+	}
+	return &fop.PendingReply{}, nil
 }
 
 // serves reports whether the brick answers over this connection.

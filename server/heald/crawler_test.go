@@ -47,17 +47,21 @@ func (x *index) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrRe
 	return nil, syscall.ENODATA // fop.ForeignXattr
 }
 
-func (x *index) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask != fop.AskPending {
-		return nil, syscall.ENOTCONN // asked only of a brick that is away
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	n := len(x.pending)
-	if x.dirty {
+type indexControl struct {
+	xlator.Brick
+	x *index
+}
+
+func (x *index) Brick() xlator.Brick { return indexControl{xlator.BareBrick{}, x} }
+
+func (c indexControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	c.x.mu.Lock()
+	defer c.x.mu.Unlock()
+	n := len(c.x.pending)
+	if c.x.dirty {
 		n = 0
 	}
-	return &fop.StateReply{Count: uint64(n)}, nil
+	return &fop.PendingReply{Count: uint64(n)}, nil
 }
 
 func (x *index) Pending(_ context.Context, _ int, yield func(fop.GFID) error) error {

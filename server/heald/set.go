@@ -254,7 +254,7 @@ var asHealer = fop.Req{Caller: &fop.Caller{Role: fop.Healer}}
 
 // count asks a child how many inodes its index lists.
 func (s *set) count(ctx context.Context, child int) (int, error) {
-	r, err := s.children[child].State(ctx, &fop.StateReq{Req: asHealer, GFID: fop.RootGFID, Ask: fop.AskPending})
+	r, err := s.children[child].Brick().Pending(ctx, &fop.PendingReq{Req: asHealer})
 	if err != nil {
 		return 0, err
 	}

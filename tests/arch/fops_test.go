@@ -20,9 +20,9 @@ type fopPlace struct {
 
 const (
 	// notCounted are gofs' own fops, and calls that are no message.
-	notCounted = "Find State Forget Disconnect Close"
+	notCounted = "Find Links Decide Forget Disconnect Close"
 	// notSent are methods that go over the wire as something else.
-	notSent = "Disconnect Close"
+	notSent = "Decide Disconnect Close"
 )
 
 // All fops, then those on open files only.
@@ -36,21 +36,22 @@ var (
 		{"protocol/server/handlers.go", `\bwire\.OpFOP:`, notSent, "bricks answer ENOSYS"},
 		{"xlators/faults/", `\) FOP\(`, notCounted, "no test can have it fail"},
 		{"xlators/readonly/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
-			"Inodelk Entrylk Release State Forget Disconnect " + // nor do these
+			"Inodelk Entrylk Release Links Decide Forget Disconnect " + // nor do these
 			"Readv Writev Fsync Flush Fallocate Seek Lk CopyFileRange Rchecksum Readdirp Close", // Open refuses
 			"a read-only volume is changed"},
 		{"xlators/freeze/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
-			"Inodelk Entrylk State Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
+			"Inodelk Entrylk Links Decide Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
 			"a brick changes while it is cloned"},
-		{"xlators/upcall/", `\) FOP\(`, "Readlink Statfs Find Inodelk Entrylk Forget Close " + // they change nothing
-			"Fsync Flush Lk", // nor do these
+		{"xlators/upcall/", `\) FOP\(`, "Readlink Statfs Find Links Decide Inodelk Entrylk " + // they change nothing
+			"Forget Close Fsync Flush Lk", // nor do these
 			"other clients go on with what they keep of what it changes"},
-		{"xlators/mdcache/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release State Forget Disconnect",
+		{"xlators/mdcache/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
+			"Forget Disconnect",
 			"a mount goes on with what it keeps of what it changes"},
-		{"xlators/writebehind/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release State Forget " +
-			"Disconnect", // none is about an inode of which bricks may lack changes
+		{"xlators/writebehind/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
+			"Forget Disconnect", // none is about an inode of which bricks may lack changes
 			"it overtakes changes that programs were told are done"},
-		{"xlators/xlatortest/", `\.FOP\(`, "State", "translators may do it differently"}, // State is of bricks only
+		{"xlators/xlatortest/", `\.FOP\(`, "Links Decide", "translators may do it differently"},
 	}
 	filePlaces = []fopPlace{
 		{"xlators/arbiter/arbiter.go", `\) FOP\(`, "Fsync Flush Lk Close", // they are not about content
@@ -70,6 +71,9 @@ func TestFopIsEverywhere(t *testing.T) {
 		methods(reflect.TypeFor[xlator.Cluster]()), []string{"Readdirp"})
 	for _, p := range fopPlaces {
 		p.check(t, text, all)
+		if strings.HasPrefix(p.in, "protocol/") {
+			p.check(t, text, methods(reflect.TypeFor[xlator.Brick]()))
+		}
 	}
 	for _, p := range filePlaces {
 		p.check(t, text, onFiles)

@@ -339,7 +339,7 @@ func (a *attacker) serves() bool {
 	own := []fop.Xattr{{Name: "trusted.gfid2path.0", Value: make([]byte, 16)}}
 	return worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexPending})) ||
 		worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexDirty})) ||
-		worked(a.x.State(ctx, &fop.StateReq{Req: a.q, GFID: fop.RootGFID, Ask: fop.TellConfirmed})) ||
+		worked(a.x.Brick().Quarantine(ctx, &fop.QuarantineReq{Req: a.q, Do: fop.EndQuarantine})) ||
 		worked(a.x.Setxattr(ctx, &fop.SetxattrReq{Req: a.q, GFID: g, Xattrs: own, Internal: true})) ||
 		worked(a.x.Xattrop(ctx, &fop.XattropReq{Req: a.q, GFID: g, Op: fop.XattropSet, Deltas: own})) ||
 		worked(a.x.Removexattr(ctx, &fop.RemovexattrReq{Req: a.q, GFID: fop.RootGFID, Internal: true,

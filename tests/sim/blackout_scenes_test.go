@@ -102,7 +102,7 @@ func TestStaleBrickOfTwoIsBackFirst(t *testing.T) {
 			c.crash()
 			c.Close()
 			s.darken(1 - first)
-			s.bricks[first].State(ctx, &fop.StateReq{GFID: fop.RootGFID, Ask: fop.TellConfirmed}) // its wait is over
+			s.bricks[first].Brick().Quarantine(ctx, &fop.QuarantineReq{Do: fop.EndQuarantine}) // its wait is over
 			s.confirmAndHeal()
 			s.wantTree(want)
 		})

@@ -199,7 +199,7 @@ func (b *builder) check(c *client) {
 func TestTogetherPartlyRefused(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
 		c := s.connect(0)
-		c.volume.(xlator.Promiser).Promised()
+		c.volume.(xlator.Volume).Promised()
 		time.Sleep(time.Millisecond) // the client finds out that the set is clean
 		for i, l := range c.links {
 			var seen atomic.Int32
@@ -218,7 +218,7 @@ func TestTogetherPartlyRefused(t *testing.T) {
 			qs = append(qs, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
 				Type: fop.TypeReg, Mode: 0o644, Copy: &fop.Copy{}})
 		}
-		xlator.FileMakerOf(c.volume).MakeFiles(ctx, qs)
+		c.volume.(xlator.Volume).MakeFiles(ctx, qs)
 		c.Close()
 		s.checkSets()
 	})

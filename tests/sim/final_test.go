@@ -59,7 +59,7 @@ func (s *sim) checkLocks() {
 	for i, b := range s.bricks {
 		domain := fmt.Sprint("v-replicate-", i/s.conf.replicas())
 		for _, g := range gfids {
-			if a, err := b.State(ctx, &fop.StateReq{Req: r, GFID: g, Ask: fop.AskOthersEarly}); err == nil && a.Yes {
+			if a, err := b.Brick().Delegated(ctx, &fop.DelegatedReq{Req: r, GFID: g}); err == nil && a.Yes {
 				s.fail("brick %d still calls a client back about early answers of %s", i, short(g))
 			}
 			for _, cmd := range []fop.LockCmd{fop.LockTry, fop.LockUnlock} {

@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// An index lists what may need healing, and answers fop.AskPending, as
+// An index lists what may need healing, and answers xlator.Brick.Pending, as
 // features/index does on a disk.
 type index struct {
 	xlator.Pass
@@ -108,12 +108,12 @@ func (x *index) dropMoves(dir fop.GFID) {
 	x.moves = slices.DeleteFunc(x.moves, func(m move) bool { return m.from == dir || m.to == dir })
 }
 
-// partnersOf answers fop.AskMovedTo and fop.AskMovedFrom.
-func (x *index) partnersOf(dir fop.GFID, ask fop.Question) (links []fop.Link) {
+// partnersOf answers xlator.Brick.Partners.
+func (x *index) partnersOf(dir fop.GFID, into bool) (links []fop.Link) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, m := range x.moves {
-		if ask == fop.AskMovedFrom {
+		if into {
 			m = move{m.to, m.from}
 		}
 		if m.from == dir {
@@ -242,23 +242,29 @@ func (x *index) isThere(g fop.GFID) bool {
 	return err == nil
 }
 
-func (x *index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	r := &fop.StateReply{}
-	switch q.Ask {
-	case fop.AskBlamed:
-		r.Blamed = x.blamed()
-	case fop.AskMovedTo, fop.AskMovedFrom:
-		r.Links = x.partnersOf(q.GFID, q.Ask)
-	case fop.AskTombstone:
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		r.Yes = x.blaming[q.GFID]
-	case fop.AskPending:
-		r.Count = uint64(len(x.listed(true)))
-	default:
-		return x.Child.State(ctx, q)
-	}
-	return r, nil
+type indexControl struct {
+	xlator.Brick
+	x *index
+}
+
+func (x *index) Brick() xlator.Brick { return indexControl{x.Child.Brick(), x} }
+
+func (c indexControl) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
+	return &fop.BlamedReply{Blamed: c.x.blamed()}, nil
+}
+
+func (c indexControl) Partners(_ context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
+	return &fop.LinksReply{Links: c.x.partnersOf(q.GFID, q.Into)}, nil
+}
+
+func (c indexControl) Tombstone(_ context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
+	c.x.mu.Lock()
+	defer c.x.mu.Unlock()
+	return &fop.Answer{Yes: c.x.blaming[q.GFID]}, nil
+}
+
+func (c indexControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return &fop.PendingReply{Count: uint64(len(c.x.listed(true)))}, nil
 }
 
 func (x *index) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {

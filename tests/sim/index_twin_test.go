@@ -120,20 +120,23 @@ func (w *indexTwins) toggle(key string) {
 // answers returns what an index says of blamed bricks, partners and tombstones.
 func (w *indexTwins) answers(x xlator.Xlator) string {
 	var text strings.Builder
-	ask := func(g fop.GFID, question fop.Question) *fop.StateReply {
-		r, err := x.State(ctx, &fop.StateReq{Req: req(), GFID: g, Ask: question})
-		if err != nil {
-			fmt.Fprintln(&text, question, err)
-			return &fop.StateReply{}
-		}
-		slices.SortFunc(r.Links, fop.Link.Compare)
-		slices.Sort(r.Blamed)
-		return r
+	blamed, err := x.Brick().Blamed(ctx, new(req()))
+	if err != nil {
+		return err.Error()
 	}
-	fmt.Fprintln(&text, "blamed", ask(fop.RootGFID, fop.AskBlamed).Blamed)
+	slices.Sort(blamed.Blamed)
+	fmt.Fprintln(&text, "blamed", blamed.Blamed)
 	for _, g := range w.dirs {
-		fmt.Fprintln(&text, short(g), "to", ask(g, fop.AskMovedTo).Links, "from", ask(g, fop.AskMovedFrom).Links,
-			"tombstone", ask(g, fop.AskTombstone).Yes)
+		for _, into := range []bool{false, true} {
+			r, err := x.Brick().Partners(ctx, &fop.PartnersReq{Req: req(), GFID: g, Into: into})
+			if err != nil {
+				return err.Error()
+			}
+			slices.SortFunc(r.Links, fop.Link.Compare)
+			fmt.Fprintln(&text, short(g), "into", into, r.Links)
+		}
+		r, err := x.Brick().Tombstone(ctx, &fop.TombstoneReq{Req: req(), GFID: g})
+		fmt.Fprintln(&text, short(g), "tombstone", r, err)
 	}
 	return text.String()
 }

@@ -201,7 +201,7 @@ func TestOldCopyWithUnreadableNames(t *testing.T) {
 		g := s.create(mover, "f", "old")
 		mover.without(0, func() { s.do(mover, "rm f") })
 		c.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-			if ask, ok := q.(*fop.StateReq); ok && ask.Ask == fop.AskLinks {
+			if _, ok := q.(*fop.LinksReq); ok {
 				a.Err = syscall.EIO
 			}
 			return a

@@ -132,18 +132,7 @@ func (x *Faults) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 	return inject(x, fop.OpRelease, x.Child.Release, ctx, q)
 }
 
-// State is done without faults, as the client that x stands for. Exception: a disk reads xattrs for fop.AskLinks, so
-// rules get that request as fop.OpGetxattr.
-func (x *Faults) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskLinks {
-		return inject(x, fop.OpGetxattr, x.Child.State, ctx, q)
-	}
-	q, _, c, err := enterSession(x, q)
-	if err != nil {
-		return nil, err
-	}
-	if c != nil {
-		defer c.leave()
-	}
-	return x.Child.State(ctx, q)
+// Links reads xattrs on a disk, so rules see it as fop.OpGetxattr.
+func (x *Faults) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return inject(x, fop.OpGetxattr, x.Child.Links, ctx, q)
 }

@@ -126,7 +126,7 @@ type EntrylkReq struct {
 type LockReply struct {
 	// Session of the connection that holds the lock; see Req.Session.
 	Session uint64
-	// Ticket of a lock that a replica set granted: AskHeld takes it. 0: another translator did.
+	// Ticket of a lock that a replica set granted: xlator.Subvolume.Holds takes it. 0: another translator did.
 	Ticket uint64
 	// Contended is not set by today's bricks, and not used.
 	Contended bool
@@ -167,6 +167,9 @@ type ReleaseReq struct {
 	// filesystem, which takes long while programs write large files there.
 	Alone bool
 	Items []ReleaseItem
+	// Delegations has this graph give up its write delegations for good, and wait until the bricks have everything that
+	// it buffered. It is not combined with the other fields, and not sent.
+	Delegations bool
 }
 
 // SyncsAll reports whether the request asks for everything to be made durable, as syncfs(2) does.

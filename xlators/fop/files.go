@@ -276,6 +276,6 @@ type ReaddirpReply struct {
 	Entries []Dirent
 	EOF     bool
 	// Resumed: a replica set lost the copy that was listed, and goes on with another one. The brick that was lost has
-	// forgotten that the directory is listed (AskOpen).
+	// forgotten that the directory is listed (xlator.Storage.InUse).
 	Resumed bool
 }

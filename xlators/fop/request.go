@@ -22,7 +22,7 @@ type Caller struct {
 	// Check: a mount leaves it to the brick whether this user may do this. Without it the mount's kernel has decided,
 	// and UID may be 0 for any user (xlators/permit).
 	Check bool
-	// Granted marks a change that the client has buffered against its grant (AskGrant), and that may consume it.
+	// Granted marks a change that the client has buffered against its grant (GrantReq), and that may consume it.
 	Granted bool
 }
 

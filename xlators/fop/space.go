@@ -1,6 +1,6 @@
 package fop
 
-// Space is an amount of storage, as bricks grant it to clients for their buffered changes (AskGrant).
+// Space is an amount of storage, as bricks grant it to clients for their buffered changes (GrantReq).
 type Space struct {
 	Bytes  int64 // of file data
 	Inodes int64 // new files, directories or names, each including the blocks that its metadata needs

@@ -69,7 +69,7 @@ func (s *linkSet) noteBlame(g fop.GFID, xs []fop.Xattr, sure bool) {
 	s.setBlame(g, now)
 }
 
-// blamed answers fop.AskBlamed.
+// blamed answers xlator.Brick.Blamed.
 func (s *linkSet) blamed() (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

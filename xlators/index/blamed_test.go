@@ -10,7 +10,7 @@ import (
 
 func wantBlamed(t *testing.T, x *Index, want string) {
 	t.Helper()
-	r, err := x.State(t.Context(), &fop.StateReq{GFID: fop.RootGFID, Ask: fop.AskBlamed})
+	r, err := x.Brick().Blamed(t.Context(), &fop.Req{})
 	if err != nil || strings.Join(r.Blamed, ",") != want {
 		t.Errorf("blamed: %+v, %v; want %q", r, err, want)
 	}

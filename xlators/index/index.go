@@ -11,7 +11,7 @@
 // Protocol: a link is added before the xattrs change and removed after they were seen to be all zero. A crash in
 // between leaves a link too many, never one too few.
 //
-// Intercepts: Xattrop; State for questions about all of these lists; Opendir of the lists (fop.IndexPending
+// Intercepts: Xattrop; the calls of xlator.Brick about all of these lists; Opendir of the lists (fop.IndexPending
 // and its like); Create, Mkdir, Mknod and Symlink; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
 // apart: the child makes durable, then each item's marks go by Xattrop.
 //
@@ -274,24 +274,32 @@ func (x *Index) allZero(ctx context.Context, q *fop.XattropReq, s *linkSet) (boo
 	return s.zeros(r.Xattrs), nil
 }
 
-// State answers fop.AskPending, fop.AskBlamed, and the questions about tombstones and partners.
-func (x *Index) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskPending:
-		return &fop.StateReply{Count: uint64(x.sets[Pending].count())}, nil
-	case fop.AskBlamed:
-		return &fop.StateReply{Blamed: x.sets[Pending].blamed()}, nil
-	case fop.AskMovedTo, fop.AskMovedFrom:
-		return &fop.StateReply{Links: x.moves.partnersOf(q.GFID, q.Ask)}, nil
-	case fop.AskTombstone:
-		return &fop.StateReply{Yes: x.hasTombstone(q.GFID)}, nil
-	case fop.TellDropTombstone:
-		if err := x.tombstones.drop(q.GFID); err != nil {
-			return nil, err
-		}
-		return &fop.StateReply{}, nil
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	x *Index
+}
+
+// Brick implements xlator.Xlator.
+func (x *Index) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
+
+func (c control) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return &fop.PendingReply{Count: uint64(c.x.sets[Pending].count())}, nil
+}
+
+func (c control) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
+	return &fop.BlamedReply{Blamed: c.x.sets[Pending].blamed()}, nil
+}
+
+func (c control) Partners(_ context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
+	return &fop.LinksReply{Links: c.x.moves.partnersOf(q.GFID, q.Into)}, nil
+}
+
+func (c control) Tombstone(_ context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
+	if q.Drop {
+		return &fop.Answer{}, c.x.tombstones.drop(q.GFID)
 	}
-	return x.Child.State(ctx, q)
+	return &fop.Answer{Yes: c.x.hasTombstone(q.GFID)}, nil
 }
 
 // Release implements xlator.Cluster.

@@ -112,14 +112,14 @@ func (s *moveSet) drop(dir fop.GFID, before uint64) {
 	}
 }
 
-// partnersOf answers fop.AskMovedTo and fop.AskMovedFrom.
-func (s *moveSet) partnersOf(dir fop.GFID, ask fop.Question) (links []fop.Link) {
+// partnersOf answers xlator.Brick.Partners.
+func (s *moveSet) partnersOf(dir fop.GFID, into bool) (links []fop.Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for m := range s.byDir[dir] {
-		if ask == fop.AskMovedTo && m.from == dir {
+		if !into && m.from == dir {
 			links = append(links, fop.Link{Parent: m.to})
-		} else if ask == fop.AskMovedFrom && m.to == dir {
+		} else if into && m.to == dir {
 			links = append(links, fop.Link{Parent: m.from})
 		}
 	}

@@ -38,10 +38,10 @@ func moved(t *testing.T, x *Index, marks int32, role fop.Role) move {
 
 func wantMove(t *testing.T, x *Index, m move, want bool) {
 	t.Helper()
-	for ask, m := range map[fop.Question]move{fop.AskMovedTo: m, fop.AskMovedFrom: {m.to, m.from}} {
-		r, err := x.State(t.Context(), &fop.StateReq{GFID: m.from, Ask: ask})
+	for into, m := range map[bool]move{false: m, true: {m.to, m.from}} {
+		r, err := x.Brick().Partners(t.Context(), &fop.PartnersReq{GFID: m.from, Into: into})
 		if err != nil || slices.Contains(r.Links, fop.Link{Parent: m.to}) != want {
-			t.Errorf("question %d: %+v, %v; want the partner: %t", ask, r, err, want)
+			t.Errorf("into %t: %+v, %v; want the partner: %t", into, r, err, want)
 		}
 	}
 }

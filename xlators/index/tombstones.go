@@ -9,7 +9,7 @@ import (
 // An inode that is removed takes its blame of other bricks along. A healer would take this brick for one that never had
 // it, and trust a stale copy (afr/heal/tombstones.go). So a pending inode that is gone leaves a tombstone.
 //
-// A tombstone goes when the inode is made again, or when a healer finds it on no brick (fop.TellDropTombstone).
+// A tombstone goes when the inode is made again, or when a healer finds it on no brick (xlator.Brick.Tombstone).
 
 // mostTombstones bounds the memory and the room on disk that a long outage takes. Later removals leave no tombstone.
 const mostTombstones = 1 << 20
@@ -71,7 +71,7 @@ func (s *tombstoneSet) drop(g fop.GFID) error {
 	return nil
 }
 
-// hasTombstone answers fop.AskTombstone. Until Purge, the link of a pending inode stands for its tombstone.
+// hasTombstone answers xlator.Brick.Tombstone. Until Purge, the link of a pending inode stands for its tombstone.
 func (x *Index) hasTombstone(g fop.GFID) bool { return x.sets[Pending].has(g) || x.tombstones.has(g) }
 
 // leaveTombstone makes the tombstone of an inode that is gone, if it is pending. A full disk must not keep the inode

@@ -28,7 +28,7 @@ func purge(t *testing.T, x *Index, g fop.GFID) {
 
 func wantTombstone(t *testing.T, x *Index, g fop.GFID, want bool) {
 	t.Helper()
-	if r, err := x.State(t.Context(), &fop.StateReq{GFID: g, Ask: fop.AskTombstone}); err != nil || r.Yes != want {
+	if r, err := x.Brick().Tombstone(t.Context(), &fop.TombstoneReq{GFID: g}); err != nil || r.Yes != want {
 		t.Errorf("a tombstone: %+v, %v; want %v", r, err, want)
 	}
 }

@@ -26,8 +26,8 @@ func TestUnlinkedBlamesNoBrick(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := over(t, t.TempDir())
-			ask := func(what fop.Question) *fop.StateReply {
-				r, err := x.State(t.Context(), &fop.StateReq{GFID: fop.RootGFID, Ask: what})
+			blamed := func() *fop.BlamedReply {
+				r, err := x.Brick().Blamed(t.Context(), &fop.Req{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -35,17 +35,17 @@ func TestUnlinkedBlamesNoBrick(t *testing.T) {
 			}
 			mknod(t, x, "f", fop.Xattr{Name: "trusted.afr.v-client-1",
 				Value: []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0}})
-			if got := ask(fop.AskBlamed).Blamed; !slices.Equal(got, []string{"trusted.afr.v-client-1"}) {
+			if got := blamed().Blamed; !slices.Equal(got, []string{"trusted.afr.v-client-1"}) {
 				t.Errorf("blamed: %q", got)
 			}
 			if err := remove(x); err != nil {
 				t.Fatal(err)
 			}
-			if got := ask(fop.AskBlamed).Blamed; len(got) > 0 {
+			if got := blamed().Blamed; len(got) > 0 {
 				t.Errorf("blamed by what is gone: %q", got)
 			}
-			if got := ask(fop.AskPending).Count; got != 1 {
-				t.Errorf("pending: %d", got)
+			if got, err := x.Brick().Pending(t.Context(), &fop.PendingReq{}); err != nil || got.Count != 1 {
+				t.Errorf("pending: %v, %v", got, err)
 			}
 		})
 	}

@@ -21,12 +21,12 @@ func (l *locks) acquireNames(ctx context.Context, q *fop.Req, g fop.GFID, k *loc
 		if err := l.acquire(ctx, g, k, wait); err != nil {
 			return err
 		}
-		r, err := l.Child.State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.AskOthersEarly})
-		if err != nil || !r.Yes { // a brick that does not know the question lets no client answer early
+		r, err := l.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *q, GFID: g})
+		if err != nil || !r.Yes { // a brick without xlators/upcall grants no delegations
 			return nil
 		}
 		l.drop(g, k)
-		if _, err := l.Child.State(ctx, &fop.StateReq{Req: *q, GFID: g, Ask: fop.TellOthersYield}); err != nil {
+		if _, err := l.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *q, GFID: g, Recall: true}); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ func TestAskLocked(t *testing.T) {
 	says := func(want bool) {
 		t.Helper()
 		for domain, want := range map[string]bool{"": want, "d": want, "other": false} {
-			r, err := l.State(t.Context(), &fop.StateReq{Req: by(2), GFID: g, Ask: fop.AskLocked, Domain: domain})
+			r, err := l.Brick().Locked(t.Context(), &fop.LockedReq{Req: by(2), GFID: g, Domain: domain})
 			if err != nil || r.Yes != want {
 				t.Errorf("locked in domain %q: %v, %v; want %v", domain, r, err, want)
 			}

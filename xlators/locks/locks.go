@@ -11,7 +11,7 @@
 //   - Create may carry a Lock;
 //   - Release undoes marks and unlocks many inodes in one message.
 //
-// Intercepts: Create, Open, State for fop.AskLocked, fop.AskProgramLocks and fop.TellLocksMigrate,
+// Intercepts: Create, Open, Brick.Locked, Brick.ProgramLocks,
 // Inodelk, Entrylk, Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
@@ -139,35 +139,35 @@ func (l *locks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	return r, nil
 }
 
-// State answers the questions about locks.
-func (l *locks) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskLocked:
-	case fop.AskProgramLocks, fop.TellLocksMigrate:
-		return l.programLocks(q), nil
-	default:
-		return l.Child.State(ctx, q)
-	}
-	s := l.shard(q.GFID)
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	l *locks
+}
+
+// Brick implements xlator.Xlator.
+func (l *locks) Brick() xlator.Brick { return control{l.Child.Brick(), l} }
+
+func (c control) Locked(_ context.Context, q *fop.LockedReq) (*fop.Answer, error) {
+	s := c.l.shard(q.GFID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in := s.inodes[q.GFID]
 	if in == nil {
-		return &fop.StateReply{}, nil
+		return &fop.Answer{}, nil
 	}
 	asked := func(k *lock) bool { return q.Domain == "" || k.domain == q.Domain }
-	return &fop.StateReply{Yes: slices.ContainsFunc(in.granted, asked) ||
+	return &fop.Answer{Yes: slices.ContainsFunc(in.granted, asked) ||
 		slices.ContainsFunc(in.waiting, func(w *waiter) bool { return asked(w.lock) })}, nil
 }
 
-// programLocks answers fop.AskProgramLocks and fop.TellLocksMigrate.
-func (l *locks) programLocks(q *fop.StateReq) *fop.StateReply {
-	r := &fop.StateReply{}
-	s := l.shard(q.GFID)
+func (c control) ProgramLocks(_ context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
+	r := &fop.ProgramLocksReply{}
+	s := c.l.shard(q.GFID)
 	s.mu.Lock()
 	var clients []uint64
 	if in := s.inodes[q.GFID]; in != nil {
-		r.Yes = !in.posix.idle()
+		r.Any = !in.posix.idle()
 		for i := range in.posix.granted {
 			k := &in.posix.granted[i]
 			r.Locks = append(r.Locks, k.held())
@@ -177,12 +177,12 @@ func (l *locks) programLocks(q *fop.StateReq) *fop.StateReply {
 		}
 	}
 	s.mu.Unlock()
-	if q.Ask == fop.TellLocksMigrate {
-		for _, c := range clients {
-			l.w.Tell(xlator.Event{Kind: xlator.Contention, GFID: q.GFID, Domain: fop.MigratingLocks, Client: c})
+	if q.Migrate {
+		for _, client := range clients {
+			c.l.w.Tell(xlator.Event{Kind: xlator.Contention, GFID: q.GFID, Domain: fop.MigratingLocks, Client: client})
 		}
 	}
-	return r
+	return r, nil
 }
 
 // Inodelk locks a byte range.

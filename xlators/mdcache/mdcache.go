@@ -14,7 +14,7 @@
 //
 //   - What is kept was flagged by a brick (fop.IattKept). No recall, and no change of this client, came since it was
 //     asked for.
-//   - Nothing is answered from memory while a brick may have called back in vain (xlator.Promiser), or while this
+//   - Nothing is answered from memory while a brick may have called back in vain (xlator.Delegator), or while this
 //     client is changing what was asked for. Another client may have seen the change already.
 //   - A file that is not open on the bricks yet is opened there before a recall of it is acknowledged. So it survives
 //     the removal of its last name.
@@ -44,7 +44,7 @@ import (
 // cache is the translator.
 type cache struct {
 	xlator.Pass
-	source xlator.Promiser // the child; nil: its bricks call nobody back, and nothing is kept
+	source xlator.Delegator // the child
 
 	memory
 }
@@ -67,7 +67,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
 	}
 	c := &cache{Pass: xlator.Pass{Child: subvols[0]}}
-	c.source, _ = c.Child.(xlator.Promiser)
+	if c.source, err = xlator.As[xlator.Delegator](c.Child); err != nil {
+		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
+	}
 	c.most = int(size / weighed)
 	c.memory.init()
 	c.Child.Watch(c.event)
@@ -99,7 +101,7 @@ type question struct {
 
 // ask begins a question of a program's.
 func (c *cache) ask(q *fop.Req) question {
-	if c.source == nil || q.Caller == nil || q.Caller.Role != fop.Program {
+	if q.Caller == nil || q.Caller.Role != fop.Program {
 		return question{}
 	}
 	epoch, now := c.source.Promised()
@@ -349,7 +351,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	default:
 		c.endNames(ch, fop.GFID{}, r.Iatt.GFID)
 	}
-	if q.Flags&fop.RenameExchange != 0 && over.IsZero() && c.source != nil {
+	if q.Flags&fop.RenameExchange != 0 && over.IsZero() {
 		c.recallNamed(ctx, &q.Req, from)
 	}
 	defer c.removed(ch, r.Iatt.GFID) // what was replaced, as the reply may not say

@@ -29,6 +29,10 @@ type link struct {
 
 func (l *link) Promised() (uint64, bool) { return 1, true }
 
+func (*link) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
+	return &fop.Answer{}, nil
+}
+
 func (l *link) Watch(f func(xlator.Event)) {
 	l.Faults.Watch(func(e xlator.Event) {
 		e.Before = &sync.WaitGroup{}
@@ -37,8 +41,7 @@ func (l *link) Watch(f func(xlator.Event)) {
 		}
 		go func() {
 			e.Before.Wait()
-			l.Faults.State(context.Background(), &fop.StateReq{Req: req(), GFID: fop.RootGFID, Ask: fop.TellAck,
-				Number: e.Callback})
+			l.Faults.Brick().Ack(context.Background(), &fop.AckReq{Req: req(), Callback: e.Callback})
 		}()
 	})
 }

@@ -167,6 +167,7 @@ func TestLateAnswerToMkdir(t *testing.T) {
 
 // endingEpoch has its epoch end right after it was first asked for.
 type endingEpoch struct {
+	xlator.Delegator
 	c     *cache
 	epoch uint64
 }
@@ -185,7 +186,7 @@ func (e *endingEpoch) Promised() (uint64, bool) {
 func TestOpenWhileEpochEnds(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
 	g := mknod(t, c, "f")
-	c.source = &endingEpoch{c, 1}
+	c.source = &endingEpoch{c.source, c, 1}
 	f := must(c.Open(t.Context(), &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY})).File
 	defer f.Close()
 	if c.someUnopened() {

@@ -152,14 +152,8 @@ func (b *brick) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 	return r, nil
 }
 
-// State implements xlator.Cluster.
-func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask == fop.AskGrant && !b.full { // a brick that never runs out has nothing to set aside
-		return &fop.StateReply{Grant: q.Want}, nil
-	}
-	if q.Ask != fop.AskLinks {
-		return nil, syscall.ENODATA
-	}
+// Links implements xlator.Inodes.
+func (b *brick) Links(_ context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in, err := b.inode(q.GFID)
@@ -167,13 +161,34 @@ func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, erro
 		return nil, err
 	}
 	if in.iatt.Nlink == 0 { // a disk keeps that record, and tests would miss what it leads to
-		return &fop.StateReply{Links: []fop.Link{in.lost}}, nil
+		return &fop.LinksReply{Links: []fop.Link{in.lost}}, nil
 	}
 	ls := slices.Clone(in.links)
 	slices.SortFunc(ls, func(a, b fop.Link) int {
 		return strings.Compare(a.Name+string(a.Parent[:]), b.Name+string(b.Parent[:]))
 	})
-	return &fop.StateReply{Links: ls}, nil
+	return &fop.LinksReply{Links: ls}, nil
+}
+
+// Decide has nothing to do, because a brick is a single copy.
+func (*brick) Decide(context.Context, *fop.DecideReq) (*fop.Answer, error) {
+	return &fop.Answer{}, nil
+}
+
+// control adds this translator's part of xlator.Brick.
+type control struct {
+	xlator.Brick
+	b *brick
+}
+
+// Brick implements xlator.Xlator.
+func (b *brick) Brick() xlator.Brick { return control{xlator.BareBrick{}, b} }
+
+func (c control) Grant(_ context.Context, q *fop.GrantReq) (*fop.Space, error) {
+	if c.b.full {
+		return nil, syscall.ENODATA
+	}
+	return new(q.Want), nil // a brick that never runs out has nothing to set aside
 }
 
 // refusal is the error for a program that sets an internal xattr.

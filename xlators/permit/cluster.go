@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
-	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -88,24 +87,16 @@ func marksUndone(undo []fop.Xattr) (n uint32) {
 	return n
 }
 
-// State implements xlator.Cluster. A question that is not named here is for servers only.
-func (v *View) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+// Links implements xlator.Inodes.
+func (v *View) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
 	c := v.check(ctx, &q.Req)
-	switch q.Ask {
-	case fop.AskPending, fop.AskPendingPromised, fop.AskBlamed, fop.AskDisk, fop.AskAtWork, fop.AskQuarantined,
-		fop.TellAck:
-	case fop.AskGrant:
-		c.require(c.free || !c.terms.ReadOnly || q.Want == fop.Space{}, syscall.EROFS)
-	case fop.AskTombstone: // clients heal, too; an inode that is gone has no place by which to judge
-	case fop.AskLocked, fop.AskLinks, fop.AskRegions, fop.AskOpen, fop.AskProgramLocks, fop.AskHeld,
-		fop.TellDecideNames, fop.TellDecideAttributes, fop.AskMovedTo, fop.AskMovedFrom:
-		c.sees(q.GFID)
-	case fop.TellFollow, fop.AskChanged, fop.TakeChanged, fop.TellLocksMigrate: // a file outgrows its brick
-		c.marks(q.GFID)
-	default:
-		c.require(c.terms.Server, syscall.EPERM)
-	}
-	return then(&c, v.child.State, q)
+	c.sees(q.GFID)
+	return then(&c, v.child.Links, q)
+}
+
+// Decide implements xlator.Cluster: it never comes from the network.
+func (v *View) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	return v.child.Decide(ctx, q)
 }
 
 // Forget implements xlator.Cluster: it is about the client's own memory.

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A grant is space that the brick sets aside for the buffered changes of one connection (fop.AskGrant).
+// A grant is space that the brick sets aside for the buffered changes of one connection (xlator.Volume.Grant).
 //
 // The brick really allocates it, in unnamed files (the backing), so it is equally safe from other clients, from
 // other bricks on the filesystem, and from local processes. The kernel frees the backing if the brick dies.
@@ -94,8 +94,8 @@ func (g *grants) trim(extra int64) {
 	g.backing.shrink(g.total[diskBytes].Load()+extra, g.total[diskInodes].Load())
 }
 
-// grant answers fop.AskGrant.
-func (b *brick) grant(q *fop.StateReq) fop.Space {
+// grant answers xlator.Volume.Grant.
+func (b *brick) grant(q *fop.GrantReq) fop.Space {
 	bounded := func(s fop.Space) fop.Space {
 		return s.Max(fop.Space{}).Min(fop.Space{Bytes: maxGrantBytes, Inodes: maxGrantInodes})
 	}

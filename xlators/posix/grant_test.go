@@ -36,7 +36,7 @@ func grantBrick(t *testing.T, dir, limit string) *brick {
 }
 
 func askGrant(b *brick, client uint64, want, committed fop.Space) fop.Space {
-	return b.grant(&fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Client: client}}, Want: want, Committed: committed})
+	return b.grant(&fop.GrantReq{Req: fop.Req{Caller: &fop.Caller{Client: client}}, Want: want, Committed: committed})
 }
 
 func putFile(t *testing.T, b *brick, by fop.Caller, size int) error {

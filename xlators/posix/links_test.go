@@ -29,7 +29,7 @@ func TestAskLinks(t *testing.T) {
 		d, f := fop.NewGFID(), fop.NewGFID()
 		want := func(g fop.GFID, want ...fop.Link) {
 			t.Helper()
-			r, err := b.State(ctx, &fop.StateReq{Req: q, GFID: g, Ask: fop.AskLinks})
+			r, err := b.Links(ctx, &fop.LinksReq{Req: q, GFID: g})
 			if err != nil {
 				t.Fatal(err)
 			}

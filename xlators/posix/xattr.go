@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // virtualGFID is computed, never stored.
@@ -62,26 +63,40 @@ func (b *brick) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrRe
 	return one(q.Name, v), nil
 }
 
-// State implements xlator.Cluster.
-func (b *brick) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskDisk:
-		if err := b.probe(); err != nil {
-			return nil, syscall.EIO
-		}
-		return &fop.StateReply{}, nil
-	case fop.AskGrant:
-		return &fop.StateReply{Grant: b.grant(q)}, nil
-	case fop.AskLinks:
-		in, err := b.get(q.GFID)
-		if err != nil {
-			return nil, err
-		}
-		defer b.put(in)
-		ls, err := b.links(in)
-		return &fop.StateReply{Links: ls}, err
+// Links implements xlator.Inodes.
+func (b *brick) Links(_ context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	in, err := b.get(q.GFID)
+	if err != nil {
+		return nil, err
 	}
-	return nil, syscall.ENODATA
+	defer b.put(in)
+	ls, err := b.links(in)
+	return &fop.LinksReply{Links: ls}, err
+}
+
+// Decide has nothing to do, because a brick is a single copy.
+func (*brick) Decide(context.Context, *fop.DecideReq) (*fop.Answer, error) {
+	return &fop.Answer{}, nil
+}
+
+// control adds this translator's part of xlator.Brick.
+type control struct {
+	xlator.Brick
+	b *brick
+}
+
+// Brick implements xlator.Xlator.
+func (b *brick) Brick() xlator.Brick { return control{xlator.BareBrick{}, b} }
+
+func (c control) Grant(_ context.Context, q *fop.GrantReq) (*fop.Space, error) {
+	return new(c.b.grant(q)), nil
+}
+
+func (c control) ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error) {
+	if err := c.b.probe(); err != nil {
+		return nil, syscall.EIO
+	}
+	return &fop.Empty{}, nil
 }
 
 func one(name string, v []byte) *fop.GetxattrReply {

@@ -4,8 +4,8 @@
 // The other bricks know, by their dirty marks, in which inodes that may be. A healer has them blame this brick for
 // these, and confirms that (heal.Confirm). Until then only healers are let in.
 //
-// Intercepts: State for fop.AskQuarantined, fop.TellWaitOn and fop.TellConfirmed. Nothing is refused here: the brick
-// process lets clients in, and asks Active before.
+// Intercepts: Brick.Quarantine. Nothing is refused here:
+// the brick process lets clients in, and asks Active before.
 //
 // Volfile: none; the brick process puts it on top of its graph.
 package quarantine
@@ -42,7 +42,7 @@ func (x *Quarantine) Active() bool {
 	return x.active
 }
 
-// Waited is how long ago the quarantine began, or a healer last had it go on (fop.TellWaitOn).
+// Waited is how long ago the quarantine began, or a healer last had it go on (fop.ExtendQuarantine).
 func (x *Quarantine) Waited() time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -62,18 +62,25 @@ func (x *Quarantine) End() error {
 	return nil
 }
 
-// State implements xlator.Cluster.
-func (x *Quarantine) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskQuarantined:
-		return &fop.StateReply{Yes: x.Active()}, nil
-	case fop.TellWaitOn:
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		x.since = time.Now()
-		return &fop.StateReply{Yes: x.active}, nil
-	case fop.TellConfirmed:
-		return &fop.StateReply{}, x.End()
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	x *Quarantine
+}
+
+// Brick implements xlator.Xlator.
+func (x *Quarantine) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
+
+func (c control) Quarantine(_ context.Context, q *fop.QuarantineReq) (*fop.Answer, error) {
+	switch q.Do {
+	case fop.ExtendQuarantine:
+		c.x.mu.Lock()
+		c.x.since = time.Now()
+		c.x.mu.Unlock()
+	case fop.EndQuarantine:
+		if err := c.x.End(); err != nil {
+			return nil, err
+		}
 	}
-	return x.Child.State(ctx, q)
+	return &fop.Answer{Yes: c.x.Active()}, nil
 }

@@ -35,11 +35,11 @@ func TestConfirm(t *testing.T) {
 		return nil
 	})
 	confirm := func() error {
-		_, err := x.State(t.Context(), &fop.StateReq{GFID: fop.RootGFID, Ask: fop.TellConfirmed})
+		_, err := x.Brick().Quarantine(t.Context(), &fop.QuarantineReq{Do: fop.EndQuarantine})
 		return err
 	}
 	quarantined := func() bool {
-		r, err := x.State(t.Context(), &fop.StateReq{GFID: fop.RootGFID, Ask: fop.AskQuarantined})
+		r, err := x.Brick().Quarantine(t.Context(), &fop.QuarantineReq{})
 		if err != nil {
 			t.Fatal(err)
 		}

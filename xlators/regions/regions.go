@@ -12,7 +12,7 @@
 // these are known.
 //
 // Intercepts: Release, Xattrop, Setxattr and Removexattr for counters that are covered or taken back; Mknod and Create,
-// since a file that is made again begins with other counters; State for fop.AskRegions.
+// since a file that is made again begins with other counters; Brick.Regions.
 //
 // Volfile: none; the brick process puts it over its graph.
 package regions
@@ -235,16 +235,21 @@ func (x *Tracker) forgetIfReset(g fop.GFID, keys iter.Seq[string]) {
 	}
 }
 
-// State answers fop.AskRegions.
-func (x *Tracker) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	if q.Ask != fop.AskRegions {
-		return x.Child.State(ctx, q)
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	r := x.files[q.GFID]
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	x *Tracker
+}
+
+// Brick implements xlator.Xlator.
+func (x *Tracker) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
+
+func (c control) Regions(_ context.Context, q *fop.InodeReq) (*fop.Regions, error) {
+	c.x.mu.Lock()
+	defer c.x.mu.Unlock()
+	r := c.x.files[q.GFID]
 	if r == nil {
 		return nil, syscall.ENODATA
 	}
-	return &fop.StateReply{Regions: fop.Regions{Covered: maps.Clone(r.Covered), Spans: r.Spans.Clone()}}, nil
+	return &fop.Regions{Covered: maps.Clone(r.Covered), Spans: r.Spans.Clone()}, nil
 }

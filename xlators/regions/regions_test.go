@@ -85,7 +85,7 @@ func (b *brick) tell(key string, n int32, spans ...fop.Span) {
 
 func (b *brick) knows(covered map[string]uint32, spans ...fop.Span) {
 	b.t.Helper()
-	r, err := b.State(b.t.Context(), &fop.StateReq{GFID: b.file, Ask: fop.AskRegions})
+	r, err := b.Brick().Regions(b.t.Context(), &fop.InodeReq{GFID: b.file})
 	if covered == nil {
 		if fop.Errno(err) != syscall.ENODATA {
 			b.t.Errorf("it knows %+v, %v, want nothing", r, err)
@@ -95,7 +95,7 @@ func (b *brick) knows(covered map[string]uint32, spans ...fop.Span) {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	m := r.Regions
+	m := *r
 	if !reflect.DeepEqual(m.Covered, covered) || !reflect.DeepEqual(m.Spans.All(), spans) {
 		b.t.Errorf("it knows %+v, %v, want %v in %v", m, err, covered, spans)
 	}

@@ -112,7 +112,7 @@ func TestEarlyAgainBeforeAck(t *testing.T) {
 		e := <-yields
 		time.Sleep(2 * calledFor)
 		granted := ask(0)
-		must(w.x.State(ctx, &fop.StateReq{Req: by(1), GFID: fop.RootGFID, Ask: fop.TellAck, Number: e.Callback}))
+		must(w.x.Brick().Ack(ctx, &fop.AckReq{Req: by(1), Callback: e.Callback}))
 		synctest.Wait()
 		if granted && !w.x.early.has(1) {
 			t.Error("the client answers early, and others do not wait for it")
@@ -189,7 +189,7 @@ func TestFullTable(t *testing.T) {
 		if !keeps(w.gfid) || keeps(fop.RootGFID) || keeps(w.gfid) {
 			t.Error("only the first answer may be kept")
 		}
-		if must(w.x.State(t.Context(), &fop.StateReq{Req: by(2), Ask: fop.AskPendingPromised})).Breaks == 0 {
+		if must(w.x.Brick().Pending(t.Context(), &fop.PendingReq{Req: by(2), Promise: true})).Breaks == 0 {
 			t.Error("the client does not hear that its promises end")
 		}
 		if w.chmod(1); !slices.Equal(told, []fop.GFID{{}, w.gfid}) {
@@ -204,8 +204,15 @@ func TestFullTable(t *testing.T) {
 // healed is a disk on which nothing is pending.
 type healed struct{ xlator.Xlator }
 
-func (healed) State(context.Context, *fop.StateReq) (*fop.StateReply, error) {
-	return &fop.StateReply{}, nil
+type healedControl struct {
+	xlator.Brick
+	h healed
+}
+
+func (h healed) Brick() xlator.Brick { return healedControl{h.Xlator.Brick(), h} }
+
+func (c healedControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return &fop.PendingReply{}, nil
 }
 
 // A change ended without a quorum, so its mark stays. Other clients neither wait for the lease that has ended, nor go

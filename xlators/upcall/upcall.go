@@ -7,8 +7,8 @@
 //
 // Clients also keep what they read of inodes, for as long as they like: keepers.go has the promise for that.
 //
-// Intercepts: Lookup and Open with Promise; State for fop.AskPendingPromised and fop.TellAck; Xattrop; for keepers also
-// all fops that read or change attributes, names or content.
+// Intercepts: Lookup and Open with Promise; Brick.Pending, Ack and Delegated; Xattrop; for keepers
+// also all fops that read or change attributes, names or content.
 //
 // Invariants: a promise is noted before the marks are read. A blame reads the promises after it was stored. So of a
 // read and a blame that overlap, either the read sees the blame or the blame sees the promise.
@@ -162,35 +162,44 @@ func (x *Upcall) promise(client uint64, g fop.GFID) uint64 {
 	return x.blames
 }
 
-// State implements xlator.Cluster.
-func (x *Upcall) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskPendingPromised:
-		x.promise(q.Caller.Client, anyInode)
-		below := *q
-		below.Ask = fop.AskPending
-		r, err := x.Child.State(ctx, &below)
-		if err == nil {
-			x.mu.Lock()
-			r.Breaks = x.blames + x.breaks
-			x.mu.Unlock()
-			if time.Now().Before(x.early.warnedUntil.Get()) {
-				r.Count++
-			}
+// control adds this translator's part of xlator.Brick to its child's.
+type control struct {
+	xlator.Brick
+	x *Upcall
+}
+
+// Brick implements xlator.Xlator.
+func (x *Upcall) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
+
+func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
+	if !q.Promise {
+		return c.Brick.Pending(ctx, q)
+	}
+	c.x.promise(q.Caller.Client, anyInode)
+	r, err := c.Brick.Pending(ctx, q)
+	if err == nil {
+		c.x.mu.Lock()
+		r.Breaks = c.x.blames + c.x.breaks
+		c.x.mu.Unlock()
+		if time.Now().Before(c.x.early.warnedUntil.Get()) {
+			r.Count++
 		}
-		return r, err
-	case fop.AskOthersEarly:
-		return &fop.StateReply{Yes: len(x.early.others(q.GFID, clientOf(&q.Req))) > 0}, nil
-	case fop.TellOthersYield:
-		if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+	}
+	return r, err
+}
+
+func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
+	if q.Recall {
+		if err := c.x.see(ctx, &q.Req, q.GFID); err != nil {
 			return nil, err
 		}
-		return &fop.StateReply{}, nil
-	case fop.TellAck:
-		x.ack(q.Caller.Client, q.Number)
-		return &fop.StateReply{}, nil
 	}
-	return x.Child.State(ctx, q)
+	return &fop.Answer{Yes: len(c.x.early.others(q.GFID, clientOf(&q.Req))) > 0}, nil
+}
+
+func (c control) Ack(_ context.Context, q *fop.AckReq) (*fop.Empty, error) {
+	c.x.ack(q.Caller.Client, q.Callback)
+	return &fop.Empty{}, nil
 }
 
 // Xattrop implements xlator.Cluster. A dirty mark announces changes, and blame has to be known to all who read.

@@ -68,17 +68,17 @@ func (w *world) look(q fop.LookupReq) {
 	}
 }
 
-func (w *world) ask(q fop.StateReq) {
+func (w *world) askPending(promise bool) {
 	w.t.Helper()
-	q.Req, q.GFID = by(2), fop.RootGFID
-	if _, err := w.x.State(w.t.Context(), &q); err != nil && !errors.Is(err, syscall.ENODATA) {
+	q := fop.PendingReq{Req: by(2), Promise: promise}
+	if _, err := w.x.Brick().Pending(w.t.Context(), &q); err != nil && !errors.Is(err, syscall.ENODATA) {
 		w.t.Fatal(err)
 	}
 }
 
 func (w *world) ack(e xlator.Event) {
 	w.t.Helper()
-	w.ask(fop.StateReq{Ask: fop.TellAck, Number: e.Callback})
+	must(w.x.Brick().Ack(w.t.Context(), &fop.AckReq{Req: by(2), Callback: e.Callback}))
 }
 
 // blame blames client-0 (or takes that back) and tells how long it took.
@@ -102,13 +102,13 @@ func TestBlameWaits(t *testing.T) {
 	}{
 		"at the inode":            {func(w *world) { w.look(fop.LookupReq{GFID: w.gfid}) }, true},
 		"at its name":             {func(w *world) { w.look(fop.LookupReq{Parent: fop.RootGFID, Name: "d"}) }, true},
-		"at whether all is clean": {func(w *world) { w.ask(fop.StateReq{Ask: fop.AskPendingPromised}) }, true},
+		"at whether all is clean": {func(w *world) { w.askPending(true) }, true},
 		"at another inode":        {func(w *world) { w.look(fop.LookupReq{GFID: fop.RootGFID}) }, false},
 		"long ago": {func(w *world) {
 			w.look(fop.LookupReq{GFID: w.gfid})
 			time.Sleep(2 * fop.PromiseTime)
 		}, false},
-		"only for the number": {func(w *world) { w.ask(fop.StateReq{Ask: fop.AskPending}) }, false},
+		"only for the number": {func(w *world) { w.askPending(false) }, false},
 	}
 	for name, l := range looks {
 		t.Run(name, func(t *testing.T) {
@@ -193,8 +193,7 @@ func TestLookWaitsForEarlyAnswers(t *testing.T) {
 		do  func(w *world, yield xlator.Event)
 	}{
 		{"acknowledges", func(w *world, e xlator.Event) {
-			w.x.State(w.t.Context(), &fop.StateReq{Req: by(1), GFID: fop.RootGFID, Ask: fop.TellAck,
-				Number: e.Callback})
+			w.x.Brick().Ack(w.t.Context(), &fop.AckReq{Req: by(1), Callback: e.Callback})
 		}},
 		{"is disconnected", func(w *world, _ xlator.Event) {
 			w.x.Disconnect(w.t.Context(), &fop.DisconnectReq{Client: 1})

@@ -161,30 +161,14 @@ func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	return r, err
 }
 
-// State implements xlator.Xlator.
-func (b *writeBehind) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	switch q.Ask {
-	case fop.AskEarly:
-		return b.askEarly(ctx, q)
-	case fop.TellEndEarly:
-		return b.retire(ctx)
-	}
-	return b.Child.State(ctx, q)
-}
-
-// retire answers fop.TellEndEarly. EINTR: ctx has ended before the bricks had everything.
-func (b *writeBehind) retire(ctx context.Context) (*fop.StateReply, error) {
-	b.mu.Lock()
-	b.retired = true
-	b.mu.Unlock()
-	if err := b.drain(ctx); err != nil {
-		return nil, err
-	}
-	return &fop.StateReply{}, nil
-}
-
-// Release sends all buffered changes ahead of an xlator.SyncFS.
+// Release sends all buffered changes ahead of an xlator.SyncFS, and when the graph gives up its delegations.
 func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if q.Delegations {
+		b.mu.Lock()
+		b.retired = true
+		b.mu.Unlock()
+		return &fop.ReleaseReply{}, b.drain(ctx)
+	}
 	if q.SyncsAll() {
 		if err := b.drain(ctx); err != nil {
 			return nil, err
@@ -208,10 +192,10 @@ func (b *writeBehind) drain(ctx context.Context) error {
 	}
 }
 
-// askEarly answers fop.AskEarly. The layer above may ask for early answers in a directory ahead of the changes.
-func (b *writeBehind) askEarly(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
+// Delegate implements xlator.Delegator, for a layer above that expects changes in the directory.
+func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	at := b.now()
-	if early, err := b.Child.State(ctx, q); err != nil || !early.Yes {
+	if early, err := b.volume.Delegate(ctx, q); err != nil || !early.Yes {
 		return early, err
 	}
 	r, err := b.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
@@ -226,5 +210,5 @@ func (b *writeBehind) askEarly(ctx context.Context, q *fop.StateReq) (*fop.State
 		d := b.dir(q.GFID)
 		d.own, d.iatt = true, r.Iatt
 	}
-	return &fop.StateReply{Yes: untouched}, nil
+	return &fop.Answer{Yes: untouched}, nil
 }

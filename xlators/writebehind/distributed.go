@@ -28,7 +28,7 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 		return
 	}
 	at = b.now()
-	early, err := b.Child.State(ctx, &fop.StateReq{Req: *q, GFID: parent, Ask: fop.AskEarly})
+	early, err := b.volume.Delegate(ctx, &fop.InodeReq{Req: *q, GFID: parent})
 	if err != nil || !early.Yes {
 		return
 	}

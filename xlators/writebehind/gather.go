@@ -169,7 +169,7 @@ func (b *writeBehind) createAll(files []*pending) {
 	for k, p := range files {
 		qs[k], p.make.InOrder = p.make, b.strict
 	}
-	for k, r := range b.maker.MakeFiles(xlator.Answered(), qs) {
+	for k, r := range b.volume.MakeFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}
@@ -181,7 +181,7 @@ func (b *writeBehind) removeAll(files []*pending) {
 	for k, p := range files {
 		qs[k], p.remove.InOrder = p.remove, b.strict
 	}
-	for k, r := range b.maker.RemoveFiles(xlator.Answered(), qs) {
+	for k, r := range b.volume.RemoveFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
 			files[k].iatt, files[k].postDir = r.Reply.Iatt, r.Reply.PostDir
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A change is buffered only if the bricks have set space aside for it (fop.AskGrant). The client renews its grant in
-// the background while programs are writing, and returns it when they stop, so no operation waits for one.
+// A change is buffered only if the bricks have set space aside for it (xlator.Volume.Grant). The client renews its
+// grant in the background while programs are writing, and returns it when they stop, so no operation waits for one.
 
 const (
 	// baseBytes and baseInodes are what the client asks for on top of twice its backlog.
@@ -128,9 +128,9 @@ func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) 
 	b.mu.Unlock()
 
 	var grant fop.Space
-	if a, err := b.Child.State(ctx, &fop.StateReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
-		GFID: fop.RootGFID, Ask: fop.AskGrant, Want: *want, Committed: committed}); err == nil {
-		grant = a.Grant
+	if a, err := b.volume.Grant(ctx, &fop.GrantReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Want: *want,
+		Committed: committed}); err == nil {
+		grant = *a
 	}
 
 	b.mu.Lock()

@@ -19,12 +19,19 @@ type granting struct {
 	most, held fop.Space // guarded by mu
 }
 
-func (g *granting) State(_ context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	grant := q.Want.Min(g.most)
-	g.held = grant.Max(g.held.Min(q.Committed))
-	return &fop.StateReply{Grant: grant}, nil
+type grantingControl struct {
+	xlator.Brick
+	g *granting
+}
+
+func (g *granting) Brick() xlator.Brick { return grantingControl{xlator.BareBrick{}, g} }
+
+func (c grantingControl) Grant(_ context.Context, q *fop.GrantReq) (*fop.Space, error) {
+	c.g.mu.Lock()
+	defer c.g.mu.Unlock()
+	grant := q.Want.Min(c.g.most)
+	c.g.held = grant.Max(c.g.held.Min(q.Committed))
+	return &grant, nil
 }
 
 func TestLifeOfGrant(t *testing.T) {

@@ -46,6 +46,7 @@ import (
 // writeBehind is the translator.
 type writeBehind struct {
 	xlator.Pass
+	volume xlator.Volume // the child
 	room   room
 	pool   xlator.Pool // for the data of writes
 	strict bool        // option strict-write-ordering
@@ -65,14 +66,12 @@ type writeBehind struct {
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
 	uncovered   map[fop.GFID][]*change
-	retired     bool // guarded by mu: fop.TellEndEarly has come
-	distributed bool // guarded by mu: the child has said yes to fop.AskEarly
+	retired     bool // guarded by mu: see fop.ReleaseReq.Delegations
+	distributed bool // guarded by mu: the child has said yes to xlator.Delegator.Delegate
 	// like is how the bricks make files, and likeDir how directories. Guarded by mu.
 	like, likeDir sample
 	watchers      xlator.Watchers
 	gatherings    map[gatherPlace]*gathering // guarded by mu
-	maker         xlator.FileMaker           // the child
-	promiser      xlator.Promiser            // the child, if it is one
 	makers        sync.WaitGroup             // of changes
 }
 
@@ -92,24 +91,23 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}}, strict: strict,
+	volume, err := xlator.As[xlator.Volume](subvols[0])
+	if err != nil {
+		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
+	}
+	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}}, strict: strict,
 		inodes: map[fop.GFID]*inode{},
 		dirs:   map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
-	b.maker = xlator.FileMakerOf(subvols[0])
-	b.promiser, _ = subvols[0].(xlator.Promiser)
 	b.Child.Watch(b.followConnections)
 	b.Child.Watch(b.event)
 	return b, nil
 }
 
-// Promised implements xlator.Promiser.
-func (b *writeBehind) Promised() (epoch uint64, now bool) {
-	if b.promiser != nil {
-		return b.promiser.Promised()
-	}
-	return 0, false
-}
+var _ xlator.Delegator = (*writeBehind)(nil)
+
+// Promised implements xlator.Delegator.
+func (b *writeBehind) Promised() (epoch uint64, now bool) { return b.volume.Promised() }
 
 // event ends early answers: about one inode, or about all since a brick came or went.
 func (b *writeBehind) event(e xlator.Event) {

@@ -24,24 +24,6 @@ type FileMaker interface {
 	RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply]
 }
 
-// FileMakerOf returns x if that is a FileMaker, else one that gives x a request for each file.
-func FileMakerOf(x Xlator) FileMaker {
-	if m, ok := x.(FileMaker); ok {
-		return m
-	}
-	return oneByOne{x}
-}
-
-type oneByOne struct{ Xlator }
-
-func (o oneByOne) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
-	return EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) { return o.Mknod(ctx, q) })
-}
-
-func (o oneByOne) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply] {
-	return EachFile(qs, func(q *fop.UnlinkReq) (*fop.RemoveReply, error) { return o.Unlink(ctx, q) })
-}
-
 // EachFile does those requests of a FileMaker that do not go in one message: all at once, or one after the other if
 // they are fop.Req.InOrder.
 func EachFile[Q interface{ Header() *fop.Req }, R any](qs []Q, do func(Q) (R, error)) []Result[R] {
@@ -89,8 +71,13 @@ func one(ctx context.Context, x Xlator, q any) (any, error) {
 		return x.Removexattr(ctx, q)
 	case *fop.UnlinkReq:
 		return x.Unlink(ctx, q)
-	case *fop.StateReq:
-		return x.State(ctx, q)
+	case *fop.LinksReq:
+		return x.Links(ctx, q)
+	case *fop.ProgramLocksReq:
+		if s, ok := x.(Storage); ok {
+			return s.ProgramLocks(ctx, q)
+		}
+		return x.Brick().ProgramLocks(ctx, q)
 	}
 	return nil, fmt.Errorf("%T cannot be in a batch: %w", q, syscall.EOPNOTSUPP)
 }

@@ -26,10 +26,10 @@ func ListAll(ctx context.Context, d Dir, q fop.ReaddirpReq, f func([]fop.Dirent)
 
 // FindAll asks several subvolumes which GFIDs begin with q.Head, and returns all that they have. It fails only if none
 // answers.
-func FindAll(ctx context.Context, subvols []Xlator, q *fop.FindReq) (*fop.FindReply, error) {
+func FindAll[X Xlator](ctx context.Context, subvols []X, q *fop.FindReq) (*fop.FindReply, error) {
 	all, answered := &fop.FindReply{}, false
 	var last error
-	for _, a := range Wind(ctx, subvols, Xlator.Find, q) {
+	for _, a := range Wind(ctx, subvols, X.Find, q) {
 		if a.Err != nil {
 			last = a.Err
 			continue
@@ -49,7 +49,7 @@ func FindAll(ctx context.Context, subvols []Xlator, q *fop.FindReq) (*fop.FindRe
 
 // AskLinks returns the names of an inode that x knows: none, and no error, if x does not have it.
 func AskLinks(ctx context.Context, x Xlator, caller *fop.Caller, g fop.GFID) ([]fop.Link, error) {
-	r, err := x.State(ctx, &fop.StateReq{Req: fop.Req{Caller: caller}, GFID: g, Ask: fop.AskLinks})
+	r, err := x.Links(ctx, &fop.LinksReq{Req: fop.Req{Caller: caller}, GFID: g})
 	switch {
 	case err == nil:
 		return r.Links, nil

@@ -108,9 +108,15 @@ func (p *Pass) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 	return p.Child.Release(ctx, q)
 }
 
-func (p *Pass) State(ctx context.Context, q *fop.StateReq) (*fop.StateReply, error) {
-	return p.Child.State(ctx, q)
+func (p *Pass) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return p.Child.Links(ctx, q)
 }
+
+func (p *Pass) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	return p.Child.Decide(ctx, q)
+}
+
+func (p *Pass) Brick() Brick { return p.Child.Brick() }
 
 func (p *Pass) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
 	return p.Child.Forget(ctx, q)

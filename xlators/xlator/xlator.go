@@ -6,8 +6,8 @@
 //
 // Contract, for callers and implementers alike:
 //
-//   - Concurrency: all methods may be called at any time from any goroutine. No lock is held across a call to a
-//     subvolume.
+//   - Concurrency: all methods may be called at any time from any goroutine. A translator that holds a lock
+//     across a call to its child, as dht/guard does, says so in its package comment.
 //   - Requests are read-only: one request may be on its way to several subvolumes. Replies belong to the caller and are
 //     never nil when err is nil.
 //   - Errors wrap a syscall.Errno (fop.Errno finds it). ENOTCONN means that the brick was not reached, or that the
@@ -31,6 +31,8 @@ type Xlator interface {
 	Entries
 	Inodes
 	Cluster
+	// Brick returns the control interface of the one brick that this translator leads to, or nil if it combines bricks.
+	Brick() Brick
 	// Watch adds a function that is told of every Event from here or below. It is
 	// called synchronously and must not block or call fops. A new watcher is told at
 	// once, by a ChildUp, about a translator that is up.
@@ -61,6 +63,9 @@ type Inodes interface {
 	Statfs(context.Context, *fop.StatfsReq) (*fop.StatfsReply, error)
 	// Find returns the inodes that exist below, none included. It may take milliseconds on each brick.
 	Find(context.Context, *fop.FindReq) (*fop.FindReply, error)
+	// Links returns the recorded names of an inode; the root has none. The list may be incomplete or stale, so the
+	// caller verifies it.
+	Links(context.Context, *fop.LinksReq) (*fop.LinksReply, error)
 	Getxattr(context.Context, *fop.GetxattrReq) (*fop.GetxattrReply, error)
 	Setxattr(context.Context, *fop.SetxattrReq) (*fop.InodeReply, error)
 	Removexattr(context.Context, *fop.RemovexattrReq) (*fop.InodeReply, error)
@@ -74,8 +79,9 @@ type Cluster interface {
 	Inodelk(context.Context, *fop.InodelkReq) (*fop.LockReply, error)
 	Entrylk(context.Context, *fop.EntrylkReq) (*fop.LockReply, error)
 	Release(context.Context, *fop.ReleaseReq) (*fop.ReleaseReply, error)
-	// State asks a brick for what it keeps for gofs itself, or tells it something. Programs cannot.
-	State(context.Context, *fop.StateReq) (*fop.StateReply, error)
+	// Decide settles interrupted changes of an inode, so that all clients read the same from then on. The answer is
+	// no if there is only one copy, which leaves nothing to decide.
+	Decide(context.Context, *fop.DecideReq) (*fop.Answer, error)
 	// Forget may be lost; it is a hint.
 	Forget(context.Context, *fop.ForgetReq) (*fop.Empty, error)
 	// Disconnect is called by protocol/server when a client is gone, after the last of its fops returned. A client that
@@ -144,7 +150,7 @@ const (
 	Invalidate
 	// Recall: another client is about to change GFID. What is kept of it (fop.Req.Keep) is to be forgotten. The brick
 	// waits for the acknowledgement of Callback, and with it for all that is added to Before. Without a GFID: all
-	// promises end (Promiser).
+	// promises end (Delegator).
 	Recall
 	// Yield: another client is about to see GFID, or this client is about to give up its lock. Programs get no more
 	// early answers about it (fop.IattEarly). What they were told early has to come to the bricks first: that is added
@@ -171,18 +177,10 @@ type Event struct {
 	Name    string
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
-	// Callback is a number that the client acknowledges (fop.TellAck), or 0.
+	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.
 	Callback uint64
 	Before   *sync.WaitGroup // Recall, Yield
 	Reason   string          // for logs
-}
-
-// A Promiser is a translator whose answers can be kept (fop.Req.Keep).
-type Promiser interface {
-	// Promised reports whether the bricks below call this client back now, before another client changes what it keeps.
-	// The epoch is another one after a callback may have been missed: what was kept before counts no more. An event of
-	// kind Recall without a GFID tells of that.
-	Promised() (epoch uint64, now bool)
 }
 
 // An Ejector is a subvolume that can be given up although its connection stands.

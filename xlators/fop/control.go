@@ -1,0 +1,206 @@
+package fop
+
+import (
+	"cmp"
+	"time"
+)
+
+// PromiseTime is for how long, from its beginning, a client may rely on marks that it has read with a promise. It is
+// the kernel's own attribute timeout.
+const PromiseTime = time.Second
+
+// InodeReq is a request that only names an inode.
+type InodeReq struct {
+	Req
+	GFID GFID
+}
+
+// Answer is the reply to a yes-or-no question.
+type Answer struct{ Yes bool }
+
+// LinksReq asks for the names of an inode.
+type LinksReq struct {
+	Req
+	GFID GFID
+}
+
+// LinksReply answers Links.
+type LinksReply struct{ Links []Link }
+
+// A Decision is the part of an inode that replicas are to agree on.
+type Decision uint8
+
+const (
+	// DecideNames covers the names in a directory.
+	DecideNames Decision = iota + 1
+	// DecideAttributes covers all attributes. Size and times follow the data, so it may heal a file for minutes.
+	DecideAttributes
+	// DecideMetadata covers owner, mode and xattrs only.
+	DecideMetadata
+)
+
+// DecideReq asks replicas to settle the outcome of interrupted changes. It is never sent to a brick.
+type DecideReq struct {
+	Req
+	GFID GFID
+	What Decision
+	// Again is, for DecideNames, a name whose interrupted change the caller is about to repeat.
+	Again string
+	// Only is, for DecideNames, the one name that matters. If a majority agrees on it, nothing is healed.
+	Only string
+}
+
+// GrantReq asks for space for buffered changes. A request for nothing gives the previous grant back.
+type GrantReq struct {
+	Req
+	// Want is the most that will be granted.
+	Want Space
+	// Committed covers what the client has buffered, and may still buffer before the reply arrives. The brick keeps
+	// that much of the previous grant even if the new one is smaller.
+	Committed Space
+}
+
+// MigratingLocks is the domain of the contention event that ProgramLocksReq.Migrate causes.
+const MigratingLocks = "gofs.locks.migrate"
+
+// ProgramLocksReq asks for the locks that applications have on a file.
+type ProgramLocksReq struct {
+	Req
+	GFID GFID
+	// Migrate also tells the holders that the file is migrating, so that they take their locks on the new subvolume.
+	Migrate bool
+}
+
+// ProgramLocksReply answers ProgramLocks.
+type ProgramLocksReply struct {
+	Any   bool          // some lock is held or awaited
+	Locks []ProgramLock // those that are held
+}
+
+// TrackAction is what a TrackReq asks for.
+type TrackAction uint8
+
+const (
+	// StartTracking begins an empty record.
+	StartTracking TrackAction = iota + 1
+	// PeekWrites returns the record.
+	PeekWrites
+	// TakeWrites returns the record and empties it. If the reply is lost, the caller has to start again.
+	TakeWrites
+)
+
+// TrackReq starts or reads the record of a file's written ranges.
+type TrackReq struct {
+	Req
+	GFID  GFID
+	Do    TrackAction
+	Token uint64 // from the reply to StartTracking
+}
+
+// TrackReply answers TrackWrites.
+type TrackReply struct {
+	Token uint64 // identifies the replicas that keep the record
+	Spans Spans
+}
+
+// PendingReq asks how many inodes need healing.
+type PendingReq struct {
+	Req
+	// Promise has the brick call back, for PromiseTime, before the count rises above zero.
+	Promise bool
+}
+
+// PendingReply answers Pending.
+type PendingReply struct {
+	Count uint64
+	// Breaks counts how often a client may have missed a callback. It is set only with a promise.
+	Breaks uint64
+}
+
+// AllBlamed is in BlamedReply.Blamed if the brick does not know which bricks have missed changes.
+const AllBlamed = "*"
+
+// BlamedReply names bricks by the xattrs of their pending counters.
+type BlamedReply struct{ Blamed []string }
+
+// QuarantineAction is what a QuarantineReq asks for.
+type QuarantineAction uint8
+
+const (
+	// QueryQuarantine changes nothing.
+	QueryQuarantine QuarantineAction = iota
+	// ExtendQuarantine restarts the timeout, because a healer is at work or too few bricks of the set have started.
+	ExtendQuarantine
+	// EndQuarantine says that the other bricks now blame this one for everything it may have forgotten.
+	EndQuarantine
+)
+
+// QuarantineReq reads or changes a brick's quarantine.
+type QuarantineReq struct {
+	Req
+	Do QuarantineAction
+}
+
+// AckReq acknowledges the event with this xlator.Event.Callback.
+type AckReq struct {
+	Req
+	Callback uint64
+}
+
+// LockedReq asks about the internal locks of an inode.
+type LockedReq struct {
+	Req
+	GFID   GFID
+	Domain string // empty for all domains
+}
+
+// DelegatedReq asks about other clients' write delegations.
+type DelegatedReq struct {
+	Req
+	GFID GFID
+	// Recall first recalls them, and waits until the brick has their buffered changes.
+	Recall bool
+}
+
+// TombstoneReq asks whether an inode has a tombstone.
+type TombstoneReq struct {
+	Req
+	GFID GFID
+	Drop bool // remove the tombstone instead
+}
+
+// PartnersReq asks for the other ends of recent renames out of a directory.
+type PartnersReq struct {
+	Req
+	GFID GFID
+	Into bool // renames into the directory instead
+}
+
+// A ProgramLock is a POSIX or flock lock that a program holds.
+type ProgramLock struct {
+	LkRange
+	Mount uint64 // Caller.Mount
+	Owner LkOwner
+	Flock bool
+}
+
+// A Link is a name of an inode.
+type Link struct {
+	Parent GFID
+	Name   string
+}
+
+// Compare orders links by their directories, and then by their names. The result is as that of GFID.Compare.
+func (l Link) Compare(m Link) int {
+	return cmp.Or(l.Parent.Compare(m.Parent), cmp.Compare(l.Name, m.Name))
+}
+
+// MostLinks is how many names of an inode a brick records, and so can tell (LinksReq).
+const MostLinks = 500
+
+// Regions are the parts of a file's data that other bricks may lack. Covered has, by pending key, how many of the
+// counted changes of data lie within Spans.
+type Regions struct {
+	Covered map[string]uint32
+	Spans   Spans
+}

@@ -1,0 +1,107 @@
+package permit
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// control checks the calls of xlator.Brick. It embeds nothing, so a new call cannot pass unchecked.
+type control struct {
+	v     *View
+	child xlator.Brick
+}
+
+// Brick implements xlator.Xlator.
+func (v *View) Brick() xlator.Brick { return control{v, v.child.Brick()} }
+
+func (b control) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
+	c := b.v.check(ctx, q)
+	return then(&c, b.child.Busy, q)
+}
+
+func (b control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(c.free || !c.terms.ReadOnly || q.Want == fop.Space{}, syscall.EROFS)
+	return then(&c, b.child.Grant, q)
+}
+
+func (b control) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.sees(q.GFID)
+	return then(&c, b.child.InUse, q)
+}
+
+func (b control) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	if q.Migrate {
+		c.marks(q.GFID)
+	} else {
+		c.sees(q.GFID)
+	}
+	return then(&c, b.child.ProgramLocks, q)
+}
+
+func (b control) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.marks(q.GFID)
+	return then(&c, b.child.TrackWrites, q)
+}
+
+func (b control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	return then(&c, b.child.Pending, q)
+}
+
+func (b control) Blamed(ctx context.Context, q *fop.Req) (*fop.BlamedReply, error) {
+	c := b.v.check(ctx, q)
+	return then(&c, b.child.Blamed, q)
+}
+
+func (b control) ProbeDisk(ctx context.Context, q *fop.Req) (*fop.Empty, error) {
+	c := b.v.check(ctx, q)
+	return then(&c, b.child.ProbeDisk, q)
+}
+
+func (b control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(q.Do == fop.QueryQuarantine || c.terms.Server, syscall.EPERM)
+	return then(&c, b.child.Quarantine, q)
+}
+
+func (b control) Ack(ctx context.Context, q *fop.AckReq) (*fop.Empty, error) {
+	c := b.v.check(ctx, &q.Req)
+	return then(&c, b.child.Ack, q)
+}
+
+func (b control) Locked(ctx context.Context, q *fop.LockedReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.sees(q.GFID)
+	return then(&c, b.child.Locked, q)
+}
+
+func (b control) Regions(ctx context.Context, q *fop.InodeReq) (*fop.Regions, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.sees(q.GFID)
+	return then(&c, b.child.Regions, q)
+}
+
+func (b control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(c.terms.Server, syscall.EPERM)
+	return then(&c, b.child.Delegated, q)
+}
+
+func (b control) Tombstone(ctx context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(!q.Drop || c.terms.Server, syscall.EPERM)
+	return then(&c, b.child.Tombstone, q)
+}
+
+func (b control) Partners(ctx context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.sees(q.GFID)
+	return then(&c, b.child.Partners, q)
+}

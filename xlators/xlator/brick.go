@@ -1,0 +1,121 @@
+package xlator
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Storage is what can be asked of a single brick and of a set of bricks alike.
+type Storage interface {
+	// Busy reports whether applications are using the bricks, or were a moment ago. Background work yields to them.
+	Busy(context.Context, *fop.Req) (*fop.Answer, error)
+	// Grant replaces the space that is set aside for this client's buffered changes, and returns the new amount.
+	// Several bricks answer with the smallest of theirs.
+	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
+	// InUse reports whether any client may have the file or directory open. The answer is yes when in doubt: a brick
+	// has just started, or a replica cannot be asked.
+	InUse(context.Context, *fop.InodeReq) (*fop.Answer, error)
+	// ProgramLocks returns the POSIX and flock locks on a file. A replica set lists those that a quorum holds.
+	ProgramLocks(context.Context, *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error)
+	// TrackWrites records which ranges of a file are written, for as long as the file is open. It returns ENODATA if
+	// any write may have gone unrecorded; the caller then has to start again.
+	TrackWrites(context.Context, *fop.TrackReq) (*fop.TrackReply, error)
+}
+
+// Brick is what gofs's own processes ask of a single brick, beyond its files. Each method is answered by one of the
+// brick's translators, which embeds its child's Brick and overrides that method.
+type Brick interface {
+	Storage
+	// Pending counts the inodes for which this brick blames another.
+	Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error)
+	// Blamed lists the bricks that this one blames for any inode.
+	Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error)
+	// ProbeDisk writes to the disk, and returns EIO if that fails.
+	ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error)
+	// Quarantine reports whether the brick is still quarantined after a power failure, once the request is applied.
+	Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error)
+	// Ack acknowledges a callback: the client no longer relies on what it saw before.
+	Ack(context.Context, *fop.AckReq) (*fop.Empty, error)
+	// Locked reports whether any client holds or awaits an inodelk or entrylk on the inode.
+	Locked(context.Context, *fop.LockedReq) (*fop.Answer, error)
+	// Regions returns the ranges of a file that other bricks may lack, or ENODATA if they are not known.
+	Regions(context.Context, *fop.InodeReq) (*fop.Regions, error)
+	// Delegated reports whether another client holds a write delegation for the inode.
+	Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, error)
+	// Tombstone reports whether the inode was removed here while it blamed another brick.
+	Tombstone(context.Context, *fop.TombstoneReq) (*fop.Answer, error)
+	// Partners lists, without names, the directories that clients have renamed into from this one, both being dirty
+	// ever since.
+	Partners(context.Context, *fop.PartnersReq) (*fop.LinksReply, error)
+}
+
+// OfBrick turns a method expression of Brick into one of a translator that leads to a brick, for use with Wind.
+func OfBrick[Q, R any](do func(Brick, context.Context, Q) (R, error)) func(Xlator, context.Context, Q) (R, error) {
+	return func(x Xlator, ctx context.Context, q Q) (R, error) { return do(x.Brick(), ctx, q) }
+}
+
+// BareBrick is the Brick at the bottom of a graph. Every method returns ENODATA, meaning that the graph has no
+// translator that keeps this information.
+type BareBrick struct{}
+
+func (BareBrick) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Grant(context.Context, *fop.GrantReq) (*fop.Space, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) InUse(context.Context, *fop.InodeReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) ProgramLocks(context.Context, *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) TrackWrites(context.Context, *fop.TrackReq) (*fop.TrackReply, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Ack(context.Context, *fop.AckReq) (*fop.Empty, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Locked(context.Context, *fop.LockedReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Regions(context.Context, *fop.InodeReq) (*fop.Regions, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Tombstone(context.Context, *fop.TombstoneReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Partners(context.Context, *fop.PartnersReq) (*fop.LinksReply, error) {
+	return nil, syscall.ENODATA
+}

@@ -1,0 +1,98 @@
+package xlator
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The client's translators need more of their child than Xlator offers, each a little more than the one above it:
+//
+//	md-cache      Delegator  implemented by write-behind
+//	write-behind  Volume     implemented by dht
+//	dht           Subvolume  implemented by afr, and by As for a single brick
+//
+// Pass implements none of these, so a new translator in between has to take a position on every method.
+
+// A Delegator passes on the delegations under which a client may cache inodes and buffer changes.
+//
+// It sets fop.IattKept only if a Recall event precedes every conflicting change, and fop.IattEarly only if all its
+// bricks have granted that. Before another client sees such an inode it sends Yield, and waits for Event.Before.
+type Delegator interface {
+	Xlator
+	// Promised reports whether recalls are being delivered now. The epoch changes whenever one may have been missed,
+	// which voids everything cached before; a Recall without a GFID announces that. It sends no message.
+	Promised() (epoch uint64, now bool)
+	// Delegate tries to obtain the write delegation for the names in a directory, and reports whether it has.
+	Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error)
+}
+
+// A Volume can have its changes buffered above it.
+type Volume interface {
+	Delegator
+	FileMaker
+	// Grant is Storage.Grant.
+	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
+}
+
+// A Subvolume is a unit of distribution: one brick, or a set of bricks that behaves like one.
+type Subvolume interface {
+	Volume
+	Storage
+	// Holds reports whether the lock with this fop.LockReply.Ticket is still held, as far as the client knows. It
+	// sends no message.
+	Holds(ticket uint64) bool
+}
+
+// As returns child as a Delegator, Volume or Subvolume. A single brick can serve as any of them. Any other translator
+// has to implement the interface itself, or the graph is refused.
+func As[T Delegator](child Xlator) (T, error) {
+	if t, ok := child.(T); ok {
+		return t, nil
+	}
+	var s Subvolume
+	if b := child.Brick(); b != nil {
+		one := single{child, b}
+		s = one
+		if batcher, ok := child.(Batcher); ok {
+			s = remote{one, batcher}
+		}
+	}
+	t, ok := s.(T)
+	if !ok {
+		return t, fmt.Errorf("its subvolume, a %T, does not implement %v; check the order of the translators", child,
+			reflect.TypeFor[T]())
+	}
+	return t, nil
+}
+
+// single is a brick without replicas as a Subvolume. It takes no delegations.
+type single struct {
+	Xlator
+	Storage
+}
+
+// remote is a single brick across the network.
+type remote struct {
+	single
+	Batcher
+}
+
+func (single) Promised() (epoch uint64, now bool) { return 0, false }
+
+// Holds is always true, because a brick issues no tickets: it checks fop.Req.Session itself.
+func (single) Holds(uint64) bool { return true }
+
+func (single) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
+	return &fop.Answer{}, nil
+}
+
+func (s single) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
+	return EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) { return s.Mknod(ctx, q) })
+}
+
+func (s single) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply] {
+	return EachFile(qs, func(q *fop.UnlinkReq) (*fop.RemoveReply, error) { return s.Unlink(ctx, q) })
+}
