@@ -11,8 +11,7 @@ import (
 )
 
 // Several files of one directory are made, or removed, with one message to each subvolume. That is for files that need
-// only their hashed subvolume. The others, and those that it refuses, go one by one. So do files that have to
-// stay in order: one subvolume could get its message, and another one not.
+// only their hashed subvolume. The others, and those that it refuses, go one by one.
 
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
@@ -22,9 +21,6 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, made[k].Err)
 		}
 		return made
-	}
-	if len(qs) > 1 && qs[0].InOrder {
-		return singly(ctx, qs, d.MakeFiles)
 	}
 	lay, room := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Room(ctx, &qs[0].Req)
 	var b batches[*fop.MknodReq, *fop.EntryReply]
@@ -54,9 +50,6 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 		}
 		return removed
 	}
-	if len(qs) > 1 && qs[0].InOrder {
-		return singly(ctx, qs, d.RemoveFiles)
-	}
 	lay := d.tree.ArrangedLayout(qs[0].Parent)
 	var b batches[*fop.UnlinkReq, *fop.RemoveReply]
 	for _, q := range qs {
@@ -77,16 +70,6 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	return b.finish(removed, func(k int) (*fop.RemoveReply, error) {
 		u := &unlinking{d: d, q: *qs[k], begunOn: b.subs[k]}
 		return u.run(ctx)
-	})
-}
-
-// singly calls MakeFiles or RemoveFiles with one request at a time. A client that dies during batches to several
-// subvolumes could leave a later file without an earlier one.
-func singly[Q interface{ Header() *fop.Req }, R any](ctx context.Context, qs []Q,
-	do func(context.Context, []Q) []xlator.Result[R]) []xlator.Result[R] {
-	return xlator.EachFile(qs, func(q Q) (R, error) {
-		r := do(ctx, []Q{q})[0]
-		return r.Reply, r.Err
 	})
 }
 

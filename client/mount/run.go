@@ -312,13 +312,19 @@ func (o *Options) takeOptions(text string, log *slog.Logger) {
 		level, _ := logfile.Level(name)
 		o.level.Set(level)
 	}
-	o.changeMode(log, func(w *writeBackMode) { w.ofVolume, _ = g.Top().Get("write-back") })
+	const strict = "strict-write-ordering"
+	value, _ := g.Top().Get(strict)
+	o.changeMode(log, func(w *writeBackMode) {
+		w.ofVolume, _ = g.Top().Get("write-back")
+		w.strict, _ = xlator.Options{strict: value}.Bool(strict, false) // volume set has validated it
+	})
 }
 
 // writeBackMode has the facts that decide whether close waits.
 type writeBackMode struct {
 	mu       sync.Mutex // guards the fields below, and serializes changes of Options.closeWaits
 	ofVolume string     // performance.write-back
+	strict   bool       // performance.strict-write-ordering, which overrides the mount's own option
 	mounted  bool
 	barriers bool // sync and umount wait for the mount
 	scope    bool // a shutdown does too
@@ -332,7 +338,7 @@ func (o *Options) changeMode(log *slog.Logger, change func(*writeBackMode)) {
 	defer w.mu.Unlock()
 	change(w)
 	mode := cmp.Or(o.WriteBack, w.ofVolume, "auto")
-	o.closeWaits.Store(mode != "always" && !(mode == "auto" && w.barriers && w.scope))
+	o.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.barriers && w.scope))
 	if w.mounted {
 		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "systemd-scope", w.scope,
 			"close-waits", o.closeWaits.Load())

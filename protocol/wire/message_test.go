@@ -63,7 +63,7 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "Fence", "InOrder", "Binding"},
+	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "Fence", "Binding"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},

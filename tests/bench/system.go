@@ -96,8 +96,6 @@ func newSystem(name, bin string) (system, error) {
 		return &gofsSystem{bin: bin, options: writeBack}, nil
 	case "never":
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
-	case "strict":
-		return &gofsSystem{bin: bin, variant: name, options: writeBack + " performance.strict-write-ordering on"}, nil
 	case "plain", "tls":
 		return &overTCP{gofsSystem: gofsSystem{bin: bin, options: writeBack}, encrypted: name == "tls"}, nil
 	}

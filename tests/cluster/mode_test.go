@@ -29,6 +29,10 @@ func TestStatusShowsMode(t *testing.T) {
 	}
 	shows("write-back", 1)
 	shows("close-waits", 1)
+	c.must("volume", "set", "v", "performance.strict-write-ordering", "on")
+	shows("write-back", 0)
+	c.must("volume", "set", "v", "performance.strict-write-ordering", "off")
+	shows("write-back", 1)
 	c.must("volume", "set", "v", "performance.write-back", "never")
 	shows("write-back", 0)
 	shows("close-waits", 2)

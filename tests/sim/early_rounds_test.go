@@ -241,42 +241,6 @@ func holdSweep(c *client) (goOn func()) {
 	return func() { close(synced) }
 }
 
-// Programs append to eight files in turn, with strict order and on slow disks. Another client that looks at the last
-// one sees all of it.
-func TestLongLine(t *testing.T) {
-	script(t, kind("replica 3"), func(s *sim) {
-		s.early, s.keeps, s.strict = true, true, true
-		p, reader := &earlyProgram{t: t, c: s.connect(0)}, s.connect(1)
-		defer reader.Close()
-		defer p.c.Close()
-		var files []xlator.File
-		var last fop.GFID
-		for i := range 8 {
-			last = fop.NewGFID()
-			files = append(files, p.create(fop.RootGFID, fmt.Sprint("f", i), last))
-			defer files[i].Close()
-			p.append(files[i])
-			time.Sleep(100 * time.Millisecond)
-		}
-		for _, l := range p.c.links {
-			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-				if op == fop.OpWritev {
-					a.Wait = after(30 * time.Millisecond)
-				}
-				return a
-			})
-		}
-		for range 60 {
-			for _, f := range files {
-				p.append(f)
-			}
-		}
-		if text, err := readFile(reader, last); len(text) != 61 {
-			t.Errorf("the other client reads %d of 61 bytes: %v", len(text), err)
-		}
-	})
-}
-
 // After "cp a b; chmod +x b" another client sees the new mode, whenever it looks. The file comes to the bricks in one
 // request, and without a lease of its own.
 func TestModeOfNewFileIsSeen(t *testing.T) {

@@ -72,8 +72,7 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 	s := newSim(t, config{name: v.String(), bricks: v.Bricks(), sets: v.Sets, arbiter: v.Arbiter})
 	s.seed, s.latency, s.small = int64(sc.Seed), sc.Latency, sc.SmallBrick
 	s.keeps = sc.Cache != scenario.CacheNone
-	s.strict = sc.Cache == scenario.CacheStrict
-	s.early = sc.Cache == scenario.CacheWriteBack || s.strict
+	s.early = sc.Cache == scenario.CacheWriteBack
 	if s.small {
 		s.bricks[0] = newBrick(t, false, xlator.Options{"size": "12KB"})
 	}

@@ -15,44 +15,20 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// TestPrefix: a client with option strict-write-ordering dies with a full queue. After healing the volume has the tree
-// that the client had at some moment, and not at one before its last fsync. The change after that moment may be half
-// made: a rename may have left both names.
-func TestPrefix(t *testing.T) { checkDeaths(t, true, (*mortal).leftPrefix) }
-
-// Without the option, each file that is left is as it was at some moment of its own. No synced file is missing that
-// still had a name.
-func TestPrefixOfEachFile(t *testing.T) { checkDeaths(t, false, (*mortal).leftPrefixOfEachFile) }
-
-// checkDeaths has a client die for each seed, on several kinds of volumes.
-func checkDeaths(t *testing.T, strict bool, isRight func(*mortal) bool) {
+// A client dies with a full queue. After healing, each file is as it was at some moment of its own, and no synced file
+// that still had a name is missing.
+func TestPrefixOfEachFile(t *testing.T) {
 	for _, name := range []string{"replica 2", "replica 3", "arbiter", "distributed replica 3", "rebalanced arbiter"} {
 		t.Run(name, func(t *testing.T) {
 			eachSeed(t, byTier(2, 30, 60), func(t *testing.T, seed uint64) {
 				script(t, kind(name), func(s *sim) {
-					s.strict = strict
-					if m := s.newMortal(seed).liveAndDie(); !isRight(m) {
+					if m := s.newMortal(seed).liveAndDie(); !m.leftPrefixOfEachFile() {
 						logTrace(t, s.trace)
 						t.Errorf("seed %d: the client left\n%v\nwhich it never had", seed, m.left)
 					}
 				})
 			})
 		})
-	}
-}
-
-// Without the option a client leaves gaps. So TestPrefix can fail.
-func TestGapsWithoutStrictOrder(t *testing.T) {
-	gaps := 0
-	for seed := uint64(0); seed < 50 && gaps == 0; seed++ {
-		script(t, kind("replica 3"), func(s *sim) {
-			if !s.newMortal(seed).liveAndDie().leftPrefix() {
-				gaps++
-			}
-		})
-	}
-	if gaps == 0 {
-		t.Error("all clients left a prefix")
 	}
 }
 
@@ -113,15 +89,6 @@ func (m *mortal) leftPrefixOfEachFile() bool {
 	}
 	last := m.states[len(m.states)-1]
 	return !slices.ContainsFunc(m.syncedFiles, func(g fop.GFID) bool { return last.has(g) && !m.left.has(g) })
-}
-
-func (m *mortal) leftPrefix() bool {
-	for k := m.synced; k < len(m.states); k++ {
-		if m.left.isBetween(m.states[k], m.states[min(k+1, len(m.states)-1)]) {
-			return true
-		}
-	}
-	return false
 }
 
 // warmUp lets the client learn how the bricks make files, and that it may answer early.
@@ -438,18 +405,6 @@ func (s snapshot) has(g fop.GFID) bool {
 		}
 	}
 	return false
-}
-
-// isBetween reports whether each path is as in one of two snapshots.
-func (s snapshot) isBetween(before, after snapshot) bool {
-	for _, paths := range []snapshot{s, before, after} {
-		for path := range paths {
-			if s[path] != before[path] && s[path] != after[path] {
-				return false
-			}
-		}
-	}
-	return true
 }
 
 func (s snapshot) String() string {

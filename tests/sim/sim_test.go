@@ -76,7 +76,6 @@ type sim struct {
 	calm            bool       // nothing goes wrong
 	keeps           bool       // clients answer from memory what bricks call back for
 	early           bool       // clients answer writes before the bricks have them
-	strict          bool       // and send all their changes in order
 	errors          bool       // disks fail
 	small           bool       // the first brick has room for a few files only: those that outgrow it move
 	moverDied       atomic.Bool

@@ -22,7 +22,6 @@ func TestWorkBesideSweeps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachSeed(t, byTier(1, 16, 32), func(t *testing.T, seed uint64) {
 				script(t, kind(name), func(s *sim) {
-					s.strict = seed%4 >= 2
 					s.newMortal(seed).workBesideSweeps()
 				})
 			})

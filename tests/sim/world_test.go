@@ -260,8 +260,7 @@ func (s *sim) connectWith(id int, opts xlator.Options) *client {
 		c.Xlator = s.distribute(c, sets, opts)
 	}
 	if c.volume = c.Xlator; s.early {
-		x, err := writebehind.New(xlator.Env{}, xlator.Options{"strict-write-ordering": fmt.Sprint(s.strict)},
-			[]xlator.Xlator{c.Xlator})
+		x, err := writebehind.New(xlator.Env{}, nil, []xlator.Xlator{c.Xlator})
 		if err != nil {
 			s.t.Fatal(err)
 		}

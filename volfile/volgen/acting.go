@@ -113,9 +113,8 @@ var acting = []spec{
 	{"performance.write-back", "debug/io-stats", "write-back", enum, 0, 0, []string{"auto", "always", "never"},
 		onClient, "Whether close and namespace operations return before the bricks have the change. With auto they " +
 			"do if sync, umount and shutdown wait for the mount. With never, closed files survive a client crash."},
-	{"performance.strict-write-ordering", "performance/write-behind", "strict-write-ordering", boolean, 0, 0, none,
-		onBoth,
-		"Mounts send all changes in the order in which applications made them, so a client crash leaves no gaps."},
+	{"performance.strict-write-ordering", "debug/io-stats", "strict-write-ordering", boolean, 0, 0, none, onClient,
+		"Close and namespace operations wait for the bricks on every mount, whatever its write-back setting."},
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
 		"Make the volume read-only, on both clients and bricks."},
 

@@ -44,9 +44,6 @@ type Req struct {
 	Later Later
 	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Fence *Fence
-	// InOrder is for the requests that an xlator.FileMaker gets together: none may come to a brick before the earlier
-	// ones. It is not sent.
-	InOrder bool
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
 	// that. Where bricks may serve alone it takes all of them, and otherwise the request fails with ErrDegraded, after
 	// which a change may still have taken effect. It is not sent.

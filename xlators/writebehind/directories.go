@@ -96,7 +96,6 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	if q.Was.Known() {
 		b.awaitName(q.Parent, q.Name)
 		b.await(q.Was.GFID)
-		b.awaitLine()
 	} else {
 		b.finish()
 	}

@@ -32,9 +32,6 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 	if err != nil || !early.Yes {
 		return
 	}
-	b.mu.Lock()
-	b.distributed = true
-	b.mu.Unlock()
 	b.await(parent)
 	if r, err := b.Child.Stat(ctx, &fop.StatReq{Req: *q, GFID: parent}); err == nil {
 		*post = r.Iatt

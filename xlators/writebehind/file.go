@@ -78,7 +78,6 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if done == nil {
 		return f.writeNow(ctx, q)
 	}
-	f.b.awaitShortLine()
 	w := newWrite(f, q)
 	c := &change{dones: []func(error){done}, write: w, make: w.make}
 	appends := f.flags&syscall.O_APPEND != 0

@@ -74,7 +74,6 @@ func (b *writeBehind) gather(c *change, p *pending) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in, at := c.in, p.place()
-	b.awaitGathered(c, at)
 	g := b.gatherings[at]
 	if g == nil {
 		g = &gathering{start: make(chan struct{}, 1)}
@@ -86,7 +85,6 @@ func (b *writeBehind) gather(c *change, p *pending) {
 		g.bytes += len(p.make.Copy.Content)
 	}
 	in.gathered.Store(g)
-	tellGathered(in.queue[:in.begun])
 	if len(g.files) == gatherMost || g.bytes >= most {
 		delete(b.gatherings, at)
 		g.now()
@@ -167,7 +165,7 @@ func (b *writeBehind) doGathered(at gatherPlace, g *gathering) {
 func (b *writeBehind) createAll(files []*pending) {
 	qs := make([]*fop.MknodReq, len(files))
 	for k, p := range files {
-		qs[k], p.make.InOrder = p.make, b.strict
+		qs[k] = p.make
 	}
 	for k, r := range b.volume.MakeFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {
@@ -179,7 +177,7 @@ func (b *writeBehind) createAll(files []*pending) {
 func (b *writeBehind) removeAll(files []*pending) {
 	qs := make([]*fop.UnlinkReq, len(files))
 	for k, p := range files {
-		qs[k], p.remove.InOrder = p.remove, b.strict
+		qs[k] = p.remove
 	}
 	for k, r := range b.volume.RemoveFiles(xlator.Answered(), qs) {
 		if files[k].err = r.Err; r.Err == nil {

@@ -71,14 +71,8 @@ type change struct {
 	bytes  int
 	turn   int // see turnAfter; 0 for a change that waits for no other queue
 
-	cost     fop.Space     // what it has taken from the grant
-	unlinks  bool          // it removes a file's name
-	previous *change       // in writeBehind.line, when it was put there; nil: none
-	gathered chan struct{} // closed when it waits to be made with other files; nil: it is not in the line
+	cost fop.Space // what it has taken from the grant
 }
-
-// goesTogether reports whether the change is made with others of its directory, if there are some.
-func (c *change) goesTogether() bool { return c.whole != nil || c.unlinks }
 
 // await is wait for one change.
 func (c *change) await() { wait([]*change{c}) }
@@ -142,7 +136,6 @@ func (b *writeBehind) now() uint64 {
 // begin waits until the bricks have all changes of g, and begins one that is not answered early. It returns the clock
 // at that time, which end wants.
 func (b *writeBehind) begin(g fop.GFID) uint64 {
-	b.awaitLine()
 	for {
 		b.mu.Lock()
 		unsent := b.unsent(g)
@@ -290,7 +283,6 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
 	b.noteContent(c)
-	b.lineUp(c)
 	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
 		in.hurry() // no more can join it
 	}
@@ -342,7 +334,6 @@ func (b *writeBehind) makeAll(in *inode) {
 		for _, c := range made {
 			in.bytes -= c.bytes
 			b.contentSent(c)
-			b.leaveLine(c)
 			if c.write != nil {
 				c.write.free()
 			}
@@ -375,14 +366,9 @@ func (b *writeBehind) makeAll(in *inode) {
 
 // makeInOrder makes the change after those that it has to wait for. failed is the error of one before it in its queue.
 func (c *change) makeInOrder(failed error) (*fop.Iatt, error) {
-	// The next change in the line waits for this one only. So even a failure waits for the previous one.
-	defer c.awaitPrevious()
 	wait(c.before)
 	if failed != nil && !c.always {
 		return nil, failed
-	}
-	if !c.goesTogether() { // else it may go with the previous one: see awaitGathered
-		c.awaitPrevious()
 	}
 	return c.make(xlator.Answered())
 }
@@ -468,7 +454,7 @@ func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 // join adds a change to the inode's last one, if that was not begun, and one request can make both. mu is held.
 func (b *writeBehind) join(in *inode, c *change) bool {
 	last := in.last()
-	if len(in.queue) == in.begun || b.strict && last != b.newest() || !last.joinWrite(c) && !last.joinAttrs(c) {
+	if len(in.queue) == in.begun || !last.joinWrite(c) && !last.joinAttrs(c) {
 		return false
 	}
 	last.dones = append(last.dones, c.dones...)

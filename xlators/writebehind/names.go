@@ -183,7 +183,6 @@ func mayBeReserved(name string) bool {
 
 // slowDown returns when the bricks lack fewer changes of names in a directory than they may.
 func (b *writeBehind) slowDown(parent fop.GFID) {
-	b.awaitShortLine()
 	for {
 		b.mu.Lock()
 		d := b.dirs[parent]
@@ -250,7 +249,6 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
-	b.awaitLine()
 	if err := b.awaitContent(&q.Req, q.Was.GFID); err != nil {
 		return nil, err
 	}
@@ -287,7 +285,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	}
 	later := *q
 	later.GFID = q.Was.GFID // if a change before failed, another file may have the name
-	c := &change{dones: []func(error){done}, always: true, unlinks: true, before: slices.Clone(b.content)}
+	c := &change{dones: []func(error){done}, always: true, before: slices.Clone(b.content)}
 	c.make = func(context.Context) (*fop.Iatt, error) {
 		if err := checkContent(c.before, later.GFID); err != nil {
 			return nil, err
@@ -427,7 +425,6 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 func makesName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)
-	b.awaitLine()
 	at := b.now()
 	r, err := do(ctx, q)
 	if err == nil {

@@ -63,7 +63,7 @@ func TestNamesOfOpenFiles(t *testing.T) {
 	brick := newBrick(t)
 	for seed := range uint64(60) {
 		p, r := newNamer(t, brick, seed)
-		r.delay, p.b.strict = 100*time.Microsecond, seed%2 == 1
+		r.delay = 100 * time.Microsecond
 		for range 60 {
 			if err := p.step(); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)

@@ -21,8 +21,6 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 	appends := first.file.flags&syscall.O_APPEND != 0
 	for i, c := range in.queue[1:] {
 		switch {
-		case !c.comesRightAfter(in.queue[i]):
-			return nil, 0
 		case c.closes == first.file:
 			return asNode(first.create, &c.iatt, content), i + 2
 		case c.write != nil && c.write.file == first.file:

@@ -20,7 +20,6 @@
 //   - Some callback waits for each queue: that of the inode, or of a directory above it (fresh.go, directory.top).
 //   - No unlink, rename or truncation overtakes the content of any file (order.go).
 //   - No request is passed on once its fop.Fence is raised (fenced.go).
-//   - With option strict-write-ordering no change overtakes any other (strict.go).
 //   - While changes may be answered early, inode.iatt has the attributes as programs know them.
 //
 // Lock order: writeBehind.mu is not held across calls to the child.
@@ -49,7 +48,6 @@ type writeBehind struct {
 	volume xlator.Volume // the child
 	room   room
 	pool   xlator.Pool // for the data of writes
-	strict bool        // option strict-write-ordering
 
 	mu sync.Mutex
 	// clock counts what may end early answers: events, and changes that are made in time. Guarded by mu.
@@ -61,13 +59,11 @@ type writeBehind struct {
 	inodes    map[fop.GFID]*inode     // guarded by mu; those about which something is known, or unsent
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
 	content   []*change               // guarded by mu: of all queues, those that hasContent, oldest first
-	line      []*change               // guarded by mu: see lineUp; oldest first
 	names     int                     // guarded by mu: of all queues, how many change names
 	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
 	// and have to wait for them, whichever brick they ask. Guarded by mu.
-	uncovered   map[fop.GFID][]*change
-	retired     bool // guarded by mu: see fop.ReleaseReq.Delegations
-	distributed bool // guarded by mu: the child has said yes to xlator.Delegator.Delegate
+	uncovered map[fop.GFID][]*change
+	retired   bool // guarded by mu: see fop.ReleaseReq.Delegations
 	// like is how the bricks make files, and likeDir how directories. Guarded by mu.
 	like, likeDir sample
 	watchers      xlator.Watchers
@@ -87,17 +83,12 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if !on {
 		return subvols[0], nil
 	}
-	strict, err := opts.Bool("strict-write-ordering", false)
-	if err != nil {
-		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
-	}
 	volume, err := xlator.As[xlator.Volume](subvols[0])
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}}, strict: strict,
-		inodes: map[fop.GFID]*inode{},
-		dirs:   map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
+	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}},
+		inodes: map[fop.GFID]*inode{}, dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
 	b.Child.Watch(b.followConnections)
 	b.Child.Watch(b.event)
@@ -184,7 +175,6 @@ func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inod
 	if done == nil {
 		return onInode(ctx, b, q, q.GFID, b.Child.Setattr)
 	}
-	b.awaitShortLine()
 	later := *q // the caller may use its request again
 	c := &change{dones: []func(error){done}, attrs: &later, make: func(ctx context.Context) (*fop.Iatt, error) {
 		r, err := b.Child.Setattr(ctx, &later)

@@ -24,17 +24,9 @@ type FileMaker interface {
 	RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply]
 }
 
-// EachFile does those requests of a FileMaker that do not go in one message: all at once, or one after the other if
-// they are fop.Req.InOrder.
-func EachFile[Q interface{ Header() *fop.Req }, R any](qs []Q, do func(Q) (R, error)) []Result[R] {
-	if len(qs) == 0 || !qs[0].Header().InOrder {
-		return Each(len(qs), func(k int) (R, error) { return do(qs[k]) })
-	}
-	out := make([]Result[R], len(qs))
-	for k, q := range qs {
-		out[k].Reply, out[k].Err = do(q)
-	}
-	return out
+// EachFile performs, concurrently, those requests of a FileMaker that cannot share a message.
+func EachFile[Q, R any](qs []Q, do func(Q) (R, error)) []Result[R] {
+	return Each(len(qs), func(k int) (R, error) { return do(qs[k]) })
 }
 
 // Batch does a batch on any translator, whether or not it is a Batcher.

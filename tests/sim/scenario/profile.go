@@ -48,7 +48,6 @@ func Profiles() []Profile {
 	return []Profile{
 		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
 		{Name: "write-through", Workload: Concurrent, kinds: all, caches: []string{CacheNone, CacheRead}},
-		{Name: "strict", Workload: Concurrent, kinds: replicated, caches: []string{CacheStrict}},
 		{Name: "calm", Workload: Concurrent, kinds: all, caches: mixed, calm: true},
 		{Name: "crashes", Workload: Concurrent, kinds: distributed(2), caches: mixed, crashes: true},
 		{Name: "rough", Workload: Concurrent, kinds: all, caches: mixed, rough: true},

@@ -24,7 +24,6 @@ const (
 	CacheNone      = "none"
 	CacheRead      = "read"       // read delegations
 	CacheWriteBack = "write-back" // the default of a mount
-	CacheStrict    = "strict"     // write-back with strict-write-ordering
 )
 
 // The numbers of things that all sharers change: /shared0/c0 and up, /shared0/h0 and up, and /s0 and up.
