@@ -88,7 +88,7 @@ func DefaultOptions() Options {
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are
 // called concurrently.
 //
-// Lock order: prefetchSet.mu before prefetch.mu, losses.mu and journal.mu before Memory.mu and nodeTable.mu.
+// Lock order: losses.mu and journal.mu before Memory.mu and nodeTable.mu.
 // Otherwise none of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu,
 // which is held across Readdirp: the kernel reads one open directory at a time. node.accessing, node.buffered and
 // fileHandle.borrowed exist to be held across fops, and come before all others.
@@ -116,11 +116,9 @@ type Bridge struct {
 	syncedAt             xlator.Instant // when that began
 	unmounting           atomic.Bool    // this process has unmounted the filesystem itself
 
-	prefetches prefetchSet
-	accesses   accessSet
+	accesses accessSet
 
 	writeback      bool // the kernel collects writes; set by Mount
-	noReaddirplus  bool // set by Mount
 	lastPageAtRisk bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
 	resumed        bool // the kernel may have pages that an earlier process gave it; set by takeOver
 
@@ -134,7 +132,7 @@ type Bridge struct {
 
 	closed chan struct{} // closed by Close
 	wg     sync.WaitGroup
-	lists  sync.WaitGroup // listings for prefetch
+	lists  sync.WaitGroup // background work on open files and directories
 }
 
 var _ gofuse.RawFileSystem = (*Bridge)(nil)
@@ -167,7 +165,6 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)
 	b.notices.init()
-	b.prefetches.dirs = map[*node]struct{}{}
 	b.accesses.at = map[*node]fop.Time{}
 	top.Watch(b.event)
 	b.wg.Go(b.sendNotices)

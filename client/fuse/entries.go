@@ -31,9 +31,6 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 		return status(err)
 	}
 	defer b.noteEntry(out, dir, name)
-	if held == nil && b.lookupPrefetched(dir, name, out) {
-		return gofuse.OK
-	}
 	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
 	r, err := b.top.Lookup(background, q)
 	if fop.Errno(err) == syscall.ENOENT && b.opts.NegativeTimeout > 0 {
@@ -48,9 +45,6 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	}
 	b.nodes.noticeRollback(&r.Iatt, asked)
 	b.entryOut(&r.Iatt, 0, out)
-	if !r.Iatt.IsDir() {
-		b.prefetch(dir, q.Req)
-	}
 	return gofuse.OK
 }
 
@@ -126,9 +120,6 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 	if twoDirs {
 		changes[1] = b.begin(names[1].dir)
 	}
-	for _, e := range names {
-		e.dir.prefetch.forget(e.name)
-	}
 	done := do()
 	if done.fileLinks {
 		b.renamed.files.Add(1)
@@ -144,9 +135,6 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 	b.end(names[0].dir, changes[0], done.dirs[0])
 	if twoDirs {
 		b.end(names[1].dir, changes[1], done.dirs[1])
-	}
-	for _, e := range names {
-		e.dir.prefetch.forget(e.name)
 	}
 }
 

@@ -48,11 +48,10 @@ type node struct {
 	changes atomic.Uint64
 	clock   *atomic.Uint64 // nodeTable.clock
 
-	prefetch prefetch                    // of a directory
-	parent   atomic.Pointer[knownParent] // of a directory; nil: not known
-	name     atomic.Pointer[entry]       // see lastName
-	flushed  uint64                      // journal.last when it was last closed; guarded by journal.mu
-	flocks   flocks
+	parent  atomic.Pointer[knownParent] // of a directory; nil: not known
+	name    atomic.Pointer[entry]       // see lastName
+	flushed uint64                      // journal.last when it was last closed; guarded by journal.mu
+	flocks  flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool

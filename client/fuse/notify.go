@@ -140,8 +140,7 @@ func (b *Bridge) sendNotices() {
 	for open := true; open; {
 		select {
 		case _, open = <-b.notices.wake:
-		case now := <-tick.C:
-			b.prefetches.expire(now.Add(-b.prefetchAge()))
+		case <-tick.C:
 			b.writeAccesses()
 			maps.DeleteFunc(waiting, func(gfid fop.GFID, _ struct{}) bool { return b.notify(gfid) })
 		}

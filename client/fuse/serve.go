@@ -70,7 +70,6 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 		opts.ExtraCapabilities |= fuse.CAP_WRITEBACK_CACHE
 		b.writeback = true
 	}
-	b.noReaddirplus = o.NoReaddirplus
 	if o.MaxBackground == 0 {
 		opts.MaxBackground = 64
 	}

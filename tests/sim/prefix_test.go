@@ -39,7 +39,6 @@ type mortal struct {
 	c      *client
 	dir    fop.GFID   // in which programs work at the moment
 	states []snapshot // of the model, after each change
-	synced int        // the state of the last fsync
 	left   snapshot   // of the volume, in the end
 
 	syncedFiles []fop.GFID
@@ -274,7 +273,7 @@ func (m *mortal) closeFile(f *openTwin) {
 // fsync makes, writes and syncs a file. All that came before has to stay then.
 func (m *mortal) fsync() {
 	if f := m.open(); f != nil && errorOf(f.volume.Fsync(ctx, &fop.FsyncReq{Req: req()})) == nil && !m.c.isDead() {
-		m.synced, m.syncedFiles = len(m.states)-1, append(m.syncedFiles, f.gfid)
+		m.syncedFiles = append(m.syncedFiles, f.gfid)
 	}
 }
 

@@ -24,6 +24,10 @@ const (
 	mostLeased = 16
 	// entriesAhead bounds the listing of a directory that no program has asked for.
 	entriesAhead = 4096
+	// A directory is listed after minLookups lookups, and one more for every bytesPerLookup of its size. By then the
+	// lookups have cost about as much as the listing will.
+	minLookups     = 4
+	bytesPerLookup = 4096
 )
 
 // An errand asks for something ahead, in order to remember it.
@@ -161,8 +165,35 @@ func (m *memory) nextFiles(t question, dir *inode) (errands []*errand) {
 	return errands
 }
 
-// listAhead looks the directory up, too: if it is spread over several subvolumes, its attributes come only that way.
-func (c *cache) listAhead(q fop.Req, g fop.GFID) {
+// lookedUp notes that the lookup of a file went to the bricks. A program that looks up several files of a directory,
+// as git status does, will probably want the others, so the errand lists it. If lookups go on all the same, each
+// further listing takes four times as many.
+func (m *memory) lookedUp(t question, parent fop.GFID) []*errand {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	dir := m.peek(parent)
+	if !dir.holds(t) || dir.errand != nil {
+		return nil
+	}
+	if dir.lookups++; dir.lookups < max(dir.listAt, minLookups+int(dir.iatt.Size/bytesPerLookup)) {
+		return nil
+	}
+	dir.listAt = 4 * dir.lookups
+	dir.errand = &errand{m, parent, (*cache).listForLookups, make(chan struct{})}
+	return []*errand{dir.errand}
+}
+
+// listForLookups lists a directory as if the program had.
+func (c *cache) listForLookups(q fop.Req, g fop.GFID) {
+	c.list(q, g, mostListed)
+	c.run(q, c.listed(c.ask(&q), g, time.Now()))
+}
+
+func (c *cache) listAhead(q fop.Req, g fop.GFID) { c.list(q, g, entriesAhead) }
+
+// list reads up to limit entries into the cache. It looks the directory up, too: if it is spread over several
+// subvolumes, its attributes come only that way.
+func (c *cache) list(q fop.Req, g fop.GFID, limit int) {
 	t := c.ask(&q)
 	if _, known := c.attributes(t, g); !known {
 		if _, err := c.lookup(context.Background(), t, &fop.LookupReq{Req: q, GFID: g}); err != nil {
@@ -175,7 +206,7 @@ func (c *cache) listAhead(q fop.Req, g fop.GFID) {
 	}
 	defer d.Close()
 	part := fop.ReaddirpReq{Req: q, Size: 128 << 10, Plus: true}
-	for listed := 0; listed < entriesAhead; {
+	for listed := 0; listed < limit; {
 		r, err := d.read(context.Background(), &part)
 		if err != nil || r.EOF || len(r.Entries) == 0 {
 			return

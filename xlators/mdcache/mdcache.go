@@ -144,6 +144,9 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 			_, t.gains = c.now()
 		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
+		if q.Name != "" && !r.Iatt.IsDir() {
+			c.run(fop.Req{Caller: q.Caller, Fence: q.Fence}, c.lookedUp(t, q.Parent))
+		}
 	case fop.Errno(err) == syscall.ENOENT && !fop.IsUndecided(err):
 		c.learnName(t, q.Parent, q.Name, fop.GFID{})
 	}

@@ -450,3 +450,25 @@ func TestReadPastTheBrick(t *testing.T) {
 		l.meanwhile = func() { other.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}) }
 	}
 }
+
+// A program that looks up the files of a directory one by one causes a few lookups and one listing.
+func TestLookupsInARow(t *testing.T) {
+	brick, ctx := newBrick(t), t.Context()
+	const files = 100
+	for i := range files {
+		if _, err := brick.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: fmt.Sprint(i),
+			GFID: fop.NewGFID(), Type: fop.TypeReg}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, link := connect(t, brick, 1)
+	for i := range files {
+		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: fmt.Sprint(i)}); err != nil {
+			t.Fatal(err)
+		}
+		c.opening.Wait()
+	}
+	if n := link.asked.Load(); n > 10 {
+		t.Errorf("%d requests for %d lookups", n, files)
+	}
+}

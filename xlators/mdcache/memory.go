@@ -74,6 +74,8 @@ type inode struct {
 	remaining []fop.GFID // directories in its last listing that were not removed since, in that order
 	leased    int        // how many of remaining were leased ahead
 	reads     int        // how many files programs have read in it, or in directories of it where they read several
+	lookups   int        // of files in it, that went to the bricks
+	listAt    int        // the value of lookups at which it is next listed ahead
 	fetched   int        // how far in the listing the content of files was asked for ahead
 }
 
