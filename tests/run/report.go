@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,9 +17,10 @@ type report struct {
 	start   time.Time
 	jobs    int
 	results []result
-	passed  int      // top-level tests
-	failed  []string // top-level tests, or jobs that failed outside of any test
-	skipped []string // top-level tests
+	passed  int        // top-level tests
+	failed  []string   // top-level tests, or jobs that failed outside of any test
+	skipped []string   // top-level tests
+	reasons [][]string // for each failed job, the lines that say why
 }
 
 func (r *report) begin(jobs int) { r.start, r.jobs = time.Now(), jobs }
@@ -48,6 +50,7 @@ func (r *report) add(done result) {
 			failed = []string{done.name}
 		}
 		r.failed = append(r.failed, failed...)
+		r.reasons = append(r.reasons, append([]string{"\n" + done.name + ":"}, reasons(done.output)...))
 	}
 	r.results = append(r.results, done)
 	fmt.Fprintf(r.out, "%s %3d/%d %6s %s\n", verdict, len(r.results), r.jobs,
@@ -72,6 +75,7 @@ func (r *report) end() error {
 	for _, name := range r.skipped {
 		fmt.Fprintln(r.out, "skipped:", name)
 	}
+	r.repeatReasons()
 	for _, name := range r.failed {
 		fmt.Fprintln(r.out, "FAILED:", name)
 	}
@@ -83,4 +87,50 @@ func (r *report) end() error {
 		return errors.New("no test ran")
 	}
 	return nil
+}
+
+// CI keeps only the last 170 lines of output, so the summary repeats why tests failed, within these bounds.
+const (
+	maxReasonJobs   = 8
+	maxReasonLines  = 100 // for all jobs together
+	maxMessageLines = 4   // of one message, which may be a whole log file
+)
+
+// messageStart matches the first line of what a test logged, or of a crash.
+var messageStart = regexp.MustCompile(`^\s+\S+\.go:\d+: |^panic: |^fatal error: `)
+
+// reasons returns the beginning of each message in the output of "go test -v", except for those of tests that passed
+// or were skipped.
+func reasons(output string) (lines []string) {
+	test, left := "", 0
+	for line := range strings.Lines(output) {
+		switch words := strings.Fields(line); {
+		case len(words) == 3 && words[0] == "===":
+			test, left = words[2], 0
+		case len(words) > 0 && words[0] == "---":
+			left = 0
+		case messageStart.MatchString(line):
+			fine := strings.Contains(output, "--- PASS: "+test+" ") || strings.Contains(output, "--- SKIP: "+test+" ")
+			if left = 0; !fine || line[0] != ' ' {
+				left = maxMessageLines
+			}
+		}
+		if left > 0 {
+			lines, left = append(lines, strings.TrimRight(line, "\n")), left-1
+		}
+	}
+	return lines
+}
+
+// repeatReasons prints the reasons of the first failed jobs. Where one has too many, it omits the middle.
+func (r *report) repeatReasons() {
+	jobs := r.reasons[:min(len(r.reasons), maxReasonJobs)]
+	for _, lines := range jobs {
+		if half := maxReasonLines / len(jobs) / 2; len(lines) > 2*half {
+			lines = slices.Concat(lines[:half], []string{"    ..."}, lines[len(lines)-half:])
+		}
+		for _, line := range lines {
+			fmt.Fprintf(r.out, "%.400s\n", line)
+		}
+	}
 }
