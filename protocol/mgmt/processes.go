@@ -18,7 +18,9 @@ var (
 	AskRotate  = Method[None, None]{"log rotate", Root}
 	AskBlame   = Method[BlameAsk, *BlameReport]{"blame", Root}
 	AskMissed  = Method[MissedAsk, None]{"missed all", Root}
-	AskGraph   = Method[GraphAsk, *GraphReport]{"graph", Root}
+	// AskUnlinked lists the first few deleted files that a brick keeps because they are still open.
+	AskUnlinked = Method[None, []UnlinkedFile]{"unlinked", Root}
+	AskGraph    = Method[GraphAsk, *GraphReport]{"graph", Root}
 
 	// Mounts are asked these two as well.
 	AskDump    = Method[DumpAsk, *DumpReport]{"statedump", Root}
@@ -366,4 +368,11 @@ type GraphAsk struct {
 type GraphReport struct {
 	Graph uint64   `json:"graph"`           // of the newest change that it knows of
 	Older []string `json:"older,omitempty"` // clients whose graph is older than GraphAsk.Graph
+}
+
+// UnlinkedFile is a deleted file that is still open.
+type UnlinkedFile struct {
+	Path string `json:"path"` // its last name, escaped for display, or <gfid:...> if that is not known
+	// Clients have it open, and are named by host and process. There are none while the holder is disconnected.
+	Clients []string `json:"clients,omitempty"`
 }

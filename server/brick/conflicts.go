@@ -28,12 +28,17 @@ func (b *process) conflicts(ctx context.Context, _ *mgmt.None) (*mgmt.Conflicts,
 // maxShownDir is how many bytes of a directory's path are reported. Users can make paths of any length.
 const maxShownDir = 512
 
-// describeConflict describes the conflict file with this name in the directory dir.
-func describeConflict(dir, name string) mgmt.Conflict {
+// shownPath returns the path of a name in dir, shortened and escaped for display.
+func shownPath(dir, name string) string {
 	if len(dir) > maxShownDir {
 		dir = "..." + dir[len(dir)-maxShownDir:]
 	}
-	c := mgmt.Conflict{Path: escape(path.Join(dir, name))}
+	return escape(path.Join(dir, name))
+}
+
+// describeConflict describes the conflict file with this name in the directory dir.
+func describeConflict(dir, name string) mgmt.Conflict {
+	c := mgmt.Conflict{Path: shownPath(dir, name)}
 	if strings.HasPrefix(path.Base(dir), "lost+found") { // where mounts put those whose directory is gone
 		return c
 	}

@@ -2,10 +2,19 @@ package brick
 
 import (
 	"context"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // namelessGrace is how long files without a name that the last process has left wait for their clients. These try to
@@ -50,4 +59,42 @@ func (b *process) dropNameless(ctx context.Context) {
 	for _, g := range posix.ReleaseNameless(b.xlators.posix) {
 		b.addMark(ctx, g, changelog.DirtyKey, changelog.Counters{}) // it only tidies up
 	}
+}
+
+// maxUnlinked is how many files unlinked reports.
+const maxUnlinked = 10
+
+// unlinked answers mgmt.AskUnlinked. It reads the disk, so it also finds files that are kept for a disconnected client.
+func (b *process) unlinked(ctx context.Context, _ *mgmt.None) (files []mgmt.UnlinkedFile, err error) {
+	entries, err := os.ReadDir(filepath.Join(b.cfg.Path, fop.HiddenDir, "unlink"))
+	if err != nil {
+		return nil, err
+	}
+	conns := b.srv.Connections(math.MaxInt)
+	for _, e := range entries {
+		g, err := fop.ParseGFID(e.Name())
+		if err != nil || len(files) == maxUnlinked {
+			continue
+		}
+		r, err := b.xlators.posix.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.LinktoXattr}})
+		if fop.IsGone(err) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		if len(r.Xattrs) > 0 && r.Iatt.Mode == syscall.S_ISVTX { // it has migrated, and its holder will follow
+			continue
+		}
+		f := mgmt.UnlinkedFile{Path: "<gfid:" + g.String() + ">"}
+		for _, l := range xlator.LinksOn(ctx, b.xlators.posix, asDaemon.Caller, g) {
+			f.Path = shownPath(pathOf(b.cfg.Path, l.Parent), l.Name)
+		}
+		for _, c := range conns {
+			if slices.ContainsFunc(c.Open, func(h server.Handle) bool { return h.GFID == g }) {
+				f.Clients = append(f.Clients, escape(c.Name))
+			}
+		}
+		files = append(files, f)
+	}
+	return files, nil
 }

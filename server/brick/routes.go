@@ -39,6 +39,7 @@ func (b *process) routes() mgmt.Routes {
 		return b.blameForAll(ctx, q.Brick)
 	}))
 	mgmt.AskConflicts.Handle(r, b.conflicts)
+	mgmt.AskUnlinked.Handle(r, b.unlinked)
 	mgmt.AskGraph.Handle(r, b.graph)
 	return r
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -99,49 +101,58 @@ func TestCommitWaitsForHealing(t *testing.T) {
 	c.sh("cd %s && for i in $(seq 20); do test $(cat f$i) = $i || exit 1; done", m.dir)
 }
 
-// TestNamelessFilesStay removes drained bricks while programs have files open there that have no name any more. They
-// go on with them, and the bricks' processes end.
-func TestNamelessFilesStay(t *testing.T) {
+// A drain waits for deleted files that are still open, and names their holder. Open files that have a name migrate, and
+// do not hold it up.
+func TestDrainWaitsForUnlinkedFiles(t *testing.T) {
 	t.Parallel()
 	for _, lay := range []layout{twoArbiters, plain3} {
 		c := start(t, lay)
 		m := c.mount("")
-		var files []*os.File
-		for i := range 12 {
-			f, err := os.OpenFile(m.path(fmt.Sprint("f", i)), os.O_CREATE|os.O_RDWR, 0o644)
+		var files []*os.File // on the bricks that will leave
+		for i := 0; len(files) < 2; i++ {
+			name := fmt.Sprint("f", i)
+			c.sh("cd %s && printf before > %s && sync %[2]s", m.dir, name)
+			if _, err := os.Stat(c.bricks[0] + "/" + name); err != nil {
+				continue
+			}
+			f, err := os.OpenFile(m.path(name), os.O_RDWR, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer f.Close()
-			if _, err := f.WriteString("before"); err != nil {
-				t.Fatal(err)
-			}
 			files = append(files, f)
 		}
-		c.sh("rm %s/f*", m.dir)
-		pid := c.pid(0)
-		remove := func(what string) string {
-			return c.must(slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:lay.set],
-				[]string{what})...)
+		unlinked, named := files[0], files[1]
+		c.sh("rm %s && sync %s", unlinked.Name(), m.dir)
+		remove := func(what string) []string {
+			return slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:lay.set], []string{what})
 		}
-		remove("start")
-		c.waitFor(2*time.Minute, func() error { return ended(remove("status")) })
-		remove("commit")
+		works := func(f *os.File) {
+			_, err := f.WriteAt([]byte(", after"), 6)
+			got, readErr := io.ReadAll(f)
+			if err := errors.Join(err, readErr, f.Sync()); err != nil || string(got) != "before, after" {
+				t.Errorf("%s has %q, %v", f.Name(), got, err)
+			}
+		}
+		holder := regexp.MustCompile(fmt.Sprintf(`moved: /%s \(by \S+-%d\S*\)\. Close`,
+			filepath.Base(unlinked.Name()), m.pid))
+		c.must(remove("start")...)
 		c.waitFor(time.Minute, func() error {
-			if syscall.Kill(pid, 0) == nil {
-				return errors.New("the brick that was removed still runs")
+			if status := c.must(append(remove("status"), "--json")...); !holder.MatchString(status) {
+				return errors.New(status)
 			}
 			return nil
 		})
-		for i, f := range files {
-			_, err := f.WriteString(", after")
-			got := make([]byte, 20)
-			n, rerr := f.ReadAt(got, 0)
-			st, serr := f.Stat()
-			if err != nil || rerr != io.EOF || serr != nil || string(got[:n]) != "before, after" ||
-				st.Size() != int64(n) {
-				t.Errorf("file %d has %q; write: %v, read: %v, stat: %v, %v", i, got[:n], err, rerr, st, serr)
-			}
+		if status := c.must(remove("status")...); ended(status) == nil {
+			t.Errorf("the drain does not wait:\n%s", status)
 		}
+		if _, err := c.try(remove("commit")...); err == nil || !holder.MatchString(err.Error()) {
+			t.Fatalf("commit while the file is open: %v", err)
+		}
+		works(unlinked)
+		unlinked.Close()
+		c.waitFor(time.Minute, func() error { return ended(c.must(remove("status")...)) })
+		c.must(remove("commit")...)
+		works(named)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,7 +13,8 @@ import (
 )
 
 // TestNamelessFilesOutlastNewReplicas changes the bricks of replica sets while programs have removed files open. One
-// mount has each file open for writing, and another one has every second. They go on, and no new brick waits for them.
+// mount has each file open for writing, and another one has every second. They go on. A third brick waits until files
+// that are only on the first have been closed.
 func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 	t.Parallel()
 	for name, steps := range map[string][]string{ // @ is where bricks are
@@ -50,14 +52,22 @@ func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 				}
 			}
 			c.sh("rm %s/f* && sync %[1]s", mounts[0].dir)
+			allJoined := func() error {
+				info, _ := c.try("volume", "heal", "w", "info") // refused for single copies
+				if strings.Count(info, "Status: Connected") != strings.Count(info, "Status:") {
+					return errors.New(info)
+				}
+				return nil
+			}
 			for _, step := range steps[1:] {
 				do(step)
 				c.waitFor(time.Minute, func() error {
-					info, _ := c.try("volume", "heal", "w", "info") // refused for single copies
-					// The third brick may be shown before a mount has reached the second: see docs/posix.md.
-					waits := name == "1 to 3" && c.sh("grep -l 'under-replicated' %s/log/m?.log || true", c.dir) != ""
-					if !waits && strings.Count(info, "Status: Connected") != strings.Count(info, "Status:") {
-						return errors.New(info)
+					if strings.Contains(steps[0], "replica") || !strings.Contains(step, "replica 3") {
+						return allJoined()
+					}
+					if status := c.must("volume", "status", "w", "--json"); !strings.Contains(status, fmt.Sprint("-",
+						mounts[0].pid)) {
+						return fmt.Errorf("the holder is not named:\n%s", status)
 					}
 					return nil
 				})
@@ -76,13 +86,10 @@ func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 			if names, err := os.ReadDir(mounts[0].dir); err != nil || len(names) > 0 {
 				t.Errorf("the volume has %v, %v", names, err)
 			}
-			// A mount would not show a name that was left, but the file would count it.
-			for i, same := range files {
-				var st syscall.Stat_t
-				if err := syscall.Fstat(int(same[0].Fd()), &st); err != nil || st.Nlink != 0 {
-					t.Errorf("file %d has %d names, %v", i, st.Nlink, err)
-				}
+			for _, f := range slices.Concat(files[:]...) {
+				f.Close()
 			}
+			c.waitFor(time.Minute, allJoined)
 		})
 	}
 }

@@ -55,9 +55,13 @@ func (vs *Volumes) removeSubvolumes(
 			return nil, mgmt.Errorf("use 'force' option as migration has failed: %s. But force loses the files "+
 				"that have not moved; stop it and start it again instead", why)
 		}
-		if err = vs.checkDrained(ctx, v, ids); err == nil {
-			r.Warning, err = vs.letGo(ctx, v, j, false)
+		if err := vs.checkDrained(ctx, v, ids); err != nil {
+			return nil, err
 		}
+		if why := vs.whyInUse(ctx, v, ids); why != "" {
+			return nil, mgmt.Errorf("%s", why)
+		}
+		r.Warning, err = vs.letGo(ctx, v, j, false)
 	case "force":
 		known := func(i int) bool { return v.Bricks[i].Stage != store.Starting }
 		if j == nil && (v.Status != store.Started || !slices.ContainsFunc(leaving, known)) {
@@ -131,6 +135,37 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 	}
 	return mgmt.Errorf("Files are left on the bricks, such as %s; gofs volume remove-brick %s BRICKS status shows "+
 		"why. Stop and start it again to move them; 'force' would lose them", some, v.Name)
+}
+
+// whyInUse names the deleted files that are still open on these bricks, and who holds them, or returns "" if there are
+// none. A drain goes by names and cannot move such files, so it has to wait until they are closed.
+func (vs *Volumes) whyInUse(ctx context.Context, v *store.Volume, ids []string) string {
+	var held []string
+	for _, b := range v.Bricks {
+		if !slices.Contains(ids, b.ID) {
+			continue
+		}
+		a := ask(ctx, vs, v, b.Name(), mgmt.AskUnlinked, &mgmt.None{})[0]
+		if a.Err != nil && (a.Online || a.Silent) {
+			return fmt.Sprintf("Cannot tell whether deleted files are still open on brick %s: %v", a.Name(), a.Err)
+		}
+		for _, f := range a.Reply {
+			if len(f.Clients) == 0 {
+				held = append(held, f.Path+" (by a disconnected client)")
+			}
+			for _, name := range f.Clients {
+				held = append(held, fmt.Sprintf("%s (by %s)", f.Path, strings.TrimSuffix(name, "-"+a.ID)))
+			}
+		}
+	}
+	if len(held) == 0 {
+		return ""
+	}
+	slices.Sort(held)
+	held = slices.Compact(held)
+	return "Deleted files are still open on the bricks, and cannot be moved: " + strings.Join(held[:min(10, len(held))],
+		", ") +
+		". Close them on those clients (host-process), where lsof +L1 lists them; 'force' would lose them"
 }
 
 // nodesWith lists the nodes of the bricks with these IDs.

@@ -150,6 +150,8 @@ func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Jo
 	waiting := ""
 	if j.State == store.JobWaits {
 		waiting = vs.whyNotBegun(ctx, v, j)
+	} else if j.Kind == store.JobDrain && j.State == store.JobEnded && j.Failure() == "" {
+		waiting = vs.whyInUse(ctx, v, j.Leaving)
 	}
 	return vs.summary(v, j, vs.liveParts(ctx, v, j), waiting)
 }
@@ -192,7 +194,7 @@ func (vs *Volumes) summary(
 			n.State = stopped(n.State)
 		case j.Paused && !hasEnded(&n.RebalanceProgress), j.Paused && j.State == store.JobWaits:
 			n.State = mgmt.RebalancePaused
-		case j.State == store.JobWaits:
+		case j.State == store.JobWaits, j.State == store.JobEnded && waiting != "":
 			n.State = mgmt.RebalanceWaits
 		}
 		add(&out.Total.RebalanceProgress, &n.RebalanceProgress)
