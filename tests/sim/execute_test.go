@@ -56,7 +56,7 @@ func execute(t *testing.T, sc scenario.Scenario, d detail) verdict {
 		}
 	})
 	s.record.check(func(register string, history []string) { // outside the bubble, since it has a real timeout
-		s.violation = cmp.Or(s.violation, "what clients saw of "+register+" is not linearisable")
+		s.violation = cmp.Or(s.violation, "what clients saw of "+register+" fits no order of its changes")
 		s.trace = append(s.trace, event{say: says("history of %s:\n%s", register, strings.Join(history, "\n"))})
 	})
 	v := verdict{Violation: s.violation, Fingerprint: s.fingerprint.Load()}

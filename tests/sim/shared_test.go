@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -50,7 +51,8 @@ type touch struct {
 type touchKind int
 
 const (
-	saw    touchKind = iota // it had this value
+	peeked touchKind = iota // a read without a lock returned this value
+	saw                     // a change was refused because it had this value
 	exists                  // it had some value but absent
 	set                     // it has this value now
 	tried                   // as set, but without an acknowledgement: perhaps
@@ -67,7 +69,7 @@ var registers = porcupine.Model{
 		may, t := state.([]string), input.(touch)
 		has := slices.Contains(may, t.value) || t.value != absent && slices.Contains(may, anything)
 		switch t.kind {
-		case saw:
+		case peeked, saw:
 			return has, may
 		case exists:
 			return slices.ContainsFunc(may, func(v string) bool { return v != absent }), may
@@ -126,11 +128,54 @@ func (r *record) note(c *client, register string, call int64, t touch) {
 		Return: instant()})
 }
 
-// check has porcupine judge each register, and calls illegal for those whose history is not linearisable.
+// isRegular reports whether a history is that of a regular register: the changes are linearisable, together with the
+// reads that overlap none of them. A read that does overlap a change may see the old or the new value, whatever other
+// such reads have seen, so each is judged on its own.
+func isRegular(ops []porcupine.Operation) bool {
+	legal := func(ops []porcupine.Operation) bool {
+		return porcupine.CheckOperationsTimeout(registers, ops, time.Minute) != porcupine.Illegal
+	}
+	if legal(ops) {
+		return true
+	}
+	var ordered, racing []porcupine.Operation
+	for _, o := range ops {
+		if o.Input.(touch).kind == peeked && slices.ContainsFunc(ops, func(change porcupine.Operation) bool {
+			return change.Input.(touch).kind >= set && change.Call <= o.Return && o.Call <= change.Return
+		}) {
+			racing = append(racing, o)
+		} else {
+			ordered = append(ordered, o)
+		}
+	}
+	return legal(ordered) && !slices.ContainsFunc(racing, func(o porcupine.Operation) bool {
+		return !legal(append(slices.Clip(ordered), o))
+	})
+}
+
+func TestRegularRegister(t *testing.T) {
+	op := func(kind touchKind, value string, call, end int64) porcupine.Operation {
+		return porcupine.Operation{Input: touch{kind, value}, Call: call, Return: end}
+	}
+	before := []porcupine.Operation{op(set, "older", 1, 2), op(set, "old", 3, 4), op(set, "new", 10, 20), op(peeked,
+		"new", 11, 12)}
+	for last, want := range map[porcupine.Operation]bool{
+		op(peeked, "old", 13, 14):   true,
+		op(peeked, "older", 13, 14): false,
+		op(peeked, "old", 21, 22):   false,
+		op(took, "older", 13, 14):   false,
+	} {
+		if isRegular(append(before, last)) != want {
+			t.Errorf("%+v: want legal: %v", last, want)
+		}
+	}
+}
+
+// check calls illegal for each register whose history is not regular.
 func (r *record) check(illegal func(register string, history []string)) {
 	for _, name := range slices.Sorted(maps.Keys(r.ops)) {
 		ops := r.ops[name]
-		if porcupine.CheckOperationsTimeout(registers, ops, time.Minute) != porcupine.Illegal {
+		if isRegular(ops) {
 			continue
 		}
 		slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
@@ -144,7 +189,7 @@ func (r *record) check(illegal func(register string, history []string)) {
 }
 
 func (t touch) String() string {
-	return [...]string{"saw ", "exists ", "set ", "tried to set ", "took ", "gave ", "made "}[t.kind] + t.value
+	return [...]string{"read ", "saw ", "exists ", "set ", "tried to set ", "took ", "gave ", "made "}[t.kind] + t.value
 }
 
 // share makes what is shared, while all is well.
@@ -301,7 +346,7 @@ func (s *sharer) name(st scenario.Step) (say, error) {
 		return s.linkName(p, s.at(st.Args[1]), call)
 	}
 	r, err := s.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
-	t := touch{saw, absent}
+	t := touch{peeked, absent}
 	if err == nil {
 		t.value = short(r.Iatt.GFID).String()
 	}
@@ -457,13 +502,13 @@ func (s *sim) readShared(c *client, i int) (say, error) {
 	if err != nil {
 		return what, unexpected(err)
 	}
-	s.record.note(c, fmt.Sprint("mode", i), call, touch{saw, fmt.Sprintf("%o", a.Iatt.Mode)})
+	s.record.note(c, fmt.Sprint("mode", i), call, touch{peeked, fmt.Sprintf("%o", a.Iatt.Mode)})
 	call = instant()
 	x, err := c.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "user.x"})
 	if err != nil {
 		return what, unexpected(err)
 	}
-	s.record.note(c, fmt.Sprint("xattr", i), call, touch{saw, string(x.Xattrs[0].Value)})
+	s.record.note(c, fmt.Sprint("xattr", i), call, touch{peeked, string(x.Xattrs[0].Value)})
 	call = instant()
 	r, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
 	if err != nil {
@@ -475,7 +520,7 @@ func (s *sim) readShared(c *client, i int) (say, error) {
 	if err != nil {
 		return what, unexpected(err)
 	}
-	s.record.note(c, fmt.Sprint("data", i), call, touch{saw, string(buf[:got.N])})
+	s.record.note(c, fmt.Sprint("data", i), call, touch{peeked, string(buf[:got.N])})
 	return says("read s%d = %s", i, string(buf[:got.N])), nil
 }
 
@@ -542,9 +587,9 @@ func (s *sim) checkShared(c *client) {
 		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: s.shared[1], Name: name})
 		switch fop.Errno(err) {
 		case 0:
-			s.record.note(c, name, call, touch{saw, short(r.Iatt.GFID).String()})
+			s.record.note(c, name, call, touch{peeked, short(r.Iatt.GFID).String()})
 		case syscall.ENOENT:
-			s.record.note(c, name, call, touch{saw, absent})
+			s.record.note(c, name, call, touch{peeked, absent})
 		}
 	}
 	s.checkLog(c)
