@@ -59,8 +59,8 @@ test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 
-# The upgrade of a running pool, from the last commit without encryption. It needs git's history.
-EARLIER ?= c132651^
+# The upgrade of a pool from the last commit of gofs 0.2. It needs git's history.
+EARLIER ?= 2e89f24b
 upgrade-test: deps-test
 	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier

@@ -16,7 +16,7 @@ import (
 )
 
 // version of gofs, as printed by --version.
-const version = "0.2.0"
+const version = "0.3.0"
 
 func main() { os.Exit(run(os.Args)) }
 

@@ -30,13 +30,26 @@ var ErrNotMember = errors.New("not a member of this pool")
 // another error, which is told to it.
 type Admit func(uuid string, boot uint64) error
 
+// Version is the version of the calls between daemons and of the commands in their log. Daemons refuse any other.
+const Version = 3
+
 // greetTime bounds a greeting.
 const greetTime = 2 * time.Second
 
 // greeting is one of the messages with which two members admit each other. Both say their boot number, or refuse.
 type greeting struct {
-	Boot   uint64 `json:"boot,omitempty"`
-	Refuse string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
+	Version int    `json:"version"`
+	Boot    uint64 `json:"boot,omitempty"`
+	Refuse  string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
+}
+
+// check returns the reason to refuse the daemon that sent g, if there is one.
+func (g *greeting) check(uuid string, admit Admit) error {
+	if g.Version != Version {
+		return errors.New("the two daemons speak different versions of the pool protocol; install the same gofs " +
+			"on all servers")
+	}
+	return admit(uuid, g.Boot)
 }
 
 // Greet opens a stream of kind to a member of the pool that is called uuid, over an encrypted connection: TLS has
@@ -54,7 +67,7 @@ func Greet(ctx context.Context, nc net.Conn, kind byte, boot uint64, uuid string
 	if err != nil {
 		return err
 	}
-	if err := admit(uuid, theirs.Boot); err != nil {
+	if err := theirs.check(uuid, admit); err != nil {
 		return errors.Join(fmt.Errorf("refusing %s: %w", uuid, err), say(nc, refusal(err)))
 	}
 	return say(nc, &greeting{})
@@ -67,7 +80,7 @@ func Meet(ctx context.Context, nc net.Conn, boot uint64, uuid string, admit Admi
 	if err != nil {
 		return err
 	}
-	if err := admit(uuid, theirs.Boot); err != nil {
+	if err := theirs.check(uuid, admit); err != nil {
 		return errors.Join(fmt.Errorf("refused %q: %w", uuid, err), say(nc, refusal(err)))
 	}
 	if err := say(nc, &greeting{Boot: boot}); err != nil {
@@ -88,6 +101,7 @@ func bound(ctx context.Context, nc net.Conn) func() {
 }
 
 func say(nc net.Conn, g *greeting) error {
+	g.Version = Version
 	body, err := json.Marshal(g)
 	if err != nil {
 		return err

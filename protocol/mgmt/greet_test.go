@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"time"
 )
@@ -72,4 +73,20 @@ func TestGreetSilence(t *testing.T) {
 		t.Error("a daemon that says nothing was greeted")
 	}
 	here.Close()
+}
+
+// The greeting of gofs 0.2 has no version.
+func TestOldDaemonIsRefused(t *testing.T) {
+	old, ours := net.Pipe()
+	defer old.Close()
+	met := make(chan error)
+	go func() { met <- Meet(t.Context(), ours, 1, "old", func(string, uint64) error { return nil }) }()
+	frame, _ := encode(&message{Body: []byte(`{"boot":1}`)})
+	old.Write(frame)
+	_, told := hear(old)
+	for _, err := range []error{told, <-met} {
+		if err == nil || !strings.Contains(err.Error(), "install the same gofs") {
+			t.Errorf("got %v, want a refusal with advice", err)
+		}
+	}
 }

@@ -38,8 +38,7 @@ type BrickStatus struct {
 	Limit    uint64       `json:"limit,omitempty"` // bytes that it may store; 0: what its disk takes
 	Used     uint64       `json:"used,omitempty"`  // of Limit
 	Serving  bool         `json:"serving"`
-	Reason   string       `json:"reason,omitempty"`  // why it does not serve, or lets no clients in
-	Permits  bool         `json:"permits,omitempty"` // it enforces all options about access; earlier versions do not
+	Reason   string       `json:"reason,omitempty"` // why it does not serve, or lets no clients in
 	Clients  []ClientInfo `json:"clients,omitempty"`
 }
 

@@ -64,7 +64,7 @@ type VolfileReq struct {
 // VolfileReply is a volfile.
 type VolfileReply struct {
 	Text string `json:"text"`
-	// Index is the log entry that made the configuration which Text is from; 0: the daemon is of an earlier version.
+	// Index is the log entry that made the configuration which Text is from.
 	Index uint64 `json:"index,omitempty"`
 }
 

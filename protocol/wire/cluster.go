@@ -43,7 +43,6 @@ func entrylkReq(m *message, q *fop.EntrylkReq) {
 }
 
 func lockReply(m *message, a *fop.LockReply) {
-	m.flag(1, &a.Contended)
 	m.iatt(2, &a.Iatt)
 	m.xattrs(3, &a.Xattrs)
 	m.flag(4, &a.Early)

@@ -33,7 +33,7 @@ func (b *process) status() *mgmt.BrickStatus {
 	b.mu.Lock()
 	down := b.down
 	b.mu.Unlock()
-	r := &mgmt.BrickStatus{PID: os.Getpid(), Permits: true, Volume: b.cfg.Volume,
+	r := &mgmt.BrickStatus{PID: os.Getpid(), Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
 	r.Used, r.Limit = posix.Usage(b.xlators.posix)

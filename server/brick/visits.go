@@ -75,7 +75,7 @@ func (v *visits) tell(ctx context.Context, visit *mgmt.Visit) error {
 	}
 	defer c.Close()
 	if err = mgmt.BrickVisit.Do(ctx, c, visit); mgmt.ErrorCode(err) != 0 {
-		return nil // an older daemon, which keeps no trail
+		return nil // the daemon has refused it, and would do so again
 	}
 	return err
 }

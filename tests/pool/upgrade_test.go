@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"cmp"
 	"flag"
+	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
 )
 
-var earlier = flag.String("earlier", "", "a gofs without encryption for TestUpgrade; see make upgrade-test")
+var earlier = flag.String("earlier", "", "gofs 0.2, for TestUpgrade; see make upgrade-test")
 
-// TestUpgrade follows "From a pool without encryption" in docs/security.md while a program works on a server. Without
-// -earlier it begins with this version, and a volume that is open and in clear.
+// TestUpgrade follows both procedures under "Upgrading" in docs/operations.md, and then secures the volume as in
+// docs/security.md while a program works on a server. Without -earlier it begins with this version.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 0)
@@ -30,13 +32,37 @@ func TestUpgrade(t *testing.T) {
 	p.probeAll()
 	p.create("vol")
 	first := p.nodes[0]
-	if *earlier == "" {
-		first.must("volume", "set", "vol", "client.ssl", "off", "auth.allow", "*")
-	}
+	first.must("volume", "set", "vol", "client.ssl", "off", "auth.allow", "*")
 	p.mnt = first.path("mnt")
 	os.Mkdir(p.mnt, 0o755)
-	p.sh("nsenter --net=/run/netns/%s %s mount -o log-file=%s/mnt.log %s:/vol %s", first.ns, first.program, p.dir,
-		first.addr, p.mnt)
+	mount := func(program string) string {
+		return fmt.Sprintf("nsenter --net=/run/netns/%s %s mount -o log-file=%s/mnt.log %s:/vol %s", first.ns, program,
+			p.dir, first.addr, p.mnt)
+	}
+	wantRefused := func(program string) {
+		if *earlier == "" {
+			return
+		}
+		out, err := exec.Command("sh", "-c", mount(program)).CombinedOutput()
+		if err == nil || !bytes.Contains(out, []byte("of the protocol")) {
+			t.Errorf("the mount of %s does not say why it failed: %s", program, out)
+		}
+	}
+	p.sh("cd / && %s && mkdir %s/d && echo kept >%[2]s/d/old && sync %[2]s/d/old && umount %[2]s", mount(first.program),
+		p.mnt)
+	wantRefused(gofs)
+	first.must("volume", "stop", "vol")
+	for _, n := range p.nodes {
+		install(n, gofs)
+		n.kill()
+		n.start()
+	}
+	p.connected()
+	first.must("volume", "start", "vol")
+	wantRefused(*earlier)
+	p.sh("cd / && %s", mount(first.program))
+	p.wantSays("0", "cat d/old", "kept")
+
 	overheard := func() bool {
 		w := p.listen()
 		p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
@@ -54,12 +80,6 @@ func TestUpgrade(t *testing.T) {
 	if !overheard() {
 		t.Error("the data is encrypted before the upgrade")
 	}
-	for _, n := range p.nodes {
-		install(n, gofs)
-		n.kill()
-		n.start()
-	}
-	p.connected()
 	for _, n := range p.nodes {
 		n.end()
 		n.start()

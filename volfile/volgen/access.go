@@ -25,7 +25,7 @@ func IsAccess(key string) bool {
 }
 
 // Proves tells whether the volume's clients prove themselves to bricks. With client.ssl off they do, and then go on in
-// clear. Without the option the volume is of gofs 0.1, and may have bricks and mounts that cannot.
+// clear. Without the option the volume is of gofs 0.1, and admits clients by their address alone.
 func (v *Volume) Proves() bool { return v.Options["client.ssl"] != "" }
 
 func (v *Volume) squashes() bool {

@@ -128,8 +128,6 @@ type LockReply struct {
 	Session uint64
 	// Ticket of a lock that a replica set granted: xlator.Subvolume.Holds takes it. 0: another translator did.
 	Ticket uint64
-	// Contended is not set by today's bricks, and not used.
-	Contended bool
 	// Early: what InodelkReq.Early asked for is granted.
 	Early  bool
 	Iatt   Iatt

@@ -26,7 +26,7 @@ const (
 	SetCtime // heal only
 	// Accessed comes with SetAtime: the inode was read, which is no change, so that its ctime stays.
 	Accessed
-	// OnlyLater comes with SetMtime: an mtime that is later stays. A brick of an older version sets it all the same.
+	// OnlyLater comes with SetMtime: an mtime that is later stays.
 	OnlyLater
 )
 

@@ -14,9 +14,6 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// stateVersion is the version of the log's commands. Daemons of one pool have the same.
-const stateVersion = 2
-
 // node answers mgmt.NodeInfo.
 func (p *Pool) node(context.Context, *mgmt.None) (*mgmt.Node, error) {
 	return &mgmt.Node{UUID: p.uuid, Host: p.cfg.Address, Version: p.cfg.Version,
@@ -61,7 +58,7 @@ func (p *Pool) List() []mgmt.Peer {
 // greeting answers mgmt.PeerGreeting.
 func (p *Pool) greeting(context.Context, *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
-	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: stateVersion, InUse: inUse(s),
+	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: mgmt.Version, InUse: inUse(s),
 		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.needsInvitation()}, nil
 }
 
@@ -122,10 +119,10 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 		return nil, &unreachable
 	case g.UUID == p.uuid:
 		return &localhost, nil
-	case g.State != stateVersion:
+	case g.State != mgmt.Version:
 		return nil, mgmt.Errorf("%s runs gofs %s with pool protocol version %d, but this node uses version %d. "+
 			"Install the same version on both",
-			host, g.Version, g.State, stateVersion)
+			host, g.Version, g.State, mgmt.Version)
 	}
 
 	// It may be a node of this pool already, or one that has lost its log.

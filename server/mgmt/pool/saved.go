@@ -89,26 +89,19 @@ func openSaved(dir, uuid string, log *slog.Logger) (*saved, error) {
 	return p, p.write()
 }
 
-// Of savedFile.Boot the lowest chanceBits are no count. They are random, but for earlierBits, which are zero.
-const (
-	chanceBits = 12
-	// earlierBits change when an earlier version starts, which adds 1. Without them it would pass for an old copy.
-	earlierBits = 0b11
-)
+// chanceBits is how many of the lowest bits of savedFile.Boot are random rather than part of the count.
+const chanceBits = 12
 
 // nextBoot is savedFile.Boot after one more start. A copy that was made while the daemon was stopped counts to the same
 // number as the start that followed it. So random bits below the count tell the two starts apart.
 func nextBoot(boot uint32) uint32 {
 	var chance [4]byte
 	rand.Read(chance[:]) // never fails
-	return (boot>>chanceBits+1)<<chanceBits | binary.BigEndian.Uint32(chance[:])>>(32-chanceBits)&^earlierBits
+	return (boot>>chanceBits+1)<<chanceBits | binary.BigEndian.Uint32(chance[:])>>(32-chanceBits)
 }
 
-// sameCount tells whether two boot numbers count the same starts. Exception: an earlier version's number says nothing.
-// Example: it counts in the random bits, so that its number has no count yet, or has earlierBits after a downgrade.
-func sameCount(a, b uint64) bool {
-	return a>>chanceBits == b>>chanceBits && uint32(a)>>chanceBits > 0 && (a|b)&earlierBits == 0
-}
+// sameCount reports whether two boot numbers count the same starts. A node that has just joined has no count yet.
+func sameCount(a, b uint64) bool { return a>>chanceBits == b>>chanceBits && uint32(a)>>chanceBits > 0 }
 
 // write makes the file what f is. mu is held, or p is not shared yet.
 func (p *saved) write() error {

@@ -1,7 +1,6 @@
 package volumes
 
 import (
-	"context"
 	"maps"
 	"os"
 	"path/filepath"
@@ -13,25 +12,6 @@ import (
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/volfile/volgen"
 )
-
-// checkPermits refuses to encrypt or squash while an earlier version of gofs serves a brick, and would ignore that.
-func (vs *Volumes) checkPermits(ctx context.Context, v *store.Volume, set []store.Option) error {
-	if !slices.ContainsFunc(set, func(o store.Option) bool {
-		return strings.HasSuffix(o.Key, ".ssl") || strings.HasSuffix(o.Key, "-squash")
-	}) {
-		return nil
-	}
-	if err := vs.pool.SameVersions(); err != nil || v.Status != store.Started {
-		return err
-	}
-	for _, a := range ask(ctx, vs, v, "", mgmt.AskStatus, nil) {
-		if a.Err == nil && !a.Reply.Permits || a.Err != nil && !volfiles.Definition(v).Proves() {
-			return mgmt.Errorf("the brick %s is offline or runs an earlier version of gofs. Restart the bricks on "+
-				"its server, and try again", a.Name())
-		}
-	}
-	return nil
-}
 
 // glusterVolumes is where GlusterFS keeps its volumes' definitions.
 const glusterVolumes = "/var/lib/glusterd/vols"

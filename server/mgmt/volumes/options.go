@@ -28,9 +28,6 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if c.Options, err = CheckSet(ctx, v, q.Options); err != nil {
 		return nil, err
 	}
-	if err := vs.checkPermits(ctx, v, c.Options); err != nil {
-		return nil, err
-	}
 	if err := vs.pool.Spread(ctx, &store.Command{SetOptions: c}); err != nil {
 		return nil, err
 	}
