@@ -271,26 +271,7 @@ func sameTimes(a, b *fop.Iatt) bool { return a.Mtime == b.Mtime && a.Ctime == b.
 // replicated returns those xattrs that are the same on all copies, sorted: not those
 // that a brick keeps for itself.
 func replicated(xs []fop.Xattr) []fop.Xattr {
-	xs = slices.DeleteFunc(xs, func(x fop.Xattr) bool { return bricksOwn(x.Name) })
+	xs = slices.DeleteFunc(xs, func(x fop.Xattr) bool { return fop.XattrIs(x.Name, fop.XattrPerBrick) })
 	slices.SortFunc(xs, func(a, b fop.Xattr) int { return strings.Compare(a.Name, b.Name) })
 	return xs
-}
-
-// bricksOwn reports whether a brick keeps an xattr for itself: marks, identity, times (they are set as such), counts
-// and signatures of its own, and the label that its kernel gave the file.
-func bricksOwn(name string) bool {
-	rest, ok := strings.CutPrefix(name, "trusted.")
-	if !ok {
-		return strings.HasPrefix(name, "glusterfs.") || name == fop.Label
-	}
-	for _, p := range [...]string{"afr.", "gfid", "pgfid.", "bit-rot.", "SGI_ACL_", "glusterfs.mdata",
-		"glusterfs.volume-id",
-		"glusterfs.volume-mark", "glusterfs.quota.size", "glusterfs.quota.dirty"} {
-		if strings.HasPrefix(rest, p) {
-			return true
-		}
-	}
-	return strings.HasSuffix(rest, ".xtime") || strings.HasSuffix(rest, ".stime") ||
-		strings.HasSuffix(rest, ".entry_stime") ||
-		strings.HasPrefix(rest, "glusterfs.quota.") && strings.Contains(rest, ".contri")
 }

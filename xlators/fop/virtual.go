@@ -2,7 +2,6 @@ package fop
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 )
 
@@ -26,14 +25,6 @@ const (
 func IsVirtual(name string) bool {
 	return strings.HasPrefix(name, "glusterfs.") || strings.HasPrefix(name, "trusted.glusterfs.") ||
 		strings.HasPrefix(name, "replica.")
-}
-
-// IsRootsXattr reports whether an xattr is one that root's programs set, and only they read: trusted.*, but for those
-// that GlusterFS and XFS keep for themselves.
-func IsRootsXattr(name string) bool {
-	rest, ok := strings.CutPrefix(name, "trusted.")
-	return ok && !slices.ContainsFunc([]string{"glusterfs.", "afr.", "gfid", "pgfid.", "ec.", "bit-rot.", "SGI_ACL"},
-		func(p string) bool { return strings.HasPrefix(rest, p) })
 }
 
 // IsPathinfo reports whether name is one of PathinfoXattr's names.

@@ -53,8 +53,8 @@ func (l *locks) noteLaterMark(q *fop.XattropReq) {
 // dirtyOf returns a copy of the dirty mark among marks, nil if there is none. The others are blame, which no unlock
 // undoes.
 func dirtyOf(marks []fop.Xattr) []fop.Xattr {
-	if v, ok := fop.XattrOf(marks, fop.DirtyXattr); ok {
-		return []fop.Xattr{{Name: fop.DirtyXattr, Value: slices.Clone(v)}}
+	if x, ok := fop.DirtyMark(marks); ok {
+		return []fop.Xattr{{Name: x.Name, Value: slices.Clone(x.Value)}}
 	}
 	return nil
 }

@@ -99,11 +99,9 @@ func (in *inode) stat() fop.Iatt {
 	return a
 }
 
+// internalXattr excepts the label, which this brick stores under the name that applications use.
 func internalXattr(name string) bool {
-	return strings.HasPrefix(name, fop.MarkPrefix) || strings.HasPrefix(name, "trusted.glusterfs.") ||
-		strings.HasPrefix(name, "trusted.ec.") ||
-		name == fop.GFIDXattr || strings.HasPrefix(name, fop.PathXattrPrefix) ||
-		strings.HasPrefix(name, "trusted.pgfid.")
+	return name != fop.Label && fop.XattrIs(name, fop.XattrInternal)
 }
 
 func (b *brick) inode(g fop.GFID) (*inode, error) {

@@ -32,7 +32,7 @@ func onlyDirties(q *fop.XattropReq) bool {
 			return false
 		}
 	}
-	return q.Deltas[0].Name == fop.DirtyXattr
+	return fop.XattrIs(q.Deltas[0].Name, fop.XattrDirty)
 }
 
 // lock does a request for a lock of g. Readers need locks, too: to look at copies that differ while nothing changes.
@@ -80,8 +80,8 @@ func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 
 // marksUndone returns how many dirty marks the deltas of a Release take away.
 func marksUndone(undo []fop.Xattr) (n uint32) {
-	v, _ := fop.XattrOf(undo, fop.DirtyXattr)
-	for ; len(v) >= 4; v = v[4:] {
+	dirty, _ := fop.DirtyMark(undo)
+	for v := dirty.Value; len(v) >= 4; v = v[4:] {
 		n -= binary.BigEndian.Uint32(v)
 	}
 	return n

@@ -9,18 +9,6 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// isMark reports whether replication or distribution keep their state in an xattr. Clients do both, and so set them.
-func isMark(name string) bool {
-	return strings.HasPrefix(name, fop.MarkPrefix) || strings.HasPrefix(name, fop.LayoutXattr) ||
-		name == fop.AdoptedXattr
-}
-
-// isBricksOwn reports whether an xattr says what an inode or a brick is. A wrong one would damage the brick.
-func isBricksOwn(name string) bool {
-	return strings.HasPrefix(name, fop.GFIDXattr) || strings.HasPrefix(name, "trusted.glusterfs.") && !isMark(name) &&
-		name != fop.TimesXattr && name != fop.StoredLabel
-}
-
 func isACL(name string) bool { return name == fop.ACLAccess || name == fop.ACLDefault }
 
 // marks: the request changes marks of g. False marks can bring old content back. So the client has to be able to change
@@ -37,7 +25,7 @@ func (c *check) marks(g fop.GFID) {
 // counters: the request adds to these xattrs. With other names than those of marks it could set any xattr.
 func (c *check) counters(deltas []fop.Xattr) {
 	for _, x := range deltas {
-		c.require(c.terms.Server || isMark(x.Name), syscall.EPERM)
+		c.require(c.terms.Server || fop.XattrIs(x.Name, fop.XattrClientState), syscall.EPERM)
 	}
 }
 
@@ -50,8 +38,9 @@ func (c *check) counts(g fop.GFID, deltas []fop.Xattr) {
 
 // gives: the request makes an inode with this xattr.
 func (c *check) gives(name string) {
-	c.require(c.terms.Server || !isBricksOwn(name), syscall.EPERM)
-	if !isMark(name) && !isACL(name) && !strings.HasPrefix(name, "user.") && name != fop.Label {
+	c.require(c.terms.Server || !fop.XattrIs(name, fop.XattrServersOnly), syscall.EPERM)
+	if !fop.XattrIs(name, fop.XattrClientState) && !isACL(name) && !strings.HasPrefix(name, "user.") &&
+		name != fop.Label {
 		c.privileged()
 	}
 }
@@ -66,11 +55,11 @@ func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
 
 // setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
 func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
-	if internal || !isBricksOwn(name) {
+	if internal || !fop.XattrIs(name, fop.XattrServersOnly) {
 		c.gives(name)
 	}
 	switch {
-	case isMark(name):
+	case fop.XattrIs(name, fop.XattrClientState):
 		c.marks(g)
 	case strings.HasPrefix(name, "user."):
 		c.writes(g)
@@ -94,7 +83,7 @@ func (c *check) readable(g fop.GFID, xs []fop.Xattr) []fop.Xattr {
 // getsXattr: the request reads an xattr of g.
 func (c *check) getsXattr(g fop.GFID, name string) {
 	switch {
-	case isMark(name), isACL(name), strings.HasPrefix(name, "security."):
+	case fop.XattrIs(name, fop.XattrClientState), isACL(name), strings.HasPrefix(name, "security."):
 	case strings.HasPrefix(name, "trusted.") && !fop.IsVirtual(name):
 		c.uses(g)
 		c.require(c.free || c.user.root, syscall.ENODATA)

@@ -196,7 +196,7 @@ func (b *brick) load(in *inode) {
 	var buf [256]byte
 	in.bare, in.xs, in.hasMd, in.defACL = true, nil, false, nil
 	for _, n := range names {
-		if !in.unfit && (n == fop.FragmentXattr || n == fop.ShardXattr || n == fop.BadFileXattr) {
+		if !in.unfit && fop.XattrIs(n, fop.XattrUnservable) {
 			in.unfit = true
 			b.log.Error("not serving a file that GlusterFS marked as corrupt, sharded or erasure-coded; restore it "+
 				"from a good copy", "handle", in.path, "xattr", n)
@@ -206,7 +206,7 @@ func (b *brick) load(in *inode) {
 			if n != fop.ACLDefault {
 				continue
 			}
-		} else if n != fop.TimesXattr && !cachedName(n) {
+		} else if n != fop.TimesXattr && !fop.XattrIs(n, fop.XattrCached) {
 			continue
 		}
 		v, err := b.getx(in, n, buf[:])

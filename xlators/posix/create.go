@@ -371,7 +371,7 @@ func (b *brick) setNew(in *inode, name string, v []byte) error {
 // cacheSet updates what in has in memory after name was set. in.mu is held, or nothing else refers to in yet.
 func (in *inode) cacheSet(name string, v []byte) {
 	switch {
-	case cachedName(name):
+	case fop.XattrIs(name, fop.XattrCached):
 		in.cache(name, v)
 	case name == fop.ACLDefault:
 		in.defACL = append([]byte(nil), v...)

@@ -130,7 +130,7 @@ func (b *brick) want(in *inode, names []string) ([]fop.Xattr, error) {
 	size := 0
 	for _, n := range names {
 		v, ok, err := b.value(in, n)
-		if err != nil && cachedName(n) {
+		if err != nil && fop.XattrIs(n, fop.XattrCached) {
 			return nil, err
 		}
 		if ok {
@@ -150,7 +150,7 @@ func (b *brick) value(in *inode, name string) (v []byte, there bool, err error) 
 		if name == fop.TimesXattr && in.hasMd {
 			return in.md.encode(), true, nil
 		}
-		if cachedName(name) {
+		if fop.XattrIs(name, fop.XattrCached) {
 			v, ok := fop.XattrOf(in.xs, name)
 			if !ok || v != nil {
 				return append([]byte{}, v...), ok, nil

@@ -18,28 +18,10 @@ func onDisk(name string, internal bool) string {
 	return name
 }
 
-// internalName reports whether the name of a stored xattr is hidden from clients.
-func internalName(name string) bool {
-	rest, ok := strings.CutPrefix(name, "trusted.")
-	if !ok {
-		return strings.HasPrefix(name, "glusterfs.") || name == fop.Label
-	}
-	switch {
-	case rest == "gfid":
-		return true
-	case rest == "SGI_ACL_FILE", rest == "SGI_ACL_DEFAULT": // XFS's shadows of the ACLs
-		return true
-	}
-	for _, p := range [...]string{"gfid2path.", "glusterfs.", "afr.", "ec.", "pgfid.", "bit-rot."} {
-		if strings.HasPrefix(rest, p) {
-			return true
-		}
-	}
-	return strings.Contains(rest, ".glusterfs.") // *.glusterfs.<uuid>.xtime and its like
-}
-
 // forClients reports whether a stored xattr is seen by clients, be it under another name.
-func forClients(name string) bool { return !internalName(name) || name == fop.StoredLabel }
+func forClients(name string) bool {
+	return !fop.XattrIs(name, fop.XattrInternal) || name == fop.StoredLabel
+}
 
 // clientName reports whether name may be on an inode, for clients to see.
 func clientName(name string) bool {
@@ -48,7 +30,7 @@ func clientName(name string) bool {
 	}
 	for _, p := range [...]string{"user.", "security.", "trusted.", "system.posix_acl_"} {
 		if strings.HasPrefix(name, p) {
-			return !internalName(name)
+			return !fop.XattrIs(name, fop.XattrInternal)
 		}
 	}
 	return false
@@ -68,12 +50,4 @@ func setErr(name string) error {
 		return syscall.EOPNOTSUPP
 	}
 	return syscall.EPERM
-}
-
-// cachedName reports whether the inode table keeps values of name: the small state that
-// translators ask for with each lookup and change with xattrops.
-func cachedName(name string) bool {
-	rest, ok := strings.CutPrefix(name, "trusted.")
-	return ok && (strings.HasPrefix(rest, "afr.") || strings.HasPrefix(rest, "ec.") ||
-		strings.HasPrefix(rest, "glusterfs.dht") || strings.HasPrefix(rest, "glusterfs.shard."))
 }

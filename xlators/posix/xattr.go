@@ -47,7 +47,7 @@ func (b *brick) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrRe
 		return one(q.Name, []byte(strings.Join(paths, ":"))), nil
 	case strings.HasPrefix(q.Name, "glusterfs."):
 		return nil, syscall.ENODATA
-	case !q.Internal && internalName(q.Name) && q.Name != fop.Label:
+	case !q.Internal && fop.XattrIs(q.Name, fop.XattrInternal) && q.Name != fop.Label:
 		return nil, getErr(q.Name)
 	case len(q.Name) > 255:
 		return nil, syscall.ERANGE
@@ -230,7 +230,7 @@ func maySet(name string, internal bool) error {
 		return syscall.ERANGE
 	case name == fop.GFIDXattr:
 		return syscall.EPERM
-	case !internal && internalName(name) && name != fop.Label:
+	case !internal && fop.XattrIs(name, fop.XattrInternal) && name != fop.Label:
 		return setErr(name)
 	}
 	return nil

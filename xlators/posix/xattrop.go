@@ -79,7 +79,7 @@ func (b *brick) combine(in *inode, op fop.XattropOp, d fop.Xattr) ([]byte, error
 		return nil, err
 	}
 	in.cacheSet(d.Name, sum)
-	if d.Name == fop.DirtyXattr && !countsData(old) && countsData(sum) {
+	if fop.XattrIs(d.Name, fop.XattrDirty) && !countsData(old) && countsData(sum) {
 		in.markUnsynced.Store(true)
 	}
 	return sum, nil
@@ -87,7 +87,7 @@ func (b *brick) combine(in *inode, op fop.XattropOp, d fop.Xattr) ([]byte, error
 
 // counter returns the stored value of name.
 func (b *brick) counter(in *inode, name string) (v []byte, there bool, err error) {
-	if in.loaded && cachedName(name) {
+	if in.loaded && fop.XattrIs(name, fop.XattrCached) {
 		v, there = fop.XattrOf(in.xs, name)
 		if !there || v != nil {
 			return v, there, nil

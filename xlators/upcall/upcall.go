@@ -245,7 +245,7 @@ func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
 }
 
 // isDirty reports whether a delta is of the mark that a replica set stores with the lock on an inode.
-func isDirty(d fop.Xattr) bool { return d.Name == fop.DirtyXattr }
+func isDirty(d fop.Xattr) bool { return fop.XattrIs(d.Name, fop.XattrDirty) }
 
 // isBlame reports whether a delta says that a copy has missed something. Counters that are taken back are negative.
 func (x *Upcall) isBlame(d fop.Xattr) bool {
