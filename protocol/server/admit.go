@@ -65,9 +65,9 @@ func (s *Server) open(nc net.Conn, visit *strangers.Visit) (net.Conn, Origin, er
 // judge refuses a client, or gives its connection the view that it may have. A stranger is told no name.
 func (s *Server) judge(c *conn) error {
 	h := c.hello
-	if h.Version != wire.Version {
+	if h.Version != wire.Version { // with EACCES, even the oldest mount shows the reason to its user
 		return fmt.Errorf("this brick speaks version %d of the protocol, not %d; install the same gofs on servers "+
-			"and clients, then restart the bricks and mounts: %w", wire.Version, h.Version, syscall.EPROTONOSUPPORT)
+			"and clients, then restart the bricks and mounts: %w", wire.Version, h.Version, syscall.EACCES)
 	}
 	if s.cfg.Auth != nil {
 		rights, err := s.cfg.Auth(c.from, h)
