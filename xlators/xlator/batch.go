@@ -20,7 +20,8 @@ type Batcher interface {
 type FileMaker interface {
 	// MakeFiles makes regular files with their content (fop.MknodReq.Copy), and answers each.
 	MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply]
-	// RemoveFiles removes names of regular files, and answers each.
+	// RemoveFiles removes names of regular files, and answers each. A name that no longer refers to its file is left
+	// alone, but may be reported as removed.
 	RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []Result[*fop.RemoveReply]
 }
 

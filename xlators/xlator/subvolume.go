@@ -37,7 +37,15 @@ type Volume interface {
 	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
 }
 
-// A Subvolume is a unit of distribution: one brick, or a set of bricks that behaves like one.
+// A Subvolume is a unit of distribution: one brick, or a set of bricks that behaves like one. Beyond its methods it
+// promises the following, which xlatortest.RunSubvolume checks:
+//
+//   - A change that fails with EREMCHG or ENOSPC has had no effect, unless the error is fop.HalfDone.
+//   - A name that Lookup denies does not appear later by itself, unless the error is fop.Undecided. After Decide, all
+//     bricks agree on the outcome of an interrupted change.
+//   - A change is not sent once a lock that its fop.Req relies on is lost.
+//   - It honours the conditions in fop.UnlinkReq, and fop.SetxattrReq.Frozen.
+//   - Mknod can reuse the GFID of a removed file, and nothing of that file shows through.
 type Subvolume interface {
 	Volume
 	Storage
