@@ -48,7 +48,9 @@ func newDHT(t *testing.T, subs []xlator.Xlator) *distribute {
 	if _, err := x.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID}); err != nil {
 		t.Fatal(err)
 	}
-	return x.(*distribute)
+	d := x.(*distribute)
+	d.askMover = d.mover().MakeRoom
+	return d
 }
 
 // without is what bricks in memory lack, and what several subvolumes cannot do as one.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -20,10 +21,9 @@ type distribute struct {
 	finder *locate.Finder
 	w      xlator.Watchers
 
-	// copiedAhead is from which size on a migrating file is copied before programs have to wait (option
-	// copied-ahead-size).
-	copiedAhead uint64
-	growth      chan struct{} // holds one while a file moves that has outgrown its subvolume
+	moves    *handover.Volume
+	askMover AskMover      // nil if files that outgrow their subvolume stay there
+	growth   chan struct{} // holds one while a file moves that has outgrown its subvolume
 
 	files   atomic.Uint64 // numbers the open files
 	opened  openFiles
@@ -53,9 +53,11 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if d.tree.IsMover, err = opts.Bool(MoverOption, false); err != nil {
 		return err
 	}
-	d.finder = locate.New(d.vol, d.tree, d)
+	d.moves = &handover.Volume{Volume: d.vol, Tree: d.tree}
+	d.finder = locate.New(d.vol, d.tree, d.moves)
+	d.moves.Finder = d.finder
 	var ok bool
-	if d.copiedAhead, ok = xlator.ParseSize(opts.Str("copied-ahead-size", "1MB")); !ok {
+	if d.moves.CopiedAhead, ok = xlator.ParseSize(opts.Str("copied-ahead-size", "1MB")); !ok {
 		return fmt.Errorf("option copied-ahead-size: not a valid size")
 	}
 	return nil
@@ -98,3 +100,10 @@ func (d *distribute) Close() error { return d.vol.Close() }
 func (d *distribute) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
 	return xlator.FindAll(ctx, d.vol.Subs, q)
 }
+
+// MoverOption is set to "on" by a rebalance process, and appears in no volfile. Such a translator trusts directory
+// copies that a mount would ignore (directory.Tree.PassOverDrained).
+const MoverOption = "mover"
+
+// Handover gives a mover access to the volume; see migrate.Over.
+func (d *distribute) Handover() *handover.Volume { return d.moves }

@@ -56,8 +56,8 @@
 //
 // A rebalance (server/rebalance) gives each subvolume its range of a directory, moves the files to their hashed
 // subvolumes, and then has a linkto file for each name that is still elsewhere. The steps, their crash points, and what
-// clients do meanwhile are in dht/directory/relayout.go, migrate.go, migrate_small.go, migrate_node.go
-// and moved.go. A file that outgrows its subvolume migrates in the same steps (outgrow.go). A new
+// clients do meanwhile are in dht/directory/relayout.go and package handover.
+// A file that outgrows its subvolume migrates in the same steps (outgrow.go). A new
 // subvolume gets nothing, not even directories, while some clients do not know it (dht/subvols/arriving.go).
 //
 // # Crash points
@@ -84,7 +84,7 @@
 //   - mkdir, rmdir, rename, and the healing of a directory;
 //   - create, link and unlink, if the data is on another subvolume.
 //
-// The locks of a migration are in migrate_locks.go. A directory's layout is locked on the first subvolume while it is
+// The locks of a migration are in package handover. A directory's layout is locked on the first subvolume while it is
 // changed. A lock dies with its connection: dht/subvols/held_lock.go says what keeps its client from going on.
 //
 // Two names are locked in the order of (subvolume, directory, name). Healing may need one lock more, out of that order,

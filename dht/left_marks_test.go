@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -31,7 +32,7 @@ func afterDeadMover(t *testing.T, typ fop.FileType, test func(t *testing.T, d *d
 				must(t, move1(d, dir, was, name))
 				m := newMortal(t, subs, 1, left)
 				if how == "small" {
-					m.MigrateSmall(ctx, dir, Group{c.before - 1, 0, []string{name}})
+					m.MigrateSmall(ctx, dir, migrate.Group{From: c.before - 1, To: 0, Names: []string{name}})
 				} else {
 					m.Migrate(ctx, dir, name, nil)
 				}

@@ -2,14 +2,11 @@ package dht
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
 	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -23,7 +20,9 @@ func newLimited(t *testing.T, subs []xlator.Xlator, r permit.Rights) *distribute
 	for _, s := range subs {
 		views = append(views, permit.Over(s, s, r))
 	}
-	return newDHT(t, views)
+	d := newDHT(t, views)
+	d.askMover = newDHT(t, subs).askMover
+	return d
 }
 
 // giveToRoot makes root the owner of a file.
@@ -67,7 +66,7 @@ func TestSquashedRenamesRootsFile(t *testing.T) {
 	}
 }
 
-// A squashed mount does not see root's xattrs. A file that it moved would lose them.
+// A squashed mount does not see root's xattrs. They move with the file, because a server moves it.
 func TestSquashedOutgrowsWithRootsXattr(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "8MB")
 	server := newDHT(t, subs)
@@ -78,38 +77,11 @@ func TestSquashedOutgrowsWithRootsXattr(t *testing.T) {
 	}
 	f := open(t, newLimited(t, subs, rootSquash), g)
 	defer f.Close()
-	if err := write(f, 0, strings.Repeat("x", 2<<20)); fop.Errno(err) != syscall.ENOSPC {
-		t.Errorf("writing: %v, want ENOSPC", err)
+	if err := write(f, 0, strings.Repeat("x", 2<<20)); err != nil {
+		t.Errorf("writing: %v", err)
 	}
 	if _, err := server.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "trusted.backup"}); err != nil {
 		t.Errorf("the xattr afterwards: %v", err)
-	}
-}
-
-// A squashed mount cannot give a file to root's group. It finds that out before it copies: the copy would stay.
-func TestSquashedCopiesNothingInVain(t *testing.T) {
-	subs := newSmallSubs(t, "1MB", "8MB")
-	server := newDHT(t, subs)
-	dir := dirs(t, server, fop.RootGFID, "dir")
-	d := newLimited(t, subs, rootSquash)
-	for _, c := range []struct {
-		gid  uint32
-		want syscall.Errno
-	}{{0, syscall.ENOSPC}, {8, 0}} {
-		_, g, first := fileOn(t, server, dir, 0, fmt.Sprint("f", c.gid, "-"), 0)
-		_, err := server.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetGID, GID: c.gid})
-		if err := errors.Join(err, write(first, 0, "old")); err != nil {
-			t.Fatal(err)
-		}
-		f := open(t, d, g)
-		defer f.Close()
-		if _, err := f.Fallocate(ctx, &fop.FallocateReq{Req: req(), Len: 2 << 20}); fop.Errno(err) != c.want {
-			t.Errorf("group %d: %v, want %v", c.gid, err, c.want)
-		}
-		r, err := subs[1].Stat(ctx, &fop.StatReq{Req: subvols.Unnoticed(), GFID: g})
-		if c.want != 0 && err == nil && r.Iatt.Size > 0 {
-			t.Errorf("%d bytes are left on the other subvolume", r.Iatt.Size)
-		}
 	}
 }
 

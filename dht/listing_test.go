@@ -10,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -111,7 +112,7 @@ func TestContentsTellFileFromLinktoWithoutAttributes(t *testing.T) {
 		}
 	}
 	in, err := d.Contents(ctx, fop.RootGFID, d.vol.Names[:1])
-	if want := []Group{{0, 1, []string{file}}}; err != nil || !reflect.DeepEqual(in.Misplaced, want) {
+	if want := []migrate.Group{{0, 1, []string{file}}}; err != nil || !reflect.DeepEqual(in.Misplaced, want) {
 		t.Errorf("contents: %+v, %v; want to move %v", in, err, want)
 	}
 }
@@ -145,7 +146,7 @@ func TestPlanWithoutSizes(t *testing.T) {
 	must(t, write(f, 0, "seven b"))
 	f.Close()
 	d := drainer(t, []xlator.Xlator{unsure{subs[0]}, subs[1]}, "v-dht-client-0")
-	if in, _, err := d.Plan(ctx, fop.RootGFID, "", d.vol.Names[:1]); err != nil || in.Bytes != 7 {
+	if in, _, err := d.mover().Plan(ctx, fop.RootGFID, "", d.vol.Names[:1]); err != nil || in.Bytes != 7 {
 		t.Errorf("the plan is %+v, %v; want 7 bytes", in, err)
 	}
 }

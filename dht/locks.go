@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -19,16 +17,10 @@ import (
 //     (xlator.Brick.ProgramLocks).
 //  2. Each client opens the file on its new subvolume, and takes the locks there, too (bringLocks).
 //  3. When all locks of the old subvolume are on the new one, the mover decides that the file has moved. If a client
-//     does not answer within lockPatience, the file stays.
+//     does not answer within a second, the file stays.
 //  4. The clients wait for the end of the migration, and give up the locks where the file is not.
 //
 // At every moment the locks are where the file is.
-
-const (
-	// lockPatience is how long clients may take to bring their locks. Programs that use the file wait meanwhile.
-	lockPatience = time.Second
-	lockPause    = 5 * time.Millisecond
-)
 
 // programLocks are the locks that programs have through this client. The zero value is ready.
 type programLocks struct {
@@ -167,8 +159,8 @@ func (f *openFile) bringLocks(ctx context.Context) {
 	now := &openAt{File: o.File, sub: to, uses: 1}
 	held := d.locks.heldThrough(f)
 	err = takeLocks(ctx, now, held)
-	if err == nil && d.AwaitMigration(ctx, &own, &locate.Migrating{From: old.sub, GFID: f.gfid}) != nil {
-		d.awaitArrival(ctx, to, f.gfid)
+	if err == nil && d.moves.AwaitMigration(ctx, &own, &locate.Migrating{From: old.sub, GFID: f.gfid}) != nil {
+		d.moves.AwaitCommit(ctx, to, f.gfid)
 	}
 	left := now
 	if err == nil && d.hasFile(ctx, to, f.gfid) {
@@ -178,15 +170,6 @@ func (f *openFile) bringLocks(ctx context.Context) {
 		dropLocks(ctx, old, held) // programs may wait for them there
 	}
 	f.release(left)
-}
-
-// awaitArrival returns when no mover is about to make the inode on subvolume i the file. It is for a client that has
-// lost the old subvolume. The mover may still reach that, and relies on the locks that were brought.
-func (d *distribute) awaitArrival(ctx context.Context, i int, g fop.GFID) {
-	if l, err := d.vol.LockInode(ctx, i, subvols.Unnoticed().Caller, g, arrivalDomain, fop.LockWait,
-		fop.LkWrite); err == nil {
-		l.Unlock(ctx)
-	}
 }
 
 // hasFile reports whether subvolume i has file g, and not only a linkto file. The file may be about to leave it again.
@@ -288,69 +271,4 @@ func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, erro
 		return &fop.Empty{}, nil
 	}
 	return r, err
-}
-
-// checkLeftLocks returns EAGAIN if clients still have locks where the file is to go, since it was there a moment ago.
-// They are about to give them up, and would be taken for the locks that they have now.
-func (m *migration) checkLeftLocks(ctx context.Context) error {
-	r, err := m.d.vol.Subs[m.to].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid})
-	if err == nil && r.Any {
-		err = syscall.EAGAIN
-	}
-	return err
-}
-
-// callLocks has clients bring the locks that their programs have of the file.
-func (m *migration) callLocks(ctx context.Context) error {
-	r, err := m.d.vol.Subs[m.from].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid, Migrate: true})
-	if err == nil {
-		m.programLocks = r.Any
-	}
-	return err
-}
-
-// awaitLocks returns when all locks that programs have of the file are on its new subvolume, too. errLocked: a client
-// does not bring them.
-func (m *migration) awaitLocks(ctx context.Context) error {
-	if !m.programLocks {
-		return nil
-	}
-	for end := time.Now().Add(lockPatience); ; {
-		old, err := m.d.vol.Subs[m.from].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid,
-			Migrate: true})
-		if err != nil {
-			return err
-		}
-		now, err := m.d.vol.Subs[m.to].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: m.own, GFID: m.gfid})
-		if err != nil {
-			return err
-		}
-		lacks := func(l fop.ProgramLock) bool { return !isHeld(l, now.Locks) }
-		if !slices.ContainsFunc(old.Locks, lacks) {
-			return nil
-		}
-		if time.Now().After(end) {
-			return errLocked
-		}
-		if !sleep(ctx, lockPause) {
-			return syscall.EINTR
-		}
-	}
-}
-
-// isHeld reports whether all of lock l is among locks. They may be divided in another way.
-func isHeld(l fop.ProgramLock, locks []fop.ProgramLock) bool {
-	for next := l.Start; ; {
-		i := slices.IndexFunc(locks, func(k fop.ProgramLock) bool {
-			return k.Mount == l.Mount && k.Owner == l.Owner && k.Flock == l.Flock && k.Type == l.Type &&
-				k.Start <= next && next <= k.End
-		})
-		switch {
-		case i < 0:
-			return false
-		case locks[i].End >= l.End:
-			return true
-		}
-		next = locks[i].End + 1
-	}
 }

@@ -58,8 +58,8 @@ func TestBroughtLockStays(t *testing.T) {
 	withLeavingFile(t, func(t *testing.T, subs []xlator.Xlator, g fop.GFID, move func(*distribute)) {
 		var once atomic.Bool
 		a := open(t, ruled(t, subs, 1, func(sub int, _ fop.Fop, q any) (a faults.Action) {
-			if l, ok := q.(*fop.InodelkReq); ok && sub == 0 && l.Domain == migrationDomain && !once.Swap(true) {
-				time.Sleep(lockPatience / 2)
+			if l, ok := q.(*fop.InodelkReq); ok && sub == 0 && l.Domain == "dht.file.migrate" && !once.Swap(true) {
+				time.Sleep(time.Second / 2)
 				a.Err = syscall.ENOTCONN
 			}
 			return a
@@ -67,7 +67,7 @@ func TestBroughtLockStays(t *testing.T) {
 		defer a.Close()
 		must(t, lk(a, 1, fop.LkSet, fop.LkWrite, 0, 9))
 		move(newDHT(t, subs))
-		time.Sleep(lockPatience)
+		time.Sleep(time.Second)
 		b := open(t, newMortal(t, subs, 2, math.MaxInt), g)
 		defer b.Close()
 		if err := lk(b, 2, fop.LkSet, fop.LkWrite, 0, 9); err != syscall.EAGAIN {
@@ -92,7 +92,7 @@ func TestUnlockedStaysSo(t *testing.T) {
 		unlocked := make(chan error)
 		go func() { unlocked <- lk(a, 1, fop.LkSet, fop.LkUnlock, 0, 9) }()
 		synctest.Wait()
-		time.AfterFunc(lockPatience/2, func() { close(answer) })
+		time.AfterFunc(time.Second/2, func() { close(answer) })
 		move(newDHT(t, subs))
 		must(t, <-unlocked)
 		b := open(t, newMortal(t, subs, 2, math.MaxInt), g)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -99,7 +100,7 @@ func TestLockNotBrought(t *testing.T) {
 	if err := lk(silent, 1, fop.LkSet, fop.LkWrite, 0, 9); err != nil {
 		t.Fatal(err)
 	}
-	if moved, _, err := d.Migrate(ctx, dir, name, nil); moved || err != ErrInUse {
+	if moved, _, err := d.Migrate(ctx, dir, name, nil); moved || err != migrate.ErrInUse {
 		t.Errorf("migrating: %v, %v", moved, err)
 	}
 	f := open(t, d, g)
@@ -153,7 +154,7 @@ func TestMigrateWhileLocked(t *testing.T) {
 		})
 	}
 	for moves := 0; moves < 50 && !t.Failed(); {
-		if moved, _, err := mover.Migrate(ctx, dir, name, nil); err != nil && err != ErrInUse {
+		if moved, _, err := mover.Migrate(ctx, dir, name, nil); err != nil && err != migrate.ErrInUse {
 			t.Errorf("migrating: %v", err)
 		} else if !moved {
 			time.Sleep(time.Millisecond)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -46,7 +47,7 @@ func TestMoverLosesItsLocks(t *testing.T) {
 func (c lostLock) run(t *testing.T, at int, second string) (came bool) {
 	subs := newSubs(t, 2)
 	user, mover := newMortal(t, subs, 1, math.MaxInt), newMortal(t, subs, 2, math.MaxInt)
-	mover.copiedAhead = 0
+	mover.moves.CopiedAhead = 0
 	dir := dirs(t, user.distribute, fop.RootGFID, "dir")
 	name, g := c.misplace(t, user.distribute, dir)
 
@@ -96,7 +97,7 @@ func (c lostLock) run(t *testing.T, at int, second string) (came bool) {
 // migrateAs moves a file from subvolume 0 to 1: together with others if how is "small", else alone.
 func migrateAs(how string, d *distribute, dir fop.GFID, name string) {
 	if how == "small" {
-		d.MigrateSmall(ctx, dir, Group{From: 0, To: 1, Names: []string{name}})
+		d.MigrateSmall(ctx, dir, migrate.Group{From: 0, To: 1, Names: []string{name}})
 	} else {
 		d.Migrate(ctx, dir, name, nil)
 	}

@@ -67,7 +67,7 @@ func TestClearedMarksKeepTheMode(t *testing.T) {
 			return faults.Action{}
 		})
 	}
-	m.ClearMarks(ctx, g)
+	m.moves.ClearMarks(ctx, g)
 	if r, err := program.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil || r.Iatt.Mode != 0o600 {
 		t.Errorf("after chmod 600 the file is %+v, %v", r, err)
 	}

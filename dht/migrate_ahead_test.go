@@ -113,7 +113,7 @@ func TestProgramsWaitForLittle(t *testing.T) {
 			t.Errorf("the content is another one: %v", err)
 		}
 	}
-	if n := w.copied.Load(); n > littleLeft {
+	if n := w.copied.Load(); n > (4 << 20) {
 		t.Errorf("programs wait while %d bytes are copied", n)
 	}
 }

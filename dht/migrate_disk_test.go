@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/faults"
@@ -92,7 +93,8 @@ func TestXattrsMigrate(t *testing.T) {
 				name, g := misplacedWith(t, d, dir, 100)
 				setXattr(t, d, g, xattr, value)
 				if small {
-					if n, _, _ := d.MigrateSmall(ctx, dir, Group{0, 1, []string{name}}); n != 1 {
+					if n, _, _ := d.MigrateSmall(ctx, dir,
+						migrate.Group{From: 0, To: 1, Names: []string{name}}); n != 1 {
 						t.Fatal("it has not moved")
 					}
 				} else if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved {
@@ -117,7 +119,7 @@ func TestACLCalledOff(t *testing.T) {
 	setXattr(t, d, g, fop.ACLAccess, someACL())
 	silent := open(t, subs[0], g)
 	must(t, lk(silent, 1, fop.LkSet, fop.LkWrite, 0, 9))
-	if _, _, err := d.Migrate(ctx, dir, name, nil); err != ErrInUse {
+	if _, _, err := d.Migrate(ctx, dir, name, nil); err != migrate.ErrInUse {
 		t.Fatalf("with a lock that is not brought: %v", err)
 	}
 	silent.Close()
@@ -168,7 +170,7 @@ func TestReservedRoomMigrates(t *testing.T) {
 	}
 }
 
-// TestNamesNotNoted: a brick that notes no names still lets a file with one name go. With more the reason is told.
+// A file with hard links moves even if its brick records no names.
 func TestNamesNotNoted(t *testing.T) {
 	d := newDHT(t, diskSubs(t, xlator.Options{"gfid2path": "off"}))
 	dir := dirs(t, d, fop.RootGFID, "dir")
@@ -176,13 +178,8 @@ func TestNamesNotNoted(t *testing.T) {
 	link := nameOn(d, dir, 1, "link")
 	_, err := d.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: dir, Name: link})
 	must(t, err)
-	if _, _, err := d.Migrate(ctx, dir, name, nil); err != ErrNames {
-		t.Errorf("with two names: %v", err)
-	}
-	_, err = d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: link})
-	must(t, err)
 	if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved {
-		t.Errorf("with one name: %v", err)
+		t.Errorf("with two names: %v", err)
 	}
 }
 
@@ -199,7 +196,7 @@ func TestFullInTheMiddle(t *testing.T) {
 		}
 		return a
 	})
-	if _, _, err := mover.Migrate(ctx, dir, name, nil); err != ErrFull {
+	if _, _, err := mover.Migrate(ctx, dir, name, nil); err != migrate.ErrFull {
 		t.Fatal(err)
 	}
 	if r, err := subs[1].Stat(ctx, &fop.StatReq{Req: subvols.Unnoticed(), GFID: g}); err == nil && r.Iatt.Size > 0 {
@@ -259,7 +256,7 @@ func TestXattrsLeaveNoRoomForMarks(t *testing.T) {
 		if _, err := d.Setxattr(ctx, q); err != nil {
 			break
 		}
-		d.MigrateSmall(ctx, dir, Group{0, 1, []string{name}})
+		d.MigrateSmall(ctx, dir, migrate.Group{From: 0, To: 1, Names: []string{name}})
 		_, _, err := d.Migrate(ctx, dir, name, nil)
 		if err == nil {
 			continue

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -410,7 +411,7 @@ func TestMigrateNodeCutShort(t *testing.T) {
 }
 
 // groups returns the files of dir that belong elsewhere.
-func groups(t *testing.T, d *distribute, dir fop.GFID) []Group {
+func groups(t *testing.T, d *distribute, dir fop.GFID) []migrate.Group {
 	t.Helper()
 	in, err := d.Contents(ctx, dir, d.vol.Names)
 	if err != nil {
@@ -594,11 +595,11 @@ func TestTwinOfMigratingNode(t *testing.T) {
 func TestSmallAfterLarge(t *testing.T) {
 	d := newDHT(t, newSubs(t, 2))
 	dir := dirs(t, d, fop.RootGFID, "dir")
-	large, _ := misplacedWith(t, d, dir, smallTogether+1)
+	large, _ := misplacedWith(t, d, dir, 2<<20+1)
 	was, small := nameOn(d, dir, 0, "f"), nameOn(d, dir, 1, "small")
 	make1(t, d, dir, was, fop.NewGFID(), false)
 	must(t, move1(d, dir, was, small))
-	moved, _, others := d.MigrateSmall(ctx, dir, Group{0, 1, []string{large, small}})
+	moved, _, others := d.MigrateSmall(ctx, dir, migrate.Group{From: 0, To: 1, Names: []string{large, small}})
 	if moved != 1 || !slices.Equal(others, []string{large}) {
 		t.Errorf("%d have moved, %v are left", moved, others)
 	}

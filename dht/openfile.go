@@ -207,7 +207,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 			return r, syscall.ENOTCONN
 		}
 		if try > 0 && try%locate.ClearAfter == 0 {
-			f.d.ClearMarks(ctx, f.gfid)
+			f.d.moves.ClearMarks(ctx, f.gfid)
 		}
 		// The lock of a file that stays is not to be taken anew: another program could get it first (seed 50109).
 		if try < locate.ClearAfter && f.wasLocked() && f.stays(ctx, at.sub) {

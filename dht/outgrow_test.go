@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
@@ -105,7 +106,7 @@ func TestOutgrow(t *testing.T) {
 	if seen := list(t, fresh, dir); len(seen) != 2 {
 		t.Errorf("%v is listed", seen)
 	}
-	if moved, _, err := fresh.Migrate(ctx, dir, name, nil); moved || err != ErrFull {
+	if moved, _, err := fresh.Migrate(ctx, dir, name, nil); moved || err != migrate.ErrFull {
 		t.Errorf("a rebalance has moved the file back: %v, %v", moved, err)
 	}
 
@@ -212,7 +213,7 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 	}
 	above := slices.Clone(subs)
 	above[2] = &beforeLock{xlator.Pass{Child: subs[2]}, sync.OnceFunc(func() {
-		if n, _, _ := mover.MigrateSmall(ctx, dir, Group{From: 0, To: 2, Names: []string{name}}); n != 0 {
+		if n, _, _ := mover.MigrateSmall(ctx, dir, migrate.Group{From: 0, To: 2, Names: []string{name}}); n != 0 {
 			t.Error("the rebalance has moved a file that another client is moving")
 		}
 	})}
@@ -356,25 +357,6 @@ func TestOutgrowCutShort(t *testing.T) {
 	}
 }
 
-// The bricks of the new subvolume do not know that the client keeps the file. They would never call it back.
-func TestOutgrownFileIsRecalled(t *testing.T) {
-	subs := newSmallSubs(t, "1MB", "8MB")
-	d := newDHT(t, subs)
-	_, g, f := fileOn(t, d, dirs(t, d, fop.RootGFID, "dir"), 0, "f", 0)
-	recalled := false
-	d.Watch(func(e xlator.Event) {
-		if e.Kind == xlator.Recall && e.GFID == g && slices.Contains(holder(t, subs, g), 1) {
-			recalled = true
-		}
-	})
-	if err := write(f, 0, strings.Repeat("x", 2<<20)); err != nil {
-		t.Fatal(err)
-	}
-	if !recalled {
-		t.Errorf("the file is on subvolumes %v, and the mount keeps what subvolume 0 has promised", holder(t, subs, g))
-	}
-}
-
 // TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no room at all.
 func TestNodesOnFull(t *testing.T) {
 	subs := []xlator.Xlator{diskSubs(t, xlator.Options{"reserve": "100%"})[0], diskSubs(t, nil)[0]}
@@ -504,7 +486,7 @@ func TestDeadMoversCopyGoes(t *testing.T) {
 				return r.Iatt.Size
 			}
 			before := sizeOnNew()
-			if _, _, err := newDHT(t, subs).Migrate(ctx, dir, name, nil); err == ErrFull && before > 0 {
+			if _, _, err := newDHT(t, subs).Migrate(ctx, dir, name, nil); err == migrate.ErrFull && before > 0 {
 				if copies++; sizeOnNew() != 0 {
 					t.Errorf("after %d requests of the first mover %d bytes stay", left, sizeOnNew())
 				}

@@ -67,8 +67,9 @@ func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error
 	if !leads && (!arrived || r.Iatt.Type == fop.TypeReg) {
 		return nil
 	}
-	m := &migration{d: d, own: subvols.Unnoticed(), gfid: r.Iatt.GFID}
-	return m.removeXattrs(ctx, 0, layout.LinktoXattr, layout.ArrivedXattr)
+	_, err := d.vol.Subs[0].Removexattr(ctx, &fop.RemovexattrReq{Req: subvols.Unnoticed(), GFID: r.Iatt.GFID,
+		Names: []string{layout.LinktoXattr, layout.ArrivedXattr}, Internal: true})
+	return err
 }
 
 // onSingle does a fop on what q looks up, with one subvolume. A file may refuse it before its mode shows the mark.

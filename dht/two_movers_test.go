@@ -19,7 +19,7 @@ func TestSmallMoverBesideAnother(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			subs, c := newSubs(t, 2), lostLock{how: "large"}
 			user, mover := newMortal(t, subs, 1, math.MaxInt), newMortal(t, subs, 2, math.MaxInt)
-			mover.copiedAhead = 0
+			mover.moves.CopiedAhead = 0
 			dir := dirs(t, user.distribute, fop.RootGFID, "dir")
 			name, g := c.misplace(t, user.distribute, dir)
 			var others sync.WaitGroup

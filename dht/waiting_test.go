@@ -136,8 +136,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 func TestCutRenameOfMarkedFile(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
-		m := &migration{d: d, own: subvols.Unnoticed(), gfid: src, from: from, to: (from + 1) % len(subs)}
-		if err := m.begin(ctx); err != nil {
+		if err := freezeAsOldMover(d, src, from, (from+1)%len(subs)); err != nil {
 			t.Fatal(err)
 		}
 		r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"})
@@ -215,12 +214,12 @@ func TestRemovedAfterCutRename(t *testing.T) {
 		if _, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err != nil {
 			t.Fatal(err)
 		}
-		m := &migration{d: d, own: subvols.Unnoticed(), gfid: src}
-		m.from, _ = d.finder.DataOf(ctx, &m.own, src)
-		if m.to, _ = d.tree.HashedOf(ctx, &m.own, fop.RootGFID, "new"); m.to == m.from {
+		from, at := holder(t, subs, src)[0], fop.Link{Parent: fop.RootGFID, Name: "new"}
+		to, _ := d.moves.Hashed(ctx, at)
+		if to == from {
 			return
 		}
-		if err := m.makeName(ctx, fop.Link{Parent: fop.RootGFID, Name: "new"}); err != nil {
+		if err := d.moves.PutLinkto(ctx, to, from, at, &fop.Iatt{GFID: src}); err != nil {
 			t.Fatal(err)
 		}
 		if seen := look(t, d, fop.RootGFID, "new"); len(seen) > 0 {
@@ -246,8 +245,7 @@ func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	}
 	standIn := &fop.Iatt{GFID: fop.NewGFID()}
 	make1(t, subs[hashed], fop.RootGFID, subvols.HiddenName(g), g, false)
-	m := &migration{d: d, own: own, gfid: g, from: hashed, to: data}
-	if err := errors.Join(m.begin(ctx),
+	if err := errors.Join(freezeAsOldMover(d, g, hashed, data),
 		d.vol.MakeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn, false)); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
@@ -46,12 +47,19 @@ func (o *Options) named(make xlator.New) xlator.New {
 // time count into its statistics; conns follows this one's connections.
 func (o *Options) types(conns *connections) map[string]xlator.New {
 	toBrick := client.Reporting(client.New(o.resolve, o.toBricks), &o.closeWaits)
+	toBrick = conns.watch(o.named(toBrick))
+	var hosts []string // complete once the graph is built
 	return map[string]xlator.New{
-		"protocol/client":          conns.watch(o.named(toBrick)),
+		"protocol/client": func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
+			if host := opts.Str("remote-host", ""); !slices.Contains(hosts, host) {
+				hosts = append(hosts, host)
+			}
+			return toBrick(env, opts, subs)
+		},
 		"cluster/replicate":        afr.New,
 		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,
-		"cluster/distribute":       dht.New,
+		"cluster/distribute":       dht.WithMover(o.askMover(&hosts)),
 		"features/read-only":       readonly.New,
 		"debug/io-stats":           iostats.Into(&o.stats),
 		"debug/faults":             faults.New,

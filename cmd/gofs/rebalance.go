@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/readonly"
@@ -43,11 +44,13 @@ func rebalanceFlags(cfg *rebalance.Config) (f *flag.FlagSet, port *int, subvolum
 func runRebalance(ctx context.Context, args []string) int {
 	var cfg rebalance.Config
 	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
+	outgrown := f.String("outgrown", "", "move only the file with this `GFID`, to where it can grow")
+	need := f.Uint64("need", 0, "`bytes` by which that file is about to grow")
 	if status := parseFlags("rebalance", f, args); status >= 0 {
 		return status
 	}
-	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || cfg.PidFile == "" || cfg.Socket == "" ||
-		cfg.StateFile == "" || cfg.Job == "" || *subvolumes == "" {
+	noJob := cfg.PidFile == "" || cfg.Socket == "" || cfg.StateFile == "" || cfg.Job == "" || *subvolumes == ""
+	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" {
 		return fail("rebalance",
 			errors.New("need --daemon, --volfile-id, --pid-file, --socket, --state-file, --job and "+
 				"--subvolumes: the daemon starts it; see gofs volume rebalance"))
@@ -69,7 +72,13 @@ func runRebalance(ctx context.Context, args []string) int {
 		"debug/io-stats":           iostats.Into(iostats.NewStats()),
 	}
 	tuning.Data()
-	if err := rebalance.Run(ctx, cfg); err != nil {
+	var g fop.GFID
+	if *outgrown == "" {
+		err = rebalance.Run(ctx, cfg)
+	} else if g, err = fop.ParseGFID(*outgrown); err == nil {
+		err = rebalance.MakeRoom(ctx, cfg, g, *need)
+	}
+	if err != nil {
 		cfg.Log.Error("the rebalance cannot run", "error", err)
 		return fail("rebalance", err)
 	}

@@ -357,6 +357,13 @@ func (x *Guard) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 			return nil, err
 		}
 	}
+	// Such a request may come straight from the client's cache, without a lookup that would conclude the migration.
+	if q.Hash.Known && q.ByProgram() {
+		r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: q.GFID, Want: []string{layout.ArrivedXattr}})
+		if err == nil && len(r.Xattrs) > 0 {
+			return nil, syscall.EREMCHG
+		}
+	}
 	return x.Child.Unlink(ctx, q)
 }
 

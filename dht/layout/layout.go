@@ -25,11 +25,10 @@ const (
 	// MovingXattr begins gofs's own xattrs of linkto files that say that renames have made names of theirs before the
 	// data had them: see Moving. A client that finds the data by its GFID, and not by the name, gives it the name.
 	MovingXattr = "trusted.glusterfs.dht.gofs-moving."
-	// MigratingXattr is gofs's own, on a file that is migrating to the subvolume that LinktoXattr names: its mode as
-	// BE32, from when on its mode on the disk has the sticky bit; before that one byte. See dht/migrate.go.
+	// MigratingXattr is gofs's intent record, on a file that is migrating to the subvolume that LinktoXattr names.
+	// Package handover defines its value.
 	MigratingXattr = "trusted.glusterfs.dht.gofs-migrating"
-	// ArrivedXattr is gofs's own, on a file that has migrated, as long as something is left to do on its old subvolume,
-	// which it names.
+	// ArrivedXattr is gofs's arrival record, which the target of a migration keeps until the source is retired.
 	ArrivedXattr = "trusted.glusterfs.dht.gofs-arrived"
 )
 

@@ -13,7 +13,7 @@ import (
 // lost (HeldLocks.bind).
 //
 // A subvolume knows only of its own locks. So work that must be exclusive on two subvolumes takes a lock on each.
-// Example: a file's migration (dht/migrate_locks.go).
+// Example: a file's migration (dht/handover).
 
 // ErrLockLost: a lock may have gone to another client. It is an ENOTCONN.
 var ErrLockLost = fmt.Errorf("a lock was lost with its connection: %w", syscall.ENOTCONN)

@@ -52,7 +52,8 @@ func (v *Volume) LinktoTarget(xs []fop.Xattr) (target int, is bool) {
 
 // SubvolumeCalled returns which subvolume an xattr names; -1: none.
 func (v *Volume) SubvolumeCalled(name []byte) int {
-	return slices.Index(v.Names, string(bytes.TrimRight(name, "\x00")))
+	name, _, _ = bytes.Cut(name, []byte{0})
+	return slices.Index(v.Names, string(name))
 }
 
 func (v *Volume) LinktoXattr(target int) fop.Xattr {

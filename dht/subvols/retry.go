@@ -33,7 +33,7 @@ func WhileBusy[R any](step func() (R, error)) (r R, err error) {
 const CopyTries = 3
 
 // What clients do while a volume is rebalanced. Two things change then that a client remembers: which subvolume has a
-// file, and which names belong on which (dht/migrate.go, dht/directory/relayout.go). Bricks refuse requests that rely
+// file, and which names belong on which (dht/handover, dht/directory/relayout.go). Bricks refuse requests that rely
 // on what is not so any more, with EREMCHG (package guard). Then the client forgets what it knew, and asks again.
 
 // SettleTries bounds how often an operation begins anew because something moved. Each time a file or a range moved

@@ -3,6 +3,7 @@ package subvols
 import (
 	"context"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -135,4 +136,14 @@ func (v *Volume) Roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
 		}
 	}
 	return best
+}
+
+// RoomToGrow returns a subvolume on which a file can grow by need bytes, preferably its own, or -1 if there is none.
+// Another one must also have an eighth of the file's size to spare, so that a growing log does not move all the time.
+func (v *Volume) RoomToGrow(ctx context.Context, own int, a *fop.Iatt, need uint64) int {
+	stats := v.AskRoom(ctx, new(Unnoticed()))
+	if stats[own] != nil && Available(stats[own]) > need {
+		return own
+	}
+	return v.Roomiest(stats, own, Occupied(a)+Occupied(a)/8+min(need, math.MaxInt64))
 }

@@ -68,3 +68,10 @@ func TimeLeft(took time.Duration, done, all uint64) time.Duration {
 	}
 	return time.Duration(float64(took) * float64(all-done) / float64(done))
 }
+
+// OutgrownReq is the request of MoveOutgrown.
+type OutgrownReq struct {
+	Volume string `json:"volume"`
+	GFID   string `json:"gfid"`
+	Need   uint64 `json:"need"` // bytes by which the file is about to grow
+}

@@ -42,6 +42,9 @@ var (
 var (
 	// Volfile asks for a volume's client volfile, or by its volfile id for a brick's; see Client.Volfile.
 	Volfile = Method[VolfileReq, *VolfileReply]{"volfile", Anyone}
+	// MoveOutgrown moves a file from a full subvolume to one where it can grow, and returns when it is there. The
+	// caller must be allowed to write to the volume.
+	MoveOutgrown = Method[OutgrownReq, None]{"move outgrown", Anyone}
 	// Subscribe asks to be told when a volfile changes; see Client.Subscribe.
 	Subscribe = Method[NameReq, None]{"subscribe", Anyone}
 	// Portmap asks where the brick with this path, on the daemon's node, serves. Code CodeOffline: it does not run now;

@@ -16,7 +16,8 @@ import (
 // Every command says who may use it, and only those listed here are open to all that reach the port: a new one is for
 // root, unless it is written down here on purpose.
 func TestAccess(t *testing.T) {
-	const open = "admit, client admit, client certify, client trust, greeting, join, node, portmap, volfile"
+	const open = "admit, client admit, client certify, client trust, greeting, join, move outgrown, node, " +
+		"portmap, volfile"
 	var anyone []string
 	log := slog.New(slog.DiscardHandler)
 	routes := mgmt.Routes{}

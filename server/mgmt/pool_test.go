@@ -851,3 +851,5 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 	}
 	wantPool(t, n[0], "1 voter")
 }
+
+func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }

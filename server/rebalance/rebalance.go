@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/xlators/graph"
@@ -163,25 +164,31 @@ func (p *process) work(ctx context.Context, volfiles <-chan string, attended <-c
 	}
 }
 
-// walkWith builds the volume's graph and walks.
-func (p *process) walkWith(ctx context.Context, text string) {
-	var m dht.Migrator
-	types := maps.Clone(p.cfg.Types)
+// build builds the volume's graph, which the caller closes, and a mover on top of it.
+func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
+	var m *migrate.Mover
+	types := maps.Clone(cfg.Types)
 	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator,
 		error) {
 		moving := xlator.Options{dht.MoverOption: "on"}
 		maps.Copy(moving, opts)
 		x, err := dht.New(env, moving, subvols)
 		if err == nil {
-			m, _ = dht.MigratorOf(x)
+			m, _ = migrate.Over(x)
 		}
 		return x, err
 	}
-	top, err := graph.Build(text, types, p.cfg.Log)
+	top, err := graph.Build(text, types, cfg.Log)
 	if err == nil && m == nil {
 		top.Close()
 		err = errors.New("the volume is not distributed")
 	}
+	return top, m, err
+}
+
+// walkWith walks the volume that a volfile describes.
+func (p *process) walkWith(ctx context.Context, text string) {
+	top, m, err := p.cfg.build(text)
 	if err != nil {
 		p.state.fail(fmt.Errorf("the volfile cannot be used: %w", err))
 		return

@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -38,12 +39,12 @@ type share struct {
 	misplaced int // of those
 	tried     int // of the misplaced ones
 
-	room, roomToMove uint64 // as in dht.Contents
+	room, roomToMove uint64 // as in migrate.Contents
 	roomSeen         uint64 // of room: what saved.RoomSeen has counted already
 }
 
 // beginShare notes that files of a directory are moved from now on.
-func (s *state) beginShare(in *dht.Contents, misplaced int) {
+func (s *state) beginShare(in *migrate.Contents, misplaced int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.here = share{files: in.Files, misplaced: misplaced, room: in.Room, roomToMove: in.RoomToMove}
@@ -199,7 +200,7 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 
 // countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
 // the number of the pass that has found the most.
-func (s *state) countFound(in *dht.Contents) {
+func (s *state) countFound(in *migrate.Contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved.RoomSeen += in.Room - min(s.here.roomSeen, in.Room)
@@ -214,7 +215,7 @@ func (s *state) problem(path string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.saved.Last = fmt.Sprintf("%s: %v", path, err)
-	if errors.Is(err, dht.ErrTwice) {
+	if errors.Is(err, locate.ErrTwice) {
 		s.saved.Lasting++
 	}
 }

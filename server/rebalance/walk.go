@@ -11,16 +11,35 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
+// A mover is what a walk needs of a migrate.Mover.
+type mover interface {
+	Migrate(ctx context.Context, parent fop.GFID, name string, rest migrate.Rest) (bool, uint64, error)
+	MigrateSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (int, uint64, []string)
+	BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error)
+	FixLayout(ctx context.Context, dir fop.GFID) error
+	Arrange(ctx context.Context, dir fop.GFID) error
+	Rearrange(ctx context.Context, dir fop.GFID) error
+	Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*migrate.Contents, error)
+	Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*migrate.Contents, bool, error)
+	FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string)
+	NamesTwice(dir fop.GFID) []string
+	AtWork(ctx context.Context) bool
+	Away() []string
+	Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64)
+}
+
 // walker walks through the volume once with one graph.
 type walker struct {
 	*process
-	volume dht.Migrator
+	volume mover
 	top    xlator.Xlator
 }
 
@@ -138,7 +157,7 @@ var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 // earlier process was: directories before that are done, and so are the files of those on the way.
 func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
 	w.pace.awaitResume(ctx)
-	var in *dht.Contents
+	var in *migrate.Contents
 	relayout := false
 	err := w.whileThere(ctx, dir, names, func() (err error) {
 		if w.cfg.DryRun {
@@ -196,7 +215,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 }
 
 // filesOf gives each subvolume its range of a directory, and moves the files that belong elsewhere.
-func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dht.Contents, error) {
+func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*migrate.Contents, error) {
 	if err := w.state.arrive(names); err != nil {
 		return nil, fmt.Errorf("the state cannot be saved: %w", err)
 	}
@@ -205,7 +224,7 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*dh
 		return nil, err
 	}
 	defer end()
-	if err := w.volume.FixLayout(ctx, dir); errors.Is(err, dht.ErrFixed) {
+	if err := w.volume.FixLayout(ctx, dir); errors.Is(err, directory.ErrFixed) {
 		w.state.remark("/"+path.Join(names...), err)
 	} else if err != nil {
 		return nil, err
@@ -237,16 +256,16 @@ func (w *walker) tellNamesTwice(ctx context.Context, dir fop.GFID, names []strin
 	}
 }
 
-// checkOnce returns dht.ErrTwice, with the subvolumes, if several have a file with a name.
+// checkOnce returns locate.ErrTwice, with the subvolumes, if several have a file with a name.
 func (w *walker) checkOnce(ctx context.Context, dir fop.GFID, name string) error {
 	if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
-		return fmt.Errorf("%w: %s", dht.ErrTwice, strings.Join(on, ", "))
+		return fmt.Errorf("%w: %s", locate.ErrTwice, strings.Join(on, ", "))
 	}
 	return nil
 }
 
 // note counts what a rebalance of a directory would do.
-func (w *walker) note(in *dht.Contents, relayout bool) {
+func (w *walker) note(in *migrate.Contents, relayout bool) {
 	w.state.count(func(p *mgmt.RebalanceProgress) {
 		if relayout {
 			p.Layouts++
@@ -321,20 +340,20 @@ func sleep(ctx context.Context, d time.Duration) error {
 const together = 64
 
 // moveFiles moves files of a directory to where they belong: small ones many at a time, then the others.
-func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in *dht.Contents) {
-	var parts []dht.Group
+func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in *migrate.Contents) {
+	var parts []migrate.Group
 	misplaced := 0
 	for _, g := range in.Misplaced {
 		misplaced += len(g.Names)
 		for some := range slices.Chunk(g.Names, together) {
-			parts = append(parts, dht.Group{From: g.From, To: g.To, Names: some})
+			parts = append(parts, migrate.Group{From: g.From, To: g.To, Names: some})
 		}
 	}
 	w.state.beginShare(in, misplaced)
 	var mu sync.Mutex
 	var others []string
 	atOnce := w.pace.mode().atOnce
-	each(ctx, max(1, atOnce/4), parts, func(g dht.Group) {
+	each(ctx, max(1, atOnce/4), parts, func(g migrate.Group) {
 		left := w.moveSmall(ctx, dir, g)
 		mu.Lock()
 		defer mu.Unlock()
@@ -366,7 +385,7 @@ func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
 }
 
 // moveSmall moves the small ones of some files, and returns the others.
-func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g dht.Group) (others []string) {
+func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (others []string) {
 	begin := time.Now()
 	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
 	w.state.count(func(p *mgmt.RebalanceProgress) {
@@ -407,8 +426,8 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 		case moved:
 			p.Files++
 			p.Bytes += size
-		case errors.Is(err, dht.ErrInUse), errors.Is(err, dht.ErrFull), errors.Is(err, dht.ErrNames),
-			errors.Is(err, dht.ErrXattrs):
+		case errors.Is(err, migrate.ErrInUse), errors.Is(err, migrate.ErrFull), errors.Is(err, migrate.ErrNames),
+			errors.Is(err, migrate.ErrXattrs):
 			p.Skipped++
 		case err != nil:
 			p.Failed++

@@ -14,8 +14,11 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
@@ -96,7 +99,7 @@ func walk(t *testing.T, ctx context.Context, p *process, x xlator.Xlator) error 
 
 func newWalker(t *testing.T, p *process, x xlator.Xlator) *walker {
 	t.Helper()
-	m, ok := dht.MigratorOf(x)
+	m, ok := migrate.Over(x)
 	if !ok {
 		t.Fatal("not a distribute translator")
 	}
@@ -165,7 +168,7 @@ func TestCountsWithinDirectoryAreSaved(t *testing.T) {
 // misplaced counts the files below dir that do not belong where they are.
 func misplaced(t *testing.T, x xlator.Xlator, dir fop.GFID, names []string) int {
 	t.Helper()
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	in, err := m.Contents(t.Context(), dir, names)
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +186,7 @@ func TestDrain(t *testing.T) {
 	fill(t, volume(t, subs, nil), fop.RootGFID, 1)
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-1"})
 	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-1")
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	in, err := m.Contents(t.Context(), fop.RootGFID, p.cfg.Subvolumes)
 	if err != nil || in.Files == 0 {
 		t.Fatalf("%+v, %v", in, err)
@@ -197,7 +200,7 @@ func TestDrain(t *testing.T) {
 }
 
 // filesOn counts the files that subvolumes have below dir.
-func filesOn(t *testing.T, m dht.Migrator, dir fop.GFID, subvolumes []string) int {
+func filesOn(t *testing.T, m *migrate.Mover, dir fop.GFID, subvolumes []string) int {
 	t.Helper()
 	in, err := m.Contents(t.Context(), dir, subvolumes)
 	if err != nil {
@@ -249,7 +252,7 @@ func TestDrainFindsWhatWasRenamed(t *testing.T) {
 	if err := walk(t, t.Context(), p, volume(t, watched, leaves)); err != nil {
 		t.Fatal(err)
 	}
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	if n := filesOn(t, m, fop.RootGFID, p.cfg.Subvolumes); n != 0 {
 		t.Errorf("%d files are left", n)
 	}
@@ -306,7 +309,7 @@ func TestNameTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := p.state.progress()
-	want := fmt.Sprintf("/f: %v: %s", dht.ErrTwice, strings.Join(names, ", "))
+	want := fmt.Sprintf("/f: %v: %s", locate.ErrTwice, strings.Join(names, ", "))
 	if !slices.Equal(done.Problems, []string{want}) {
 		t.Errorf("the problems are %q, want %q", done.Problems, want)
 	}
@@ -334,13 +337,13 @@ func TestNameTwiceInDrain(t *testing.T) {
 	const leaves = "v-dht-client-0"
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": leaves})
 	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, leaves)
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	if err := (&walker{process: p, volume: m, top: x}).directory(t.Context(), fop.RootGFID, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	told := p.state.progress().Problems
 	for i := range names {
-		want := fmt.Sprintf("/f%d: %v", i, dht.ErrTwice)
+		want := fmt.Sprintf("/f%d: %v", i, locate.ErrTwice)
 		if !slices.ContainsFunc(told, func(line string) bool { return strings.HasPrefix(line, want) }) {
 			t.Errorf("the problems are %q, without %q", told, want)
 		}
@@ -370,7 +373,7 @@ func TestLayoutByHand(t *testing.T) {
 		problems []string
 	}{
 		{[]layout.Entry{all, all}, false, nil},
-		{[]layout.Entry{fixed, none}, true, []string{"/: " + dht.ErrFixed.Error()}},
+		{[]layout.Entry{fixed, none}, true, []string{"/: " + directory.ErrFixed.Error()}},
 	} {
 		set(c.set...)
 		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, names...)
@@ -480,4 +483,40 @@ func TestLimitWithinFile(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// The names of one file must not compete with each other for its locks.
+func TestHardLinksAreNotSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 3)
+		x := volume(t, subs[:1], xlator.Options{})
+		for i := range 12 {
+			g := fop.NewGFID()
+			_, err := x.Mknod(t.Context(), &fop.MknodReq{Req: program, Parent: fop.RootGFID, Name: fmt.Sprint(i, "-0"),
+				GFID: g, Type: fop.TypeReg, Mode: 0o644})
+			for k := 1; k < 11 && err == nil; k++ {
+				_, err = x.Link(t.Context(), &fop.LinkReq{Req: program, GFID: g, Parent: fop.RootGFID,
+					Name: fmt.Sprint(i, "-", k)})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		subs[0] = &slowLocks{xlator.Pass{Child: subs[0]}}
+		for _, opts := range []xlator.Options{{}, {"decommissioned-bricks": "v-dht-client-0"}} {
+			p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+			err := walk(t, t.Context(), p, volume(t, subs, opts))
+			if _, pass := p.state.position(); err != nil || pass > 0 {
+				t.Errorf("%v: %d extra passes, %v: %+v", opts, pass, err, p.state.progress())
+			}
+		}
+	})
+}
+
+// slowLocks is a subvolume whose lock requests take long enough to overlap.
+type slowLocks struct{ xlator.Pass }
+
+func (x *slowLocks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	time.Sleep(time.Millisecond)
+	return x.Child.Inodelk(ctx, q)
 }

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -109,7 +109,7 @@ func TestDrainBesideFullSubvolume(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		err := walk(t, ctx, p, x)
-		m, _ := dht.MigratorOf(x)
+		m, _ := migrate.Over(x)
 		if n := filesOn(t, m, fop.RootGFID, three()[1:2]); n != 0 {
 			t.Errorf("walk: %v, %d files are left; %+v", err, n, p.state.progress())
 		}
@@ -199,13 +199,13 @@ func TestSpread(t *testing.T) {
 }
 
 // staleRoot is a volume in which the root's layout cannot be changed.
-type staleRoot struct{ dht.Migrator }
+type staleRoot struct{ mover }
 
 func (v staleRoot) FixLayout(ctx context.Context, dir fop.GFID) error {
 	if dir == fop.RootGFID {
 		return syscall.ESTALE
 	}
-	return v.Migrator.FixLayout(ctx, dir)
+	return v.mover.FixLayout(ctx, dir)
 }
 
 // TestDirectoryFails: that counts as a failure, and what is below it is done.
@@ -214,7 +214,7 @@ func TestDirectoryFails(t *testing.T) {
 		subs := subvolumes(t, 3)
 		fill(t, volume(t, subs[:2], nil), fop.RootGFID, 2)
 		x := volume(t, subs, nil)
-		m, _ := dht.MigratorOf(x)
+		m, _ := migrate.Over(x)
 		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
 		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
 		if got := p.state.progress(); err != nil || got.Failed != 1 || got.Files == 0 {
@@ -225,13 +225,13 @@ func TestDirectoryFails(t *testing.T) {
 
 // renaming is a volume in which a program acts each time after a directory was listed.
 type renaming struct {
-	dht.Migrator
+	mover
 	then func()
 }
 
-func (v renaming) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*dht.Contents, error) {
+func (v renaming) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*migrate.Contents, error) {
 	defer v.then()
-	return v.Migrator.Contents(ctx, dir, subvolumes)
+	return v.mover.Contents(ctx, dir, subvolumes)
 }
 
 // TestDrainFollowsRenamedFile: a file gets another name after it was listed, in two walks. It moves all the same.
@@ -239,7 +239,7 @@ func TestDrainFollowsRenamedFile(t *testing.T) {
 	subs := subvolumes(t, 2)
 	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	names := []string{"f0", "new", "done"}
 	rename := func() {
 		if len(names) == 1 {
@@ -280,16 +280,16 @@ func TestDrainAfterRenameWhileDown(t *testing.T) {
 	}
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
 	err := walk(t, t.Context(), newProcess(t, file, mgmt.Drain, three()[0]), x)
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	if n := filesOn(t, m, fop.RootGFID, three()[:1]); err != nil || n != 0 {
 		t.Errorf("walk: %v; %d files are left", err, n)
 	}
 }
 
 // unmoved is a volume whose files stay where they are, for no reason that is told.
-type unmoved struct{ dht.Migrator }
+type unmoved struct{ mover }
 
-func (unmoved) MigrateSmall(context.Context, fop.GFID, dht.Group) (int, uint64, []string) {
+func (unmoved) MigrateSmall(context.Context, fop.GFID, migrate.Group) (int, uint64, []string) {
 	return 0, 0, nil
 }
 
@@ -298,7 +298,7 @@ func TestDrainGivesUp(t *testing.T) {
 	subs := subvolumes(t, 2)
 	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
-	m, _ := dht.MigratorOf(x)
+	m, _ := migrate.Over(x)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[0])
@@ -313,7 +313,7 @@ func TestScannedOnce(t *testing.T) {
 		subs := subvolumes(t, 3)
 		files := fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
 		x := volume(t, subs, nil)
-		m, _ := dht.MigratorOf(x)
+		m, _ := migrate.Over(x)
 		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
 		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
 		if got := p.state.progress().Scanned; err != nil || got != uint64(files) {

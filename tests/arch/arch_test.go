@@ -38,6 +38,7 @@ var laws = []law{
 		why: "translators are siblings: they meet in a volfile only"},
 	{of: "dht/...", not: "afr/... xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},
+	{of: "...", not: "dht/migrate", unless: "server/rebalance", why: "only the server's mover copies files"},
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall " +
@@ -147,7 +148,7 @@ func TestLayering(t *testing.T) {
 			}
 			for _, i := range imported {
 				// What is below a package's own folder is its own business.
-				if in(i, l.not) && !in(i, l.unless) && !strings.HasPrefix(i, pkg+"/") &&
+				if in(i, l.not) && !in(i, l.unless) && (!strings.HasPrefix(i, pkg+"/") || i == l.not) &&
 					!strings.HasPrefix(pkg, i+"/") {
 					t.Errorf("%s imports %s: %s", pkg, i, l.why)
 				}

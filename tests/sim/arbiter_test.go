@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -50,9 +50,9 @@ func (s *sim) wantAppended(c *client, f *openOnFirstSet) {
 }
 
 // moverFrom connects a mover that drains a set, and has given the root its new layout.
-func (s *sim) moverFrom(set int) (*client, dht.Migrator) {
+func (s *sim) moverFrom(set int) (*client, *migrate.Mover) {
 	mover := s.connectWith(910+set, xlator.Options{"decommissioned-bricks": setName(&s.conf, set)})
-	m, _ := dht.MigratorOf(mover.volume)
+	m, _ := migrate.Over(mover.volume)
 	if err := m.FixLayout(ctx, fop.RootGFID); err != nil {
 		s.t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func TestFileComesBackWhileOldCopyIsHealed(t *testing.T) {
 		var healer sync.WaitGroup
 		healer.Go(func() { s.confirmer.Inode(ctx, f.gfid) })
 		time.Sleep(100 * time.Millisecond)
-		_, _, left := m.MigrateSmall(ctx, fop.RootGFID, dht.Group{From: 1, To: 0, Names: []string{f.name}})
+		_, _, left := m.MigrateSmall(ctx, fop.RootGFID, migrate.Group{From: 1, To: 0, Names: []string{f.name}})
 		if healer.Wait(); len(left) > 0 {
 			s.drain(1, f.name)
 		}

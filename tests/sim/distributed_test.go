@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -22,7 +24,11 @@ func (s *sim) distribute(c *client, subs []xlator.Xlator, opts xlator.Options) x
 		}
 		opts["weighted-rebalance"] = "off"
 	}
-	x, err := dht.New(xlator.Env{Name: "v-dht", Log: s.logger(fmt.Sprint("client ", c.id))}, opts, subs)
+	newDHT := dht.WithMover(func(ctx context.Context, g fop.GFID, need uint64) error {
+		m, _ := migrate.Over(c.volume) // the server's mover shares the client's connections, and so its faults
+		return m.MakeRoom(ctx, g, need)
+	})
+	x, err := newDHT(xlator.Env{Name: "v-dht", Log: s.logger(fmt.Sprint("client ", c.id))}, opts, subs)
 	if err == nil {
 		_, err = x.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID})
 	}

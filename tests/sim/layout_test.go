@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -26,7 +26,7 @@ func TestLayoutOnOneReplica(t *testing.T) {
 					Mode: 0o755}); err != nil {
 					s.t.Fatal(err)
 				}
-				m, _ := dht.MigratorOf(c.volume)
+				m, _ := migrate.Over(c.volume)
 				end, err := m.BeginMoves(ctx, dir) // as the movers of other nodes do: no client writes the layout anew
 				if err != nil {
 					s.t.Fatal(err)
@@ -60,7 +60,7 @@ func (s *sim) dieInLayout(dir fop.GFID, leaving, late, step int) {
 		time.AfterFunc(10*time.Millisecond, c.crash)
 		return faults.Action{Wait: make(chan struct{})}
 	})
-	m, _ := dht.MigratorOf(c.volume)
+	m, _ := migrate.Over(c.volume)
 	if err := m.FixLayout(ctx, dir); err == nil {
 		s.t.Fatal("the mover has not died")
 	}

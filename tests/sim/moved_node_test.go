@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -28,7 +28,7 @@ func TestNodeDiesWithMover(t *testing.T) {
 }
 
 func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
-	time.Sleep(time.Minute) // on bricks that have just started, a stand-in takes the name (dht: leaveName)
+	time.Sleep(time.Minute) // on bricks that have just started, a stand-in takes the name (dht: retireNames)
 	c := s.connect(0)
 	defer c.Close()
 	name, g := s.createOnFirstSet(c, "text")
@@ -41,7 +41,7 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 
 	mover := s.connectWith(910, drain)
 	defer mover.Close()
-	m, _ := dht.MigratorOf(mover.volume)
+	m, _ := migrate.Over(mover.volume)
 	fixed := m.FixLayout(ctx, fop.RootGFID)
 	for _, i := range []int{lags, 3 + lags} {
 		mover.links[i].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
@@ -53,7 +53,7 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 		})
 	}
 	if small {
-		m.MigrateSmall(ctx, fop.RootGFID, dht.Group{From: 0, To: 1, Names: []string{name}})
+		m.MigrateSmall(ctx, fop.RootGFID, migrate.Group{From: 0, To: 1, Names: []string{name}})
 	} else {
 		m.Migrate(ctx, fop.RootGFID, name, nil)
 	}
@@ -64,7 +64,7 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 	if text, err := s.read(c, g); text != "text" {
 		s.t.Errorf("a program reads %q, %v", text, err)
 	}
-	m, _ = dht.MigratorOf(next.volume)
+	m, _ = migrate.Over(next.volume)
 	fixed = errors.Join(fixed, m.FixLayout(ctx, fop.RootGFID))
 	_, _, moved := m.Migrate(ctx, fop.RootGFID, name, nil)
 	if err := errors.Join(fixed, moved, m.Arrange(ctx, fop.RootGFID)); err != nil {

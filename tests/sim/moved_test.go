@@ -12,8 +12,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -147,7 +147,7 @@ func TestStaleNameOfMigratingNode(t *testing.T) {
 		})
 		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
 		defer mover.Close()
-		m, _ := dht.MigratorOf(mover.volume)
+		m, _ := migrate.Over(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
 		c.links[5].hold()
 		name, file := onSet(1, func(name string) fop.GFID { return s.create(c, name, "text") })
@@ -222,7 +222,7 @@ func TestFailedWriteBeforeMigration(t *testing.T) {
 					return a
 				})
 			}
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
 			moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 			<-failed
@@ -243,7 +243,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 		typ, keeps := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/6], k%3
 		removal := []fop.Fop{fop.OpUnlink, fop.OpRename}[k/3%2]
 		script(t, kind("rebalanced replica 3"), func(s *sim) {
-			if removal == fop.OpUnlink { // on bricks that have just started, a stand-in takes the name (dht: leaveName)
+			if removal == fop.OpUnlink { // on bricks that have just started, a stand-in takes the name
 				time.Sleep(time.Minute)
 			}
 			c := s.connect(0)
@@ -265,7 +265,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 				}
 				return a
 			})
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
 			if moved, _, err := m.Migrate(ctx, fop.RootGFID, q.Name, nil); !moved || s.copyOf(keeps, q.GFID) == nil {
 				t.Fatalf("moved: %v; %v; or replica %d has no old copy", moved, errors.Join(fixed, err), keeps)
@@ -297,7 +297,7 @@ func TestBrickLostBesideOldCopy(t *testing.T) {
 				defer open.File.Close()
 			}
 			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			fixed := m.FixLayout(ctx, fop.RootGFID)
 			moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 			if mover.Close(); !moved || s.copyOf(1, g) == nil || s.copyOf(2, g) != nil {
@@ -344,7 +344,7 @@ func TestOldCopiesBlameEachOther(t *testing.T) {
 			}
 			return a
 		})
-		m, _ := dht.MigratorOf(mover.volume)
+		m, _ := migrate.Over(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
 		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 		if mover.Close(); !moved {
@@ -410,7 +410,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 			defer c.Close()
 			name, g := s.createOnFirstSet(c, "text")
 			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			errs := []error{m.FixLayout(ctx, fop.RootGFID)}
 			time.Sleep(time.Minute) // the leases end
 
@@ -536,7 +536,7 @@ func TestLinkUnderWayWhileMarked(t *testing.T) {
 			}
 			mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
 			defer mover.Close()
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			if err := errors.Join(err, m.FixLayout(ctx, fop.RootGFID)); err != nil {
 				t.Fatal(err)
 			}
@@ -835,7 +835,7 @@ func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
 					return a
 				})
 			}
-			m, _ := dht.MigratorOf(mover.volume)
+			m, _ := migrate.Over(mover.volume)
 			if err := m.FixLayout(ctx, fop.RootGFID); err != nil {
 				t.Fatal(err)
 			}
@@ -866,7 +866,7 @@ func TestOpenFileLeftLostSubvolume(t *testing.T) {
 		}
 		defer open.File.Close()
 		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-		m, _ := dht.MigratorOf(mover.volume)
+		m, _ := migrate.Over(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
 		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
 		if mover.Close(); !moved {

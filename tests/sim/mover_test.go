@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -10,7 +10,7 @@ func movesTogether(id int) bool { return id%2 == 0 }
 
 // rebalance walks through the whole tree once, and has all of it where it belongs.
 func (s *sim) rebalance(c *client, stop <-chan struct{}) (moved int, first error) {
-	m, ok := dht.MigratorOf(c.volume)
+	m, ok := migrate.Over(c.volume)
 	if !ok {
 		s.t.Fatal("the top of a distributed volume cannot migrate files")
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -583,7 +583,7 @@ func (s *sim) migrateLosingBrick(lost int, nth int32) bool {
 	defer f.File.Close()
 	time.Sleep(time.Minute) // the leases end
 	mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-	m, _ := dht.MigratorOf(mover.volume)
+	m, _ := migrate.Over(mover.volume)
 	p.check(nil, m.FixLayout(ctx, fop.RootGFID))
 	var sent atomic.Int32
 	mover.links[lost].misbehave(func(fop.Fop, any) (a faults.Action) {

@@ -1,6 +1,7 @@
 package brickproc
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,8 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/tuning"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/tuning"
 )
 
 // A process is a running brick, started by this daemon or an earlier one.
@@ -215,4 +217,20 @@ func (p *process) signal(sig syscall.Signal) error {
 		return err
 	}
 	return sent
+}
+
+// moverGrace is how long a mover that is told to stop may take to clean up.
+const moverGrace = 10 * time.Second
+
+// MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
+func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error {
+	cmd := exec.CommandContext(ctx, s.cfg.Exe, "rebalance", "--daemon", s.cfg.Daemon, "--volfile-id", volume,
+		"--port", strconv.Itoa(s.cfg.Port), "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10),
+		"--log-file", filepath.Join(s.cfg.LogDir, volume+"-outgrown.log"))
+	cmd.Dir, cmd.WaitDelay = "/", moverGrace
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s (%w)", bytes.TrimSpace(out), err)
+	}
+	return nil
 }

@@ -40,6 +40,7 @@ type Processes interface {
 	Gone(ctx context.Context, path string) error
 	State(ctx context.Context, path string) brickproc.State
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
+	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
 	Close()
 }
 
@@ -57,6 +58,7 @@ type Bricks struct {
 	driving  sync.Mutex
 	quorum   serverQuorum
 	prepared preparations
+	movers   chan struct{} // a semaphore for moveOutgrown
 
 	mu      sync.Mutex
 	waiting map[string]string // guarded by mu; why new bricks do not run yet, by path
@@ -64,10 +66,12 @@ type Bricks struct {
 
 // New makes the Bricks of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, log *slog.Logger) *Bricks {
-	b := &Bricks{pool: p, procs: procs, ports: ports, log: log, waiting: map[string]string{}}
+	b := &Bricks{pool: p, procs: procs, ports: ports, log: log, waiting: map[string]string{},
+		movers: make(chan struct{}, mostMovers)}
 	now := time.Now()
 	b.quorum.met.Store(&now)
 	mgmt.Volfile.Handle(routes, b.volfile)
+	mgmt.MoveOutgrown.Handle(routes, mgmt.Done(b.moveOutgrown))
 	mgmt.Portmap.Handle(routes, b.portmap)
 	mgmt.HostAddresses.Handle(routes, func(ctx context.Context, q *mgmt.NameReq) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", q.Name)

@@ -1,4 +1,4 @@
-package dht
+package migrate
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 type Contents struct {
 	Dirs  []Dir // by name; a directory is on all subvolumes
 	Files int
-	// Misplaced are the files that belong on other subvolumes.
+	// Misplaced are the files that belong on other subvolumes. A file with several names appears once.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
 	// Room is how many bytes all files take on the disks, and RoomToMove how many the misplaced ones do.
@@ -37,51 +37,52 @@ type Dir struct {
 	GFID fop.GFID
 }
 
-// Contents implements Migrator.
-func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*Contents, error) {
+// Contents lists a directory on the given subvolumes, after recovering any interrupted renames in it.
+func (m *Mover) Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*Contents, error) {
 	own := subvols.OwnRequest(&fop.Req{})
 	lay := layout.Layout{{Stop: 1<<32 - 1}}
-	if !d.vol.Single() {
+	if !m.vol.Single() {
 		var err error
-		d.tree.Outdate(dir) // other processes change layouts, too
-		if lay, err = d.tree.LayoutOf(ctx, &own, dir); err != nil {
+		m.Tree.Outdate(dir) // other processes change layouts, too
+		if lay, err = m.Tree.LayoutOf(ctx, &own, dir); err != nil {
 			return nil, err
 		}
 	}
-	in, err := d.contents(ctx, &own, dir, subvolumes, lay)
+	in, err := m.contents(ctx, &own, dir, subvolumes, lay)
 	if err != nil || len(in.waiting) == 0 {
 		return in, err
 	}
 	var stuck []error
 	for _, data := range in.waiting {
-		if err := d.finder.EndWaiting(ctx, new(subvols.Unnoticed()), dir, data); err != nil {
+		if err := m.Finder.EndWaiting(ctx, new(subvols.Unnoticed()), dir, data); err != nil {
 			stuck = append(stuck, fmt.Errorf("cannot recover an interrupted rename: %w", err))
 		}
 	}
-	if in, err = d.contents(ctx, &own, dir, subvolumes, lay); err == nil {
+	if in, err = m.contents(ctx, &own, dir, subvolumes, lay); err == nil {
 		in.Stuck = stuck
 	}
 	return in, err
 }
 
 // contents is Contents for the layout lay, whatever the directory has.
-func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, subvolumes []string,
+func (m *Mover) contents(ctx context.Context, own *fop.Req, dir fop.GFID, subvolumes []string,
 	lay layout.Layout) (*Contents, error) {
 	out, dirs := &Contents{unsized: map[int][]fop.GFID{}}, map[string]fop.GFID{}
 	for _, name := range subvolumes {
-		i := slices.Index(d.vol.Names, name)
+		i := slices.Index(m.vol.Names, name)
 		if i < 0 {
 			return nil, fmt.Errorf("the volume no longer has subvolume %s", name)
 		}
-		away := make([]Group, len(d.vol.Subs)) // by the subvolume where they belong
-		err := d.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
+		listed := map[fop.GFID]bool{}
+		away := make([]Group, len(m.vol.Subs)) // by the subvolume where they belong
+		err := m.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			switch {
 			case locate.IsWaiting(e):
 				out.waiting = append(out.waiting, subvols.Leftover{Sub: i, Dirent: *e})
 			case subvols.Hidden(e.Name):
-			case !locate.IsMigrating(&e.Iatt, e.Xattrs) && d.vol.IsSurelyLinkto(ctx, own, i, dir, e):
+			case !locate.IsMigrating(&e.Iatt, e.Xattrs) && m.vol.IsSurelyLinkto(ctx, own, i, dir, e):
 				// A linkto file that a dead mover has left marked counts: only its mark may know the file's sticky bit.
-				if lay.Search(d.vol.Munger.Hash(e.Name)) != i {
+				if lay.Search(m.vol.Munger.Hash(e.Name)) != i {
 					out.Needless++
 				}
 			case e.Iatt.IsDir():
@@ -90,8 +91,11 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 				links := uint64(max(e.Iatt.Nlink, 1))
 				out.Files++
 				out.Room += subvols.Occupied(&e.Iatt) / links
-				if to := lay.Search(d.vol.Munger.Hash(e.Name)); to != i && to >= 0 {
-					away[to].Names = append(away[to].Names, e.Name)
+				if to := lay.Search(m.vol.Munger.Hash(e.Name)); to != i && to >= 0 {
+					if !listed[e.Iatt.GFID] {
+						away[to].Names = append(away[to].Names, e.Name)
+					}
+					listed[e.Iatt.GFID] = true
 					out.Bytes += e.Iatt.Size / links
 					out.RoomToMove += subvols.Occupied(&e.Iatt) / links
 					if e.Iatt.Nlink == 0 {
@@ -122,10 +126,10 @@ func (d *distribute) contents(ctx context.Context, own *fop.Req, dir fop.GFID, s
 	return out, nil
 }
 
-// addUnsized adds to in.Bytes what the listings did not tell. A replica set lists no sizes while a brick is away, or
-// anything is to be healed, and a dry run would tell 0 bytes. A file that cannot be asked counts as empty.
-func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
-	for i, sub := range d.vol.Subs {
+// addUnsized adds the sizes that the listings lacked to in.Bytes. A replica set lists no sizes while a brick is offline
+// or anything needs healing. A file that cannot be reached counts as empty.
+func (m *Mover) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
+	for i, sub := range m.vol.Subs {
 		for _, g := range in.unsized[i] {
 			if r, err := sub.Stat(ctx, &fop.StatReq{Req: *own, GFID: g}); err == nil {
 				in.Bytes += r.Iatt.Size / uint64(max(r.Iatt.Nlink, 1))
@@ -134,10 +138,10 @@ func (d *distribute) addUnsized(ctx context.Context, own *fop.Req, in *Contents)
 	}
 }
 
-// AtWork implements Migrator.
-func (d *distribute) AtWork(ctx context.Context) bool {
-	for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.Answer, error) {
-		return d.vol.Subs[i].Busy(ctx, new(subvols.OwnRequest(&fop.Req{})))
+// AtWork reports whether applications are using the volume, or were a moment ago.
+func (m *Mover) AtWork(ctx context.Context) bool {
+	for _, a := range xlator.Each(len(m.vol.Subs), func(i int) (*fop.Answer, error) {
+		return m.vol.Subs[i].Busy(ctx, new(subvols.OwnRequest(&fop.Req{})))
 	}) {
 		if a.Err == nil && a.Reply.Yes {
 			return true

@@ -1,0 +1,287 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A Group is files of one directory that are on the same subvolume and hash to the same other one.
+type Group struct {
+	From, To int      // subvolumes
+	Names    []string // sorted
+}
+
+// A Rest is called after each piece of a large file's first copy, with the time and size of that piece. It may sleep to
+// throttle the copy, since applications are not waiting yet. Several goroutines call it at once.
+type Rest func(took time.Duration, bytes uint64)
+
+// Reasons why a file stays where it is.
+var (
+	ErrInUse  = errors.New("an application has locked the file or is changing its names, or another mover has it")
+	ErrFull   = errors.New("the target subvolume does not have enough free space")
+	ErrNames  = errors.New("not all of its hard links were found; if this persists, look for links outside the brick")
+	ErrXattrs = errors.New("its extended attributes leave no space for the migration markers (ext4 allows about 4 " +
+		"KiB per file); remove or shorten one (getfattr -d -m - FILE lists them)")
+)
+
+const (
+	// batchBytes limits the content of a batch of small files, which travels in one message.
+	batchBytes = 2 << 20
+	// spareNames limits the memory for the result of a scan.
+	spareNames = 1 << 20
+	// growTries and growPause say how long an outgrown file is retried while it is busy.
+	growTries, growPause = 5, 100 * time.Millisecond
+)
+
+// A job is a batch together with the means to fill its target.
+type job struct {
+	handover.Batch
+	own  fop.Req
+	rest Rest // nil for full speed
+	// displaced is set if the target was chosen for its free space, whatever the names hash to.
+	displaced bool
+	streams   map[*handover.File]*stream
+}
+
+func (m *Mover) newJob(from, to int, files ...*handover.File) *job {
+	return &job{Batch: handover.Batch{Vol: m.vol, From: from, To: to, Files: files}, own: subvols.Unnoticed(),
+		streams: map[*handover.File]*stream{}}
+}
+
+// run migrates the job's files. It leaves the outcome of each in its State and Err.
+func (j *job) run(ctx context.Context, claim fop.LockCmd) {
+	defer j.Unlock(ctx)
+	j.Claim(ctx, claim)
+	j.Each(handover.Claimed, func(f *handover.File) error { return j.prepare(ctx, f) })
+	j.Freeze(ctx)
+	ctx = context.WithoutCancel(ctx) // applications are waiting now
+	if j.Small {
+		j.createSmall(ctx)
+	} else {
+		j.Each(handover.Frozen, func(f *handover.File) error { return j.complete(ctx, f) })
+	}
+	j.Commit(ctx)
+	j.Conclude(ctx)
+	for _, f := range j.Files {
+		if s := j.streams[f]; s != nil {
+			s.close()
+		}
+		if f.State != handover.Idle && f.State != handover.Done {
+			j.Vol.Log.Warn("a migration was interrupted; the next client to access the file concludes it",
+				"gfid", f.GFID, "op_errno", fop.Errno(f.Err))
+		}
+	}
+}
+
+// MigrateSmall moves, as one batch, the files of a group that are small and have a single name. It returns their number
+// and total size, and the names that it leaves to Migrate. The caller has called BeginMoves.
+func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved int, size uint64, others []string) {
+	j := m.newJob(g.From, g.To)
+	if stats := m.vol.Room(ctx, &j.own); g.To < len(stats) && m.vol.Full(stats[g.To]) {
+		return 0, 0, g.Names
+	}
+	for _, name := range g.Names {
+		j.Files = append(j.Files, &handover.File{Links: []fop.Link{{Parent: dir, Name: name}}})
+	}
+	left := uint64(batchBytes)
+	j.Send(ctx, handover.Idle, g.From, func(f *handover.File) []any { return []any{handover.ByName(f.Links[0])} },
+		func(f *handover.File, got handover.Replies) error {
+			if got[0].Err != nil {
+				return got[0].Err
+			}
+			f.Iatt = got[0].Reply.(*fop.LookupReply).Iatt
+			sparse, sticky := f.Blocks*512 < f.Size, f.Mode&syscall.S_ISVTX != 0
+			if !f.IsRegular() || f.Nlink != 1 || f.Size > min(left, handover.SmallSize) || sparse || sticky {
+				return errors.ErrUnsupported
+			}
+			left -= f.Size
+			return nil
+		})
+	j.Small = true
+	j.run(ctx, fop.LockTry)
+	for _, f := range j.Files {
+		if f.State >= handover.Committed {
+			moved, size = moved+1, size+f.Size
+		} else {
+			others = append(others, f.Links[0].Name)
+		}
+	}
+	return moved, size, others
+}
+
+// Migrate moves a file of any type and size to the subvolume that the given name hashes to, and returns the bytes
+// moved. If that subvolume is full and the file's own is being drained, the file goes where there is space. Without an
+// error, a file that has not moved did not need to. rest may be nil.
+//
+// The errors are ErrInUse, ErrFull, ErrNames, ErrXattrs, fop.ErrDegraded and those of the bricks.
+func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64,
+	err error) {
+	at := fop.Link{Parent: parent, Name: name}
+	f, from, err := m.find(ctx, handover.ByName(at))
+	if f == nil {
+		return false, 0, err
+	}
+	to, err := m.vol.Hashed(ctx, at)
+	if err != nil || to == from {
+		return false, 0, err
+	}
+	if f.Links, err = m.allNames(ctx, from, f.GFID, at); err != nil || len(f.Links) == 0 {
+		return false, 0, err
+	}
+	j := m.newJob(from, to, f)
+	j.rest = rest
+	for _, l := range f.Links { // a file stays with any of its names, or it would move back and forth
+		if hashed, err := m.vol.Hashed(ctx, l); err != nil || hashed == from {
+			j.discardLeftover(ctx, f)
+			return false, 0, err
+		}
+	}
+	if j.lacksRoom(ctx, f) {
+		j.discardLeftover(ctx, f)
+		j.To, j.displaced = m.vol.Roomiest(m.vol.Room(ctx, &j.own), from, subvols.Occupied(&f.Iatt)), true
+		if m.vol.Stays[from] || j.To < 0 {
+			return false, 0, ErrFull
+		}
+	}
+	if j.run(ctx, fop.LockTry); f.State < handover.Committed {
+		return false, 0, j.explain(ctx, f)
+	}
+	if f.IsRegular() {
+		size = f.Size
+	}
+	return true, size, nil
+}
+
+// MakeRoom moves file g to a subvolume where it can grow by need bytes, unless it can do so where it is. Linkto files
+// then lead there from its names. The errors are those of Migrate.
+func (m *Mover) MakeRoom(ctx context.Context, g fop.GFID, need uint64) (err error) {
+	for range growTries {
+		if err = m.makeRoom(ctx, g, need); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
+			break
+		}
+		time.Sleep(growPause)
+	}
+	return err
+}
+
+func (m *Mover) makeRoom(ctx context.Context, g fop.GFID, need uint64) error {
+	f, from, err := m.find(ctx, handover.ByGFID(g))
+	if f == nil {
+		return cmp.Or[error](err, syscall.ESTALE)
+	}
+	j := m.newJob(from, m.vol.RoomToGrow(ctx, from, &f.Iatt, need), f)
+	if j.To == from {
+		return nil
+	} else if j.To < 0 {
+		return ErrFull
+	}
+	if f.Links, err = m.allNames(ctx, from, g); len(f.Links) == 0 {
+		return cmp.Or(err, ErrInUse) // it has been moved or unlinked
+	}
+	for _, dir := range handover.Parents(f) {
+		m.vol.Tree.Outdate(dir)
+	}
+	j.displaced = true
+	if j.run(ctx, fop.LockWait); f.State < handover.Committed {
+		return j.explain(ctx, f)
+	}
+	return nil
+}
+
+// find looks a file up, concluding any migration that it is in. The file is nil if there is nothing to move.
+func (m *Mover) find(ctx context.Context, q *fop.LookupReq) (f *handover.File, sub int, err error) {
+	if m.vol.Single() {
+		return nil, 0, nil
+	}
+	r, err := m.vol.Finder.Find(ctx, q, subvols.Operation{})
+	if err == nil && !r.Iatt.IsDir() {
+		if !handover.AtRest(r) {
+			m.vol.ClearMarks(ctx, r.Iatt.GFID)
+		}
+		if sub, err = m.vol.Finder.DataOf(ctx, &q.Req, r.Iatt.GFID); err == nil {
+			return &handover.File{Iatt: r.Iatt}, sub, nil
+		}
+	}
+	if fop.IsGone(err) {
+		err = nil
+	}
+	return nil, 0, err
+}
+
+// allNames returns every name of a file, or none if the subvolume no longer has it. A brick records only as many names
+// as fit into the file's xattrs, so it may take a scan to find the rest.
+func (m *Mover) allNames(ctx context.Context, sub int, g fop.GFID, hints ...fop.Link) ([]fop.Link, error) {
+	for scanned := false; ; scanned = true {
+		if last := m.scanned[sub].Load(); last != nil {
+			hints = append(hints, (*last)[g]...)
+		}
+		links, err := m.vol.NamesOn(ctx, sub, g, hints...)
+		r, lookup := m.vol.Subs[sub].Lookup(ctx, handover.ByGFID(g))
+		renaming := slices.ContainsFunc(links, func(l fop.Link) bool { return subvols.Hidden(l.Name) })
+		switch {
+		case fop.IsGone(lookup):
+			return nil, nil
+		case err != nil || lookup != nil:
+			return nil, cmp.Or(err, lookup)
+		case renaming || len(links) > int(r.Iatt.Nlink):
+			return nil, ErrInUse
+		case len(links) == int(r.Iatt.Nlink):
+			return links, nil
+		case scanned:
+			return nil, ErrNames
+		}
+		found, err := m.vol.Scan(ctx, sub, g, spareNames)
+		if err != nil {
+			return nil, err
+		}
+		m.scanned[sub].Store(&found)
+		hints = append(hints, found[g]...) // another scan may replace this one
+	}
+}
+
+// leftover returns how many bytes a mover that died has left on the target.
+func (j *job) leftover(ctx context.Context, f *handover.File) uint64 {
+	r, err := j.Vol.Subs[j.To].Lookup(ctx, handover.ByGFID(f.GFID))
+	if err != nil {
+		return 0
+	}
+	return subvols.Occupied(&r.Iatt)
+}
+
+// lacksRoom reports whether the file would fill the target. A leftover copy does not count, as it will be overwritten.
+func (j *job) lacksRoom(ctx context.Context, f *handover.File) bool {
+	stats, need := j.Vol.Room(ctx, &j.own), subvols.Occupied(&f.Iatt)
+	return j.To < len(stats) && j.Vol.FullWith(stats[j.To], need) &&
+		j.Vol.FullWith(stats[j.To], need-min(need, j.leftover(ctx, f)))
+}
+
+// discardLeftover frees the space of a copy that is not going to be used, by claiming the file and aborting.
+func (j *job) discardLeftover(ctx context.Context, f *handover.File) {
+	if j.leftover(ctx, f) > 0 {
+		b := &handover.Batch{Vol: j.Vol, From: j.From, To: j.To, Files: []*handover.File{{Iatt: f.Iatt}}}
+		defer b.Unlock(ctx)
+		b.Claim(ctx, fop.LockTry)
+		b.Conclude(ctx)
+	}
+}
+
+// explain turns the error of a file that has not moved into a reason for the administrator.
+func (j *job) explain(ctx context.Context, f *handover.File) error {
+	switch {
+	case fop.Errno(f.Err) == syscall.EAGAIN:
+		return ErrInUse
+	case fop.Errno(f.Err) == syscall.ENOSPC && j.xattrsTooLarge(ctx, f):
+		return ErrXattrs
+	case fop.IsFull(f.Err):
+		return ErrFull
+	}
+	return f.Err
+}

@@ -1,0 +1,87 @@
+// Package migrate is the mover. It finds the files that belong elsewhere, copies them, and takes them through the
+// states of package handover. Only servers run it.
+package migrate
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A Mover moves the files of one volume while applications use them. It is safe for concurrent use.
+type Mover struct {
+	*directory.Tree // for FixLayout
+	*locate.Finder  // for BeginMoves, Arrange and duplicate names
+
+	vol *handover.Volume
+	// scanned holds the latest result of handover.Volume.Scan for each subvolume. The maps are never modified.
+	scanned []atomic.Pointer[map[fop.GFID][]fop.Link]
+}
+
+// Over returns a Mover that works through x, or false if x is not a distribute translator.
+func Over(x xlator.Xlator) (*Mover, bool) {
+	d, ok := x.(interface{ Handover() *handover.Volume })
+	if !ok {
+		return nil, false
+	}
+	v := d.Handover()
+	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs))}, true
+}
+
+// Away lists the subvolumes that are offline. No layout is changed without them.
+func (m *Mover) Away() (names []string) {
+	for i, name := range m.vol.Names {
+		if !m.vol.IsUp(i) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Used returns the inodes and bytes in use on the disks of these subvolumes, or zero if that is unknown.
+func (m *Mover) Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64) {
+	own := subvols.OwnRequest(&fop.Req{})
+	for i, s := range m.vol.AskRoom(ctx, &own) {
+		if s != nil && slices.Contains(subvolumes, m.vol.Names[i]) {
+			inodes += s.Files - min(s.Ffree, s.Files)
+			bytes += (s.Blocks - min(s.Bfree, s.Blocks)) * s.Frsize
+		}
+	}
+	return inodes, bytes
+}
+
+// Plan reports what a rebalance of a directory would move, and whether it would change the layout. It modifies nothing,
+// so it avoids an ordinary lookup, which would heal the directory. The path has no leading slash.
+func (m *Mover) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*Contents, bool,
+	error) {
+	own := subvols.OwnRequest(&fop.Req{})
+	now, err := m.Tree.MergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}, -1, dir)
+	if err != nil {
+		return nil, false, err
+	} else if len(now.Down) > 0 {
+		return nil, false, syscall.ENOTCONN
+	}
+	want, err := m.Tree.WantedLayout(ctx, &own, dir,
+		&subvols.Inode{Layout: now.Layout, Parent: fop.RootGFID, Name: path})
+	if err != nil {
+		return nil, false, err
+	}
+	relayout := m.Tree.Changes(now.Layout, want)
+	if !relayout {
+		want = now.Layout
+	}
+	in, err := m.contents(ctx, &own, dir, subvolumes, want)
+	if err != nil {
+		return nil, false, err
+	}
+	m.addUnsized(ctx, &own, in)
+	return in, relayout, ctx.Err()
+}

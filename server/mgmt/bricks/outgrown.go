@@ -1,0 +1,33 @@
+package bricks
+
+import (
+	"context"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+)
+
+// mostMovers limits the processes that clients can start with mgmt.MoveOutgrown. Further requests wait.
+const mostMovers = 4
+
+// moveOutgrown answers mgmt.MoveOutgrown for clients that may write to the volume.
+func (b *Bricks) moveOutgrown(ctx context.Context, q *mgmt.OutgrownReq) error {
+	s := b.pool.State()
+	v := volfiles.Mounted(s, q.Volume)
+	if v == nil || !b.fromServer(ctx) {
+		d, err := admitted(ctx, s, v, "")
+		if err != nil {
+			return err
+		}
+		if d.Options["features.read-only"] == "on" {
+			return mgmt.Errorf("this machine may only read volume %s", v.Name)
+		}
+	}
+	select {
+	case b.movers <- struct{}{}:
+		defer func() { <-b.movers }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return b.procs.MoveOutgrown(ctx, v.Name, q.GFID, q.Need)
+}
