@@ -8,7 +8,7 @@ export CGO_ENABLED ?= 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench sim lint man install uninstall package clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench sim model lint man install uninstall package clean
 
 all: build
 
@@ -82,6 +82,10 @@ PROFILE =
 WORKERS = 0
 sim:
 	$(GO) test ./tests/sim -v -timeout 0 -run TestSearch -time $(TIME) -profile '$(PROFILE)' -workers $(WORKERS)
+
+# Checks the Promela models of the protocols exhaustively, and that each of their rules is needed.
+model: deps-model
+	GOFS_TIER=all $(TEST) -v ./tests/model
 
 # staticcheck is a module of its own in dist/lint, so that gofs's go.mod stays short.
 bin/staticcheck: dist/lint/go.mod

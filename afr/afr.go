@@ -45,6 +45,7 @@ import (
 	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -56,6 +57,7 @@ type replicate struct {
 	group  *replicas.Group
 	leases *lease.Table
 	reader *read.Reader
+	writer *names.Writer
 	single fileSet // open on one copy only
 	locked fileSet // through which programs have taken locks
 	slow   slowness
@@ -71,7 +73,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("cluster/replicate %s: %w", env.Name, err)
 	}
-	r := &replicate{group: group, reader: read.New(group, postOpDelay)}
+	r := &replicate{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
 	r.leases = r.reader.Leases
 	for i, c := range subvols {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })
@@ -155,5 +157,6 @@ func (r *replicate) Watch(f func(xlator.Event)) { r.group.Watch(f) }
 func (r *replicate) Close() error {
 	r.group.StopWaiting()
 	r.reader.Close()
+	r.writer.Close()
 	return r.group.Close()
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -36,7 +37,7 @@ func newSizedBricks(t *testing.T, sizes ...string) bricks {
 		if err != nil {
 			t.Fatal(err)
 		}
-		bs = append(bs, l)
+		bs = append(bs, journal.Over(l, nil, nil))
 	}
 	return bs
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -37,7 +38,7 @@ type dir struct {
 func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	d := &dir{r: r, gfid: q.GFID, given: map[string]uint64{}}
 	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
-		a, err := r.group.Children[i].Opendir(ctx, q)
+		a, err := r.opendirOn(ctx, i, *q)
 		if err == nil {
 			d.use(i, a.Dir)
 		}
@@ -48,6 +49,14 @@ func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Ope
 		return nil, err
 	}
 	return &xlator.OpendirReply{Dir: d, Iatt: a.Iatt}, nil
+}
+
+// opendirOn opens child i's copy, once that child has caught up with any interrupted namespace operations.
+func (r *replicate) opendirOn(ctx context.Context, i int, q fop.OpendirReq) (*xlator.OpendirReply, error) {
+	q.Recovers = true
+	return names.Retry(ctx, r.group.Recovery, i, func() (*xlator.OpendirReply, error) {
+		return r.group.Children[i].Opendir(ctx, &q)
+	})
 }
 
 // use makes the copy on child i the one that is listed. It closes the one before, which would stay open on its brick.
@@ -218,7 +227,7 @@ func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 		if bad.Has(i) {
 			return nil, replicas.ErrDown
 		}
-		a, err := d.r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
+		a, err := d.r.opendirOn(ctx, i, fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
 		if err == nil {
 			d.use(i, a.Dir)
 		}

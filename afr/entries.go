@@ -165,7 +165,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 		return nil, err
 	}
 	version := r.group.View().Version
-	held, err := r.holdForNewName(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
 	}
@@ -250,26 +250,6 @@ func notRemoved(answers replicas.Answers[*fop.RemoveReply]) (s set) {
 		}
 	}
 	return s
-}
-
-// mayHaveName reports whether a replica in s has the name, or cannot say. A link that failed is not taken back then. It
-// could be left with a stale copy alone, which would outlive the good ones, and be read (replica 3, seed 17017373).
-func (r *replicate) mayHaveName(ctx context.Context, s set, p place) bool {
-	for _, a := range r.lookAfterFailure(ctx, s, p).Each {
-		if !fop.IsGone(a.Err) {
-			return true
-		}
-	}
-	return false
-}
-
-// lookAfterFailure asks the replicas s what they have under a name whose change has failed. It does so also if the
-// program was interrupted: the answers decide what is undone.
-func (r *replicate) lookAfterFailure(ctx context.Context, s set, p place) replicas.Answers[*fop.LookupReply] {
-	return replicas.Ask(s, func(i int) (*fop.LookupReply, error) {
-		return r.group.Children[i].Lookup(context.WithoutCancel(ctx),
-			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: p.dir, Name: p.names[0]})
-	})
 }
 
 // undoDoubtful takes a new file away from replicas that have failed, and may have made it before that. Else healing

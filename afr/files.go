@@ -30,14 +30,15 @@ func (s several[R]) err() error {
 // together is one change of several names in a directory, with one message to each brick. It is for sets in which no
 // copy has missed anything. If it fails, the names are changed one by one.
 type together[R any] struct {
-	at      place
-	removes bool
+	at place
+	// replayed, if set, makes it a recorded operation, and returns the reply of a brick that has replayed it.
+	replayed func() several[R]
 	// begin, if set, is called once the directory is locked.
 	begin func(t *transaction)
 	// done, if set, is called for each request k that child i has performed, even if the change fails.
 	done func(i, k int, reply R)
 	// request returns the one about name k for child i.
-	request func(t *transaction, i, k int, session uint64) any
+	request func(t *transaction, i, k int, h fop.Req) any
 	// record is called with what was answered to request k, when a quorum has all changes.
 	record func(t *transaction, k int, reply R)
 }
@@ -56,16 +57,14 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 		return nil, replicas.ErrDown
 	}
 	t := r.changeNames(held[0])
-	t.removesNames = c.removes
 	if c.begin != nil {
 		c.begin(t)
 	}
-	all, err := run(ctx, t, q, func(ctx context.Context, to set,
-		header func(i int) fop.Req) replicas.Answers[several[R]] {
+	send := func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[several[R]] {
 		answers := replicas.Ask(to, func(i int) (several[R], error) {
 			reqs := make([]any, len(c.at.names))
 			for k := range reqs {
-				reqs[k] = c.request(t, i, k, header(i).Session)
+				reqs[k] = c.request(t, i, k, header(i))
 			}
 			out := make(several[R], len(reqs))
 			for k, a := range xlator.Batch(ctx, r.group.Children[i], reqs) {
@@ -83,7 +82,11 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 			}
 		}
 		return answers
-	})
+	}
+	if c.replayed != nil {
+		t.batch, send = len(c.at.names), recorded(t, send, c.replayed)
+	}
+	all, err := run(ctx, t, q, send)
 	if err != nil {
 		return nil, err
 	}
@@ -136,9 +139,9 @@ func (r *replicate) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 		}
 	}
 	c.done = func(i, k int, reply *fop.EntryReply) { files[k].created(i, reply) }
-	c.request = func(t *transaction, i, k int, session uint64) any {
+	c.request = func(t *transaction, i, k int, h fop.Req) any {
 		q := *qs[k]
-		q.Session, q.Mark = session, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
+		q.Session, q.Mark = h.Session, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
 		files[k].request(&q)
 		if i == r.group.Arbiter {
 			empty := *q.Copy
@@ -182,10 +185,18 @@ func (r *replicate) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (se
 	for k, q := range qs {
 		names[k] = q.Name
 	}
-	c := &together[*fop.RemoveReply]{at: place{qs[0].Parent, names}, removes: true}
-	c.request = func(_ *transaction, _, k int, session uint64) any {
+	c := &together[*fop.RemoveReply]{at: place{qs[0].Parent, names}}
+	c.replayed = func() several[*fop.RemoveReply] {
+		all := make(several[*fop.RemoveReply], len(qs))
+		for k := range all {
+			all[k].Reply = &fop.RemoveReply{}
+		}
+		return all
+	}
+	c.request = func(_ *transaction, _, k int, h fop.Req) any {
 		q := *qs[k]
-		q.Session = session
+		q.Session, q.Stamp = h.Session, new(*h.Stamp)
+		q.Stamp.Seq += uint64(k)
 		return &q
 	}
 	c.record = func(t *transaction, k int, reply *fop.RemoveReply) {

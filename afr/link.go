@@ -3,6 +3,7 @@ package afr
 import (
 	"context"
 	"errors"
+	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -20,9 +21,8 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 			return nil, err
 		}
 	}
-	// Like a symbolic link, the inode gets no marks for bricks that miss the name.
-	reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, xlator.Xlator.Link, nil)
-	if err != nil || clean {
+	reply, err := r.link(ctx, q)
+	if err != nil || clean && reply.Iatt.Known() {
 		return reply, err
 	}
 	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
@@ -40,6 +40,32 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	}
 	reply.Iatt = a.Iatt
 	return reply, nil
+}
+
+// link creates the name. A brick that misses it is blamed in the directory only.
+func (r *replicate) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	if err := checkAllowed(q.Name); err != nil {
+		return nil, err
+	}
+	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	if err != nil {
+		return nil, err
+	}
+	defer r.letGo(held)
+	if err := r.checkNameFree(ctx, &q.Req, held[0]); err != nil {
+		return nil, err
+	}
+	t := r.changeNames(held[0])
+	undo := func(ctx context.Context, _ fop.Req, i, _ int, _ *fop.EntryReply) error {
+		_, err := r.removeNew(ctx, i, held[0], fop.TypeReg)
+		return err
+	}
+	send := recorded(t, sending(r, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
+	reply, err := run(ctx, t, &q.Req, withinLimits(t, send, undo, syscall.ENAMETOOLONG, syscall.EMLINK))
+	if err == nil {
+		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
+	}
+	return reply, err
 }
 
 // healForLink has healed what a link needs: a quorum of replicas with both the inode and a good copy of the directory.

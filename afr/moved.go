@@ -71,7 +71,7 @@ func (t *transaction) findStaleMakers(ctx context.Context, makers set, errs []er
 // unguarded returns h as the header of a request that bricks refuse neither for a layout nor for a migration. A new
 // inode keeps its caller: gofs's own requests are exempt from a brick's limits.
 func (t *transaction) unguarded(h fop.Req) fop.Req {
-	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || t.removesNames || t.links {
+	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || t.onlyGood {
 		h.Caller = notProgram(h.Caller)
 	}
 	return h

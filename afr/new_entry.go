@@ -27,14 +27,13 @@ type newEntry struct {
 	gfid  fop.GFID
 	made  fop.FileType  // of the new inode
 	mknod *fop.MknodReq // nil for the other fops
-	links bool          // the fop is Link
 
 	before earlier
 	// wrong are the replicas whose copy of the directory gives a new inode other attributes than it should have.
 	wrong set
 }
 
-// makeEntry is Mkdir, Mknod, Symlink and Link: fop f with request q. made is the type of the new inode. mark, if
+// makeEntry is Mkdir, Mknod and Symlink: fop f with request q. made is the type of the new inode. mark, if
 // there is one, puts into a child's request what is to be stored on the inode.
 func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p place, g fop.GFID, made fop.FileType,
 	f func(xlator.Xlator, context.Context, *Q) (*fop.EntryReply, error), mark func(q P,
@@ -42,7 +41,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	if err := checkAllowed(p.names...); err != nil {
 		return nil, err
 	}
-	held, err := r.holdForNewName(ctx, q.Header(), p)
+	held, err := r.hold(ctx, q.Header(), p)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +51,6 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	n := newEntry{r: r, t: r.changeNames(held[0]), req: q.Header(), at: held[0], gfid: g, made: made}
 	n.mknod, _ = any(q).(*fop.MknodReq)
-	_, n.links = any(q).(*fop.LinkReq)
 	if n.mknod != nil {
 		unlock, err := r.lockEarlierInode(ctx, n.mknod)
 		if err != nil {
@@ -104,16 +102,12 @@ func (n *newEntry) withContent() bool { return n.mknod != nil && n.mknod.Copy !=
 // was made.
 func (n *newEntry) prepare(ctx context.Context) error {
 	r, t := n.r, n.t
-	if n.links {
-		t.links = true
-	} else {
-		n.wrong = r.inheritWrongly(ctx, n.at)
-	}
+	n.wrong = r.inheritWrongly(ctx, n.at)
 	if err := n.checkEarlier(); err != nil {
 		return err
 	}
 	// A mover's new inode, be it a small file, a symlink or a FIFO, must not give way to a linkto file on one brick.
-	isNode := !n.links && n.made != fop.TypeReg && n.made != fop.TypeDir
+	isNode := n.made != fop.TypeReg && n.made != fop.TypeDir
 	mayBeVetoed := (n.withContent() || isNode) && !n.req.ByProgram() && r.group.Quorum.Divides()
 	if mayBeVetoed {
 		t.vetoing = r.group.All() &^ n.before.holding
@@ -175,17 +169,11 @@ func (n *newEntry) firstMarks(i int) []fop.Xattr {
 // undo removes what is left of a fop that failed with err. It returns the error for the caller.
 func (n *newEntry) undo(ctx context.Context, err error) error {
 	t := n.t
-	if n.links && fop.IsHalfDone(err) && n.wasLinked(ctx) {
-		return syscall.EEXIST
-	}
-	if n.links && n.r.mayHaveName(ctx, t.doubtful, n.at.place) {
-		return err
-	}
 	left := n.r.undoNew(ctx, t, n.at, n.made) | t.doubtful
 	if left&t.outvoted != 0 {
 		t.leaveToHealer()
 	}
-	if n.links || n.made == fop.TypeDir { // distribution can make these again without harm
+	if n.made == fop.TypeDir { // distribution can make these again without harm
 		return err
 	}
 	// Another client has just made an inode with this GFID, and came first on some bricks (seed 2000000794).
@@ -193,23 +181,6 @@ func (n *newEntry) undo(ctx context.Context, err error) error {
 		return n.unhealed(errTooFewToLink)
 	}
 	return t.afterUndo(ctx, err, left)
-}
-
-// wasLinked reports whether the file had the name before a link that no replica is known to have made. A good copy
-// that has refused the link tells. Else distribution would take the name for the link's own work, and report success
-// (rebalanced arbiter, seed 100043050).
-func (n *newEntry) wasLinked(ctx context.Context) bool {
-	t := n.t
-	if t.done != 0 {
-		return false
-	}
-	refused := t.good & t.targets &^ t.doubtful
-	for _, a := range n.r.lookAfterFailure(ctx, refused, n.at.place).Each {
-		if a.Err == nil && a.Reply.Iatt.GFID == n.gfid {
-			return true
-		}
-	}
-	return false
 }
 
 // blameMissed blames the replicas that lack the inode after a fop that succeeded, or whose copy is not as it should be.
@@ -236,7 +207,7 @@ func (n *newEntry) blameMissed(ctx context.Context) (blamed set) {
 		blamed |= missed
 	}
 	t.markTie(ctx, n.gfid)
-	if n.req.ByProgram() && !n.links { // distribution's own requests may meet earlier inodes, with any mode
+	if n.req.ByProgram() { // distribution's own requests may meet earlier inodes, with any mode
 		n.wrong |= t.inheritedOtherwise(n.wrong)
 	}
 	r.blameInherited(ctx, t, n.gfid, n.wrong)

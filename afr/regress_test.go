@@ -266,7 +266,7 @@ func TestLookDuringRemoval(t *testing.T) {
 		}
 		slow := make(chan struct{})
 		c.links[1].SetRule(func(op fop.Fop, q any) (a faults.Action) {
-			if op == fop.OpUnlink {
+			if op == fop.OpUnlink && !q.(*fop.UnlinkReq).Stamp.Prepare {
 				a.Wait = slow
 			}
 			return a

@@ -1,7 +1,6 @@
 package afr
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -20,9 +19,8 @@ func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 		return nil, err
 	}
 	var replaced fop.GFID // the directory that is replaced, as far as known
-	var once staleNameHealing
 	for tries := 0; ; {
-		reply, found, err := r.renameOver(ctx, q, replaced, &once)
+		reply, found, err := r.renameOver(ctx, q, replaced)
 		if err != nil && r.reader.Healed(ctx, err, tries) {
 			tries++
 			continue
@@ -36,8 +34,8 @@ func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 
 // renameOver renames while holding the names in directory replaced. found is the directory that would be replaced; if
 // it is another one, nothing was done.
-func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced fop.GFID,
-	once *staleNameHealing) (reply *fop.RenameReply, found fop.GFID, err error) {
+func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq,
+	replaced fop.GFID) (reply *fop.RenameReply, found fop.GFID, err error) {
 	places := []place{{q.OldParent, []string{q.OldName}}, {q.NewParent, []string{q.NewName}}}
 	if q.OldParent == q.NewParent {
 		places = []place{{q.OldParent, slices.Compact([]string{q.OldName, q.NewName})}}
@@ -46,7 +44,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 	if !replaced.IsZero() && replaced != q.OldParent && replaced != q.NewParent {
 		places = append(places, place{dir: replaced})
 	}
-	held, err := r.holdForNewName(ctx, &q.Req, places...)
+	held, err := r.hold(ctx, &q.Req, places...)
 	if err != nil {
 		return nil, replaced, err
 	}
@@ -62,55 +60,26 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq, replaced f
 		return nil, found, err
 	}
 	t := r.changeNames(held[:parents]...)
-	t.removesNames = true
 	if len(held) > parents {
 		if err := r.checkReplaced(ctx, q, from, held[parents]); err != nil {
 			return nil, found, err
 		}
-		t.prepareRmdir(ctx, held[parents])
-	}
-	if q.Flags == 0 {
-		if !from.lease.Alike(r.group) || !to.lease.Alike(r.group) {
-			var blind set
-			if t.noops, blind, err = r.compareNames(ctx, q, from, to); err != nil {
-				return nil, found, err
-			}
-			t.excluded |= blind
-		}
-		target, err := r.findTarget(ctx, to.lease, q.NewParent, q.NewName)
-		if err = cmp.Or(err, once.ask(ctx, target)); err != nil {
+		t.removes(held[parents])
+	} else if q.Flags == 0 {
+		target, err := r.planRemoval(ctx, to.lease, fop.Link{Parent: q.NewParent, Name: q.NewName})
+		if err != nil {
 			return nil, found, err
 		}
-		t.excluded |= target.excluded &^ t.noops
-		if err := t.prepareRemoval(ctx, target); err != nil {
-			return nil, found, err
-		}
-		if t.deferred != 0 && r.lackOldName(ctx, q, t.deferred) {
-			t.deferred = 0
-		}
+		t.excluded, t.irreversible = target.excluded, target.irreversible
 	}
-	reply, err = run(ctx, t, &q.Req, sending(r, q, xlator.Xlator.Rename, nil))
+	send := recorded(t, sending(r, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
+	reply, err = run(ctx, t, &q.Req, send)
 	if err == nil {
 		r.allowEarly(from.lease, &q.Req, &reply.PostOldDir)
 		r.allowEarly(to.lease, &q.Req, &reply.PostNewDir)
 	}
 	r.afterRemoval(err)
 	return reply, found, err
-}
-
-// lackOldName reports whether all children in s say that the old name of a rename does not exist. A deferred child is
-// not asked once another has failed, and its ENOENT would be missing for a majority (arbiter, seed 23177). Without the
-// old name it replaces nothing, so it need not be deferred.
-func (r *replicate) lackOldName(ctx context.Context, q *fop.RenameReq, s set) bool {
-	for _, a := range replicas.Ask(s, func(i int) (*fop.LookupReply, error) {
-		return r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
-			Parent: q.OldParent, Name: q.OldName})
-	}).Each {
-		if fop.Errno(a.Err) != syscall.ENOENT {
-			return false
-		}
-	}
-	return true
 }
 
 // lookupLeased returns what a name leads to, zero if it does not exist. l is the lease on the name, so that any good
@@ -180,60 +149,6 @@ func (r *replicate) checkReplaced(ctx context.Context, q *fop.RenameReq, from, r
 		return notEmpty
 	}
 	return nil // every brick does the same, whatever it knows of the directory
-}
-
-// compareNames looks at both names of a rename on all children that may take part. Copies may differ after a change
-// that was cut short. noops are the children on which both names are of one file, so that the rename changes nothing
-// there. blind are those that cannot say what they have, and so must not do it. EIO: the old name leads to different
-// inodes, which must not get the same new name.
-//
-// A name that no quorum has is not renamed. That would fail, but replace the new name's file on some copies, and
-// healing could go by these (arbiter, seed 17019961).
-func (r *replicate) compareNames(ctx context.Context, q *fop.RenameReq, from, to heldPlace) (noops, blind set,
-	err error) {
-	v := r.group.View()
-	members := from.lease.Members(v) & to.lease.Members(v)
-	look := func(parent fop.GFID, name string) replicas.Answers[*fop.LookupReply] {
-		return replicas.Ask(members, func(i int) (*fop.LookupReply, error) {
-			return r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: parent,
-				Name: name})
-		})
-	}
-	sources, targets := look(q.OldParent, q.OldName), look(q.NewParent, q.NewName)
-	holders := map[fop.GFID]set{} // good copies, by what the old name leads to
-	var missing set               // good copies without it
-	for k, i := range sources.Children {
-		old, target := sources.Results[k], targets.Results[k]
-		if replicas.MayHaveChanged(old.Err) || replicas.MayHaveChanged(target.Err) {
-			blind |= changelog.Of(i)
-		}
-		if fop.IsGone(old.Err) {
-			missing |= changelog.Of(i) & from.lease.Good(changelog.Entry)
-		}
-		if old.Err != nil {
-			continue
-		}
-		g := old.Reply.Iatt.GFID
-		if from.lease.Good(changelog.Entry).Has(i) {
-			holders[g] |= changelog.Of(i)
-		}
-		if target.Err == nil && target.Reply.Iatt.GFID == g {
-			noops |= changelog.Of(i)
-		}
-	}
-	if len(holders) > 1 {
-		return 0, 0, r.group.Disagreed(q.OldParent, q.OldName, holders)
-	}
-	for _, with := range holders {
-		switch {
-		case missing == 0 || r.group.Quorum.Met(with):
-		case r.group.Quorum.Met(missing):
-			return 0, 0, syscall.ENOENT
-		default:
-			return 0, 0, &replicas.Unhealed{GFID: q.OldParent, Whole: true, Why: replicas.ErrDown}
-		}
-	}
-	return noops, blind, nil
 }
 
 // checkAncestors returns Unhealed if too many replicas would refuse to move a directory below itself, since they have

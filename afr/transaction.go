@@ -34,20 +34,13 @@ type transaction struct {
 	syncs bool
 	// dataOnly: the arbiter does not get the fop. Its lock and marks stand for it, unless it objects (askArbiter).
 	dataOnly bool
-	// removesNames: only good copies take part. A copy that has missed changes of the directory may have
-	// another inode under the name, perhaps the only good copy of that inode.
-	removesNames bool
-	// removedDir is the lease on the names of a directory that the fop removes, or nil.
-	removedDir *lease.Lease
-	// excluded are replicas that take no part: see unlinkTarget and newEntry.prepare.
+	// onlyGood: stale copies take no part, because they may have other inodes under the names. See recorded.
+	onlyGood bool
+	// irreversible: the fop may delete the only good copy of an inode, or the only counters that say which is good.
+	irreversible bool
+	batch        int // the number of requests, if the fop is a batch
+	// excluded are replicas that take no part: see removal and newEntry.prepare.
 	excluded set
-	// deferred are replicas that get the fop only once the others' successes make a quorum with one of them. They
-	// have the only good copy of what the fop removes. If they cannot be had, they keep it.
-	deferred set
-	// noops are replicas on which the fop succeeds, and changes nothing. Example: a rename, where both names lead to
-	// one file there. If the others change something, a noop has missed that, and counts as failed. If there was
-	// nothing to do, it counts as done: all targets are noops, or a quorum is, and no quorum changed anything.
-	noops set
 
 	// makes is the type of the inode that mknod makes: see outvoted and tied.
 	makes fop.FileType
@@ -55,14 +48,14 @@ type transaction struct {
 	made fop.GFID
 	// vetoing are replicas whose EEXIST makes mknod fail on all, although the others are a quorum: see outvote.
 	vetoing set
-	// links: the fop gives an existing inode another name.
-	links bool
 
 	// What the steps find out:
-	members set // replicas that take part
-	good    set // of members: those that have missed nothing of the class
-	targets set // of members: those that get the fop
-	done    set // of targets: those that did it
+	members  set  // replicas that take part
+	good     set  // of members: those that have missed nothing of the class
+	targets  set  // of members: those that get the fop
+	done     set  // of targets: those that did it
+	replayed set  // of done: those that did it during recovery, and so gave no attributes
+	aborted  bool // recovery has decided that the fop does not take effect
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
 	stand    set // replicas that have the change, or stand for it
@@ -99,28 +92,23 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		}
 	}
 
-	// Send: to all at once, but for deferred and stale copies. These get the fop only when the others have done it.
+	// Send: to all at once, but for stale copies. These get the fop only when the others have done it.
 	header := func(i int) fop.Req {
 		h := *q
 		h.Session = t.leases[0].Session(i)
 		return h
 	}
-	deferred, stale := t.sendLater()
-	answers := send(ctx, t.targets&^(deferred|stale), header)
-	errs := answers.Errs()
-	switch {
-	case deferred|stale == 0:
-	case t.r.group.Quorum.Met(answers.OK() | deferred.First()):
-		answers = answers.And(send(ctx, deferred|stale, header))
-		errs = answers.Errs()
-	case deferred != 0: // they keep what they have
-		why := whyNotAsked(errs)
-		for i := range deferred.Each {
-			errs[i] = why
-		}
-	default: // the good copies refused, or failed: a stale one is not asked
+	var stale set
+	if t.class == changelog.Entry {
+		stale = t.targets &^ t.good // they might create a name that the good copies refuse
+	}
+	answers := send(ctx, t.targets&^stale, header)
+	if stale != 0 && t.r.group.Quorum.Met(answers.OK()) {
+		answers = answers.And(send(ctx, stale, header))
+	} else {
 		t.targets &^= stale
 	}
+	errs := answers.Errs()
 	insist(ctx, t, send, header, answers, errs)
 	if t.needsArbiter(answers.OK(), errs) {
 		t.askArbiter(ctx, header(t.r.group.Arbiter), errs)
@@ -194,14 +182,6 @@ func linksDiffer[R any](answers replicas.Answers[R]) bool {
 	return false
 }
 
-// whyNotAsked returns the error that stands for deferred replicas which did not get the fop, from the others' errors.
-// They have the name, and would make a majority for ENOENT with one replica that lacks it. So any other error comes
-// first (rebalanced replica 3, seed 3584).
-func whyNotAsked(errs []error) error {
-	return cmp.Or[error](replicas.Worst(slices.DeleteFunc(slices.Clone(errs), fop.IsGone)), replicas.Worst(errs),
-		replicas.ErrDown)
-}
-
 // failedWith returns the children whose error has that errno.
 func failedWith(errs []error, errno syscall.Errno) (s set) {
 	for i, err := range errs {
@@ -250,7 +230,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 	}
 	t.good &= t.members
 	connected := t.members
-	if t.removesNames {
+	if t.onlyGood {
 		t.members = t.good
 	}
 	if err := g.Enough(t.good, connected); err != nil {
@@ -297,7 +277,7 @@ func (t *transaction) refused(err error) error {
 	live := v.Up &^ t.excluded
 	for _, l := range t.leases {
 		good := l.Good(t.class) & l.Members(v) & live
-		if t.removesNames && g.Usable(live) && good != 0 && good != live {
+		if t.onlyGood && g.Usable(live) && good != 0 && good != live {
 			return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: replicas.ErrDown}
 		}
 		if err == syscall.EIO && good == 0 {
@@ -326,18 +306,6 @@ func (t *transaction) namesIn(k int) []string {
 		return nil
 	}
 	return t.names[k]
-}
-
-// sendLater returns the replicas that get the fop only after the others: deferred ones when names are removed, stale
-// ones when names are made. Of these two, one is empty.
-func (t *transaction) sendLater() (deferred, stale set) {
-	switch {
-	case t.class == changelog.Entry && !t.removesNames:
-		return 0, t.targets &^ t.good // a copy that has missed names may do what the good ones refuse
-	case t.targets != t.deferred:
-		return t.targets & t.deferred, 0
-	}
-	return 0, 0
 }
 
 // silentArbiter returns the arbiter, if it stands for a change of data and has not objected. Else the set is empty.
@@ -398,25 +366,13 @@ func (t *transaction) checkNotRemoved(ctx context.Context, did set, errs []error
 // judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good
 // copies did.
 func (t *transaction) judge(errs []error) error {
-	g, noops := t.r.group, t.noops
-	if t.targets&^noops == 0 {
-		noops = 0
-	}
-	var idle set
+	g := t.r.group
 	for i := range t.targets.Each {
-		switch {
-		case errs[i] != nil:
-			if replicas.MayHaveChanged(errs[i]) {
-				t.doubtful |= changelog.Of(i)
-			}
-		case noops.Has(i):
-			idle |= changelog.Of(i)
-		default:
+		if errs[i] == nil {
 			t.done |= changelog.Of(i)
+		} else if replicas.MayHaveChanged(errs[i]) {
+			t.doubtful |= changelog.Of(i)
 		}
-	}
-	if g.Quorum.Met(idle&t.good) && !g.Quorum.Met(t.done&t.good) {
-		t.done = idle // there was nothing to do, and a copy that did something was wrong
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
 	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.missedMigration(errs) {
@@ -454,7 +410,7 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 			made |= changelog.Of(i)
 		}
 	}
-	if made == 0 {
+	if made == 0 || t.aborted {
 		return why
 	}
 	if !t.blameMade(ctx, made) {
@@ -518,7 +474,7 @@ func (t *transaction) failed() set { return t.targets &^ t.done }
 // answering returns the child whose reply the program gets. current: its attributes are right. Else it has missed
 // something else of what was changed.
 func (t *transaction) answering() (child int, current bool) {
-	best := t.done & t.good
+	best := t.done & t.good &^ t.replayed
 	for _, l := range t.leases {
 		best &= l.GoodForAll()
 		if t.class != changelog.Entry {
@@ -526,7 +482,7 @@ func (t *transaction) answering() (child int, current bool) {
 		}
 	}
 	if current = best != 0; !current {
-		best = t.done & t.good
+		best = cmp.Or(t.done&t.good&^t.replayed, t.done&t.good)
 	}
 	return t.r.group.Prefer(t.leases[0].GFID(), best), current
 }
@@ -542,9 +498,6 @@ func (t *transaction) exclude(missed set) {
 func (t *transaction) leaveToHealer() {
 	for _, l := range t.leases {
 		t.r.leases.LeaveToHealer(l)
-	}
-	if t.removedDir != nil { // see mayHaveRemoved
-		t.r.leases.LeaveToHealer(t.removedDir)
 	}
 }
 

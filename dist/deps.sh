@@ -1,5 +1,5 @@
 #!/bin/sh
-# deps.sh demo|test|test-all|bench installs the programs which that target of the Makefile uses, and no others.
+# deps.sh demo|test|test-all|bench|model installs the programs which that target of the Makefile uses, and no others.
 # It does nothing if they are all present. Where it cannot install them (no apt-get, or not root) it names them,
 # prints the command that would, and fails. No service of a package that it installs is started or left enabled.
 set -eu
@@ -30,7 +30,7 @@ dbench           dbench                   dbench                         test
 debootstrap      debootstrap              debootstrap                    test-all
 exportfs         nfs-kernel-server        nfs-utils                      test-all
 ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all
-gcc              gcc                      gcc                            test-all
+gcc              gcc                      gcc                            test-all,model
 keepalived       keepalived               keepalived                     test-all
 linux.uml        user-mode-linux          -                              test-all
 lvm              lvm2                     lvm2                           test-all
@@ -39,9 +39,10 @@ promtool         prometheus               golang-github-prometheus       test-al
 qemu-arm-static  qemu-user-static         qemu-user-static               test-all
 rpm              rpm                      rpm                            test-all
 smbd             samba                    samba                          test-all
+spin             spin                     -                              test-all,model
 systemd-analyze  systemd                  systemd                        test-all
 thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-all
-/usr/include/stdio.h                       libc6-dev        glibc-devel  test-all
+/usr/include/stdio.h                       libc6-dev        glibc-devel  test-all,model
 /usr/lib/*/ganesha/libfsalvfs.so           nfs-ganesha-vfs  -            test-all
 /usr/lib/postgresql/*/bin/initdb           postgresql       -            test-all
 /usr/libexec/ctdb/ctdb_mutex_fcntl_helper  ctdb             ctdb         test-all
@@ -58,8 +59,8 @@ present() {
 
 target=${1:-}
 case $target in
-demo | test | test-all | bench) ;;
-*) say "usage: deps.sh demo|test|test-all|bench" && exit 2 ;;
+demo | test | test-all | bench | model) ;;
+*) say "usage: deps.sh demo|test|test-all|bench|model" && exit 2 ;;
 esac
 
 programs="" debian="" fedora="" debian_only=""

@@ -16,7 +16,8 @@ package changelog
 import (
 	"encoding/binary"
 	"fmt"
-	"math/bits"
+
+	"github.com/gofs/gofs/cluster/members"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -107,58 +108,22 @@ func One(cs ...Class) Counters {
 // MaxReplicas is the largest replica set.
 const MaxReplicas = 16
 
-// Set is a set of children of a replica set, as bits.
-type Set uint16
+type (
+	Set    = members.Set
+	Quorum = members.Quorum
+)
 
-// All returns the first n children.
-func All(n int) Set { return Set(1)<<n - 1 }
+const (
+	QuorumNone  = members.QuorumNone
+	QuorumAuto  = members.QuorumAuto
+	QuorumFixed = members.QuorumFixed
+)
 
-// Of returns the set of one child.
-func Of(i int) Set { return 1 << i }
+type QuorumType = members.QuorumType
 
-// Has reports whether child i is in s.
-func (s Set) Has(i int) bool { return s>>i&1 != 0 }
-
-// Len counts the children in s.
-func (s Set) Len() int { return bits.OnesCount16(uint16(s)) }
-
-// Lowest returns the first child in the set; -1: it is empty.
-func (s Set) Lowest() int {
-	for i := range s.Each {
-		return i
-	}
-	return -1
-}
-
-// First returns the set of the first child in s; of an empty set, the empty set.
-func (s Set) First() Set { return s & -s }
-
-// Each returns the children in s, lowest first.
-func (s Set) Each(yield func(int) bool) {
-	for ; s != 0; s &= s - 1 {
-		if !yield(bits.TrailingZeros16(uint16(s))) {
-			return
-		}
-	}
-}
-
-// LargestSide returns the most children of s that agree with each other; of equal sides that with the lowest child.
-func (s Set) LargestSide(agree func(i, k int) bool) (most Set) {
-	for i := range s.Each {
-		var same Set
-		for k := range s.Each {
-			if agree(i, k) {
-				same |= Of(k)
-			}
-		}
-		if same.Len() > most.Len() {
-			most = same
-		}
-	}
-	return most
-}
-
-func (s Set) String() string { return fmt.Sprintf("%b", uint16(s)) }
+func All(n int) Set                                        { return members.All(n) }
+func Of(i int) Set                                         { return members.Of(i) }
+func ParseQuorum(typ, count string, n int) (Quorum, error) { return members.ParseQuorum(typ, count, n) }
 
 // A Matrix holds what each child of a replica set says about one inode.
 type Matrix struct {

@@ -1,7 +1,5 @@
 package changelog
 
-import "cmp"
-
 // A Direction says, for one class of one inode, which copies are right.
 type Direction struct {
 	// Sources have all changes that were ever acknowledged.
@@ -28,8 +26,7 @@ const (
 //  1. The copies that no child blames are sources.
 //  2. If there is none, those are that fewer than a quorum may blame (fewBlame). A change is acknowledged only when a
 //     quorum blames all copies that missed it. So such a copy has missed nothing that was acknowledged: its blame comes
-//     from changes that failed. A replaced brick has lost its blame, so copies that have only a Precaution against them
-//     come first.
+//     from changes that failed.
 //  3. There are no sources if too many children do not say which copies they blame, since they are away or their marks
 //     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
 //  4. If different bricks decided the two names of a cut rename, both could go. So for names, the copies of
@@ -44,9 +41,6 @@ func (m *Matrix) Direct(k Class) Direction {
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
-		if k == Entry {
-			src = cmp.Or(src&m.onlyByPrecaution(m.Replied), src)
-		}
 	case k == Entry:
 		src |= m.blamedInDoubt(k)
 	}
@@ -108,51 +102,6 @@ func (m *Matrix) HasDiverged(k Class) bool {
 	return false
 }
 
-// SharedByQuorum is added to a counter to say that a quorum blames the child. A client does so before it removes a file
-// whose copies are not all good. The removal may come to one copy only, and take that copy's blame along.
-const SharedByQuorum = 1 << 24
-
-// Precaution returns the blame by which a healer takes a child's vote in a dirty directory. That child has missed no
-// acknowledged change. As always for a directory, Data says that any name may differ; its size tells this blame from
-// all other.
-func Precaution() Counters { return Counters{Data: precautionWeight, Entry: 1} }
-
-const precautionWeight = 1 << 8
-
-// VotersButForPrecaution returns the sources of a directory's names, as if no child had been blamed with Precaution.
-// Without such a child, a name could look undisputed, and a removed file come back in spite of its tombstones.
-func (m *Matrix) VotersButForPrecaution() Set {
-	voters := m.Direct(Entry).Sources
-	return voters | m.onlyByPrecaution(voters)
-}
-
-// BlamedAsPrecaution returns the children whose blame in a directory has a Precaution in it.
-func (m *Matrix) BlamedAsPrecaution() (s Set) {
-	for i := range m.Replied.Each {
-		for j := range m.N {
-			if c := m.Pending[i][j]; c[Data] >= precautionWeight {
-				s |= Of(j)
-			}
-		}
-	}
-	return s
-}
-
-// onlyByPrecaution returns the children with readable marks that those in by blame for names, but only with Precaution.
-func (m *Matrix) onlyByPrecaution(by Set) Set {
-	var precaution, other Set
-	for j := range (m.Replied &^ m.Unread).Each {
-		for i := range (m.blamers(j, Entry) & by).Each {
-			if c := m.Pending[i][j]; c[Data] == precautionWeight*c[Entry] {
-				precaution |= Of(j)
-			} else {
-				other |= Of(j)
-			}
-		}
-	}
-	return precaution &^ other
-}
-
 // BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with
 // this blame. Else it and child j would be a quorum that takes j's stale copy for a good one.
 func (m *Matrix) BlameBySources(j int) (c Counters) {
@@ -167,8 +116,8 @@ func (m *Matrix) BlameBySources(j int) (c Counters) {
 // LostBlame returns the children that a copy which is lost may have blamed, where that decides which is right. A new
 // copy has to blame them, or Direct would take the blame that is left for that of changes which failed.
 //
-// Example: A blames B, which was healed while A was away. Then B and C blame A, and C is lost. If B's blame is
-// SharedByQuorum, C has blamed A. Else it may have blamed either, and a person has to choose.
+// Example: A blames B, which was healed while A was away. Then B and C blame A, and C is lost. C may
+// have blamed either, and a person has to choose.
 func (m *Matrix) LostBlame(k Class) Set {
 	if m.Direct(k).Sources != 0 {
 		return 0
@@ -177,29 +126,7 @@ func (m *Matrix) LostBlame(k Class) Set {
 	if rivals.Len() < 2 {
 		return 0
 	}
-	var shared Set
-	for i := range m.Replied.Each {
-		for j := range rivals.Each {
-			if m.Pending[i][j][k] >= SharedByQuorum {
-				shared |= Of(j)
-			}
-		}
-	}
-	return cmp.Or(shared, rivals)
-}
-
-// ToShare returns what to add to child i's blame of child j, so that it is SharedByQuorum where a quorum blames j.
-//
-// Exception: j is away, and no child blames i. Then i's blame is enough. Child j may have outdated blame of i, and only
-// the copy that goes could refute that (tests/sim: TestDenseFaults, seed 3105356).
-func (m *Matrix) ToShare(i, j int) (add Counters) {
-	for k, n := range m.Pending[i][j] {
-		vouched := !m.Replied.Has(j) && m.Quorum.Met(m.Replied&^m.Unread) && m.blamers(i, Class(k)) == 0
-		if n != 0 && n < SharedByQuorum && (vouched || m.Quorum.Met(m.blamers(j, Class(k)))) {
-			add[k] = SharedByQuorum
-		}
-	}
-	return add
+	return rivals
 }
 
 // blamedInDoubt returns the children of fewBlame that only doubtful children blame: those that a quorum blames in turn.
@@ -214,17 +141,6 @@ func (m *Matrix) blamedInDoubt(k Class) (s Set) {
 	}
 	for j := range m.fewBlame(k, m.Replied).Each {
 		if m.blamers(j, k)&^doubtful == 0 {
-			s |= Of(j)
-		}
-	}
-	return s
-}
-
-// BlamedByQuorum returns the children that a quorum blames for class k, whether they replied or not. Every other quorum
-// hears of that.
-func (m *Matrix) BlamedByQuorum(k Class) (s Set) {
-	for j := range m.N {
-		if m.Quorum.Met(m.blamers(j, k)) {
 			s |= Of(j)
 		}
 	}

@@ -21,10 +21,9 @@ type NameVote struct {
 	// Lives tells which children have an inode under some other name that is right.
 	Lives func(fop.GFID) Set
 	// ContentLost: a copy of the file that stored data is gone, and no copy that is left has the whole content. Of
-	// other inodes: the one copy that is left blames itself. Of any inode: a quorum has tombstones of it.
+	// other inodes: the one copy that is left blames itself.
 	ContentLost func(Seen) bool
 	// Unfinished: all copies of the file say that a change is under way, so that its creation may never have ended.
-	// Or a quorum has tombstones of it, and a copy without the name has lost its vote by a Precaution only.
 	Unfinished func(Seen) bool
 	// Only for Merge. Changed are the voters that have recorded a change of this name that others missed. Complete are
 	// the voters that have recorded all such changes in the directory.
@@ -77,7 +76,7 @@ func (v *NameVote) Decide() Decision {
 	majority := 2*winners.Len() > v.N
 	for _, o := range others {
 		replaced := !first.GFID.IsZero() && o.Type != fop.TypeDir
-		if (replaced || !majority && v.Lives(o.GFID)&winners == 0) && !v.ContentLost(o) {
+		if (replaced || !majority && (o.Type != fop.TypeDir || v.Lives(o.GFID)&winners == 0)) && !v.ContentLost(o) {
 			return v.keep(o)
 		}
 	}

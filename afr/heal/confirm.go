@@ -63,6 +63,12 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
+	// The forgetful children have lost their journals, so recover what the others have while they are all here.
+	for k := range (present &^ forgetful).Each {
+		if err := h.Recover(ctx, k); fop.IsDown(err) && h.Quorum.Met(present&^forgetful) {
+			return true, err
+		}
+	}
 	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful, began: time.Now()}
 	blackout := !h.Quorum.Met(t.witnesses)
 	if t.asked = t.witnesses; blackout {

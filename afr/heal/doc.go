@@ -50,8 +50,6 @@
 //   - a power failure right after healing: TestPowerLostWhileHealed, TestPowerLostBetweenNames, mustBeDurable in
 //     marks.go
 //   - a copy made from a stale one: TestMakeFromAStaleCopy, knowAll in name_make.go
-//   - a stale copy outlives those that blame it: tests/sim, TestStaleCopyOutlivesTheOthers; tombstones.go
-//   - different bricks decide the two names of a rename: tests/sim, TestCutRenameKeepsOneName; partners.go
 //   - the arbiter is the only witness: TestMakeFromTheArbiter, and last in name.go
 //   - clients rename what is looked for: TestRenamedWhileLookedFor
 //   - the only brick that is right goes away: TestNobodyLeftToJudge

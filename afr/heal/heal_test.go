@@ -24,6 +24,7 @@ import (
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/index"
+	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/regions"
@@ -110,7 +111,7 @@ func (r *rig) start(i int) {
 	if r.arbiter && i == len(r.dirs)-1 {
 		least = 0
 	}
-	r.bricks[i] = regions.Over(must(locks.New(xlator.Env{}, nil, []xlator.Xlator{x})), least)
+	r.bricks[i] = regions.Over(journal.Over(must(locks.New(xlator.Env{}, nil, []xlator.Xlator{x})), nil, nil), least)
 }
 
 // connect makes connections to all bricks.

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,6 +37,7 @@ type Config struct {
 // goroutine.
 type Healer struct {
 	Config
+	*names.Recovery
 	children []xlator.Xlator
 	want     []string // the keys and the dirty key
 	owners   atomic.Uint64
@@ -53,7 +55,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if cfg.Short == 0 {
 		cfg.Short = window
 	}
-	h := &Healer{Config: cfg, children: children}
+	h := &Healer{Config: cfg, children: children, Recovery: names.NewRecovery(children, cfg.Quorum, cfg.Log)}
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
@@ -123,8 +125,6 @@ type Outcome struct {
 	Made []fop.GFID
 	// First are names that are to be healed before: what waits belongs there, or below. Not all, if they are many.
 	First []fop.Link
-	// Weakened are other directories in which healing has left fewer good copies than a quorum (partners.go).
-	Weakened []fop.GFID
 	// Why says what is missing, if Kind is greater than Healed.
 	Why string
 	// Finding describes, for the operator, a difference that Compare found and that no mark explained.
@@ -142,7 +142,6 @@ func (o *Outcome) add(p Outcome) {
 	o.NamesRemoved += p.NamesRemoved
 	o.Made = append(o.Made, p.Made...)
 	o.First = append(o.First, p.First...)
-	o.Weakened = append(o.Weakened, p.Weakened...)
 }
 
 // mostFirst bounds Outcome.First.

@@ -44,8 +44,29 @@ func cut(op fop.Fop, e syscall.Errno, done bool) faults.Rule {
 	}
 }
 
-// TestRemovedFileStaysRemoved: bricks 0 and 1 have removed a file, but the program got no answer. The program tries
-// again, and hears that there is no such file. Brick 2 must not bring it back.
+// interruptUnlink has the client lose its connections when an unlink has been applied on one brick only.
+func (r *rig) interruptUnlink(on int, dir fop.GFID, name string) {
+	for i, l := range r.links {
+		l.SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+			u, unlinks := q.(*fop.UnlinkReq)
+			j, journal := q.(*fop.JournalReq)
+			if unlinks && !u.Stamp.Prepare && i != on || journal && j.Step == fop.JournalSeal {
+				a.Err = syscall.ENOTCONN
+			}
+			return a
+		})
+	}
+	if _, err := r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name}); !fop.IsDown(err) {
+		r.t.Fatalf("the interrupted unlink: %v", err)
+	}
+	for _, l := range r.links {
+		l.SetDown(true)
+	}
+	r.remount()
+}
+
+// TestRemovedFileStaysRemoved: bricks 0 and 1 have removed a file, but their answers are lost. The client finds that
+// out from their journals. Brick 2 must not bring it back.
 func TestRemovedFileStaysRemoved(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	create(t, r.client, fop.RootGFID, "f", "content")
@@ -57,8 +78,8 @@ func TestRemovedFileStaysRemoved(t *testing.T) {
 		_, err := r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
 		return err
 	}
-	if err := unlink(); err == nil {
-		t.Error("an unlink succeeded that nobody answered")
+	if err := unlink(); err != nil {
+		t.Errorf("recovery should have completed the unlink: %v", err)
 	}
 	for _, l := range r.links {
 		l.SetRule(nil)
@@ -254,7 +275,7 @@ func TestDispute(t *testing.T) {
 	}
 }
 
-// A creation that failed has left a name on the arbiter only. A rename of that name takes no file from the arbiter.
+// A creation that failed has left a name on the arbiter only. A rename of that name is aborted and undone.
 func TestLeftoverReplacesNothing(t *testing.T) {
 	r := newRig(t, 3, true, nil)
 	f := create(t, r.client, fop.RootGFID, "f", "text")
@@ -265,6 +286,8 @@ func TestLeftoverReplacesNothing(t *testing.T) {
 			t.Fatal("a name that one brick of three has was renamed")
 		}
 	})
+	r.healAll()
+	r.wantContent(f, "text")
 	a, err := r.bricks[2].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
 	if err != nil || a.Iatt.GFID != f {
 		t.Errorf("the arbiter has %+v, %v", a, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -46,7 +47,9 @@ func (l *lock) req(i int) fop.Req { return fop.Req{Caller: caller(), Session: l.
 // take takes the lock on as many children as can be reached. EAGAIN: cmd is LockTry, and another client has it.
 // ENOTCONN: too few granted it. After an error it is held nowhere.
 func (l *lock) take(ctx context.Context, cmd fop.LockCmd) error {
-	ask := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) { return l.one(ctx, i, cmd) }
+	ask := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+		return names.Retry(ctx, l.h.Recovery, i, func() (*fop.LockReply, error) { return l.one(ctx, i, cmd) })
+	}
 	answers, err := xlator.LockOn(len(l.h.children), l.h.all().Each, cmd, ask,
 		func(some []xlator.Result[*fop.LockReply]) {
 			l.granted(some)
@@ -73,7 +76,7 @@ func (l *lock) granted(answers []xlator.Result[*fop.LockReply]) {
 }
 
 func (l *lock) one(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
-	req := fop.Req{Caller: caller(), Session: l.session[i]}
+	req := fop.Req{Caller: caller(), Session: l.session[i], Recovers: true}
 	if l.entry {
 		return l.h.children[i].Entrylk(ctx, &fop.EntrylkReq{Req: req, GFID: l.gfid, Domain: l.domain, Owner: l.owner,
 			Cmd: cmd})

@@ -60,8 +60,6 @@ func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changelog.
 				case decided && equal.Has(i) && !c.missing.Has(j) &&
 					(underWay || blames == 0 && c.unfinished(only(j), k)):
 					d[k] = 1
-				case decided && equal.Has(i) && underWay && k == changelog.Data && h.mayBeHalfRemoved(c):
-					d[k] = 1
 				case equal.Has(i) && c.blamedBy(j, sources, k) && (blames == 0 || !sources.Has(i)):
 					d[k] = 1
 				}
@@ -70,12 +68,6 @@ func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changelog.
 		}
 	}
 	return r
-}
-
-// mayBeHalfRemoved reports whether a dirty inode is a directory that some child lacks. That child is blamed, too. Else
-// no sign of a cut removal would be left (copies.wasDirty; TestDenseFaults, seed 3205652).
-func (h *Healer) mayBeHalfRemoved(c *copies) bool {
-	return c.typ() == fop.TypeDir && c.missing != 0 && !h.Quorum.Divides()
 }
 
 // empty reports whether no marks are to be changed.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
@@ -22,9 +21,6 @@ type nameHealing struct {
 	// decision is what the name is to refer to; removes: to nothing.
 	decision changelog.Decision
 	removes  bool
-	// unanswered: a child with the directory has failed a question of copiesOf or linksOn. Their results lack it.
-	unanswered atomic.Bool
-	tombstones map[fop.GFID]tombstones // see tombstonesOf; only the vote uses it
 
 	mu     sync.Mutex
 	looked map[fop.GFID]*copies // guarded by mu; see copiesOf
@@ -33,11 +29,10 @@ type nameHealing struct {
 
 // healName makes one name refer to the same inode on all copies.
 func (d *dirHealing) healName(ctx context.Context, name string) {
-	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{},
-		tombstones: map[fop.GFID]tombstones{}}
+	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{}}
 
-	// 1. What do the copies have under it? A stale file among them must not look good.
-	if !n.look(ctx) || !n.blameOutlivedUnderName(ctx) {
+	// 1. What do the copies have under it?
+	if !n.look(ctx) {
 		return
 	}
 
@@ -258,12 +253,6 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 // are exchanged, and then the wrong one goes. Clients may read this copy meanwhile, and would find no such name. And if
 // the disk became full halfway, the missing name would count as a removal. missing: child i has to get the inode first.
 func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
-	if n.dir.partnersWait != nil {
-		return nil
-	}
-	if wrong := n.seen[i]; wrong.Type != fop.TypeDir && n.removalOn(i).needsOtherNameFirst(ctx, wrong.GFID) {
-		return nil
-	}
 	beside := parkPrefix + n.seen[i].GFID.String() // where what is wrong waits, if it has to
 	if !n.record(ctx, i, n.reference(i), beside) {
 		return nil
@@ -326,9 +315,6 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 			if at == (fop.Link{Parent: n.dir.gfid, Name: name}) {
 				return true, nil // when healing was cut short
 			}
-			if !n.blameForGap(ctx, i, at) {
-				return false, nil
-			}
 			done, err := n.rename(ctx, i, at, fop.Link{Parent: n.dir.gfid, Name: name}, g)
 			if done || err != nil {
 				return done, err
@@ -354,43 +340,6 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 		n.noteTimes(ctx, i, g)
 	}
 	return err == nil, err
-}
-
-// blameForGap blames child i for a name that a directory is about to leave, if another inode belongs there. Else
-// clients would believe that child that there is no such name. Example: a rename over an empty directory came to child
-// i only, and is taken back (distributed replica 3, seed 17006089). false: the directory has to stay.
-func (n *nameHealing) blameForGap(ctx context.Context, i int, at fop.Link) bool {
-	m := &n.copiesOf(ctx, at.Parent).m
-	sources := m.Direct(changelog.Entry).Sources
-	believed := m.PossibleSources(changelog.Entry).Has(i) // also if a stale copy blames it (arbiter, seed 1000000707)
-	if !believed || Parked(at.Name) {
-		return true
-	}
-	other, known := n.hasOther(ctx, sources&^only(i), at, n.decision.GFID)
-	if !other {
-		if !known { // a failing disk may have one (distributed replica 3, seed 33814)
-			n.dir.postpone("a brick cannot report what belongs at the old location of a moved directory")
-		}
-		return known
-	}
-	free, ok := n.blameForNames(ctx, i, []fop.Link{at})
-	free()
-	return ok
-}
-
-// hasOther reports whether a child in s has another inode than g under a name. known: no child's answer is missing
-// for that.
-func (n *nameHealing) hasOther(ctx context.Context, s set, l fop.Link, g fop.GFID) (other, known bool) {
-	known = true
-	for i := range s.Each {
-		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
-			Name: l.Name})
-		if err == nil && a.Iatt.GFID != g {
-			return true, true
-		}
-		known = known && (err == nil || fop.IsGone(err))
-	}
-	return false, known
 }
 
 // blameNameless has the good copies blame that on child i, which has no name, and gets one. It was there only since a
@@ -421,7 +370,6 @@ func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
 // rename moves g on child i, if it is there and the target is free. The lock of another directory is only tried for.
 // done: it was moved.
 func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fop.GFID) (done bool, err error) {
-	var old *lock // of from.Parent, if that is another directory
 	for k, p := range [...]fop.GFID{from.Parent, to.Parent} {
 		if p == n.dir.gfid || k == 1 && p == from.Parent {
 			continue
@@ -432,13 +380,10 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 			return false, nil
 		}
 		defer other.release(ctx)
-		if k == 0 {
-			old = other
-		}
 	}
 	x := n.h.children[i]
 	r, err := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: from.Parent, Name: from.Name})
-	if err != nil || r.Iatt.GFID != g || old != nil && !n.blameAwayThere(ctx, old, i) {
+	if err != nil || r.Iatt.GFID != g {
 		return false, nil
 	}
 	_, err = x.Rename(ctx, &fop.RenameReq{Req: n.dir.held.req(i), OldParent: from.Parent, OldName: from.Name,
@@ -462,53 +407,6 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 		return false, nil // the place is not there, or taken
 	}
 	return false, err
-}
-
-// blameAwayThere is blameAwayIn for the directory that a directory is moved from. false: it has to stay. Copies of that
-// directory may be stale, and then the blame would leave too few that are right (arbiter, seed 243).
-//
-// A program must not wait until the absent brick is back (TestMissedMoveOfDirectory). So for it the directory is moved:
-//
-//   - if the old parent is gone, and cannot come back (staysRemoved);
-//   - if only child i is stale there. The blame is left out where nothing was cut short (TestOldParentInThirdTurn).
-func (n *nameHealing) blameAwayThere(ctx context.Context, old *lock, i int) bool {
-	if n.dir.away() == 0 || !n.dir.direction.Differ {
-		return true
-	}
-	n.lookAgain(old.gfid)
-	c := n.copiesOf(ctx, old.gfid)
-	// A child that is away here may answer there. It is about to be blamed (rebalanced replica 3, seed 655).
-	right := c.m.Replied &^ c.m.Blamed(changelog.Entry) &^ n.dir.away()
-	// A child whose marks are not known may blame those that look right (replica 3, seed 100022475).
-	stale := c.m.Replied &^ c.m.Unread &^ right
-	onlyChildStale := n.h.Urgent && stale.Has(i) && right != 0 && n.h.Quorum.Met(right|only(i))
-	switch {
-	case n.h.Urgent && c.missing|only(i) == n.dir.copies.m.Replied && n.staysRemoved(ctx, i, old.gfid):
-		return true
-	case onlyChildStale && !c.unfinished(right, changelog.Entry):
-		return true
-	case onlyChildStale || n.h.Quorum.Met(right):
-		return n.dir.blameAwayIn(ctx, old) == nil
-	}
-	n.dir.postpone("a directory must be moved, but its current parent has too few good copies")
-	return false
-}
-
-// staysRemoved reports whether the absent children cannot bring back a directory that only child i has. They could
-// after an rmdir that came to one brick. That leaves the directory a right name, or its parent dirty
-// (TestCutRenameAndCutRmdir). If that parent is the one being healed, they are blamed there.
-func (n *nameHealing) staysRemoved(ctx context.Context, i int, dir fop.GFID) bool {
-	if n.isNeeded(ctx, dir, 0, 0) {
-		return false
-	}
-	for _, l := range n.linksOn(ctx, i, dir) {
-		parent := n.copiesOf(ctx, l.Parent)
-		if parent.unfinished(parent.m.Replied&^only(i), changelog.Entry) &&
-			(l.Parent != n.dir.gfid || n.dir.blameAway(ctx) != nil) {
-			return false
-		}
-	}
-	return true
 }
 
 // noteMisplacedAbove has the directories from dir upwards healed first that child i has in other places than a copy

@@ -297,8 +297,8 @@ func TestFailedLinkKeepsAGoodCopy(t *testing.T) {
 	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })
 	r.without(0, func() {
 		r.links[1].SetRule(cut(fop.OpLink, syscall.EIO, true))
-		if _, err := r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: dir, Name: "g"}); err == nil {
-			t.Fatal("one brick of three has acknowledged a link")
+		if _, err := r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: dir, Name: "g"}); err != nil {
+			t.Fatalf("recovery should have found that both bricks have the link: %v", err)
 		}
 	})
 	r.without(1, func() { r.client.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}) })
@@ -323,11 +323,8 @@ func TestUndecidedNameOnAStaleCopy(t *testing.T) {
 				write(t, r.client, f, 0, []byte("new"))
 				create(t, r.client, fop.RootGFID, "other", "")
 			})
-			for _, i := range []int{0, 2} {
-				r.mark(i, d, changelog.DirtyKey, changelog.One(changelog.Entry))
-			}
 			r.mark(2, f, "trusted.afr.v-client-1", changelog.One(changelog.Data, changelog.Metadata)) // outdated
-			unlink(t, r.bricks[0], d, "second")
+			r.interruptUnlink(0, d, "second")
 			remove(r)
 			r.remount()
 			r.healWithout(0)

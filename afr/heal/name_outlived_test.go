@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// An outliving is one way to the state that name_outlived.go describes, and out of it.
+// An outliving is one way for a stale copy to outlive the good ones, and to be healed.
 type outliving struct {
 	arbiter       bool // the unlink that is cut short comes to an arbiter
 	outdated      bool // the stale copy blames the brick that has missed the second name
@@ -36,9 +36,7 @@ func (o outliving) test(t *testing.T) {
 	r.without(b, func() {
 		ok[*fop.EntryReply](t)(r.client.Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: two, Name: "second"}))
 	})
-	r.mark(a, two, changelog.DirtyKey, changelog.One(changelog.Entry))
-	r.mark(c, two, changelog.DirtyKey, changelog.One(changelog.Entry))
-	unlink(t, r.bricks[a], two, "second")
+	r.interruptUnlink(a, two, "second")
 	r.without(c, func() {
 		write(t, r.client, f, 0, []byte("new"))
 		unlink(t, r.client, one, "first")

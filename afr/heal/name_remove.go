@@ -3,7 +3,6 @@ package heal
 import (
 	"context"
 	"errors"
-	"slices"
 	"syscall"
 	"time"
 
@@ -32,31 +31,14 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	err error) {
 	c := r.n.copiesOf(ctx, s.GFID)
 	switch {
-	case r.n.dir.partnersWait != nil:
-		return false, nil
 	case r.n.dir.copies.m.Replied&^(c.m.Replied|c.missing) != 0:
 		r.n.dir.postpone("the lookup of an inode failed on a brick")
 		return false, nil
 	case r.n.isNeeded(ctx, s.GFID, only(r.on), 0):
 		return r.moveAway(ctx, dir, name, s, must)
-	case r.n.mayBeStranded(ctx, s.GFID, r.on):
-		r.n.dir.postpone("an interrupted rename may have left an inode without a valid entry")
-		return false, nil
-	case r.blamesUnheard(c) && c.iatt[r.on].Nlink == 1:
-		r.n.dir.postpone(livesOnElsewhere)
-		return false, nil
-	case !r.n.dir.voters.Has(r.on) && !r.n.blameOutlived(ctx, r.on, s): // below a directory that has gone
-		return false, nil
-	}
-	if r.n.dir.blameAway(ctx) != nil {
-		r.n.dir.postpone("pending counters could not be stored")
-		return false, nil
 	}
 	if s.Type != fop.TypeDir {
 		return r.unlink(ctx, fop.Link{Parent: dir, Name: name}, s.GFID, c)
-	}
-	if !r.n.dir.leavePartners(ctx, s.GFID, c) {
-		return false, nil
 	}
 	if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
 		return false, err
@@ -71,15 +53,11 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies) (gone bool, err error) {
 	x := r.h.children[r.on]
 	q := fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
-	if (r.h.Quorum.Met(only(r.on)) || r.blamesUnheard(c)) && c.iatt[r.on].Nlink > 1 {
+	if r.h.Quorum.Met(only(r.on)) && c.iatt[r.on].Nlink > 1 {
 		oneOfMany := q
 		oneOfMany.NotLast = true
 		if _, err := x.Unlink(ctx, &oneOfMany); fop.Errno(err) != syscall.EBUSY {
 			return r.removed(err)
-		}
-		if r.blamesUnheard(c) {
-			r.n.dir.postpone(livesOnElsewhere)
-			return false, nil
 		}
 	}
 	if r.blameLastCopy(ctx, g, c) != nil || r.leaveBlame(ctx, g, c) != nil {
@@ -132,24 +110,6 @@ func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
 		}
 	}
 	return nil
-}
-
-// livesOnElsewhere is why a last name stays for blamesUnheard.
-const livesOnElsewhere = "a file may still exist on an offline brick that has missed changes to it"
-
-// blamesUnheard reports whether a stale child's copy of a file blames a child that is away. Its last name has to stay.
-// That child may have the file under a name that is right, if an unlink has failed there. Its stale copy would then be
-// believed (distributed replica 3, seed 17007808).
-func (r *removal) blamesUnheard(c *copies) bool {
-	if c.typ() != fop.TypeReg || r.n.dir.voters.Has(r.on) || r.h.Quorum.Divides() {
-		return false
-	}
-	for j := range r.h.unheard(c).Each {
-		if !c.m.Pending[r.on][j].IsZero() {
-			return true
-		}
-	}
-	return false
 }
 
 func (r *removal) removed(err error) (bool, error) {
@@ -216,14 +176,11 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	defer healers.release(ctx)
 	at := fop.Link{Parent: dir, Name: name}
 	if s.Type != fop.TypeDir {
-		if !must && r.needsOtherNameFirst(ctx, s.GFID) {
-			return false, nil
-		}
 		st, err := r.h.children[r.on].Stat(ctx, &fop.StatReq{Req: r.n.dir.held.req(r.on), GFID: s.GFID})
 		if err != nil {
 			return false, err
 		}
-		if st.Iatt.Nlink > 1 && !r.leavesOnlyStaleNames(ctx, s.GFID) {
+		if st.Iatt.Nlink > 1 {
 			return r.unlinkOneOfMany(ctx, at, s.GFID)
 		}
 	}
@@ -239,52 +196,6 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 		return false, nil
 	}
 	return r.n.rename(ctx, r.on, at, fop.Link{Parent: r.n.dir.gfid, Name: park}, s.GFID)
-}
-
-// needsOtherNameFirst postpones the name if a voter has to get another one of file g before it loses this one. Else it
-// would have neither name of a cut rename, and might still win the second vote (TestDenseFaults, seed 5157780).
-func (r *removal) needsOtherNameFirst(ctx context.Context, g fop.GFID) (mustWait bool) {
-	if !r.isOutvoted() {
-		return false
-	}
-	d, own := r.n.dir, r.n.linksOn(ctx, r.on, g)
-	for i := range (d.voters &^ r.n.wrong()).Each {
-		for _, l := range r.n.linksOn(ctx, i, g) {
-			if !slices.Contains(own, l) && r.isAboutToGet(ctx, l, g) {
-				d.noteFirst(l)
-				mustWait = true
-			}
-		}
-	}
-	if mustWait = mustWait || r.n.unanswered.Load(); mustWait {
-		d.postpone("the other entry of a renamed file must be healed first")
-	}
-	return mustWait
-}
-
-// isAboutToGet reports whether the same voters are going to give the child a name of g. Two names could wait for each
-// other after a cut exchange. So a name that is being replaced waits only for one that is free.
-func (r *removal) isAboutToGet(ctx context.Context, l fop.Link, g fop.GFID) bool {
-	there := r.n.copiesOf(ctx, l.Parent).m.Direct(changelog.Entry)
-	if Parked(l.Name) || !there.Differ || there.Sources != r.n.dir.voters {
-		return false
-	}
-	if taken, _ := r.n.hasOther(ctx, only(r.on), l, g); taken && !r.n.decision.GFID.IsZero() {
-		return false
-	}
-	winner, known := r.n.foreseeVote(ctx, l)
-	return winner == g || !known
-}
-
-// leavesOnlyStaleNames reports whether none of a voter's other names of a file is right. The new name of a cut rename
-// may still be voted away, and then none would be right (TestDenseFaults, seed 1006729).
-func (r *removal) leavesOnlyStaleNames(ctx context.Context, g fop.GFID) bool {
-	return r.isOutvoted() && !r.n.hasRightName(ctx, r.on, g, 0, true)
-}
-
-// isOutvoted reports whether the child is a voter, and loses the name since a change was cut short.
-func (r *removal) isOutvoted() bool {
-	return r.n.dir.direction.Differ && r.n.dir.voters.Has(r.on) && !r.h.Quorum.Divides()
 }
 
 // unlinkOneOfMany takes a name away from a file that has others.

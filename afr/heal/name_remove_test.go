@@ -152,11 +152,9 @@ func TestParkedBehindAHealer(t *testing.T) {
 			r.without(0, func() { rename(t, r.client, fop.RootGFID, "a", fop.RootGFID, "b") })
 		},
 		"dirty": func(t *testing.T, r *rig) {
-			r.links[1].SetRule(cut(fop.OpRename, syscall.EIO, false))
-			r.links[2].SetRule(cut(fop.OpRename, syscall.EIO, false))
-			if _, err := r.client.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "a",
-				NewParent: fop.RootGFID, NewName: "b"}); err == nil {
-				t.Fatal("one brick of three has acknowledged a rename")
+			rename(t, r.bricks[0], fop.RootGFID, "a", fop.RootGFID, "b") // without a record, as GlusterFS does it
+			for i := range r.bricks {
+				r.mark(i, fop.RootGFID, changelog.DirtyKey, changelog.One(changelog.Entry))
 			}
 		},
 	} {

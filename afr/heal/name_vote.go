@@ -23,8 +23,8 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		Merge:       n.dir.direction.Doubt == changelog.Split,
 		Complete:    n.dir.complete,
 		Lives:       func(g fop.GFID) set { return n.livesOn(ctx, g) },
-		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) || n.removedByQuorum(ctx, s.GFID) },
-		Unfinished:  func(s changelog.Seen) bool { return n.neverFinished(ctx, s) || n.removedByQuorum(ctx, s.GFID) },
+		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) },
+		Unfinished:  func(s changelog.Seen) bool { return n.neverFinished(ctx, s) },
 	}
 	for i := range n.dir.voters.Each {
 		if n.dir.changes[i][n.name] {
@@ -32,22 +32,13 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		}
 	}
 	n.decision = v.Decide()
-	n.keepScattered(ctx) // it foresees other votes, for which this name still counts
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
 	n.keepFileWithData(ctx)
-	n.followRenamed(ctx)
-	if n.keepReplacing(ctx) {
-		return true
-	}
-	n.keepOutOfCycle(ctx)
-	n.finishReplacing(ctx)
 	n.chooseType(ctx)
 	n.keepChangedLater(ctx)
-	if n.keepStranded(ctx) {
-		return true
-	}
+	n.keepLastName(ctx)
 	n.giveUpSingleCopy(ctx)
-	return n.keepUsedDirectory(ctx) || n.awaitTombstones(ctx)
+	return n.keepUsed(ctx)
 }
 
 // keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no
@@ -68,74 +59,6 @@ func (n *nameHealing) keepFileWithData(ctx context.Context) {
 	if !s.GFID.IsZero() && s.Type != fop.TypeDir && !n.isNeeded(ctx, s.GFID, 0, 0) {
 		n.decision, n.removes = changelog.Decision{Seen: s, From: from}, false
 	}
-}
-
-// followRenamed overrules the vote if it would move a directory back that a quorum has under another name.
-//
-// Its rename was cut short, and healing of the new parent has finished it there. The directory that it replaced is gone
-// then, so moving it back would leave the new name with neither (distributed replica 3, seed 33814).
-func (n *nameHealing) followRenamed(ctx context.Context) {
-	if n.decision.Type != fop.TypeDir || n.h.Quorum.Divides() {
-		return
-	}
-	without := n.wrong()
-	if !n.h.Quorum.Met(without) {
-		return
-	}
-	renamed := without & n.livesOn(ctx, n.decision.GFID)
-	if !n.h.Quorum.Met(renamed) {
-		return
-	}
-	from := cmp.Or(renamed&n.dir.voters, renamed).Lowest()
-	// If a good copy of the new parent lacks the new name, that may go, too. Both names would wait for each other.
-	for _, l := range n.linksOn(ctx, from, n.decision.GFID) {
-		if n.copiesOf(ctx, l.Parent).voters()&^renamed != 0 {
-			return
-		}
-	}
-	n.decision = changelog.Decision{}
-	if n.dir.voters.Has(from) { // what a stale copy has under the name does not count
-		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
-	}
-	n.removes = n.decision.GFID.IsZero()
-}
-
-// keepReplacing overrules the vote if it would bring a directory back that a quorum has replaced by another one. The
-// old name of that one may be in use again, and its files would be lost (TestOldNameUsedAgain).
-func (n *nameHealing) keepReplacing(ctx context.Context) (mustWait bool) {
-	without := n.wrong()
-	from := (without & n.dir.voters).Lowest()
-	if n.decision.Type != fop.TypeDir || n.h.Quorum.Divides() || from < 0 || n.seen[from].Type != fop.TypeDir {
-		return false
-	}
-	var with set
-	for i := range without.Each {
-		if n.seen[i].GFID == n.seen[from].GFID {
-			with |= only(i)
-		}
-	}
-	// If the other name of that directory is right, it goes back there. Else two names would be given to it, and the
-	// chosen one would lose both (TestFileMadeAfterCutExchange, TestCutRenameOverEmptyDirectory).
-	other, chosen := n.seen[from].GFID, n.decision.From
-	if !n.h.Quorum.Met(with) || n.livesOn(ctx, other).Has(chosen) {
-		return false
-	}
-
-	// Only an empty directory is replaced. Else the quorum may be the one that lacks the rename.
-	inOther, err := n.h.begins(ctx, from, n.dir.held.req(from), other)
-	if err == nil && len(inOther) == 0 {
-		return false // nothing would be lost
-	}
-	inChosen, errChosen := n.h.begins(ctx, chosen, n.dir.held.req(chosen), n.decision.GFID)
-	switch {
-	case len(inChosen) > 0:
-	case err != nil || errChosen != nil:
-		n.dir.postpone("two directories have the same name, and one of them cannot be listed")
-		return true
-	default:
-		n.decision = changelog.Decision{Seen: n.seen[from], From: from}
-	}
-	return false
 }
 
 // giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).

@@ -35,8 +35,6 @@ type dirHealing struct {
 	job  *job     // that this is a part of
 	// aside: single names are healed without the healers' lock. Another healer may be halfway through the directory.
 	aside bool
-	// partnersWait is why the directory must not be decided now, or nil: see lockWithPartners.
-	partnersWait error
 
 	// What is seen under the lock of the directory's names. Clients may have the directory between two portions. Then
 	// these are set anew (lockNames).
@@ -54,8 +52,9 @@ type dirHealing struct {
 
 	// moves is a lock: new inodes are made side by side, and all else is done one by one. It is a channel, since
 	// requests are made under it: the clock of the simulation stands still while a goroutine waits for a Mutex.
-	moves      chan struct{}
-	blamedAway bool // guarded by moves; see blameAway
+	moves    chan struct{}
+	indexing chan struct{}   // likewise a lock
+	indexed  map[string]bool // guarded by indexing; nil until wasChangedByVoters needs it
 
 	// What comes of it.
 	mu         sync.Mutex      // guards all below
@@ -70,14 +69,15 @@ type dirHealing struct {
 
 // directory begins the healing of names in the job's inode.
 func (j *job) directory() *dirHealing {
-	return &dirHealing{h: j.h, gfid: j.gfid, job: j, moves: make(chan struct{}, 1), unfinished: map[string]bool{}}
+	return &dirHealing{h: j.h, gfid: j.gfid, job: j, moves: make(chan struct{}, 1), indexing: make(chan struct{}, 1),
+		unfinished: map[string]bool{}}
 }
 
 // names heals a directory's names.
 func (j *job) names(ctx context.Context) error {
 	// 1. Lock all names. Is anything marked, and do enough copies say what they know?
 	d := j.directory()
-	if err := d.lockWithPartners(ctx); err != nil {
+	if err := d.lockNames(ctx); err != nil {
 		return err
 	}
 	defer func() { d.held.release(ctx) }()
@@ -419,40 +419,8 @@ func (d *dirHealing) noteFirst(at fop.Link) {
 	}
 }
 
-// blameAway blames the children that are away, before an inode goes whose removal may never have been acknowledged.
-// Such a child may have the name still. It would be believed when it is back, and with it a file whose good copies
-// have gone (arbiter, seed 7343). In the end marksAfter does the same, but only if no name has to wait.
-func (d *dirHealing) blameAway(ctx context.Context) error {
-	if d.blamedAway {
-		return nil
-	}
-	if err := d.blameAwayIn(ctx, d.held); err != nil {
-		return err
-	}
-	d.blamedAway = true
-	return nil
-}
-
 // away are the children that cannot say what they have.
 func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
-
-// blameAwayIn blames the children that are away in the directory that l locks. That may be another one, from which a
-// directory is moved. Else a child that comes back could bring back the old name there, while the others have
-// removed what the rename replaced (distributed replica 3, seed 18469).
-func (d *dirHealing) blameAwayIn(ctx context.Context, l *lock) error {
-	if d.partnersWait != nil {
-		return d.partnersWait
-	}
-	away := d.away()
-	if away == 0 || !d.direction.Differ || d.h.Quorum.Divides() {
-		return nil
-	}
-	if l.sync(ctx, d.voters) == 0 { // as in partnership.blameIn
-		return errDown
-	}
-	deltas := d.h.blameDeltas(changelog.Precaution(), away)
-	return l.addMarks(ctx, l.gfid, d.copies.m.Replied, deltas)
-}
 
 // lose notes that child i did not do what was asked: it stays blamed.
 func (d *dirHealing) lose(i int, what string, err error) {

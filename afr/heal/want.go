@@ -21,7 +21,6 @@ const (
 // Want heals what a program waits for. If the inode is missing somewhere, it is made there, with the directories above
 // it. No other name in these is looked at. whole: attributes, data and names of the inode are healed, too.
 func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, err error) {
-	defer func() { h.healWeakened(ctx, o.Weakened) }()
 	begin := time.Now()
 	end := begin.Add(busyFor)
 	if o, err = h.existSoon(ctx, g, end); err != nil || !whole {
@@ -33,7 +32,6 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o Outcome, e
 			o.add(p)
 			return o, err
 		}
-		o.Weakened = append(o.Weakened, p.Weakened...)
 		removed, made := o.NamesRemoved, o.NamesMade
 		for _, at := range p.First {
 			err := h.exist(ctx, at.Parent, &o, 0)
@@ -129,7 +127,7 @@ func (j *job) oneName(ctx context.Context, name string) error {
 	defer j.turn.end()
 	d := j.directory()
 	d.aside = true
-	if err := d.lockWithPartners(ctx); err != nil {
+	if err := d.lockNames(ctx); err != nil {
 		return err
 	}
 	defer func() { d.held.release(ctx) }()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -76,7 +77,11 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 			return replicas.ErrDown
 		}
 		l.connections = v.Connections
-		take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) { return t.lockOne(ctx, q, l, i, cmd) }
+		take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+			return names.Retry(ctx, t.group.Recovery, i, func() (*fop.LockReply, error) {
+				return t.lockOne(ctx, q, l, i, cmd)
+			})
+		}
 		release := func(answers lockAnswers) {
 			l.noteGrants(answers)
 			t.drop(l)
@@ -177,7 +182,7 @@ func (l *Lease) noteGrants(answers lockAnswers) {
 
 // lockOne takes the lease's lock (each of its names) on child i. Only the first name carries the mark.
 func (t *Table) lockOne(ctx context.Context, q *fop.Req, l *Lease, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
-	req := fop.Req{Caller: q.Caller}
+	req := fop.Req{Caller: q.Caller, Recovers: true}
 	var mark []fop.Xattr
 	if !l.dirty.IsZero() {
 		mark = []fop.Xattr{{Name: changelog.DirtyKey, Value: l.dirty.Bytes()}}

@@ -70,8 +70,6 @@ type Lease struct {
 	early atomic.Pointer[early]
 	// undecided, by class: when the lock was granted, a copy said that a change was cut short.
 	undecided [3]bool
-	// ownNameChecked: see OwnNameChecked. Any operation may set it, without a lock; it is never cleared.
-	ownNameChecked atomic.Bool
 
 	// The fields below are guarded by in.mu.
 	complete set // of granted: children that took part in every change since
@@ -104,13 +102,6 @@ func (l *Lease) Granted() set { return l.granted }
 
 // Lost returns the children that lack the file, if no copy of it has a name. Healing never gives it to them.
 func (l *Lease) Lost() set { return l.lost }
-
-// OwnNameChecked reports whether the leased directory's name in its parent was checked under this lease. Else each
-// create without some brick would ask the parent again (afr/own_name.go).
-func (l *Lease) OwnNameChecked() bool { return l.ownNameChecked.Load() }
-
-// NoteOwnNameChecked notes that the name of the leased directory needs no further look in its parent.
-func (l *Lease) NoteOwnNameChecked() { l.ownNameChecked.Store(true) }
 
 // Good returns the children whose copy had missed nothing of a class when the lock was granted.
 func (l *Lease) Good(class changelog.Class) set { return l.good[class] }

@@ -61,13 +61,6 @@ func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) 
 	return out, nil
 }
 
-// CheckDecided returns ErrDown if the replicas in a survey blame each other, so that only one that is away can tell
-// which is right.
-func (r *Reader) CheckDecided(s *Survey) error {
-	_, _, err := r.readable(s)
-	return err
-}
-
 // readable returns the children whose copy may be read for data (or names) and for metadata. In a split-brain, that
 // is the copy that the user chose, or any.
 func (r *Reader) readable(s *Survey) (data, meta set, err error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -26,7 +27,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT
 		}
-		reply, err := r.group.Children[r.group.Prefer(where, v.Up)].Lookup(ctx, q)
+		reply, err := r.lookupOn(ctx, r.group.Prefer(where, v.Up), *q)
 		if fop.Errno(err) == syscall.ENOENT && q.Name != "" {
 			r.Leases.LookedInVain(q.Parent, v)
 		}
@@ -55,6 +56,14 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		}
 		v = r.group.View()
 	}
+}
+
+// lookupOn asks child i, once it has caught up with any interrupted namespace operations.
+func (r *Reader) lookupOn(ctx context.Context, i int, q fop.LookupReq) (*fop.LookupReply, error) {
+	q.Recovers = true
+	return names.Retry(ctx, r.group.Recovery, i, func() (*fop.LookupReply, error) {
+		return r.group.Children[i].Lookup(ctx, &q)
+	})
 }
 
 // isNameless reports whether an inode is there only since a program has it open. One brick alone cannot tell then
@@ -97,10 +106,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 	look := r.group.BeginLook(v)
 	with := *q
 	with.Want, with.Promise = slices.Concat(q.Want, r.group.Marks), true
-	answers := replicas.Ask(v.Up, func(i int) (*fop.LookupReply, error) {
-		return r.group.Children[i].Lookup(ctx,
-			&with)
-	})
+	answers := replicas.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
 	s := &Survey{}
 	var missing, answered set
 	var moved error // a brick lacks the name, and cannot say whether another subvolume has it

@@ -20,8 +20,6 @@ import (
 const (
 	// wantedFor is how long a program waits for what is being healed for it.
 	wantedFor = 10 * time.Second
-	// optionalFor is how long it waits for healing that it can do without.
-	optionalFor = time.Second
 	// wantedTries is how often an operation is tried again after healing.
 	wantedTries = 4
 	// mostWanted bounds how many inodes are healed at once for programs.
@@ -53,12 +51,6 @@ func (r *Reader) Healed(ctx context.Context, err error, tries int) bool {
 	u, ok := errors.AsType[*replicas.Unhealed](err)
 	if !ok {
 		return false
-	}
-	if u.Optional {
-		ctx, cancel := context.WithTimeout(ctx, optionalFor)
-		defer cancel()
-		r.heal(ctx, u)
-		return true
 	}
 	if ok = tries < wantedTries && r.heal(ctx, u); !ok {
 		if d, is := errors.AsType[*replicas.Disagreement](err); is {

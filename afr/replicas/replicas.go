@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -42,8 +43,9 @@ type Group struct {
 	// Marks are the xattrs that tell whether a copy is good: Keys and the dirty mark.
 	Marks []string
 
-	Clean Cleanliness
-	Tasks Tasks
+	Recovery *names.Recovery
+	Clean    Cleanliness
+	Tasks    Tasks
 
 	ioErrors ioErrors
 	reading  reading
@@ -105,6 +107,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	if err := g.reading.configure(opts, g.Names); err != nil {
 		return nil, err
 	}
+	g.Recovery = names.NewRecovery(subvols, g.Quorum, g.Log)
 	g.view.Store(&View{})
 	g.Clean.again = make(chan struct{}, 1)
 	g.Tasks.init()

@@ -8,9 +8,7 @@ type Unhealed struct {
 	GFID fop.GFID
 	// Whole: content, attributes and names are needed on a quorum; else only the inode itself.
 	Whole bool
-	// Optional: the operation is tried again even if healing fails, and does not ask for it again.
-	Optional bool
-	Why      error
+	Why   error
 }
 
 func (u *Unhealed) Error() string { return u.Why.Error() + ": too few copies are healed" }

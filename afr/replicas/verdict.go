@@ -82,18 +82,7 @@ func Worst(errs []error) error {
 	return worst
 }
 
-// MayHaveChanged reports whether a brick that answers with err may have done the fop, wholly or in part. Example:
-// EIO, or a connection that was lost. Errors such as EPERM are refusals, which every good copy would repeat.
-func MayHaveChanged(err error) bool {
-	switch fop.Errno(err) {
-	case 0, syscall.ENOENT, syscall.ESTALE, syscall.EEXIST, syscall.ENOTEMPTY, syscall.ENOTDIR, syscall.EISDIR,
-		syscall.EPERM, syscall.EACCES, syscall.EROFS, syscall.EINVAL, syscall.ENODATA, syscall.EXDEV, syscall.EMLINK,
-		syscall.ENAMETOOLONG, syscall.ELOOP, syscall.EBADF, syscall.EBADFD, syscall.EOPNOTSUPP, syscall.ENOSYS,
-		syscall.ERANGE, syscall.E2BIG, syscall.EBUSY, syscall.EFBIG, syscall.ENXIO, syscall.EREMCHG:
-		return false
-	}
-	return true
-}
+func MayHaveChanged(err error) bool { return fop.MayHaveChanged(err) }
 
 // TryAnother reports whether another good copy may answer better than the one that said err to a reading fop. That is
 // so if err tells of the brick (EIO, EUCLEAN, EMFILE), or that it lacks the inode; not if the fop is refused.

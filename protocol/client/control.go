@@ -65,10 +65,6 @@ func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 	return call(ctx, c.to, &wire.Delegated, q)
 }
 
-func (c control) Tombstone(ctx context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
-	return call(ctx, c.to, &wire.Tombstone, q)
-}
-
-func (c control) Partners(ctx context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
-	return call(ctx, c.to, &wire.Partners, q)
+func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
+	return call(ctx, c.to, &wire.Journal, q)
 }

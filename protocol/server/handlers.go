@@ -56,8 +56,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpLocked:       plain(&wire.Locked, xlator.OfBrick(xlator.Brick.Locked)),
 	wire.OpRegions:      plain(&wire.Regions, xlator.OfBrick(xlator.Brick.Regions)),
 	wire.OpDelegated:    plain(&wire.Delegated, xlator.OfBrick(xlator.Brick.Delegated)),
-	wire.OpTombstone:    plain(&wire.Tombstone, xlator.OfBrick(xlator.Brick.Tombstone)),
-	wire.OpPartners:     plain(&wire.Partners, xlator.OfBrick(xlator.Brick.Partners)),
+	wire.OpJournal:      plain(&wire.Journal, xlator.OfBrick(xlator.Brick.Journal)),
 
 	wire.OpCreate:  create,
 	wire.OpOpen:    open,

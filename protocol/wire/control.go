@@ -88,16 +88,6 @@ func delegatedReq(m *message, q *fop.DelegatedReq) {
 	m.flag(3, &q.Recall)
 }
 
-func tombstoneReq(m *message, q *fop.TombstoneReq) {
-	m.inode(&q.Req, &q.GFID)
-	m.flag(3, &q.Drop)
-}
-
-func partnersReq(m *message, q *fop.PartnersReq) {
-	m.inode(&q.Req, &q.GFID)
-	m.flag(3, &q.Into)
-}
-
 func (m *message) space(num protowire.Number, s *fop.Space) {
 	m.nested(num, *s != fop.Space{}, func() {
 		signed(m, 1, &s.Bytes)

@@ -23,8 +23,7 @@ var opNames = [OpEnd]string{
 	OpReaddirp: fop.OpReaddirp.String(), OpFsyncdir: fop.OpFsyncdir.String(),
 	OpBusy: "BUSY", OpGrant: "GRANT", OpInUse: "INUSE", OpProgramLocks: "PROGRAMLOCKS", OpTrackWrites: "TRACKWRITES",
 	OpPending: "PENDING", OpBlamed: "BLAMED", OpProbeDisk: "PROBEDISK", OpQuarantine: "QUARANTINE", OpAck: "ACK",
-	OpLocked: "LOCKED", OpRegions: "REGIONS", OpDelegated: "DELEGATED", OpTombstone: "TOMBSTONE",
-	OpPartners: "PARTNERS",
+	OpLocked: "LOCKED", OpRegions: "REGIONS", OpDelegated: "DELEGATED", OpJournal: "JOURNAL",
 }
 
 // String is the fop's name as GlusterFS writes it.

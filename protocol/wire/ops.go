@@ -53,8 +53,7 @@ const (
 	OpLocked
 	OpRegions
 	OpDelegated
-	OpTombstone
-	OpPartners
+	OpJournal
 )
 
 // Fops on a handle: from 64 on.
@@ -154,8 +153,7 @@ var (
 	Locked       = fopOf(OpLocked, lockedReq, answer)
 	Regions      = fopOf(OpRegions, inodeReq, regionsReply)
 	Delegated    = fopOf(OpDelegated, delegatedReq, answer)
-	Tombstone    = fopOf(OpTombstone, tombstoneReq, answer)
-	Partners     = fopOf(OpPartners, partnersReq, linksReply)
+	Journal      = fopOf(OpJournal, journalReq, journalReply)
 
 	Readv         = fopOf(OpReadv, readvReq, readvReply)
 	Writev        = fopOf(OpWritev, writevReq, writevReply)

@@ -32,8 +32,10 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/barrier"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/quarantine"
 	"github.com/gofs/gofs/xlators/regions"
@@ -106,6 +108,15 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := b.rollback.check(); err != nil {
 		return err
 	}
+	if b.marker, err = newCrashMarker(cfg.Path); err != nil {
+		return err
+	}
+	store := newJournalFile(cfg.Path, cfg.Log)
+	defer store.close()
+	var records []*fop.EpochState
+	if crashed, _ := b.marker.crashed(); !crashed {
+		records = store.read() // now, because posix deletes the file when it starts
+	}
 	top, err := graph.Build(inner, b.xlators.types(), cfg.Log)
 	if err != nil {
 		return err
@@ -115,12 +126,10 @@ func Run(ctx context.Context, cfg Config) error {
 	if b.xlators.arbiter {
 		least = 0
 	}
-	b.xlators.barrier = barrier.Over(regions.Over(guard.Over(top), least))
+	b.xlators.barrier = barrier.Over(regions.Over(journal.Over(guard.Over(top), store, records), least))
 	b.setOptions(opts)
-	if b.marker, err = newCrashMarker(cfg.Path); err == nil {
-		b.inheritNameless(ctx, opts.copies, brickID(inner))
-		b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
-	}
+	b.inheritNameless(ctx, opts.copies, brickID(inner))
+	b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
 	if err != nil {
 		return errors.Join(err, b.xlators.barrier.Close())
 	}

@@ -69,7 +69,8 @@ func (d *dark) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) 
 }
 
 // Pending is asked by crawls.
-func (d *dark) DropTombstones(context.Context, int) error { return nil }
+func (d *dark) Recover(context.Context, int) error { return nil }
+func (d *dark) Sweep(context.Context, int) error   { return nil }
 
 func (d *dark) Pending(context.Context, int, func(fop.GFID) error) error {
 	d.mu.Lock()

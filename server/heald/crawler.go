@@ -21,8 +21,8 @@ const (
 	looking = time.Second
 	// leastRest and mostRest bound the pause after a crawl that could not heal everything.
 	leastRest, mostRest = time.Second, time.Minute
-	// tombstoneLook is the pause between two looks at a brick's tombstones.
-	tombstoneLook = time.Minute
+	// sweepEvery is after how many looks the epochs that have ended are removed from the journals.
+	sweepEvery = 60
 	// keptCrawls is how many crawls are remembered.
 	keptCrawls = 50
 	// followed is in how many new directories healing goes on at once. There may be a million more: the index lists
@@ -125,21 +125,25 @@ func (c *crawler) run(ctx context.Context) {
 	}
 }
 
-// dropTombstones keeps the brick's tombstones from piling up, until ctx ends. After a long outage that takes minutes,
-// so crawls do not wait for it.
-func (c *crawler) dropTombstones(ctx context.Context) {
-	for {
+// recoverEpochs decides the namespace operations of clients that the brick has lost, until ctx ends. Clients with
+// restricted rights wait for that, so it must not queue behind a long crawl.
+func (c *crawler) recoverEpochs(ctx context.Context) {
+	for n := 1; ; n++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(tombstoneLook):
+		case <-time.After(looking):
 		}
-		if _, up := c.s.connected(c.child); up < len(c.s.children) {
+		up, online := c.s.connected(c.child)
+		if !up {
 			continue
 		}
-		if err := c.s.engine.DropTombstones(ctx, c.child); err != nil && ctx.Err() == nil {
-			c.s.log.Debug("cannot clean up tombstones; will retry on the next crawl",
-				"brick", c.s.bricks[c.child], "error", err)
+		recover := c.s.engine.Recover
+		if n%sweepEvery == 0 && online == len(c.s.children) {
+			recover = c.s.engine.Sweep
+		}
+		if err := recover(ctx, c.child); err != nil && ctx.Err() == nil {
+			c.s.log.Debug("cannot recover an epoch; will retry", "brick", c.s.bricks[c.child], "error", err)
 		}
 	}
 }

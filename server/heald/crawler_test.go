@@ -33,7 +33,7 @@ type index struct {
 	waits   map[fop.GFID]fop.GFID  // guarded by mu; healed only after the other
 	dirty   bool                   // they are dirty only: not counted. guarded by mu
 	tried   int
-	drops   int // guarded by mu; calls of DropTombstones
+	drops   int // guarded by mu; calls of Sweep
 	ejected int
 	watch   func(xlator.Event)
 }
@@ -369,14 +369,16 @@ func TestInfoOfFailingDisk(t *testing.T) {
 	}
 }
 
-func (x *index) DropTombstones(context.Context, int) error {
+func (x *index) Recover(context.Context, int) error { return nil }
+
+func (x *index) Sweep(context.Context, int) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.drops++
 	return nil
 }
 
-func TestTombstonesAreDroppedWithAllBricksUp(t *testing.T) {
+func TestJournalIsSweptWithAllBricksUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &index{}
 		s := newTestSet(t, x)
@@ -384,10 +386,10 @@ func TestTombstonesAreDroppedWithAllBricksUp(t *testing.T) {
 		defer s.close()
 		for i := range s.children {
 			s.event(i, xlator.Event{Kind: xlator.ChildUp})
-			time.Sleep(2 * tombstoneLook)
+			time.Sleep(2 * sweepEvery * looking)
 			x.mu.Lock()
 			if all := i == len(s.children)-1; all != (x.drops > 0) {
-				t.Errorf("with %d bricks up, tombstones were dropped %d times", i+1, x.drops)
+				t.Errorf("with %d bricks up, the journal was swept %d times", i+1, x.drops)
 			}
 			x.mu.Unlock()
 		}

@@ -23,7 +23,8 @@ type Engine interface {
 	ConfirmWithoutAway(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error
 	Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error
-	DropTombstones(ctx context.Context, child int) error
+	Recover(ctx context.Context, child int) error
+	Sweep(ctx context.Context, child int) error
 }
 
 var _ Engine = (*heal.Healer)(nil)

@@ -210,7 +210,7 @@ func (s *set) start(ctx context.Context) {
 			s.running.Go(func() { c.run(ctx) })
 			s.running.Go(func() { c.watchAbandoned(ctx) })
 		}
-		s.running.Go(func() { c.dropTombstones(ctx) })
+		s.running.Go(func() { c.recoverEpochs(ctx) })
 		s.running.Go(func() { c.watchBrick(ctx) })
 	}
 }

@@ -27,7 +27,10 @@ var laws = []law{
 	{of: "volfile", not: "...", why: "the volfile is pure text"},
 	{of: "volfile/volgen", not: "...", unless: "volfile",
 		why: "volfiles are made from values, not from a running daemon"},
-	{of: "afr/changelog", not: "...", unless: "xlators/fop", why: "verdicts about copies are pure"},
+	{of: "cluster/members", not: "...", why: "what a quorum is depends on nothing"},
+	{of: "cluster/...", not: "afr/... dht/... xlators/... protocol/... server/... client/... cmd/... volfile/...",
+		unless: "xlators/fop xlators/xlator", why: "replicated and dispersed sets share it"},
+	{of: "afr/changelog", not: "...", unless: "xlators/fop cluster/members", why: "verdicts about copies are pure"},
 	{of: "dht/layout", not: "...", unless: "xlators/fop", why: "where a name belongs is pure"},
 
 	{of: "afr/... dht/... xlators/...", not: "protocol/... server/... client/... cmd/...",
@@ -42,7 +45,7 @@ var laws = []law{
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall " +
-		"xlators/freeze xlators/permit xlators/mdcache xlators/writebehind",
+		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},
 

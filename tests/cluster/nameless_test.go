@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -68,12 +69,12 @@ func TestNamelessFileOutlastsRestarts(t *testing.T) {
 		t.Errorf("the file reads %q, %v; want %q", got, err, want)
 	}
 	for _, b := range e.bricks[:2] { // the kernel's cache may have answered
-		e.sh("grep -qxF %q %s/.glusterfs/unlink/*", want, b)
+		e.sh("grep -qxF %q %s/.glusterfs/unlink/????????-*", want, b)
 	}
 	kept.Close()
 	e.waitFor(time.Minute, func() error {
 		for _, b := range e.bricks {
-			if left, err := os.ReadDir(b + "/.glusterfs/unlink"); err != nil || len(left) > 0 {
+			if left, err := filepath.Glob(b + "/.glusterfs/unlink/????????-*"); err != nil || len(left) > 0 {
 				return fmt.Errorf("%s keeps %v, %v", b, left, err)
 			}
 		}
@@ -89,7 +90,7 @@ func TestNamelessFileIsNotRestored(t *testing.T) {
 	lay.heals = true
 	e := &endurance{cluster: start(t, lay)}
 	f := e.mount("").nameless()
-	e.sh("rm %s/.glusterfs/unlink/*", e.bricks[0])
+	e.sh("rm %s/.glusterfs/unlink/????????-*", e.bricks[0])
 	e.killed = e.kill(0)
 	e.waitFor(time.Minute, func() error { return alive(e.killed) })
 	e.must("volume", "start", "v", "force")
@@ -99,7 +100,7 @@ func TestNamelessFileIsNotRestored(t *testing.T) {
 	}
 	e.must("volume", "heal", "v")
 	e.whole()
-	if has, err := os.ReadDir(e.bricks[0] + "/.glusterfs/unlink"); err != nil || len(has) > 0 {
+	if has, err := filepath.Glob(e.bricks[0] + "/.glusterfs/unlink/????????-*"); err != nil || len(has) > 0 {
 		t.Errorf("the brick has %v, %v", has, err)
 	}
 }

@@ -99,7 +99,7 @@ same() { # same WHAT A B
 
 # marks: how many things the good bricks' indexes list; GlusterFS and gofs both read them.
 marks() {
-	find $W/b?/v/.glusterfs/indices -mindepth 2 -type f ! -path '*/gofs-removed/*' ! -path '*/gofs-conflicts/*' ! -path '*/gofs-ballast/*' ! -name 'xattrop-*' ! -name 'dirty-*' ! -name 'gofs-renames-*' ! -name 'entry-changes-*' | wc -l
+	find $W/b?/v/.glusterfs/indices -mindepth 2 -type f ! -path '*/gofs-conflicts/*' ! -path '*/gofs-ballast/*' ! -name 'xattrop-*' ! -name 'dirty-*' ! -name 'entry-changes-*' | wc -l
 }
 
 unmarked() { [ $(marks) = 0 ]; }

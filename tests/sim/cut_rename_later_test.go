@@ -61,7 +61,7 @@ func (a aftermath) run(s *sim) (tree string) {
 	return s.tree(m)
 }
 
-// The rename cannot be finished: its new parent has been moved into the directory (afr/heal/name_cycle.go).
+// The rename cannot be finished: its new parent has been moved into the directory.
 func TestCutRenameIntoLaterChild(t *testing.T) {
 	skipIfShort(t)
 	for _, later := range [][]string{{"mv b a/x/b"}, {"mv b c/b", "mv c a/x/c"}, {"mv b a/x/b", "touch a/x/b/n"},

@@ -182,13 +182,14 @@ func TestRemovedOpenFileStaysAway(t *testing.T) {
 	})
 }
 
-// cutRename runs the commands, and renames a/x to b/y, while one brick is away. Another brick fails to rename.
+// cutRename runs the commands, and renames a/x to b/y, while one brick is away. The rename does not reach
+// another brick, so the client cannot decide it.
 func (s *sim) cutRename(m *client, away, failing int, commands []string) {
 	time.Sleep(3 * time.Second)
 	m.links[away].hold()
 	s.do(m, commands...)
-	m.links[failing].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-		if op == fop.OpRename {
+	m.links[failing].misbehave(func(op fop.Fop, q any) (a faults.Action) {
+		if j, is := q.(*fop.JournalReq); op == fop.OpRename || is && j.Step == fop.JournalSeal {
 			a.Err = syscall.EIO
 		}
 		return a
@@ -323,49 +324,6 @@ func TestMissingNameRenamedOverOnlyCopy(t *testing.T) {
 		if fop.Errno(err) != syscall.ENOENT {
 			t.Errorf("rename: %v, want ENOENT", err)
 		}
-	})
-}
-
-// A rename came to one brick. The healer cannot read the old name on the other good copy, and keeps the new one, too.
-// A rename between these two names changes nothing, as in POSIX. The sharers' model knows that (arbiter, seed 37414).
-func TestRenameBetweenNamesOfCutRename(t *testing.T) {
-	script(t, configs[2], func(s *sim) {
-		c := s.connect(0)
-		defer c.Close()
-		sh := &sharer{owner: &owner{s: s, c: c}}
-		c0, c2 := place{fop.RootGFID, "c0"}, place{fop.RootGFID, "c2"}
-		v := short(s.create(c, c0.name, "text")).String()
-		s.record.note(c, c0.name, instant(), touch{made, v})
-		time.Sleep(5 * time.Second) // the leases end
-
-		failing := func(op fop.Fop, q any) (a faults.Action) {
-			if l, ok := q.(*fop.LookupReq); op == fop.OpRename || ok && l.Name == c0.name &&
-				l.Caller.Role != fop.Program {
-				a.Err = syscall.EIO
-			}
-			return a
-		}
-		c.links[0].hold()
-		c.links[1].misbehave(failing)
-		if _, err := sh.renameName(c0, c2, instant()); err == nil {
-			t.Fatal("one brick of three has acknowledged a rename")
-		}
-		time.Sleep(5 * time.Second)
-		s.clinks[1].misbehave(failing)
-		s.confirmer.Inode(ctx, fop.RootGFID)
-		s.clinks[1].misbehave(nil)
-		c.links[1].misbehave(nil)
-		c.links[0].release()
-		s.healAll()
-
-		if _, err := sh.renameName(c2, c0, instant()); err != nil {
-			t.Fatal(err)
-		}
-		if got, want := s.tree(c), "c0=text c2=text"; got != want {
-			t.Fatalf("there are %s, want %s", got, want)
-		}
-		s.record.note(c, c2.name, instant(), touch{saw, v})
-		s.record.check(func(name string, history []string) { t.Errorf("%s is not linearisable: %q", name, history) })
 	})
 }
 
@@ -520,7 +478,7 @@ func TestRenameThatQuorumHasIsNotUndone(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x")
 		p, q := s.path(c, "p"), s.path(c, "q")
 		time.Sleep(time.Minute) // the leases end
-		s.leaveRename(fop.RenameReq{OldParent: q, OldName: "x", NewParent: p, NewName: "d"}, 1, 2)
+		s.dieDuring("mv q/x p/d", 0b110, -1)
 		for _, i := range []int{1, 2} {
 			s.blameFor(p, i, 0, changelog.Entry)
 			s.blameFor(q, i-1, 2, changelog.Entry)

@@ -46,7 +46,8 @@ func (h halfRemoval) run(s *sim) {
 		s.blameFor(p, 2, 1, changelog.Entry)
 	}
 	h.cut(s, c)
-	if s.copyOf(0, d) != nil || s.copyOf(1, d) == nil || s.copyOf(2, d) == nil {
+	completed := h.alive && h.stale // the stale brick makes a quorum for the client's own recovery
+	if s.copyOf(0, d) != nil || s.copyOf(1, d) == nil || (s.copyOf(2, d) == nil) != completed {
 		s.t.Fatal("the removal has not come to brick 0 alone")
 	}
 
@@ -54,9 +55,7 @@ func (h halfRemoval) run(s *sim) {
 		c.links[0].hold()
 	}
 	file, made := makeFile(c, d, "f")
-	// The healer may finish a rename first. If disks refuse that, the directory is still to go.
-	finished, refused := h.from != "" && fop.IsGone(made), h.from != "" && h.stale && h.alive && fop.IsDown(made)
-	if made != nil && !finished && !refused {
+	if made != nil && !fop.IsGone(made) && !(completed && h.away) { // recovery may complete the removal first
 		s.t.Fatalf("making the file: %v", made)
 	}
 	time.Sleep(time.Minute)
@@ -87,12 +86,12 @@ func (h halfRemoval) cut(s *sim, c *client) {
 	if h.alive {
 		rmdir, rename = c.Rmdir, c.Rename
 		for _, l := range c.links[1:] {
-			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			l.misbehave(interrupting(func(op fop.Fop, _ any) (a faults.Action) {
 				if op == fop.OpRmdir || op == fop.OpRename {
 					a.Err = syscall.EROFS
 				}
 				return a
-			})
+			}))
 		}
 	} else {
 		s.leaveDirty(p)

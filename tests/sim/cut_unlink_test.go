@@ -77,7 +77,7 @@ func TestUnlinkBesideMarkedReplica(t *testing.T) {
 
 // Brick 2 is stale in the directory, and takes no part in an unlink. Brick 0 has missed a change of the file's
 // attributes, and has old blame of brick 2. The unlink comes to brick 1 only, which alone knew which of the two is
-// right (rebalanced replica 3, seed 1511).
+// right. So the unlink has to be completed, even by those two.
 func TestCutUnlinkLeavesRivals(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)
@@ -94,48 +94,26 @@ func TestCutUnlinkLeavesRivals(t *testing.T) {
 		}
 		s.blameFor(fop.RootGFID, 0, 2, changelog.Entry)
 		s.blameFor(fop.RootGFID, 1, 2, changelog.Entry)
-		c.links[0].misbehave(refuse(fop.OpUnlink))
-		_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
-		if err == nil || s.copyOf(1, g) != nil {
-			t.Fatalf("the unlink: %v; or it has not come to brick 1", err)
-		}
-		c.links[0].misbehave(nil)
-		time.Sleep(time.Minute)
-		s.healAll()
-		if mode := s.copyOf(0, g).iatt.Mode & 0o777; mode != 0o600 {
-			t.Errorf("brick 0 has the mode %o, want 600", mode)
-		}
+		s.dieDuring("rm f", 1<<1, -1)
+		s.healWithout(1, fop.RootGFID)
+		s.wantHealedTree("")
 	})
 }
 
-// An unlink has come to brick 0 only. Brick 2 has the last good copy of the file, under two stale names. The healer
-// takes both side by side, while stale brick 1 is away: the last one stays.
+// An unlink has reached only brick 0. Brick 2 has the last good copy of the file, under two stale names, which the
+// healer removes while brick 1 is offline. The stale copy on brick 1 does not survive.
 func TestLastGoodCopyWithTwoStaleNames(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
 		s.do(c, "mkdir from", "mkdir to", "touch from/f", "write from/f old", "ln from/f from/g")
-		g, from, to := s.path(c, "from/f"), s.path(c, "from"), s.path(c, "to")
+		g, from := s.path(c, "from/f"), s.path(c, "from")
 		s.rest()
 		s.whileAway(c, 1, func() { s.write(c, g, "new") })
 		s.whileAway(c, 2, func() { s.do(c, "mv from/f to/f", "rm from/g") })
-		c.links[1].misbehave(refuse(fop.OpUnlink))
-		c.links[2].misbehave(refuse(fop.OpUnlink))
-		if removeName(c, fop.Link{Parent: to, Name: "f"}, false) == nil {
-			t.Fatal("the unlink is acknowledged")
-		}
 		c.Close()
-		time.Sleep(time.Minute)
-		s.clinks[1].hold()
-		s.clinks[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-			if op == fop.OpUnlink {
-				a.Wait = after(10 * time.Millisecond)
-			}
-			return a
-		})
-		s.confirmer.Inode(ctx, from)
-		if s.copyOf(2, g) == nil {
-			t.Error("the last good copy has gone")
-		}
+		s.dieDuring("rm to/f", 1<<0, -1)
+		s.healWithout(1, from)
+		s.wantHealedTree("from to")
 	})
 }
 

@@ -84,7 +84,7 @@ func (d *dense) perform(st scenario.Step) {
 func (d *dense) interrupt(st scenario.Step) (restore func()) {
 	var sent atomic.Bool
 	for i, l := range d.c.links {
-		l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+		l.misbehave(interrupting(func(op fop.Fop, _ any) (a faults.Action) {
 			if slices.Contains([]fop.Fop{fop.OpRename, fop.OpUnlink, fop.OpRmdir, fop.OpLink}, op) {
 				sent.Store(true)
 				if slices.Contains(st.Option("fails-on").Numbers(), i) {
@@ -94,7 +94,7 @@ func (d *dense) interrupt(st scenario.Step) (restore func()) {
 				a.Err = syscall.EIO
 			}
 			return a
-		})
+		}))
 	}
 	return func() {
 		for _, l := range d.c.links {

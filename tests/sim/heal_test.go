@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -319,16 +320,6 @@ func refuseMissedNames(dir fop.GFID) faults.Rule {
 	}
 }
 
-// refuse is a rule for a link whose brick answers these fops with EIO.
-func refuse(refused ...fop.Fop) faults.Rule {
-	return func(op fop.Fop, _ any) (a faults.Action) {
-		if slices.Contains(refused, op) {
-			a.Err = syscall.EIO
-		}
-		return a
-	}
-}
-
 // setMtime sets the mtime of an inode, in seconds.
 func (s *sim) setMtime(x xlator.Xlator, g fop.GFID, sec int64) {
 	s.t.Helper()
@@ -466,4 +457,32 @@ func TestFullDiskBesideMissedFile(t *testing.T) {
 			s.t.Errorf("the chmod: %v", err)
 		}
 	})
+}
+
+// refuse is a rule that fails these fops with EIO.
+func refuse(refused ...fop.Fop) faults.Rule {
+	return interrupting(func(op fop.Fop, _ any) (a faults.Action) {
+		if slices.Contains(refused, op) {
+			a.Err = syscall.EIO
+		}
+		return a
+	})
+}
+
+// interrupting turns a link's rule that fails namespace operations into one that leaves them half done. It lets an
+// operation be prepared, and then keeps the client from recovering it over this link, as if the client had died.
+func interrupting(rule faults.Rule) faults.Rule {
+	var interrupted atomic.Bool
+	return func(op fop.Fop, q any) (a faults.Action) {
+		stamp := q.(interface{ Header() *fop.Req }).Header().Stamp
+		switch {
+		case op == fop.OpJournal && q.(*fop.JournalReq).Step == fop.JournalSeal && interrupted.Swap(false):
+			a.Err = syscall.EIO
+		case stamp == nil || !stamp.Prepare:
+			if a = rule(op, q); a.Err != 0 && stamp != nil {
+				interrupted.Store(true)
+			}
+		}
+		return a
+	}
 }

@@ -20,22 +20,14 @@ type index struct {
 
 	mu  sync.Mutex
 	has map[string]map[fop.GFID]bool // guarded by mu: by the name of a mark, the inodes where it may not be zero
-	// blaming are the inodes that blame some brick. Those that are gone stay, as their tombstones. Guarded by mu.
-	blaming map[fop.GFID]bool
-	moves   []move // guarded by mu
 }
-
-// A move is the record of renames between two directories that have been dirty ever since.
-type move struct{ from, to fop.GFID }
 
 // newIndex makes the index of a disk, over child.
 func newIndex(disk *journal, child xlator.Xlator) *index {
-	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{},
-		blaming: map[fop.GFID]bool{}}
+	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{}}
 	for _, g := range disk.all() {
 		if r, err := disk.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true}); err == nil {
 			x.mark(g, r.Xattrs, false)
-			x.noteBlaming(g)
 		}
 	}
 	return x
@@ -61,87 +53,11 @@ func (x *index) mark(g fop.GFID, xs []fop.Xattr, add bool) {
 	}
 }
 
-// noteBlaming is called when the disk has taken marks of an inode.
-func (x *index) noteBlaming(g fop.GFID) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	delete(x.blaming, g)
-	for key, with := range x.has {
-		if key != changelog.DirtyKey && with[g] {
-			x.blaming[g] = true
-		}
-	}
-}
-
-// inheritTombstones takes over those of the brick's last process. Its files without a name have gone with it.
-func (x *index) inheritTombstones(old *index) {
-	old.mu.Lock()
-	defer old.mu.Unlock()
-	for g := range old.blaming {
-		r, err := old.disk.inodes.Stat(ctx, &fop.StatReq{GFID: g})
-		if (err != nil || r.Iatt.Nlink == 0) && !x.isThere(g) {
-			x.blaming[g] = true
-		}
-	}
-}
-
-// inheritMoves takes over those of the brick's last process.
-func (x *index) inheritMoves(old *index) {
-	old.mu.Lock()
-	defer old.mu.Unlock()
-	for _, m := range old.moves {
-		x.addMove(m)
-	}
-}
-
-func (x *index) addMove(m move) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if dirty := x.has[changelog.DirtyKey]; dirty[m.from] && dirty[m.to] && !slices.Contains(x.moves, m) {
-		x.moves = append(x.moves, m)
-	}
-}
-
-func (x *index) dropMoves(dir fop.GFID) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.moves = slices.DeleteFunc(x.moves, func(m move) bool { return m.from == dir || m.to == dir })
-}
-
-// partnersOf answers xlator.Brick.Partners.
-func (x *index) partnersOf(dir fop.GFID, into bool) (links []fop.Link) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for _, m := range x.moves {
-		if into {
-			m = move{m.to, m.from}
-		}
-		if m.from == dir {
-			links = append(links, fop.Link{Parent: m.to})
-		}
-	}
-	return links
-}
-
-func (x *index) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	if q.OldParent != q.NewParent && !q.ByHealer() {
-		x.addMove(move{q.OldParent, q.NewParent})
-		if q.Flags == fop.RenameExchange {
-			x.addMove(move{q.NewParent, q.OldParent})
-		}
-	}
-	return x.Child.Rename(ctx, q)
-}
-
 // makeMarked has the child make inode g, which begins with these marks.
 func makeMarked[Q, R any](ctx context.Context, x *index, do func(context.Context, Q) (R, error), q Q, g fop.GFID,
 	marks []fop.Xattr) (R, error) {
 	x.mark(g, marks, true)
-	r, err := do(ctx, q)
-	if err == nil {
-		x.noteBlaming(g)
-	}
-	return r, err
+	return do(ctx, q)
 }
 
 func (x *index) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
@@ -167,15 +83,8 @@ func (x *index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	switch {
 	case err == nil:
 		x.mark(q.GFID, r.Values, false)
-		x.noteBlaming(q.GFID)
 		x.disk.miss(q.GFID, q.EntryDelete, false)
-		if v, ok := fop.XattrOf(r.Values, changelog.DirtyKey); ok {
-			if dirty, _ := changelog.Parse(v); dirty[changelog.Entry] == 0 {
-				x.dropMoves(q.GFID)
-			}
-		}
 	case fop.IsGone(err):
-		x.dropMoves(q.GFID)
 		x.mu.Lock()
 		for _, with := range x.has {
 			delete(with, q.GFID)
@@ -251,16 +160,6 @@ func (x *index) Brick() xlator.Brick { return indexControl{x.Child.Brick(), x} }
 
 func (c indexControl) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
 	return &fop.BlamedReply{Blamed: c.x.blamed()}, nil
-}
-
-func (c indexControl) Partners(_ context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
-	return &fop.LinksReply{Links: c.x.partnersOf(q.GFID, q.Into)}, nil
-}
-
-func (c indexControl) Tombstone(_ context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
-	c.x.mu.Lock()
-	defer c.x.mu.Unlock()
-	return &fop.Answer{Yes: c.x.blaming[q.GFID]}, nil
 }
 
 func (c indexControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {

@@ -117,7 +117,7 @@ func (w *indexTwins) toggle(key string) {
 	})
 }
 
-// answers returns what an index says of blamed bricks, partners and tombstones.
+// answers returns what an index says of blamed bricks.
 func (w *indexTwins) answers(x xlator.Xlator) string {
 	var text strings.Builder
 	blamed, err := x.Brick().Blamed(ctx, new(req()))
@@ -126,17 +126,5 @@ func (w *indexTwins) answers(x xlator.Xlator) string {
 	}
 	slices.Sort(blamed.Blamed)
 	fmt.Fprintln(&text, "blamed", blamed.Blamed)
-	for _, g := range w.dirs {
-		for _, into := range []bool{false, true} {
-			r, err := x.Brick().Partners(ctx, &fop.PartnersReq{Req: req(), GFID: g, Into: into})
-			if err != nil {
-				return err.Error()
-			}
-			slices.SortFunc(r.Links, fop.Link.Compare)
-			fmt.Fprintln(&text, short(g), "into", into, r.Links)
-		}
-		r, err := x.Brick().Tombstone(ctx, &fop.TombstoneReq{Req: req(), GFID: g})
-		fmt.Fprintln(&text, short(g), "tombstone", r, err)
-	}
 	return text.String()
 }

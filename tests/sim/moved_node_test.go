@@ -174,8 +174,8 @@ func TestLinkToOwnNameIsNotHalfDone(t *testing.T) {
 			})
 		}
 		_, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "f"})
-		if fop.Errno(err) != syscall.EEXIST {
-			t.Errorf("link: %v, want EEXIST", err)
+		if err == nil || fop.IsHalfDone(err) {
+			t.Errorf("link: %v, want a definite failure", err)
 		}
 	})
 }

@@ -228,7 +228,7 @@ func TestCutRenameAndCutRmdir(t *testing.T) {
 			p, q := s.path(c, "p"), s.path(c, "q")
 			time.Sleep(time.Minute) // the leases end
 			s.whileAway(c, stale, func() { s.do(c, missed...) })
-			s.cutRenameOn(c, "p/d", "q/d", 0, with)
+			s.dieDuring("mv p/d q/d", 1<<with, -1)
 			c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "p"})
 			time.Sleep(time.Minute)
 			want := "q/d "
@@ -244,7 +244,7 @@ func TestCutRenameAndCutRmdir(t *testing.T) {
 	}
 }
 
-// Each brick has an inode under another name. Healing ends, and leaves it one (afr/heal/name_scattered.go).
+// Each brick has an inode under another name. Healing ends, and leaves it one (heal.keepLastName).
 func TestScatteredNames(t *testing.T) {
 	for _, making := range []string{"mkdir p/x", "touch p/x"} {
 		for _, last := range []string{"p", "q"} {
@@ -256,7 +256,7 @@ func TestScatteredNames(t *testing.T) {
 				s.rest()
 				s.leaveRename(fop.RenameReq{OldParent: p, OldName: "x", NewParent: p, NewName: "y"}, a)
 				s.leaveRename(fop.RenameReq{OldParent: p, OldName: "x", NewParent: s.path(c, last), NewName: "z"}, b)
-				s.wantHealedTree("p p/x q", "p q q/z")
+				s.wantHealedTree("p p/x q", "p p/y q", "p p/z q", "p q q/z")
 			})
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	namespace "github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/quarantine"
@@ -32,8 +33,26 @@ type brick struct {
 	journal       *journal
 	disk          *faults.Faults // above the journal
 	index         *index
+	records       records
 	arbiter       bool
 	watchers      []func(xlator.Event)
+}
+
+// records stores a brick's namespace journal, which survives a crash of the process but not a power failure.
+type records []*fop.EpochState
+
+func (r *records) Append(entry *fop.EpochState) bool {
+	kept := *entry
+	kept.Records = slices.Clone(entry.Records)
+	*r = append(*r, &kept)
+	return len(*r)%32 != 0
+}
+
+func (r *records) Replace(entries []*fop.EpochState) {
+	*r = nil
+	for _, entry := range entries {
+		r.Append(entry)
+	}
 }
 
 func newBrick(t testing.TB, isArbiter bool, opts xlator.Options) *brick {
@@ -55,10 +74,9 @@ func (b *brick) start(j *journal, isSuspect bool) error {
 		return err
 	}
 	b.journal, b.disk = j, disk.(*faults.Faults)
-	old := b.index
-	if b.index = newIndex(j, b.disk); old != nil {
-		b.index.inheritTombstones(old)
-		b.index.inheritMoves(old)
+	b.index = newIndex(j, b.disk)
+	if isSuspect {
+		b.records = nil
 	}
 	var x xlator.Xlator = b.index
 	if b.arbiter {
@@ -73,7 +91,7 @@ func (b *brick) start(j *journal, isSuspect bool) error {
 	if x, err = locks.New(xlator.Env{}, nil, []xlator.Xlator{x}); err != nil {
 		return err
 	}
-	x = guard.Over(x)
+	x = namespace.Over(guard.Over(x), &b.records, b.records)
 	least := int64(shortFile)
 	if b.arbiter {
 		least = 0
@@ -167,6 +185,10 @@ func (l *link) misbehave(bad faults.Rule) {
 		}
 		if bad != nil {
 			a = bad(op, q)
+		}
+		if j, is := q.(*fop.JournalReq); is && j.Step == fop.JournalSeal && a.Err != 0 {
+			// A real seal fails only together with its connection, and the end of a connection seals the epoch too.
+			l.brick.Brick().Journal(ctx, &fop.JournalReq{Req: j.Req, Step: j.Step, Epoch: j.Epoch})
 		}
 		l.messages.Add(1)
 		roll := l.dice.roll(op, q)

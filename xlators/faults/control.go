@@ -8,7 +8,7 @@ import (
 )
 
 // control makes the calls of xlator.Brick as the client that x stands for. They fail while the link is down, but rules
-// do not apply to them.
+// apply only to Journal.
 type control struct {
 	x     *Faults
 	child xlator.Brick
@@ -85,10 +85,6 @@ func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 	return connected(ctx, c.x, c.child.Delegated, q)
 }
 
-func (c control) Tombstone(ctx context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
-	return connected(ctx, c.x, c.child.Tombstone, q)
-}
-
-func (c control) Partners(ctx context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
-	return connected(ctx, c.x, c.child.Partners, q)
+func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
+	return inject(c.x, fop.OpJournal, c.child.Journal, ctx, q)
 }

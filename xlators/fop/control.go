@@ -162,20 +162,6 @@ type DelegatedReq struct {
 	Recall bool
 }
 
-// TombstoneReq asks whether an inode has a tombstone.
-type TombstoneReq struct {
-	Req
-	GFID GFID
-	Drop bool // remove the tombstone instead
-}
-
-// PartnersReq asks for the other ends of recent renames out of a directory.
-type PartnersReq struct {
-	Req
-	GFID GFID
-	Into bool // renames into the directory instead
-}
-
 // A ProgramLock is a POSIX or flock lock that a program holds.
 type ProgramLock struct {
 	LkRange

@@ -73,3 +73,16 @@ func isA[E error](err error) bool {
 	_, is := errors.AsType[E](err)
 	return is
 }
+
+// MayHaveChanged reports whether a brick that answers with err may have done the fop, wholly or in part. Example:
+// EIO, or a connection that was lost. Errors such as EPERM are refusals, which every good copy would repeat.
+func MayHaveChanged(err error) bool {
+	switch Errno(err) {
+	case 0, syscall.ENOENT, syscall.ESTALE, syscall.EEXIST, syscall.ENOTEMPTY, syscall.ENOTDIR, syscall.EISDIR,
+		syscall.EPERM, syscall.EACCES, syscall.EROFS, syscall.EINVAL, syscall.ENODATA, syscall.EXDEV, syscall.EMLINK,
+		syscall.ENAMETOOLONG, syscall.ELOOP, syscall.EBADF, syscall.EBADFD, syscall.EOPNOTSUPP, syscall.ENOSYS,
+		syscall.ERANGE, syscall.E2BIG, syscall.EBUSY, syscall.EFBIG, syscall.ENXIO, syscall.EREMCHG:
+		return false
+	}
+	return true
+}

@@ -9,8 +9,6 @@ var (
 	IndexDirty = GFID{'g', 'o', 'f', 's', 'i', 'n', 0xf1, 'd', 0xe0, 'x', 0, 0, 0, 0, 0, 2}
 	// IndexEntries lists directories with names that some brick missed.
 	IndexEntries = GFID{'g', 'o', 'f', 's', 'i', 'n', 0xf1, 'd', 0xe0, 'x', 0, 0, 0, 0, 0, 3}
-	// IndexTombstones lists inodes that were removed while they blamed some brick.
-	IndexTombstones = GFID{'g', 'o', 'f', 's', 'i', 'n', 0xf1, 'd', 0xe0, 'x', 0, 0, 0, 0, 0, 4}
 )
 
 // namesMask is random: no directory is likely to have another's GFID under it.

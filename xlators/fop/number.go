@@ -39,6 +39,7 @@ const (
 	OpCopyFileRange
 	OpReaddirp
 	OpFsyncdir
+	OpJournal
 	// OpCount is the number of Fop values.
 	OpCount
 )
@@ -79,6 +80,7 @@ var fopNames = [OpCount]string{
 	OpCopyFileRange: "COPYFILERANGE",
 	OpReaddirp:      "READDIRP",
 	OpFsyncdir:      "FSYNCDIR",
+	OpJournal:       "JOURNAL",
 }
 
 // String returns the name as GlusterFS's profile output writes it.

@@ -48,6 +48,10 @@ type Req struct {
 	// that. Where bricks may serve alone it takes all of them, and otherwise the request fails with ErrDegraded, after
 	// which a change may still have taken effect. It is not sent.
 	Binding bool
+	// Stamp, if set, has the brick record a namespace operation in its journal.
+	Stamp *Stamp
+	// Recovers says that the sender of a Lookup, Opendir or lock request handles ErrRecover.
+	Recovers bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.
 	Hash NameHash
 	// Still, if it is set, is asked just before replicas get a change: an error calls it off. A replica set may have to

@@ -4,9 +4,7 @@
 //
 //   - indices/xattrop/<gfid>: an inode with a non-zero xattr that begins with xattrop-pending-watchlist;
 //   - indices/dirty/<gfid>: an inode with a non-zero xattrop-dirty-watchlist;
-//   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed;
-//   - indices/gofs-removed/<gfid>: an inode that was removed while it was in indices/xattrop (tombstones.go);
-//   - indices/gofs-renames/<gfid>.<gfid>: two dirty directories, the old and the new one of a rename (partners.go).
+//   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed.
 //
 // Protocol: a link is added before the xattrs change and removed after they were seen to be all zero. A crash in
 // between leaves a link too many, never one too few.
@@ -38,6 +36,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -64,12 +63,10 @@ const (
 // Index is the translator. Its methods beyond xlator.Xlator are for the healer.
 type Index struct {
 	xlator.Pass
-	log        *slog.Logger
-	sets       [sets]*linkSet
-	entries    *entrySet
-	tombstones *tombstoneSet
-	moves      *moveSet
-	conflicts  *conflictSet
+	log       *slog.Logger
+	sets      [sets]*linkSet
+	entries   *entrySet
+	conflicts *conflictSet
 	// ballast makes room for entries on a full disk. Without an entry nothing can be changed, not even deleted.
 	ballast *ballast.Ballast
 }
@@ -111,12 +108,11 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	if x.entries, err = newEntrySet(base, uuid); err != nil {
 		return err
 	}
-	if x.tombstones, err = newTombstoneSet(base, uuid); err != nil {
-		return err
-	}
 	x.conflicts = newConflictSet(base, x.Child, x.log)
-	x.moves, err = newMoveSet(base, uuid, x.sets[Dirty])
-	return err
+	for _, obsolete := range []string{"gofs-removed", "gofs-renames"} { // left by earlier versions
+		_ = os.RemoveAll(filepath.Join(base, obsolete))
+	}
+	return nil
 }
 
 // newBallast sets 1 MiB aside, except on tmpfs, where that would cost memory and index entries need no blocks.
@@ -153,12 +149,6 @@ func (x *Index) closeFds() {
 	if x.entries != nil {
 		unix.Close(x.entries.base.dir)
 	}
-	if x.tombstones != nil {
-		x.tombstones.close()
-	}
-	if x.moves != nil {
-		x.moves.close()
-	}
 }
 
 // Xattrop implements xlator.Cluster.
@@ -176,7 +166,6 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 		x.end(ctx, began, q, nil)
 		return nil, err
 	}
-	renames := x.moves.renames.Load()
 	r, err := x.Child.Xattrop(ctx, q)
 	if fop.IsGone(err) {
 		// The inode was removed while it was marked. No client will unmark it.
@@ -189,9 +178,6 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	if err != nil {
 		x.end(ctx, began, q, nil) // the change may have been made
 		return nil, err
-	}
-	if x.areNamesClean(r.Values) {
-		x.moves.drop(q.GFID, renames)
 	}
 	x.end(ctx, began, q, r.Values)
 	if err := x.entries.remove(q.GFID, q.EntryDelete); err != nil {
@@ -283,23 +269,15 @@ type control struct {
 // Brick implements xlator.Xlator.
 func (x *Index) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
 
-func (c control) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+func (c control) Pending(_ context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
+	if q.Promise { // no translator above has made the promise
+		return nil, unix.ENODATA
+	}
 	return &fop.PendingReply{Count: uint64(c.x.sets[Pending].count())}, nil
 }
 
 func (c control) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
 	return &fop.BlamedReply{Blamed: c.x.sets[Pending].blamed()}, nil
-}
-
-func (c control) Partners(_ context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
-	return &fop.LinksReply{Links: c.x.moves.partnersOf(q.GFID, q.Into)}, nil
-}
-
-func (c control) Tombstone(_ context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
-	if q.Drop {
-		return &fop.Answer{}, c.x.tombstones.drop(q.GFID)
-	}
-	return &fop.Answer{Yes: c.x.hasTombstone(q.GFID)}, nil
 }
 
 // Release implements xlator.Cluster.
@@ -351,7 +329,6 @@ func marked[R any](x *Index, by *fop.Caller, g fop.GFID, mark []fop.Xattr, make 
 			s.end(g, outcome{})
 		}
 	}
-	_ = x.tombstones.drop(g) // one that stays means nothing while the inode is there
 	return r, nil
 }
 
@@ -397,10 +374,8 @@ func (x *Index) List(ctx context.Context, set Set, cursor uint64, max int) (gfid
 // Names returns the names in dir that some brick missed.
 func (x *Index) Names(dir fop.GFID) ([]string, error) { return x.entries.names(dir) }
 
-// Purge takes an inode that does not exist any more from all lists. A pending one leaves a tombstone.
+// Purge takes an inode that does not exist any more from all lists.
 func (x *Index) Purge(g fop.GFID) error {
-	x.leaveTombstone(g)
-	x.moves.drop(g, x.moves.renames.Load())
 	for _, s := range x.sets {
 		if err := s.purge(g); err != nil {
 			return err

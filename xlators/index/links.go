@@ -179,16 +179,6 @@ func (s *linkSet) count() int {
 	return len(s.known)
 }
 
-// has reports whether g is known to have a link. An inode that was never here could get a tombstone. So the link of a
-// change that may yet be abandoned does not count.
-func (s *linkSet) has(g fop.GFID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, known := s.known[g]
-	c := s.busy[g]
-	return known && (c == nil || !c.added || c.ended)
-}
-
 // mayHave reports whether g may have a link.
 func (s *linkSet) mayHave(g fop.GFID) bool {
 	_, known := s.known[g]
@@ -202,7 +192,7 @@ func (s *linkSet) abandon(g fop.GFID) {
 	defer s.mu.Unlock()
 	c := s.busy[g]
 	if c.added && !c.ended && c.n == 1 {
-		_ = s.unlink(g) // a link that stays becomes a tombstone, until a healer drops that
+		_ = s.unlink(g) // otherwise the healer purges it
 	}
 	if c.n--; c.n == 0 {
 		delete(s.busy, g)

@@ -19,8 +19,6 @@ func (x *Index) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opendir
 		l.open = openerOf(x.sets[Dirty].base.dir)
 	case fop.IndexEntries:
 		l.open = openerOf(x.entries.base.dir)
-	case fop.IndexTombstones:
-		l.open = func() (int, error) { return unix.Open(x.tombstones.dir.path, dirFlags, 0) }
 	default:
 		r, err := x.Child.Opendir(ctx, q)
 		if fop.Errno(err) != unix.ESTALE {

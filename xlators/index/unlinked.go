@@ -65,7 +65,6 @@ func (x *Index) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 // Rename implements xlator.Entries.
 func (x *Index) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	defer x.conflicts.creating(ctx, q.NewParent, q.NewName)()
-	x.recordRename(q)
 	r, err := x.Child.Rename(ctx, q)
 	x.conflicts.verify(ctx, fop.Link{Parent: q.OldParent, Name: q.OldName})
 	if err == nil {

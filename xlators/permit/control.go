@@ -94,14 +94,29 @@ func (b control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 	return then(&c, b.child.Delegated, q)
 }
 
-func (b control) Tombstone(ctx context.Context, q *fop.TombstoneReq) (*fop.Answer, error) {
+// Journal confines a restricted client to its own epochs, by not telling it the random identities of the others. Its
+// verdicts can do no more than mark directories stale, which it could do anyway.
+func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
 	c := b.v.check(ctx, &q.Req)
-	c.require(!q.Drop || c.terms.Server, syscall.EPERM)
-	return then(&c, b.child.Tombstone, q)
+	c.counters(q.Membership.Stale)
+	if c.terms.mayRecover() {
+		return then(&c, b.child.Journal, q)
+	}
+	c.require(q.Step < fop.JournalSealed && !c.terms.ReadOnly, syscall.EPERM)
+	if q.Verdict != nil {
+		q = fop.With(q, q.Req)
+		q.Verdict = new(*q.Verdict)
+		q.Verdict.NoReplay = true
+		for _, r := range q.Verdict.Commit {
+			for _, at := range r.Names() {
+				if c.marks(at.Parent); fop.IsGone(c.err) {
+					c.err = nil
+				}
+			}
+		}
+	}
+	return then(&c, b.child.Journal, q)
 }
 
-func (b control) Partners(ctx context.Context, q *fop.PartnersReq) (*fop.LinksReply, error) {
-	c := b.v.check(ctx, &q.Req)
-	c.sees(q.GFID)
-	return then(&c, b.child.Partners, q)
-}
+// mayRecover reports whether the client may read and decide the namespace operations of other clients.
+func (r *Rights) mayRecover() bool { return r.Server || !r.limited() }

@@ -121,7 +121,7 @@ func (f *file) Close() error { return f.child.Close() }
 func (v *View) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	c := v.check(ctx, &q.Req)
 	switch q.GFID {
-	case fop.IndexPending, fop.IndexDirty, fop.IndexEntries, fop.IndexTombstones:
+	case fop.IndexPending, fop.IndexDirty, fop.IndexEntries:
 		c.require(c.terms.Server, syscall.EPERM)
 	}
 	c.reads(q.GFID)

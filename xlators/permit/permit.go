@@ -157,5 +157,10 @@ func then[Q, R any](c *check, do func(context.Context, *Q) (*R, error), q *Q) (*
 	if c.err != nil {
 		return nil, c.err
 	}
+	type request interface{ Header() *fop.Req }
+	if r, ok := any(q).(request); ok && r.Header().Recovers && !c.terms.mayRecover() {
+		q = new(*q)
+		any(q).(request).Header().Recovers = false
+	}
 	return do(c.ctx, q)
 }

@@ -13,6 +13,7 @@ package quarantine
 import (
 	"context"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -83,4 +84,12 @@ func (c control) Quarantine(_ context.Context, q *fop.QuarantineReq) (*fop.Answe
 		}
 	}
 	return &fop.Answer{Yes: c.x.Active()}, nil
+}
+
+// Journal keeps a quarantined brick out of recoveries: it has forgotten its records and the verdicts that it accepted.
+func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
+	if c.x.Active() {
+		return nil, syscall.ENOTCONN
+	}
+	return c.Brick.Journal(ctx, q)
 }

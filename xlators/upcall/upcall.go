@@ -176,7 +176,7 @@ func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingRe
 		return c.Brick.Pending(ctx, q)
 	}
 	c.x.promise(q.Caller.Client, anyInode)
-	r, err := c.Brick.Pending(ctx, q)
+	r, err := c.Brick.Pending(ctx, &fop.PendingReq{Req: q.Req})
 	if err == nil {
 		c.x.mu.Lock()
 		r.Breaks = c.x.blames + c.x.breaks

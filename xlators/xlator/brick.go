@@ -44,11 +44,8 @@ type Brick interface {
 	Regions(context.Context, *fop.InodeReq) (*fop.Regions, error)
 	// Delegated reports whether another client holds a write delegation for the inode.
 	Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, error)
-	// Tombstone reports whether the inode was removed here while it blamed another brick.
-	Tombstone(context.Context, *fop.TombstoneReq) (*fop.Answer, error)
-	// Partners lists, without names, the directories that clients have renamed into from this one, both being dirty
-	// ever since.
-	Partners(context.Context, *fop.PartnersReq) (*fop.LinksReply, error)
+	// Journal performs a step in opening or recovering an epoch of namespace operations.
+	Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, error)
 }
 
 // OfBrick turns a method expression of Brick into one of a translator that leads to a brick, for use with Wind.
@@ -112,10 +109,6 @@ func (BareBrick) Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, err
 	return nil, syscall.ENODATA
 }
 
-func (BareBrick) Tombstone(context.Context, *fop.TombstoneReq) (*fop.Answer, error) {
-	return nil, syscall.ENODATA
-}
-
-func (BareBrick) Partners(context.Context, *fop.PartnersReq) (*fop.LinksReply, error) {
+func (BareBrick) Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, error) {
 	return nil, syscall.ENODATA
 }

@@ -107,7 +107,7 @@ func (c *cloning) ofProcess(rel string) bool {
 	if ok && (name == "unlink" || name == servedDir) {
 		return !c.stopped || isEmpty(c.from+rel)
 	}
-	return ok && (strings.HasPrefix(name, brickid.File) || name == "health_check")
+	return ok && (strings.HasPrefix(name, brickid.File) || name == "health_check" || name == fop.JournalFile)
 }
 
 func isEmpty(dir string) bool {

@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// These tests are about afr/heal/partners.go. In most, "mv a/x b/y" comes to the holder only.
+// In most of these tests, "mv a/x b/y" reaches the holder only.
 
 // A renamedFile is how a/x, with "text" in it, is made before the rename.
 type renamedFile struct {
@@ -73,7 +73,7 @@ func TestCutRenameKeepsOneName(t *testing.T) {
 }
 
 // A healer dies after each of its marks in turn. The two bricks without the rename go on.
-func TestHealerDiesBetweenPartners(t *testing.T) {
+func TestHealerDiesBetweenDirectories(t *testing.T) {
 	for k := range 20 {
 		first, marks := k%2, int32(k/4)
 		t.Run(fmt.Sprint(k), func(t *testing.T) {
@@ -110,7 +110,7 @@ func failAfterMarks(n int32) faults.Rule {
 }
 
 // The other bricks remove the new directory. The holder loses its copy of that, and must not decide the old one then.
-func TestPartnerIsRemoved(t *testing.T) {
+func TestDestinationIsRemoved(t *testing.T) {
 	for _, r := range allRoles() {
 		renamedFiles()[0].keepsOneName(t, r, func(s *sim, dirs [2]fop.GFID) {
 			m := s.connect(1)
@@ -124,7 +124,7 @@ func TestPartnerIsRemoved(t *testing.T) {
 
 // A client dies after a rename, and the bricks are rebooted in turn. Healing of a takes two votes in b. Programs go on
 // there when the last voter is away.
-func TestWeakenedPartnerIsHealed(t *testing.T) {
+func TestRollingRebootAfterDeadRenamer(t *testing.T) {
 	eachOrder(t, func(s *sim, first, second, third int) {
 		dying, m := s.connect(0), s.connect(1)
 		defer dying.Close()

@@ -1,4 +1,4 @@
-package changelog
+package members
 
 import (
 	"fmt"

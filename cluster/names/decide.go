@@ -1,0 +1,86 @@
+// Package names makes link, unlink, rmdir and rename atomic across the bricks of a set, even if the client dies or
+// loses its connections halfway. It knows nothing about how the set stores data or which copies are good.
+//
+// A Writer numbers its operations within an epoch, and each brick records an operation as it applies it
+// (xlators/journal). As long as all bricks give the same answer, that is all. Otherwise, or when a brick loses the
+// writer, any client recovers the epoch:
+//
+//  1. It seals the epoch on a quorum, which then accepts no more of its operations, and collects their records.
+//  2. Decide computes a verdict from these records: which operations are committed, and which are aborted.
+//  3. A quorum accepts the verdict.
+//  4. Each brick carries it out, now or when it returns. It replays a committed operation that it lacks. If that fails,
+//     or it has applied an aborted one, it marks its own directories stale for the healer.
+//
+// Steps 1 and 3 are the two phases of Paxos, so an epoch has one verdict however many clients recover it. The whole
+// resembles ledger recovery in Apache BookKeeper. docs/replication.md has the invariants, and tests/model/names.pml
+// checks them.
+package names
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Decide returns the verdict to propose for an epoch. reports has, for each brick, its state after sealing, or nil if
+// it did not answer. A quorum must have granted the ballot. The function is pure.
+//
+//  1. If verdicts were proposed before, the one with the highest ballot stands, since it may have been carried out.
+//  2. An operation is aborted if so many bricks refused it that it cannot have reached a quorum.
+//  3. It is committed if a brick has applied it: it may have been acknowledged, or seen by another client.
+//  4. It is committed if a brick has prepared it and another one may have applied it, and deleted the only good copy.
+//  5. Any other operation is aborted, including those that no brick reported. The exception is when the bricks whose
+//     records are unavailable are a quorum themselves; then nothing is aborted.
+func Decide(q members.Quorum, reports []*fop.EpochState) *fop.Verdict {
+	var latest *fop.EpochState
+	for _, s := range reports {
+		if s != nil && s.Verdict != nil && (latest == nil || s.Accepted > latest.Accepted) {
+			latest = s
+		}
+	}
+	if latest != nil {
+		return latest.Verdict
+	}
+
+	v, ops := &fop.Verdict{}, map[uint64]*tally{}
+	var witnesses members.Set
+	for i, s := range reports {
+		// Positions in a record mean nothing once bricks have been added to the set or removed from it.
+		if s == nil || s.Members == 0 || int(s.Self) != i || int(s.Bricks) != len(reports) {
+			continue
+		}
+		witnesses, v.Members, v.Done = witnesses|members.Of(i), s.Members, max(v.Done, s.Done)
+		for _, r := range s.Records {
+			if ops[r.Seq] == nil {
+				ops[r.Seq] = &tally{r, map[fop.Progress]members.Set{}}
+			}
+			ops[r.Seq].on[r.Progress] |= members.Of(i)
+		}
+	}
+	silent := members.Set(v.Members) &^ witnesses
+	v.Complete = witnesses != 0 && !q.Met(silent)
+	for _, seq := range slices.Sorted(maps.Keys(ops)) {
+		op := ops[seq]
+		targets := members.Set(op.Targets)
+		switch {
+		case seq <= v.Done, !q.Met(targets &^ op.on[fop.Refused]):
+			continue
+		case op.on[fop.Applied] != 0:
+			op.Progress = fop.Applied
+		case op.on[fop.Started] != 0, op.on[fop.Prepared] != 0 && targets&silent != 0:
+			op.Progress = fop.Prepared
+		default:
+			continue
+		}
+		v.Commit = append(v.Commit, op.Record)
+	}
+	return v
+}
+
+// A tally is an operation, and the bricks that have reported it by their progress.
+type tally struct {
+	fop.Record
+	on map[fop.Progress]members.Set
+}

@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// A rename reaches one brick, and then the mount and all three bricks are killed. Their next processes read the
+// journals, and the first access completes the rename on the other two, without any healing.
+func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
+	t.Parallel()
+	c := start(t, replica3)
+	c.must("volume", "set", "v", "cluster.post-op-delay-secs", "60") // the rename needs no new locks
+	c.must("volume", "set", "v", "cluster.read-subvolume-index", "0")
+	m := c.mount("")
+	c.sh("cd %s && mkdir a b && echo text >b/y && mv b/y a/x && sync -f . && ls -l a b", m.dir)
+	pids := []int{c.pid(0), c.pid(1), c.pid(2)}
+	c.sh("cd %s && for i in 1 2 3 4 5; do ls -l a b; sleep 0.1; done", m.dir) // one brick now answers lookups
+	for _, pid := range pids[1:] {
+		syscall.Kill(pid, syscall.SIGSTOP)
+	}
+	renamed := make(chan error)
+	go func() { renamed <- syscall.Rename(m.path("a/x"), m.path("b/y")) }()
+	c.waitFor(time.Minute, func() error { return syscall.Access(c.bricks[0]+"/b/y", 0) })
+	m.kill()
+	<-renamed
+	c.hold(0, 1, 2)()
+	c.waitOnline()
+	c.sh("test -e %s/a/x && test -e %s/a/x", c.bricks[1], c.bricks[2])
+
+	if text, err := os.ReadFile(c.mount("").path("b/y")); string(text) != "text\n" {
+		t.Errorf("the new name has %q, %v", text, err)
+	}
+	for _, b := range c.bricks {
+		c.sh("cd %s && test -e b/y && ! test -e a/x", b)
+	}
+}

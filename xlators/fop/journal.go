@@ -1,0 +1,163 @@
+package fop
+
+import (
+	"cmp"
+	"syscall"
+)
+
+// The messages of the namespace journal. docs/replication.md describes the protocol, xlators/journal is the brick's
+// side of it, and cluster/names is the client's. A set of bricks is a bit mask in which bit i stands for brick i.
+
+const (
+	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
+	ErrSealed = syscall.ECANCELED
+	// ErrRecover is a brick's answer to a lock or a lookup while it awaits the verdict on an epoch. See Req.Recovers.
+	ErrRecover = syscall.ERESTART
+)
+
+// JournalFile is the path of a brick's journal below HiddenDir.
+const JournalFile = "unlink/gofs-journal"
+
+// MaxRecords is how many operations of an epoch may be undecided at once, so that its verdict fits in a message.
+const MaxRecords = 2048
+
+// An Epoch identifies a run of namespace operations by one client on one set of bricks. It ends when a connection
+// changes or the bricks answer an operation differently.
+type Epoch struct {
+	Writer GFID   // random, and not disclosed to clients with restricted rights
+	Number uint64 // counts the writer's epochs from 1
+}
+
+// Compare orders epochs by writer and then by number, with a result like that of cmp.Compare.
+func (e Epoch) Compare(o Epoch) int {
+	return cmp.Or(e.Writer.Compare(o.Writer), cmp.Compare(e.Number, o.Number))
+}
+
+// A Stamp makes a brick record a Link, Unlink, Rmdir or Rename before applying it.
+type Stamp struct {
+	Epoch Epoch
+	Seq   uint64 // the operation's position in the epoch, from 1
+	// Done says that every operation up to this position had the same result on all its targets, and needs no record.
+	Done    uint64
+	Targets uint32 // the bricks to which the operation is sent
+	Prepare bool   // only record it, and return an empty reply
+}
+
+// Progress is how far an operation has come on one brick.
+type Progress uint8
+
+const (
+	Prepared  Progress = iota + 1 // recorded, without effect so far
+	Started                       // it may have taken effect
+	Applied                       // it has taken effect
+	Refused                       // it has failed without effect
+	Overruled                     // the brick could not follow the verdict, and has marked its directories stale
+)
+
+// A Record is a namespace operation in a brick's journal. Exactly one of its requests is set.
+type Record struct {
+	Seq      uint64
+	Targets  uint32
+	Progress Progress
+	Link     *LinkReq
+	Unlink   *UnlinkReq
+	Rmdir    *RmdirReq
+	Rename   *RenameReq
+	// Source is the inode that had the old name before a RenameExchange. The names alone do not show if one took
+	// effect.
+	Source GFID
+}
+
+// Names returns the one or two names that the operation changes, or nil if the record has no request.
+func (r *Record) Names() []Link {
+	switch {
+	case r.Link != nil:
+		return []Link{{r.Link.Parent, r.Link.Name}}
+	case r.Unlink != nil:
+		return []Link{{r.Unlink.Parent, r.Unlink.Name}}
+	case r.Rmdir != nil:
+		return []Link{{r.Rmdir.Parent, r.Rmdir.Name}}
+	case r.Rename != nil:
+		return []Link{{r.Rename.OldParent, r.Rename.OldName}, {r.Rename.NewParent, r.Rename.NewName}}
+	}
+	return nil
+}
+
+// A Membership is what a brick learns when an epoch is opened on it.
+type Membership struct {
+	Self, Bricks uint32 // the brick's position in its set, and the size of the set
+	Members      uint32 // the bricks on which the epoch is opened
+	// Stale is the XattropAdd32 delta with which the brick marks its own copy of a directory for healing.
+	Stale []Xattr
+}
+
+// A Verdict is the outcome of all operations of an epoch. It is immutable.
+type Verdict struct {
+	Members uint32 // as in Membership; 0 if no brick remembered them
+	Done    uint64 // as in Stamp
+	// Commit lists the later operations that take effect, ordered by Seq. Their Progress is Applied if some brick is
+	// known to have applied them, and otherwise Prepared.
+	Commit []Record
+	// Complete means that all other operations are aborted. If it is false, too many bricks had lost their records or
+	// were offline to know, and the other operations are left as they are.
+	Complete bool
+	// NoReplay marks a verdict from a client that may not have arbitrary requests executed. A brick that lacks one of
+	// its operations marks itself stale instead.
+	NoReplay bool
+}
+
+// EpochPhase is the state of an epoch on one brick. Package xlators/journal has the transitions.
+type EpochPhase uint8
+
+const (
+	EpochOpen      EpochPhase = iota + 1 // operations are accepted
+	EpochSealed                          // no more are, and the verdict is not known
+	EpochDecided                         // the verdict is known, and not yet carried out
+	EpochClosed                          // it is carried out, and kept for the other bricks
+	EpochForgotten                       // nothing is kept
+)
+
+// EpochState is what one brick knows about an epoch.
+type EpochState struct {
+	Epoch Epoch
+	Phase EpochPhase
+	// Membership is zero if the epoch was never opened on this brick, or the brick has lost its journal since.
+	Membership
+	Done    uint64
+	Records []Record // ordered by Seq
+	// Promised and Accepted are Paxos ballots: the highest that has sealed the epoch, and the one that proposed
+	// Verdict.
+	Promised, Accepted uint64
+	Verdict            *Verdict
+	Connected          bool // the writer's connection still exists, so the writer may yet ask for the verdict
+}
+
+// A JournalStep is a message of the protocol. Each comment names the fields of JournalReq that the step uses.
+type JournalStep uint8
+
+const (
+	JournalOpen    JournalStep = iota + 1 // Epoch, Membership: accept operations until this connection ends
+	JournalSeal                           // Epoch, Ballot: accept no more operations, and no lower ballot
+	JournalPropose                        // Epoch, Ballot, Verdict: accept the verdict if this ballot sealed last
+	JournalDecide                         // Epoch, Verdict: a quorum has accepted it, so carry it out
+	JournalForget                         // Epoch: no brick needs it any more
+	JournalSealed                         // Epoch: list the sealed epochs, starting after this one and wrapping around
+	JournalEnded                          // Epoch: likewise for all that are not open
+)
+
+// JournalReq is a step of the protocol. Errors: EINVAL if it is malformed, ENOSPC if the brick has too many epochs.
+type JournalReq struct {
+	Req
+	Step       JournalStep
+	Epoch      Epoch
+	Membership Membership
+	Ballot     uint64
+	Verdict    *Verdict
+}
+
+// JournalReply answers a JournalReq.
+type JournalReply struct {
+	Granted bool       // JournalSeal and JournalPropose: no other ballot was in the way
+	State   EpochState // JournalSeal and JournalDecide: the state afterwards
+	Epochs  []Epoch    // the listings; a long one is cut off
+}

@@ -1,0 +1,111 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// While an epoch is sealed, the brick may lack an operation that will be committed, or have one that will be aborted.
+// It cannot know which names that concerns, so it asks the next client that locks or looks up anything to recover the
+// epoch first. That takes a few round trips and no locks.
+//
+// A client with restricted rights cannot recover another client's epoch. It is only kept from changing directories that
+// are dirty, as every directory of an interrupted operation is, until the heal daemon has recovered the epoch.
+
+// admit returns an error if a request about inode g has to wait for recovery.
+func (j *Journal) admit(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	sealed, err := j.catchUp(ctx, g)
+	if sealed && q.Recovers {
+		return fop.ErrRecover
+	}
+	return err
+}
+
+// catchUp carries out the known verdicts that concern directory g, and reports whether any verdict is still unknown.
+func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (sealed bool, err error) {
+	if j.unresolved.Load() == 0 {
+		return false, nil
+	}
+	var decided []*epoch
+	j.mu.Lock()
+	for _, e := range j.epochs {
+		sealed = sealed || e.isUnresolved() && e.Phase == fop.EpochSealed
+		if e.Phase == fop.EpochDecided && e.differsIn(g) {
+			decided = append(decided, e)
+		}
+	}
+	j.mu.Unlock()
+	for _, e := range decided {
+		err = cmp.Or(err, j.follow(ctx, e))
+	}
+	return sealed, err
+}
+
+// Lookup implements xlator.Entries.
+func (j *Journal) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	if err := j.admit(ctx, &q.Req, cmp.Or(q.Parent, q.GFID)); err != nil {
+		return nil, err
+	}
+	return j.Child.Lookup(ctx, q)
+}
+
+// Opendir implements xlator.Inodes.
+func (j *Journal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	if err := j.admit(ctx, &q.Req, q.GFID); err != nil {
+		return nil, err
+	}
+	return j.Child.Opendir(ctx, q)
+}
+
+// Inodelk implements xlator.Cluster.
+func (j *Journal) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	if q.Cmd != fop.LockUnlock {
+		if err := j.admit(ctx, &q.Req, q.GFID); err != nil {
+			return nil, err
+		}
+	}
+	return j.Child.Inodelk(ctx, q)
+}
+
+// Entrylk implements xlator.Cluster. A request may be waiting for the very client whose death seals an epoch, so the
+// check is repeated after the grant.
+func (j *Journal) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
+	if q.Cmd == fop.LockUnlock {
+		return j.Child.Entrylk(ctx, q)
+	}
+	if err := j.admit(ctx, &q.Req, q.GFID); err != nil {
+		return nil, err
+	}
+	overruled := j.overruled.Load()
+	reply, err := j.Child.Entrylk(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	sealed, err := j.catchUp(ctx, q.GFID)
+	outdated := len(reply.Xattrs) > 0 && j.overruled.Load() != overruled // the counters in the reply may lack a mark
+	if sealed && (q.Recovers || wasDirty(q, reply)) || outdated {
+		err = fop.ErrRecover
+	}
+	if err == nil {
+		return reply, nil
+	}
+	item := fop.ReleaseItem{GFID: q.GFID, Domain: q.Domain, Owner: q.Owner, Entry: true, Name: q.Name}
+	for _, m := range q.Mark {
+		item.Undo = append(item.Undo, fop.Xattr{Name: m.Name, Value: fop.Negated32(m.Value)})
+	}
+	// Even a Release that fails gives up the lock.
+	_, _ = j.Child.Release(context.WithoutCancel(ctx), &fop.ReleaseReq{Req: q.Req, Items: []fop.ReleaseItem{item}})
+	return nil, err
+}
+
+// wasDirty reports whether a lock has set a dirty mark on a directory that already had one.
+func wasDirty(q *fop.EntrylkReq, reply *fop.LockReply) bool {
+	return slices.ContainsFunc(q.Mark, func(m fop.Xattr) bool {
+		now, _ := fop.XattrOf(reply.Xattrs, m.Name)
+		return !slices.Equal(now, m.Value)
+	})
+}

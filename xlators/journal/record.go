@@ -1,0 +1,158 @@
+package journal
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Link implements xlator.Entries.
+func (j *Journal) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	return record(ctx, j, q.Stamp, fop.Record{Link: fop.With(q, recordable(q.Req, 0))}, j.Child.Link, q)
+}
+
+// Unlink implements xlator.Entries.
+func (j *Journal) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	return record(ctx, j, q.Stamp, fop.Record{Unlink: fop.With(q, recordable(q.Req, 0))}, j.Child.Unlink, q)
+}
+
+// Rmdir implements xlator.Entries.
+func (j *Journal) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	return record(ctx, j, q.Stamp, fop.Record{Rmdir: fop.With(q, recordable(q.Req, 0))}, j.Child.Rmdir, q)
+}
+
+// Rename implements xlator.Entries.
+func (j *Journal) Rename(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameReply, err error) {
+	r := fop.Record{Rename: fop.With(q, recordable(q.Req, 0))}
+	if q.Stamp != nil && q.Flags == fop.RenameExchange {
+		if r.Source, err = j.inodeAt(ctx, q.Caller.Client, r.Names()[0]); err != nil {
+			return nil, err
+		}
+	}
+	return record(ctx, j, q.Stamp, r, j.Child.Rename, q)
+}
+
+// recordable returns a request header without what belongs to its original delivery, as if client had sent it.
+// Permissions have been checked by now, so the supplementary groups are not needed.
+func recordable(h fop.Req, client uint64) fop.Req {
+	c := &fop.Caller{}
+	if h.Caller != nil {
+		*c = *h.Caller
+	}
+	c.Client, c.Groups, c.Granted = client, nil, false
+	h.Caller, h.Stamp, h.Session, h.Keep = c, nil, 0, false
+	return h
+}
+
+// record applies request q, which r describes, and keeps track of its progress if it has a stamp.
+func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Record,
+	apply func(context.Context, *Q) (*R, error), q *Q) (*R, error) {
+	if s == nil {
+		return apply(ctx, q)
+	}
+	e, prepared, err := j.begin(s, r)
+	if err != nil {
+		return nil, err
+	}
+	defer j.end(e)
+	if s.Prepare {
+		return new(R), nil
+	}
+	reply, err := apply(ctx, q)
+	progress := j.progressAfter(ctx, e, &r, err)
+	if prepared && progress == fop.Refused && fop.MayHaveChanged(err) {
+		progress = fop.Prepared // a disk error must not abort what another brick cannot take back
+	}
+	j.note(e, fop.Record{Seq: s.Seq, Progress: progress})
+	return reply, err
+}
+
+// begin stores the record, and reports whether it had been prepared. On success, end must follow.
+func (j *Journal) begin(s *fop.Stamp, r fop.Record) (e *epoch, prepared bool, err error) {
+	for _, at := range r.Names() {
+		if len(at.Name) > syscall.NAME_MAX {
+			return nil, false, syscall.ENAMETOOLONG
+		}
+	}
+	if r.Seq, r.Targets, r.Progress = s.Seq, s.Targets, fop.Started; s.Prepare {
+		r.Progress = fop.Prepared
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if e = j.epochs[s.Epoch]; e == nil || e.Phase != fop.EpochOpen {
+		return nil, false, fop.ErrSealed
+	}
+	if e.update(s.Done); s.Seq > e.Done+fop.MaxRecords {
+		j.advance(e, fop.EpochSealed)
+		return nil, false, fop.ErrSealed
+	}
+	k, known := search(e.Records, r.Seq)
+	prepared = known && e.Records[k].Progress == fop.Prepared
+	e.update(0, r)
+	j.save(&fop.EpochState{Epoch: e.Epoch, Done: e.Done, Records: []fop.Record{r}})
+	if e.applying++; e.applying == 1 {
+		e.exclusive <- struct{}{} // nobody else takes it while the epoch is open
+	}
+	return e, prepared, nil
+}
+
+func (j *Journal) end(e *epoch) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if e.applying--; e.applying == 0 {
+		<-e.exclusive
+	}
+}
+
+// note stores the progress of an operation.
+func (j *Journal) note(e *epoch, r fop.Record) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	e.update(0, r)
+	j.save(&fop.EpochState{Epoch: e.Epoch, Records: []fop.Record{r}})
+}
+
+// progressAfter returns the progress of an operation that has just returned err.
+func (j *Journal) progressAfter(ctx context.Context, e *epoch, r *fop.Record, err error) fop.Progress {
+	switch {
+	case err == nil:
+		return fop.Applied
+	case fop.MayHaveChanged(err):
+		return j.inspect(ctx, e, r)
+	}
+	return fop.Refused
+}
+
+// inspect finds out from the disk whether an operation took effect before an error or a crash. It returns Started if
+// the disk does not answer.
+func (j *Journal) inspect(ctx context.Context, e *epoch, r *fop.Record) fop.Progress {
+	found, err := j.inodeAt(ctx, e.client, r.Names()[0])
+	applied := found.IsZero()
+	switch {
+	case err != nil:
+		return fop.Started
+	case r.Link != nil:
+		applied = found == r.Link.GFID
+	case r.Rename != nil && r.Rename.Flags == fop.RenameExchange:
+		applied = found != r.Source
+	}
+	if applied {
+		return fop.Applied
+	}
+	return fop.Refused
+}
+
+// inodeAt returns the inode that has a name, or zero if there is none. It asks on behalf of the client that has locked
+// the name, whose delegation would otherwise be recalled.
+func (j *Journal) inodeAt(ctx context.Context, client uint64, at fop.Link) (fop.GFID, error) {
+	h := fop.Req{Caller: &fop.Caller{Role: fop.Healer, Client: client}}
+	found, err := j.Child.Lookup(ctx, &fop.LookupReq{Req: h, Parent: at.Parent, Name: at.Name})
+	switch {
+	case err == nil:
+		return found.Iatt.GFID, nil
+	case fop.IsGone(err):
+		return fop.GFID{}, nil
+	}
+	return fop.GFID{}, err
+}
