@@ -16,14 +16,26 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	c.must("volume", "set", "v", "cluster.read-subvolume-index", "0")
 	m := c.mount("")
 	c.sh("cd %s && mkdir a b && echo text >b/y && mv b/y a/x && sync -f . && ls -l a b", m.dir)
-	pids := []int{c.pid(0), c.pid(1), c.pid(2)}
-	c.sh("cd %s && for i in 1 2 3 4 5; do ls -l a b; sleep 0.1; done", m.dir) // one brick now answers lookups
-	for _, pid := range pids[1:] {
-		syscall.Kill(pid, syscall.SIGSTOP)
+	others, renamed := []int{c.pid(1), c.pid(2)}, make(chan error)
+	signal := func(s syscall.Signal) {
+		for _, pid := range others {
+			syscall.Kill(pid, s)
+		}
 	}
-	renamed := make(chan error)
-	go func() { renamed <- syscall.Rename(m.path("a/x"), m.path("b/y")) }()
-	c.waitFor(time.Minute, func() error { return syscall.Access(c.bricks[0]+"/b/y", 0) })
+	// The rename gets past its lookups only while one brick answers for all, so this may take several attempts.
+	c.waitFor(2*time.Minute, func() error {
+		c.sh("cd %s && for i in 1 2 3 4 5; do ls -l a b; sleep 0.1; done", m.dir)
+		signal(syscall.SIGSTOP)
+		go func() { renamed <- syscall.Rename(m.path("a/x"), m.path("b/y")) }()
+		time.Sleep(time.Second)
+		err := syscall.Access(c.bricks[0]+"/b/y", 0)
+		if err != nil {
+			signal(syscall.SIGCONT)
+			<-renamed
+			c.sh("cd %s && mv b/y a/x && sync -f .", m.dir)
+		}
+		return err
+	})
 	m.kill()
 	<-renamed
 	c.hold(0, 1, 2)()

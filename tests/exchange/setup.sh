@@ -43,7 +43,10 @@ gluster_up() {
 	GLUSTERD=$!
 	eventually gluster --mode=script pool list
 	gluster --mode=script volume create v $TYPE $BRICKS force
+	# gofs relies on GlusterFS to delete the journal of a brick that it serves.
+	for b in $BRICKS; do [ ! -d ${b#*:}/.glusterfs/unlink ] || touch ${b#*:}/.glusterfs/unlink/gofs-journal; done
 	gluster --mode=script volume start v
+	for b in $BRICKS; do eventually test ! -e ${b#*:}/.glusterfs/unlink/gofs-journal; done
 	eventually mount -t glusterfs $A:/v $M
 	eventually stat $M
 }
