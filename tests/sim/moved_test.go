@@ -338,12 +338,7 @@ func TestOldCopiesBlameEachOther(t *testing.T) {
 		}
 		defer open.File.Close()
 		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-		mover.links[2].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-			if op == fop.OpUnlink || op == fop.OpRename {
-				a.Err = syscall.EIO
-			}
-			return a
-		})
+		s.bricks[2].disk.SetRule(refuse(fop.OpUnlink, fop.OpRename))
 		m, _ := migrate.Over(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
 		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)
