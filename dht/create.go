@@ -1,10 +1,11 @@
 package dht
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -21,7 +22,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
 	var r *xlator.CreateReply
-	target, err := n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
+	target, err := n.create(ctx, true, func(sub xlator.Xlator, h fop.Req) (err error) {
 		r, err = sub.Create(ctx, fop.With(q, h))
 		return err
 	})
@@ -33,45 +34,32 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	return r, nil
 }
 
-// makeFile has a new file made where there is room for it, and returns that subvolume. do makes it, with the header h.
-func (n *newName) makeFile(ctx context.Context, do func(sub xlator.Xlator, h fop.Req) error) (int, error) {
-	d, q := n.d, n.q
-	if err := n.checkFree(ctx); err != nil {
-		return 0, err
-	}
-	for {
-		hashed, err := d.tree.HashedOf(ctx, q, n.parent, n.name)
-		if err != nil {
-			return 0, err
+// create has do create a new inode under the name, and returns its subvolume. A regular file avoids a hashed subvolume
+// that is nearly full; other inodes go elsewhere only if it has no space at all.
+func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.Xlator, h fop.Req) error) (int, error) {
+	vol, q := n.d.vol, n.q
+	err := n.checkFree(ctx)
+	for err == nil {
+		target := n.hashed
+		if regular {
+			target = vol.Place(n.hashed, vol.Room(ctx, q))
 		}
-		target := d.vol.Place(hashed, d.vol.Room(ctx, q))
 		if n.full {
-			if i := d.vol.Roomiest(d.vol.AskRoom(ctx, q), hashed, newFileRoom); i >= 0 {
+			if i := vol.Roomiest(vol.AskRoom(ctx, q), n.hashed, newFileRoom); i >= 0 {
 				target = i
 			}
 		}
-		link, err := n.leadTo(ctx, hashed, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID})
-		if err == nil {
-			h := *q
-			if target == hashed {
-				h.Hash = n.hash
-			} else {
-				h.Still = link.lock.CheckHeld
-			}
-			err = do(d.vol.Subs[target], h)
-			link.finish(ctx, err)
-		}
-		if err == nil {
-			d.vol.Inodes.Set(n.gfid, &subvols.Inode{Cached: target})
+		switch err = n.createOn(ctx, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID}, do); {
+		case err == nil:
+			vol.Inodes.Set(n.gfid, &subvols.Inode{Cached: target})
 			return target, nil
-		}
-		if n.findsFull(ctx, err) {
-			continue
-		}
-		if err := n.prepareAgain(ctx, err); err != nil {
-			return 0, err
+		case vol.Inodes.Get(n.gfid) == nil && n.findsFull(ctx, err): // an existing file gets its names where it is
+			err = nil
+		default:
+			err = n.prepareAgain(ctx, err)
 		}
 	}
+	return 0, err
 }
 
 // findsFull reports whether a try that failed with err is the first that found no room, and has made nothing.
@@ -87,20 +75,13 @@ func (n *newName) findsFull(ctx context.Context, err error) bool {
 // newFileRoom is how much room a subvolume must have to get a file whose hashed one has none at all.
 const newFileRoom = 1 << 20
 
-// Mknod makes a node on its hashed subvolume. If the GFID is that of a file elsewhere, the file gets one more name.
-// A file with content goes where Create would put it.
-func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	c := d.vol.Inodes.Get(q.GFID)
-	if c == nil && q.Copy != nil && !d.vol.Single() {
-		n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
-		var r *fop.EntryReply
-		_, err := n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
-			r, err = sub.Mknod(ctx, fop.With(q, h))
-			return err
-		})
-		return d.entryReply(r, err)
+// Mknod creates an inode. If a file with the GFID exists, that file gets another name instead.
+func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryReply, err error) {
+	if d.vol.Single() {
+		return d.entryReply(d.vol.Subs[0].Mknod(ctx, q))
 	}
-	if c != nil && !d.vol.Single() && !c.IsDir() {
+	c := d.vol.Inodes.Get(q.GFID)
+	if c != nil && !c.IsDir() {
 		hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
 		if err != nil {
 			return nil, err
@@ -109,57 +90,24 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryRepl
 			return d.Link(ctx, &fop.LinkReq{Req: q.Req, GFID: q.GFID, Parent: q.Parent, Name: q.Name})
 		}
 	}
-	return d.makeNode(ctx, &q.Req, q.Parent, q.Name, q.GFID, func(sub xlator.Xlator, h fop.Req) (*fop.EntryReply,
-		error) {
-		there := *q
-		there.Req = h
-		return sub.Mknod(ctx, &there)
+	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
+	_, err = n.create(ctx, c == nil && q.Copy != nil, func(sub xlator.Xlator, h fop.Req) (err error) {
+		r, err = sub.Mknod(ctx, fop.With(q, h))
+		return err
 	})
+	return d.entryReply(r, err)
 }
 
-func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return d.makeNode(ctx, &q.Req, q.Parent, q.Name, q.GFID, func(sub xlator.Xlator, h fop.Req) (*fop.EntryReply,
-		error) {
-		there := *q
-		there.Req = h
-		return sub.Symlink(ctx, &there)
-	})
-}
-
-// makeNode has a new inode made on its hashed subvolume: do does it there, with the header h. If that has no
-// room at all, the inode goes where a file would.
-func (d *distribute) makeNode(ctx context.Context, q *fop.Req, parent fop.GFID, name string, g fop.GFID,
-	do func(sub xlator.Xlator, h fop.Req) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
-	h := *q
+func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.EntryReply, err error) {
 	if d.vol.Single() {
-		return d.entryReply(do(d.vol.Subs[0], h))
+		return d.entryReply(d.vol.Subs[0].Symlink(ctx, q))
 	}
-	n := newName{d: d, q: q, parent: parent, name: name, gfid: g}
-	if err := n.checkFree(ctx); err != nil {
-		return nil, err
-	}
-	for {
-		hashed, err := d.tree.HashedOf(ctx, q, parent, name)
-		if err != nil {
-			return nil, err
-		}
-		h.Hash = n.hash
-		r, err := do(d.vol.Subs[hashed], h)
-		if err == nil {
-			d.vol.Inodes.Set(g, &subvols.Inode{Cached: hashed})
-			return d.entryReply(r, nil)
-		}
-		if d.vol.Inodes.Get(g) == nil && n.findsFull(ctx, err) { // a file that is there gets its names where it is
-			_, err = n.makeFile(ctx, func(sub xlator.Xlator, h fop.Req) (err error) {
-				r, err = do(sub, h)
-				return err
-			})
-			return d.entryReply(r, err)
-		}
-		if err := n.prepareAgain(ctx, err); err != nil {
-			return nil, err
-		}
-	}
+	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
+	_, err = n.create(ctx, false, func(sub xlator.Xlator, h fop.Req) (err error) {
+		r, err = sub.Symlink(ctx, fop.With(q, h))
+		return err
+	})
+	return d.entryReply(r, err)
 }
 
 // Link gives a file another name. All names of a file are on its cached subvolume.
@@ -186,25 +134,11 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 		if err != nil {
 			return nil, err
 		}
-		hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
-		if err != nil {
-			return nil, err
-		}
 		var r *fop.EntryReply
-		link, err := n.leadTo(ctx, hashed, cached, &file.Iatt)
-		if err == nil {
-			there := *q
-			if cached == hashed {
-				there.Hash = n.hash
-			} else {
-				there.Still = link.lock.CheckHeld
-			}
-			if r, err = d.vol.Subs[cached].Link(ctx, &there); err == nil {
-				err = link.restore(ctx)
-			}
-			n.halfMade = n.halfMade || fop.IsHalfDone(err)
-			link.finish(ctx, err)
-		}
+		err = n.createOn(ctx, cached, &file.Iatt, func(sub xlator.Xlator, h fop.Req) (err error) {
+			r, err = sub.Link(ctx, fop.With(q, h))
+			return err
+		})
 		if err == nil && !r.Iatt.Known() { // it migrates
 			r.Iatt = file.Iatt
 			if a, err := d.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID}); err == nil {
@@ -229,14 +163,14 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 // A mover may have removed that name as a leftover since, and EEXIST would be wrong (rebalanced replica 2, seed
 // 100004271). Then the link is to be tried again.
 func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *fop.EntryReply, again bool, _ error) {
-	if fop.Errno(err) != syscall.EEXIST || !n.led && !n.halfMade {
+	if fop.Errno(err) != syscall.EEXIST || !n.maybeMade {
 		return nil, false, err
 	}
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
 		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
 	case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
-		n.taken, n.led = n.taken+1, false
+		n.taken, n.maybeMade = n.taken+1, false
 		return nil, true, nil
 	}
 	return r, false, err
@@ -262,62 +196,55 @@ func (d *distribute) showParent(as ...*fop.Iatt) {
 	}
 }
 
-// A newName is a name that an operation makes.
+// A newName is a name that an operation creates, in one or more attempts.
 type newName struct {
 	d      *distribute
 	q      *fop.Req
 	parent fop.GFID
 	name   string
-	gfid   fop.GFID     // the inode that is made with it; zero for another name of a file
-	hash   fop.NameHash // for requests that make it on its hashed subvolume
-	copies int          // how often missing copies of the directory were made for it
-	moved  int          // how often it was tried again since something had moved
-	taken  int          // how often it was there already, and a lookup did not find it
-	full   bool         // the subvolume where it was tried had no room
-	led    bool         // a linkto file was made for it
-	// halfMade: some replicas may have made the link in a try that failed.
-	halfMade bool
+	gfid   fop.GFID // of the new inode; zero for a hard link
+	// hashed and hash come from the layout under which checkFree found the name free.
+	hashed int
+	hash   fop.NameHash
+
+	copies    int  // attempts that found a copy of the parent missing
+	moved     int  // attempts that were refused with EREMCHG
+	taken     int  // attempts that met a name which a lookup then did not find
+	full      bool // an attempt ran out of space
+	maybeMade bool // an attempt that failed may have created the name
 }
 
 func (n *newName) lookup(ctx context.Context) (*fop.LookupReply, error) {
 	return n.d.finder.Find(ctx, &fop.LookupReq{Req: fop.Req{Caller: n.q.Caller}, Parent: n.parent, Name: n.name},
-		subvols.Operation{Making: true})
+		subvols.Operation{Changing: true})
 }
 
-// checkFree returns EEXIST if the name is there, as far as its hashed subvolume cannot tell. In a directory that is not
-// arranged (dht/locate/arrange.go) the name may be on another subvolume.
+// checkFree returns EEXIST if the name exists without its hashed subvolume knowing, as it can in a directory that is
+// not arranged. The result holds for one layout version, which the brick checks when it creates the name.
 func (n *newName) checkFree(ctx context.Context) error {
 	if subvols.Hidden(n.name) || n.name == missingNames {
 		return syscall.EPERM
 	}
-	n.d.tree.EvenOutReturned(ctx, n.q, n.parent)
-	lay, err := n.d.tree.LayoutOf(ctx, n.q, n.parent)
+	tree := n.d.tree
+	tree.ReconcileReturned(ctx, n.q, n.parent)
+	sum := n.d.vol.Munger.Hash(n.name)
+	lay, err := tree.LayoutFor(ctx, n.q, n.parent, sum)
 	if err != nil {
 		return err
 	}
-	n.hash = n.d.vol.HashOf(n.name)
-	hashed := lay.Search(n.hash.Sum)
-	name := fop.Link{Parent: n.parent, Name: n.name}
-	// In any case: it would be believed after the layout has changed back.
-	absent := n.d.finder.Absent.Forget(name, hashed)
-	if n.d.tree.HashedDecides(lay, hashed) {
-		n.hash.Commit = lay[hashed].Commit // or names may be elsewhere, that nobody has looked for
+	n.hashed = lay.Search(sum)
+	n.hash = lay[n.hashed].Expect(sum)
+	if tree.HashedDecides(lay, n.hashed) || n.d.finder.Absent.Take(fop.Link{Parent: n.parent, Name: n.name}, n.hashed,
+		n.hash) {
 		return nil
 	}
-	if absent {
-		return nil
-	}
-	there, err := n.lookup(ctx)
-	n.d.finder.Absent.Forget(name, hashed) // as the lookup may have noted
-	switch {
+	switch there, err := n.lookup(ctx); {
 	case err == nil && n.isOwn(there):
 		return syscall.ENOTCONN
-	case err == nil:
-		return syscall.EEXIST
-	case fop.Errno(err) == syscall.ENOENT:
-		return nil
+	case fop.Errno(err) != syscall.ENOENT:
+		return cmp.Or[error](err, syscall.EEXIST)
 	}
-	return err
+	return nil
 }
 
 // isOwn reports whether the name is there of an earlier try, which failed after the deed. That is not EEXIST.
@@ -335,7 +262,10 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 		return syscall.ENOTCONN
 	case e == syscall.ESTALE && n.copies < subvols.CopyTries: // the subvolume lacks a copy of the directory
 		n.copies++
-		return n.d.tree.MakeAllCopies(ctx, n.q, n.parent)
+		if err := n.d.tree.MakeAllCopies(ctx, n.q, n.parent); err != nil {
+			return err
+		}
+		return n.checkFree(ctx)
 	case e == syscall.EEXIST: // perhaps by a linkto file that leads nowhere: looking removes that
 		there, found := n.lookup(ctx)
 		switch {
@@ -353,66 +283,42 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 	return err
 }
 
-// A leadingLink is the linkto file of a name that is being made, whose data is not on its hashed subvolume. The name is
-// locked meanwhile: another client would take the linkto file for a leftover.
-type leadingLink struct {
-	n              *newName
-	lock           *subvols.NameLock
-	hashed, target int
-	file           *fop.Iatt
-}
-
-// leadTo makes the linkto file of the name, if it needs one (else nil). Call finish when target has the name, or not.
-func (n *newName) leadTo(ctx context.Context, hashed, target int, file *fop.Iatt) (*leadingLink, error) {
+// createOn has do create the name on subvolume target, with the header h. If the name hashes elsewhere, it is locked
+// and gets its linkto file first. A crash in between leaves a linkto file without a file, which a lookup removes.
+func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
+	do func(sub xlator.Xlator, h fop.Req) error) error {
+	vol, h, hashed := n.d.vol, *n.q, n.hashed
 	if hashed == target {
-		return nil, nil
+		h.Hash = n.hash
+		err := do(vol.Subs[target], h)
+		n.maybeMade = n.maybeMade || fop.IsHalfDone(err)
+		return err
 	}
-	lock, err := n.d.vol.LockName(ctx, n.q, hashed, n.parent, n.name)
+	lock, err := vol.LockName(ctx, n.q, hashed, n.parent, n.name)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	q := *n.q
-	q.Hash = n.hash
-	err = n.d.vol.MakeLinkto(ctx, &q, hashed, target, n.parent, n.name, file, false)
-	if _, there := errors.AsType[*subvols.Named](err); there || err == nil {
-		n.led = true
+	defer lock.Unlock(ctx)
+	name := &intent.Name{Link: fop.Link{Parent: n.parent, Name: n.name}, Vol: vol, Hashed: hashed,
+		Locks: subvols.NameLocks{lock}, Own: subvols.UnnoticedFor(n.q)}
+	if err = name.Announce(ctx, n.hash, target, file); fop.Errno(err) == syscall.EEXIST {
+		return err
+	} else if err == nil {
+		err = do(vol.Subs[target], name.Locks.On(h, target))
 	}
-	if err == nil {
-		err = n.d.vol.MakeDurable(ctx, n.q, hashed, n.parent, file.GFID)
-	}
-	if err != nil {
-		lock.Unlock(ctx)
-		return nil, err
-	}
-	return &leadingLink{n, lock, hashed, target, file}, nil
-}
-
-// restore makes the linkto file again if it is gone. Target has the name by now, so no mover takes it any more.
-//
-// Until then a mover may have moved the file to the hashed subvolume and back, and removed this name there as a
-// leftover. No lookup would find the link (rebalanced replica 3, seed 1000003904).
-func (l *leadingLink) restore(ctx context.Context) error {
-	if l == nil {
+	if err == nil && !n.gfid.IsZero() {
 		return nil
+	} else if err != nil && !fop.IsDown(err) {
+		// If this fails, the next lookup does it.
+		n.d.finder.Find(ctx, &fop.LookupReq{Req: name.Own, Parent: n.parent, Name: n.name},
+			subvols.Operation{}.With(lock))
 	}
-	n := l.n
-	_, err := n.d.vol.Subs[l.hashed].Lookup(ctx,
-		&fop.LookupReq{Req: subvols.OwnRequest(n.q), Parent: n.parent, Name: n.name})
-	if !fop.IsGone(err) {
-		return nil
+	// A hard link races with movers, which do not know its name yet. One may have turned the linkto file into the file
+	// itself, or removed it as a leftover.
+	r, found := vol.Subs[hashed].Lookup(ctx, &fop.LookupReq{Req: name.Own, Parent: n.parent, Name: n.name})
+	n.maybeMade = n.maybeMade || err == nil || !fop.IsGone(found) && (found != nil || r.Iatt.GFID == file.GFID)
+	if err == nil && fop.IsGone(found) {
+		return vol.MakeLinkto(ctx, n.q, hashed, target, n.parent, n.name, file)
 	}
-	return n.d.vol.MakeLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, false)
-}
-
-// finish removes the linkto file if target failed to make the name, and unlocks the name. If it is gone, another client
-// may make the name before this one tries again, even for the same file (seed 83085).
-func (l *leadingLink) finish(ctx context.Context, err error) {
-	if l == nil {
-		return
-	}
-	if n := l.n; err != nil {
-		gone, _ := n.d.finder.TakeBackLinkto(ctx, n.q, l.hashed, l.target, n.parent, n.name, l.file, err)
-		n.led = !gone
-	}
-	l.lock.Unlock(ctx)
+	return err
 }

@@ -89,7 +89,7 @@ func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, f
 	}
 	h.Hash = d.vol.HashOf(name)
 	sub := lay.Search(h.Hash.Sum)
-	h.Hash.Commit = lay[sub].Commit
+	h.Hash = lay[sub].Expect(h.Hash.Sum)
 	return sub, h
 }
 

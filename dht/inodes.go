@@ -3,7 +3,6 @@ package dht
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -15,7 +14,7 @@ import (
 )
 
 // change does a modifying fop on a file's subvolume or on all copies of a directory; timeIn as for ChangeCopies.
-func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, timeIn []string,
+func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, timesOnly bool,
 	do func(i int) (R, error)) (R, error) {
 	if d.vol.Single() {
 		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, do)
@@ -26,17 +25,7 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 		return zero, err
 	}
 	if c.IsDir() {
-		// A change that comes first to another copy than the mds may be evened out, and that copy may become the mds.
-		// So a lookup finds the mds anew, and evens out copies that are behind. The change itself reports any error.
-		d.finder.LookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: subvols.LookupWant})
-		if now := d.vol.Inodes.Get(g); now != nil {
-			c = now
-		}
-		if c.MaybeBare { // with the change they would count as right, and the others would lose their attributes
-			var zero R
-			return zero, syscall.ENOTCONN
-		}
-		return directory.ChangeCopies(ctx, d.tree, q, g, c, timeIn, do)
+		return directory.Change(ctx, d.tree, q, g, timesOnly, do)
 	}
 	return locate.OnFile(ctx, d.finder, q, g, do)
 }
@@ -87,19 +76,20 @@ func (d *distribute) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	var mu sync.Mutex
 	var latest fop.Iatt // guarded by mu
-	r, err := change(ctx, d, &q.Req, q.GFID, directory.AttrsChanged, func(i int) (*fop.InodeReply, error) {
-		r, err := d.vol.Subs[i].Setattr(ctx, q)
-		if err == nil && r.Post.IsDir() {
-			mu.Lock()
-			defer mu.Unlock()
-			if !latest.Known() { // times before 1970 are earlier than those of no copy
-				latest = r.Post
+	r, err := change(ctx, d, &q.Req, q.GFID, q.Valid&(fop.SetMode|fop.SetUID|fop.SetGID) == 0,
+		func(i int) (*fop.InodeReply, error) {
+			r, err := d.vol.Subs[i].Setattr(ctx, q)
+			if err == nil && r.Post.IsDir() {
+				mu.Lock()
+				defer mu.Unlock()
+				if !latest.Known() { // times before 1970 are earlier than those of no copy
+					latest = r.Post
+				}
+				latest.MergeTimes(&r.Post)
+				latest.Nlink = max(latest.Nlink, r.Post.Nlink)
 			}
-			latest.MergeTimes(&r.Post)
-			latest.Nlink = max(latest.Nlink, r.Post.Nlink)
-		}
-		return r, err
-	})
+			return r, err
+		})
 	if err == nil && r.Post.IsDir() {
 		r.Post.Atime, r.Post.Mtime, r.Post.Ctime = latest.Atime, latest.Mtime, latest.Ctime
 		r.Post.Nlink = latest.Nlink
@@ -158,11 +148,7 @@ func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer,
 }
 
 func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	changed := directory.XattrsChanged
-	if slices.ContainsFunc(q.Xattrs, func(x fop.Xattr) bool { return strings.HasPrefix(x.Name, "system.posix_acl_") }) {
-		changed = slices.Concat(directory.XattrsChanged, directory.AttrsChanged) // an ACL changes the mode
-	}
-	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, changed, func(i int) (*fop.InodeReply, error) {
+	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.InodeReply, error) {
 		return d.vol.Subs[i].Setxattr(ctx, q)
 	}))
 }
@@ -176,13 +162,13 @@ func (d *distribute) inodeReply(r *fop.InodeReply, err error) (*fop.InodeReply, 
 }
 
 func (d *distribute) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, directory.XattrsChanged, func(i int) (*fop.InodeReply, error) {
+	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.InodeReply, error) {
 		return d.vol.Subs[i].Removexattr(ctx, q)
 	}))
 }
 
 func (d *distribute) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
-	return change(ctx, d, &q.Req, q.GFID, directory.XattrsChanged, func(i int) (*fop.XattropReply, error) {
+	return change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.XattropReply, error) {
 		return d.vol.Subs[i].Xattrop(ctx, q)
 	})
 }

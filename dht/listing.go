@@ -348,7 +348,8 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 	for {
 		qq := *q
 		qq.Off, qq.Plus = off, true // linkto files are told by their xattr
-		qq.Want = append(slices.Clone(q.Want), layout.LinktoXattr, layout.MigratingXattr, layout.ArrivedXattr)
+		qq.Want = append(slices.Clone(q.Want), layout.RenameXattr, layout.LinktoXattr, layout.MigratingXattr,
+			layout.ArrivedXattr)
 		r, err := x.dirs[i].Readdirp(ctx, &qq)
 		if err != nil {
 			return false, err
@@ -363,7 +364,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 				x.noteLinkto(&e)
 				continue
 			}
-			if !x.isListedFrom(i, &e) {
+			if !x.isListedFrom(i, &e) || x.wasRenamed(ctx, &q.Req, &e) {
 				continue
 			}
 			e.Off = encodeOff(e.Off, i, len(x.dirs))
@@ -469,4 +470,13 @@ func (x *dir) Close() error {
 		}
 	}
 	return nil
+}
+
+// wasRenamed reports whether an entry is a copy of a directory that an interrupted rename has left behind.
+func (x *dir) wasRenamed(ctx context.Context, q *fop.Req, e *fop.Dirent) bool {
+	if r := layout.ReadRename(e.Xattrs); r.Number == 0 || r.LeadsTo(fop.Link{Parent: x.gfid, Name: e.Name}) {
+		return false
+	}
+	_, err := x.d.finder.Find(ctx, &fop.LookupReq{Req: *q, Parent: x.gfid, Name: e.Name}, subvols.Operation{})
+	return fop.IsGone(err)
 }

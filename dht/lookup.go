@@ -15,7 +15,7 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 	if err := d.vol.Reports.Wait(ctx); err != nil {
 		return nil, err
 	}
-	if q.Name == "" && q.GFID == fop.RootGFID && !d.tree.RootDone.Load() {
+	if q.Name == "" && q.GFID == fop.RootGFID {
 		if err := d.tree.HealRoot(ctx, &q.Req); err != nil {
 			d.vol.Log.Warn("cannot complete the layout of the root directory; will retry", "op_errno", fop.Errno(err))
 		}

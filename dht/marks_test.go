@@ -2,7 +2,6 @@ package dht
 
 import (
 	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/dht/directory"
@@ -15,7 +14,7 @@ import (
 func TestMarksGo(t *testing.T) {
 	subs := newSubs(t, 3)
 	m := newMortal(t, subs, 7, 1000)
-	dir := dirs(t, m, fop.RootGFID, "dir")
+	dir := dirs(t, m, fop.RootGFID, nameOn(m.distribute, fop.RootGFID, 0, "dir"))
 	mode := func(mode uint32) {
 		t.Helper()
 		if _, err := m.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: dir, Valid: fop.SetMode,
@@ -38,11 +37,11 @@ func TestMarksGo(t *testing.T) {
 	}
 	m.links[1].SetDown(true)
 	mode(0o700)
-	if n := behind(); n != 2 {
-		t.Errorf("%d copies note that one is behind, want 2", n)
+	if n := behind(); n != 1 {
+		t.Errorf("%d copies note that one is behind, want the primary", n)
 	}
 	m.links[1].SetDown(false)
-	look(t, m, fop.RootGFID, "dir")
+	attributesOf(t, m, dir)
 	if n := behind(); n != 0 {
 		t.Errorf("%d copies still note it", n)
 	}
@@ -73,29 +72,24 @@ func TestClearedMarksKeepTheMode(t *testing.T) {
 	}
 }
 
-// A chmod cannot reach the mds, and then loses the first copy that it has changed. Another client evens all copies out
-// before the chmod has left its mark. The chmod stays (rebalanced, seed 100047695).
-func TestChmodEvenedOutBeforeItsMark(t *testing.T) {
+// Clients whose clocks run backwards change a directory while they reach different subvolumes. The last acknowledged
+// change stays, and is served even while the primary copy is offline.
+func TestAttributesIgnoreClocks(t *testing.T) {
 	subs := newSubs(t, 3)
-	m, other := newMortal(t, subs, 7, 1000), newDHT(t, subs)
-	g := dirs(t, m, fop.RootGFID, nameOn(other, fop.RootGFID, 1, "d"))
-	m.links[1].SetDown(true)
-	changed, lost := false, false
-	m.links[0].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
-		changed = changed || op == fop.OpSetattr
-		if changed && !lost && op == fop.OpEntrylk {
-			lost = true
-			q := req()
-			must(t, other.tree.EvenOut(ctx, &q, g))
+	_, g := placeEntry(t, newDHT(t, subs), "d", "1d")
+	chmod := func(mode uint32, sec int64, offline ...int) error {
+		_, err := connect(t, subs, uint64(mode), offline...).Setattr(ctx,
+			&fop.SetattrReq{Req: reqAt(sec), GFID: g, Valid: fop.SetMode, Mode: mode})
+		return err
+	}
+	must(t, chmod(0o701, 4e9, 2))
+	must(t, chmod(0o702, 3e9, 0))
+	if err := chmod(0o703, 5e9, 1, 2); !fop.IsDown(err) {
+		t.Errorf("chmod without the primary copy: %v, want ENOTCONN", err)
+	}
+	for _, offline := range [][]int{{1}, nil, {1, 2}} {
+		if mode := attributesOf(t, connect(t, subs, 1, offline...), g).Mode; mode != 0o702 {
+			t.Errorf("without subvolumes %v the mode is %o, want 702", offline, mode)
 		}
-		if lost {
-			a.Err = syscall.ENOTCONN
-		}
-		return a
-	})
-	_, err := m.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
-	must(t, err)
-	if mode := attributesOf(t, newDHT(t, subs), g).Mode; mode != 0o700 || !lost {
-		t.Errorf("after chmod 700 the mode is %o; the copies were evened out: %t", mode, lost)
 	}
 }

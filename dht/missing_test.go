@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
@@ -73,7 +72,7 @@ func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
 			return mover
 		}
 		drain("v-dht-client-1")
-		d.finder.Absent.Remember(fop.Link{Parent: dir, Name: "f"}, 0)
+		look(t, d, dir, "f")
 		if err := drain("v-dht-client-0").finder.Arrange(ctx, dir); err != nil {
 			t.Fatal(err)
 		}
@@ -162,35 +161,39 @@ func TestRmdirInVainAfterNewLayout(t *testing.T) {
 	})
 }
 
-// A name is looked for in vain. Another client makes it under the next job's layout, and a third job brings the first
-// layout back. The first client does not make the name a second time (rebalanced arbiter, seed 100010591).
+// A name is found absent. Before its create is sent, or while that is in flight, the name's range moves away, another
+// client creates the name, and the range comes back. No time passes.
 func TestAbsenceEndsBetweenJobs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const betweenJobs = 100 * time.Millisecond
-		subs := newSubs(t, 2)
-		d := newDHT(t, subs)
-		dir := dirs(t, d, fop.RootGFID, "dir")
-		drain := func(name string) (end func()) {
-			mover := drainer(t, subs, name)
-			must(t, mover.tree.FixLayout(ctx, dir))
-			end, err := mover.finder.BeginMoves(ctx, dir) // or clients would arrange the directory
+	for _, inFlight := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			subs := newSubs(t, 2)
+			d := connect(t, subs, 1)
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			end, err := newDHT(t, subs).finder.BeginMoves(ctx, dir) // or clients would arrange the directory
 			must(t, err)
-			return end
-		}
-		end := drain("v-dht-client-1")
-		if _, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "f"}); !fop.IsGone(err) {
-			t.Fatal(err)
-		}
-		end()
-		end = drain("v-dht-client-0")
-		make1(t, newDHT(t, subs), dir, "f", fop.NewGFID(), false)
-		end()
-		time.Sleep(betweenJobs)
-		defer drain("v-dht-client-1")()
-		_, err := d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(),
-			Type: fop.TypeFifo})
-		if fop.Errno(err) != syscall.EEXIST {
-			t.Errorf("making it again: %v, want EEXIST", err)
-		}
-	})
+			defer end()
+			drain := func(name string) { must(t, drainer(t, subs, name).tree.FixLayout(ctx, dir)) }
+			drain("v-dht-client-1")
+			look(t, d, dir, "f")
+			meanwhile := sync.OnceFunc(func() {
+				drain("v-dht-client-0")
+				make1(t, newDHT(t, subs), dir, "f", fop.NewGFID(), false)
+				drain("v-dht-client-1")
+			})
+			d.links[0].SetRule(func(op fop.Fop, _ any) faults.Action {
+				if op == fop.OpMknod {
+					meanwhile()
+				}
+				return faults.Action{}
+			})
+			if !inFlight {
+				meanwhile()
+			}
+			_, err = d.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(),
+				Type: fop.TypeFifo})
+			if fop.Errno(err) != syscall.EEXIST {
+				t.Errorf("in flight %v: the second create returned %v, want EEXIST", inFlight, err)
+			}
+		})
+	}
 }

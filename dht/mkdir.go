@@ -24,7 +24,7 @@ func (d *distribute) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryRepl
 		return nil, err
 	}
 	for {
-		r, err := d.tree.Mkdir(ctx, q, n.hash)
+		r, err := d.tree.Mkdir(ctx, q, n.hashed, n.hash)
 		if err == nil {
 			d.streaks.add(q.Parent, len(d.vol.Subs)-1)
 			return d.entryReply(r, nil)

@@ -2,7 +2,6 @@ package dht
 
 import (
 	"fmt"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -47,42 +46,6 @@ func TestExchangeAcrossSubvolumes(t *testing.T) {
 	}
 }
 
-// A directory's rename over another one fails after the deed on the second subvolume, and is taken back on the first.
-// No subvolume has the replaced directory then. It would be lost if the client died, so its copy is made at once
-// (rebalanced arbiter, seed 100013544).
-func TestReplacedDirectoryIsBackAtOnce(t *testing.T) {
-	c := connect(t, newSubs(t, 2), 1)
-	name := nameOn(c.distribute, fop.RootGFID, 0, "new")
-	dirs(t, c, fop.RootGFID, "old")
-	replaced := dirs(t, c, fop.RootGFID, name)
-	var mu sync.Mutex
-	var sinceBack []fop.Fop // guarded by mu; from the rename that takes the first one back
-	for i, l := range c.links {
-		l.SetRule(func(op fop.Fop, q any) (a faults.Action) {
-			mu.Lock()
-			defer mu.Unlock()
-			rename, is := q.(*fop.RenameReq)
-			if is && rename.NewName == "old" || sinceBack != nil {
-				sinceBack = append(sinceBack, op)
-			} else if is && i == 1 {
-				a = faults.Action{Err: syscall.EIO, After: true}
-			}
-			return a
-		})
-	}
-	if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "old",
-		NewParent: fop.RootGFID, NewName: name}); err == nil {
-		t.Fatal("the rename has succeeded")
-	}
-	if len(sinceBack) < 2 || sinceBack[1] != fop.OpMkdir {
-		t.Errorf("requests from the rename back on: %v; the second is to be the mkdir", sinceBack)
-	}
-	if r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name}); err != nil ||
-		r.Iatt.GFID != replaced {
-		t.Errorf("the new name: %v, %v; want the directory that had it", r, err)
-	}
-}
-
 // A copy has missed a chmod, and does not answer just while the copies are evened out. A rename over the directory
 // must not begin: if it failed there, the copy with the old mode would be the only one (distributed, seed 100034651).
 func TestDirectoryWithCopyLeftOutIsNotReplaced(t *testing.T) {
@@ -108,30 +71,6 @@ func TestDirectoryWithCopyLeftOutIsNotReplaced(t *testing.T) {
 	must(t, err)
 	if r.Iatt.Mode != 0o711 {
 		t.Errorf("the mode is %o, want 711", r.Iatt.Mode)
-	}
-}
-
-// A file's rename was cut short when its new linkto file was made. The data's subvolume has a stale linkto file under
-// the new name. The directory is not empty (rebalanced arbiter, seed 100025361).
-func TestHalfRenamedFileBehindStaleLinkto(t *testing.T) {
-	d, h, g := newDHT(t, newSubs(t, 2)), req(), fop.NewGFID()
-	dir := dirs(t, d, fop.RootGFID, "dir")
-	make1(t, d, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "old"), g, false)
-	name := nameOn(d, dir, 1, "new")
-	must(t, d.vol.MakeLinkto(ctx, &h, 1, 0, dir, name, &fop.Iatt{GFID: g}, true))
-	_, err := d.vol.Subs[0].Mknod(ctx, &fop.MknodReq{Req: subvols.OwnRequest(&h), Parent: dir, Name: name,
-		GFID: fop.NewGFID(),
-		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{d.vol.LinktoXattr(1)}})
-	must(t, err)
-	_, err = d.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: fop.RootGFID, Name: "dir"})
-	if fop.Errno(err) != syscall.ENOTEMPTY {
-		t.Errorf("rmdir: %v, want ENOTEMPTY", err)
-	}
-	if got := list(t, d, dir)[name]; got != g {
-		t.Errorf("the new name is listed as %v, want %v", got, g)
-	}
-	if got := look(t, d, dir, name)[name]; got != g {
-		t.Errorf("the new name is %v, want %v", got, g)
 	}
 }
 

@@ -259,3 +259,20 @@ func TestLinktoFilesHaveOneTime(t *testing.T) {
 		t.Errorf("the directory's mtime is %v, want that of the link", got)
 	}
 }
+
+// The same holds for the linkto file that a rename leaves.
+func TestRenameLeavesLinktoWithOneTime(t *testing.T) {
+	for _, where := range []string{"1-", "10", "11", "12"} {
+		subs, program := newSubs(t, 3), reqAt(1<<32)
+		d := newDHT(t, subs)
+		old, g := placeEntry(t, d, "old", "00")
+		name, _ := placeEntry(t, d, "new", where)
+		_, err := d.Rename(ctx, &fop.RenameReq{Req: program, OldParent: fop.RootGFID, OldName: old,
+			NewParent: fop.RootGFID, NewName: name})
+		must(t, err)
+		linkto, dir := attributesOf(t, subs[1], g).Mtime, attributesOf(t, d, fop.RootGFID).Mtime
+		if linkto != fop.Unnoticed || dir != program.Caller.Time {
+			t.Errorf("%s: the linkto file has the mtime %v, and the directory %v", where, linkto, dir)
+		}
+	}
+}

@@ -104,7 +104,7 @@ func TestStuckRenameIsTold(t *testing.T) {
 		mover := newMortal(t, subs, 8, 0)
 		for _, l := range mover.links {
 			l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
-				if op == fop.OpLink {
+				if op == fop.OpRename {
 					a.Err = syscall.ENOSPC
 				}
 				return a
@@ -197,37 +197,6 @@ func TestLinkBesideStaleLinkto(t *testing.T) {
 	}
 }
 
-// A rename was cut short when the data had its new name. That name is removed, and a mover that has not seen this makes
-// its linkto file again. The name does not come back (rebalanced replica 3, seed 34419).
-func TestRemovedAfterCutRename(t *testing.T) {
-	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
-		d := newDHT(t, subs)
-		if look(t, d, fop.RootGFID, "new")["new"] != src {
-			return // no mover can have seen that name
-		}
-		for i := range 8 { // these names keep the linkto file's inode
-			link := &fop.LinkReq{Req: req(), GFID: src, Parent: fop.RootGFID, Name: fmt.Sprint("l", i)}
-			if _, err := d.Link(ctx, link); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if _, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err != nil {
-			t.Fatal(err)
-		}
-		from, at := holder(t, subs, src)[0], fop.Link{Parent: fop.RootGFID, Name: "new"}
-		to, _ := d.moves.Hashed(ctx, at)
-		if to == from {
-			return
-		}
-		if err := d.moves.PutLinkto(ctx, to, from, at, &fop.Iatt{GFID: src}); err != nil {
-			t.Fatal(err)
-		}
-		if seen := look(t, d, fop.RootGFID, "new"); len(seen) > 0 {
-			t.Errorf("there is %v", seen)
-		}
-	})
-}
-
 // A file has left its name's subvolume. The old inode is still there, marked, and has only a hidden name. It does not
 // keep the name from getting a linkto file (rebalanced replica 3, seed 42660).
 func TestOldInodeInTheWayOfLinkto(t *testing.T) {
@@ -246,7 +215,7 @@ func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	standIn := &fop.Iatt{GFID: fop.NewGFID()}
 	make1(t, subs[hashed], fop.RootGFID, subvols.HiddenName(g), g, false)
 	if err := errors.Join(freezeAsOldMover(d, g, hashed, data),
-		d.vol.MakeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn, false)); err != nil {
+		d.vol.MakeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -260,44 +229,37 @@ func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	}
 }
 
-// undecided is a replica set on which a name is only on the replica that is read. It goes when the replicas agree.
+// undecided is a replica set that undoes a rename in the root when its replicas are told to agree.
 type undecided struct {
 	xlator.Pass
-	name string // in the root
+	old, name string
 }
 
 func (u *undecided) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	if q.What == fop.DecideNames {
-		u.decide()
+		move1(u.Child, fop.RootGFID, u.name, u.old)
 	}
 	return u.Child.Decide(ctx, q)
 }
 
-func (u *undecided) decide() {
-	u.Child.Unlink(ctx, &fop.UnlinkReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: u.name})
-}
-
-// A rename was cut short when the data got the new name, on one replica. A client sees that, and healing takes it back.
-// The name is the file's all the same (rebalanced replica 3, seed 1000001836).
+// The commit of an interrupted rename is only on the replica that is read, and healing undoes it. The replaced file
+// must still be there then.
 func TestCutRenameOnOneReplica(t *testing.T) {
-	subs, own := newSubs(t, 2), subvols.Unnoticed()
-	d := newDHT(t, subs)
-	old, name, g := nameOn(d, fop.RootGFID, 0, "a"), nameOn(d, fop.RootGFID, 1, "b"), fop.NewGFID()
-	make1(t, d, fop.RootGFID, old, g, false)
-	_, linked := subs[0].Link(ctx, &fop.LinkReq{Req: own, GFID: g, Parent: fop.RootGFID, Name: name})
-	led := d.vol.MakeLinkto(ctx, &own, 1, 0, fop.RootGFID, name, &fop.Iatt{GFID: g}, true)
-	if err := errors.Join(linked, led); err != nil {
-		t.Fatal(err)
-	}
-
-	set := &undecided{xlator.Pass{Child: subs[0]}, name}
-	q := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: name, Want: subvols.LookupWant}
-	if _, err := newDHT(t, []xlator.Xlator{set, subs[1]}).finder.Find(ctx, q, subvols.Operation{}.With(q)); err != nil {
-		t.Fatal(err)
-	}
-	set.decide()
-	if seen := look(t, d, fop.RootGFID, name); seen[name] != g {
-		t.Errorf("there is %v", seen)
+	subs := newSubs(t, 2)
+	c := connect(t, subs, 1)
+	old, _ := placeEntry(t, c.distribute, "old", "00")
+	name, _ := placeEntry(t, c.distribute, "new", "11")
+	before := list(t, c, fop.RootGFID)
+	c.links[0].SetRule(func(op fop.Fop, _ any) faults.Action {
+		if op == fop.OpRename {
+			c.links[1].SetDown(true)
+		}
+		return faults.Action{}
+	})
+	move1(c, fop.RootGFID, old, name)
+	set := &undecided{xlator.Pass{Child: subs[0]}, old, name}
+	if seen := look(t, newDHT(t, []xlator.Xlator{set, subs[1]}), fop.RootGFID, name, old); !maps.Equal(seen, before) {
+		t.Errorf("found %v, want %v", seen, before)
 	}
 }
 

@@ -11,11 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hash fop.NameHash) (*fop.EntryReply, error) {
-	hashed, err := t.HashedOf(ctx, &q.Req, q.Parent, q.Name)
-	if err != nil {
-		return nil, err
-	}
+func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (*fop.EntryReply, error) {
 	// Subvolumes that are away get no range: names could not be made there.
 	up := make([]bool, len(t.vol.Subs))
 	for i := range up {
@@ -123,4 +119,39 @@ func (t *Tree) fillHoles(ctx context.Context, q *fop.MkdirReq, lay layout.Layout
 			lay[i] = filled[i]
 		}
 	}
+}
+
+// NewLayout deals out ranges for a directory. able are the subvolumes that may get one; nil: all.
+func (t *Tree) NewLayout(ctx context.Context, q *fop.Req, g, parent fop.GFID, name string, commit uint32,
+	able []bool) layout.Layout {
+	var stats []*fop.StatfsReply
+	if t.weighted && !t.vol.Single() {
+		stats = t.vol.Room(ctx, q)
+	}
+	return layout.New(t.shares(stats, able), t.rotation(g, parent, name), t.spread, commit)
+}
+
+// shares are what the subvolumes may get of a layout. stats are their sizes; nil: they count as equal.
+func (t *Tree) shares(stats []*fop.StatfsReply, able []bool) []layout.Share {
+	shares := make([]layout.Share, len(t.vol.Subs))
+	for i := range shares {
+		shares[i] = layout.Share{Name: t.vol.Names[i], Able: t.vol.Stays[i] && (able == nil || able[i])}
+		if i < len(stats) && stats[i] != nil && stats[i].Frsize > 0 {
+			perMiB := max((1<<20)/stats[i].Frsize, 1)
+			shares[i].Chunks = uint32((stats[i].Blocks + perMiB - 1) / perMiB)
+		}
+	}
+	return shares
+}
+
+// rotation is the hash by which a directory begins with another subvolume than its neighbours.
+func (t *Tree) rotation(g, parent fop.GFID, name string) uint32 {
+	if !t.byGFID {
+		if g == fop.RootGFID {
+			return t.vol.Munger.Hash("/")
+		} else if p, ok := t.vol.Inodes.Path(parent, name); ok {
+			return t.vol.Munger.Hash(p)
+		}
+	}
+	return t.vol.Munger.Hash(g.String())
 }

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,12 +9,9 @@ import (
 	"slices"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Distrust has clients look for names of directory g on all subvolumes, until it is arranged again. The caller keeps
@@ -25,12 +23,13 @@ func (t *Tree) Distrust(ctx context.Context, g fop.GFID) error {
 		return err
 	}
 	defer lock.Unlock(ctx)
-	m, err := t.MergeAgain(ctx, &fop.LookupReq{Req: q, GFID: g, Want: subvols.LookupWant}, -1, g)
-	if err != nil || !slices.ContainsFunc(m.Layout, func(e layout.Entry) bool { return e.Commit != layout.NoCommit }) {
-		return err
+	m, err := t.ReadCopies(ctx, &q, g)
+	if err != nil || len(m.Down) > 0 {
+		return cmp.Or[error](err, syscall.ENOTCONN)
 	}
 	defer t.Outdate(g)
-	return t.writeLayout(ctx, q, subvols.HeldLocks{&lock.HeldLock}, g, m.Layout.WithCommit(layout.NoCommit))
+	return t.writeLayout(ctx, q, subvols.HeldLocks{&lock.HeldLock}, g,
+		m.Layout.WithCommit(layout.NoCommit).After(m.Layout))
 }
 
 // NoteArranged writes a commit hash into a directory's layout, if that still has the ranges of lay.
@@ -43,21 +42,17 @@ func (t *Tree) NoteArranged(ctx context.Context, q fop.Req, held subvols.HeldLoc
 	}
 	defer lock.Unlock(ctx)
 	// Another client may have changed the layout. Its ranges would be taken back.
-	m, err := t.MergeAgain(ctx, &fop.LookupReq{Req: q, GFID: g, Want: subvols.LookupWant}, -1, g)
+	m, err := t.ReadCopies(ctx, &q, g)
 	if err != nil {
 		return err
-	} else if !m.Layout.SameRanges(lay) {
+	} else if !slices.Equal(m.Layout.WithCommit(commit), now) {
 		t.Outdate(g)
 		return syscall.EAGAIN
 	}
 	if err := t.writeLayout(ctx, q, append(held, &lock.HeldLock), g, now); err != nil {
 		return err
 	}
-	if c := t.vol.Inodes.Get(g); c != nil && slices.Equal(c.Layout, lay) {
-		known := *c
-		known.Layout = now
-		t.vol.Inodes.Set(g, &known)
-	}
+	t.update(g, func(c *subvols.Inode) { c.Layout = now })
 	return nil
 }
 
@@ -79,32 +74,34 @@ var ErrFixed = errors.New("its hash ranges were set manually with setfattr and a
 // LayoutDomain is the lock domain of changes of a directory's layout, on the first subvolume.
 const LayoutDomain = "dht.layout.heal"
 
-// FixLayout implements Migrator: it does steps 1 to 3.
+// FixLayout gives each subvolume its share of a directory's hash space (steps 1 to 3).
 func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	if t.vol.Single() {
 		return nil
 	}
 	own := subvols.Unnoticed()
-	if _, err := t.lookupGFID(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}); err != nil {
+	known, err := t.learn(ctx, &own, dir)
+	if err != nil || !t.vol.AllUp() {
+		return cmp.Or[error](err, syscall.ENOTCONN)
+	}
+	// Clients forget a removed subvolume one by one. If it had the primary copy, the last would undo the others'
+	// changes.
+	if !t.vol.Stays[known.MDS] {
+		if err := cmp.Or(known.Why, t.reconcile(ctx, &own, dir)); fop.IsDown(err) || fop.IsGone(err) {
+			return err
+		} else if err != nil {
+			return fmt.Errorf("its copies differ in owner, mode or xattrs, or one is missing; a brick may be full, "+
+				"or an xattr too large for its disk: %w", syscall.EAGAIN)
+		}
+	}
+	want, err := t.WantedLayout(ctx, &own, dir, known)
+	if err == nil && t.isFixed(known.Layout) && !known.Layout.SameRanges(want) {
+		err = ErrFixed
+	}
+	if err != nil || !t.Changes(known.Layout, want) {
 		return err
 	}
-	if !t.vol.AllUp() {
-		return syscall.ENOTCONN
-	}
-	if known := t.vol.Inodes.Get(dir); known != nil {
-		if err := t.keepMDS(ctx, own, dir, known); err != nil {
-			return err
-		}
-		want, err := t.WantedLayout(ctx, &own, dir, known)
-		if err == nil && t.isFixed(known.Layout) && !known.Layout.SameRanges(want) {
-			err = ErrFixed
-		}
-		if err != nil || !t.Changes(known.Layout, want) {
-			return err
-		}
-	}
-	err := t.healDirectories(ctx, &own, dir)
-	if err == nil {
+	if err = t.healDirectories(ctx, &own, dir); err == nil {
 		err = t.changeLayout(ctx, own, dir)
 	}
 	if err != nil {
@@ -151,17 +148,15 @@ func (t *Tree) isFixed(l layout.Layout) bool {
 // given to a new one (seed 879 of the rebalanced simulation).
 func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) error {
 	on := make([]map[string]fop.GFID, len(t.vol.Subs))
-	for _, a := range xlator.Each(len(t.vol.Subs), func(i int) (struct{}, error) {
+	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
 		on[i] = map[string]fop.GFID{}
-		return struct{}{}, t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
+		return t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) {
 				on[i][e.Name] = e.Iatt.GFID
 			}
 		})
-	}) {
-		if a.Err != nil {
-			return a.Err
-		}
+	}); err != nil {
+		return err
 	}
 	uneven := map[string]struct{}{}
 	for _, dirs := range on {
@@ -174,13 +169,10 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) 
 	for _, name := range slices.Sorted(maps.Keys(uneven)) {
 		q := &fop.LookupReq{Req: *own, Parent: dir, Name: name, Want: subvols.LookupWant}
 		r, err := t.lookup(ctx, q, subvols.Operation{})
-		if e := fop.Errno(err); e == syscall.ENOENT || e == syscall.ENOTDIR {
+		if e := fop.Errno(err); e == syscall.ENOENT || e == syscall.ENOTDIR || e == syscall.EREMCHG {
 			continue // it was removed
 		} else if err != nil {
 			return err
-		}
-		if !r.Iatt.IsDir() {
-			continue
 		}
 		for i, a := range t.vol.LookupAll(ctx, q) {
 			if c := t.vol.Inodes.Get(r.Iatt.GFID); fop.IsGone(a.Err) && c != nil && fop.IsFull(c.Why) {
@@ -198,12 +190,8 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) 
 // changeLayout does the steps, if the layout is not the new one already.
 func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	ctx = context.WithoutCancel(ctx)
-	var locks []*subvols.NameLock
-	defer func() {
-		for _, l := range locks {
-			l.Unlock(ctx)
-		}
-	}()
+	var locks subvols.NameLocks
+	defer func() { locks.Unlock(ctx) }()
 	for _, i := range t.vol.InLockOrder() {
 		l, err := t.vol.LockName(ctx, &own, i, dir, subvols.AllNames)
 		if err != nil {
@@ -217,11 +205,11 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	}
 	defer lock.Unlock(ctx)
 	held := append(subvols.HeldOf(locks), &lock.HeldLock)
-	m, err := t.MergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}, -1, dir)
+	m, err := t.ReadCopies(ctx, &own, dir)
 	if err != nil {
 		return err
 	}
-	if len(m.missing)+len(m.Down)+len(m.foreign) > 0 {
+	if len(m.copies) < len(t.vol.Subs) {
 		return syscall.ENOTCONN // a lookup makes missing copies
 	}
 	if len(m.bare) > 0 { // with a range it would pass for whole
@@ -238,7 +226,8 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	if err != nil || !t.Changes(m.Layout, want) {
 		return err
 	}
-	for _, step := range []layout.Layout{m.Layout.Common(want), want} {
+	want = want.After(m.Layout)
+	for _, step := range []layout.Layout{m.Layout.Common(want).After(m.Layout), want} {
 		err := t.writeLayout(ctx, own, held, dir, step)
 		if err == nil { // else a subvolume could get its old range back, and say that files which have left are missing
 			err = t.vol.MakeDurableOn(ctx, &own, t.vol.InLockOrder(), dir)
@@ -264,7 +253,7 @@ func (t *Tree) KeepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	if got[stays].Err != nil {
 		return got[stays].Err
 	}
-	a := &t.Merge(got, stays).reply.Iatt
+	a := &t.merge(got, stays).Reply.Iatt
 	if a.Mtime == got[stays].Reply.Iatt.Mtime {
 		return nil
 	}
@@ -276,61 +265,23 @@ func (t *Tree) KeepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	return err
 }
 
-// keepMDS gives a directory's mds xattr to a copy that stays, if it is on one that leaves. Clients forget that
-// subvolume one after the other. One that still knows it would believe its copy, and undo the others' chmod.
-//
-// EAGAIN: the copies differ, and the xattr still has to say which one is right. A drain that went on could end so.
-func (t *Tree) keepMDS(ctx context.Context, own fop.Req, dir fop.GFID, known *subvols.Inode) error {
-	if !known.IsDir() || t.vol.Stays[known.MDS] {
-		return nil
-	}
-	unlock, err := t.lockAttributes(ctx, &own, dir)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	m, err := t.MergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}, -1, dir)
-	switch {
-	case err != nil || len(m.marks.on) == 0:
-		return err
-	case len(m.Down) > 0:
-		return syscall.ENOTCONN
-	case m.marks.behind || m.uneven || len(m.toMake) > 0:
-		return fmt.Errorf("its copies differ in owner, mode or xattrs, or one is missing; a brick may be full, or an "+
-			"xattr too large for its disk: %w", syscall.EAGAIN)
-	}
-	_, err = t.vol.Subs[slices.Index(t.vol.Stays, true)].Setxattr(ctx,
-		&fop.SetxattrReq{Req: own, GFID: dir, Internal: true,
-			Flags: unix.XATTR_CREATE, Xattrs: []fop.Xattr{{Name: layout.MDSXattr, Value: make([]byte, 4)}}})
-	if err != nil && fop.Errno(err) != syscall.EEXIST {
-		return err
-	}
-	for _, i := range m.marks.on {
-		if t.vol.Stays[i] {
-			continue
-		}
-		_, err := t.vol.Subs[i].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: dir, Internal: true,
-			Names: []string{layout.MDSXattr}})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// lockLayoutToHeal is LockLayout for a lookup. It may hold a lock on a name, for which changeLayout waits. EAGAIN: the
-// layout is being changed for long.
-func (t *Tree) lockLayoutToHeal(ctx context.Context, q *fop.Req, dir fop.GFID) (*subvols.InodeLock, error) {
-	wait, cancel := context.WithTimeout(ctx, subvols.HealPatience)
-	defer cancel()
-	l, err := t.LockLayout(wait, q, dir)
-	if err != nil && ctx.Err() == nil && wait.Err() != nil {
-		return nil, syscall.EAGAIN
-	}
-	return l, err
-}
-
 // LockLayout keeps other clients from changing a directory's layout.
 func (t *Tree) LockLayout(ctx context.Context, q *fop.Req, dir fop.GFID) (*subvols.InodeLock, error) {
 	return t.vol.LockInode(ctx, 0, q.Caller, dir, LayoutDomain, fop.LockWait, fop.LkWrite)
+}
+
+// writeLayout gives each copy of directory g its range, provided that the locks are still held. The version is written
+// first, so that a crash cannot leave a new range with an old version.
+func (t *Tree) writeLayout(ctx context.Context, own fop.Req, held subvols.HeldLocks, g fop.GFID,
+	lay layout.Layout) error {
+	if err := held.Check(ctx); err != nil {
+		return err
+	}
+	return subvols.OnEach(t.vol.WithCopies(), func(i int) error {
+		xs := []fop.Xattr{layout.Version(layout.VersionXattr, lay[i].Version),
+			{Name: layout.Xattr, Value: lay[i].Bytes()}}
+		_, err := t.vol.Subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: held.Bind(own, i), GFID: g, Internal: true,
+			Xattrs: xs, Frozen: []fop.Link{{Parent: g}}})
+		return err
+	})
 }

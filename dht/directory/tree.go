@@ -25,14 +25,14 @@ type Tree struct {
 	// IsMover is set before use in a rebalance process; see PassOverDrained.
 	IsMover bool
 	// Seen is set before use. It is called when a lookup has found all copies of a directory in order.
-	Seen     func(context.Context, *fop.Iatt)
-	RootDone atomic.Bool   // the root's layout has been read or written
-	Commit   atomic.Uint32 // the volume's commit hash, from the root's xattr
+	Seen   func(context.Context, *fop.Iatt)
+	Commit atomic.Uint32 // the volume's commit hash, from the root's xattr
 
 	vol      *subvols.Volume
-	spread   int  // option directory-layout-spread
-	weighted bool // option weighted-rebalance
-	byGFID   bool // option randomize-hash-range-by-gfid
+	rootDone atomic.Bool // the root's layout has been read or written
+	spread   int         // option directory-layout-spread
+	weighted bool        // option weighted-rebalance
+	byGFID   bool        // option randomize-hash-range-by-gfid
 }
 
 // New reads the options that concern directories.
@@ -67,9 +67,6 @@ func (t *Tree) lookup(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 	ups := t.vol.Ups.Load()
 	got := t.vol.LookupAll(ctx, q)
 	t.PassOverDrained(got, hashed)
-	if hashed >= 0 && got[hashed].Err == nil && !got[hashed].Reply.Iatt.IsDir() {
-		return nil, syscall.ENOTDIR
-	}
 	for _, a := range got {
 		switch {
 		case a.Err == nil && a.Reply.Iatt.IsDir():
@@ -81,16 +78,17 @@ func (t *Tree) lookup(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 	return nil, err
 }
 
-// lookupGFID is lookup for a caller that holds no locks.
-func (t *Tree) lookupGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	return t.lookup(ctx, q, subvols.Operation{})
+// lookupName is lookup for the package's own purposes.
+func (t *Tree) lookupName(ctx context.Context, at fop.Link, op subvols.Operation) (*fop.LookupReply, error) {
+	return t.lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), Parent: at.Parent, Name: at.Name,
+		Want: subvols.LookupWant}, op)
 }
 
 // learn looks a directory up and returns its cache entry. It repeats that if a concurrent Forget drops the entry.
 func (t *Tree) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inode, error) {
 	for range subvols.SettleTries {
 		look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g, Want: subvols.LookupWant}
-		if _, err := t.lookupGFID(ctx, look); err != nil {
+		if _, err := t.lookup(ctx, look, subvols.Operation{}); err != nil {
 			return nil, err
 		}
 		if c := t.vol.Inodes.Get(g); c != nil {
@@ -117,18 +115,6 @@ func (t *Tree) Arranged(lay layout.Layout) bool {
 func (t *Tree) hasCommitHash(lay layout.Layout) bool {
 	c := lay.Commit()
 	return c != layout.NoCommit && c == t.Commit.Load()
-}
-
-// Unhealed returns the error of a step that needs a copy or a range of directory g, which its last lookup could not
-// make. ENOTCONN: a subvolume was away. EAGAIN: another client was at work on the directory. Else it is EIO.
-func (t *Tree) Unhealed(g fop.GFID) error {
-	switch c := t.vol.Inodes.Get(g); {
-	case c != nil && fop.IsDown(c.Why):
-		return syscall.ENOTCONN
-	case c != nil && fop.Errno(c.Why) == syscall.EAGAIN:
-		return syscall.EAGAIN
-	}
-	return syscall.EIO
 }
 
 // ArrangedLayout returns a directory's layout if that is known, and the directory is arranged; else nil.
@@ -159,45 +145,34 @@ func (t *Tree) LayoutOf(ctx context.Context, q *fop.Req, dir fop.GFID) (layout.L
 	return c.Layout, nil
 }
 
-// HashedOf returns a name's hashed subvolume. If the layout has a hole there that cannot be filled: ENOTCONN if a
-// subvolume is down, or another client changes the layout for long; else EIO.
+// HashedOf returns a name's hashed subvolume. The errors are those of LayoutFor.
 func (t *Tree) HashedOf(ctx context.Context, q *fop.Req, parent fop.GFID, name string) (int, error) {
 	if t.vol.Single() {
 		return 0, nil
 	}
-	lay, err := t.LayoutOf(ctx, q, parent)
-	if err != nil {
-		return 0, err
-	}
 	hash := t.vol.Munger.Hash(name)
-	if h := lay.Search(hash); h >= 0 {
-		return h, nil
-	}
-	return subvols.WhileBusy(func() (int, error) { return t.fillHole(ctx, q, parent, hash) })
+	lay, err := t.LayoutFor(ctx, q, parent, hash)
+	return max(lay.Search(hash), 0), err
 }
 
-// fillHole has a lookup fill the hole that a directory's layout has at a hash, and returns the subvolume that got it.
-// EAGAIN: another client was at work on the layout.
-func (t *Tree) fillHole(ctx context.Context, q *fop.Req, dir fop.GFID, hash uint32) (int, error) {
-	if !t.vol.AllUp() {
-		return 0, syscall.ENOTCONN
+// LayoutFor is LayoutOf, but heals the layout if no range contains hash. If that fails it returns ENOTCONN when a
+// subvolume is offline or another client keeps the layout locked, and EIO otherwise.
+func (t *Tree) LayoutFor(ctx context.Context, q *fop.Req, dir fop.GFID, hash uint32) (layout.Layout, error) {
+	if lay, err := t.LayoutOf(ctx, q, dir); err != nil || lay.Search(hash) >= 0 {
+		return lay, err
 	}
-	t.Outdate(dir)
-	lay, err := t.LayoutOf(ctx, q, dir)
-	if err != nil {
-		return 0, err
-	}
-	if h := lay.Search(hash); h >= 0 {
-		return h, nil
-	}
-	if !t.vol.AllUp() {
-		return 0, syscall.ENOTCONN
-	}
-	// Another operation has looked at it since.
-	if c := t.vol.Inodes.Get(dir); c == nil || !slices.Equal(c.Layout, lay) {
-		return 0, syscall.EAGAIN
-	}
-	return 0, t.Unhealed(dir)
+	return subvols.WhileBusy(func() (layout.Layout, error) {
+		if !t.vol.AllUp() {
+			return nil, syscall.ENOTCONN
+		}
+		c, err := t.learn(ctx, q, dir)
+		if err != nil {
+			return nil, err
+		} else if c.Layout.Search(hash) < 0 {
+			return nil, unhealed(c)
+		}
+		return c.Layout, nil
+	})
 }
 
 // readCommit takes the volume's commit hash from the first copy of the root that has one. A subvolume that was added
@@ -230,11 +205,14 @@ func (t *Tree) DoubtLayout(ctx context.Context, try int, dir fop.GFID) {
 // decideLayoutAfter is more than ClearAfter: a file's marks are the likelier reason.
 const decideLayoutAfter = 15
 
-// Outdate has a directory's layout read again before it is next used.
-func (t *Tree) Outdate(dir fop.GFID) {
+// Outdate has a directory's layout read again before its next use.
+func (t *Tree) Outdate(dir fop.GFID) { t.update(dir, func(c *subvols.Inode) { c.Outdated = true }) }
+
+// update changes a directory's cache entry, if it has one.
+func (t *Tree) update(dir fop.GFID, change func(*subvols.Inode)) {
 	if c := t.vol.Inodes.Get(dir); c != nil && c.IsDir() {
-		old := *c
-		old.Outdated = true
-		t.vol.Inodes.Set(dir, &old)
+		c = new(*c)
+		change(c)
+		t.vol.Inodes.Set(dir, c)
 	}
 }

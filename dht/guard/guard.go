@@ -10,7 +10,7 @@
 //     layout.LinktoXattr. Translators are let through (fop.Role).
 //   - To programs, the sticky bit for a file that still has layout.LinktoXattr from its arrival.
 //   - To everybody, a name with a hash (fop.Req.Hash) that is not in the directory's range here, or whose layout has
-//     another commit hash. Nor is such a name said to be missing.
+//     another version or commit hash. Nor is such a name said to be missing.
 //
 // Besides, a program's lock waits here for other clients that answer early about the file (file.Lk).
 //
@@ -200,14 +200,12 @@ func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 
 // belongs returns EREMCHG if a request's name has a hash that is not in the range of directory dir here.
 func (x *Guard) belongs(ctx context.Context, h fop.NameHash, dir fop.GFID) error {
-	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: []string{layout.Xattr}})
+	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: dir,
+		Want: []string{layout.Xattr, layout.VersionXattr}})
 	if err != nil {
 		return err
 	}
-	v, _ := fop.XattrOf(r.Xattrs, layout.Xattr)
-	e, err := layout.Parse(v)
-	if err != nil || !e.Has(h.Sum) || h.Commit != fop.NoCommit &&
-		h.Commit != e.Commit {
+	if e, _ := layout.Read(r.Xattrs); !e.Admits(h) {
 		return syscall.EREMCHG
 	}
 	return nil

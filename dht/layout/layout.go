@@ -3,7 +3,6 @@ package layout
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/fnv"
 	"math"
 	"slices"
 	"strings"
@@ -17,28 +16,21 @@ const (
 	LinktoXattr     = fop.LinktoXattr                    // value: subvolume name and a NUL
 	MDSXattr        = "trusted.glusterfs.dht.mds"        // BE32, negative: attributes differ
 	CommitHashXattr = "trusted.glusterfs.dht.commithash" // ASCII decimal and a NUL, on the root
-	// ChangedXattr is gofs's own, beside a negative MDSXattr: when this copy had a change of owner or mode that others
-	// missed, as BE64 seconds and BE32 nanoseconds of the client. XattrsChangedXattr is the same for programs' xattrs.
-	// The copy with the latest time is right. They are two, since each may have been changed last on another copy.
-	ChangedXattr       = "trusted.glusterfs.dht.gofs-changed"
-	XattrsChangedXattr = "trusted.glusterfs.dht.gofs-xattrs-changed"
-	// MovingXattr begins gofs's own xattrs of linkto files that say that renames have made names of theirs before the
-	// data had them: see Moving. A client that finds the data by its GFID, and not by the name, gives it the name.
-	MovingXattr = "trusted.glusterfs.dht.gofs-moving."
+	// VersionXattr is gofs's count of the changes to a directory's ranges, as BE64.
+	VersionXattr = "trusted.glusterfs.dht.gofs-layout-version"
+	// AttrVersionXattr is gofs's count of the attribute changes that some copy of a directory missed, as BE64.
+	AttrVersionXattr = "trusted.glusterfs.dht.gofs-attr-version"
+	// RenameXattr is gofs's record of a directory's latest rename; see Rename.
+	RenameXattr = "trusted.glusterfs.dht.gofs-rename"
+	// IntentXattr marks a linkto file that holds a name while gofs renames a file over it; see package intent. Its
+	// value is the old name, as PARENT-GFID/NAME.
+	IntentXattr = "trusted.glusterfs.dht.gofs-intent"
 	// MigratingXattr is gofs's intent record, on a file that is migrating to the subvolume that LinktoXattr names.
 	// Package handover defines its value.
 	MigratingXattr = "trusted.glusterfs.dht.gofs-migrating"
 	// ArrivedXattr is gofs's arrival record, which the target of a migration keeps until the source is retired.
 	ArrivedXattr = "trusted.glusterfs.dht.gofs-arrived"
 )
-
-// Moving is the xattr that says that one name is being moved. A linkto file may have several names.
-func Moving(parent fop.GFID, name string) string {
-	h := fnv.New64a()
-	h.Write(parent[:])
-	h.Write([]byte(name))
-	return fmt.Sprintf("%s%016x", MovingXattr, h.Sum64())
-}
 
 // NoCommit is the commit hash that is never equal to a volume's: names may be anywhere.
 const NoCommit = fop.NoCommit
@@ -55,6 +47,7 @@ type Entry struct {
 	Commit      uint32
 	Type        uint32
 	Start, Stop uint32 // inclusive; both 0: no range here
+	Version     uint64 // stored separately, in VersionXattr
 }
 
 // InUse reports whether the entry has a range.
@@ -78,7 +71,7 @@ func Parse(b []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("a layout has %d bytes, want 16", len(b))
 	}
 	e := Entry{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:]),
-		binary.BigEndian.Uint32(b[12:])}
+		binary.BigEndian.Uint32(b[12:]), 0}
 	if e.Type > TypeDMUser {
 		return Entry{}, fmt.Errorf("a layout has hash type %d, which is unknown", e.Type)
 	}

@@ -2,41 +2,32 @@ package locate
 
 import (
 	"sync/atomic"
-	"time"
 
-	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// absentFor is how long a name that was on no subvolume is taken to be on none but its hashed one. Another client may
-// have made it there meanwhile; to make it on another subvolume it would have put a linkto file there first.
-//
-// Bricks notice that the name's range has left them, but not that it has left and come back. The name may have been
-// made elsewhere in between (rebalanced arbiter, seed 100010591). That takes two jobs, so this time must be shorter
-// than the pause between jobs. A program's create follows its lookup within about one round trip.
-const absentFor = 50 * time.Millisecond
-
-// absences are names that were just looked for on all subvolumes in vain. Programs do so before they make a file.
+// absences remembers names that a lookup found on no subvolume, so that the create which usually follows need not ask
+// them all again. As long as the hashed subvolume keeps its layout version, any other client has to create the name, or
+// its linkto file, there. The create therefore carries that version, and the brick refuses it if it has another.
 type absences struct {
 	slots [64]atomic.Pointer[absence]
 }
 
 type absence struct {
 	at     fop.Link
-	hashed int // its hashed subvolume then; another client may have made it there before the layout changed
-	is     time.Time
+	hashed int
+	hash   fop.NameHash // from the layout that was known before the lookup
 }
 
-func (a *absences) slot(l fop.Link) *atomic.Pointer[absence] {
-	return &a.slots[(layout.Hash(l.Name)+uint32(l.Parent[15]))%uint32(len(a.slots))]
+func (a *absences) slot(n absence) *atomic.Pointer[absence] {
+	return &a.slots[(n.hash.Sum+uint32(n.at.Parent[15]))%uint32(len(a.slots))]
 }
 
-func (a *absences) Remember(l fop.Link, hashed int) { a.slot(l).Store(&absence{l, hashed, time.Now()}) }
+func (a *absences) remember(n absence) { a.slot(n).Store(&n) }
 
-// Forget reports whether the name l is known to be absent, before this client makes it. That is not believed twice: the
-// new file may migrate away, and its name belong here again at once (rebalanced replica 3, seed 82204).
-func (a *absences) Forget(l fop.Link, hashed int) (was bool) {
-	n := a.slot(l).Load()
-	return n != nil && n.at == l && a.slot(l).CompareAndSwap(n, nil) && n.hashed == hashed &&
-		time.Since(n.is) < absentFor
+// Take reports whether a name was found absent under the given layout version, and forgets that.
+func (a *absences) Take(at fop.Link, hashed int, hash fop.NameHash) bool {
+	want := absence{at, hashed, hash}
+	n := a.slot(want).Swap(nil)
+	return n != nil && *n == want
 }

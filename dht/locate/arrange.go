@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -165,48 +166,13 @@ func (f *Finder) arrangeUpTo(ctx context.Context, g fop.GFID, lay layout.Layout,
 	} else if len(names) > most {
 		return names, nil
 	}
-	halfMoved, err := f.halfMoved(ctx, &q, g, lay, needless)
-	if err != nil {
-		return nil, err
-	}
-	if err := f.putAllInPlace(ctx, &q, g, lay, append(names, halfMoved...)); err != nil {
+	if err := f.putAllInPlace(ctx, &q, g, lay, names); err != nil {
 		return nil, err
 	}
 	if err := f.dropNeedless(ctx, &q, held, g, needless); err != nil {
 		return nil, err
 	}
 	return nil, f.tree.NoteArranged(ctx, q, held, g, lay, commit)
-}
-
-// halfMoved returns the names of needless linkto files whose data is not on their hashed subvolume. A rename may have
-// been cut short before the data had the name. Only the needless one may tell of it then (rebalanced, seed 9004385;
-// rebalanced replica 3, seeds 50594 and 72060).
-func (f *Finder) halfMoved(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout,
-	needless []map[string]fop.GFID) (out []string, err error) {
-	ask := make([][]any, len(f.vol.Subs))
-	for _, links := range needless {
-		for _, name := range slices.Sorted(maps.Keys(links)) {
-			at := lay.Search(f.vol.Munger.Hash(name))
-			ask[at] = append(ask[at], &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: subvols.LookupWant})
-		}
-	}
-	for i, qs := range ask {
-		for some := range slices.Chunk(qs, batchMax) {
-			for k, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {
-				name := some[k].(*fop.LookupReq).Name
-				if fop.IsGone(a.Err) {
-					out = append(out, name)
-					continue
-				} else if a.Err != nil {
-					return nil, a.Err
-				}
-				if _, link := f.vol.Linkto(a.Reply.(*fop.LookupReply)); link {
-					out = append(out, name)
-				}
-			}
-		}
-	}
-	return out, nil
 }
 
 // batchMax is how many requests go in one message: wire.MaxBatch bounds them.
@@ -218,91 +184,75 @@ const batchMax = 1000
 // when it belongs on that subvolume again (seed 24021 of rebalanced replica sets).
 func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.HeldLocks, g fop.GFID,
 	needless []map[string]fop.GFID) error {
-	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (struct{}, error) {
+	return subvols.OnEach(f.vol.InLockOrder(), func(i int) error {
 		if len(needless[i]) == 0 {
-			return struct{}{}, nil
+			return nil
 		}
 		r, err := f.vol.Subs[i].InUse(ctx, &fop.InodeReq{Req: *q, GFID: g})
-		if err != nil {
-			return struct{}{}, err
+		if err != nil || r.Yes {
+			return err
 		}
 		var qs []any
 		for _, name := range slices.Sorted(maps.Keys(needless[i])) {
 			link := needless[i][name]
-			if r.Yes {
-				qs = append(qs, &fop.RemovexattrReq{Req: *q, GFID: link, Names: []string{layout.Moving(g, name)},
-					Internal: true})
-				continue
-			}
 			own := *q
 			own.Hash = f.vol.HashOf(name) // the layout may have changed since
 			qs = append(qs, &fop.UnlinkReq{Req: own, Parent: g, Name: name, GFID: link, OnlyLinkto: true})
 		}
 		for some := range slices.Chunk(qs, batchMax) {
 			if err := held.Check(ctx); err != nil { // a mover may be at work, and need them
-				return struct{}{}, err
+				return err
 			}
 			for _, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {
 				if a.Err != nil && !fop.IsGone(a.Err) && !fop.IsMoved(a.Err) && fop.Errno(a.Err) != syscall.EBUSY {
-					return struct{}{}, a.Err
+					return a.Err
 				}
 			}
 		}
-		return struct{}{}, nil
-	}) {
-		if a.Err != nil {
-			return a.Err
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
-// misplaced lists the names in directory g that their hashed subvolume does not have. needless are linkto files on
-// other subvolumes than that, by subvolume.
-func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout) (out []string,
-	needless []map[string]fop.GFID, err error) {
-	// Of one subvolume: here are linkto files and directories whose hashed subvolume it is, away are names that it has
-	// for another.
-	type names struct{ here, away map[string]fop.GFID }
-	all := make([]names, len(f.vol.Subs))
-	needless = make([]map[string]fop.GFID, len(f.vol.Subs))
-	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (struct{}, error) {
-		n := names{map[string]fop.GFID{}, map[string]fop.GFID{}}
-		needless[i] = map[string]fop.GFID{}
-		err := f.vol.EachEntry(ctx, q, i, g, func(e *fop.Dirent) {
+// misplaced lists the names in directory g that need a repair before the hashed subvolume can answer for them. It also
+// returns the linkto files that each subvolume has for names that hash elsewhere.
+func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID,
+	lay layout.Layout) (out []string, needless []map[string]fop.GFID, err error) {
+	n := len(f.vol.Subs)
+	// By subvolume: the linkto files and directories that hash there, and the entries that belong elsewhere.
+	here, away := make([]map[string]fop.GFID, n), make([]map[string]fop.GFID, n)
+	needless = make([]map[string]fop.GFID, n)
+	hidden := make([][]string, n)
+	err = subvols.OnEach(f.vol.InLockOrder(), func(i int) error {
+		here[i], away[i], needless[i] = map[string]fop.GFID{}, map[string]fop.GFID{}, map[string]fop.GFID{}
+		return f.vol.EachEntry(ctx, q, i, g, func(e *fop.Dirent) {
 			link := subvols.IsLinkto(e)
 			switch at := lay.Search(f.vol.Munger.Hash(e.Name)); {
 			case subvols.Hidden(e.Name):
-			case e.Iatt.GFID.IsZero():
-				n.away[e.Name] = e.Iatt.GFID // looking it up gives it one
-			case at != i && link:
-				needless[i][e.Name] = e.Iatt.GFID
+				hidden[i] = append(hidden[i], e.Name)
+			case e.Iatt.GFID.IsZero() || at != i && !link: // a lookup assigns a missing GFID
+				away[i][e.Name] = e.Iatt.GFID
 			case at != i:
-				n.away[e.Name] = e.Iatt.GFID
-			case at == i && (link || e.Iatt.IsDir()):
-				n.here[e.Name] = e.Iatt.GFID
+				needless[i][e.Name] = e.Iatt.GFID
+			case link || e.Iatt.IsDir():
+				here[i][e.Name] = e.Iatt.GFID
 			}
 		})
-		all[i] = n
-		return struct{}{}, err
-	}) {
-		if a.Err != nil {
-			return nil, nil, a.Err
+	})
+	parked := slices.Concat(hidden...)
+	for i := range n {
+		for name, file := range away[i] {
+			if led, known := here[lay.Search(f.vol.Munger.Hash(name))][name]; !known || led != file {
+				out = append(out, name)
+			}
 		}
-	}
-	found := map[string]struct{}{}
-	for _, n := range all {
-		for name, file := range n.away { // the linkto file may be of another file, which had the name before
-			if led, known := all[lay.Search(f.vol.Munger.Hash(name))].here[name]; !known || led != file {
-				found[name] = struct{}{}
+		for name, id := range needless[i] {
+			if slices.Contains(parked, intent.ParkedName(id, name)) {
+				out = append(out, name)
 			}
 		}
 	}
-	for name := range found {
-		out = append(out, name)
-	}
 	slices.Sort(out)
-	return out, needless, nil
+	return slices.Compact(out), needless, err
 }
 
 // putAllInPlace is putInPlace for several names, until one fails.
@@ -319,11 +269,10 @@ func (f *Finder) putAllInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay 
 // putInPlace looks a name up on all subvolumes, which puts a linkto file on the hashed one, and checks that it is
 // there.
 func (f *Finder) putInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout, name string) error {
-	look := &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: append(slices.Clone(subvols.LookupWant),
-		layout.Moving(g, name))}
+	look := &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: subvols.LookupWant}
 	hashed := lay.Search(f.vol.Munger.Hash(name))
 	if _, err := UntilSettled(ctx, f, q, nil, func(int) (*fop.LookupReply, error) {
-		return f.findEverywhere(ctx, look, subvols.Operation{}, hashed, nil)
+		return f.findEverywhere(ctx, look, subvols.Operation{Changing: true}, hashed, nil)
 	}); fop.Errno(err) == syscall.ENOENT {
 		return nil // it was removed
 	} else if err != nil {

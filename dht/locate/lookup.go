@@ -4,10 +4,12 @@ package locate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -45,38 +47,35 @@ func (f *Finder) LookupOn(ctx context.Context, q *fop.LookupReq) subvols.Lookups
 	return xlator.Each(len(f.vol.Subs), func(i int) (*fop.LookupReply, error) { return f.LookupAt(ctx, i, q) })
 }
 
-// Find is Lookup on behalf of an operation. Its reply has dht's own xattrs, too.
+// Find looks up a name or a GFID on behalf of an operation, and repairs what interrupted operations have left there.
+// The reply also has the xattrs of subvols.LookupWant.
 func (f *Finder) Find(ctx context.Context, q *fop.LookupReq, op subvols.Operation) (*fop.LookupReply, error) {
 	qq := *q
+	qq.Want = slices.Concat(q.Want, subvols.LookupWant)
 	if q.Name == "" {
-		qq.Want = slices.Concat(q.Want, subvols.LookupWant)
 		return f.LookupGFID(ctx, &qq)
 	}
-	qq.Want = slices.Concat(q.Want, subvols.LookupWant, []string{layout.Moving(q.Parent, q.Name)})
 	return UntilSettled(ctx, f, &q.Req, []fop.GFID{q.Parent}, func(try int) (*fop.LookupReply, error) {
-		return f.findByName(ctx, qq, op, try > 1)
+		// If even a fresh layout is refused, a replica of the hashed subvolume has missed a layout change.
+		op.Everywhere = op.Everywhere || try > 1
+		return f.findByName(ctx, &qq, op)
 	})
 }
 
-// findByName is one try of find. EREMCHG: the file migrates, or the name does not belong where it was looked for.
-// anywhere: the hashed subvolume has refused to decide, also with a layout that was just read: some brick of it has
-// missed the change of the layout.
-func (f *Finder) findByName(ctx context.Context, qq fop.LookupReq, op subvols.Operation,
-	anywhere bool) (*fop.LookupReply,
-	error) {
-	q := &qq
+// findByName is one attempt of Find. It returns EREMCHG if the file or the name's hash range has moved.
+func (f *Finder) findByName(ctx context.Context, q *fop.LookupReq, op subvols.Operation) (*fop.LookupReply, error) {
 	lay, err := f.tree.LayoutOf(ctx, &q.Req, q.Parent)
 	if err != nil {
 		return nil, err
 	}
 	hash := f.vol.Munger.Hash(q.Name)
 	hashed := lay.Search(hash)
-	op.Refused = anywhere
-	if hashed < 0 || anywhere {
+	// After a layout change an intent may be on the name's former subvolume, and must not outlive a change of the name.
+	if hashed < 0 || op.Everywhere || op.Changing && !f.tree.HashedDecides(lay, hashed) {
 		return f.findEverywhere(ctx, q, op, hashed, nil)
 	}
 	there := *q
-	there.Hash = fop.NameHash{Known: true, Sum: hash, Commit: lay[hashed].Commit}
+	there.Hash = lay[hashed].Expect(hash)
 	r, err := f.LookupAt(ctx, hashed, &there)
 	switch {
 	case err == nil && r.Iatt.IsDir():
@@ -90,10 +89,15 @@ func (f *Finder) findByName(ctx context.Context, qq fop.LookupReq, op subvols.Op
 	case fop.Errno(err) == syscall.ENOENT && f.tree.HashedDecides(lay, hashed):
 		return nil, err
 	case fop.IsGone(err) || fop.IsDown(err) || fop.Errno(err) == syscall.ENODATA:
-		return f.findEverywhere(ctx, q, op, hashed, err)
+		if r, err = f.findEverywhere(ctx, q, op, hashed, err); err == errNowhere {
+			f.Absent.remember(absence{fop.Link{Parent: q.Parent, Name: q.Name}, hashed, there.Hash})
+		}
 	}
-	return nil, err
+	return r, err
 }
+
+// errNowhere is the ENOENT for a name of which no subvolume has any trace.
+var errNowhere = fmt.Errorf("%w", syscall.ENOENT)
 
 // RememberFile remembers where a file's data is.
 func (f *Finder) RememberFile(sub int, r *fop.LookupReply) {
@@ -102,8 +106,49 @@ func (f *Finder) RememberFile(sub int, r *fop.LookupReply) {
 	}
 }
 
-// findEverywhere asks all subvolumes for a name, and puts right what does not fit together. hashedErr is what the
-// hashed one has said already, if it failed.
+// A survey sorts the answers of all subvolumes about a name.
+type survey struct {
+	file    int   // the subvolume whose file counts, or -1
+	twice   bool  // another file has the name too
+	dir     bool  // some subvolume has a directory
+	linktos []int // the subvolumes that have a linkto file, or that one points to
+	intent  bool
+	unknown error // why some subvolume could not answer
+}
+
+func (f *Finder) survey(got subvols.Lookups, hashed int) survey {
+	// Of several files, the one counts that the hashed subvolume has or points to.
+	s, preferred := survey{file: -1}, hashed
+	if hashed >= 0 && got[hashed].Err == nil {
+		if target, is := f.vol.Linkto(got[hashed].Reply); is {
+			preferred = target
+		}
+	}
+	var id fop.GFID
+	for i, a := range got {
+		if a.Err != nil {
+			if !fop.IsGone(a.Err) && fop.Errno(a.Err) != syscall.ENODATA {
+				s.unknown = a.Err
+			}
+		} else if target, link := f.vol.Linkto(a.Reply); link {
+			if s.linktos = append(s.linktos, i, target); intent.Is(a.Reply) {
+				id = a.Reply.Iatt.GFID
+			}
+		} else if a.Reply.Iatt.IsDir() {
+			s.dir = true
+		} else {
+			s.twice = s.twice || s.file >= 0 && got[s.file].Reply.Iatt.GFID != a.Reply.Iatt.GFID
+			if s.file < 0 || i == preferred {
+				s.file = i
+			}
+		}
+	}
+	s.intent = !id.IsZero() && (s.file < 0 || got[s.file].Reply.Iatt.GFID != id)
+	return s
+}
+
+// findEverywhere asks all subvolumes for a name, and repairs what does not fit together. hashedErr is the error that
+// the hashed subvolume has already returned, if any.
 func (f *Finder) findEverywhere(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int,
 	hashedErr error) (*fop.LookupReply, error) {
 	ups := f.vol.Ups.Load()
@@ -117,86 +162,38 @@ func (f *Finder) findEverywhere(ctx context.Context, q *fop.LookupReq, op subvol
 		return nil, err
 	}
 	f.tree.PassOverDrained(got, hashed)
-
-	// Of several files under the name the one counts that the hashed subvolume has, or leads to. The others were
-	// replaced (rebalanced replica 3, seed 60193).
-	file, dirs, led, twice := -1, 0, -1, false
-	var linktos []int
-	var unknown error // why some subvolume could not say
-	if hashed >= 0 && got[hashed].Err == nil {
-		var is bool
-		if led, is = f.vol.Linkto(got[hashed].Reply); !is {
-			led = hashed
-		}
-	}
-	for i, a := range got {
-		switch {
-		case a.Err != nil:
-			if !fop.IsGone(a.Err) && fop.Errno(a.Err) != syscall.ENODATA {
-				unknown = a.Err
-			}
-		case a.Reply.Iatt.IsDir():
-			dirs++
-		default:
-			if _, is := f.vol.Linkto(a.Reply); is {
-				linktos = append(linktos, i)
-				continue
-			}
-			twice = twice || file >= 0 && got[file].Reply.Iatt.GFID != a.Reply.Iatt.GFID
-			if file < 0 || i == led {
-				file = i
-			}
-		}
-	}
-	if twice {
+	s := f.survey(got, hashed)
+	if s.twice {
 		f.NoteTwice(ctx, q.Parent, q.Name)
 	}
 	switch {
-	case dirs > 0 && file >= 0:
-		f.vol.Log.Error("a name is a file on one subvolume and a directory on another", "parent", q.Parent, "name",
-			q.Name)
-		return nil, syscall.EIO
-	case dirs > 0:
+	case s.dir:
 		return f.tree.AnswerDirectory(ctx, q, op, hashed, ups, got)
-	case file >= 0:
-		return f.leadToFile(ctx, q, op, hashed, file, got)
-	case unknown != nil:
-		return nil, unknown
-	}
-
-	// The linkto files lead nowhere, unless another client is just making the name: so it is locked, and looked at
-	// again.
-	if len(linktos) > 0 && !op.HasLocked(q) {
-		lock, err := f.vol.LockNameToHeal(ctx, &q.Req, hashed, q.Parent, q.Name)
-		if fop.Errno(err) == syscall.EAGAIN {
-			return f.findLed(ctx, q, linktos, got)
-		} else if err != nil {
-			return nil, err
+	case s.file >= 0 && !s.intent:
+		return f.leadToFile(ctx, q, op, hashed, s.file, got)
+	case s.file >= 0 && s.unknown != nil && !op.Changing: // the intent has to wait for that subvolume
+		f.RememberFile(s.file, got[s.file].Reply)
+		return got[s.file].Reply, nil
+	case s.unknown != nil:
+		return nil, s.unknown
+	case len(s.linktos) > 0 && !op.HasLocked(q):
+		return f.findLocked(ctx, q, op, hashed)
+	case len(s.linktos) > 0:
+		if s.intent {
+			s.linktos = f.vol.InLockOrder() // the parked file may be anywhere
 		}
-		defer lock.Unlock(ctx)
-		return f.findEverywhere(ctx, q, op.With(q), hashed, nil)
-	}
-	renamed := false
-	for _, i := range linktos {
-		if op.IsRepeating(q, got[i].Reply) {
-			renamed = true
-		} else if r, err := f.clearDangling(ctx, q, op, i, linktos, got[i].Reply); err != nil || r != nil {
+		if r, err := f.recover(ctx, q, op, hashed, s.linktos); r != nil || err != nil {
 			return r, err
 		}
 	}
 	decided, err := f.decideElsewhere(ctx, q, op, hashed, got)
-	if err != nil {
-		return nil, err
+	if err == nil && !op.HasLocked(q) {
+		err = subvols.UnlessGone(f.lookAgain(ctx, q, op, hashed))
 	}
-	if !op.HasLocked(q) {
-		if err := f.lookAgain(ctx, q, op, hashed); !fop.IsGone(err) {
-			return nil, err
-		}
+	if err == nil && decided && len(s.linktos) == 0 {
+		return nil, errNowhere
 	}
-	if decided && !renamed {
-		f.Absent.Remember(fop.Link{Parent: q.Parent, Name: q.Name}, hashed)
-	}
-	return nil, syscall.ENOENT
+	return nil, cmp.Or[error](err, syscall.ENOENT)
 }
 
 // decideElsewhere has replicas agree whether they have a name that belongs on another subvolume. One of them may have
@@ -207,14 +204,14 @@ func (f *Finder) decideElsewhere(ctx context.Context, q *fop.LookupReq, op subvo
 	got subvols.Lookups) (decided bool, err error) {
 	decided = true
 	for i, a := range got {
-		if i == hashed || op.Refused || !fop.IsUndecided(a.Err) {
+		if i == hashed || op.Everywhere || !fop.IsUndecided(a.Err) {
 			continue
 		}
 		own := subvols.Unnoticed()
 		err := f.vol.DecideNamesOn(ctx, &own, i, q.Parent, "")
 		if err == nil {
 			return false, syscall.EREMCHG
-		} else if op.Making {
+		} else if op.Changing {
 			return false, err
 		}
 		decided = false
@@ -225,42 +222,12 @@ func (f *Finder) decideElsewhere(ctx context.Context, q *fop.LookupReq, op subvo
 	return decided, nil
 }
 
-// findLed answers for a name that another client keeps locked, and that had linkto files only. If that client creates
-// the name, it was not there when it was looked for: ENOENT. The file may have come where a linkto file leads: it
-// migrated meanwhile (rebalanced replica 3, seed 63747). And a file that is renamed has the name before its data has,
-// perhaps in the place of another one (seed 60634).
-func (f *Finder) findLed(ctx context.Context, q *fop.LookupReq, linktos []int, got subvols.Lookups) (*fop.LookupReply,
-	error) {
-	for _, i := range linktos {
-		link := got[i].Reply
-		target, _ := f.vol.Linkto(link)
-		if target < 0 || target == i {
-			continue
-		}
-		there := *q
-		if subvols.IsMoving(link.Xattrs, q.Parent, q.Name) {
-			there = fop.LookupReq{Req: q.Req, GFID: link.Iatt.GFID, Want: q.Want}
-		}
-		r, err := f.LookupAt(ctx, target, &there)
-		if fop.IsGone(err) {
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		if _, again := f.vol.Linkto(r); !again && r.Iatt.GFID == link.Iatt.GFID {
-			r.Parent = link.Parent
-			return r, nil
-		}
-	}
-	return nil, syscall.ENOENT
-}
-
 // lookAgain looks on the hashed subvolume for a name that no subvolume had. A file that migrates there may have come
 // after that one was asked, and have left its old subvolume before that one was. EREMCHG: so it was.
 //
 // While it is not known which is the hashed one, the file may have come to any (rebalanced replica 3, seed 11003982).
 func (f *Finder) lookAgain(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int) error {
-	if hashed < 0 || op.Refused {
+	if hashed < 0 || op.Everywhere {
 		got := f.LookupOn(ctx, q)
 		f.tree.PassOverDrained(got, hashed)
 		for _, a := range got {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -26,7 +27,7 @@ type Contents struct {
 	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
 	Stuck []error
 
-	waiting []subvols.Leftover // data of renames that were cut short, or are under way
+	waiting []locate.Leftover // data of renames that were cut short, or are under way
 	// unsized are the misplaced files that were listed without their sizes, by subvolume. Bytes lacks them.
 	unsized map[int][]fop.GFID
 }
@@ -54,7 +55,7 @@ func (m *Mover) Contents(ctx context.Context, dir fop.GFID, subvolumes []string)
 	}
 	var stuck []error
 	for _, data := range in.waiting {
-		if err := m.Finder.EndWaiting(ctx, new(subvols.Unnoticed()), dir, data); err != nil {
+		if err := m.Finder.Unpark(ctx, dir, data); err != nil {
 			stuck = append(stuck, fmt.Errorf("cannot recover an interrupted rename: %w", err))
 		}
 	}
@@ -77,8 +78,8 @@ func (m *Mover) contents(ctx context.Context, own *fop.Req, dir fop.GFID, subvol
 		away := make([]Group, len(m.vol.Subs)) // by the subvolume where they belong
 		err := m.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			switch {
-			case locate.IsWaiting(e):
-				out.waiting = append(out.waiting, subvols.Leftover{Sub: i, Dirent: *e})
+			case intent.IsParked(e.Name):
+				out.waiting = append(out.waiting, locate.Leftover{Sub: i, Dirent: *e})
 			case subvols.Hidden(e.Name):
 			case !locate.IsMigrating(&e.Iatt, e.Xattrs) && m.vol.IsSurelyLinkto(ctx, own, i, dir, e):
 				// A linkto file that a dead mover has left marked counts: only its mark may know the file's sticky bit.

@@ -63,7 +63,7 @@ func (m *Mover) Used(ctx context.Context, subvolumes []string) (inodes, bytes ui
 func (m *Mover) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*Contents, bool,
 	error) {
 	own := subvols.OwnRequest(&fop.Req{})
-	now, err := m.Tree.MergeAgain(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}, -1, dir)
+	now, err := m.Tree.ReadCopies(ctx, &own, dir)
 	if err != nil {
 		return nil, false, err
 	} else if len(now.Down) > 0 {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -66,6 +67,8 @@ func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) erro
 			}
 		case r.Iatt.GFID == f.GFID:
 			return v.PointLinkto(ctx, &j.own, j.To, f.GFID, []fop.Xattr{v.LinktoXattr(j.From)})
+		case intent.Is(r): // only the rename's recovery may remove it
+			_, err = v.Finder.Find(ctx, handover.ByName(l), subvols.Operation{Changing: true, Everywhere: true})
 		default: // on the name's hashed subvolume lookups must find a linkto file at all times
 			var hashed int
 			if hashed, err = v.Hashed(ctx, l); err == nil && hashed == j.To {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // When machines lose power, each subvolume goes back to another moment of its own past. A later step of an operation
@@ -31,12 +30,5 @@ func (v *Volume) MakeDurable(ctx context.Context, q *fop.Req, sub int, inodes ..
 // MakeDurableOn is MakeDurable on several subvolumes at once.
 func (v *Volume) MakeDurableOn(ctx context.Context, q *fop.Req, subs []int, inodes ...fop.GFID) error {
 	inodes = slices.Compact(inodes)
-	for _, a := range xlator.Each(len(subs), func(k int) (struct{}, error) {
-		return struct{}{}, v.MakeDurable(ctx, q, subs[k], inodes...)
-	}) {
-		if a.Err != nil {
-			return a.Err
-		}
-	}
-	return nil
+	return OnEach(subs, func(sub int) error { return v.MakeDurable(ctx, q, sub, inodes...) })
 }

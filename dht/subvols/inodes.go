@@ -8,22 +8,20 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Inode is what this client knows about an inode; values are replaced, never
-// changed.
+// Inode is what this client has cached about an inode. Values are immutable: an update replaces the whole entry.
 type Inode struct {
-	Cached int           // files: the subvolume with the data
-	Layout layout.Layout // directories; nil for files
-	Ups    uint64        // directories: distribute.ups when the layout was read
-	MDS    int           // directories: the subvolume whose attributes count
-	// Outdated: a brick has said that the directory's layout is another one now
-	Outdated bool
-	Why      error // directories: why it could not be healed, if so
-	Differ   error // directories: why its copies could not be made equal, if so
-	// MaybeBare: the copies that could be reached have no layout. They may lack the directory's attributes.
-	MaybeBare bool
-	Tried     time.Time // directories: when they were last arranged, or could not be
-	Parent    fop.GFID  // directories: to find the path
-	Name      string
+	Cached int // the subvolume with a file's data; all other fields are for directories
+
+	Layout         layout.Layout
+	Ups            uint64 // the value of Volume.Ups when Layout was read
+	Outdated       bool   // a brick has refused a request based on Layout
+	MDS            int    // the subvolume with the primary copy or, if PrimaryOffline, the best other one
+	PrimaryOffline bool
+	Why            error     // why the last lookup could not complete the copies or the layout
+	Differ         error     // why it could not reconcile the attributes
+	Tried          time.Time // when arranging was last attempted
+	Parent         fop.GFID
+	Name           string
 }
 
 func (c *Inode) IsDir() bool { return c.Layout != nil }

@@ -2,6 +2,7 @@ package subvols
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -65,54 +66,22 @@ func (v *Volume) ArrivedXattr(from int) fop.Xattr {
 	return fop.Xattr{Name: layout.ArrivedXattr, Value: []byte(v.Names[from] + "\x00")}
 }
 
-// IsMoving reports whether a rename may have made a name's linkto file before the data had the name (layout.Moving).
-func IsMoving(xs []fop.Xattr, parent fop.GFID, name string) bool {
-	_, ok := fop.XattrOf(xs, layout.Moving(parent, name))
-	return ok
-}
-
-// MakeLinkto makes the linkto file for a name on sub, leading to target. If q has a Hash, that is the name's. moving:
-// the data does not have the name yet; call EndMoving when it has.
-func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
-	a *fop.Iatt, moving bool) error {
-	own := OwnRequest(q)
-	own.Caller.UID, own.Caller.GID, own.Hash = a.UID, a.GID, q.Hash
-	if !own.Hash.Known {
-		own.Hash = v.HashOf(name)
-	}
-	// One replica may make the file anew where the others link an earlier one, and their times would differ. So linkto
-	// files have one time. Exception: a rename, which a lookup may finish unnoticed, has to leave its time here.
-	if !moving {
-		own.Caller.Time = fop.Unnoticed
-	}
-	xs := v.LinktoXattrs(target, parent, name, moving)
+// MakeLinkto creates a linkto file on sub that points to target, with the GFID and owner of a. If q has a Hash, it is
+// the name's. After any error but EEXIST the name may exist.
+//
+// All linkto files get the same fixed times, because one replica may create the inode where the others only link it.
+func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string, a *fop.Iatt,
+	extra ...fop.Xattr) error {
+	own := UnnoticedFor(q)
+	own.Caller.UID, own.Caller.GID, own.Session, own.Hash = a.UID, a.GID, q.Session, cmp.Or(q.Hash, v.HashOf(name))
+	xs := append([]fop.Xattr{v.LinktoXattr(target)}, extra...)
 	r, err := v.Subs[sub].Mknod(ctx, &fop.MknodReq{Req: own, Parent: parent, Name: name, GFID: a.GFID,
-		Type: fop.TypeReg,
-		Mode: syscall.S_ISVTX, Xattrs: xs})
+		Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: xs})
 	if err != nil || r.Iatt.Nlink < 2 {
 		return err
 	}
-	// The linkto file of another name of the same file got this name, too. It has its own xattrs.
-	if err := v.PointLinkto(ctx, q, sub, a.GFID, xs); err != nil {
-		return &Named{err}
-	}
-	return nil
-}
-
-// Named is an error after which the name is there all the same. Example: the linkto file has become the file, by a
-// migration.
-type Named struct{ why error }
-
-func (n *Named) Error() string { return n.why.Error() }
-func (n *Named) Unwrap() error { return n.why }
-
-// LinktoXattrs are the xattrs of a name's linkto file.
-func (v *Volume) LinktoXattrs(target int, parent fop.GFID, name string, moving bool) []fop.Xattr {
-	xs := []fop.Xattr{v.LinktoXattr(target)}
-	if moving {
-		xs = append(xs, fop.Xattr{Name: layout.Moving(parent, name), Value: []byte{1}})
-	}
-	return xs
+	// The brick linked the linkto file of another hard link, which may point elsewhere.
+	return v.PointLinkto(ctx, &own, sub, a.GFID, xs)
 }
 
 // PointLinkto gives the linkto file of g, which is there, the xattrs xs.
@@ -121,42 +90,22 @@ func (v *Volume) PointLinkto(ctx context.Context, q *fop.Req, sub int, g fop.GFI
 	return err
 }
 
-// EndMoving says on the linkto file of g that the data has the name. If it cannot, lookups go on looking at the data.
-func (v *Volume) EndMoving(ctx context.Context, q *fop.Req, sub int, g, parent fop.GFID, name string) {
-	_, err := v.Subs[sub].Removexattr(ctx, &fop.RemovexattrReq{Req: OwnRequest(q), GFID: g,
-		Names: []string{layout.Moving(parent, name)}, Internal: true})
-	if err != nil && !fop.IsGone(err) {
-		v.Log.Info("a linkto file is still marked as migrating", "subvol", v.Names[sub], "gfid", g, "op_errno",
-			fop.Errno(err))
-	}
-}
-
-// ReplaceWithLinkto puts a linkto file to target in the place of whatever has the name on sub, in one step; moving as
-// for MakeLinkto. A disk may refuse that after the deed, so it is tried twice. After an error it may have happened.
+// ReplaceWithLinkto is MakeLinkto, but atomically replaces whatever has the name on sub.
 func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
-	a *fop.Iatt, moving bool) error {
-	replace := func() error {
-		temp := HiddenName(a.GFID)
-		err := v.MakeLinkto(ctx, q, sub, target, parent, temp, a, false)
-		if err == nil && moving ||
-			fop.Errno(err) == syscall.EEXIST { // or left by a client that died, perhaps not finished
-			err = v.PointLinkto(ctx, q, sub, a.GFID, v.LinktoXattrs(target, parent, name, moving))
-		}
-		if err != nil {
-			return err
-		}
-		own := OwnRequest(q)
-		own.Hash = v.HashOf(name)
-		r, err := v.Subs[sub].Rename(ctx, &fop.RenameReq{Req: own, OldParent: parent, OldName: temp, NewParent: parent,
-			NewName: name})
-		if err != nil || !r.Replaced.Known() { // a rename between two names of one inode leaves both
-			v.DropLinkto(ctx, q, sub, parent, temp, a.GFID)
-		}
+	a *fop.Iatt, extra ...fop.Xattr) error {
+	own, temp := UnnoticedFor(q), HiddenName(a.GFID)
+	err := v.MakeLinkto(ctx, &own, sub, target, parent, temp, a, extra...)
+	if fop.Errno(err) == syscall.EEXIST { // left by a client that crashed
+		err = v.PointLinkto(ctx, &own, sub, a.GFID, []fop.Xattr{v.LinktoXattr(target)})
+	}
+	if err != nil {
 		return err
 	}
-	err := replace()
-	if err != nil && !fop.IsDown(err) {
-		err = replace()
+	own.Session, own.Hash = q.Session, v.HashOf(name)
+	r, err := v.Subs[sub].Rename(ctx, &fop.RenameReq{Req: own, OldParent: parent, OldName: temp, NewParent: parent,
+		NewName: name})
+	if err != nil || !r.Replaced.Known() { // a rename between two names of one inode leaves both
+		v.DropLinkto(ctx, &own, sub, parent, temp, a.GFID)
 	}
 	return err
 }
@@ -165,39 +114,15 @@ func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target 
 // there still.
 func (v *Volume) DropLinkto(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string,
 	g fop.GFID) error {
+	own := OwnRequest(q)
+	own.Session = q.Session
 	_, err := v.Subs[sub].Unlink(context.WithoutCancel(ctx),
-		&fop.UnlinkReq{Req: OwnRequest(q), Parent: parent, Name: name, GFID: g, OnlyLinkto: true})
+		&fop.UnlinkReq{Req: own, Parent: parent, Name: name, GFID: g, OnlyLinkto: true})
 	if err == nil || fop.IsGone(err) || fop.Errno(err) == syscall.EBUSY {
 		return nil
 	}
 	v.Log.Info("cannot remove a stale linkto file", "subvol", v.Names[sub], "gfid", g, "op_errno", fop.Errno(err))
 	return err
-}
-
-// DropLinktoAfter is DropLinkto for a name that subvolume data has just removed. The linkto file stays until that is
-// durable. Else the data could get the name back, and no lookup would find it.
-func (v *Volume) DropLinktoAfter(ctx context.Context, q *fop.Req, sub, data int, parent fop.GFID, name string,
-	g fop.GFID) error {
-	if err := v.MakeDurable(ctx, q, data, parent); err != nil {
-		return err
-	}
-	return v.DropLinkto(ctx, q, sub, parent, name, g)
-}
-
-// EnsureAbsent removes what may be left of a name that a subvolume does not show. Some brick of a replica set may have
-// it, of a change that failed, and the set may show it later. notLast: a name that is the file's last stays; then EIO,
-// and healing has to say whether the file is there. EREMCHG: the caller's lock was lost meanwhile (seed 83246).
-func (v *Volume) EnsureAbsent(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string, g fop.GFID,
-	notLast bool) error {
-	_, err := v.Subs[sub].Unlink(ctx, &fop.UnlinkReq{Req: OwnRequest(q), Parent: parent, Name: name, GFID: g,
-		NotLast: notLast})
-	switch {
-	case err == nil || fop.IsGone(err):
-		return nil
-	case fop.IsDown(err), fop.IsMoved(err):
-		return err
-	}
-	return syscall.EIO
 }
 
 // IsLinkto reports whether an entry is a linkto file. If its mode is not known, a file that has kept a dead mover's
@@ -212,10 +137,4 @@ func IsLinkto(e *fop.Dirent) bool {
 	}
 	_, migrates := fop.XattrOf(e.Xattrs, layout.MigratingXattr)
 	return !migrates
-}
-
-// A leftover is an entry on a subvolume that an interrupted change has left, and that is not there for programs.
-type Leftover struct {
-	Sub int
-	fop.Dirent
 }

@@ -1,6 +1,7 @@
 package subvols
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -10,97 +11,94 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// EntryDomain is the lock domain in which names are locked.
+// EntryDomain is the lock domain of names. A name is locked on its hashed subvolume.
 const EntryDomain = "dht.entry.sync"
 
-// A NameLock keeps other clients from a name.
+// AllNames stands for all names of a directory in a lock request.
+const AllNames = ""
+
+// A NameLock keeps other clients from changing a name.
 type NameLock struct {
 	HeldLock
 	q *fop.EntrylkReq
 }
 
-// AllNames stands for all names of a directory in lock requests.
-const AllNames = ""
+// NewOwner returns a fresh lock owner. An operation must use one owner for all its names. Otherwise a client that wants
+// the whole directory could queue behind the first lock, and the second lock behind that client.
+func (v *Volume) NewOwner() fop.LkOwner { return fop.LkOwner(v.owners.Add(1)) }
 
-// LockName locks (parent, name) on its hashed subvolume; -1: it has none, and the first subvolume is taken. EREMCHG:
-// the name does not belong there any more.
-func (v *Volume) LockName(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string) (*NameLock,
-	error) {
+// LockName locks a name on its hashed subvolume sub, or on the first subvolume if sub is -1. It returns EREMCHG if the
+// name no longer hashes there.
+func (v *Volume) LockName(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string) (*NameLock, error) {
 	return v.LockNameAs(ctx, q, v.NewOwner(), sub, parent, name)
 }
 
-// NewOwner returns the owner of new locks. What locks several names uses one owner for them. Else a client that wants
-// all names of the directory could wait for the first lock, and the second one for that client.
-func (v *Volume) NewOwner() fop.LkOwner { return fop.LkOwner(v.owners.Add(1)) }
-
-// LockNameAs is LockName for an owner that may have locked other names.
+// LockNameAs is LockName for an owner that may hold other names.
 func (v *Volume) LockNameAs(ctx context.Context, q *fop.Req, owner fop.LkOwner, sub int, parent fop.GFID,
 	name string) (*NameLock, error) {
-	r := fop.Req{Caller: q.Caller}
-	if sub >= 0 {
-		r.Hash = v.HashOf(name)
+	req := fop.EntrylkReq{Req: fop.Req{Caller: q.Caller}, GFID: parent, Domain: EntryDomain, Owner: owner, Name: name}
+	if sub < 0 {
+		return v.entrylk(ctx, 0, req)
 	}
-	sub = max(sub, 0)
-	l := &NameLock{HeldLock: v.BeforeLock(sub, q.Caller, parent), q: &fop.EntrylkReq{Req: r, GFID: parent,
-		Domain: EntryDomain, Owner: owner, Cmd: fop.LockWait, Name: name}}
-	err := l.take(ctx)
-	if fop.IsMoved(err) {
-		err = l.lockAnyway(ctx)
+	checked := req
+	checked.Hash = v.HashOf(name)
+	l, err := v.entrylk(ctx, sub, checked)
+	if !fop.IsMoved(err) {
+		return l, err
 	}
+	// The refusal may come from a replica that missed a layout change, so check against a good copy under the lock.
+	if l, err = v.entrylk(ctx, sub, req); err != nil {
+		return nil, err
+	}
+	r, err := v.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: req.Req, GFID: parent, Want: []string{layout.Xattr}})
+	if err == nil {
+		if e, _ := layout.Read(r.Xattrs); e.Has(checked.Hash.Sum) {
+			return l, nil
+		}
+	}
+	l.Unlock(ctx)
+	return nil, cmp.Or[error](err, syscall.EREMCHG)
+}
+
+// LockEntry locks a name in another domain, on any subvolume.
+func (v *Volume) LockEntry(ctx context.Context, q *fop.Req, domain string, sub int, at fop.Link) (*NameLock, error) {
+	return v.entrylk(ctx, sub, fop.EntrylkReq{Req: fop.Req{Caller: q.Caller}, GFID: at.Parent, Domain: domain,
+		Owner: v.NewOwner(), Name: at.Name})
+}
+
+func (v *Volume) entrylk(ctx context.Context, sub int, q fop.EntrylkReq) (*NameLock, error) {
+	q.Cmd = fop.LockWait
+	l := &NameLock{HeldLock: v.BeforeLock(sub, q.Caller, q.GFID), q: &q}
+	r, err := v.Subs[sub].Entrylk(ctx, &q)
 	if err != nil {
 		return nil, err
 	}
+	l.NoteGrant(r)
 	return l, nil
 }
 
-// take waits for the lock.
-func (l *NameLock) take(ctx context.Context) error {
-	r, err := l.v.Subs[l.sub].Entrylk(ctx, l.q)
-	if err == nil {
-		l.NoteGrant(r)
-	}
-	return err
-}
-
-// lockAnyway takes the lock after a brick has refused it. Of a replica set that brick may be the one that has missed
-// the change of the layout. So the layout is read from a good copy, with the lock held. EREMCHG: the refusal was right.
-func (l *NameLock) lockAnyway(ctx context.Context) error {
-	hash := l.q.Hash
-	l.q.Hash = fop.NameHash{}
-	sub := l.v.Subs[l.sub]
-	if err := l.take(ctx); err != nil {
-		return err
-	}
-	r, err := sub.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: l.q.Caller}, GFID: l.q.GFID,
-		Want: []string{layout.Xattr}})
-	if err == nil {
-		v, _ := fop.XattrOf(r.Xattrs, layout.Xattr)
-		if e, _ := layout.Parse(v); !e.Has(hash.Sum) {
-			err = syscall.EREMCHG
-		}
-	}
-	if err != nil {
-		l.Unlock(ctx)
-	}
-	return err
-}
-
-// HealPatience is how long healing waits for a name that another client changes. Healing may hold locks of other names
-// already, in no order: if it waited for ever, two clients could wait for each other.
+// HealPatience is how long a repair waits for a lock. It may already hold others, out of the lock order, so waiting
+// indefinitely could deadlock.
 const HealPatience = time.Second
 
-// LockNameToHeal is LockName with that limit. EAGAIN: another client still has the name.
-func (v *Volume) LockNameToHeal(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string) (*NameLock,
-	error) {
+// Patiently waits at most HealPatience for a lock, and then returns EAGAIN.
+func Patiently[L any](ctx context.Context, lock func(context.Context) (L, error)) (L, error) {
 	wait, cancel := context.WithTimeout(ctx, HealPatience)
 	defer cancel()
-	l, err := v.LockName(wait, q, sub, parent, name)
+	l, err := lock(wait)
 	if err != nil && ctx.Err() == nil && wait.Err() != nil {
-		return nil, syscall.EAGAIN
+		err = syscall.EAGAIN
 	}
 	return l, err
 }
 
+// LockNameToHeal is LockName with the limit of Patiently.
+func (v *Volume) LockNameToHeal(ctx context.Context, q *fop.Req, sub int, parent fop.GFID,
+	name string) (*NameLock, error) {
+	return Patiently(ctx, func(ctx context.Context) (*NameLock, error) { return v.LockName(ctx, q, sub, parent, name) })
+}
+
+// Unlock releases the lock, even if ctx has ended.
 func (l *NameLock) Unlock(ctx context.Context) {
 	q := *l.q
 	q.Cmd = fop.LockUnlock
@@ -110,7 +108,24 @@ func (l *NameLock) Unlock(ctx context.Context) {
 	}
 }
 
-// HeldOf returns the locks of several names, to be checked together.
+// NameLocks are the locks of one operation.
+type NameLocks []*NameLock
+
+// Unlock releases all locks in parallel.
+func (ls NameLocks) Unlock(ctx context.Context) {
+	OnEach(ls, func(l *NameLock) error { l.Unlock(ctx); return nil })
+}
+
+// On returns q as the header of a change on subvolume sub. That subvolume refuses it if a lock there is lost, and a
+// replica set does not send it if any of the locks is known to be lost. The errors are those of HeldLock.CheckHeld.
+func (ls NameLocks) On(q fop.Req, sub int) fop.Req {
+	held := HeldOf(ls)
+	q = held.Bind(q, sub)
+	q.Still = held.CheckHeld
+	return q
+}
+
+// HeldOf converts name locks, so that they can be checked together with others.
 func HeldOf(locks []*NameLock) (held HeldLocks) {
 	for _, l := range locks {
 		held = append(held, &l.HeldLock)
@@ -118,28 +133,21 @@ func HeldOf(locks []*NameLock) (held HeldLocks) {
 	return held
 }
 
-// An operation is what looks a name up. A lookup may heal, and then must neither wait for the operation's own locks nor
-// finish its rename.
+// An Operation tells a lookup on whose behalf it runs. The zero value is a plain lookup.
 type Operation struct {
-	Locked   []fop.Link // names that it has locked
-	Renaming fop.GFID   // a linkto file that a rename of this file left is no name yet
-	Making   bool       // the name is to be made
-	Refused  bool       // the hashed subvolume cannot say whether names belong there
+	Locks    NameLocks // already held, so a repair must not wait for them
+	Changing bool      // the name is about to change, so a repair that fails is an error
+	// Everywhere has all subvolumes asked at once, without trusting the hashed one to know its range.
+	Everywhere bool
 }
 
-// IsRepeating reports whether the operation is a rename, and link the linkto file that an earlier rename of that file
-// to that name has left. The name counts as free then, but the linkto file stays. It may have replaced another file:
-// without it the name would have neither, if this rename fails too (rebalanced replica 3, seed 25728).
-func (o Operation) IsRepeating(q *fop.LookupReq, link *fop.LookupReply) bool {
-	return link.Iatt.GFID == o.Renaming && IsMoving(link.Xattrs, q.Parent, q.Name)
-}
-
+// HasLocked reports whether the operation holds the name that q looks up.
 func (o Operation) HasLocked(q *fop.LookupReq) bool {
-	return slices.Contains(o.Locked, fop.Link{Parent: q.Parent, Name: q.Name})
+	return slices.ContainsFunc(o.Locks, func(l *NameLock) bool { return l.q.GFID == q.Parent && l.q.Name == q.Name })
 }
 
-// With returns the operation with one more name locked.
-func (o Operation) With(q *fop.LookupReq) Operation {
-	o.Locked = append(slices.Clone(o.Locked), fop.Link{Parent: q.Parent, Name: q.Name})
+// With returns the operation with one more lock.
+func (o Operation) With(l *NameLock) Operation {
+	o.Locks = append(slices.Clone(o.Locks), l)
 	return o
 }

@@ -140,17 +140,9 @@ func (v *Volume) LookupAll(ctx context.Context, q *fop.LookupReq) Lookups {
 	})
 }
 
-// DecideNames has the replicas of each subvolume agree on the names in directory g: what they list is believed.
-// again is fop.DecideReq.Again.
+// DecideNames has the replicas of every subvolume agree on the names in directory g. again is fop.DecideReq.Again.
 func (v *Volume) DecideNames(ctx context.Context, q *fop.Req, g fop.GFID, again string) error {
-	for _, a := range xlator.Each(len(v.Subs), func(i int) (struct{}, error) {
-		return struct{}{}, v.DecideNamesOn(ctx, q, i, g, again)
-	}) {
-		if a.Err != nil {
-			return a.Err
-		}
-	}
-	return nil
+	return OnEach(v.InLockOrder(), func(i int) error { return v.DecideNamesOn(ctx, q, i, g, again) })
 }
 
 // DecideNamesOn is DecideNames for one subvolume.
@@ -162,8 +154,13 @@ func (v *Volume) DecideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFI
 	return err
 }
 
-// EachEntry lists directory g on subvolume i.
+// EachEntry is List for a function that cannot fail.
 func (v *Volume) EachEntry(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func(e *fop.Dirent)) error {
+	return v.List(ctx, q, i, g, func(e *fop.Dirent) error { f(e); return nil })
+}
+
+// List calls f for each entry of directory g on subvolume i, until f returns an error.
+func (v *Volume) List(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func(e *fop.Dirent) error) error {
 	o, err := v.Subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: g})
 	if err != nil {
 		return err
@@ -172,7 +169,9 @@ func (v *Volume) EachEntry(ctx context.Context, q *fop.Req, i int, g fop.GFID, f
 	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: *q, Size: 64 << 10, Plus: true,
 		Want: []string{layout.LinktoXattr, layout.MigratingXattr}}, func(es []fop.Dirent) error {
 		for k := range es {
-			f(&es[k])
+			if err := f(&es[k]); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -220,9 +219,10 @@ func (v *Volume) Except(skip ...int) iter.Seq[int] {
 	}
 }
 
-// LookupWant are the xattrs of dht's own that lookups of subvolumes ask for.
-var LookupWant = []string{layout.Xattr, layout.LinktoXattr, layout.MDSXattr, layout.ChangedXattr,
-	layout.XattrsChangedXattr, layout.MigratingXattr, layout.ArrivedXattr}
+// LookupWant lists the xattrs that distribution reads with every lookup.
+var LookupWant = []string{layout.Xattr, layout.VersionXattr, layout.MDSXattr, layout.AttrVersionXattr,
+	layout.RenameXattr, layout.IntentXattr,
+	layout.LinktoXattr, layout.MigratingXattr, layout.ArrivedXattr}
 
 // Lookups are the subvolumes' answers to a lookup, by subvolume.
 type Lookups = []xlator.Result[*fop.LookupReply]
@@ -253,17 +253,30 @@ func (v *Volume) HashOf(name string) fop.NameHash {
 	return fop.NameHash{Known: true, Sum: v.Munger.Hash(name), Commit: fop.NoCommit}
 }
 
-// InLockOrder lists the subvolumes in the order in which several names are locked.
+// InLockOrder lists all subvolumes in the order in which locks on several of them are taken.
 func (v *Volume) InLockOrder() []int {
-	order := make([]int, len(v.Subs))
-	for i := range order {
-		order[i] = i
+	return slices.SortedFunc(v.Except(), func(a, b int) int { return cmp.Compare(v.Names[a], v.Names[b]) })
+}
+
+// UnnoticedFor is Unnoticed for a step of the request q, which may use the space that was granted for q.
+func UnnoticedFor(q *fop.Req) fop.Req {
+	own := OwnRequest(q)
+	own.Caller.Time = fop.Unnoticed
+	return own
+}
+
+// OnEach calls do for all items in parallel, and returns the first error in their order.
+func OnEach[T any](items []T, do func(T) error) (err error) {
+	for _, a := range xlator.Each(len(items), func(k int) (struct{}, error) { return struct{}{}, do(items[k]) }) {
+		err = cmp.Or(err, a.Err)
 	}
-	slices.SortFunc(order, func(a, b int) int {
-		if v.Names[a] < v.Names[b] {
-			return -1
-		}
-		return 1
-	})
-	return order
+	return err
+}
+
+// UnlessGone returns err, or nil if it only says that a name or inode does not exist.
+func UnlessGone(err error) error {
+	if fop.IsGone(err) {
+		return nil
+	}
+	return err
 }

@@ -440,6 +440,8 @@ func (m *message) req(q *fop.Req) {
 		m.flag(8, &c.Check)
 		m.flag(9, &c.Granted)
 		number(m, 10, &c.Role)
+		m.flag(14, &q.Hash.Versioned)
+		number(m, 15, &q.Hash.Version)
 		optional(m, 20, &q.Stamp, func(s *fop.Stamp) { stamp(m, s) })
 		m.flag(21, &q.Recovers)
 	})

@@ -32,6 +32,8 @@ var laws = []law{
 		unless: "xlators/fop xlators/xlator", why: "replicated and dispersed sets share it"},
 	{of: "afr/changelog", not: "...", unless: "xlators/fop cluster/members", why: "verdicts about copies are pure"},
 	{of: "dht/layout", not: "...", unless: "xlators/fop", why: "where a name belongs is pure"},
+	{of: "dht/directory dht/intent", not: "dht/...", unless: "dht/layout dht/subvols",
+		why: "lookups start recovery, so recovery must not depend on them"},
 
 	{of: "afr/... dht/... xlators/...", not: "protocol/... server/... client/... cmd/...",
 		why: "a translator does not know that a network or a process exists"},
@@ -81,6 +83,8 @@ var laws = []law{
 	{of: "server/mgmt/volfiles", not: "server/...", unless: "server/mgmt/store",
 		why: "volfiles are made from the configuration alone"},
 	{of: "server/mgmt/placement", not: "...", unless: "protocol/mgmt", why: "where a brick belongs is pure"},
+	{of: "dht/directory dht/intent", not: "dht/...", unless: "dht/layout dht/subvols",
+		why: "lookups start recovery, so recovery must not depend on them"},
 	{of: "server/mgmt/devices", not: "server/mgmt/volumes server/mgmt/provision",
 		why: "a node's disks follow the configuration, not commands"},
 	{of: "server/mgmt/bricks", not: "server/mgmt/volumes",

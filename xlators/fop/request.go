@@ -95,6 +95,9 @@ type NameHash struct {
 	Known  bool
 	Sum    uint32
 	Commit uint32 // what the directory's layout must have there as its commit hash; NoCommit: anything
+	// If Versioned is set, the layout must also have this Version.
+	Versioned bool
+	Version   uint64
 }
 
 // NoCommit is the commit hash of layouts with which names may be on any subvolume.

@@ -1,0 +1,106 @@
+package dht
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A cost is what an operation needs of the subvolumes.
+type cost struct {
+	rounds int // round trips one after the other
+	syncs  int // how many of those wait for a disk
+	sets   int // subvolumes that get a request
+}
+
+// TestCost pins the cost of namespace operations on eight subvolumes. A file is described by two digits: the subvolume
+// that its name hashes to, and the one with its data. "-" is a free name and "d" a directory.
+func TestCost(t *testing.T) {
+	for _, c := range []struct {
+		op   string
+		want cost
+	}{
+		{"create 0-", cost{1, 0, 1}},
+		{"unlink 00", cost{2, 0, 1}},
+		{"unlink 01", cost{9, 1, 2}},
+		{"link 00 0-", cost{2, 0, 1}},
+		{"link 00 1-", cost{7, 1, 2}},
+		{"rename 00 0-", cost{6, 0, 1}},
+		{"rename 00 00", cost{6, 0, 1}},
+		{"rename 00 1-", cost{9, 1, 2}},
+		{"rename 01 2-", cost{12, 2, 3}},
+		{"rename 00 10", cost{9, 0, 2}},
+		{"rename 00 11", cost{15, 3, 2}},
+		{"rename 00 01", cost{15, 3, 2}},
+		{"rename 00 12", cost{19, 4, 3}},
+		{"rename 01 23", cost{21, 4, 4}},
+		{"mkdir 0-", cost{5, 1, 8}},
+		{"chmod 0d", cost{3, 0, 8}},
+		{"rmdir 0d", cost{9, 1, 8}},
+		{"rename 0d 1-", cost{11, 2, 8}},
+		{"rename 0d 1d", cost{15, 3, 8}},
+	} {
+		var got cost
+		synctest.Test(t, func(t *testing.T) { got = measure(t, strings.Fields(c.op)) })
+		if got != c.want {
+			t.Errorf("%s costs %v, want %v", c.op, got, c.want)
+		}
+	}
+}
+
+// placeEntry creates an entry in the root from a description as in TestCost.
+func placeEntry(t *testing.T, d *distribute, prefix, where string) (name string, g fop.GFID) {
+	name, g = nameOn(d, fop.RootGFID, int(where[0]-'0'), prefix), fop.NewGFID()
+	switch where[1] {
+	case '-':
+	case 'd':
+		make1(t, d, fop.RootGFID, name, g, true)
+	default:
+		born := nameOn(d, fop.RootGFID, int(where[1]-'0'), "born")
+		make1(t, d, fop.RootGFID, born, g, false)
+		must(t, move1(d, fop.RootGFID, born, name))
+	}
+	return name, g
+}
+
+func measure(t *testing.T, op []string) cost {
+	c, root := connect(t, newSubs(t, 8), 1), fop.RootGFID
+	name, g := placeEntry(t, c.distribute, "old", op[1])
+	to, _ := placeEntry(t, c.distribute, "new", op[len(op)-1])
+	var mu sync.Mutex
+	sets, syncs := map[int]bool{}, map[time.Time]bool{} // guarded by mu
+	for i, l := range c.links {
+		l.SetRule(func(_ fop.Fop, q any) faults.Action {
+			mu.Lock()
+			defer mu.Unlock()
+			if r, is := q.(*fop.ReleaseReq); is && r.Sync {
+				syncs[time.Now()] = true
+			}
+			sets[i] = true
+			return faults.Action{Delay: time.Millisecond}
+		})
+	}
+	var err error
+	start := time.Now()
+	switch op[0] {
+	case "create", "mkdir":
+		make1(t, c, root, name, g, op[0] == "mkdir")
+	case "unlink":
+		_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: root, Name: name})
+	case "link":
+		_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: to})
+	case "chmod":
+		_, err = c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o700})
+	case "rmdir":
+		_, err = c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: root, Name: name})
+	case "rename":
+		err = move1(c, root, name, to)
+	}
+	must(t, err)
+	return cost{int(time.Since(start) / time.Millisecond), len(syncs), len(sets)}
+}

@@ -1,0 +1,277 @@
+package directory
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A directory exists if its hashed subvolume has a copy, so that copy is created first and removed last. Only a rename
+// needs a record, because it has two hashed subvolumes.
+
+// Rmdir removes the empty directory dir, whose name op has locked and looked up.
+func (t *Tree) Rmdir(ctx context.Context, q *fop.RmdirReq, op subvols.Operation, hashed int,
+	dir *fop.Iatt) (r *fop.RemoveReply, err error) {
+	at := fop.Link{Parent: q.Parent, Name: q.Name}
+	err = t.remove(ctx, &q.Req, op, hashed, at, dir.GFID, func() (err error) {
+		last := fop.With(q, op.Locks.On(q.Req, hashed))
+		last.GFID = dir.GFID
+		if r, err = t.vol.Subs[hashed].Rmdir(ctx, last); fop.IsGone(err) { // healing has undone an interrupted mkdir
+			r, err = &fop.RemoveReply{Iatt: *dir}, nil
+			r.Iatt.Nlink = 0
+		}
+		return err
+	})
+	return r, err
+}
+
+// remove durably removes all copies of directory g but the hashed one, and then calls commit to remove that. Each
+// subvolume checks atomically that its copy is empty. After an error the directory is healed from what is left, so it
+// must be in good health at the start.
+func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, hashed int, at fop.Link, g fop.GFID,
+	commit func() error) error {
+	if c := t.vol.Inodes.Get(g); c != nil && !forbidden(c.Why) && cmp.Or(c.Differ, c.Why) != nil {
+		return cmp.Or(c.Differ, c.Why)
+	}
+	if !t.vol.AllUp() {
+		return syscall.ENOTCONN
+	}
+	err := subvols.OnEach(slices.Collect(t.vol.Except(hashed)), func(i int) error {
+		_, err := t.vol.Subs[i].Rmdir(ctx, &fop.RmdirReq{Req: op.Locks.On(*q, i), Parent: at.Parent, Name: at.Name,
+			GFID: g})
+		if err != nil {
+			return subvols.UnlessGone(err)
+		}
+		// Otherwise a power loss could bring the copy back, with the files that were moved out of it.
+		return t.vol.MakeDurable(ctx, q, i, at.Parent)
+	})
+	if err == nil {
+		err = commit()
+	}
+	if err == nil {
+		t.vol.Inodes.Drop(g)
+	} else {
+		t.lookupName(ctx, at, op)
+	}
+	return err
+}
+
+// Rename renames the directory src, replacing the empty directory dst if that is not nil. op has locked and looked up
+// both names. The commit point is the rename of the copy on the new name's hashed subvolume. From then on the rename
+// only goes forward: if a copy stays behind, Rename returns ENOTCONN, and a lookup of either name moves it.
+func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operation, oldHashed, newHashed int,
+	src *fop.LookupReply, dst *fop.Iatt) (r *fop.RenameReply, err error) {
+	g := src.Iatt.GFID
+	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
+	if err := t.checkMovable(g, q.NewParent); err != nil {
+		return nil, err
+	}
+	// The old name's subvolume gets the record too, because listings take the old name from there.
+	record := layout.ReadRename(src.Xattrs).Next(to).Xattr()
+	err = subvols.OnEach(slices.Compact([]int{newHashed, oldHashed}),
+		func(i int) error { return t.setXattrs(ctx, i, g, record) })
+	if err != nil && !fop.IsFull(err) { // without space for it, a crash is repaired like one of GlusterFS
+		return nil, err
+	}
+	commit := func() (err error) {
+		r, err = t.commitRename(ctx, fop.With(q, op.Locks.On(q.Req, newHashed)), newHashed, g)
+		return err
+	}
+	if dst == nil {
+		err = commit()
+	} else if err = t.remove(ctx, &q.Req, op, newHashed, to, dst.GFID, commit); err == nil {
+		r.Replaced = *dst
+		r.Replaced.Nlink = 0
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	places := slices.Repeat([]fop.Link{from}, len(t.vol.Subs))
+	places[newHashed] = to
+	if t.follow(ctx, q.Req, &src.Iatt, places, to, t.vol.WithCopies(newHashed)) != nil {
+		t.lookupName(ctx, to, op)
+		for _, a := range t.vol.LookupAll(ctx,
+			&fop.LookupReq{Req: subvols.Unnoticed(), Parent: from.Parent, Name: from.Name}) {
+			if !fop.IsGone(a.Err) && (a.Err != nil || a.Reply.Iatt.GFID == g) {
+				return nil, syscall.ENOTCONN
+			}
+		}
+	}
+	t.update(g, func(c *subvols.Inode) { c.Parent, c.Name = to.Parent, to.Name })
+	// One copy does not know the directory's times and link count.
+	r.Iatt.Atime, r.Iatt.Mtime, r.Iatt.Nlink = src.Iatt.Atime, src.Iatt.Mtime, src.Iatt.Nlink
+	subvols.ShowDir(&r.Iatt)
+	return r, nil
+}
+
+// checkMovable refuses a rename of directory g that is known to leave a copy behind.
+func (t *Tree) checkMovable(g, newParent fop.GFID) error {
+	c, parent := t.vol.Inodes.Get(g), t.vol.Inodes.Get(newParent)
+	switch {
+	case !t.vol.AllUp():
+		return syscall.ENOTCONN
+	case c == nil || forbidden(c.Why):
+	case fop.IsDown(c.Why): // the subvolume is back
+		return syscall.EAGAIN
+	case c.Why != nil:
+		return unhealed(c)
+	case parent != nil && forbidden(parent.Why):
+		return parent.Why
+	}
+	return nil
+}
+
+// commitRename renames the deciding copy of directory g, and settles the outcome if only some replicas did it.
+func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fop.GFID) (*fop.RenameReply, error) {
+	q.Hash = t.vol.HashOf(q.NewName)
+	r, err := t.vol.Subs[sub].Rename(ctx, q)
+	if !fop.IsHalfDone(err) {
+		return r, err
+	}
+	own := subvols.Unnoticed()
+	if cmp.Or(t.vol.DecideNamesOn(ctx, &own, sub, q.NewParent, ""),
+		t.vol.DecideNamesOn(ctx, &own, sub, q.OldParent, "")) != nil {
+		return nil, syscall.ENOTCONN
+	}
+	now, e := t.vol.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.NewParent, Name: q.NewName})
+	if e == nil && now.Iatt.GFID == g {
+		return &fop.RenameReply{Iatt: now.Iatt}, nil
+	}
+	return nil, cmp.Or(subvols.UnlessGone(e), err)
+}
+
+// gather brings all copies of a directory to where it belongs. That is usually the locked name q, but the new name if
+// q is the old name of a committed rename.
+func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operation, m *merged) error {
+	here := fop.Link{Parent: q.Parent, Name: q.Name}
+	places, home, err := t.findCopies(ctx, m.Reply.Iatt.GFID)
+	switch {
+	case err != nil:
+		return err
+	case home != here && home.Name != "":
+		_, err := t.lookupName(ctx, home, op)
+		if c := t.vol.Inodes.Get(m.Reply.Iatt.GFID); err == nil && c != nil {
+			return unhealed(c) // it matters only if a copy is still here
+		}
+		return cmp.Or[error](subvols.UnlessGone(err), syscall.EAGAIN)
+	case m.clash:
+		return syscall.EIO
+	}
+	if err := t.follow(ctx, subvols.Unnoticed(), &m.Reply.Iatt, places, here, m.missing); err != nil {
+		return err
+	}
+	// If this undid a rename by GlusterFS over an empty directory, that directory needs its copies back.
+	for _, left := range slices.Compact(places) {
+		if left != here && left.Name != "" && !subvols.Hidden(left.Name) {
+			t.lookupName(ctx, left, op)
+		}
+	}
+	return nil
+}
+
+// findCopies returns where each subvolume has its copy of directory g, if anywhere, and where the directory belongs.
+// That is the destination of its latest committed rename. Without a record it is the first place that a lookup would
+// find, so all clients choose the same one. If the places differ, all subvolumes have to answer.
+func (t *Tree) findCopies(ctx context.Context, g fop.GFID) (places []fop.Link, home fop.Link, err error) {
+	own := subvols.Unnoticed()
+	places = make([]fop.Link, len(t.vol.Subs))
+	got := xlator.Each(len(places), func(i int) (*fop.LookupReply, error) {
+		links, err := xlator.AskLinks(ctx, t.vol.Subs[i], own.Caller, g)
+		for _, at := range links { // some may come from stale replicas
+			r, e := t.vol.Subs[i].Lookup(ctx, &fop.LookupReq{Req: own, Parent: at.Parent, Name: at.Name,
+				Want: subvols.LookupWant})
+			if err = cmp.Or(err, subvols.UnlessGone(e)); e == nil && r.Iatt.GFID == g {
+				places[i] = at
+				return r, nil
+			}
+		}
+		return nil, err
+	})
+	var visible []int
+	for i, at := range places {
+		if err = cmp.Or(err, got[i].Err); at.Name != "" && !subvols.Hidden(at.Name) {
+			visible, home = append(visible, i), at
+		}
+	}
+	if len(visible) > 0 && !slices.ContainsFunc(visible, func(i int) bool { return places[i] != home }) {
+		return places, home, nil
+	}
+	var best []int64
+	for _, i := range visible {
+		at, r := places[i], layout.ReadRename(got[i].Reply.Xattrs)
+		parent, e := t.vol.Subs[i].Lookup(ctx, &fop.LookupReq{Req: own, GFID: at.Parent, Want: subvols.LookupWant})
+		if e != nil {
+			return nil, home, e
+		}
+		share, _ := layout.Read(parent.Xattrs)
+		hashed := share.Has(t.vol.Munger.Hash(at.Name))
+		rank := []int64{bit(hashed || !t.isDrained(i, got[i].Reply)), bit(r.LeadsTo(at)) * int64(r.Number), bit(hashed)}
+		if slices.Compare(rank, best) > 0 {
+			best, home = rank, at
+		}
+	}
+	return places, home, err
+}
+
+// follow durably moves the copies of dir on subs from their places to the locked name to, and creates those that do
+// not exist. The copies that are already there are synced first, so a power loss cannot undo the decision alone.
+func (t *Tree) follow(ctx context.Context, h fop.Req, dir *fop.Iatt, places []fop.Link, to fop.Link, subs []int) error {
+	ahead := slices.DeleteFunc(t.vol.InLockOrder(), func(i int) bool { return places[i] != to })
+	if err := t.vol.MakeDurableOn(ctx, &h, ahead, to.Parent, dir.GFID); err != nil {
+		return err
+	}
+	return subvols.OnEach(subs, func(i int) error {
+		if err := t.placeCopy(ctx, h, i, dir, places[i], to); err != nil || places[i].Name == "" {
+			return err
+		}
+		// Later renames rely on this one, or copies could end up inside each other.
+		return t.vol.MakeDurable(ctx, &h, i, places[i].Parent, to.Parent)
+	})
+}
+
+// placeCopy renames the copy of dir on subvolume i, or creates it if from is zero. It never replaces a directory: one
+// that is in the way gets a hidden name, until a lookup of its real name fetches it.
+func (t *Tree) placeCopy(ctx context.Context, h fop.Req, i int, dir *fop.Iatt, from, to fop.Link) (err error) {
+	sub, own := t.vol.Subs[i], subvols.Unnoticed()
+	own.Caller.UID, own.Caller.GID = dir.UID, dir.GID
+	move := func(from, to fop.Link) error {
+		_, err := sub.Rename(ctx, &fop.RenameReq{Req: h, OldParent: from.Parent, OldName: from.Name,
+			NewParent: to.Parent, NewName: to.Name, Flags: fop.RenameNoReplace})
+		return err
+	}
+	for range subvols.CopyTries {
+		if from.Name != "" {
+			err = move(from, to)
+		} else {
+			_, err = sub.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: to.Parent, Name: to.Name, GFID: dir.GFID,
+				Mode: dir.Mode})
+		}
+		if !fop.IsGone(err) && fop.Errno(err) != syscall.EEXIST {
+			return err
+		}
+		there, err := sub.Lookup(ctx, &fop.LookupReq{Req: own, Parent: to.Parent, Name: to.Name})
+		switch {
+		case fop.IsGone(err): // the parent may be missing too
+			if c, _ := t.learn(ctx, &own, to.Parent); c != nil && forbidden(c.Why) {
+				err = c.Why
+			}
+		case err != nil || there.Iatt.GFID == dir.GFID:
+			return err
+		case there.Iatt.IsDir():
+			err = move(to, fop.Link{Parent: to.Parent, Name: subvols.HiddenName(there.Iatt.GFID)})
+		default:
+			err = t.vol.DropLinkto(ctx, &own, i, to.Parent, to.Name, there.Iatt.GFID)
+		}
+		if subvols.UnlessGone(err) != nil {
+			return err
+		}
+	}
+	return syscall.EAGAIN
+}

@@ -1,0 +1,107 @@
+package locate
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/dht/intent"
+	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A Leftover is an entry on a subvolume that applications do not see.
+type Leftover struct {
+	Sub int
+	fop.Dirent
+}
+
+// Unpark recovers the rename that parked a file in dir. If the file is still parked afterwards it was replaced, and is
+// deleted. A drain needs this, because no lookup leads to a parked file whose intent is gone.
+func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) error {
+	own := subvols.Unnoticed()
+	if err := f.vol.DecideNames(ctx, &own, dir, ""); err != nil {
+		return err
+	}
+	for i := range f.vol.Subs {
+		var name string
+		err := f.vol.EachEntry(ctx, &own, i, dir, func(e *fop.Dirent) {
+			if intent.ParkedName(e.Iatt.GFID, e.Name) == parked.Name {
+				name = e.Name
+			}
+		})
+		if err == nil && name != "" {
+			_, err = f.Find(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: name},
+				subvols.Operation{Changing: true, Everywhere: true})
+		}
+		if subvols.UnlessGone(err) != nil {
+			return err
+		}
+	}
+	// A power loss must not bring the intent back without the file.
+	if err := f.vol.MakeDurableOn(ctx, &own, f.vol.InLockOrder(), dir); err != nil {
+		return err
+	}
+	return f.remove(ctx, &own, dir, parked)
+}
+
+// CheckEmpty returns ENOTEMPTY if applications can see a name in dir, and otherwise removes the leftovers there. It
+// returns EAGAIN if another client keeps one of the names locked.
+func (f *Finder) CheckEmpty(ctx context.Context, q *fop.Req, dir fop.GFID) error {
+	var all []Leftover
+	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (left []Leftover, err error) {
+		err = f.vol.List(ctx, &fop.Req{Caller: q.Caller}, i, dir, func(e *fop.Dirent) error {
+			if !subvols.Hidden(e.Name) && !subvols.IsLinkto(e) {
+				return syscall.ENOTEMPTY
+			}
+			left = append(left, Leftover{i, *e})
+			return nil
+		})
+		return left, subvols.UnlessGone(err)
+	}) {
+		if a.Err != nil {
+			return a.Err
+		}
+		all = append(all, a.Reply...)
+	}
+	// Linkto files come first, because they may bring a parked file back.
+	for _, e := range all {
+		if !subvols.Hidden(e.Name) {
+			if err := f.checkAbsent(ctx, q, dir, e.Name); err != nil {
+				return err
+			}
+		}
+	}
+	all = slices.DeleteFunc(all, func(e Leftover) bool { return !subvols.Hidden(e.Name) })
+	return subvols.OnEach(all, func(e Leftover) error { return f.remove(ctx, q, dir, e) })
+}
+
+// checkAbsent returns ENOTEMPTY if a name exists, and otherwise removes its linkto files.
+func (f *Finder) checkAbsent(ctx context.Context, q *fop.Req, dir fop.GFID, name string) error {
+	hashed, err := f.tree.HashedOf(ctx, q, dir, name)
+	if err != nil {
+		return err
+	}
+	lock, err := f.vol.LockNameToHeal(ctx, q, hashed, dir, name)
+	if err != nil {
+		return err
+	}
+	defer lock.Unlock(ctx)
+	op := subvols.Operation{Changing: true, Everywhere: true}.With(lock)
+	if _, err = f.Find(ctx, &fop.LookupReq{Req: subvols.OwnRequest(q), Parent: dir, Name: name}, op); err == nil {
+		return syscall.ENOTEMPTY
+	}
+	return subvols.UnlessGone(err)
+}
+
+// remove deletes a hidden entry.
+func (f *Finder) remove(ctx context.Context, q *fop.Req, dir fop.GFID, e Leftover) (err error) {
+	own, sub := subvols.OwnRequest(q), f.vol.Subs[e.Sub]
+	if e.Iatt.IsDir() {
+		_, err = sub.Rmdir(ctx, &fop.RmdirReq{Req: own, Parent: dir, Name: e.Name, GFID: e.Iatt.GFID})
+	} else {
+		_, err = sub.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: dir, Name: e.Name, GFID: e.Iatt.GFID})
+	}
+	return subvols.UnlessGone(err)
+}
