@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Create makes a file on its hashed subvolume. If that is full, the data goes to another one.
+// Create creates a file on its hashed subvolume, or on another one if that is full.
 func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Create(ctx, q)
@@ -62,17 +62,17 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 	return 0, err
 }
 
-// findsFull reports whether a try that failed with err is the first that found no room, and has made nothing.
+// findsFull reports whether err is the first lack of space, and the attempt has created nothing.
 func (n *newName) findsFull(ctx context.Context, err error) bool {
 	if !fop.IsFull(err) || n.full {
 		return false
 	}
 	n.full = true
 	_, found := n.lookup(ctx)
-	return fop.Errno(found) == syscall.ENOENT // else the error came after the deed
+	return fop.Errno(found) == syscall.ENOENT // otherwise it failed after taking effect
 }
 
-// newFileRoom is how much room a subvolume must have to get a file whose hashed one has none at all.
+// newFileRoom is the free space, in bytes, that a subvolume needs to take a file whose hashed subvolume has none.
 const newFileRoom = 1 << 20
 
 // Mknod creates an inode. If a file with the GFID exists, that file gets another name instead.
@@ -110,7 +110,7 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.Ent
 	return d.entryReply(r, err)
 }
 
-// Link gives a file another name. All names of a file are on its cached subvolume.
+// Link creates a hard link, on the subvolume with the file's data.
 func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	if d.vol.Single() {
 		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
@@ -139,7 +139,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			r, err = sub.Link(ctx, fop.With(q, h))
 			return err
 		})
-		if err == nil && !r.Iatt.Known() { // it migrates
+		if err == nil && !r.Iatt.Known() { // the file is migrating
 			r.Iatt = file.Iatt
 			if a, err := d.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID}); err == nil {
 				r.Iatt = a.Iatt
@@ -156,12 +156,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 	}
 }
 
-// linkedBefore answers a link that failed with err. If it was tried before, its own linkto file may be the name: the
-// file has migrated to the subvolume where that was, and is one inode with it. Or some replicas have made the link,
-// and healing has kept it (rebalanced replica 3, seed 44791).
-//
-// A mover may have removed that name as a leftover since, and EEXIST would be wrong (rebalanced replica 2, seed
-// 100004271). Then the link is to be tried again.
+// linkedBefore answers a link that failed with err. EEXIST may be caused by an earlier attempt of the same link:
+// healing kept it, or a migration turned its linkto file into the file. If a mover has since removed that name as a
+// leftover, the link has to be tried again.
 func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *fop.EntryReply, again bool, _ error) {
 	if fop.Errno(err) != syscall.EEXIST || !n.maybeMade {
 		return nil, false, err
@@ -176,7 +173,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 	return r, false, err
 }
 
-// entryReply finishes the reply of a subvolume that made a name.
+// entryReply completes a subvolume's reply to a create.
 func (d *distribute) entryReply(r *fop.EntryReply, err error) (*fop.EntryReply, error) {
 	if err == nil {
 		d.showParent(&r.PreDir, &r.PostDir)
@@ -184,8 +181,7 @@ func (d *distribute) entryReply(r *fop.EntryReply, err error) (*fop.EntryReply, 
 	return r, err
 }
 
-// showParent makes the attributes of a directory in a reply those that the volume shows. Those of one copy are right if
-// there is no other copy; else they are not known.
+// showParent adjusts a directory's attributes in a reply. One copy of several does not know them, so they are cleared.
 func (d *distribute) showParent(as ...*fop.Iatt) {
 	for _, a := range as {
 		if d.vol.Single() {
@@ -247,14 +243,13 @@ func (n *newName) checkFree(ctx context.Context) error {
 	return nil
 }
 
-// isOwn reports whether the name is there of an earlier try, which failed after the deed. That is not EEXIST.
+// isOwn reports whether an earlier attempt created the name although it failed, in which case EEXIST would be wrong.
 func (n *newName) isOwn(there *fop.LookupReply) bool { return there.Iatt.GFID == n.gfid }
 
-// prepareAgain puts right what kept a subvolume from making the name. nil: it can be tried again; else the error for
-// the caller.
+// prepareAgain removes the cause of an attempt's error. It returns nil if another attempt should follow.
 func (n *newName) prepareAgain(ctx context.Context, err error) error {
 	switch e := fop.Errno(err); {
-	case e == syscall.EREMCHG && n.moved < subvols.SettleTries: // the name belongs elsewhere now, or the file migrates
+	case e == syscall.EREMCHG && n.moved < subvols.SettleTries: // the layout has changed, or the file is migrating
 		n.moved++
 		n.d.tree.DoubtLayout(ctx, n.moved, n.parent)
 		return n.checkFree(ctx)
@@ -266,13 +261,13 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 			return err
 		}
 		return n.checkFree(ctx)
-	case e == syscall.EEXIST: // perhaps by a linkto file that leads nowhere: looking removes that
+	case e == syscall.EEXIST: // perhaps a stale linkto file, which a lookup removes
 		there, found := n.lookup(ctx)
 		switch {
 		case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
 			n.taken, n.copies = n.taken+1, 0
 			return nil
-		case fop.Errno(found) == syscall.ENOENT: // a disk does not let it go
+		case fop.Errno(found) == syscall.ENOENT: // the linkto file cannot be removed
 			return syscall.EIO
 		case found != nil:
 			return found

@@ -86,7 +86,7 @@ func (d *distribute) Promised() (epoch uint64, now bool) {
 	return epoch, now
 }
 
-// Watch tells whether any subvolume is up.
+// Watch reports whether any subvolume is online.
 func (d *distribute) Watch(f func(xlator.Event)) {
 	d.w.Add(f)
 	if d.vol.AnyUp() {

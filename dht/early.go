@@ -10,12 +10,12 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Another client may look for a name on any subvolume. So changes of names may be answered early only if all subvolumes
-// allow it (fop.IattEarly). A reply comes from one of them, and cannot say that: the layer above asks
-// (xlator.Delegator.Delegate). The first xlator.Yield of any subvolume ends it.
+// Other clients may look for a name on any subvolume, so namespace operations can be buffered only under a write
+// delegation from all of them. A single reply cannot show that, so the layer above asks for it separately. A recall by
+// any subvolume ends it.
 //
-// The changes are made later as any others, under the same locks. Bricks keep other clients from holding these locks
-// meanwhile (xlators/locks/early.go). So no layout changes then, and no file of the directory migrates.
+// Buffered operations later take the usual locks. Meanwhile bricks keep other clients from holding those
+// (xlators/locks/early.go), so the layout cannot change and no file in the directory can migrate.
 
 // Delegate implements xlator.Delegator.
 func (d *distribute) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
@@ -47,14 +47,14 @@ func (d *distribute) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, er
 	return &least, nil
 }
 
-// streakPause is after how long without a change a directory's streak is over.
+// streakPause is the idle time that ends a directory's streak.
 const streakPause = time.Second
 
-// streaks counts how often names were changed in a directory without a pause, once for each subvolume that took part.
-// The zero value is empty.
+// streaks counts consecutive namespace operations in a directory, once for each subvolume involved. The zero value is
+// ready to use.
 type streaks struct {
 	mu sync.Mutex
-	of [64]streak // guarded by mu; by GFID. A directory takes the place of another one.
+	of [64]streak // guarded by mu; indexed by GFID, and overwritten on a collision
 }
 
 type streak struct {
@@ -63,7 +63,7 @@ type streak struct {
 	last  time.Time
 }
 
-// add counts n changes, and returns how many there were.
+// add counts n operations, and returns the length of the streak.
 func (ss *streaks) add(dir fop.GFID, n int) int {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Several files of one directory are made, or removed, with one message to each subvolume. That is for files that need
-// only their hashed subvolume. The others, and those that it refuses, go one by one.
+// Files that need only their hashed subvolume are created or removed in batches, with one message to each subvolume.
+// The others, and those that a subvolume refuses, are handled individually.
 
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
@@ -81,8 +81,8 @@ func (d *distribute) takePlace(g fop.GFID) (sub int, known bool) {
 	return d.finder.Listed.Take(g)
 }
 
-// atHashed returns the subvolume that alone decides about a name, and the header with which it refuses if that is not
-// so any more. lay is from ArrangedLayout. -1: there is no such subvolume.
+// atHashed returns the subvolume that decides about a name by itself, or -1, and a header that it refuses if the layout
+// has changed. lay comes from ArrangedLayout.
 func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, fop.Req) {
 	if lay == nil || subvols.Hidden(name) || name == missingNames {
 		return -1, h
@@ -93,7 +93,7 @@ func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, f
 	return sub, h
 }
 
-// batches are requests Q, each for a subvolume, or for none (-1). R is the reply to one.
+// batches holds requests, each with its subvolume or -1. R is the type of a reply.
 type batches[Q, R any] struct {
 	subs []int
 	qs   []Q
@@ -126,7 +126,7 @@ func (b *batches[Q, R]) send(ctx context.Context, d *distribute,
 	return out
 }
 
-// finish completes the results of send: alone does request k, which was for no subvolume, or has failed.
+// finish completes the results of send by calling alone for each request that was not sent or has failed.
 func (b *batches[Q, R]) finish(out []xlator.Result[R], alone func(k int) (R, error)) []xlator.Result[R] {
 	var left []int
 	for k, sub := range b.subs {

@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// change does a modifying fop on a file's subvolume or on all copies of a directory; timeIn as for ChangeCopies.
+// change runs a modifying fop on a file's subvolume, or on all copies of a directory (directory.Change).
 func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, timesOnly bool,
 	do func(i int) (R, error)) (R, error) {
 	if d.vol.Single() {
@@ -30,7 +30,7 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 	return locate.OnFile(ctx, d.finder, q, g, do)
 }
 
-// read does a reading fop on a file's subvolume or on one copy of a directory.
+// read runs a fop on a file's subvolume, or on one copy of a directory.
 func read[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, do func(i int) (R, error)) (R, error) {
 	if d.vol.Single() {
 		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, do)
@@ -71,8 +71,7 @@ func (d *distribute) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 		func(i int) (*fop.StatReply, error) { return d.vol.Subs[i].Stat(ctx, q) })
 }
 
-// Setattr answers for a directory with the latest times of its copies and their highest link count, as lookup does.
-// Names are made on one copy, whose times then are later than those of the others. A copy may lack a subdirectory.
+// Setattr reports the latest times and the highest link count of a directory's copies, as Lookup does.
 func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	var mu sync.Mutex
 	var latest fop.Iatt // guarded by mu
@@ -82,7 +81,7 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 			if err == nil && r.Post.IsDir() {
 				mu.Lock()
 				defer mu.Unlock()
-				if !latest.Known() { // times before 1970 are earlier than those of no copy
+				if !latest.Known() { // zero would be later than a time before 1970
 					latest = r.Post
 				}
 				latest.MergeTimes(&r.Post)
@@ -153,7 +152,7 @@ func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Ino
 	}))
 }
 
-// inodeReply finishes the reply of a subvolume that changed an inode. Of a directory, one copy does not know the times.
+// inodeReply completes a subvolume's reply to a change of an inode.
 func (d *distribute) inodeReply(r *fop.InodeReply, err error) (*fop.InodeReply, error) {
 	if err == nil && r.Post.IsDir() {
 		d.showParent(&r.Pre, &r.Post)
@@ -182,8 +181,8 @@ func (d *distribute) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 	return d.locked(ctx, &q.Req, q.GFID, func(i int) (*fop.LockReply, error) { return d.vol.Subs[i].Entrylk(ctx, q) })
 }
 
-// locked takes a lock on a file's subvolume, or on the copy of a directory that
-// counts, and nowhere else: two clients must meet.
+// locked takes a lock on a file's subvolume or a directory's primary copy. It never falls back to another copy, where
+// other clients would not see the lock.
 func (d *distribute) locked(ctx context.Context, q *fop.Req, g fop.GFID,
 	do func(i int) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	if d.vol.Single() {
@@ -199,8 +198,8 @@ func (d *distribute) locked(ctx context.Context, q *fop.Req, g fop.GFID,
 	return do(c.Cached)
 }
 
-// Release makes all subvolumes durable if there are no items, which would say what is meant, or if one is about names,
-// which are on all. If a subvolume is away or cannot, the marks stay, and the locks go.
+// Release syncs all subvolumes if the request names no inode, or concerns a directory's entries. If that fails, the
+// locks are released but the dirty marks stay.
 func (d *distribute) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	if d.vol.Single() {
 		return d.vol.Subs[0].Release(ctx, q)

@@ -17,8 +17,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A dir is an open directory. It lists one subvolume after the other. An entry of a file comes from the subvolume with
-// its data, that of a directory from the name's hashed subvolume.
+// A dir is an open directory, which lists one subvolume after another. A file's entry comes from the subvolume with its
+// data, and a directory's from its hashed subvolume.
 type dir struct {
 	d    *distribute
 	gfid fop.GFID
@@ -27,44 +27,43 @@ type dir struct {
 	mu     sync.Mutex
 	dirs   []xlator.Dir // guarded by mu; nil where the subvolume could not be opened
 	failed error        // guarded by mu: why the listing ends with an error
-	absent []bool       // guarded by mu: subvolumes that were away when the directory was opened
-	away   []bool       // guarded by mu: those that went away while they were listed
-	ledTo  []bool       // guarded by mu: subvolumes to which linkto files lead
-	// listed are the entries that were listed: hashes of their names, with their offsets. Two subvolumes may have the
-	// same name after an interrupted change, or if the file migrates meanwhile; it is listed once. Guarded by mu.
+	absent []bool       // guarded by mu: subvolumes that were offline when the directory was opened
+	away   []bool       // guarded by mu: those that went offline during the listing
+	ledTo  []bool       // guarded by mu: subvolumes that linkto files point to
+	// listed maps the hashes of the names returned so far to their offsets, so that a file which migrates during the
+	// listing appears once. Guarded by mu.
 	listed map[uint64]uint64
 	seed   maphash.Seed
 	// misplaced are the files listed that are not on their hashed subvolume. Guarded by mu.
 	misplaced map[string]struct{}
 	// linktos are the names of the linkto files seen, with their GFIDs. Guarded by mu.
 	linktos map[string]fop.GFID
-	// begun: Readdirp was called. unseen: so many subvolumes were listed before that, wholly or in part, through
-	// another handle. Example: the mount's process has died meanwhile. Both are guarded by mu.
+	// begun is set by the first Readdirp. unseen is the number of subvolumes that another handle had at least started
+	// to list by then, for example before the mount process restarted. Both are guarded by mu.
 	begun  bool
 	unseen int
-	// losses is distribute.losses when the listing began; 0: a program went to an offset right away. Guarded by mu.
+	// losses is the value of Volume.Losses when the listing began, or 0 if it began at an offset. Guarded by mu.
 	losses uint64
-	// resumed: a replica set has gone on with another copy since then (fop.ReaddirpReply.Resumed). Guarded by mu.
+	// resumed is set if a replica set has switched bricks since then. Guarded by mu.
 	resumed bool
-	// late are the last entries: files that migrated from a subvolume that was not listed yet to one that was, and
-	// missingNames. Guarded by mu.
+	// late holds the final entries: files that migrated to a subvolume which was already listed, and missingNames.
+	// Guarded by mu.
 	late []fop.Dirent
 }
 
-// missingNames is the last entry of a listing that lacks names, since a subvolume is away. Looking it up fails with
-// ENOTCONN, also when the subvolume is back. A program that copies or compares files looks at each entry, and so gets
-// an error: rsync deletes nothing then. A program that only wants names goes on with what is there. The entry has a
-// type, since many programs look at an entry just to learn that.
+// missingNames ends a listing that is incomplete because a subvolume is offline. Looking it up always fails with
+// ENOTCONN, so a program that examines each entry gets an error, and rsync deletes nothing. A program that only wants
+// names carries on. The entry has a type, because many programs would otherwise stat it just for that.
 const missingNames = ".gofs-names-are-missing"
 
 const (
-	// afterMissing is the offset after it; no subvolume has one so large.
+	// afterMissing is the offset after missingNames. No subvolume uses offsets this large.
 	afterMissing = math.MaxInt64 - 3
-	// beforeLate is the offset before dir.late. That of late[k] is k+1 more.
+	// beforeLate is the offset before dir.late; late[k] has the offset beforeLate+k+1.
 	beforeLate = afterMissing - 1<<32
 )
 
-// Opendir opens all copies that are there.
+// Opendir opens all reachable copies.
 func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Opendir(ctx, q)
@@ -99,7 +98,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 			x.failed = a.Err
 		}
 	}
-	if down { // what was known of the layout decides whether that one has names
+	if down { // only a fresh layout shows whether that subvolume can have names
 		d.tree.Outdate(q.GFID)
 		if x.lay, err = d.tree.LayoutOf(ctx, &q.Req, q.GFID); err != nil {
 			x.Close()
@@ -116,13 +115,13 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		return nil, syscall.ESTALE
 	}
 	subvols.ShowDir(iatt)
-	iatt.Flags &^= fop.IattKept // the bricks of one copy only say so
+	iatt.Flags &^= fop.IattKept // only one copy has granted the delegation
 	return &xlator.OpendirReply{Dir: x, Iatt: *iatt}, nil
 }
 
-// An offset tells the subvolume, too. Offset x on subvolume id of n is x*n + id, if that fits below topBit. On ext4
-// offsets are hashes of 63 bits: then topBit is set, x is divided by four, and its low bits are replaced by id. The
-// highest bit stays free, since the kernel refuses to seek to a negative offset.
+// Offsets also encode the subvolume: offset x on subvolume id of n becomes x*n + id if that is below topBit. ext4 uses
+// 63-bit hashes as offsets; for those, topBit is set, x is divided by four, and id replaces its low bits. The sign bit
+// stays clear, because the kernel does not seek to negative offsets.
 const topBit = 1 << 62
 
 func encodeOff(x uint64, id, n int) uint64 {
@@ -193,7 +192,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		}
 		if err != nil {
 			if len(out.Entries) > 0 {
-				return out, nil // the error comes when the listing goes on
+				return out, nil // the next call reports the error
 			}
 			return nil, err
 		}
@@ -224,8 +223,8 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	return x.endWith(q, x.late, out), nil
 }
 
-// openNewCopies opens the copies that were missing when the directory was opened. Else a program that keeps it open
-// would never see the names that they have got since, and md-cache would take these for missing. mu is held.
+// openNewCopies opens the copies that were missing when the directory was opened, so that a long-lived handle sees the
+// names created there since. The caller holds mu.
 func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
 	for i := range x.dirs {
 		if x.dirs[i] != nil || x.absent[i] || x.failed != nil {
@@ -242,7 +241,7 @@ func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
 	}
 }
 
-// endWith adds late files to the last entries of a listing, as far as there is room.
+// endWith appends as many late entries as fit.
 func (x *dir) endWith(q *fop.ReaddirpReq, late []fop.Dirent, out *fop.ReaddirpReply) *fop.ReaddirpReply {
 	for _, e := range late {
 		if len(out.Entries) > 0 && replySize(out) >= q.Size {
@@ -254,9 +253,8 @@ func (x *dir) endWith(q *fop.ReaddirpReq, late []fop.Dirent, out *fop.ReaddirpRe
 	return out
 }
 
-// listAgain looks for names that were missed since a connection was lost meanwhile. With it the brick forgot that the
-// directory is listed. So files that migrated from there left no linkto file (seed 351 of the rebalanced simulation,
-// 72423 of rebalanced replica sets). false: some may be on a subvolume that is away.
+// listAgain repeats the listing if a connection was lost during it. The brick then forgot that the directory was open,
+// so files that migrated away left no linkto file for findLate. It reports whether all subvolumes answered.
 func (x *dir) listAgain(ctx context.Context, q *fop.Req) (all bool) {
 	if !x.resumed && (x.losses == 0 || x.d.vol.Losses() == x.losses) {
 		return true
@@ -280,9 +278,8 @@ func (x *dir) listAgain(ctx context.Context, q *fop.Req) (all bool) {
 	return all && err == nil
 }
 
-// findLate looks up the names to which linkto files led, and that were not listed. Such a file has migrated behind the
-// listing's back; or a rename is under way, or was cut short, and the data does not have the name yet; or the linkto
-// file leads nowhere. false: some may be on a subvolume that is away.
+// findLate looks up the names that were seen only as linkto files. Their files may have migrated during the listing, or
+// be parked by a rename. It reports whether all lookups got an answer.
 func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 	x.late = nil
 	for _, name := range slices.Sorted(maps.Keys(x.linktos)) {
@@ -302,17 +299,15 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 	return true
 }
 
-// listedElsewhere reports whether another handle has listed file g, which was just looked up. Listed again, each file
-// with a linkto file on a later subvolume would come twice. Exception: a migration has left a linkto file with a GFID
-// of its own (leaveName), so the file was there until then.
+// listedElsewhere reports whether an earlier handle has already listed file g, which was just looked up. That is not so
+// if the linkto file has another GFID: a migration left it, so the file has only just moved.
 func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
 	c := x.d.vol.Inodes.Get(g)
 	return c != nil && c.Cached < x.unseen && x.linktos[name] == g
 }
 
-// incomplete reports whether names may be missing from what was listed. A subvolume that was away from the start has
-// none of them if it has no range, as when the directory was made without it, and no linkto file leads to it. The
-// layout is read anew for that: the subvolume may have got a range since.
+// incomplete reports whether the listing may lack names. A subvolume that was offline from the start has none if no
+// linkto file points to it, and it has no range in either the initial or the current layout.
 func (x *dir) incomplete(ctx context.Context, q *fop.Req) bool {
 	if slices.Contains(x.away, true) {
 		return true
@@ -333,7 +328,7 @@ func (x *dir) incomplete(ctx context.Context, q *fop.Req) bool {
 	return false
 }
 
-// replySize is about how much of ReaddirpReq.Size the entries fill.
+// replySize estimates how much of ReaddirpReq.Size the entries use.
 func replySize(r *fop.ReaddirpReply) int {
 	n := 0
 	for i := range r.Entries {
@@ -342,12 +337,12 @@ func replySize(r *fop.ReaddirpReply) int {
 	return n
 }
 
-// list adds entries of subvolume i to out, from offset off on. done: these were the last.
+// list appends the entries of subvolume i from offset off to out, and reports whether it reached the end.
 func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, out *fop.ReaddirpReply) (done bool,
 	err error) {
 	for {
 		qq := *q
-		qq.Off, qq.Plus = off, true // linkto files are told by their xattr
+		qq.Off, qq.Plus = off, true // the attributes identify linkto files
 		qq.Want = append(slices.Clone(q.Want), layout.RenameXattr, layout.LinktoXattr, layout.MigratingXattr,
 			layout.ArrivedXattr)
 		r, err := x.dirs[i].Readdirp(ctx, &qq)
@@ -396,8 +391,8 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, o
 	}
 }
 
-// IsLinkto reports whether an entry of subvolume i is a linkto file. A file that is left to findLate would be missed if
-// another handle ends the listing. So an entry with the mark of an arrival is looked up at once; those are few.
+// isLinkto reports whether an entry of subvolume i is a linkto file. The few entries with an arrival record are looked
+// up at once, because findLate would miss them if another handle finished the listing.
 func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bool {
 	if _, arrived := fop.XattrOf(e.Xattrs, layout.ArrivedXattr); arrived {
 		return x.d.vol.IsSurelyLinkto(ctx, new(subvols.OwnRequest(q)), i, x.gfid, e)
@@ -405,10 +400,8 @@ func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bo
 	return subvols.IsLinkto(e)
 }
 
-// noteLinkto notes a linkto file for findLate. One that leads to no subvolume of the volume hides nothing.
-//
-// Exception: its mode is not known, so that it may be the file itself. Example: GlusterFS's mover died before it
-// took the xattr away, the old subvolume has been removed since, and a brick is being healed.
+// noteLinkto remembers a linkto file for findLate. One that points outside the volume is ignored, unless its mode is
+// unknown: it may then be a real file on which a crashed GlusterFS mover left the xattr.
 func (x *dir) noteLinkto(e *fop.Dirent) {
 	to, _ := x.d.vol.LinktoTarget(e.Xattrs)
 	if to >= 0 {
@@ -419,27 +412,27 @@ func (x *dir) noteLinkto(e *fop.Dirent) {
 	}
 }
 
-// needsLookup reports whether an entry of subvolume i is listed without its attributes. Those of a directory's copy, or
-// of a file that is leaving, are not what programs see. Of a file that has just arrived, the old copy may be left: only
-// a lookup removes it, and with the attributes no mount would send one (rebalanced replica 2, seed 19734).
+// needsLookup reports whether an entry must be listed without attributes. Those of a directory's copy or a migrating
+// file are not what applications should see. A file that has just arrived may still have a source, which only a lookup
+// removes.
 func (x *dir) needsLookup(i int, e *fop.Dirent) bool {
 	_, arrived := x.d.finder.ArrivalMark(i, e.Xattrs)
 	return e.Iatt.IsDir() || locate.IsMigrating(&e.Iatt, e.Xattrs) || arrived
 }
 
-// isListedFrom reports whether subvolume i is the one from which this entry is listed. It is no linkto file.
+// isListedFrom reports whether subvolume i is responsible for listing an entry that is not a linkto file.
 func (x *dir) isListedFrom(i int, e *fop.Dirent) bool {
 	if subvols.Hidden(e.Name) {
 		return false
 	}
 	if e.Iatt.IsDir() {
 		h := x.hashed(e.Name)
-		return h < 0 || h == i // without one it may be missing on any (seed 12705 of the distributed simulation)
+		return h < 0 || h == i // without the hashed copy, any other has to do
 	}
 	return true
 }
 
-// hashed returns a name's hashed subvolume; -1: it is away, or its part of the layout is not known.
+// hashed returns a name's hashed subvolume, or -1 if that is offline or unknown.
 func (x *dir) hashed(name string) int {
 	if h := x.lay.Search(x.d.vol.Munger.Hash(name)); h >= 0 && x.dirs[h] != nil {
 		return h

@@ -9,8 +9,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Lookup asks the name's hashed subvolume, and the one to which a linkto file there leads. It asks all subvolumes for a
-// directory, and for a name that may be anywhere.
+// Lookup asks the name's hashed subvolume, and follows a linkto file there. It asks all subvolumes about a directory,
+// and about a name that could be anywhere.
 func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if err := d.vol.Reports.Wait(ctx); err != nil {
 		return nil, err
@@ -30,12 +30,12 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		return nil, syscall.ENOTCONN
 	}
 	r, err := d.finder.Find(ctx, q, subvols.Operation{})
-	if fop.IsFull(err) { // for a repair: the program has not asked for room (rebalanced replica 3, seed 13010049)
+	if fop.IsFull(err) { // a repair needed the space, not the application
 		return nil, syscall.EIO
 	} else if err != nil {
 		return nil, err
 	}
 	r.Xattrs = slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return !slices.Contains(q.Want, x.Name) })
-	r.Parent.Flags &^= fop.IattKept // the bricks of one copy only say so
+	r.Parent.Flags &^= fop.IattKept // only one copy has granted the delegation
 	return r, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Mkdir makes a directory on its hashed subvolume, which decides between two clients, and then on the others.
+// Mkdir creates a directory on all subvolumes.
 func (d *distribute) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	if d.vol.Single() {
 		lay := d.tree.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, d.tree.NewCommit(), nil)

@@ -9,8 +9,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Unlink removes the data's name first, and then that of the linkto file. A name with a linkto file is locked: a lookup
-// between the two would take it for one that a rename left half made.
+// Unlink removes the name next to the data, and then its linkto file. It locks the name only if there is one.
 func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	if d.vol.Single() {
 		return d.removeReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
@@ -34,8 +33,7 @@ func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 		case u.begunOn >= 0 && fop.IsGone(err) && u.absent:
 			return &fop.RemoveReply{Iatt: fop.Iatt{GFID: u.q.GFID}}, nil
 		case u.begunOn >= 0 && fop.IsGone(err):
-			// A replica may have the name still, and healing bring it back. A mover can then take the file away
-			// before it is removed here. So the name is looked for once more (rebalanced replica 3, seed 3289).
+			// Healing could still bring the name back, so have the replicas agree and look once more.
 			if err := d.vol.DecideNamesOn(ctx, new(subvols.Unnoticed()), u.begunOn, q.Parent,
 				""); subvols.UnlessGone(err) != nil {
 				return nil, err
@@ -48,18 +46,18 @@ func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 	return nil, syscall.EAGAIN
 }
 
-// An unlinking is the removal of a file's name, which may take several tries.
+// An unlinking is an unlink, which may take several attempts.
 type unlinking struct {
 	d *distribute
 	q fop.UnlinkReq
-	// begunOn is the subvolume where some replicas may have removed the name; -1: there is none. From then on q names
-	// the file: another one may get the name meanwhile.
+	// begunOn is the subvolume where some replicas may have removed the name, or -1. Once it is set, q has the file's
+	// GFID, so that a retry cannot remove a newer file.
 	begunOn int
-	absent  bool       // no replica of begunOn can bring the name back any more
-	files   []fop.GFID // what had the name when it was last tried
+	absent  bool       // the replicas of begunOn have agreed since
+	files   []fop.GFID // the file of the last attempt
 }
 
-// once is one try. EAGAIN: the name was not the file's on that subvolume when its turn came.
+// once is one attempt. It returns EAGAIN if the name changed between the lookup and the unlink.
 func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	d, q := u.d, &u.q
 	hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
@@ -86,7 +84,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	u.files = []fop.GFID{g}
 	qq := *q
 	qq.GFID = g
-	if hashed == cached { // the name is not locked, and may belong on another subvolume by now (seed 3086)
+	if hashed == cached { // without a lock, the layout may change
 		qq.Hash = d.vol.HashOf(q.Name)
 	} else {
 		qq.Req = op.Locks.On(q.Req, cached)
@@ -125,7 +123,7 @@ func (d *distribute) fileToUnlink(ctx context.Context, q *fop.UnlinkReq, op subv
 	return cached, r.Iatt.GFID, err
 }
 
-// removeReply finishes the reply of a subvolume that removed a name.
+// removeReply completes a subvolume's reply to an unlink or rmdir.
 func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveReply, error) {
 	if err == nil {
 		d.showParent(&r.PreDir, &r.PostDir)
@@ -133,8 +131,7 @@ func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveRepl
 	return r, err
 }
 
-// Rmdir removes a directory that is empty on all subvolumes. The hashed copy goes last. If some copy cannot be removed,
-// the others are made again.
+// Rmdir removes a directory that is empty on all subvolumes.
 func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if d.vol.Single() {
 		return d.removeReply(d.vol.Subs[0].Rmdir(ctx, q))
@@ -146,7 +143,7 @@ func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRep
 	})
 }
 
-// rmdirOnce is one try. EREMCHG: something migrates, or the name belongs elsewhere now. EAGAIN: see checkAlike.
+// rmdirOnce is one attempt. It returns EREMCHG if the layout has changed, and EAGAIN if another client is in the way.
 func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Statfs adds up what the subvolumes have that are there.
+// Statfs adds up the space of the subvolumes that are online.
 func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
 	if d.vol.Single() {
 		return d.vol.Subs[0].Statfs(ctx, q)
@@ -32,8 +32,8 @@ func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsR
 	return sumStatfs(stats), nil
 }
 
-// sumStatfs adds up the room of some subvolumes. A disk with two bricks would count twice. So each brick has an equal
-// part of its disk, and a replica set has the least part among its copies.
+// sumStatfs adds up the space of subvolumes. Bricks that share a disk each count an equal part of it, and a replica set
+// counts its smallest brick.
 func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 	bricksOn := map[uint64]uint64{}
 	for _, s := range stats {
@@ -58,7 +58,7 @@ func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 	return sum
 }
 
-// bricksOf returns what the bricks of a subvolume have told.
+// bricksOf returns the replies of a subvolume's individual bricks.
 func bricksOf(s *fop.StatfsReply) []*fop.StatfsReply {
 	if len(s.Copies) > 0 {
 		return s.Copies

@@ -14,12 +14,12 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// isVirtual reports whether an xattr is one that bricks compute, and of which each subvolume has a part.
+// isVirtual reports whether an xattr is computed from the answers of all subvolumes.
 func isVirtual(name string) bool {
 	return fop.IsPathinfo(name) || name == fop.NodeXattr || fop.IsRealName(name)
 }
 
-// virtual reads such an xattr: of a file from its subvolume, of a directory from all, joined as GlusterFS does.
+// virtual reads such an xattr. For a directory it joins the answers in GlusterFS's format.
 func (d *distribute) virtual(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	c, err := d.finder.Where(ctx, &q.Req, q.GFID)
 	if err != nil {

@@ -273,7 +273,7 @@ func (t *Tree) markReconciled(ctx context.Context, m *merged) error {
 	return err
 }
 
-// IsProgramXattr reports whether an xattr of a directory was set by a program, and belongs on all copies.
+// IsProgramXattr reports whether an xattr belongs to applications rather than to gofs.
 func IsProgramXattr(name string) bool {
 	return fop.IsRootsXattr(name) || strings.HasPrefix(name, "user.") ||
 		strings.HasPrefix(name, "system.posix_acl_") || strings.HasPrefix(name, "security.")

@@ -144,14 +144,11 @@ func (t *Tree) mergeAgain(ctx context.Context, q *fop.LookupReq, hashed int, g f
 	return nil, syscall.ESTALE
 }
 
-// PassOverDrained turns the answers about a directory's drained copies into ENOENT, if it has no other copy.
+// PassOverDrained replaces the answers with ENOENT if a directory has only drained copies left.
 //
-// After remove-brick commit, clients forget the subvolume one after the other. Those that have forgotten it leave its
-// copies alone. From such a copy a lookup would undo their rmdir or rename. Exception: the name still belongs on a
-// subvolume that leaves, as when an rmdir was cut short before the drain came to the parent.
-//
-// Exception: a mover ends before the commit, so a copy that it meets alone was not removed by any client. If it passed
-// over that copy, the drain would never end.
+// After remove-brick commit, clients forget the subvolume one by one. Those that have forgotten it leave its copies
+// behind, and healing from such a copy would undo their rmdir or rename. This cannot apply while the name still hashes
+// to a leaving subvolume, or in a mover, which finishes before the commit.
 func (t *Tree) PassOverDrained(got subvols.Lookups, hashed int) {
 	if hashed < 0 || !t.vol.Stays[hashed] || t.IsMover {
 		return
@@ -171,7 +168,7 @@ func (t *Tree) PassOverDrained(got subvols.Lookups, hashed int) {
 	}
 }
 
-// isDrained reports whether a directory's copy is as a drain leaves it: with an empty range, and without the mds xattr.
+// isDrained reports whether a copy is on a leaving subvolume, has no range and is not the primary.
 func (t *Tree) isDrained(i int, r *fop.LookupReply) bool {
 	v, _ := fop.XattrOf(r.Xattrs, layout.Xattr)
 	e, err := layout.Parse(v)

@@ -193,6 +193,6 @@ func unhealed(c *subvols.Inode) error {
 	return syscall.EIO
 }
 
-// forbidden reports whether healing failed since this client lacks the right. Programs go on without the missing copy,
-// which has no names. Example: a client that was invited to /home/anna may not make /home on a new subvolume.
+// forbidden reports whether healing failed for lack of permission; a client invited to /home/anna, for example, may not
+// create /home on a new subvolume. Operations carry on without that copy, which would be empty.
 func forbidden(err error) bool { return fop.Errno(err) == syscall.EACCES }

@@ -11,8 +11,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
+// Mkdir creates the hashed copy of a directory, which decides between competing clients, and then the others.
 func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (*fop.EntryReply, error) {
-	// Subvolumes that are away get no range: names could not be made there.
+	// An offline subvolume gets no range, so that all names can be created.
 	up := make([]bool, len(t.vol.Subs))
 	for i := range up {
 		up[i] = t.vol.IsUp(i)
@@ -31,25 +32,25 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	if err != nil {
 		return nil, err
 	}
-	// Else the hashed copy could be lost, and with it the way to synced files in the others.
+	// Otherwise a power loss could take the hashed copy, and hide synced files in the others.
 	if err := t.vol.MakeDurable(ctx, &q.Req, hashed, q.Parent, q.GFID); err != nil {
 		return nil, err
 	}
-	// The directory is there now. That another copy cannot be made is no error for the caller.
-	if t.vol.Arriving.Any() { // a copy that comes later would call no client back
+	// The directory now exists, even if other copies cannot be created.
+	if t.vol.Arriving.Any() { // a copy that appears later would not recall the delegation
 		r.Iatt.Flags &^= fop.IattKept
 	}
 	others := slices.Values(t.vol.WithCopies(hashed))
 	got := xlator.EachOf(len(t.vol.Subs), others, func(i int) (*fop.EntryReply, error) {
 		r, err := t.vol.Subs[i].Mkdir(ctx, CopyRequest(q, lay[i], false))
-		if fop.IsGone(err) && t.MakeAllCopies(ctx, &q.Req, q.Parent) == nil { // it was away when the parent was made
+		if fop.IsGone(err) && t.MakeAllCopies(ctx, &q.Req, q.Parent) == nil { // it missed the parent's mkdir
 			r, err = t.vol.Subs[i].Mkdir(ctx, CopyRequest(q, lay[i], false))
 		}
 		return r, err
 	})
-	mayBeThere := false // a copy with a range may have been made all the same
+	mayBeThere := false // a mkdir that failed may have created a copy with a range
 	for i := range others {
-		if got[i].Err != nil || got[i].Reply.Iatt.Flags&fop.IattKept == 0 { // the bricks of all copies have to say so
+		if got[i].Err != nil || got[i].Reply.Iatt.Flags&fop.IattKept == 0 { // a delegation needs all copies
 			r.Iatt.Flags &^= fop.IattKept
 		}
 		switch err := got[i].Err; {
@@ -60,12 +61,12 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 		default:
 			t.vol.Log.Warn("cannot create a new directory on one subvolume",
 				"subvol", t.vol.Names[i], "op_errno", fop.Errno(err))
-			// The refusal may have come after the deed. Then two copies would have the range (seed 160243).
+			// If the mkdir took effect anyway, two copies would end up with the same range.
 			_, err = t.vol.Subs[i].Rmdir(ctx, &fop.RmdirReq{Req: subvols.OwnRequest(&q.Req), Parent: q.Parent,
 				Name: q.Name,
 				GFID: q.GFID})
 			switch e := fop.Errno(err); {
-			case e == syscall.ENOTEMPTY: // it was made, and another client uses it
+			case e == syscall.ENOTEMPTY: // it exists, and another client already uses it
 				continue
 			case e != 0 && e != syscall.ENOTDIR && !fop.IsGone(err):
 				mayBeThere = mayBeThere || lay[i].InUse()
@@ -73,7 +74,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 		}
 		lay[i] = layout.Entry{Commit: layout.NoCommit}
 	}
-	if !mayBeThere { // else the range stays a hole until a lookup heals the directory
+	if !mayBeThere { // otherwise a later lookup fills the hole
 		t.fillHoles(ctx, q, lay)
 	}
 	t.vol.Inodes.Set(q.GFID, &subvols.Inode{Layout: lay, Ups: ups, MDS: hashed, Parent: q.Parent, Name: q.Name})
@@ -89,8 +90,7 @@ func (t *Tree) NewCommit() uint32 {
 	return layout.NoCommit
 }
 
-// CopyRequest is the request for the copy of a new directory that gets the range e; mds: the copy whose attributes
-// count.
+// CopyRequest returns the request that creates one copy of a directory with the range e, as the primary if mds is set.
 func CopyRequest(q *fop.MkdirReq, e layout.Entry, mds bool) *fop.MkdirReq {
 	c := *q
 	c.Xattrs = append(slices.Clone(q.Xattrs), fop.Xattr{Name: layout.Xattr, Value: e.Bytes()})
@@ -100,7 +100,7 @@ func CopyRequest(q *fop.MkdirReq, e layout.Entry, mds bool) *fop.MkdirReq {
 	return &c
 }
 
-// fillHoles gives the ranges of copies that could not be made to copies beside them.
+// fillHoles gives the ranges of copies that could not be created to their neighbours.
 func (t *Tree) fillHoles(ctx context.Context, q *fop.MkdirReq, lay layout.Layout) {
 	if lay.Whole() {
 		return
@@ -121,7 +121,7 @@ func (t *Tree) fillHoles(ctx context.Context, q *fop.MkdirReq, lay layout.Layout
 	}
 }
 
-// NewLayout deals out ranges for a directory. able are the subvolumes that may get one; nil: all.
+// NewLayout divides the hash space for a directory. If able is not nil, only those subvolumes get a range.
 func (t *Tree) NewLayout(ctx context.Context, q *fop.Req, g, parent fop.GFID, name string, commit uint32,
 	able []bool) layout.Layout {
 	var stats []*fop.StatfsReply
@@ -131,7 +131,7 @@ func (t *Tree) NewLayout(ctx context.Context, q *fop.Req, g, parent fop.GFID, na
 	return layout.New(t.shares(stats, able), t.rotation(g, parent, name), t.spread, commit)
 }
 
-// shares are what the subvolumes may get of a layout. stats are their sizes; nil: they count as equal.
+// shares weights the subvolumes by their sizes in stats, or equally if that is nil.
 func (t *Tree) shares(stats []*fop.StatfsReply, able []bool) []layout.Share {
 	shares := make([]layout.Share, len(t.vol.Subs))
 	for i := range shares {
@@ -144,7 +144,7 @@ func (t *Tree) shares(stats []*fop.StatfsReply, able []bool) []layout.Share {
 	return shares
 }
 
-// rotation is the hash by which a directory begins with another subvolume than its neighbours.
+// rotation returns the hash that chooses which subvolume gets a directory's first range.
 func (t *Tree) rotation(g, parent fop.GFID, name string) uint32 {
 	if !t.byGFID {
 		if g == fop.RootGFID {

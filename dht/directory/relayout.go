@@ -14,64 +14,20 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Distrust has clients look for names of directory g on all subvolumes, until it is arranged again. The caller keeps
-// other clients from doing that (BeginMoves).
-func (t *Tree) Distrust(ctx context.Context, g fop.GFID) error {
-	q := subvols.Unnoticed()
-	lock, err := t.LockLayout(ctx, &q, g)
-	if err != nil {
-		return err
-	}
-	defer lock.Unlock(ctx)
-	m, err := t.ReadCopies(ctx, &q, g)
-	if err != nil || len(m.Down) > 0 {
-		return cmp.Or[error](err, syscall.ENOTCONN)
-	}
-	defer t.Outdate(g)
-	return t.writeLayout(ctx, q, subvols.HeldLocks{&lock.HeldLock}, g,
-		m.Layout.WithCommit(layout.NoCommit).After(m.Layout))
-}
-
-// NoteArranged writes a commit hash into a directory's layout, if that still has the ranges of lay.
-func (t *Tree) NoteArranged(ctx context.Context, q fop.Req, held subvols.HeldLocks, g fop.GFID, lay layout.Layout,
-	commit uint32) error {
-	now := lay.WithCommit(commit)
-	lock, err := t.LockLayout(ctx, &q, g)
-	if err != nil {
-		return err
-	}
-	defer lock.Unlock(ctx)
-	// Another client may have changed the layout. Its ranges would be taken back.
-	m, err := t.ReadCopies(ctx, &q, g)
-	if err != nil {
-		return err
-	} else if !slices.Equal(m.Layout.WithCommit(commit), now) {
-		t.Outdate(g)
-		return syscall.EAGAIN
-	}
-	if err := t.writeLayout(ctx, q, append(held, &lock.HeldLock), g, now); err != nil {
-		return err
-	}
-	t.update(g, func(c *subvols.Inode) { c.Layout = now })
-	return nil
-}
-
-// ErrFixed is the error of FixLayout for a directory whose layout should be another one, and was set by hand.
+// ErrFixed is returned by FixLayout for a layout that is unbalanced but was set by hand.
 var ErrFixed = errors.New("its hash ranges were set manually with setfattr and are left unchanged")
 
-// A directory's layout changes while programs make names in it:
+// A layout changes in four steps, while applications use the directory:
 //
-//  1. All names of the directory are locked on all subvolumes. So no operation that relies on its lock goes on. The
-//     layout is locked, too, against clients that fill holes.
-//  2. Ranges shrink: each subvolume keeps what it has in the old layout and in the new one. From now on it refuses
-//     names that belong elsewhere, whatever clients believe (package guard).
-//  3. Ranges grow to those of the new layout.
-//  4. Names get linkto files on their new subvolumes (arrange).
+//  1. All names are locked on all subvolumes, and so is the layout.
+//  2. Each range shrinks to what the old and the new layout have in common, gets the next version and loses its commit
+//     hash. Bricks now refuse requests based on the old layout (package guard).
+//  3. The ranges grow to their new size.
+//  4. The directory is arranged (package locate).
 //
-// Until step 4 is done the layout has no commit hash, and names are looked for on all subvolumes. Crash points: after
-// step 2 a lookup fills the holes; after step 3 the next look at the directory does step 4.
+// After a crash, the next lookup fills any holes and does step 4.
 
-// LayoutDomain is the lock domain of changes of a directory's layout, on the first subvolume.
+// LayoutDomain is the lock domain for layout changes, which lock the copy on the first subvolume.
 const LayoutDomain = "dht.layout.heal"
 
 // FixLayout gives each subvolume its share of a directory's hash space (steps 1 to 3).
@@ -110,12 +66,12 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	return nil
 }
 
-// WantedLayout is the layout that a directory should have, with as much as possible where it is.
+// WantedLayout returns the balanced layout for a directory that moves the fewest names.
 func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, known *subvols.Inode) (layout.Layout,
 	error) {
 	var stats []*fop.StatfsReply
 	if t.weighted {
-		// Without one size all would count as equal, and files would go to and fro.
+		// With one size missing all would count as equal, and files would move back and forth.
 		if stats = t.vol.Room(ctx, own); len(stats) < len(t.vol.Subs) || slices.Contains(stats, nil) {
 			stats = t.vol.AskRoom(ctx, own)
 		}
@@ -131,8 +87,8 @@ func (t *Tree) Changes(now, want layout.Layout) bool {
 	return !now.SameRanges(want) && !t.isFixed(now)
 }
 
-// isFixed reports whether a layout stays, since an administrator has made it. Exception: it has a range on a subvolume
-// that is being removed. New files would go there, and be lost with it.
+// isFixed reports whether a layout is kept because an administrator set it. A range on a leaving subvolume overrides
+// that, since new files there would be lost.
 func (t *Tree) isFixed(l layout.Layout) bool {
 	for i, e := range l {
 		if e.InUse() && !t.vol.Stays[i] {
@@ -142,10 +98,8 @@ func (t *Tree) isFixed(l layout.Layout) bool {
 	return l.Fixed()
 }
 
-// healDirectories has all copies of the directories in dir under their names. If subvolumes have different directories
-// under one name, that of the name's hashed subvolume counts. After a change of the layout that would be another one,
-// and the wrong directory could win. Example: while a subvolume was away a directory was renamed, and its old name
-// given to a new one (seed 879 of the rebalanced simulation).
+// healDirectories heals the subdirectories of dir whose copies differ. Healing trusts a name's hashed subvolume, so it
+// has to happen before that changes.
 func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) error {
 	on := make([]map[string]fop.GFID, len(t.vol.Subs))
 	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
@@ -187,7 +141,7 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) 
 	return nil
 }
 
-// changeLayout does the steps, if the layout is not the new one already.
+// changeLayout does steps 1 to 3, unless another client already has.
 func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	ctx = context.WithoutCancel(ctx)
 	var locks subvols.NameLocks
@@ -212,7 +166,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	if len(m.copies) < len(t.vol.Subs) {
 		return syscall.ENOTCONN // a lookup makes missing copies
 	}
-	if len(m.bare) > 0 { // with a range it would pass for whole
+	if len(m.bare) > 0 { // with a range it would count as reconciled
 		return fmt.Errorf("cannot set the attributes of its copy on %s; an xattr may be too large for that disk: %w",
 			t.vol.Names[m.bare[0]], syscall.EAGAIN)
 	}
@@ -229,7 +183,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	want = want.After(m.Layout)
 	for _, step := range []layout.Layout{m.Layout.Common(want).After(m.Layout), want} {
 		err := t.writeLayout(ctx, own, held, dir, step)
-		if err == nil { // else a subvolume could get its old range back, and say that files which have left are missing
+		if err == nil { // a power loss must not bring an old range back
 			err = t.vol.MakeDurableOn(ctx, &own, t.vol.InLockOrder(), dir)
 		}
 		if err != nil {
@@ -242,8 +196,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	return t.KeepTimes(ctx, own, dir)
 }
 
-// KeepTimes gives a directory's times to a copy that stays, if some subvolume leaves. Its copy may be the only one that
-// has seen the last change of a name.
+// KeepTimes gives a directory's mtime to a copy that stays, because a leaving copy may be the only one that has it.
 func (t *Tree) KeepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	if !slices.Contains(t.vol.Stays, false) {
 		return nil
@@ -259,7 +212,7 @@ func (t *Tree) KeepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
 	}
 	own = subvols.OwnRequest(&own)
 	own.Caller.Time = a.Ctime
-	// A program may change a name meanwhile. Its time would be lost, on some replicas or on all.
+	// OnlyLater protects the time of a concurrent change.
 	_, err := t.vol.Subs[stays].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: dir, Valid: fop.SetMtime | fop.OnlyLater,
 		Mtime: a.Mtime})
 	return err
@@ -284,4 +237,45 @@ func (t *Tree) writeLayout(ctx context.Context, own fop.Req, held subvols.HeldLo
 			Xattrs: xs, Frozen: []fop.Link{{Parent: g}}})
 		return err
 	})
+}
+
+// Distrust makes clients search all subvolumes for the names in directory g, until it is arranged again. The caller
+// prevents that for as long as it needs to (BeginMoves).
+func (t *Tree) Distrust(ctx context.Context, g fop.GFID) error {
+	q := subvols.Unnoticed()
+	lock, err := t.LockLayout(ctx, &q, g)
+	if err != nil {
+		return err
+	}
+	defer lock.Unlock(ctx)
+	m, err := t.ReadCopies(ctx, &q, g)
+	if err != nil || len(m.Down) > 0 {
+		return cmp.Or[error](err, syscall.ENOTCONN)
+	}
+	defer t.Outdate(g)
+	return t.writeLayout(ctx, q, subvols.HeldLocks{&lock.HeldLock}, g,
+		m.Layout.WithCommit(layout.NoCommit).After(m.Layout))
+}
+
+// NoteArranged stamps a directory's layout with a commit hash. It returns EAGAIN if the layout is no longer lay.
+func (t *Tree) NoteArranged(ctx context.Context, q fop.Req, held subvols.HeldLocks, g fop.GFID, lay layout.Layout,
+	commit uint32) error {
+	now := lay.WithCommit(commit)
+	lock, err := t.LockLayout(ctx, &q, g)
+	if err != nil {
+		return err
+	}
+	defer lock.Unlock(ctx)
+	m, err := t.ReadCopies(ctx, &q, g)
+	if err != nil {
+		return err
+	} else if !slices.Equal(m.Layout.WithCommit(commit), now) {
+		t.Outdate(g)
+		return syscall.EAGAIN
+	}
+	if err := t.writeLayout(ctx, q, append(held, &lock.HeldLock), g, now); err != nil {
+		return err
+	}
+	t.update(g, func(c *subvols.Inode) { c.Layout = now })
+	return nil
 }

@@ -98,15 +98,13 @@ func (t *Tree) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inod
 	return nil, syscall.ENOTCONN
 }
 
-// HashedDecides reports whether a name that is missing on its hashed subvolume is on no other one.
-//
-// The hashed copy alone does not tell. In GlusterFS's rebalance a copy gets the commit hash when its own files have
-// left, perhaps before others have come. So all ranges that are known must have it.
+// HashedDecides reports whether a name that its hashed subvolume lacks exists nowhere. All known ranges need the commit
+// hash, because GlusterFS stamps a copy as soon as its own files have left, before others have arrived.
 func (t *Tree) HashedDecides(lay layout.Layout, hashed int) bool {
 	return t.Optimize && hashed >= 0 && t.hasCommitHash(lay)
 }
 
-// Arranged reports whether that holds for all names of a directory.
+// Arranged reports whether a layout is complete, and every name can be found through its hashed subvolume.
 func (t *Tree) Arranged(lay layout.Layout) bool {
 	return lay.Whole() && t.hasCommitHash(lay)
 }
@@ -117,7 +115,7 @@ func (t *Tree) hasCommitHash(lay layout.Layout) bool {
 	return c != layout.NoCommit && c == t.Commit.Load()
 }
 
-// ArrangedLayout returns a directory's layout if that is known, and the directory is arranged; else nil.
+// ArrangedLayout returns the cached layout of an arranged directory, or nil.
 func (t *Tree) ArrangedLayout(dir fop.GFID) layout.Layout {
 	c := t.vol.Inodes.Get(dir)
 	if c == nil || !c.IsDir() || c.Outdated || !t.Optimize || !t.Arranged(c.Layout) {
@@ -175,8 +173,8 @@ func (t *Tree) LayoutFor(ctx context.Context, q *fop.Req, dir fop.GFID, hash uin
 	})
 }
 
-// readCommit takes the volume's commit hash from the first copy of the root that has one. A subvolume that was added
-// after GlusterFS's last rebalance has none. With 0 in its place, directories would pass for arranged that are not.
+// readCommit takes the volume's commit hash from the first copy of the root that has one. Subvolumes added since
+// GlusterFS's last rebalance do not.
 func (t *Tree) readCommit(root subvols.Lookups) {
 	for _, a := range root {
 		if a.Err != nil {
@@ -190,19 +188,17 @@ func (t *Tree) readCommit(root subvols.Lookups) {
 	}
 }
 
-// DoubtLayout is outdate after bricks have refused a name. try is how often the operation was tried before.
-//
-// A mover that died may have left a new layout on some replicas only. If the others are no quorum, names are refused by
-// whichever layout is read. So now and then the replicas are made to agree (tests/sim: TestLayoutOnOneReplica).
+// DoubtLayout is Outdate for an operation that bricks have refused try times before. Now and then it also makes the
+// replicas agree, since a crashed mover may have left them with different layouts (TestLayoutOnOneReplica).
 func (t *Tree) DoubtLayout(ctx context.Context, try int, dir fop.GFID) {
-	if try > 0 && try%decideLayoutAfter == 0 { // where it fails, the operation goes on to be refused, and says so
+	if try > 0 && try%decideLayoutAfter == 0 { // if this fails, so will the operation
 		xlator.Wind(ctx, t.vol.Subs, xlator.Subvolume.Decide, &fop.DecideReq{Req: subvols.Unnoticed(), GFID: dir,
 			What: fop.DecideAttributes})
 	}
 	t.Outdate(dir)
 }
 
-// decideLayoutAfter is more than ClearAfter: a file's marks are the likelier reason.
+// decideLayoutAfter is high, because a migrating file is the more likely reason for a refusal.
 const decideLayoutAfter = 15
 
 // Outdate has a directory's layout read again before its next use.

@@ -16,29 +16,25 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A directory is arranged when each of its names, or a linkto file for it, is on the name's hashed subvolume.
-// Directories that gofs makes are so from the start. Others are not: those that were on the bricks before the volume,
-// and those whose layout was changed. A name that is missing on its hashed subvolume may be on another one there. While
-// that is away, no client could tell whether the name is free, and it could not be made.
+// A directory is arranged when every name has its file or a linkto file on its hashed subvolume. New directories are,
+// but not those whose layout has changed or that predate the volume. There a name could be anywhere, so no name can be
+// created while any subvolume is offline.
 //
-// So each such directory is arranged once, while all subvolumes are up. The volume's commit hash in its layout says
-// that it is.
-//
-// Crash point: before the layout is written, nothing says so, and another client does it again. Each part of the layout
-// is written after the last name was put in its place.
+// Clients therefore arrange such a directory when they come across it, and then stamp its layout with the volume's
+// commit hash. After a crash the stamp is missing, and another client starts again.
 
 const (
-	// arrangePatience is how long a lookup waits for that; then it goes on without.
+	// arrangePatience is how long a lookup waits before it leaves the work to the background.
 	arrangePatience = 200 * time.Millisecond
-	// arrangeAgain is when it is tried again if it failed.
+	// arrangeAgain is the pause after a failure.
 	arrangeAgain = time.Minute
-	// rearrangeAgain is how often listings may ask for it.
+	// rearrangeAgain is the minimum interval at which listings trigger it.
 	rearrangeAgain = 100 * time.Millisecond
-	// ArrangedAtOnce is for how many names a mover has to wait, at most.
+	// ArrangedAtOnce is the largest number of names that a mover has to wait for.
 	ArrangedAtOnce = 1000
 )
 
-// arrangeSoon arranges directory a, of which all copies were just seen, unless that failed a moment ago.
+// arrangeSoon arranges a healthy directory if it needs that, unless a recent attempt failed.
 func (f *Finder) arrangeSoon(ctx context.Context, a *fop.Iatt) {
 	c := f.vol.Inodes.Get(a.GFID)
 	if c != nil && c.IsDir() && !f.tree.Arranged(c.Layout) && time.Since(c.Tried) >= arrangeAgain {
@@ -46,9 +42,8 @@ func (f *Finder) arrangeSoon(ctx context.Context, a *fop.Iatt) {
 	}
 }
 
-// NoteMisplaced arranges a directory again, since a listing has shown a name on another subvolume than its hashed one,
-// and no linkto file for it. The file was put on a brick past the volume. Or it was there before, on too few bricks of
-// its replica set to be seen.
+// NoteMisplaced arranges a directory again, because a listing found a file without its linkto file. It may have been
+// put directly on a brick.
 func (f *Finder) NoteMisplaced(ctx context.Context, g fop.GFID) {
 	c := f.vol.Inodes.Get(g)
 	if c == nil || !c.IsDir() || time.Since(c.Tried) < rearrangeAgain {
@@ -84,19 +79,19 @@ func (f *Finder) arrangeNow(ctx context.Context, a *fop.Iatt, c *subvols.Inode) 
 	}
 }
 
-// ArrangeDomain is the lock domain of clients that arrange a directory, on the first subvolume. Movers share the lock.
+// ArrangeDomain is the lock domain for arranging, on the first subvolume. Movers hold the lock shared.
 const ArrangeDomain = "gofs.dht.arrange"
 
-// errOthers: other clients arrange the directory, or move its files.
+// errOthers means that another client is arranging the directory or moving its files.
 var errOthers = errors.New("other clients are modifying the directory")
 
-// LockArrange locks a directory for one client that arranges it, or for movers.
+// LockArrange locks a directory exclusively for arranging, or shared for moving files.
 func (f *Finder) LockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd,
 	typ fop.LkType) (*subvols.InodeLock, error) {
 	return f.vol.LockInode(ctx, 0, subvols.Unnoticed().Caller, g, ArrangeDomain, cmd, typ)
 }
 
-// BeginMoves implements Migrator.
+// BeginMoves keeps clients from arranging dir until end is called, since its files are about to move anyway.
 func (f *Finder) BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error) {
 	if f.vol.Single() {
 		return func() {}, nil
@@ -108,11 +103,8 @@ func (f *Finder) BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err 
 	return func() { l.Unlock(ctx) }, nil
 }
 
-// ArrangeBy puts all names of a directory in their places, and notes that in the layout.
-//
-// In a large directory that takes minutes. A mover would wait for it, and then need none of the linkto files. So the
-// names are put in place in parts, and the lock is given up after each. A mover may have worked in between. So a last
-// pass lists the directory again, and writes the commit hash under the same lock.
+// ArrangeBy arranges a directory that has the layout lay. A large one takes minutes, so it is done in parts, between
+// which a mover can get the lock. A final pass lists it again and writes the commit hash under one lock.
 func (f *Finder) ArrangeBy(ctx context.Context, g fop.GFID, lay layout.Layout) error {
 	tooMany, err := f.arrangeUpTo(ctx, g, lay, ArrangedAtOnce)
 	if tooMany == nil {
@@ -136,7 +128,7 @@ func (f *Finder) lockAlone(ctx context.Context, g fop.GFID) (*subvols.InodeLock,
 	return alone, err
 }
 
-// arrangePart puts some names of a directory in their places.
+// arrangePart creates the linkto files for some names.
 func (f *Finder) arrangePart(ctx context.Context, g fop.GFID, lay layout.Layout, names []string) error {
 	alone, err := f.lockAlone(ctx, g)
 	if err != nil {
@@ -146,7 +138,7 @@ func (f *Finder) arrangePart(ctx context.Context, g fop.GFID, lay layout.Layout,
 	return f.putAllInPlace(ctx, new(subvols.Unnoticed()), g, lay, names)
 }
 
-// arrangeUpTo arranges a directory under one lock. If more than most names are misplaced, it only returns these.
+// arrangeUpTo arranges a directory under one lock. If the misplaced names exceed the limit most, it only returns them.
 func (f *Finder) arrangeUpTo(ctx context.Context, g fop.GFID, lay layout.Layout, most int) (tooMany []string,
 	err error) {
 	q := subvols.Unnoticed()
@@ -175,13 +167,11 @@ func (f *Finder) arrangeUpTo(ctx context.Context, g fop.GFID, lay layout.Layout,
 	return nil, f.tree.NoteArranged(ctx, q, held, g, lay, commit)
 }
 
-// batchMax is how many requests go in one message: wire.MaxBatch bounds them.
+// batchMax is the number of requests in one message; it must not exceed wire.MaxBatch.
 const batchMax = 1000
 
-// dropNeedless removes linkto files from subvolumes that are not the hashed ones of their names. Migrations have left
-// them for programs that were listing the directory (migration.leaveName). What a program is listing now stays, but
-// does not say any more that a rename gives the file that name. Else the name could come back long after it has gone,
-// when it belongs on that subvolume again (seed 24021 of rebalanced replica sets).
+// dropNeedless removes linkto files whose names hash elsewhere. It skips a subvolume where the directory is open,
+// because a listing in progress needs them to notice files that have migrated.
 func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.HeldLocks, g fop.GFID,
 	needless []map[string]fop.GFID) error {
 	return subvols.OnEach(f.vol.InLockOrder(), func(i int) error {
@@ -200,7 +190,7 @@ func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.Held
 			qs = append(qs, &fop.UnlinkReq{Req: own, Parent: g, Name: name, GFID: link, OnlyLinkto: true})
 		}
 		for some := range slices.Chunk(qs, batchMax) {
-			if err := held.Check(ctx); err != nil { // a mover may be at work, and need them
+			if err := held.Check(ctx); err != nil { // a mover may need them by now
 				return err
 			}
 			for _, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {
@@ -266,8 +256,7 @@ func (f *Finder) putAllInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay 
 	return nil
 }
 
-// putInPlace looks a name up on all subvolumes, which puts a linkto file on the hashed one, and checks that it is
-// there.
+// putInPlace looks a name up on all subvolumes, which creates its linkto file, and checks the result.
 func (f *Finder) putInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay layout.Layout, name string) error {
 	look := &fop.LookupReq{Req: *q, Parent: g, Name: name, Want: subvols.LookupWant}
 	hashed := lay.Search(f.vol.Munger.Hash(name))
@@ -282,17 +271,17 @@ func (f *Finder) putInPlace(ctx context.Context, q *fop.Req, g fop.GFID, lay lay
 	return err
 }
 
-// Arrange implements Migrator: it does step 4.
+// Arrange arranges dir if it needs that. If other movers are still working there, it leaves that to the last one.
 func (f *Finder) Arrange(ctx context.Context, dir fop.GFID) error {
 	return f.arrangeUnless(ctx, dir, f.tree.Arranged)
 }
 
-// Rearrange implements Migrator.
+// Rearrange is Arrange even for an arranged directory, to remove linkto files that had to stay the first time.
 func (f *Finder) Rearrange(ctx context.Context, dir fop.GFID) error {
 	return f.arrangeUnless(ctx, dir, func(layout.Layout) bool { return false })
 }
 
-// arrangeUnless does step 4, unless done says of the directory's layout that this is not needed.
+// arrangeUnless arranges dir unless done accepts its layout.
 func (f *Finder) arrangeUnless(ctx context.Context, dir fop.GFID, done func(layout.Layout) bool) error {
 	if f.vol.Single() || !f.tree.Optimize {
 		return nil

@@ -22,8 +22,7 @@ func (f *Finder) Where(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.In
 	return f.learn(ctx, q, g)
 }
 
-// learn looks an inode up, and returns what is known of it then. Another fop may forget that at once, for example
-// since the file migrates. So it is looked up again (rebalanced replica 3, seed 1000009744).
+// learn looks an inode up and returns its cache entry. It repeats that if a concurrent fop drops the entry.
 func (f *Finder) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inode, error) {
 	for range subvols.SettleTries {
 		if _, err := f.LookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: g,
@@ -37,8 +36,7 @@ func (f *Finder) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.In
 	return nil, syscall.ENOTCONN
 }
 
-// DataOf returns the subvolume with the data of a file that was just looked up. Its context may be gone all the same:
-// Forget may come late, after the layer above has looked the file up again.
+// DataOf returns the subvolume with a file's data.
 func (f *Finder) DataOf(ctx context.Context, q *fop.Req, g fop.GFID) (int, error) {
 	c, err := f.Where(ctx, q, g)
 	if err != nil {
@@ -47,14 +45,13 @@ func (f *Finder) DataOf(ctx context.Context, q *fop.Req, g fop.GFID) (int, error
 	return c.Cached, nil
 }
 
-// ForgetPlace forgets on which subvolume a file is.
+// ForgetPlace drops a file's cached location.
 func (f *Finder) ForgetPlace(g fop.GFID) {
 	f.vol.Inodes.Drop(g)
 	f.Listed.Take(g)
 }
 
-// OnFile does a fop on the subvolume that has the file. If it is not there any more it is looked for once. While it
-// migrates it is waited for.
+// OnFile runs a fop on the subvolume that has the file. It waits for a migration, and follows the file.
 func OnFile[R any](ctx context.Context, f *Finder, q *fop.Req, g fop.GFID, do func(i int) (R, error)) (R, error) {
 	return UntilSettled(ctx, f, q, nil, func(try int) (R, error) {
 		f.ClearLastingMarks(ctx, try, g)
@@ -62,7 +59,7 @@ func OnFile[R any](ctx context.Context, f *Finder, q *fop.Req, g fop.GFID, do fu
 	})
 }
 
-// onFileOnce is one try of OnFile. EREMCHG: the file migrates, or has done so.
+// onFileOnce is one attempt of OnFile. It returns EREMCHG if the file is migrating or has moved.
 func onFileOnce[R any](ctx context.Context, f *Finder, q *fop.Req, g fop.GFID, do func(i int) (R, error)) (R,
 	error) {
 	var zero R
@@ -83,7 +80,7 @@ func onFileOnce[R any](ctx context.Context, f *Finder, q *fop.Req, g fop.GFID, d
 	case fop.IsGone(e) || e == nil && now.Iatt.IsDir():
 		return zero, err
 	case e != nil:
-		return zero, e // it may have migrated to a subvolume that is away
+		return zero, e // it may have migrated to a subvolume that is offline
 	}
 	return zero, syscall.EREMCHG // it has migrated, perhaps away and back
 }

@@ -65,8 +65,8 @@ func (f *Finder) recover(ctx context.Context, q *fop.LookupReq, op subvols.Opera
 	return f.LookupAt(ctx, file.Sub, &fop.LookupReq{Req: q.Req, GFID: file.Iatt.GFID, Want: q.Want})
 }
 
-// leadToFile makes the hashed subvolume lead to a file that was found on another one. If it cannot, the next lookup
-// asks all subvolumes again.
+// leadToFile creates or corrects the linkto file for a file that was found away from its hashed subvolume. If that
+// fails, the next lookup asks all subvolumes again.
 func (f *Finder) leadToFile(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed, file int,
 	got subvols.Lookups) (*fop.LookupReply, error) {
 	r := got[file].Reply
@@ -91,10 +91,8 @@ func (f *Finder) leadToFile(ctx context.Context, q *fop.LookupReq, op subvols.Op
 	return r, nil
 }
 
-// settleOldInode ends the migration of file g, if subvolume from still has the old inode, marked as going to to.
-//
-// Bricks refuse a linkto file beside that inode. If it has only a hidden name, no lookup comes by to end its migration,
-// and the file could never go back (rebalanced replica 3, seed 42660). After an error the next lookup tries again.
+// settleOldInode recovers the migration of file g if subvolume from still has its source. Bricks refuse a linkto file
+// next to that inode, and no lookup would find it if it has only a hidden name.
 func (f *Finder) settleOldInode(ctx context.Context, q *fop.Req, from, to int, g fop.GFID) {
 	old, err := f.vol.Subs[from].Lookup(ctx, &fop.LookupReq{Req: subvols.Unnoticed(), GFID: g,
 		Want: subvols.LookupWant})
@@ -106,9 +104,8 @@ func (f *Finder) settleOldInode(ctx context.Context, q *fop.Req, from, to int, g
 	}
 }
 
-// RedirectLinkto makes the linkto file was, of a name's hashed subvolume, lead to the file r. EAGAIN: another client is
-// changing the name, or has done so since it was looked up. The linkto file may be right then, and without it a file
-// that a program has just renamed would be lost (rebalanced replica 3, seed 201635).
+// RedirectLinkto replaces the linkto file was, on a name's hashed subvolume, with one for the file r. It returns EAGAIN
+// if another client is changing the name or has done so, since the linkto file may then be right.
 func (f *Finder) RedirectLinkto(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed, file int, was,
 	r *fop.LookupReply) error {
 	if !op.HasLocked(q) {

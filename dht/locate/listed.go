@@ -6,19 +6,17 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// ListedAtOnce is how many files of listings are remembered at least, and half of how many at most.
+// ListedAtOnce is the size of each of the two generations in listed.
 const ListedAtOnce = 1 << 16
 
-// listed remembers which subvolume has the data of files that were listed, and not looked up. The layer above sends
-// Forget only for what it has looked up, so that a context for each would stay for ever. So only the latest files are
-// kept here. A file gets its context when it is used.
+// listed remembers the subvolumes of recently listed files. They cannot go into the inode table until they are used,
+// because the layer above sends Forget only for what it has looked up.
 type listed struct {
 	mu         sync.Mutex
 	young, old listedFiles // guarded by mu
 }
 
-// listedFiles are files with their subvolumes. Most are never used, as with ls -l. So they come into a map only when
-// one is looked for.
+// listedFiles maps files to subvolumes. Most are never used, as with ls -l, so the map is built on demand.
 type listedFiles struct {
 	recent []listedFile
 	byGFID map[fop.GFID]int

@@ -196,10 +196,8 @@ func (f *Finder) findEverywhere(ctx context.Context, q *fop.LookupReq, op subvol
 	return nil, cmp.Or[error](err, syscall.ENOENT)
 }
 
-// decideElsewhere has replicas agree whether they have a name that belongs on another subvolume. One of them may have
-// it from a change that was cut short. The name would be made again where it belongs, and healing could bring the old
-// file back beside it (rebalanced replica 3, seed 60193). EREMCHG: they agree now. Not decided: they cannot agree. Then
-// the name cannot be made (seed 87131).
+// decideElsewhere settles a name that only some replicas of a subvolume other than the hashed one have. Otherwise
+// healing could bring that file back next to a new one. It returns EREMCHG if the name has to be looked up again.
 func (f *Finder) decideElsewhere(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int,
 	got subvols.Lookups) (decided bool, err error) {
 	decided = true
@@ -222,10 +220,9 @@ func (f *Finder) decideElsewhere(ctx context.Context, q *fop.LookupReq, op subvo
 	return decided, nil
 }
 
-// lookAgain looks on the hashed subvolume for a name that no subvolume had. A file that migrates there may have come
-// after that one was asked, and have left its old subvolume before that one was. EREMCHG: so it was.
-//
-// While it is not known which is the hashed one, the file may have come to any (rebalanced replica 3, seed 11003982).
+// lookAgain repeats a lookup that found nothing, and returns EREMCHG if the name exists now. A migrating file can reach
+// its target after that has answered, and leave its source before that does. The target is the hashed subvolume, if
+// that is known.
 func (f *Finder) lookAgain(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int) error {
 	if hashed < 0 || op.Everywhere {
 		got := f.LookupOn(ctx, q)
@@ -251,7 +248,7 @@ func (f *Finder) LookupGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 	return UntilSettled(ctx, f, &q.Req, nil, func(int) (*fop.LookupReply, error) { return f.findByGFID(ctx, q) })
 }
 
-// findByGFID is one try of LookupGFID. EREMCHG: the file migrates.
+// findByGFID is one attempt of LookupGFID. It returns EREMCHG if the file is migrating.
 func (f *Finder) findByGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if c := f.vol.Inodes.Get(q.GFID); c != nil && !c.IsDir() {
 		r, err := f.LookupAt(ctx, c.Cached, q)
@@ -268,8 +265,7 @@ func (f *Finder) findByGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		root.Want = append(slices.Clone(q.Want), layout.CommitHashXattr)
 		q = &root
 	}
-	// If no subvolume has it, it may have migrated behind the lookup's back: its new subvolume answered before, and its
-	// old one after that. So they are asked again.
+	// A migrating file can slip between the answers, as in lookAgain.
 	for look := 0; ; look++ {
 		ups := f.vol.Ups.Load()
 		got := f.LookupOn(ctx, q)
@@ -298,5 +294,5 @@ func (f *Finder) findByGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 	}
 }
 
-// looksForMigrated is how often a file that no subvolume has is looked for again.
+// looksForMigrated is how often a lookup by GFID that found nothing is repeated.
 const looksForMigrated = 2

@@ -7,17 +7,12 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// When machines lose power, each subvolume goes back to another moment of its own past. A later step of an operation
-// could then be there without an earlier one. Example: a file's data has its new name, and the linkto file for that
-// name is lost. No lookup would find the file, although it was synced long ago.
-//
-// So a step is made durable before a step on another subvolume relies on it. What a loss of power leaves is then one of
-// the crash points in dht/doc.go. Steps on one subvolume need nothing, as a brick's journal keeps their order.
-// TestBlackout in tests/sim takes the power at all moments.
+// After a power loss, each subvolume returns to a different point in its past. A renamed file could keep its new name
+// and lose the linkto file for it, and no lookup would find it. So each step is made durable before a step on another
+// subvolume relies on it. Within a subvolume, the filesystem's journal keeps the order. See TestBlackout in tests/sim.
 
-// MakeDurable waits until subvolume sub has these inodes on its disks; of a directory also the names. After an error
-// the next step must not be made: the subvolume may just be losing them. With option ensure-durability off it does
-// nothing.
+// MakeDurable syncs inodes on subvolume sub, including a directory's entries. After an error the caller must not take
+// the next step. It does nothing if option ensure-durability is off.
 func (v *Volume) MakeDurable(ctx context.Context, q *fop.Req, sub int, inodes ...fop.GFID) error {
 	if !v.ensuresDurability || len(inodes) == 0 {
 		return nil

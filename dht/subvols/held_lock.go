@@ -8,14 +8,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A lock dies with its connection, and then another client gets it. The first client would go on, and undo that one's
-// work. So a change that relies on a lock is bound to it, and the lock's subvolume refuses the change once the lock is
-// lost (HeldLocks.bind).
-//
-// A subvolume knows only of its own locks. So work that must be exclusive on two subvolumes takes a lock on each.
-// Example: a file's migration (dht/handover).
+// A lock ends with its connection, perhaps before its holder notices. So a change that relies on a lock is bound to it,
+// and the subvolume refuses the change once the lock is lost (HeldLocks.Bind). A subvolume knows only its own locks, so
+// work that must be exclusive on two subvolumes takes a lock on each.
 
-// ErrLockLost: a lock may have gone to another client. It is an ENOTCONN.
+// ErrLockLost is the ENOTCONN for a lock that another client may hold by now.
 var ErrLockLost = fmt.Errorf("a lock was lost with its connection: %w", syscall.ENOTCONN)
 
 // A HeldLock is a lock of any kind that a subvolume has granted.
@@ -24,21 +21,21 @@ type HeldLock struct {
 	sub    int
 	caller *fop.Caller
 	gfid   fop.GFID // of the inode that is locked, or of the name's directory
-	downs  uint64   // how often the subvolume was lost before
-	// Of these two one is 0: a brick tells a session (fop.Req.Session), a replica set a ticket.
+	downs  uint64   // how often the subvolume had gone offline before
+	// A brick identifies the grant by a session (fop.Req.Session), and a replica set by a ticket. The other is 0.
 	session, ticket uint64
 }
 
-// BeforeLock is called before a lock is asked for: a loss of the subvolume counts from then on. NoteGrant follows.
+// BeforeLock is called before requesting a lock, so that any later disconnect counts. Call NoteGrant with the reply.
 func (v *Volume) BeforeLock(sub int, caller *fop.Caller, g fop.GFID) HeldLock {
 	return HeldLock{v: v, sub: sub, caller: caller, gfid: g, downs: v.downs[sub].Load()}
 }
 
-// NoteGrant notes over which connections the lock was granted. Without it no change could be bound to the lock.
+// NoteGrant records which connections the lock depends on.
 func (l *HeldLock) NoteGrant(r *fop.LockReply) { l.session, l.ticket = r.Session, r.Ticket }
 
-// CheckHeld returns an error if the lock may have gone to another client. ENOTCONN: its subvolume was lost meanwhile.
-// EREMCHG: too many of its replicas were lost, one after the other; then the operation begins anew.
+// CheckHeld returns ENOTCONN if the lock's subvolume has been offline. It returns EREMCHG if the subvolume stayed
+// online but lost the lock one replica at a time, so that the operation can start again.
 func (l *HeldLock) CheckHeld(ctx context.Context) error {
 	if l.v.downs[l.sub].Load() != l.downs {
 		return syscall.ENOTCONN
@@ -52,7 +49,7 @@ func (l *HeldLock) CheckHeld(ctx context.Context) error {
 // HeldLocks are the locks that a piece of work relies on.
 type HeldLocks []*HeldLock
 
-// CheckHeld is HeldLock.CheckHeld for all of them: the first error.
+// CheckHeld returns the first error of HeldLock.CheckHeld.
 func (ls HeldLocks) CheckHeld(ctx context.Context) error {
 	for _, l := range ls {
 		if err := l.CheckHeld(ctx); err != nil {
@@ -62,8 +59,8 @@ func (ls HeldLocks) CheckHeld(ctx context.Context) error {
 	return nil
 }
 
-// Check is CheckHeld for work that does not begin anew by itself: its error is ErrLockLost. It sends no message, so a
-// loss that this client has not heard of yet shows only when a bound request fails.
+// Check is like CheckHeld, but always fails with ErrLockLost. Neither sends a message, so they miss a disconnect that
+// the client has not noticed yet.
 func (ls HeldLocks) Check(ctx context.Context) error {
 	if ls.CheckHeld(ctx) != nil {
 		return ErrLockLost
@@ -104,6 +101,7 @@ func (v *Volume) LockInode(ctx context.Context, sub int, caller *fop.Caller, g f
 	return l, nil
 }
 
+// Unlock releases the lock, even if ctx has ended.
 func (l *InodeLock) Unlock(ctx context.Context) {
 	q := l.q
 	q.Cmd = fop.LockUnlock

@@ -26,7 +26,7 @@ type Inode struct {
 
 func (c *Inode) IsDir() bool { return c.Layout != nil }
 
-// inodeTable holds what is known of the inodes that the layer above has not forgotten.
+// inodeTable caches inodes until the layer above forgets them.
 type inodeTable struct{ shards [64]inodeShard }
 
 type inodeShard struct {
@@ -61,9 +61,7 @@ func (t *inodeTable) Drop(g fop.GFID) {
 	s.mu.Unlock()
 }
 
-// Path returns the absolute path of a directory's child as far as it is known: the
-// layout of a new directory is rotated by it, as GlusterFS does. ok is false where the
-// chain to the root is not known.
+// Path returns the absolute path of a name, if all its ancestors are cached. GlusterFS derives a new layout from it.
 func (t *inodeTable) Path(parent fop.GFID, name string) (string, bool) {
 	p := "/" + name
 	for range 4096 {

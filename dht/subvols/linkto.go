@@ -12,30 +12,30 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// IsSurelyLinkto is IsLinkto without a guess: an entry of subvolume i whose mode is not known is looked up. Else a
-// drain would leave a file behind that has kept a dead mover's xattrs. An entry that has gone counts as a linkto file.
+// IsSurelyLinkto is like IsLinkto, but looks up an entry of subvolume i whose mode is unknown. An entry that has
+// disappeared counts as a linkto file.
 func (v *Volume) IsSurelyLinkto(ctx context.Context, own *fop.Req, i int, dir fop.GFID, e *fop.Dirent) bool {
 	if link := IsLinkto(e); !link || e.Iatt.Nlink != 0 {
 		return link
 	}
 	r, err := v.Subs[i].Lookup(ctx, &fop.LookupReq{Req: *own, Parent: dir, Name: e.Name, Want: LookupWant})
 	if err != nil {
-		return fop.IsGone(err) // Migrate meets another error, too, and tells of it
+		return fop.IsGone(err) // the caller will meet any other error again
 	}
 	_, link := v.Linkto(r)
 	return link
 }
 
-// HiddenPrefix begins names of dht's own, which programs do not see. They are there while a rename is under way, or was
-// cut short: of a linkto file before it takes another's place, and of data that waits for its name, or for its removal.
+// HiddenPrefix starts the temporary names of distribution, which applications do not see.
 const HiddenPrefix = fop.HiddenPrefix
 
+// Hidden reports whether a name is internal to distribution.
 func Hidden(name string) bool { return strings.HasPrefix(name, HiddenPrefix) }
 
+// HiddenName returns the temporary name for an inode that is not in place yet.
 func HiddenName(g fop.GFID) string { return HiddenPrefix + g.String() }
 
-// Linkto reports whether a reply is of a linkto file, and to which subvolume it leads: -1 if there is no such
-// subvolume.
+// Linkto reports whether a reply describes a linkto file, and its target, which is -1 if that is not in the volume.
 func (v *Volume) Linkto(r *fop.LookupReply) (target int, is bool) {
 	if r.Iatt.Type != fop.TypeReg || r.Iatt.Mode&07777 != syscall.S_ISVTX {
 		return -1, false
@@ -43,6 +43,7 @@ func (v *Volume) Linkto(r *fop.LookupReply) (target int, is bool) {
 	return v.LinktoTarget(r.Xattrs)
 }
 
+// LinktoTarget is Linkto without the check of the mode.
 func (v *Volume) LinktoTarget(xs []fop.Xattr) (target int, is bool) {
 	name, ok := fop.XattrOf(xs, layout.LinktoXattr)
 	if !ok {
@@ -51,12 +52,13 @@ func (v *Volume) LinktoTarget(xs []fop.Xattr) (target int, is bool) {
 	return v.SubvolumeCalled(name), true
 }
 
-// SubvolumeCalled returns which subvolume an xattr names; -1: none.
+// SubvolumeCalled returns the subvolume that an xattr's value names, or -1.
 func (v *Volume) SubvolumeCalled(name []byte) int {
 	name, _, _ = bytes.Cut(name, []byte{0})
 	return slices.Index(v.Names, string(name))
 }
 
+// LinktoXattr returns the xattr that points to target.
 func (v *Volume) LinktoXattr(target int) fop.Xattr {
 	return fop.Xattr{Name: layout.LinktoXattr, Value: []byte(v.Names[target] + "\x00")}
 }
@@ -84,7 +86,7 @@ func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, pa
 	return v.PointLinkto(ctx, &own, sub, a.GFID, xs)
 }
 
-// PointLinkto gives the linkto file of g, which is there, the xattrs xs.
+// PointLinkto sets xattrs on the existing linkto file of g.
 func (v *Volume) PointLinkto(ctx context.Context, q *fop.Req, sub int, g fop.GFID, xs []fop.Xattr) error {
 	_, err := v.Subs[sub].Setxattr(ctx, &fop.SetxattrReq{Req: OwnRequest(q), GFID: g, Xattrs: xs, Internal: true})
 	return err
@@ -110,8 +112,7 @@ func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target 
 	return err
 }
 
-// DropLinkto removes a linkto file that leads nowhere. The brick checks that it still is one. After an error it may be
-// there still.
+// DropLinkto removes a name if it still is a linkto file with GFID g. It is not an error if it no longer is.
 func (v *Volume) DropLinkto(ctx context.Context, q *fop.Req, sub int, parent fop.GFID, name string,
 	g fop.GFID) error {
 	own := OwnRequest(q)
@@ -125,8 +126,8 @@ func (v *Volume) DropLinkto(ctx context.Context, q *fop.Req, sub int, parent fop
 	return err
 }
 
-// IsLinkto reports whether an entry is a linkto file. If its mode is not known, a file that has kept a dead mover's
-// xattr passes for one, too. So callers look such a name up before they rely on that.
+// IsLinkto reports whether an entry is a linkto file. If the listing has no modes, a file on which a crashed mover left
+// the xattr looks the same, so callers must look the name up before relying on the answer.
 func IsLinkto(e *fop.Dirent) bool {
 	_, link := fop.XattrOf(e.Xattrs, layout.LinktoXattr)
 	switch {

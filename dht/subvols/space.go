@@ -20,17 +20,17 @@ type disks struct {
 	stats []*fop.StatfsReply // guarded by mu; nil: not known
 }
 
-// statfsEvery is how old the numbers used for placing new files may be.
+// statfsEvery is the maximum age of the numbers that new files are placed by.
 const statfsEvery = 5 * time.Second
 
-// Room returns recent statfs numbers of each subvolume, nil where not known.
+// Room returns a recent statfs reply for each subvolume, or nil where there is none.
 func (v *Volume) Room(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	v.disks.mu.Lock()
 	if time.Since(v.disks.at) < statfsEvery {
 		defer v.disks.mu.Unlock()
 		return v.disks.stats
 	}
-	v.disks.at = time.Now() // one asks, the others use the old numbers
+	v.disks.at = time.Now() // concurrent callers use the old numbers
 	v.disks.mu.Unlock()
 	return v.AskRoom(ctx, q)
 }
@@ -87,8 +87,7 @@ func (v *Volume) Full(s *fop.StatfsReply) bool {
 	return s.Files > 0 && float64(s.Favail) < v.minInodes*float64(s.Files)
 }
 
-// FullWith reports whether a subvolume would be full if it had n bytes more. A file that had outgrown it would come
-// back, and soon outgrow it again.
+// FullWith reports whether a subvolume would be full after storing n more bytes.
 func (v *Volume) FullWith(s *fop.StatfsReply, n uint64) bool {
 	if s == nil || s.Blocks == 0 {
 		return false
@@ -117,13 +116,13 @@ func (v *Volume) Place(hashed int, stats []*fop.StatfsReply) int {
 	return best
 }
 
-// Available is how many bytes a subvolume has room for.
+// Available returns a subvolume's free space in bytes.
 func Available(s *fop.StatfsReply) uint64 { return s.Bavail * max(s.Frsize, 1) }
 
-// Occupied is how much room a file takes. Holes take none.
+// Occupied returns the bytes that a file uses, not counting holes.
 func Occupied(a *fop.Iatt) uint64 { return min(a.Size, a.Blocks*512) }
 
-// Roomiest returns the subvolume with the most room, other than from; -1: none has room for n bytes.
+// Roomiest returns the subvolume other than from with the most free space, or -1 if none has n bytes.
 func (v *Volume) Roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
 	best := -1
 	for i := range v.Except(from) {

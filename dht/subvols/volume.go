@@ -177,7 +177,7 @@ func (v *Volume) List(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func
 	})
 }
 
-// Losses counts how often a subvolume was lost; from 1 on, for one may have been away from the start.
+// Losses counts how often any subvolume went offline. It starts at 1, as one may have been offline from the start.
 func (v *Volume) Losses() uint64 {
 	n := uint64(1)
 	for i := range v.downs {
@@ -193,12 +193,14 @@ func (v *Volume) AnyUp() bool {
 	return slices.Contains(v.up, true)
 }
 
+// IsUp reports whether subvolume i is online.
 func (v *Volume) IsUp(i int) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.up[i]
 }
 
+// AllUp reports whether all subvolumes are online.
 func (v *Volume) AllUp() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -227,12 +229,13 @@ var LookupWant = []string{layout.Xattr, layout.VersionXattr, layout.MDSXattr, la
 // Lookups are the subvolumes' answers to a lookup, by subvolume.
 type Lookups = []xlator.Result[*fop.LookupReply]
 
-// dirSize is the size that every directory shows. Those of its copies say nothing.
+// dirSize is the size that every directory reports, since those of its copies differ.
 const dirSize = 4096
 
+// ShowDir gives a directory the size that applications see.
 func ShowDir(a *fop.Iatt) { a.Size, a.Blocks = dirSize, 8 }
 
-// OwnRequest is the header of a request of the translator's own, at the caller's time.
+// OwnRequest returns the header for an internal request on behalf of q, with the same time stamp.
 func OwnRequest(q *fop.Req) fop.Req {
 	c := fop.Caller{Role: fop.Translator}
 	if q.Caller != nil {
@@ -241,11 +244,10 @@ func OwnRequest(q *fop.Req) fop.Req {
 	return fop.Req{Caller: &c, Still: q.Still}
 }
 
-// Unnoticed is the header of a request that changes nothing for programs.
+// Unnoticed returns the header for an internal request that leaves all times unchanged.
 func Unnoticed() fop.Req { return OwnRequest(&fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}) }
 
-// HashOf is the hash for requests about a name to its hashed subvolume, if they do not rely on that one to know all
-// such names. A hidden name may be on any.
+// HashOf returns a hash with which a brick checks only that the name is in its range. Hidden names may be anywhere.
 func (v *Volume) HashOf(name string) fop.NameHash {
 	if name == AllNames || Hidden(name) {
 		return fop.NameHash{}
