@@ -137,8 +137,7 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 		}))
 	}
 	if !q.Internal {
-		send = withinLimits(t, send, r.undoSetxattr(q), syscall.ENOSPC, syscall.E2BIG, syscall.ERANGE,
-			syscall.EOPNOTSUPP)
+		send = withinLimits(t, send, r.undoSetxattr(q), syscall.E2BIG, syscall.ERANGE, syscall.EOPNOTSUPP)
 	}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), send)
 }

@@ -36,8 +36,8 @@ func TestLimitOfOneBrickIsRefused(t *testing.T) {
 	t.Run("xattr", func(t *testing.T) {
 		r, g := mixed(t, "xfs", "ext4", true)
 		must(t, r.trySetxattr(g, "user.old", 10))
-		r.wantRefused(r.trySetxattr(g, "user.new", 6000), syscall.ENOSPC)
-		r.wantRefused(r.trySetxattr(g, "user.old", 6000), syscall.ENOSPC)
+		r.wantRefused(r.trySetxattr(g, "user.new", 6000), syscall.E2BIG)
+		r.wantRefused(r.trySetxattr(g, "user.old", 6000), syscall.E2BIG)
 		got, err := r.client.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g})
 		if err != nil || len(got.Xattrs) != 1 || len(got.Xattrs[0].Value) != 10 {
 			t.Errorf("the file has xattrs %v, %v; want only the old value", got, err)

@@ -168,9 +168,13 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 		for _, x := range q.Xattrs {
 			x.Name = onDisk(x.Name, q.Internal)
 			if !q.Internal && q.ByProgram() && b.crowdsOutCounters(in, x) {
-				return syscall.ENOSPC
+				return syscall.E2BIG
 			}
-			if err := b.setx(in, x.Name, x.Value, int(q.Flags)); err != nil {
+			err := b.setx(in, x.Name, x.Value, int(q.Flags))
+			if err == syscall.ENOSPC && !q.Internal && q.ByProgram() && b.hasFreeBlocks() {
+				return syscall.E2BIG
+			}
+			if err != nil {
 				return err
 			}
 			if x.Name == fop.TimesXattr {
@@ -282,4 +286,11 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, f func(in *inode) error)
 		return nil, err
 	}
 	return &fop.InodeReply{Pre: pre, Post: b.after(in, timeC, now(c))}, nil
+}
+
+// hasFreeBlocks reports whether the disk is clearly not full. ext4 and btrfs also return ENOSPC for an xattr that they
+// could never store, and a replica set has to tell the two apart: it may outvote a full disk, but not a limit.
+func (b *brick) hasFreeBlocks() bool {
+	var fs unix.Statfs_t
+	return unix.Fstatfs(b.dot, &fs) == nil && fs.Bavail*uint64(fs.Bsize) > 4<<20
 }
