@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
@@ -246,10 +247,40 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 		defer a.Dir.Close()
 		return a.Dir.Fsync(ctx, q)
 	})
-	if d.r.group.Quorum.Met(answers.OK()) {
-		return &fop.Empty{}, d.r.leases.BlameUnsynced(ctx, d.gfid, answers.OK())
+	if !d.r.group.Quorum.Met(answers.OK()) {
+		return nil, answers.Worst()
 	}
-	return nil, answers.Worst()
+	if err := d.r.leases.BlameUnsynced(ctx, d.gfid, answers.OK()); err != nil {
+		return nil, err
+	}
+	return &fop.Empty{}, d.blameUnsynced(ctx, &q.Req, answers.OK())
+}
+
+// blameUnsynced durably blames the bricks that have missed an fsync, if any client has unsynced changes in the
+// directory. Such a brick may have lost power, and must not be elected if the others lose it too a moment later
+// (TestSyncOfAnotherClientsNames). Sets without a quorum keep the dirty marks instead; see lease.Table.blameLost.
+func (d *dir) blameUnsynced(ctx context.Context, q *fop.Req, synced set) error {
+	r, missed := d.r, d.r.group.All()&^synced
+	if missed == 0 || r.group.Quorum.Divides() {
+		return nil
+	}
+	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: d.gfid})
+	if err != nil || synced&^s.Marks.NotDirty(changelog.Entry) == 0 || missed&^s.Marks.Blamed(changelog.Entry) == 0 {
+		return err
+	}
+	held, err := r.hold(ctx, q, place{dir: d.gfid})
+	if e := fop.Errno(err); e == syscall.EROFS || e == syscall.EACCES {
+		return nil // this client may not change the directory, so its fsync promises nothing
+	} else if err != nil {
+		return err
+	}
+	defer r.letGo(held)
+	t := r.changeNames(held[0])
+	t.excluded = missed
+	if err := t.prepare(context.WithoutCancel(ctx)); err != nil { // that stores the blame
+		return err
+	}
+	return r.leases.SyncBlame(ctx, held[0].lease, t.members)
 }
 
 func (d *dir) Close() error {

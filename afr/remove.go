@@ -216,6 +216,14 @@ func (r *replicate) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 	}
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changelog.Data, changelog.Metadata) != 0)
+	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
+		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
+		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+			GFID: answers.Of(right.Lowest()).Iatt.GFID})
+		if err == nil && s.Marks.Blamed(changelog.Data, changelog.Metadata)&right != 0 {
+			return plan, &replicas.Unhealed{GFID: at.Parent, Whole: true, Why: replicas.ErrDown}
+		}
+	}
 	if linked &= right; linked != 0 && linked == right {
 		return removal{excluded: plan.excluded, notLast: true}, nil
 	}

@@ -53,7 +53,7 @@
 //   - the arbiter is the only witness: TestMakeFromTheArbiter, and last in name.go
 //   - clients rename what is looked for: TestRenamedWhileLookedFor
 //   - the only brick that is right goes away: TestNobodyLeftToJudge
-//   - two copies that served in turn: tests/sim, TestAlternate; keepChangedLater in name_vote.go
+//   - two copies that served in turn: tests/sim, TestAlternate; keepModified in name_vote.go
 //   - two names of one directory healed side by side: tests/sim, arbiter, seed 1001338; rename in name.go
 //
 // docs/replication.md lists the cases that are still open.

@@ -139,11 +139,12 @@ func (r *removal) empty(ctx context.Context, g fop.GFID, c *copies) (gone bool, 
 		}
 		stay := 0
 		for _, e := range es {
-			if all || unseen[e.Name] {
+			s := changelog.Seen{GFID: e.Iatt.GFID, Type: e.Iatt.Type}
+			if all || unseen[e.Name] || r.n.hasUnseenChanges(ctx, r.on, s) {
 				stay++
 				continue
 			}
-			gone, err := r.remove(ctx, g, e.Name, changelog.Seen{GFID: e.Iatt.GFID, Type: e.Iatt.Type}, true)
+			gone, err := r.remove(ctx, g, e.Name, s, true)
 			if err == errNotEmpty {
 				stay++
 				continue

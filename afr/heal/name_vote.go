@@ -35,7 +35,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
 	n.keepFileWithData(ctx)
 	n.chooseType(ctx)
-	n.keepChangedLater(ctx)
+	n.keepModified(ctx)
 	n.keepLastName(ctx)
 	n.giveUpSingleCopy(ctx)
 	return n.keepUsed(ctx)
@@ -138,16 +138,13 @@ func (n *nameHealing) chooseConflict() bool {
 	return true
 }
 
-// keepChangedLater keeps a file whose name is to go, if it was changed on one child after its removal on another. Two
-// copies without a quorum may serve in turn (changelog.Quorum.Divides). Then one can remove a file that a program
-// changes later on the other. Healing would throw away what was acknowledged (tests/sim, TestAlternate).
-func (n *nameHealing) keepChangedLater(ctx context.Context) {
-	if !n.removes || !n.h.Quorum.Divides() {
-		return
-	}
+// keepModified keeps a file that one brick has deleted without seeing changes that the other had acknowledged. That can
+// happen if the two bricks of a set without a quorum serve in turn. Nothing records which came first, so the data wins
+// (TestTurns).
+func (n *nameHealing) keepModified(ctx context.Context) {
 	for i := range n.dir.copies.m.Replied.Each {
-		if !n.seen[i].GFID.IsZero() && n.changedAfterRemoval(ctx, i) {
-			n.h.Log.Warn("healing: restored a file that was modified on one brick after it was removed on another",
+		if n.hasUnseenChanges(ctx, i, n.seen[i]) {
+			n.h.Log.Warn("healing: restored a file that was modified on one brick and deleted on another",
 				"parent", n.dir.gfid, "name", n.name, "gfid", n.seen[i].GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: n.seen[i], From: i}, false
 			return
@@ -155,25 +152,19 @@ func (n *nameHealing) keepChangedLater(ctx context.Context) {
 	}
 }
 
-// changedAfterRemoval reports whether what child i has under the name was changed there after the removal: later than
-// the directory was changed on all children that have removed it, and they missed that change. The times are those of
-// the clients.
-func (n *nameHealing) changedAfterRemoval(ctx context.Context, i int) bool {
-	c := n.copiesOf(ctx, n.seen[i].GFID)
-	if !c.m.Replied.Has(i) || n.seen[i].Type == fop.TypeDir {
+// hasUnseenChanges reports whether child i's file has no other name, and changes that the bricks which deleted it
+// missed.
+func (n *nameHealing) hasUnseenChanges(ctx context.Context, i int, s changelog.Seen) bool {
+	if !n.removes || !n.h.Quorum.Divides() || s.GFID.IsZero() || s.Type == fop.TypeDir {
 		return false
 	}
-	missed := false
-	for j := range n.dir.voters.Each {
-		if !n.seen[j].GFID.IsZero() {
-			continue
+	c, missed := n.copiesOf(ctx, s.GFID), false
+	for j := range (n.dir.voters &^ n.wrong()).Each {
+		if missed = !c.m.Pending[i][j].IsZero(); !missed {
+			break
 		}
-		if c.m.Pending[i][j].IsZero() || !n.dir.first.iatt[j].Mtime.Before(c.iatt[i].Ctime) {
-			return false
-		}
-		missed = true
 	}
-	return missed
+	return missed && !n.isNeeded(ctx, s.GFID, only(i), 0)
 }
 
 // contentLost reports whether the content of a file can be had nowhere: a copy that stored it is gone, and all that are

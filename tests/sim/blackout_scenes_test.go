@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -456,4 +457,60 @@ func replaceAndForget(t *testing.T, want string, makeOld func(*sim, *client)) {
 		s.healSet(0)
 		s.wantTree(want)
 	})
+}
+
+// One brick loses power just after a rename. Another client syncs the directory, and then the others lose power too.
+// The rename's clock is behind, so that timestamps say nothing about which brick has it.
+func TestSyncOfAnotherClientsNames(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		renamer, syncer, late := s.connect(0), s.connect(1), req()
+		s.do(renamer, "mkdir d", "touch d/old")
+		d := s.path(syncer, "d")
+		s.rest()
+		s.do(renamer, "touch d/other")
+		s.fsync(renamer, d)
+		if _, err := renamer.Rename(ctx, &fop.RenameReq{Req: late, OldParent: d, OldName: "old", NewParent: d,
+			NewName: "new"}); err != nil {
+			t.Fatal(err)
+		}
+		renamer.crash()
+		renamer.Close()
+		s.darken(0)
+		s.fsync(syncer, d)
+		syncer.crash()
+		syncer.Close()
+		s.darken(1, 2)
+		s.confirmAndHeal()
+		s.wantTree("d d/new d/other")
+	})
+}
+
+// A blackout hits while each data brick is blamed for something, so none is elected. Each brick has kept another stage
+// of a synced file's renames. The file survives under one of its names.
+func TestBlackoutWithoutElection(t *testing.T) {
+	for _, making := range [][]string{
+		{"touch a/x", "write a/x text"},
+		{"mkdir a/x", "touch a/x/f", "write a/x/f text"},
+	} {
+		eachOrder(t, func(s *sim, first, second, _ int) {
+			c := s.connect(0)
+			s.do(c, "mkdir a", "mkdir b", "mkdir c", "mkdir 0", "mkdir 1", "mkdir 2")
+			s.do(c, making...)
+			s.inTurn(c, []int{0, 1, 2}, "mkdir 0/n", "mkdir 1/n", "mkdir 2/n")
+			s.rest()
+			s.do(c, "mv a/x b/x")
+			s.bricks[first].journal.sync(fop.GFID{}, true)
+			s.do(c, "mv b/x c/x")
+			s.bricks[second].journal.sync(fop.GFID{}, true)
+			c.crash()
+			c.Close()
+			s.darken(0, 1, 2)
+			s.confirmAndHeal()
+			c = s.connect(1)
+			defer c.Close()
+			if tree := s.tree(c); !strings.Contains(tree, "=text") {
+				s.t.Errorf("the tree is %s", tree)
+			}
+		})
+	}
 }

@@ -149,7 +149,7 @@ func TestTurns(t *testing.T) {
 			both:   []string{"mkdir d", "touch d/f", "touch g"},
 			first:  []string{"write d/f new", "write g new"},
 			second: []string{"rm d/f", "rmdir d", "rm g"},
-			want:   "",
+			want:   "d d/f=new g=new",
 		},
 		{
 			name:   "names were made in a directory that is removed by who missed that",
@@ -209,5 +209,18 @@ func TestApart(t *testing.T) {
 		a.Close()
 		b.Close()
 		s.checkEqual(0)
+	})
+}
+
+// One brick of two has missed a write and the other a new name. With both online, deleting the file is no conflict.
+func TestDeletionWithBothBricksIsFinal(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "touch f")
+		s.rest()
+		s.inTurn(m, []int{0, 1}, "write f new", "touch g")
+		s.do(m, "rm f")
+		s.wantHealedTree("g")
 	})
 }
