@@ -41,6 +41,7 @@ import (
 	"fmt"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
@@ -61,6 +62,7 @@ type replicate struct {
 	single fileSet // open on one copy only
 	locked fileSet // through which programs have taken locks
 	slow   slowness
+	grants lockGrants
 }
 
 // New makes a replicate translator.
@@ -75,6 +77,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	r := &replicate{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
 	r.leases = r.reader.Leases
+	r.grants.fences = map[uint64]weak.Pointer[fop.Fence]{}
 	for i, c := range subvols {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })
 	}
@@ -86,6 +89,7 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 	switch e.Kind {
 	case xlator.ChildUp, xlator.ChildDown:
 		r.group.Follow(i, e)
+		r.grants.review(r.group)
 		r.leases.Wake()
 	case xlator.Rollback: // a data brick that is online has kept the changes, or has already reported that it has not
 		if storing := r.group.Storing(); storing.Has(i) && r.group.View().Up&storing == 0 {

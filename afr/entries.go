@@ -175,7 +175,7 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	}
 	wrong := r.inheritWrongly(ctx, held[0])
 	in := r.leases.Get(q.GFID)
-	l := r.leases.ForNewFile(in, held[0].lease, q.Later != nil)
+	l := r.leases.ForNewFile(in, held[0].lease, q.WantsDelegation())
 	f := &file{r: r, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
 	t := r.changeNames(held[0])
 	send := sending(r, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {

@@ -93,7 +93,7 @@ func (r *replicate) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	if a == nil {
 		return
 	}
-	if a.Flags &^= fop.IattEarly; a.Known() && r.leases.MayAnswerEarly(l, q.Later != nil) {
+	if a.Flags &^= fop.IattEarly; a.Known() && r.leases.MayAnswerEarly(l, q.WantsDelegation()) {
 		a.Flags |= fop.IattEarly
 	}
 }

@@ -27,7 +27,7 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	}
 	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
 	// A file that is gone may have migrated, if distribution has sent the link (rebalanced arbiter, seed 1545).
-	distributed := q.Hash.Known || q.Still != nil
+	distributed := q.Hash.Known || q.Guards != nil
 	if fop.IsMoved(err) || fop.IsGone(err) && distributed {
 		reply.Iatt = fop.Iatt{}
 		return reply, nil

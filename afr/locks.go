@@ -4,8 +4,10 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
+	"weak"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
@@ -66,7 +68,7 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 	moved := slices.ContainsFunc(errs, fop.IsMoved)
 	if g.Quorum.Met(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
-		out.Session, out.Ticket = 0, ticket(v, have) // several connections; none to bind to
+		out.Session, out.Lost = 0, r.grants.fence(g, ticket(v, have)) // several connections; none to bind to
 		return &out, nil
 	}
 	release(answers)
@@ -137,17 +139,51 @@ func lockMost(ctx context.Context) locking {
 // view before they did.
 func ticket(v *replicas.View, s set) uint64 { return v.Version<<changelog.MaxReplicas | uint64(s) }
 
-// Holds reports whether a quorum still keeps the lock with a ticket. A child forgets locks when the connection is lost,
-// and is not asked again. Two that go one after the other leave too few, although the set can be used all the time.
-// Another client has the lock then (rebalanced replica 3, seed 65057).
-func (r *replicate) Holds(ticket uint64) bool {
-	v, have := r.group.View(), set(ticket)
+// lockGrants has the fences of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket
+// share one, which is forgotten when nobody refers to it any more.
+type lockGrants struct {
+	mu     sync.Mutex
+	fences map[uint64]weak.Pointer[fop.Fence] // guarded by mu; by ticket
+}
+
+// fence returns the fence for a lock that has just been granted.
+func (l *lockGrants) fence(g *replicas.Group, ticket uint64) *fop.Fence {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.fences[ticket].Value()
+	if f == nil {
+		f = &fop.Fence{}
+		l.fences[ticket] = weak.Make(f)
+	}
+	if !holds(g, ticket) {
+		f.Raise()
+	}
+	return f
+}
+
+// review raises the fences of lost locks. It is called after every change of the group's view.
+func (l *lockGrants) review(g *replicas.Group) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ticket, p := range l.fences {
+		if f := p.Value(); f == nil {
+			delete(l.fences, ticket)
+		} else if !holds(g, ticket) {
+			f.Raise()
+		}
+	}
+}
+
+// holds reports whether a quorum still has the lock with this ticket. A brick forgets its locks with the connection, so
+// two bricks that reconnect one after the other lose the lock even though the set never loses its quorum.
+func holds(g *replicas.Group, ticket uint64) bool {
+	v, have := g.View(), set(ticket)
 	for i := range have.Each {
 		if v.Connections[i] > ticket>>changelog.MaxReplicas {
 			have &^= changelog.Of(i)
 		}
 	}
-	return r.group.Quorum.Met(have)
+	return g.Quorum.Met(have)
 }
 
 func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {

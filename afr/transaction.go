@@ -86,10 +86,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		return none, err
 	}
 
-	if q.Still != nil {
-		if err := q.Still(ctx); err != nil {
-			return none, err
-		}
+	if err := q.Guards.Err(); err != nil {
+		return none, err
 	}
 
 	// Send: to all at once, but for stale copies. These get the fop only when the others have done it.

@@ -111,7 +111,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 				l.grantedEarly |= changelog.Of(i)
 			}
 		}
-		if q.Later != nil || !l.entry { // else it was not refused, and the first program's change may ask for it
+		if q.WantsDelegation() || !l.entry { // else it was not refused, and the first program's change may ask for it
 			t.noteEarly(l, l.grantedEarly)
 		}
 		if l.entry {
@@ -189,13 +189,13 @@ func (t *Table) lockOne(ctx context.Context, q *fop.Req, l *Lease, i int, cmd fo
 	}
 	if !l.entry {
 		return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: req, GFID: l.in.gfid, Domain: t.group.Name,
-			Owner: l.owner, Cmd: cmd, Type: fop.LkWrite, Mark: mark, Want: t.group.Marks, Early: q.Later != nil})
+			Owner: l.owner, Cmd: cmd, Type: fop.LkWrite, Mark: mark, Want: t.group.Marks, Early: q.WantsDelegation()})
 	}
 	var first *fop.LockReply
 	for k, name := range l.lockNames() {
 		el := &fop.EntrylkReq{Req: req, GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Cmd: cmd, Name: name}
 		if k == 0 {
-			el.Mark, el.Want, el.Early = mark, t.group.Marks, q.Later != nil && l.names == nil
+			el.Mark, el.Want, el.Early = mark, t.group.Marks, q.WantsDelegation() && l.names == nil
 		} else {
 			el.Session = first.Session
 		}

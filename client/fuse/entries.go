@@ -388,11 +388,8 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		Mode: in.Mode & 07777, Umask: in.Umask, Flags: b.openFlags(in.Flags)}
 	q.Later = b.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(name))
-	if q.Later == nil && b.mayBuffer(&unsentChange{Kind: unsentWrite}) {
-		// The create itself must wait. But only a request with Later asks for a delegation, and without one the first
-		// seconds of writes to the new file would each wait too.
-		q.Later = func(fop.GFID) func(error) { return nil }
-	}
+	// Even if the create itself must wait, the first writes to the new file need not.
+	q.Delegate = b.mayBuffer(&unsentChange{Kind: unsentWrite})
 	b.closeUnanswered(&in.InHeader)
 	var r *xlator.CreateReply
 	var err error

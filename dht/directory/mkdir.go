@@ -27,7 +27,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	ctx = context.WithoutCancel(ctx)
 	defer lock.Unlock(ctx)
 	first := CopyRequest(q, lay[hashed], true)
-	first.Hash, first.Still = hash, lock.CheckHeld
+	first.Hash, first.Guards = hash, lock.Guards()
 	r, err := t.vol.Subs[hashed].Mkdir(ctx, first)
 	if err != nil {
 		return nil, err

@@ -227,7 +227,7 @@ func (t *Tree) LockLayout(ctx context.Context, q *fop.Req, dir fop.GFID) (*subvo
 // first, so that a crash cannot leave a new range with an old version.
 func (t *Tree) writeLayout(ctx context.Context, own fop.Req, held subvols.HeldLocks, g fop.GFID,
 	lay layout.Layout) error {
-	if err := held.Check(ctx); err != nil {
+	if err := held.Check(); err != nil {
 		return err
 	}
 	return subvols.OnEach(t.vol.WithCopies(), func(i int) error {

@@ -62,7 +62,7 @@ func (f *File) Binding(sub int) fop.Req {
 }
 
 // CheckLocks returns subvols.ErrLockLost if the client knows that it has lost one of the file's locks.
-func (f *File) CheckLocks(ctx context.Context) error { return f.held.Check(ctx) }
+func (f *File) CheckLocks() error { return f.held.Check() }
 
 func (f *File) chmod(q fop.Req, mode uint32) *fop.SetattrReq {
 	return &fop.SetattrReq{Req: q, GFID: f.GFID, Valid: fop.SetMode, Mode: mode & 07777}
@@ -167,7 +167,7 @@ func (b *Batch) lock(ctx context.Context, s State, sub int, request func(*File) 
 	if b.locks == nil {
 		b.locks = map[int][]fop.ReleaseItem{}
 	}
-	before := b.Vol.BeforeLock(sub, nil, fop.GFID{})
+	before := b.Vol.BeforeLock(sub)
 	b.Send(ctx, s, sub, func(f *File) []any {
 		q, item := request(f)
 		b.locks[sub] = append(b.locks[sub], item) // it may be granted in spite of an error
@@ -236,5 +236,5 @@ func (b *Batch) syncSource(ctx context.Context, files []*File) error {
 		}
 	}
 	// If the locks are gone, the source may have restarted and lost what we meant to sync.
-	return cmp.Or(b.Vol.MakeDurable(ctx, &q, b.From, inodes...), files[0].CheckLocks(ctx))
+	return cmp.Or(b.Vol.MakeDurable(ctx, &q, b.From, inodes...), files[0].CheckLocks())
 }

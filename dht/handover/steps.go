@@ -173,7 +173,7 @@ func (b *Batch) Commit(ctx context.Context) {
 		}
 		return b.awaitLocks(ctx, f, deadline)
 	})
-	b.Each(Frozen, func(f *File) error { return f.CheckLocks(ctx) })
+	b.Each(Frozen, func(f *File) error { return f.CheckLocks() })
 
 	b.advance(Frozen, InDoubt)
 	b.Send(ctx, InDoubt, b.To, regular(func(f *File) any {

@@ -190,7 +190,7 @@ func (f *Finder) dropNeedless(ctx context.Context, q *fop.Req, held subvols.Held
 			qs = append(qs, &fop.UnlinkReq{Req: own, Parent: g, Name: name, GFID: link, OnlyLinkto: true})
 		}
 		for some := range slices.Chunk(qs, batchMax) {
-			if err := held.Check(ctx); err != nil { // a mover may need them by now
+			if err := held.Check(); err != nil { // a mover may need them by now
 				return err
 			}
 			for _, a := range xlator.Batch(ctx, f.vol.Subs[i], some) {

@@ -370,7 +370,7 @@ func (p *pieces) next() (fop.Span, bool) {
 
 // copyOne copies one piece. buf has room for it.
 func (c *stream) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
-	if err := c.f.CheckLocks(ctx); err != nil { // the rest would be copied in vain
+	if err := c.f.CheckLocks(); err != nil { // the rest would be copied in vain
 		return err
 	}
 	for off := s.Off; off < s.End; {

@@ -17,52 +17,46 @@ var ErrLockLost = fmt.Errorf("a lock was lost with its connection: %w", syscall.
 
 // A HeldLock is a lock of any kind that a subvolume has granted.
 type HeldLock struct {
-	v      *Volume
-	sub    int
-	caller *fop.Caller
-	gfid   fop.GFID // of the inode that is locked, or of the name's directory
-	downs  uint64   // how often the subvolume had gone offline before
-	// A brick identifies the grant by a session (fop.Req.Session), and a replica set by a ticket. The other is 0.
-	session, ticket uint64
+	v   *Volume
+	sub int
+	// offline is raised when the subvolume goes offline.
+	offline *fop.Fence
+	// A brick identifies the grant by a session, and a replica set by a fence (fop.LockReply).
+	session uint64
+	lost    *fop.Fence
 }
 
 // BeforeLock is called before requesting a lock, so that any later disconnect counts. Call NoteGrant with the reply.
-func (v *Volume) BeforeLock(sub int, caller *fop.Caller, g fop.GFID) HeldLock {
-	return HeldLock{v: v, sub: sub, caller: caller, gfid: g, downs: v.downs[sub].Load()}
+func (v *Volume) BeforeLock(sub int) HeldLock {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return HeldLock{v: v, sub: sub, offline: v.offline[sub]}
 }
 
 // NoteGrant records which connections the lock depends on.
-func (l *HeldLock) NoteGrant(r *fop.LockReply) { l.session, l.ticket = r.Session, r.Ticket }
+func (l *HeldLock) NoteGrant(r *fop.LockReply) { l.session, l.lost = r.Session, r.Lost }
 
-// CheckHeld returns ENOTCONN if the lock's subvolume has been offline. It returns EREMCHG if the subvolume stayed
+// Guards fail with ENOTCONN if the lock's subvolume has been offline. They fail with EREMCHG if the subvolume stayed
 // online but lost the lock one replica at a time, so that the operation can start again.
-func (l *HeldLock) CheckHeld(ctx context.Context) error {
-	if l.v.downs[l.sub].Load() != l.downs {
-		return syscall.ENOTCONN
-	}
-	if l.ticket != 0 && !l.v.Subs[l.sub].Holds(l.ticket) {
-		return syscall.EREMCHG
-	}
-	return nil
+func (l *HeldLock) Guards() fop.Guards {
+	return fop.Guards{{Lost: l.offline, Err: syscall.ENOTCONN}, {Lost: l.lost, Err: syscall.EREMCHG}}
 }
 
 // HeldLocks are the locks that a piece of work relies on.
 type HeldLocks []*HeldLock
 
-// CheckHeld returns the first error of HeldLock.CheckHeld.
-func (ls HeldLocks) CheckHeld(ctx context.Context) error {
+// Guards returns those of all the locks.
+func (ls HeldLocks) Guards() (all fop.Guards) {
 	for _, l := range ls {
-		if err := l.CheckHeld(ctx); err != nil {
-			return err
-		}
+		all = append(all, l.Guards()...)
 	}
-	return nil
+	return all
 }
 
-// Check is like CheckHeld, but always fails with ErrLockLost. Neither sends a message, so they miss a disconnect that
-// the client has not noticed yet.
-func (ls HeldLocks) Check(ctx context.Context) error {
-	if ls.CheckHeld(ctx) != nil {
+// Check returns ErrLockLost if a lock is lost. It sends no message, so it misses a disconnect that the client has not
+// noticed yet.
+func (ls HeldLocks) Check() error {
+	if ls.Guards().Err() != nil {
 		return ErrLockLost
 	}
 	return nil
@@ -77,7 +71,10 @@ func (ls HeldLocks) Bind(q fop.Req, sub int) fop.Req {
 		}
 	}
 	if len(here) > 0 { // the first lock has the oldest connection
-		q.Session, q.Still = here[0].session, here.Check
+		q.Session, q.Guards = here[0].session, here.Guards()
+		for i := range q.Guards {
+			q.Guards[i].Err = ErrLockLost
+		}
 	}
 	return q
 }
@@ -91,7 +88,7 @@ type InodeLock struct {
 // LockInode locks inode g on subvolume sub.
 func (v *Volume) LockInode(ctx context.Context, sub int, caller *fop.Caller, g fop.GFID, domain string,
 	cmd fop.LockCmd, typ fop.LkType) (*InodeLock, error) {
-	l := &InodeLock{HeldLock: v.BeforeLock(sub, caller, g), q: fop.InodelkReq{Req: fop.Req{Caller: caller}, GFID: g,
+	l := &InodeLock{HeldLock: v.BeforeLock(sub), q: fop.InodelkReq{Req: fop.Req{Caller: caller}, GFID: g,
 		Domain: domain, Owner: v.NewOwner(), Cmd: cmd, Type: typ}}
 	r, err := v.Subs[sub].Inodelk(ctx, &l.q)
 	if err != nil {

@@ -68,7 +68,7 @@ func (v *Volume) LockEntry(ctx context.Context, q *fop.Req, domain string, sub i
 
 func (v *Volume) entrylk(ctx context.Context, sub int, q fop.EntrylkReq) (*NameLock, error) {
 	q.Cmd = fop.LockWait
-	l := &NameLock{HeldLock: v.BeforeLock(sub, q.Caller, q.GFID), q: &q}
+	l := &NameLock{HeldLock: v.BeforeLock(sub), q: &q}
 	r, err := v.Subs[sub].Entrylk(ctx, &q)
 	if err != nil {
 		return nil, err
@@ -117,11 +117,11 @@ func (ls NameLocks) Unlock(ctx context.Context) {
 }
 
 // On returns q as the header of a change on subvolume sub. That subvolume refuses it if a lock there is lost, and a
-// replica set does not send it if any of the locks is known to be lost. The errors are those of HeldLock.CheckHeld.
+// replica set does not send it if any of the locks is known to be lost. The errors are those of HeldLock.Guards.
 func (ls NameLocks) On(q fop.Req, sub int) fop.Req {
 	held := HeldOf(ls)
 	q = held.Bind(q, sub)
-	q.Still = held.CheckHeld
+	q.Guards = held.Guards()
 	return q
 }
 

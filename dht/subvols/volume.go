@@ -44,11 +44,12 @@ type Volume struct {
 	minInodes         float64 // option min-free-inodes as a fraction
 	ensuresDurability bool    // option ensure-durability
 	disks             disks
-	owners            atomic.Uint64   // the last lock owner handed out
-	downs             []atomic.Uint64 // how often each subvolume went offline, which releases its locks
+	owners            atomic.Uint64 // the last lock owner handed out
+	downs             atomic.Uint64 // how often any subvolume went offline
 
-	mu sync.Mutex
-	up []bool // guarded by mu
+	mu      sync.Mutex
+	up      []bool       // guarded by mu
+	offline []*fop.Fence // guarded by mu; raised and replaced when a subvolume goes offline, which releases its locks
 }
 
 // New reads the options that concern subvolumes. Call Start before using the result.
@@ -58,13 +59,13 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		return nil, errors.New("needs at least one subvolume")
 	}
 	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Arriving: make(arrivals, n),
-		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), downs: make([]atomic.Uint64, n)}
+		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n)}
 	for _, x := range subs {
 		sub, err := xlator.As[xlator.Subvolume](x)
 		if err != nil {
 			return nil, err
 		}
-		v.Subs = append(v.Subs, sub)
+		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Fence{})
 	}
 	v.Inodes.init()
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
@@ -113,7 +114,9 @@ func (v *Volume) setUp(i int, up bool) bool {
 	if v.up[i] = up; up {
 		v.Ups.Add(1)
 	} else {
-		v.downs[i].Add(1)
+		v.downs.Add(1)
+		v.offline[i].Raise()
+		v.offline[i] = &fop.Fence{}
 	}
 	return before != slices.Contains(v.up, true)
 }
@@ -178,13 +181,7 @@ func (v *Volume) List(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func
 }
 
 // Losses counts how often any subvolume went offline. It starts at 1, as one may have been offline from the start.
-func (v *Volume) Losses() uint64 {
-	n := uint64(1)
-	for i := range v.downs {
-		n += v.downs[i].Load()
-	}
-	return n
-}
+func (v *Volume) Losses() uint64 { return 1 + v.downs.Load() }
 
 // AnyUp reports whether at least one subvolume is online.
 func (v *Volume) AnyUp() bool {
@@ -241,7 +238,7 @@ func OwnRequest(q *fop.Req) fop.Req {
 	if q.Caller != nil {
 		c.Time, c.Granted = q.Caller.Time, q.Caller.Granted
 	}
-	return fop.Req{Caller: &c, Still: q.Still}
+	return fop.Req{Caller: &c, Guards: q.Guards}
 }
 
 // Unnoticed returns the header for an internal request that leaves all times unchanged.

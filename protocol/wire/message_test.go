@@ -63,7 +63,7 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Req]():           {"Session", "Still", "Later", "Fence", "Binding"},
+	reflect.TypeFor[fop.Req]():           {"Session", "Guards", "Delegate", "Later", "Fence", "Binding"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
@@ -72,7 +72,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
 	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree"},
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},
-	reflect.TypeFor[fop.LockReply]():     {"Session", "Ticket"},
+	reflect.TypeFor[fop.LockReply]():     {"Session", "Lost"},
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},

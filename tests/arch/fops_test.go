@@ -1,12 +1,14 @@
 package arch
 
 import (
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -99,6 +101,29 @@ func (p fopPlace) check(t *testing.T, text map[string]string, fops []string) {
 		there := regexp.MustCompile(strings.ReplaceAll(p.has, "FOP", f)).MatchString(said.String())
 		if !there && !slices.Contains(strings.Fields(p.without), f) {
 			t.Errorf("%s does not know the fop %s: %s", p.in, f, p.why)
+		}
+	}
+}
+
+// Requests are data, so that a translator can see everything that it has to honour. The two exceptions are explained
+// in docs/decisions.md, and must not spread.
+func TestRequestsAreData(t *testing.T) {
+	for field := range reflect.TypeFor[fop.Req]().Fields() {
+		if field.Type.Kind() == reflect.Func && field.Name != "Later" {
+			t.Errorf("fop.Req.%s is a callback", field.Name)
+		}
+	}
+	names, text := files(t, ".go")
+	for _, name := range names {
+		dir := filepath.Dir(name)
+		if strings.HasSuffix(name, "_test.go") || !in(dir, "afr/... cluster/... dht/... xlators/...") {
+			continue
+		}
+		if strings.Contains(text[name], "context.WithValue") && name != "xlators/xlator/answered.go" {
+			t.Errorf("%s hides a value in a context: put it in the request", name)
+		}
+		if strings.Contains(text[name], "q.Later") && !in(dir, "xlators/fop xlators/writebehind") {
+			t.Errorf("%s uses fop.Req.Later, which is for write-behind: call WantsDelegation", name)
 		}
 	}
 }

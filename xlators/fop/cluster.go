@@ -126,8 +126,9 @@ type EntrylkReq struct {
 type LockReply struct {
 	// Session of the connection that holds the lock; see Req.Session.
 	Session uint64
-	// Ticket of a lock that a replica set granted: xlator.Subvolume.Holds takes it. 0: another translator did.
-	Ticket uint64
+	// Lost takes the place of Session when a set of bricks grants the lock. The set raises it once it knows that fewer
+	// than a quorum still hold the lock.
+	Lost *Fence
 	// Early: what InodelkReq.Early asked for is granted.
 	Early  bool
 	Iatt   Iatt

@@ -31,3 +31,22 @@ func (f *Fence) Err() error {
 	}
 	return nil
 }
+
+// A Guard stops a request with Err once Lost is raised. Here the fence stands for a lock: see LockReply.Lost.
+type Guard struct {
+	Lost *Fence
+	Err  error
+}
+
+// Guards are checked in order.
+type Guards []Guard
+
+// Err returns the error of the first guard whose fence is raised, or nil.
+func (gs Guards) Err() error {
+	for _, g := range gs {
+		if g.Lost.Err() != nil {
+			return g.Err
+		}
+	}
+	return nil
+}

@@ -1,7 +1,5 @@
 package fop
 
-import "context"
-
 // Caller is the user for whom a fop is done. The brick creates objects with the caller's ownership and stamps them with
 // the caller's clock, so that all replicas store the same.
 type Caller struct {
@@ -40,8 +38,11 @@ type Req struct {
 	// Keep: the client keeps what the reply says of inodes, where the brick flags that (IattKept), until it is called
 	// back. It uses that without asking again.
 	Keep bool
-	// Later, if it is set, lets a translator answer a change before the bricks have it.
+	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
+	// it.
 	Later Later
+	// Delegate asks for a write delegation although this change itself may not be buffered. It is not sent.
+	Delegate bool
 	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Fence *Fence
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
@@ -54,10 +55,13 @@ type Req struct {
 	Recovers bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.
 	Hash NameHash
-	// Still, if it is set, is asked just before replicas get a change: an error calls it off. A replica set may have to
-	// wait, or heal, before it sends the change. A lock that the caller relies on may be lost by then.
-	Still func(context.Context) error
+	// Guards stand for the locks that a change relies on, on any subvolume. A replica set may have to wait or heal
+	// first, so it checks them just before it sends the change. They are not sent.
+	Guards Guards
 }
+
+// WantsDelegation reports whether the lock that is taken for this request should come with a write delegation.
+func (q *Req) WantsDelegation() bool { return q.Delegate || q.Later != nil }
 
 // A Role says on whose behalf a request is made. The client declares it, and xlators/permit checks that the connection
 // may assume it. GlusterFS uses negative process IDs for this; here they have no meaning.

@@ -315,7 +315,7 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 		q.Was = c.empty(t, c.known(t, at))
 	}
 	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
-	if err == nil && q.Later != nil && q.Was.Known() {
+	if err == nil && q.WantsDelegation() && q.Was.Known() {
 		for _, g := range c.nextToLease(q.Parent, q.Was.GFID) {
 			c.opening.Go(func() { c.leaseAhead(q.Req, g) })
 		}

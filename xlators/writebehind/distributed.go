@@ -24,7 +24,7 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 		return
 	}
 	parent := w.parent
-	if b.stillEarly(q, parent, w.of, post) || q.Later == nil {
+	if b.stillEarly(q, parent, w.of, post) || !q.WantsDelegation() {
 		return
 	}
 	at = b.now()

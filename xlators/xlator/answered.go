@@ -4,8 +4,11 @@ import "context"
 
 type answeredKey struct{}
 
-// Answered returns the context for a change that was answered before the bricks have it (fop.Req.Later). Other clients,
-// and this client's own leases, may be waiting for the change. So no request that is made for it may wait for them.
+// Answered returns the context in which write-behind sends a change that it has already acknowledged. Healers, other
+// clients and this client's own leases may be waiting for that change, so nothing done on its behalf may wait for them.
+//
+// This is the only context value that translators use. Like a deadline, it has to reach every request that the change
+// causes, including the repairs that dht makes on the way. A field that one of those failed to copy would deadlock.
 func Answered() context.Context { return context.WithValue(context.Background(), answeredKey{}, true) }
 
 // IsAnswered reports whether ctx comes from Answered.

@@ -43,15 +43,13 @@ type Volume interface {
 //   - A change that fails with EREMCHG or ENOSPC has had no effect, unless the error is fop.HalfDone.
 //   - A name that Lookup denies does not appear later by itself, unless the error is fop.Undecided. After Decide, all
 //     bricks agree on the outcome of an interrupted change.
-//   - A change is not sent once a lock that its fop.Req relies on is lost.
+//   - A change is not sent once its lock is lost. A brick checks fop.Req.Session, and a set fop.Req.Guards.
+//   - A change in the context Answered never waits for a healer, or for a lease to be given up.
 //   - It honours the conditions in fop.UnlinkReq, and fop.SetxattrReq.Frozen.
 //   - Mknod can reuse the GFID of a removed file, and nothing of that file shows through.
 type Subvolume interface {
 	Volume
 	Storage
-	// Holds reports whether the lock with this fop.LockReply.Ticket is still held, as far as the client knows. It
-	// sends no message.
-	Holds(ticket uint64) bool
 }
 
 // As returns child as a Delegator, Volume or Subvolume. A single brick can serve as any of them. Any other translator
@@ -89,9 +87,6 @@ type remote struct {
 }
 
 func (single) Promised() (epoch uint64, now bool) { return 0, false }
-
-// Holds is always true, because a brick issues no tickets: it checks fop.Req.Session itself.
-func (single) Holds(uint64) bool { return true }
 
 func (single) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil

@@ -1,7 +1,6 @@
 package xlatortest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -226,12 +225,7 @@ func testLostLock(a, b *user) {
 	a.ok(err, "Inodelk")
 	mkdir := func(name string) error {
 		q := &fop.MkdirReq{Req: own(), Parent: root, Name: name, GFID: fop.NewGFID(), Mode: 0o755}
-		q.Session, q.Still = held.Session, func(context.Context) error {
-			if !a.sub.Holds(held.Ticket) {
-				return syscall.ENOTCONN
-			}
-			return nil
-		}
+		q.Session, q.Guards = held.Session, fop.Guards{{Lost: held.Lost, Err: syscall.ENOTCONN}}
 		_, err := a.sub.Mkdir(a.ctx(), q)
 		return err
 	}
@@ -243,6 +237,14 @@ func testLostLock(a, b *user) {
 		a.Error("Mkdir succeeded under a lost lock")
 	}
 	b.fails(b.lookupErr(root, "lost"), syscall.ENOENT, "Lookup after the refused Mkdir")
+
+	// A lock on another subvolume is lost while the set is taking its own locks.
+	idle()
+	held = &fop.LockReply{Lost: &fop.Fence{}}
+	a.sub.Intercept(func(int, fop.Fop) syscall.Errno { held.Lost.Raise(); return 0 })
+	if mkdir("late") == nil && a.sub.Bricks > 1 {
+		a.Error("the guards were not checked just before sending")
+	}
 }
 
 func testConditionalUnlinks(a, _ *user) {
