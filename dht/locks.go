@@ -14,7 +14,7 @@ import (
 // Locks of programs migrate with their file. Each client brings its own ones, as bricks bind them to its connection:
 //
 //  1. The file is marked, so that its locks do not change any more. The mover has the old bricks call the clients
-//     (xlator.Brick.ProgramLocks).
+//     (fop.ProgramLocksReq.Migrate).
 //  2. Each client opens the file on its new subvolume, and takes the locks there, too (bringLocks).
 //  3. When all locks of the old subvolume are on the new one, the mover decides that the file has moved. If a client
 //     does not answer within a second, the file stays.

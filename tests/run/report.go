@@ -96,8 +96,8 @@ const (
 	maxMessageLines = 4   // of one message, which may be a whole log file
 )
 
-// messageStart matches the first line of what a test logged, or of a crash.
-var messageStart = regexp.MustCompile(`^\s+\S+\.go:\d+: |^panic: |^fatal error: `)
+// messageStart matches the first line of what a test logged, of testscript's verdict, or of a crash.
+var messageStart = regexp.MustCompile(`^\s+\S+\.go:\d+: |^\s+FAIL: |^panic: |^fatal error: `)
 
 // reasons returns the beginning of each message in the output of "go test -v", except for those of tests that passed
 // or were skipped.
