@@ -32,7 +32,6 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/barrier"
-	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/journal"
@@ -108,18 +107,18 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := b.rollback.check(); err != nil {
 		return err
 	}
-	if b.marker, err = newCrashMarker(cfg.Path); err != nil {
-		return err
-	}
 	store := newJournalFile(cfg.Path, cfg.Log)
 	defer store.close()
-	var records []*fop.EpochState
-	if crashed, _ := b.marker.crashed(); !crashed {
-		records = store.read() // now, because posix deletes the file when it starts
-	}
+	records := store.read() // now, because posix deletes the file when it starts
 	top, err := graph.Build(inner, b.xlators.types(), cfg.Log)
 	if err != nil {
 		return err
+	}
+	if b.marker, err = newCrashMarker(cfg.Path); err != nil {
+		return errors.Join(err, top.Close())
+	}
+	if crashed, _ := b.marker.crashed(); crashed {
+		records = nil
 	}
 	b.below = top
 	least := int64(regions.Large)
