@@ -307,7 +307,7 @@ func removeAll(t *testing.T, x xlator.Xlator, dir fop.GFID, made map[fop.GFID]tr
 }
 
 // A layout has a hole. A subvolume stops answering while a client waits for the lock to fill it. The program is told
-// that a subvolume is away, and not of an I/O error (rebalanced replica 3, seed 1000009156).
+// that a subvolume is away, and not of an I/O error.
 func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
 	subs := newSubs(t, 2)
 	first := newDHT(t, subs)

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"maps"
 	"syscall"
 	"testing"
 
@@ -76,4 +77,26 @@ func TestCreateOutlastsRival(t *testing.T) {
 		t.Fatalf("create after %d lost races: %v", lost, err)
 	}
 	must(t, r.File.Close())
+}
+
+// A rival removes the target whenever a rename is about to park it, and creates it whenever the rename has found it
+// free. The rename starts again each time.
+func TestRenameOutlastsRival(t *testing.T) {
+	lost := 0
+	client, other := newRivals(t, func(r rival, q any) {
+		if mknod, is := q.(*fop.MknodReq); is && lost < lostRaces {
+			if lost++; mknod.Name == "f" {
+				r.make()
+			} else {
+				r.remove()
+			}
+		}
+	})
+	old, g := elsewhere(other.d, fop.RootGFID, placed(t, client, fop.RootGFID, "f"), "old"), fop.NewGFID()
+	make1(t, client, fop.RootGFID, old, g, false)
+	must(t, move1(client, fop.RootGFID, old, "f"))
+	must(t, move1(client, fop.RootGFID, "f", "f"))
+	if got := list(t, other.d, fop.RootGFID); lost != lostRaces || !maps.Equal(got, tree{"f": g}) {
+		t.Errorf("after %d lost races there is %v", lost, got)
+	}
 }

@@ -296,7 +296,7 @@ func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 	defer lock.Unlock(ctx)
 	name := &intent.Name{Link: fop.Link{Parent: n.parent, Name: n.name}, Vol: vol, Hashed: hashed,
 		Locks: subvols.NameLocks{lock}, Own: subvols.UnnoticedFor(n.q)}
-	if err = name.Announce(ctx, n.hash, target, file); fop.Errno(err) == syscall.EEXIST {
+	if err = name.Announce(ctx, n.hash, target, file); err != nil && !fop.IsHalfDone(err) {
 		return err
 	} else if err == nil {
 		err = do(vol.Subs[target], name.Locks.On(h, target))

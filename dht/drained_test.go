@@ -64,7 +64,7 @@ func TestMissedChangeAfterDrain(t *testing.T) {
 }
 
 // The mds xattr moves away from a copy, and back to it during a chmod by a client that knew of neither move. The chmod
-// stays (rebalanced arbiter, seeds 25747 and 27881).
+// stays.
 func TestChmodWhileMDSMovesBack(t *testing.T) {
 	subs := newSubs(t, 2)
 	var g fop.GFID

@@ -49,8 +49,7 @@ func TestForgottenMeanwhile(t *testing.T) {
 	}
 }
 
-// A directory is forgotten right after it was looked up for its layout. That is no sign that it is a file (rebalanced
-// replica 3, seed 1000009744).
+// A directory is forgotten right after it was looked up for its layout. That is no sign that it is a file.
 func TestDirectoryForgottenMeanwhile(t *testing.T) {
 	subs := newSubs(t, 2)
 	dir := dirs(t, newDHT(t, subs), fop.RootGFID, "dir")

@@ -228,3 +228,22 @@ func TestRenameOverDirectoryThatFills(t *testing.T) {
 		}
 	}
 }
+
+// The bricks fill up after an interrupted rename. The name can still be unlinked.
+func TestUnlinkIntentOnFullBricks(t *testing.T) {
+	eachStep(t, func(subs []xlator.Xlator, failing func(func(*linked))) {
+		d := newDHT(t, subs)
+		old, _ := placeEntry(t, d, "old", "00")
+		name, _ := placeEntry(t, d, "new", "12")
+		failing(func(c *linked) { move1(c, fop.RootGFID, old, name) })
+		_, err := ruled(t, subs, 1, func(_ int, op fop.Fop, _ any) (a faults.Action) {
+			if op == fop.OpMknod {
+				a.Err = syscall.ENOSPC
+			}
+			return a
+		}).Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})
+		if seen := look(t, d, fop.RootGFID, name); err != nil || len(seen) > 0 {
+			t.Errorf("the unlink returned %v, and left %v", err, seen)
+		}
+	})
+}

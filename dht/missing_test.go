@@ -58,7 +58,7 @@ func total(all []*counted) (n int64) {
 }
 
 // A name is looked for in vain, made under the next layout, and the first layout is back. The client does not make the
-// name a second time (rebalanced replica 3, seed 1000003964).
+// name a second time.
 func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := newSubs(t, 2)
@@ -92,7 +92,7 @@ func TestAbsenceEndsWhenNameIsMade(t *testing.T) {
 }
 
 // A rename finds its new name nowhere, and makes it. The file migrates away, and the first layout is back. The client
-// does not make the name a second time (rebalanced replica 3, seed 4719).
+// does not make the name a second time.
 func TestAbsenceEndsWithRename(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := newSubs(t, 2)
@@ -130,7 +130,7 @@ func TestAbsenceEndsWithRename(t *testing.T) {
 }
 
 // While an rmdir is under way, the directory gets another layout and a file. The copy that was removed in vain does not
-// come back with its old range, which would hide the file (rebalanced replica 3, seed 6833).
+// come back with its old range, which would hide the file.
 func TestRmdirInVainAfterNewLayout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := newSubs(t, 2)

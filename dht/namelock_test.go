@@ -51,7 +51,7 @@ func TestLayoutChangesWhileRenamed(t *testing.T) {
 }
 
 // A rename needs a directory's copy that is missing, while another client holds the directory's name for longer than
-// healing waits. The program must not get EIO for that (rebalanced arbiter, seed 3000000914).
+// healing waits. The program must not get EIO for that.
 func TestMissingCopyWhileNameIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := newSubs(t, 2)
@@ -72,7 +72,7 @@ func TestMissingCopyWhileNameIsHeld(t *testing.T) {
 }
 
 // A mover has written a part of a directory's layout, and is held up for longer than healing waits. The directory can
-// be removed or replaced nevertheless (rebalanced arbiter, seed 500002854).
+// be removed or replaced nevertheless.
 func TestDirectoryGoesWhileLayoutIsHeld(t *testing.T) {
 	for how, remove := range map[string]func(d *distribute) error{
 		"rmdir": func(d *distribute) error {

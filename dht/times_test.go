@@ -120,7 +120,7 @@ func times(t *testing.T, x xlator.Xlator, all []fop.GFID) (out [][]fop.Time) {
 }
 
 // A program makes a name just when a mover gives the directory's time to the copy that stays. The directory has the
-// time of that change, or backups would miss the name (rebalanced replica 3, seed 47863).
+// time of that change, or backups would miss the name.
 func TestMoverKeepsLaterTime(t *testing.T) {
 	subs := newSubs(t, 2)
 	at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{PID: 9, Time: fop.Time{Sec: sec}}} }
@@ -241,7 +241,7 @@ func TestMoverKeepsEarliestTimes(t *testing.T) {
 }
 
 // A program's link and a mover make linkto files with the same times. A replica set may end up with a copy of each, and
-// no mark that says so (rebalanced arbiter, seed 23987).
+// no mark that says so.
 func TestLinktoFilesHaveOneTime(t *testing.T) {
 	subs := newSubs(t, 2)
 	d, g := newDHT(t, subs), fop.NewGFID()

@@ -131,8 +131,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 	return x.(*distribute)
 }
 
-// A rename was cut short. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode
-// (rebalanced replica 3, seed 14824).
+// A rename was cut short. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode.
 func TestCutRenameOfMarkedFile(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
@@ -163,7 +162,7 @@ func staleLinkto(t *testing.T, d *distribute, i int) string {
 }
 
 // A file is removed while it is renamed. Its subvolume has a stale linkto file under the new name. That is no sign
-// that the rename was done, and the program is told what happened (rebalanced replica 3, seed 15581).
+// that the rename was done, and the program is told what happened.
 func TestRenameBesideStaleLinkto(t *testing.T) {
 	subs := newSubs(t, 3)
 	m, g := newMortal(t, subs, 7, 1000), fop.NewGFID()
@@ -184,8 +183,7 @@ func TestRenameBesideStaleLinkto(t *testing.T) {
 	}
 }
 
-// A stale linkto file on a file's subvolume does not keep the file from getting that name (rebalanced replica 3, seed
-// 21732).
+// A stale linkto file on a file's subvolume does not keep the file from getting that name.
 func TestLinkBesideStaleLinkto(t *testing.T) {
 	subs := newSubs(t, 3)
 	d, g := newDHT(t, subs), fop.NewGFID()
@@ -198,7 +196,7 @@ func TestLinkBesideStaleLinkto(t *testing.T) {
 }
 
 // A file has left its name's subvolume. The old inode is still there, marked, and has only a hidden name. It does not
-// keep the name from getting a linkto file (rebalanced replica 3, seed 42660).
+// keep the name from getting a linkto file.
 func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	subs := newSubs(t, 3)
 	d, g, own := newDHT(t, subs), fop.NewGFID(), subvols.Unnoticed()
@@ -264,7 +262,7 @@ func TestCutRenameOnOneReplica(t *testing.T) {
 }
 
 // A rename over another file was cut short, and is tried again, in vain. The subvolume with the data has a stale linkto
-// file under the new name. That name keeps a file (rebalanced replica 3, seed 25728).
+// file under the new name. That name keeps a file.
 func TestCutRenameFailsAgain(t *testing.T) {
 	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		m := newMortal(t, subs, 8, 1000)
@@ -299,7 +297,7 @@ func (h *halfLinks) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 }
 
 // A replica set refuses a link, as one replica says that the file has moved. Another one has made it, and healing keeps
-// it. The next try meets its own name, which is not EEXIST (rebalanced replica 3, seed 44791).
+// it. The next try meets its own name, which is not EEXIST.
 func TestLinkMeetsItsOwnName(t *testing.T) {
 	for k := range 6 { // the name belongs where the file is, or elsewhere
 		subs := newSubs(t, 3)

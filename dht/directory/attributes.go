@@ -177,7 +177,7 @@ func (t *Tree) reconcile(ctx context.Context, q *fop.Req, g fop.GFID) error {
 		}
 		a := &m.Reply.Iatt
 		want := &attributes{mode: a.Mode, uid: a.UID, gid: a.GID}
-		if want.xattrs, err = t.programXattrs(ctx, m.source, g); err != nil {
+		if want.xattrs, err = t.programXattrs(ctx, m.primary, g); err != nil {
 			return err
 		}
 		if reflect.DeepEqual(want, copied) && slices.Equal(m.copies, to) {
@@ -201,9 +201,9 @@ func (t *Tree) programXattrs(ctx context.Context, sub int, g fop.GFID) (xs []fop
 	return slices.SortedFunc(slices.Values(xs), func(a, b fop.Xattr) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// copyAttributes gives copy i the attributes of m's source. A new copy gets the times too.
+// copyAttributes gives copy i the attributes of m's primary. A new copy gets the times too.
 func (t *Tree) copyAttributes(ctx context.Context, m *merged, want *attributes, i int) error {
-	if i == m.source {
+	if i == m.primary {
 		return nil
 	}
 	a, sub, own := &m.Reply.Iatt, t.vol.Subs[i], subvols.Unnoticed()

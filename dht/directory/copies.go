@@ -24,8 +24,7 @@ type merged struct {
 	// added, and their attributes mean nothing until they are reconciled.
 	bare []int
 
-	source         int   // has the best attributes
-	primary        int   // gets changes first, unless primaryOffline
+	primary        int   // has the right attributes or, if primaryOffline, the best ones available
 	primaries      []int // have layout.MDSXattr
 	primaryOffline bool
 	version        uint64 // the highest version of the attributes
@@ -77,16 +76,18 @@ func (t *Tree) mergeLayout(m *merged, i int) {
 }
 
 func (t *Tree) mergeAttributes(m *merged) {
-	m.source = slices.MaxFunc(m.copies, func(a, b int) int { return slices.Compare(m.rank(a), m.rank(b)) })
-	m.Reply = new(*m.got[m.source].Reply)
+	m.primary = slices.MaxFunc(m.copies, func(a, b int) int { return slices.Compare(m.rank(a), m.rank(b)) })
+	best, first := m.got[m.primary].Reply, slices.Index(t.vol.Stays, true)
+	if _, marked := MdsOf(best.Xattrs); !marked {
+		if best.Iatt.GFID == fop.RootGFID && slices.Contains(m.copies, first) && !slices.Contains(m.bare, first) {
+			m.primary = first // nobody created the root, so it starts without the mark
+		} else {
+			m.primaryOffline = len(m.Down) > 0
+		}
+	}
+	m.Reply = new(*m.got[m.primary].Reply)
 	a := &m.Reply.Iatt
 	subvols.ShowDir(a)
-	_, marked := MdsOf(m.Reply.Xattrs)
-	m.primary, m.primaryOffline = m.source, !marked && len(m.Down) > 0
-	if first := slices.Index(t.vol.Stays, true); !marked && a.GFID == fop.RootGFID &&
-		slices.Contains(m.copies, first) && !slices.Contains(m.bare, first) {
-		m.primary, m.primaryOffline = first, false // nobody created the root, so it starts without the mark
-	}
 	if len(m.bare) == len(m.copies) {
 		m.bare = nil
 	}

@@ -223,8 +223,16 @@ func (t *Tree) findCopies(ctx context.Context, g fop.GFID) (places []fop.Link, h
 // follow durably moves the copies of dir on subs from their places to the locked name to, and creates those that do
 // not exist. The copies that are already there are synced first, so a power loss cannot undo the decision alone.
 func (t *Tree) follow(ctx context.Context, h fop.Req, dir *fop.Iatt, places []fop.Link, to fop.Link, subs []int) error {
-	ahead := slices.DeleteFunc(t.vol.InLockOrder(), func(i int) bool { return places[i] != to })
-	if err := t.vol.MakeDurableOn(ctx, &h, ahead, to.Parent, dir.GFID); err != nil {
+	var ahead []int
+	parents := []fop.GFID{to.Parent}
+	for i, at := range places {
+		if at == to {
+			ahead = append(ahead, i)
+		} else if at.Name != "" {
+			parents = append(parents, at.Parent)
+		}
+	}
+	if err := t.vol.MakeDurableOn(ctx, &h, ahead, parents...); err != nil {
 		return err
 	}
 	return subvols.OnEach(subs, func(i int) error {

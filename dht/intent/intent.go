@@ -17,6 +17,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
@@ -28,6 +29,10 @@ import (
 // that is on its way to another one. So a rename also locks the new name on the other subvolumes that it changes, and
 // recovery takes the same locks before it looks.
 const fenceDomain = "gofs.dht.fence"
+
+// ErrIntentStays means that a rename is settled, but there was no space for the linkto file that replaces its intent.
+// The intent can bring nothing back any more, so the name may be changed, in particular to free space.
+var ErrIntentStays = fmt.Errorf("cannot replace an intent with a linkto file: %w", syscall.ENOSPC)
 
 // An Entry is an inode that was found on a subvolume.
 type Entry struct {
@@ -187,15 +192,17 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 			return err
 		}
 	}
-	var err error
-	for _, l := range s.links {
-		if own := n.on(n.Own, l.Sub); s.file != nil && l.Sub == n.Hashed {
-			err = cmp.Or(err, n.Vol.ReplaceWithLinkto(ctx, &own, l.Sub, s.file.Sub, n.Parent, n.Name, &s.file.Iatt))
-		} else {
-			err = cmp.Or(err, n.Vol.DropLinkto(ctx, &own, l.Sub, n.Parent, n.Name, l.Iatt.GFID))
+	return subvols.OnEach(s.links, func(l Entry) error {
+		own := n.on(n.Own, l.Sub)
+		if s.file == nil || l.Sub != n.Hashed {
+			return n.Vol.DropLinkto(ctx, &own, l.Sub, n.Parent, n.Name, l.Iatt.GFID)
 		}
-	}
-	return err
+		err := n.Vol.ReplaceWithLinkto(ctx, &own, l.Sub, s.file.Sub, n.Parent, n.Name, &s.file.Iatt)
+		if fop.IsFull(err) {
+			return ErrIntentStays
+		}
+		return err
+	})
 }
 
 // move renames within the directory on one subvolume.

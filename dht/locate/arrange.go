@@ -111,7 +111,12 @@ func (f *Finder) ArrangeBy(ctx context.Context, g fop.GFID, lay layout.Layout) e
 		return err
 	}
 	for part := range slices.Chunk(tooMany, ArrangedAtOnce) {
-		if err := f.arrangePart(ctx, g, lay, part); err != nil {
+		alone, err := f.lockAlone(ctx, g)
+		if err == nil {
+			err = f.putAllInPlace(ctx, new(subvols.Unnoticed()), g, lay, part)
+			alone.Unlock(ctx)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -126,16 +131,6 @@ func (f *Finder) lockAlone(ctx context.Context, g fop.GFID) (*subvols.InodeLock,
 		return nil, errOthers
 	}
 	return alone, err
-}
-
-// arrangePart creates the linkto files for some names.
-func (f *Finder) arrangePart(ctx context.Context, g fop.GFID, lay layout.Layout, names []string) error {
-	alone, err := f.lockAlone(ctx, g)
-	if err != nil {
-		return err
-	}
-	defer alone.Unlock(ctx)
-	return f.putAllInPlace(ctx, new(subvols.Unnoticed()), g, lay, names)
 }
 
 // arrangeUpTo arranges a directory under one lock. If the misplaced names exceed the limit most, it only returns them.

@@ -52,7 +52,7 @@ func (f *Finder) recover(ctx context.Context, q *fop.LookupReq, op subvols.Opera
 		Own: subvols.Unnoticed()}
 	file, unrepaired, err := n.Recover(ctx, subs)
 	switch {
-	case err != nil || unrepaired != nil && op.Changing:
+	case err != nil || unrepaired != nil && unrepaired != intent.ErrIntentStays && op.Changing:
 		return nil, cmp.Or(err, unrepaired)
 	case file == nil:
 		return nil, nil

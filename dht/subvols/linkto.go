@@ -69,7 +69,7 @@ func (v *Volume) ArrivedXattr(from int) fop.Xattr {
 }
 
 // MakeLinkto creates a linkto file on sub that points to target, with the GFID and owner of a. If q has a Hash, it is
-// the name's. After any error but EEXIST the name may exist.
+// the name's. After a fop.HalfDone the name may exist.
 //
 // All linkto files get the same fixed times, because one replica may create the inode where the others only link it.
 func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string, a *fop.Iatt,
@@ -83,7 +83,10 @@ func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, pa
 		return err
 	}
 	// The brick linked the linkto file of another hard link, which may point elsewhere.
-	return v.PointLinkto(ctx, &own, sub, a.GFID, xs)
+	if err := v.PointLinkto(ctx, &own, sub, a.GFID, xs); err != nil {
+		return &fop.HalfDone{Why: err}
+	}
+	return nil
 }
 
 // PointLinkto sets xattrs on the existing linkto file of g.
