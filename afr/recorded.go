@@ -27,7 +27,7 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
 		var replies [changelog.MaxReplicas]R
 		var replied set
-		op := names.Op{Targets: to, Prepare: t.irreversible, Count: t.batch}
+		op := names.Op{Targets: to, Prepare: t.irreversible, Final: t.soleCopy, Count: t.batch}
 		op.Send = func(to set, stamp fop.Stamp) []error {
 			stamped := func(i int) fop.Req {
 				h := header(i)

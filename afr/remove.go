@@ -55,7 +55,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 			return nil, err
 		}
 		t := r.changeNames(held[0])
-		t.irreversible, t.excluded = target.irreversible, target.excluded
+		t.irreversible, t.soleCopy, t.excluded = target.irreversible, target.soleCopy, target.excluded
 		send := sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		})
@@ -179,9 +179,9 @@ func (r *replicate) isEmpty(ctx context.Context, q *fop.Req, i int, dir fop.GFID
 // although the file lives on, and that may be the only good copy of the content. Such a brick is left out. The healer
 // later gives it the missing name before it removes this one.
 type removal struct {
-	excluded     set  // the bricks that are left out
-	irreversible bool // see transaction
-	notLast      bool // the bricks must refuse if it has become the last name after all
+	excluded               set  // the bricks that are left out
+	irreversible, soleCopy bool // see transaction
+	notLast                bool // the bricks must refuse if it has become the last name after all
 }
 
 // planRemoval examines the file that has a name, which is locked by l.
@@ -216,6 +216,7 @@ func (r *replicate) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 	}
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changelog.Data, changelog.Metadata) != 0)
+	plan.soleCopy = (g.Storing() &^ marks.Blamed(changelog.Data)).Len() == 1
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
 		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
 		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},

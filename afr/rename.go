@@ -70,7 +70,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq,
 		if err != nil {
 			return nil, found, err
 		}
-		t.excluded, t.irreversible = target.excluded, target.irreversible
+		t.excluded, t.irreversible, t.soleCopy = target.excluded, target.irreversible, target.soleCopy
 	}
 	send := recorded(t, sending(r, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
 	reply, err = run(ctx, t, &q.Req, send)

@@ -38,7 +38,8 @@ type transaction struct {
 	onlyGood bool
 	// irreversible: the fop may delete the only good copy of an inode, or the only counters that say which is good.
 	irreversible bool
-	batch        int // the number of requests, if the fop is a batch
+	soleCopy     bool // it is known to delete the only good copy of some data
+	batch        int  // the number of requests, if the fop is a batch
 	// excluded are replicas that take no part: see removal and newEntry.prepare.
 	excluded set
 

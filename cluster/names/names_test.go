@@ -178,3 +178,37 @@ func TestHealthyOperationIsOneMessage(t *testing.T) {
 		t.Errorf("%d renames took %v; want only the epoch's beginning and end in addition", renames, sent)
 	}
 }
+
+// A writer recovers its epoch without one brick. The others forget it once that brick knows, although the writer stays.
+func TestEpochOfLivingWriterIsForgotten(t *testing.T) {
+	r := newRig(t)
+	w, links := r.connect(1, nil)
+	r.rename(w, r.dirs[0], 0, false)
+	links[2].SetDown(true)
+	r.rename(w, r.dirs[0], 1, false)
+	other, _ := r.connect(2, nil)
+	must(0, other.Recover(t.Context(), 2))
+	if left := must(other.send(t.Context(), 0, fop.JournalReq{Step: fop.JournalEnded})).Epochs; len(left) > 0 {
+		t.Errorf("brick 0 still has %v", left)
+	}
+}
+
+func TestSlowOperationSealsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, release := newRig(t), make(chan struct{})
+		w, _ := r.connect(1, func(_ fop.Fop, q any) (a faults.Action) {
+			if rename, is := q.(*fop.RenameReq); is && rename.OldParent == r.dirs[0] {
+				a.Wait = release
+			}
+			return a
+		})
+		go r.rename(w, r.dirs[0], 0, false)
+		defer close(release)
+		synctest.Wait()
+		for n := range fop.MaxRecords + 10 {
+			if res := r.rename(w, r.dirs[1], n, false); failing(res.Errs, 7, isError) != 0 {
+				t.Fatalf("rename %d: %+v", n, res)
+			}
+		}
+	})
+}

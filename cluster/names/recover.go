@@ -106,13 +106,13 @@ func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool) (*ending,
 		return nil, err
 	}
 	all := members.All(len(r.bricks))
-	replies, answered := r.broadcast(ctx, all, fop.JournalReq{Step: fop.JournalDecide, Epoch: e, Verdict: v})
+	replies, answered := r.broadcast(ctx, all, fop.JournalReq{Step: fop.JournalDecide, Epoch: e, Verdict: v, Own: own})
 	r.log.Debug("recovered an epoch", "epoch", e, "done", v.Done, "committed", len(v.Commit), "complete", v.Complete,
 		"bricks", answered)
 	needed := cmp.Or(members.Set(v.Members), all)&all&^answered != 0
 	for i := range answered.Each {
 		s := &replies[i].State
-		needed = needed || s.Phase < fop.EpochClosed || s.Connected && !own
+		needed = needed || s.Phase < fop.EpochClosed || s.Connected
 	}
 	if !needed {
 		r.broadcast(ctx, answered, fop.JournalReq{Step: fop.JournalForget, Epoch: e})

@@ -48,6 +48,7 @@ type Op struct {
 	// Prepare has a quorum record the operation before any brick applies it, at the cost of a round trip. It is for
 	// removing an inode that could not be restored from the other bricks if the removal were aborted.
 	Prepare bool
+	Final   bool // see fop.Stamp
 	// Count is the number of requests in a batch, whose request k gets the sequence number stamp.Seq+k. 0 means one.
 	Count int
 	// Send sends the operation with a stamp to some bricks, and returns their errors by brick.
@@ -175,7 +176,7 @@ func count(records []fop.Record, first, last uint64, progress ...fop.Progress) (
 func (w *Writer) begin(ctx context.Context, op Op) (*epoch, fop.Stamp) {
 	w.mu.Lock()
 	old := w.current
-	if old == nil || old.view < op.View || op.Targets&^(old.members&^old.missing) != 0 {
+	if old == nil || !old.suits(op) {
 		w.epochs++
 		w.current = &epoch{id: fop.Epoch{Writer: w.id, Number: w.epochs}, view: op.View,
 			members: op.Online | op.Targets, opened: make(chan struct{})}
@@ -183,7 +184,8 @@ func (w *Writer) begin(ctx context.Context, op Op) (*epoch, fop.Stamp) {
 	e, retire := w.current, w.isRetired(old)
 	seq := e.last + 1
 	e.running, e.last = append(e.running, seq), e.last+uint64(max(op.Count, 1))
-	stamp := fop.Stamp{Epoch: e.id, Seq: seq, Done: e.running[0] - 1, Targets: uint32(op.Targets), Prepare: op.Prepare}
+	stamp := fop.Stamp{Epoch: e.id, Seq: seq, Done: e.running[0] - 1, Targets: uint32(op.Targets),
+		Prepare: op.Prepare, Final: op.Final}
 	w.mu.Unlock()
 
 	if e != old {
@@ -194,6 +196,13 @@ func (w *Writer) begin(ctx context.Context, op Op) (*epoch, fop.Stamp) {
 	}
 	<-e.opened
 	return e, stamp
+}
+
+// suits reports whether an operation can join the epoch. One slow operation keeps the bricks from dropping the records
+// of all later ones, so they move on to a new epoch before there are too many. Writer.mu is held.
+func (e *epoch) suits(op Op) bool {
+	crowded := len(e.running) > 0 && e.last+uint64(op.Count)+1-e.running[0] >= fop.MaxRecords
+	return e.view >= op.View && op.Targets&^(e.members&^e.missing) == 0 && !crowded
 }
 
 // open announces an epoch to its members. A graph without a journal answers ENODATA, and ignores the stamps.

@@ -20,6 +20,7 @@ func stamp(m *message, s *fop.Stamp) {
 	number(m, 4, &s.Done)
 	number(m, 5, &s.Targets)
 	m.flag(6, &s.Prepare)
+	m.flag(7, &s.Final)
 }
 
 func (m *message) records(num protowire.Number, v *[]fop.Record) {
@@ -76,6 +77,7 @@ func journalReq(m *message, q *fop.JournalReq) {
 	m.membership(4, &q.Membership)
 	number(m, 5, &q.Ballot)
 	m.verdict(6, &q.Verdict)
+	m.flag(7, &q.Own)
 }
 
 func journalReply(m *message, a *fop.JournalReply) {

@@ -2,7 +2,9 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -154,5 +156,53 @@ func TestAbortedLinkRevivesNothing(t *testing.T) {
 			})
 		}
 		s.wantHealedTree("a b")
+	})
+}
+
+func failWith(errno syscall.Errno, ops ...fop.Fop) faults.Rule {
+	return func(op fop.Fop, _ any) (a faults.Action) {
+		if slices.Contains(ops, op) {
+			a.Err = errno
+		}
+		return a
+	}
+}
+
+// The only brick with a file's latest data replaces it, and the arbiter refuses. The stale copy must not take over.
+func TestRefusalDoesNotAbortDeletionOfSoleCopy(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.EROFS, syscall.EPERM, syscall.EIO} {
+		script(t, kind("arbiter"), func(s *sim) {
+			m := s.connect(0)
+			defer m.Close()
+			s.do(m, "touch x", "write x x", "touch y", "write y old")
+			s.rest()
+			s.whileAway(m, 1, func() {
+				s.do(m, "write y new")
+				s.bricks[2].disk.SetRule(failWith(errno, fop.OpRename))
+				s.resolve(m, "mv x y")() // it fails, but may take effect
+				s.bricks[2].disk.SetRule(nil)
+			})
+			s.wantHealedTree("y=x")
+		})
+	}
+}
+
+// Two full disks can neither replay a rename nor mark themselves stale. Other names remain readable, and the rename is
+// completed when there is space.
+func TestVerdictWaitsForSpace(t *testing.T) {
+	script(t, kind("arbiter"), func(s *sim) {
+		m := s.connect(0)
+		defer m.Close()
+		s.do(m, "touch x", "touch other")
+		s.dieDuring("mv x y", 1<<2, -1)
+		for _, b := range s.bricks[:2] {
+			b.disk.SetRule(failWith(syscall.ENOSPC, fop.OpRename, fop.OpXattrop))
+		}
+		s.rest()
+		s.path(m, "other")
+		for _, b := range s.bricks[:2] {
+			b.disk.SetRule(nil)
+		}
+		s.wantHealedTree("other y")
 	})
 }

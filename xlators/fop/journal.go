@@ -41,6 +41,9 @@ type Stamp struct {
 	Done    uint64
 	Targets uint32 // the bricks to which the operation is sent
 	Prepare bool   // only record it, and return an empty reply
+	// Final says that not even a refusal may abort a prepared operation once another brick has applied it, because it
+	// deletes the only good copy of a file's data.
+	Final bool
 }
 
 // Progress is how far an operation has come on one brick.
@@ -129,7 +132,7 @@ type EpochState struct {
 	// Verdict.
 	Promised, Accepted uint64
 	Verdict            *Verdict
-	Connected          bool // the writer's connection still exists, so the writer may yet ask for the verdict
+	Connected          bool // the writer is still connected, and may yet ask for the verdict
 }
 
 // A JournalStep is a message of the protocol. Each comment names the fields of JournalReq that the step uses.
@@ -153,6 +156,7 @@ type JournalReq struct {
 	Membership Membership
 	Ballot     uint64
 	Verdict    *Verdict
+	Own        bool // JournalDecide: the sender is the writer, which will not ask for the verdict again
 }
 
 // JournalReply answers a JournalReq.

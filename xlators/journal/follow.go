@@ -2,7 +2,6 @@ package journal
 
 import (
 	"context"
-	"slices"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -122,9 +121,12 @@ func (j *Journal) markStale(ctx context.Context, names []fop.Link, delta []fop.X
 	return nil
 }
 
-// differsIn reports whether a decided epoch has work left in a directory. mu is held.
-func (e *epoch) differsIn(dir fop.GFID) bool {
-	return slices.ContainsFunc(differences(&e.EpochState), func(d difference) bool {
-		return slices.ContainsFunc(d.Names(), func(at fop.Link) bool { return at.Parent == dir })
-	})
+// outstanding returns the names on which the epoch's verdict is known and has yet to be carried out. mu is held.
+func (e *epoch) outstanding() (names []fop.Link) {
+	if e.Phase == fop.EpochDecided {
+		for _, d := range differences(&e.EpochState) {
+			names = append(names, d.Names()...)
+		}
+	}
+	return names
 }

@@ -34,7 +34,7 @@ func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (sealed bool, err err
 	j.mu.Lock()
 	for _, e := range j.epochs {
 		sealed = sealed || e.isUnresolved() && e.Phase == fop.EpochSealed
-		if e.Phase == fop.EpochDecided && e.differsIn(g) {
+		if slices.ContainsFunc(e.outstanding(), func(at fop.Link) bool { return at.Parent == g }) {
 			decided = append(decided, e)
 		}
 	}
@@ -45,9 +45,22 @@ func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (sealed bool, err err
 	return sealed, err
 }
 
-// Lookup implements xlator.Entries.
+// isBehind reports whether a known verdict on a name has not been carried out.
+func (j *Journal) isBehind(name fop.Link) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, e := range j.epochs {
+		if slices.Contains(e.outstanding(), name) {
+			return true
+		}
+	}
+	return false
+}
+
+// Lookup implements xlator.Entries. A disk that cannot carry out a verdict still answers for all other names.
 func (j *Journal) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	if err := j.admit(ctx, &q.Req, cmp.Or(q.Parent, q.GFID)); err != nil {
+	err := j.admit(ctx, &q.Req, cmp.Or(q.Parent, q.GFID))
+	if err == fop.ErrRecover || err != nil && j.isBehind(fop.Link{Parent: q.Parent, Name: q.Name}) {
 		return nil, err
 	}
 	return j.Child.Lookup(ctx, q)

@@ -220,6 +220,9 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 			j.save(&e.EpochState)
 		}
 	case fop.JournalDecide:
+		if e != nil && q.Own {
+			e.Connected = false
+		}
 		if e != nil && e.Phase < fop.EpochDecided {
 			e.Verdict = q.Verdict
 			e.update(q.Verdict.Done)

@@ -61,8 +61,9 @@ func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Recor
 	}
 	reply, err := apply(ctx, q)
 	progress := j.progressAfter(ctx, e, &r, err)
-	if prepared && progress == fop.Refused && fop.MayHaveChanged(err) {
-		progress = fop.Prepared // a disk error must not abort what another brick cannot take back
+	diskError := fop.MayHaveChanged(err) || fop.Errno(err) == syscall.EROFS
+	if prepared && progress == fop.Refused && (s.Final || diskError) {
+		progress = fop.Prepared // this must not abort what another brick cannot take back
 	}
 	j.note(e, fop.Record{Seq: s.Seq, Progress: progress})
 	return reply, err

@@ -94,6 +94,9 @@ func (b control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 	return then(&c, b.child.Delegated, q)
 }
 
+// maxRestrictedBallot ensures that other clients can always outbid a restricted one.
+const maxRestrictedBallot = 1024
+
 // Journal confines a restricted client to its own epochs, by not telling it the random identities of the others. Its
 // verdicts can do no more than mark directories stale, which it could do anyway.
 func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
@@ -103,12 +106,17 @@ func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 		return then(&c, b.child.Journal, q)
 	}
 	c.require(q.Step < fop.JournalSealed && !c.terms.ReadOnly, syscall.EPERM)
+	c.require(q.Ballot <= maxRestrictedBallot && len(q.Membership.Stale) <= 1, syscall.EINVAL)
+	for _, delta := range q.Membership.Stale { // a brick that could never store it would never close the epoch
+		c.require(len(delta.Value) == 12 && len(delta.Name) <= syscall.NAME_MAX, syscall.EINVAL)
+	}
 	if q.Verdict != nil {
 		q = fop.With(q, q.Req)
 		q.Verdict = new(*q.Verdict)
 		q.Verdict.NoReplay = true
 		for _, r := range q.Verdict.Commit {
 			for _, at := range r.Names() {
+				c.require(len(at.Name) <= syscall.NAME_MAX, syscall.EINVAL)
 				if c.marks(at.Parent); fop.IsGone(c.err) {
 					c.err = nil
 				}

@@ -1,6 +1,7 @@
 package permit
 
 import (
+	"math"
 	"syscall"
 	"testing"
 
@@ -33,6 +34,8 @@ func TestRestrictedClientAndJournal(t *testing.T) {
 	want(0, "sealing")(step(fop.JournalSeal))
 	want(syscall.EPERM, "listing sealed epochs")(step(fop.JournalSealed))
 	want(syscall.EPERM, "listing ended epochs")(step(fop.JournalEnded))
+	want(syscall.EINVAL, "an unbeatable ballot")(v.Brick().Journal(ctx,
+		&fop.JournalReq{Req: h, Step: fop.JournalSeal, Ballot: math.MaxUint64}))
 
 	h.Recovers = true
 	lock := &fop.EntrylkReq{Req: h, GFID: own, Cmd: fop.LockTry, Want: []string{fop.DirtyXattr},
