@@ -40,11 +40,12 @@ func (m *message) records(num protowire.Number, v *[]fop.Record) {
 }
 
 func (m *message) membership(num protowire.Number, s *fop.Membership) {
-	m.nested(num, s.Members != 0 || s.Self != 0 || s.Bricks != 0 || s.Stale != nil, func() {
+	m.nested(num, s.Members|s.Self|s.Bricks != 0 || s.Stale != nil || s.NoReplay, func() {
 		number(m, 1, &s.Self)
 		number(m, 2, &s.Bricks)
 		number(m, 3, &s.Members)
 		m.xattrs(4, &s.Stale)
+		m.flag(5, &s.NoReplay)
 	})
 }
 
@@ -54,7 +55,6 @@ func (m *message) verdict(num protowire.Number, v **fop.Verdict) {
 		number(m, 2, &v.Done)
 		m.records(3, &v.Commit)
 		m.flag(4, &v.Complete)
-		m.flag(5, &v.NoReplay)
 	})
 }
 

@@ -92,6 +92,10 @@ type Membership struct {
 	Members      uint32 // the bricks on which the epoch is opened
 	// Stale is the XattropAdd32 delta with which the brick marks its own copy of a directory for healing.
 	Stale []Xattr
+	// NoReplay makes the brick mark itself stale rather than replay an operation. It is set for a writer with
+	// restricted rights, which were checked against the files as they were when the request arrived, if it arrived at
+	// all.
+	NoReplay bool
 }
 
 // A Verdict is the outcome of all operations of an epoch. It is immutable.
@@ -104,9 +108,6 @@ type Verdict struct {
 	// Complete means that all other operations are aborted. If it is false, too many bricks had lost their records or
 	// were offline to know, and the other operations are left as they are.
 	Complete bool
-	// NoReplay marks a verdict from a client that may not have arbitrary requests executed. A brick that lacks one of
-	// its operations marks itself stale instead.
-	NoReplay bool
 }
 
 // EpochPhase is the state of an epoch on one brick. Package xlators/journal has the transitions.

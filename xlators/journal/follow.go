@@ -40,11 +40,12 @@ func differences(s *fop.EpochState) (list []difference) {
 		if (r.Targets&s.Members)>>s.Self&1 == 0 || r.Seq <= s.Done || r.Names() == nil {
 			continue
 		}
-		d := difference{Record: r, replay: !v.NoReplay, tentative: r.Progress != fop.Applied}
+		d := difference{Record: r, tentative: r.Progress != fop.Applied}
 		d.Progress = 0
-		if k, known := search(s.Records, r.Seq); known { // our own record can be trusted
-			d.Record, d.replay = s.Records[k], s.Records[k].Progress != fop.Started
+		if k, known := search(s.Records, r.Seq); known {
+			d.Record = s.Records[k]
 		}
+		d.replay = !s.NoReplay && d.Progress != fop.Started
 		if d.Progress != fop.Applied && d.Progress != fop.Overruled {
 			list = append(list, d)
 		}

@@ -110,10 +110,9 @@ func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 	for _, delta := range q.Membership.Stale { // a brick that could never store it would never close the epoch
 		c.require(len(delta.Value) == 12 && len(delta.Name) <= syscall.NAME_MAX, syscall.EINVAL)
 	}
+	q = fop.With(q, q.Req)
+	q.Membership.NoReplay = true
 	if q.Verdict != nil {
-		q = fop.With(q, q.Req)
-		q.Verdict = new(*q.Verdict)
-		q.Verdict.NoReplay = true
 		for _, r := range q.Verdict.Commit {
 			for _, at := range r.Names() {
 				c.require(len(at.Name) <= syscall.NAME_MAX, syscall.EINVAL)

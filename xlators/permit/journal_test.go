@@ -31,6 +31,10 @@ func TestRestrictedClientAndJournal(t *testing.T) {
 			Verdict: &fop.Verdict{Commit: commit}})
 	}
 	want(0, "opening")(step(fop.JournalOpen))
+	prepare := &fop.UnlinkReq{Req: h, Parent: own, Name: "later"}
+	prepare.Stamp = &fop.Stamp{Seq: 2, Targets: 1, Prepare: true}
+	want(0, "preparing")(v.Unlink(ctx, prepare))
+	disk.Mknod(ctx, &fop.MknodReq{Req: h, Parent: own, Name: "later", GFID: fop.NewGFID(), Type: fop.TypeReg})
 	want(0, "sealing")(step(fop.JournalSeal))
 	want(syscall.EPERM, "listing sealed epochs")(step(fop.JournalSealed))
 	want(syscall.EPERM, "listing ended epochs")(step(fop.JournalEnded))
@@ -48,6 +52,8 @@ func TestRestrictedClientAndJournal(t *testing.T) {
 		t.Error("a verdict on a foreign directory was accepted")
 	}
 	want(0, "a verdict on its own directory")(step(fop.JournalDecide, fop.Record{Seq: 1, Targets: 1,
-		Link: &fop.LinkReq{Req: h, GFID: secret, Parent: own, Name: "stolen"}}))
+		Link: &fop.LinkReq{Req: h, GFID: secret, Parent: own, Name: "stolen"}},
+		fop.Record{Seq: 2, Targets: 1, Unlink: prepare}))
+	want(0, "the file created since")(disk.Lookup(ctx, &fop.LookupReq{Req: h, Parent: own, Name: "later"}))
 	want(syscall.ENOENT, "the forged link")(disk.Lookup(ctx, &fop.LookupReq{Req: h, Parent: own, Name: "stolen"}))
 }
