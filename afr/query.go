@@ -101,17 +101,17 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changelo
 // Healing all of it takes long with a large file, and may never end beside a failing disk.
 func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.DecideReq) bool {
 	if q.Only != "" {
-		return r.mostHaveName(ctx, l, q.Only)
+		return r.mostAgreeOn(ctx, l, q.Only)
 	}
 	return q.What == fop.DecideMetadata && r.agreeOnAttributes(ctx, l)
 }
 
-// mostHaveName reports whether a name leads to one inode on more than half of the replicas. Only good copies of the
-// leased directory count. One that disagrees could win the vote while another is away, so none may.
-func (r *replicate) mostHaveName(ctx context.Context, l *lease.Lease, name string) bool {
+// mostAgreeOn reports whether a name leads to the same inode, or to none, on more than half of the replicas. Only good
+// copies of the leased directory count. One that disagrees could win the vote while another is away, so none may.
+func (r *replicate) mostAgreeOn(ctx context.Context, l *lease.Lease, name string) bool {
 	holders := r.holdersOf(ctx, l, name)
-	for g, with := range holders {
-		if len(holders) == 1 && !g.IsZero() && 2*with.Len() > len(r.group.Children) {
+	for _, with := range holders {
+		if len(holders) == 1 && 2*with.Len() > len(r.group.Children) {
 			return true
 		}
 	}

@@ -34,8 +34,7 @@ func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 			return &fop.RemoveReply{Iatt: fop.Iatt{GFID: u.q.GFID}}, nil
 		case u.begunOn >= 0 && fop.IsGone(err):
 			// Healing could still bring the name back, so have the replicas agree and look once more.
-			if err := d.vol.DecideNamesOn(ctx, new(subvols.Unnoticed()), u.begunOn, q.Parent,
-				""); subvols.UnlessGone(err) != nil {
+			if err := d.vol.DecideName(ctx, u.begunOn, q.Parent, q.Name); subvols.UnlessGone(err) != nil {
 				return nil, err
 			}
 			u.absent = true

@@ -158,8 +158,7 @@ func (m *renaming) find(ctx context.Context, at fop.Link, op subvols.Operation) 
 func (m *renaming) sameInode(ctx context.Context, dst *intent.Entry) (*fop.RenameReply, error) {
 	q, own, sub := m.q, subvols.OwnRequest(&m.q.Req), m.d.vol.Subs[dst.Sub]
 	if !dst.Iatt.IsDir() {
-		_, err := sub.Decide(ctx, &fop.DecideReq{Req: own, GFID: q.NewParent, Only: q.NewName, What: fop.DecideNames})
-		if err != nil {
+		if err := m.d.vol.DecideName(ctx, dst.Sub, q.NewParent, q.NewName); err != nil {
 			return nil, err
 		}
 		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.NewParent, Name: q.NewName})

@@ -136,8 +136,8 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 		return r, err
 	}
 	own := subvols.Unnoticed()
-	if cmp.Or(t.vol.DecideNamesOn(ctx, &own, sub, q.NewParent, ""),
-		t.vol.DecideNamesOn(ctx, &own, sub, q.OldParent, "")) != nil {
+	if cmp.Or(t.vol.DecideName(ctx, sub, q.NewParent, q.NewName),
+		t.vol.DecideName(ctx, sub, q.OldParent, q.OldName)) != nil {
 		return nil, syscall.ENOTCONN
 	}
 	now, e := t.vol.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.NewParent, Name: q.NewName})

@@ -117,7 +117,7 @@ func (n *Name) recover(ctx context.Context, subs []int) (file *Entry, unrepaired
 		func(i int) bool { return i != n.Hashed && !slices.Contains(subs, i) })
 	// What we are about to read must not be undone later, by healing or by a power loss.
 	unrepaired = subvols.OnEach(subs, func(sub int) error {
-		err := n.Vol.DecideNamesOn(ctx, &n.Own, sub, n.Parent, "")
+		err := n.Vol.DecideName(ctx, sub, n.Parent, n.Name)
 		if err == nil {
 			err = n.Vol.MakeDurable(ctx, &n.Own, sub, n.Parent)
 		}

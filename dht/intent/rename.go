@@ -169,7 +169,7 @@ func (n *Name) failed(ctx context.Context, q *fop.RenameReq, src *Entry, subs []
 		return nil, why
 	}
 	file, unrepaired, err := n.recover(ctx, subs)
-	if cmp.Or(err, unrepaired, n.Vol.DecideNamesOn(ctx, &n.Own, src.Sub, q.OldParent, "")) != nil {
+	if cmp.Or(err, unrepaired, n.Vol.DecideName(ctx, src.Sub, q.OldParent, q.OldName)) != nil {
 		return nil, syscall.ENOTCONN
 	}
 	old, err := n.Vol.Subs[src.Sub].Lookup(ctx, &fop.LookupReq{Req: n.Own, Parent: q.OldParent, Name: q.OldName})

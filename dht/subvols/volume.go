@@ -148,6 +148,12 @@ func (v *Volume) DecideNames(ctx context.Context, q *fop.Req, g fop.GFID, again 
 	return OnEach(v.InLockOrder(), func(i int) error { return v.DecideNamesOn(ctx, q, i, g, again) })
 }
 
+// DecideName has the replicas of subvolume i agree on one name. If they already do, nothing needs to be healed.
+func (v *Volume) DecideName(ctx context.Context, i int, parent fop.GFID, name string) error {
+	_, err := v.Subs[i].Decide(ctx, &fop.DecideReq{Req: Unnoticed(), GFID: parent, Only: name, What: fop.DecideNames})
+	return err
+}
+
 // DecideNamesOn is DecideNames for one subvolume.
 func (v *Volume) DecideNamesOn(ctx context.Context, q *fop.Req, i int, g fop.GFID, again string) error {
 	_, err := v.Subs[i].Decide(ctx, &fop.DecideReq{Req: *q, GFID: g, Again: again, What: fop.DecideNames})
