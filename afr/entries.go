@@ -263,28 +263,39 @@ func (r *replicate) undoDoubtful(ctx context.Context, t *transaction, h heldPlac
 }
 
 func (r *replicate) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeDir, xlator.Xlator.Mkdir,
-		func(q *fop.MkdirReq, marks []fop.Xattr) { q.Mark = marks })
-}
-
-func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	if err := r.leases.Retire(ctx, q.GFID); err != nil {
-		return nil, err
-	}
-	defer r.leases.Forget(q.GFID) // else reads would go to the good copies of an earlier inode with this GFID
 	for tries := 0; ; tries++ {
-		reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, xlator.Xlator.Mknod,
-			func(q *fop.MknodReq, marks []fop.Xattr) { q.Mark = marks })
-		tooFew := errors.Is(err, errTooFewToLink) || errors.Is(err, errTooFewToMake)
-		if !tooFew || !r.reader.Healed(ctx, err, tries) { // hold has waited for all else
+		plan, err := r.planDirectory(ctx, q.GFID)
+		if err != nil {
+			return nil, err
+		}
+		reply, err := makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeDir, plan,
+			xlator.Xlator.Mkdir, func(q *fop.MkdirReq, marks []fop.Xattr) { q.Mark = marks })
+		if !errors.Is(err, errTooFew) || !r.reader.Healed(ctx, err, tries) {
 			return reply, err
 		}
 	}
 }
 
-func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	if err := r.leases.Retire(ctx, q.GFID); err != nil {
-		return nil, err
+func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	create := func(plan *reuse) (*fop.EntryReply, error) {
+		return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, plan, xlator.Xlator.Mknod,
+			func(q *fop.MknodReq, marks []fop.Xattr) {
+				if q.Mark = marks; plan != nil {
+					q.Xattrs, q.Existing = plan.stamp(q.Xattrs), plan.existing
+				}
+			})
 	}
-	return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, xlator.Xlator.Symlink, nil)
+	return r.reusing(ctx, &q.Req, &fop.Iatt{GFID: q.GFID, Type: q.Type, Mode: q.Mode}, q.Copy != nil, create)
+}
+
+func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	create := func(plan *reuse) (*fop.EntryReply, error) {
+		return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, plan,
+			xlator.Xlator.Symlink, func(q *fop.SymlinkReq, marks []fop.Xattr) {
+				if q.Mark = marks; plan != nil {
+					q.Xattrs = plan.stamp(q.Xattrs)
+				}
+			})
+	}
+	return r.reusing(ctx, &q.Req, &fop.Iatt{GFID: q.GFID, Type: fop.TypeLink}, true, create)
 }

@@ -227,7 +227,7 @@ func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
 	})
-	if fop.IsDown(err) && f.r.hasMoved(ctx, q.Header(), f.in.GFID()) {
+	if fop.IsDown(err) && f.r.isFenced(ctx, q.Header(), f.in.GFID()) {
 		err = syscall.EREMCHG
 	}
 	return reply, err
@@ -261,16 +261,14 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 
 // onChildren is onChild for the children in to, at once.
 //
-// A file may have migrated away and back. A child that kept it open all the time has the earlier inode, and says that
-// it has moved. Beside a child that does the fop, it would be blamed although it never failed (rebalanced replica 2,
-// seed 82). Beside one that fails, an append would fail. So unless all say so, it opens the file anew, and is asked
-// once more.
+// A child that has had the file open for long may hold a previous generation, and refuse although it is not stale. So
+// unless all refuse, such a child reopens the file and is asked again.
 func onChildren[R any](ctx context.Context, f *file, to set,
 	do func(i int, c xlator.File) (R, error)) replicas.Answers[R] {
 	answers := replicas.Ask(to, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(i, c) })
 	})
-	if answers.OK() == to || saidMoved(answers.Errs()) == to || f.hasLock() { // a lock would go with the earlier inode
+	if answers.OK() == to || fenced(answers.Errs()) == to || f.hasLock() { // a lock would go with the earlier inode
 		return answers
 	}
 	for k, i := range answers.Children {

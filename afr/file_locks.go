@@ -173,7 +173,7 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	defer f.noteLock(q, 0)
 	answers := replicas.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
 	errs := answers.Errs()
-	f.tellMissed(f.r.group.All()&^answers.OK()&^saidMoved(errs), func(c xlator.File) {
+	f.tellMissed(f.r.group.All()&^answers.OK()&^fenced(errs), func(c xlator.File) {
 		c.Lk(context.WithoutCancel(ctx), q)
 	})
 	if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
@@ -182,7 +182,7 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if !f.r.group.Quorum.Met(answers.OK()) {
 		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
 	}
-	f.dropRefused(ctx, saidMoved(errs), func(c xlator.File) {
+	f.dropRefused(ctx, fenced(errs), func(c xlator.File) {
 		c.Lk(context.WithoutCancel(ctx), fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
 	})
 	return answers.Of(answers.OK().Lowest()), nil
@@ -310,7 +310,7 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.M
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	own := notProgram(q.Caller) // bricks refuse programs if the file has begun to migrate
+	own := notProgram(q.Caller) // bricks refuse programs if the file is fenced
 	for i, a := range replies {
 		if a == nil {
 			continue
@@ -345,11 +345,11 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	}
 	ctx = context.WithoutCancel(ctx)
 	answers := replicas.Ask(on, func(i int) (*fop.Empty, error) { return files[i].Flush(ctx, q) })
-	f.tellMissed(f.r.group.All()&^answers.OK()&^saidMoved(answers.Errs()), func(c xlator.File) { c.Flush(ctx, q) })
+	f.tellMissed(f.r.group.All()&^answers.OK()&^fenced(answers.Errs()), func(c xlator.File) { c.Flush(ctx, q) })
 	if on != 0 && answers.OK() == 0 {
 		return nil, answers.Worst()
 	}
-	f.dropRefused(ctx, saidMoved(answers.Errs()), func(c xlator.File) {
+	f.dropRefused(ctx, fenced(answers.Errs()), func(c xlator.File) {
 		c.Flush(ctx, fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
 	})
 	return &fop.Empty{}, nil

@@ -21,22 +21,21 @@ func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.G
 	send sender[R]) (R, error) {
 	reply, err := changeUnderLease(ctx, t, q, g, f, send)
 	unsent, brickFailed := t.targets == 0, replicas.MayHaveChanged(err)
-	if unsent && brickFailed && t.r.hasMoved(ctx, q, g) {
+	if unsent && brickFailed && t.r.isFenced(ctx, q, g) {
 		err = syscall.EREMCHG
 	}
 	return reply, err
 }
 
-// hasMoved reports whether a quorum says that g has moved to another subvolume, or lacks it.
+// isFenced reports whether a quorum has fenced g or lacks it.
 //
-// The old copy of a file that has migrated stays on the bricks where a program has it open. If these are no quorum, a
-// change gets no lease, a read finds no good copy, and no brick gets to refuse them. Programs would get ENOTCONN, or
-// the error of one disk, for a file that is whole elsewhere (rebalanced replica 3, seeds 15865, 43634 and 46433).
-func (r *replicate) hasMoved(ctx context.Context, q *fop.Req, g fop.GFID) bool {
+// A removed inode remains on the bricks where it is open. If these are no quorum, no request gets far enough to be
+// refused, and the caller would see ENOTCONN instead of the EREMCHG that tells it to look elsewhere.
+func (r *replicate) isFenced(ctx context.Context, q *fop.Req, g fop.GFID) bool {
 	if !r.group.Usable(r.group.View().Up) {
 		return false
 	}
-	moved, gone := r.reader.AskMoved(ctx, q, g)
+	moved, gone := r.reader.AskFenced(ctx, q, g)
 	return moved != 0 && r.group.Quorum.Met(moved|gone)
 }
 
@@ -53,6 +52,11 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 			var held []heldPlace
 			if err = r.reader.CheckLease(l, t.class); err == nil && q.Binding {
 				err = r.checkBinding(l, t.class)
+			}
+			if err == nil && tries == 0 && r.mustReconcile(ctx, l) {
+				r.leases.End(l, f)
+				r.reader.Healed(ctx, &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}, 0)
+				continue
 			}
 			if err == nil {
 				held, err = r.holdOnce(ctx, q, t.frozen)
@@ -73,6 +77,14 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 			return none, err
 		}
 	}
+}
+
+// mustReconcile reports whether an interrupted change has left good copies with different metadata, in a set whose
+// bricks may serve alone. One of them could then accept a request that the other refuses, and overrule it. If healing
+// fails the request goes ahead, so this is checked only once for each lease.
+func (r *replicate) mustReconcile(ctx context.Context, l *lease.Lease) bool {
+	return r.group.Quorum.Divides() && l.Undecided(changelog.Metadata) && l.Good(changelog.Metadata) == r.group.All() &&
+		!xlator.IsAnswered(ctx) && !l.Compared.Swap(true) && !r.agreeOnAttributes(ctx, l)
 }
 
 // checkBinding returns fop.ErrDegraded if too few good copies take part in l for a change with fop.Req.Binding. If the

@@ -13,7 +13,7 @@ import (
 
 // Link answers with the inode's attributes. A copy that is right about the names need not be right about these. They
 // are asked for when the lease is given up: a look may wait for clients that change names. They are unknown if the file
-// has begun to migrate since. With an error the layer above would link it again (seed 4203).
+// has been fenced since. With an error the layer above would link it again (seed 4203).
 func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	clean := r.group.Clean.Now()
 	if !clean {
@@ -26,7 +26,7 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 		return reply, err
 	}
 	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
-	// A file that is gone may have migrated, if distribution has sent the link (rebalanced arbiter, seed 1545).
+	// A file that is gone may be on another subvolume, if distribution has sent the link.
 	distributed := q.Hash.Known || q.Guards != nil
 	if fop.IsMoved(err) || fop.IsGone(err) && distributed {
 		reply.Iatt = fop.Iatt{}

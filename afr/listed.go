@@ -11,7 +11,7 @@ import (
 )
 
 // withGoodXattrs puts right the xattrs in a listing that the copy that is listed gave. That copy has missed no name,
-// but may have missed changes of the inodes that the names lead to. Then dht, which knows linkto files by an xattr,
+// but may have missed changes of the inodes that the names lead to. Then dht, which classifies files by an xattr,
 // would list such a file twice, or not at all.
 func (d *dir) withGoodXattrs(ctx context.Context, q *fop.ReaddirpReq, r *fop.ReaddirpReply) *fop.ReaddirpReply {
 	files := []int{}

@@ -1,7 +1,6 @@
 package afr
 
 import (
-	"fmt"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -122,9 +121,9 @@ func (c *client) refuseMarks(g fop.GFID) {
 	}
 }
 
-// Brick 0 has lost a file, and with it its blame of brick 1. Mknod makes the file there again. Without that blame
-// the two would be a quorum that serves the old data of brick 1 (rebalanced replica 3, seed 162).
-func TestNewCopyTakesOverBlame(t *testing.T) {
+// Brick 0 has lost a file, and with it its blame of brick 1. A mknod that links the file must not create it there
+// again, or the two would be a quorum that serves the old data of brick 1.
+func TestLinkingMknodCreatesNoCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
 		c := bs.client(t, 1, nil)
@@ -144,8 +143,8 @@ func TestNewCopyTakesOverBlame(t *testing.T) {
 			Type: fop.TypeReg}); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := bs.marks(t, 0, g), "client-0=1,1,0 client-1=1,0,0"; got != want {
-			t.Errorf("the new copy has the marks %q, want %q", got, want)
+		if _, err := bs[0].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g}); !fop.IsGone(err) {
+			t.Errorf("brick 0 has a new copy: %v", err)
 		}
 	})
 }
@@ -175,7 +174,10 @@ func TestNewCopyDoesNotBlameItself(t *testing.T) {
 					_, err = c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "new", GFID: g,
 						Type: fop.TypeFifo})
 				}
-				if err == nil {
+				if err == nil && op == fop.OpMknod { // brick 0 was healed, and took the place of brick 2
+					wantMarks(t, bs[:2], g, "client-2=0,2,0", "client-2=0,2,0")
+					return
+				} else if err == nil {
 					t.Fatal("one good copy of three has acknowledged a name")
 				}
 				if got := bs.marks(t, 2, g); got != "" {
@@ -184,28 +186,4 @@ func TestNewCopyDoesNotBlameItself(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Brick 0 has lost a file that migrated away. Brick 1 has missed the migration, and still blames brick 2 for something
-// long healed. The marks do not tell which of the two is right, but the mode of the linkto file does (seed 162).
-func TestNewLinktoDecidesBetweenRivals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		bs, g := newBricks(t, 3), fop.NewGFID()
-		for i, mode := range map[int]uint32{1: 0o644, 2: syscall.S_ISVTX} {
-			blame := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", 3-i), Value: missedByNew(fop.TypeReg).Bytes()}
-			if _, err := bs[i].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g,
-				Type: fop.TypeReg, Mode: mode, Mark: []fop.Xattr{blame}}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c := bs.client(t, 1, nil)
-		defer c.Close()
-		if _, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "g", GFID: g,
-			Type: fop.TypeReg, Mode: syscall.S_ISVTX}); err != nil {
-			t.Fatal(err)
-		}
-		if got, want := bs.marks(t, 0, g), "client-0=1,1,0 client-1=1,1,0"; got != want {
-			t.Errorf("the new copy has the marks %q, want %q", got, want)
-		}
-	})
 }

@@ -147,7 +147,7 @@ func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool 
 
 // decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether they did for
 // any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
-// lookups for all. Example: it told of a migration that had ended, and programs got ENOTCONN (TestOldCopyOnOneReplica).
+// lookups for all (TestOldCopyOnOneReplica).
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decided bool) {
 	links, _ := r.linksOf(ctx, q.GFID, r.group.View().Up)
 	for _, l := range links {

@@ -14,9 +14,9 @@ import (
 )
 
 func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	// The healer would wait for a change that was answered early. All copies were alike then, and no file has migrated.
-	if q.OnlyLinkto && !xlator.IsAnswered(ctx) {
-		r.healLinkto(ctx, q.GFID)
+	// The healer would wait for a change that was answered early. All copies were alike then.
+	if q.TestsMetadata() && !xlator.IsAnswered(ctx) {
+		r.healMetadata(ctx, q.GFID)
 	}
 	for tries := 0; ; tries++ {
 		reply, err := r.unlink(ctx, q)
@@ -26,10 +26,9 @@ func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 	}
 }
 
-// healLinkto has a linkto file healed before it is removed, if that is possible now. A replica that has missed a change
-// may not know that it is one, and refuse. If the others' disks then fail, healing could bring it back as an empty
-// file, which hides the one to which it led (seed 113 of rebalanced replica sets).
-func (r *replicate) healLinkto(ctx context.Context, g fop.GFID) {
+// healMetadata heals an inode, if that is possible now, before an unlink that depends on its metadata. A stale copy
+// could otherwise decide differently from the good ones.
+func (r *replicate) healMetadata(ctx context.Context, g fop.GFID) {
 	for tries := 0; ; tries++ {
 		good, err := r.reader.GoodCopies(ctx, g, changelog.Metadata)
 		if err == nil && good&r.group.View().Up != r.group.View().Up {

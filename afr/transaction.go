@@ -43,12 +43,8 @@ type transaction struct {
 	// excluded are replicas that take no part: see removal and newEntry.prepare.
 	excluded set
 
-	// makes is the type of the inode that mknod makes: see outvoted and tied.
-	makes fop.FileType
-	// made is the GFID of that inode: see findStaleMakers.
-	made fop.GFID
-	// vetoing are replicas whose EEXIST makes mknod fail on all, although the others are a quorum: see outvote.
-	vetoing set
+	// reuses: the fop creates a name with a GFID that may have been used before; see veto.
+	reuses bool
 
 	// What the steps find out:
 	members  set  // replicas that take part
@@ -59,18 +55,10 @@ type transaction struct {
 	aborted  bool // recovery has decided that the fop does not take effect
 	// doubtful, of targets: those that failed, and may have done it all the same.
 	doubtful set
-	stand    set // replicas that have the change, or stand for it
-	// outvoted, of targets: those on which mknod gave the name to another inode than on most. They count as lacking
-	// the new inode, or programs would be told of the old one (rebalanced replica 3, seed 61242).
-	outvoted set
-	// tied: mknod made an inode on some replicas and linked one on others, and neither are most. See also
-	// earlier.wentBefore.
-	tied bool
+	stand    set  // replicas that have the change, or stand for it
+	vetoed   bool // a good replica holds something else under the reused GFID
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
 	inherited [changelog.MaxReplicas]heritage
-	// staleInFile are replicas that have missed a change of the attributes of made. That is found out only
-	// after a refusal for a mover (moved.go).
-	staleInFile set
 }
 
 // sender sends the fop to the replicas in to, at once; header makes the request header for each.
@@ -113,9 +101,8 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		t.askArbiter(ctx, header(t.r.group.Arbiter), errs)
 	}
 
-	if t.makes != fop.TypeUnknown {
-		t.findStaleMakers(ctx, answers.OK(), errs)
-		outvote(t, answers, errs)
+	if err := t.veto(answers.OK(), errs); err != nil {
+		return none, err
 	}
 
 	for i, a := range answers.Each {
@@ -315,17 +302,16 @@ func (t *transaction) silentArbiter() set {
 	return t.members &^ t.r.group.Storing() &^ t.targets
 }
 
-// needsArbiter reports whether the arbiter has to be asked about a change of data. The data bricks in done have
-// made it, and errs are the errors of the others.
+// needsArbiter reports whether the arbiter has to be asked about a data change that the bricks in done have made.
 //
-// A brick refuses changes of a file that has migrated, and knows of that by the file's attributes. If a silent arbiter
-// counted, one brick that has missed the migration could have a write acknowledged, which no program would ever read.
-// So the arbiter is asked if the bricks differ about a migration, or if only copies with stale attributes did the fop.
+// A fence is part of the metadata. If a silent arbiter counted, a single data brick that has missed the fence could get
+// a write acknowledged. So the arbiter is asked if the data bricks disagree about a fence, or if only copies with stale
+// metadata accepted the change.
 func (t *transaction) needsArbiter(done set, errs []error) bool {
 	if t.silentArbiter() == 0 {
 		return false
 	}
-	moved := saidMoved(errs)
+	moved := fenced(errs)
 	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changelog.Metadata) == 0
 }
 
@@ -338,17 +324,14 @@ func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 	}
 }
 
-// checkNotRemoved returns ESTALE if the replicas in did have changed an inode that was removed since its lease was
-// taken. Where one brick is a quorum, the one that has missed the removal would blame the other. Healing would bring
-// the file back then (rebalanced replica 2, seed 25830).
-//
-// The file may have migrated, and the change would be lost. So it is not acknowledged either if the bricks cannot tell
-// (seed 2000001609).
+// checkNotRemoved returns ESTALE if the replicas in did have changed an inode that was removed after its lease was
+// taken. Where one brick is a quorum, the one that missed the removal would blame the other, and healing would bring
+// the file back. If the bricks cannot tell, the change is not acknowledged either.
 func (t *transaction) checkNotRemoved(ctx context.Context, did set, errs []error) error {
 	if t.class == changelog.Entry || did == 0 || !t.r.group.Quorum.Divides() || !slices.ContainsFunc(errs, fop.IsGone) {
 		return nil
 	}
-	if did&t.current() == 0 { // only the copies that are gone may have had a mover's marks
+	if did&t.current() == 0 { // only the copies that are gone may have had a fence
 		return syscall.ESTALE
 	}
 	_, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
@@ -374,7 +357,7 @@ func (t *transaction) judge(errs []error) error {
 		}
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
-	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.missedMigration(errs) {
+	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.onlyStaleAccepted(errs) {
 		return nil
 	}
 	unsure := slices.ContainsFunc(errs, replicas.MayHaveChanged)
@@ -385,9 +368,6 @@ func (t *transaction) judge(errs []error) error {
 	}
 	if t.dataOnly && g.Arbiter >= 0 && !t.targets.Has(g.Arbiter) && !unsure {
 		errs[g.Arbiter] = replicas.Worst(errs) // the arbiter agrees with any refusal
-	}
-	if t.makes != fop.TypeUnknown && t.done != 0 && t.missedMigration(errs) {
-		return syscall.EREMCHG // also if the brick with the file is stale in the directory, and has no say below
 	}
 	name := ""
 	if names := t.namesIn(0); len(names) > 0 {

@@ -65,10 +65,9 @@ func (w *wholeFile) end() {
 	w.r.leases.Put(w.in)
 }
 
-// syncMigrated protects the content of a file that a migration has created. Its GFID is not new, so no lease can come
-// with its creation. A migration has to sync the file anyway, so we do that at once and blame the bricks that fail.
-// After an error the migration must not rely on the file.
-func (n *newEntry) syncMigrated(ctx context.Context) error {
+// syncContent protects the content of a file that was created with a reused GFID. No lease can come with such a
+// creation, so we sync at once and blame the bricks that fail. After an error the caller must not rely on the file.
+func (n *newEntry) syncContent(ctx context.Context) error {
 	if !hasData(n.mknod) || n.req.ByProgram() {
 		return nil
 	}
@@ -83,7 +82,7 @@ func (n *newEntry) syncMigrated(ctx context.Context) error {
 		return nil
 	}
 	rest := n.t.done &^ lost
-	if answers.OK()&^n.before.differing == 0 || !g.Quorum.Met(rest) ||
+	if answers.OK() == 0 || !g.Quorum.Met(rest) ||
 		!n.r.leases.BlameNew(ctx, n.at.lease, n.gfid, missedByNew(fop.TypeReg), lost, rest) {
 		return &fop.HalfDone{Why: answers.Worst()}
 	}

@@ -67,8 +67,8 @@ func (d *distribute) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenRepl
 	})
 }
 
-// lookupStill looks up a file that was opened on subvolume i. EREMCHG: it has begun to migrate since. A replica set may
-// ask for its attributes after that, and get a mode that is a mark of the migration (seed 1731).
+// lookupStill looks up a file that was just opened on subvolume i, and returns EREMCHG if it has been frozen since. The
+// mode in the reply to the open may then be the mover's.
 func (d *distribute) lookupStill(ctx context.Context, i int, q *fop.OpenReq) (*fop.LookupReply, error) {
 	r, err := d.finder.LookupAt(ctx, i, &fop.LookupReq{Req: subvols.OwnRequest(&q.Req), GFID: q.GFID,
 		Want: subvols.LookupWant})
@@ -105,8 +105,8 @@ func (f *openFile) wasLocked() bool {
 	return f.locked
 }
 
-// replace has the file used at another place, unless it is used elsewhere than at old by now, or closed. It returns the
-// place that is left, to be released.
+// replace switches from old to now, unless the file has been switched or closed meanwhile. It returns the handle that
+// the caller has to release.
 func (f *openFile) replace(old, now *openAt) (left *openAt) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,8 +123,8 @@ func (f *openFile) isAt(at *openAt) bool {
 	return f.at == at
 }
 
-// beginFollowing waits until no other fop opens the file at another place: two would take the programs' locks twice.
-// false: ctx ended before. Else endFollowing must be called.
+// beginFollowing waits for other operations that are reopening the file, so that its locks are taken only once. It
+// returns false if ctx ends; otherwise endFollowing must be called.
 func (f *openFile) beginFollowing(ctx context.Context) bool {
 	select {
 	case f.following <- struct{}{}:
@@ -136,8 +136,8 @@ func (f *openFile) beginFollowing(ctx context.Context) bool {
 
 func (f *openFile) endFollowing() { <-f.following }
 
-// follow opens the file where it is now, unless another fop has done so. EBADFD: another program has taken a lock that
-// a program had through the file.
+// follow reopens the file on its current subvolume, unless another operation already has. The error is EBADFD if one of
+// its locks has gone to another application.
 func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	if !f.beginFollowing(ctx) {
 		return syscall.EINTR
@@ -168,8 +168,7 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	return nil
 }
 
-// followIfAway is follow for a file whose subvolume is away, and which is known to be on another one by now. The old
-// subvolume cannot say that the file has left, so fops would fail until it is back.
+// followIfAway follows a file that is known to have left a subvolume that is now offline, and so cannot redirect us.
 func (f *openFile) followIfAway(ctx context.Context) {
 	at := f.use()
 	defer f.release(at)
@@ -209,7 +208,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		if try > 0 && try%locate.ClearAfter == 0 {
 			f.d.moves.ClearMarks(ctx, f.gfid)
 		}
-		// The lock of a file that stays is not to be taken anew: another program could get it first (seed 50109).
+		// If the migration is aborted we keep the handle, because another application could take a released lock.
 		if try < locate.ClearAfter && f.wasLocked() && f.stays(ctx, at.sub) {
 			continue
 		}
@@ -219,8 +218,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 	}
 }
 
-// stays waits for a client that may move the file from subvolume i, and reports whether it has not done so: it leaves
-// files that programs have locked.
+// stays waits for a migration from subvolume i to end, and reports whether the file is still there.
 func (f *openFile) stays(ctx context.Context, i int) bool {
 	own := subvols.OwnRequest(&fop.Req{})
 	r, err := locate.UntilSettled(ctx, f.d.finder, &own, nil, func(int) (*fop.LookupReply, error) {
@@ -243,8 +241,8 @@ func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply,
 	return onOpen(ctx, f, xlator.File.Readv, q)
 }
 
-// Writev writes all of the data, also if the disk becomes full half-way. But an append ends there: other programs may
-// append before the rest.
+// Writev continues a write that a full disk has cut short. A short append is not continued, since other appends could
+// come in between.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	r, err := f.write(ctx, q)
 	for err == nil && r.N > 0 && r.N < len(q.Data) && !f.appends(q) {

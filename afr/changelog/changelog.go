@@ -134,7 +134,12 @@ type Matrix struct {
 	Pending [][MaxReplicas]Counters // Pending[i][j]: i says that j missed changes
 	Dirty   [MaxReplicas]Counters
 	// Unread are the children of Replied whose marks cannot be read. They count as blaming themselves.
-	Unread Set
+	Unread     Set
+	Generation [MaxReplicas]fop.Generation
+	// Superseded are the children of Replied whose generation differs from that of a majority. They count as blamed by
+	// it for everything, and their own counters, which are about another inode, are ignored. Generation 0 supersedes
+	// nothing, because the copies that GlusterFS's healer creates start out with it.
+	Superseded Set
 }
 
 // NewMatrix returns the matrix of n children, of which none has replied yet. Copies of it share Pending.
@@ -146,6 +151,13 @@ func NewMatrix(n int, q Quorum) Matrix {
 // and pending are the keys that blame each child. The error tells what could not be read.
 func (m *Matrix) Enter(i int, pending []string, value func(key string) ([]byte, bool)) error {
 	m.Replied |= Of(i)
+	generation, _ := value(fop.GenerationXattr)
+	m.Generation[i] = fop.ParseGeneration(generation)
+	for j := range m.Replied.Each {
+		if g := m.Generation[j]; g != 0 && !m.Quorum.Divides() && 2*m.OfGeneration(g).Len() > m.N {
+			m.Superseded = m.Replied &^ m.OfGeneration(g)
+		}
+	}
 	var err error
 	parse := func(key string) Counters {
 		v, there := value(key)
@@ -170,6 +182,21 @@ func (m *Matrix) Enter(i int, pending []string, value func(key string) ([]byte, 
 	return err
 }
 
+// OfGeneration returns the children whose copy is of generation g.
+func (m *Matrix) OfGeneration(g fop.Generation) (s Set) {
+	for i := range m.Replied.Each {
+		if m.Generation[i] == g {
+			s |= Of(i)
+		}
+	}
+	return s
+}
+
+// Mixed reports whether the copies are of different generations.
+func (m *Matrix) Mixed() bool {
+	return m.Replied != 0 && m.OfGeneration(m.Generation[m.Replied.Lowest()]) != m.Replied
+}
+
 // unknowing returns the children that do not say which copies they blame. blind: they are a quorum, so that only they
 // may know of a change.
 func (m *Matrix) unknowing() (s Set, blind bool) {
@@ -188,8 +215,8 @@ func (m *Matrix) holders(k Class) Set {
 // Blamed returns the children that some copy blames for missed changes of one of the classes. A copy that
 // blames itself was begun by the healer, and is not finished.
 func (m *Matrix) Blamed(classes ...Class) Set {
-	var bad Set
-	for i := range m.Replied.Each {
+	bad := m.Superseded
+	for i := range (m.Replied &^ m.Superseded).Each {
 		for j := range m.N {
 			for _, k := range classes {
 				if m.Pending[i][j][k] != 0 {

@@ -149,8 +149,8 @@ func (m *Matrix) blamedInDoubt(k Class) (s Set) {
 
 // blamers returns the children that blame child j.
 func (m *Matrix) blamers(j int, k Class) (s Set) {
-	for i := range m.Replied.Each {
-		if m.Pending[i][j][k] != 0 {
+	for i := range (m.Replied &^ m.Superseded).Each {
+		if m.Pending[i][j][k] != 0 || m.Superseded.Has(j) {
 			s |= Of(i)
 		}
 	}

@@ -63,7 +63,8 @@ func (c *copies) voters() set { return c.m.Direct(changelog.Entry).Sources }
 
 // marked reports whether anything is marked: a child is blamed, or a copy is dirty.
 func (c *copies) marked() bool {
-	return c.m.Marked(changelog.Data) || c.m.Marked(changelog.Metadata) || c.m.Marked(changelog.Entry)
+	return c.m.Mixed() ||
+		c.m.Marked(changelog.Data) || c.m.Marked(changelog.Metadata) || c.m.Marked(changelog.Entry)
 }
 
 // blamed reports whether a child is blamed for anything.
@@ -147,8 +148,7 @@ func (c *copies) typ() fop.FileType {
 	return fop.TypeUnknown
 }
 
-// holdsSomething reports whether an inode cannot be replaced by one of another type without a loss. A linkto file can.
-// Its mode does not tell one: it may have got that of the symlink or FIFO that came in its place on the other replicas.
+// holdsSomething reports whether replacing an inode with one of another type would lose data.
 func holdsSomething(a *fop.Iatt) bool {
 	return a.Type == fop.TypeDir || a.Type == fop.TypeReg && a.Size > 0
 }

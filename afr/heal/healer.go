@@ -59,7 +59,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
-	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey)
+	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey, fop.GenerationXattr)
 	return h
 }
 

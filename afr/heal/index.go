@@ -2,6 +2,7 @@ package heal
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/xlators/fop"
@@ -69,7 +70,7 @@ func (h *Healer) begins(ctx context.Context, i int, req fop.Req, g fop.GFID) ([]
 func (h *Healer) touchIndex(ctx context.Context, g fop.GFID, on set) {
 	zero := changelog.Counters{}.Bytes()
 	q := &fop.XattropReq{Req: fop.Req{Caller: caller()}, GFID: g, Op: fop.XattropAdd32}
-	for _, k := range h.want {
+	for _, k := range append(slices.Clip(h.Keys), changelog.DirtyKey) {
 		q.Deltas = append(q.Deltas, fop.Xattr{Name: k, Value: zero})
 	}
 	xlator.Wind(ctx, h.childrenIn(on), xlator.Xlator.Xattrop, q) // it only tidies up

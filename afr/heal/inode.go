@@ -173,6 +173,12 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 		j.out.note(Partly, "bricks connected or disconnected")
 		return nil
 	}
+	c, err := j.h.supersede(ctx, l, j.gfid, c)
+	if err != nil || !j.h.Quorum.Met(c.m.Replied) {
+		l.release(ctx)
+		j.out.note(Partly, "a previous generation of the inode could not be marked as stale")
+		return nil
+	}
 	done, err := j.attributes(ctx, l, c)
 	switch {
 	case err != nil:

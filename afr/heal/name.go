@@ -18,6 +18,8 @@ type nameHealing struct {
 	name string
 	seen [changelog.MaxReplicas]changelog.Seen // what each child has under it
 	iatt [changelog.MaxReplicas]fop.Iatt
+	// reused is set if one of these has a generation, so that equal GFIDs may be different inodes.
+	reused bool
 	// decision is what the name is to refer to; removes: to nothing.
 	decision changelog.Decision
 	removes  bool
@@ -51,6 +53,9 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 
 	// 3. Put the name right where it is wrong. Some children have to wait for the others.
 	wrong := n.wrong()
+	if (wrong != 0 || n.reused) && !n.supersede(ctx) {
+		return
+	}
 	last := n.fixedLast(wrong)
 	n.fixAll(ctx, wrong&^last)
 	if n.kept != 0 {
@@ -137,9 +142,7 @@ func (n *nameHealing) wrong() (s set) {
 	return s
 }
 
-// hasOtherType reports whether child i has the right GFID under the name, but an inode of another type. Distribution
-// makes linkto files, which are regular ones, with the GFIDs of symlinks, FIFOs and devices. Example: a symlink
-// migrated here, where a linkto file had led to it, and child i has missed that.
+// hasOtherType reports whether child i has the right GFID under the name, but a generation of another file type.
 func (n *nameHealing) hasOtherType(i int) bool {
 	return n.seen[i].GFID == n.decision.GFID && n.seen[i].Type != n.decision.Type &&
 		n.decision.Type != fop.TypeUnknown
@@ -150,13 +153,14 @@ func (n *nameHealing) look(ctx context.Context) bool {
 	all := n.dir.copies.m.Replied
 	got := on(all, func(i int) (*fop.LookupReply, error) {
 		return n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name,
-			Want: []string{fop.AdoptedXattr}})
+			Want: []string{fop.AdoptedXattr, fop.GenerationXattr}})
 	})
 	ok := true
 	for i := range all.Each {
 		switch err := got[i].Err; {
 		case err == nil:
 			n.iatt[i] = got[i].Reply.Iatt
+			n.reused = n.reused || fop.GenerationOf(got[i].Reply.Xattrs) != 0
 			_, adopted := fop.XattrOf(got[i].Reply.Xattrs, fop.AdoptedXattr)
 			n.seen[i] = changelog.Seen{GFID: n.iatt[i].GFID, Type: n.iatt[i].Type, Adopted: adopted}
 		case fop.Errno(err) == syscall.ENOENT:
@@ -323,9 +327,6 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 		n.dir.busy("a directory must be moved, but a client is modifying its current parent")
 		return false, nil
 	}
-	if n.copiesOf(ctx, g).iatt[i].Nlink == 0 && !n.blameNameless(ctx, i) {
-		return false, nil
-	}
 	_, err = x.Link(ctx, &fop.LinkReq{Req: n.dir.held.req(i), GFID: g, Parent: n.dir.gfid, Name: name})
 	if fop.Errno(err) == syscall.EEXIST { // it went to its place meanwhile, or something else did
 		if a, e := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: name}); e == nil &&
@@ -340,31 +341,6 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 		n.noteTimes(ctx, i, g)
 	}
 	return err == nil, err
-}
-
-// blameNameless has the good copies blame that on child i, which has no name, and gets one. It was there only since a
-// program has it open, and what it has missed meanwhile is not known. Example: a file has migrated away, and the name
-// is that of a linkto file with its GFID (rebalanced replica 3, seed 7102100). With the same mode it is the same inode,
-// which a change that was cut short has left without a name. It may have the last writes, and is not blamed
-// (distributed replica 3, seed 11446).
-func (n *nameHealing) blameNameless(ctx context.Context, i int) bool {
-	free, ok := n.lockInode(ctx, n.decision.Seen)
-	defer free()
-	if !ok {
-		n.dir.busy("a client is modifying the inode of an entry")
-		return false
-	}
-	c := n.h.look(ctx, n.dir.held, n.decision.GFID)
-	good := c.m.Replied &^ c.m.Blamed(changelog.Data, changelog.Metadata) &^ changelog.Of(i)
-	if good == 0 || c.iatt[good.Lowest()].Mode == c.iatt[i].Mode {
-		return true
-	}
-	deltas := n.h.blameDeltas(n.h.blameOfNew(i, c.typ()), only(i))
-	if n.dir.held.blameWithOwn(ctx, n.decision.GFID, i, good, deltas) != nil {
-		n.dir.postpone("a heal marker could not be stored")
-		return false
-	}
-	return true
 }
 
 // rename moves g on child i, if it is there and the target is free. The lock of another directory is only tried for.

@@ -247,12 +247,16 @@ func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a
 		if err != nil {
 			return err
 		}
+		var xs []fop.Xattr
+		if generation := n.copiesOf(ctx, g).m.Generation[from]; generation != 0 {
+			xs = append(xs, generation.Xattr())
+		}
 		_, err = x.Symlink(ctx, &fop.SymlinkReq{Req: req, Parent: n.dir.gfid, Name: name, GFID: g, Target: r.Target,
-			Mark: mark})
+			Mark: mark, Xattrs: xs})
 		return err
 	}
 	// A listing tells xattrs of the copy that it is read from, which is good for the names, and not yet for this inode.
-	// A file that only leads to another subvolume (dht's linkto) must not look like a file with content.
+	// So the copy gets them from the start, including its generation.
 	r, err := n.h.children[from].Getxattr(ctx, &fop.GetxattrReq{Req: n.dir.held.req(from), GFID: g, Internal: true})
 	if err != nil {
 		return err

@@ -68,13 +68,11 @@ func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies
 	return r.removed(err)
 }
 
-// blameLastCopy has the child's copy of a file blame itself before it loses its last name, where one brick is a quorum.
-// A program may keep it open, and nothing else would tell that it has missed a migration (rebalanced replica 2, seed
-// 636).
+// blameLastCopy makes the child's copy of a file blame itself before it loses its last name, where one brick is a
+// quorum. An application may keep it open, and nothing else would show that it has missed writes.
 //
-// A copy that blames the others is good, and so is one that the others have and do not blame. A full disk goes without
-// the mark, or it would never get room. Exception: an open copy keeps its name then. Removing it would free no room
-// (seed 12072).
+// A copy that blames the others is good, and so is one that they have and do not blame. A full disk goes without the
+// mark, or it would never regain space. An open copy then keeps its name, since removing that would free nothing.
 func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) error {
 	own, a := only(r.on), &c.iatt[r.on]
 	if !r.h.Quorum.Met(own) || a.Type != fop.TypeReg || a.Nlink == 0 {

@@ -185,8 +185,7 @@ func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool
 
 // compareAll compares the listings of all copies and heals where they differ. In memory is one
 // number for each name; which names differ is found by listing again. Names are looked at once more
-// before anything is done about them. Types count, too: a brick may have a linkto file where others have a FIFO with
-// the same GFID (nameHealing.hasOtherType; rebalanced replica 3, seed 75930).
+// before anything is done about them. Types count, too: see nameHealing.hasOtherType.
 func (d *dirHealing) compareAll(ctx context.Context) error {
 	seed := maphash.MakeSeed()
 	digest := func(e *fop.Dirent) uint64 {

@@ -149,7 +149,7 @@ func (n *missingFile) see(h *Healer, i int, got xlator.Result[any]) {
 // are must be a quorum, right about the name, and right about the file.
 func (d *dirHealing) simple(n *missingFile) bool {
 	has := n.c.m.Replied
-	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" {
+	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" || n.c.m.Mixed() {
 		return false
 	}
 	data := n.c.m.Direct(changelog.Data)
@@ -162,14 +162,6 @@ func (d *dirHealing) simple(n *missingFile) bool {
 		return false
 	}
 	a := &n.c.iatt[n.from]
-	for i := range has.Each {
-		b := &n.c.iatt[i]
-		// All marks go in the end. Copies of a linkto file may differ though neither is blamed: one brick made it, and
-		// another gave an older one the name (distributed replica 3, seed 17004369).
-		if a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode || i != d.h.Arbiter && a.Mtime != b.Mtime {
-			return false
-		}
-	}
 	// What is sparse stays so.
 	return n.sinks&d.h.stores() == 0 || a.Size <= smallFile && a.Blocks*512 >= a.Size
 }

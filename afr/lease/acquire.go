@@ -133,22 +133,16 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 	}
 }
 
-// mayBeMadeNow reports whether the children in gone, which lack an inode, are a quorum that is not blamed for that.
-//
-// The inode may be on its way to them, with a GFID that the others still have from before a migration. Under this lease
-// the old copy would blame the new one: split-brain (rebalanced replica 2, seed 818).
+// mayBeMadeNow reports whether the children in gone, which lack an inode, are a quorum that is not blamed for that. A
+// new generation may be on its way to them, and under this lease the previous one would blame it.
 func (t *Table) mayBeMadeNow(m *changelog.Matrix, gone set) bool {
 	return t.group.Quorum.Met(gone &^ m.Blamed(changelog.Data, changelog.Metadata))
 }
 
 // noteLost notes that the children in gone have lost a file for good, if no copy has a name.
 //
-// If they are a quorum, the file does not blame them. Its GFID may come back by a migration, and the old blame would
-// stand against the new copies (rebalanced replica 2, seed 904). They are entered as blamed already, so that no change
-// under the lease stores any blame.
-//
-// Nor does a mover that reaches only these children call the lease back. Programs would go on being sent to the old
-// copy (seed 1000000890). So the lease serves one operation.
+// If they are a quorum, they may get a new generation without this lease being recalled. So the lease stores no blame
+// against them, and serves only one operation.
 func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	for i := range l.granted.Each {
 		if a := &answers[i].Reply.Iatt; a.Type != fop.TypeReg || a.Nlink > 0 {

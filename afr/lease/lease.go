@@ -46,6 +46,9 @@ type set = replicas.Set
 
 // A Lease is a lock that bricks granted, with its marks.
 type Lease struct {
+	// Compared is set by the first operation that compares the metadata of the copies.
+	Compared atomic.Bool
+
 	in    *Inode
 	slot  *slot // nil: a lease on single names, or one that has not got its slot yet
 	entry bool  // it is on names, else on data and attributes
@@ -269,8 +272,8 @@ func (t *Table) End(l *Lease, f Footprint) {
 	}
 }
 
-// Retire gives up the leases on inode g. That is needed before another inode is made with its GFID. Distribution does
-// so: a file comes to the subvolume where a linkto file has led to it. The marks of the lease are on the old inode.
+// Retire gives up this client's lease on g and waits until it is released, for example before a new generation of g is
+// created. The lease's marks are on the previous one.
 func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	in := t.peek(g)
 	if in == nil {

@@ -66,9 +66,8 @@ func (r *Reader) lookupOn(ctx context.Context, i int, q fop.LookupReq) (*fop.Loo
 	})
 }
 
-// isNameless reports whether an inode is there only since a program has it open. One brick alone cannot tell then
-// whether the set has it, be it clean. Example: only the brick from which a mover had copied a file kept the old inode,
-// and programs waited for its migration (rebalanced replica 3, seed 85339).
+// isNameless reports whether an inode is unlinked but open. One brick alone cannot tell whether the set still has such
+// an inode, even if the set is clean.
 func isNameless(a *fop.Iatt) bool { return a.Nlink == 0 }
 
 // A Survey is what the replicas say about one inode.
@@ -161,10 +160,10 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 	s.Marks = r.group.Matrix()
 	for i := range s.Present.Each {
 		r.group.EnterMarks(&s.Marks, i, s.Replies[i].Xattrs)
-		s.Iatt = &s.Replies[i].Iatt
 	}
+	s.Present &^= s.Marks.Superseded
+	s.Iatt = &s.Replies[s.Present.Lowest()].Iatt
 	if q.Name == "" {
-		s.outvoteTypes(r.group.All().Len())
 		if s.partlyRemoved = s.preferNamed(r.group.Quorum); s.partlyRemoved && at == moving {
 			// Perhaps a client is just removing the last name, and all copies are as good (arbiter, seed 1631).
 			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
@@ -222,36 +221,9 @@ func (s *Survey) nameless() bool {
 	return s.Present != 0
 }
 
-// outvoteTypes takes copies for stale that are of another type than most of the n. Distribution makes a linkto file
-// with the GFID of a FIFO that migrated away. A brick that has missed that has the FIFO still. Until it is blamed,
-// programs would be told of that one (rebalanced replica 3, seed 61242).
-func (s *Survey) outvoteTypes(n int) {
-	if !s.differ() {
-		return
-	}
-	of := map[fop.FileType]set{}
-	for i := range s.Present.Each {
-		of[s.Replies[i].Iatt.Type] |= changelog.Of(i)
-	}
-	for _, most := range of {
-		if len(of) == 1 || 2*most.Len() <= n {
-			continue
-		}
-		for i := range most.Each {
-			for j := range (s.Present &^ most).Each {
-				s.Marks.Pending[i][j] = changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
-			}
-		}
-		s.Present, s.Iatt = most, &s.Replies[most.Lowest()].Iatt
-		return
-	}
-}
-
-// preferNamed takes copies without a name for stale, if others have one and may be read. Such a copy is there only
-// since a program has it open. Its inode may have been removed on the other bricks, with their blame of it, and another
-// one made with its GFID. Example: a file migrated away, and a linkto file has come in its place (rebalanced replica 3,
-// seed 76920). If a quorum has no name for it, it was removed, and all copies are as good. It reports whether it has
-// taken any for stale.
+// preferNamed treats unlinked copies as stale if another one has a name and is readable, and reports whether there were
+// any. The other bricks may have lost their blame of such a copy together with their own. If a quorum has no name for
+// the inode, it was removed, and all copies are equally good.
 func (s *Survey) preferNamed(q changelog.Quorum) bool {
 	var named, nameless set
 	for i := range s.Present.Each {

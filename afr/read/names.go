@@ -91,7 +91,7 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 // CheckNotRemoved returns ESTALE if an inode that no majority of the bricks has was removed while the brick in m that
 // has it was away. That brick cannot tell: with the inode, the others have lost their blame of it. Its names tell:
 // copies that have missed no change of the directories lack them. If none can be asked, the inode is there. Another
-// error is that of a disk which cannot tell the names: its copy may be the old one of a file that has migrated.
+// error is that of a disk which cannot tell the names: its copy may be a previous generation.
 //
 // A copy that a program keeps open has no name that could tell. It blames itself if it may be stale
 // (heal.blameLastCopy). So does one that a healer has parked for its removal: that name may be undecided.

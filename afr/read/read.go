@@ -100,22 +100,30 @@ func (r *Reader) unlessAway(good, asked set) (set, error) {
 	return good, nil
 }
 
-// From does a reading fop on one good copy of g, and on the next if that one fails. q is its header. do may be called
+// From performs a read on one good copy of g, and on the next if that one fails. q is its header. do may be called
 // again after it has succeeded.
 //
-// A copy that is blamed while the request is on its way may answer with what the file never had. Example: it is the
-// empty inode that a migration has left, and the file has just come back (rebalanced replica 3, seed 23343). So the fop
-// is done once more after such news, of the set or of this inode.
+// The copy may become stale, or be replaced by another generation, while the request is in flight. So the read is
+// repeated if the bricks have reported such a change meanwhile, or if the copy turns out to be stale afterwards.
 func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
 	do func(i int) (R, error)) (R, error) {
-	in := r.Leases.Get(g) // news is kept only of inodes with a reference
+	in := r.Leases.Get(g) // reports are kept only for inodes with a reference
 	defer r.Leases.Put(in)
-	began, doubts := r.group.Clean.Moment(), in.Doubts()
-	reply, err := fromGood(ctx, r, q, g, class, do)
-	if began.Outdated() || in.Doubts() != doubts {
+	began, doubts, asked := r.group.Clean.Moment(), in.Doubts(), -1
+	reply, err := fromGood(ctx, r, q, g, class, func(i int) (R, error) { asked = i; return do(i) })
+	if began.Outdated() || in.Doubts() != doubts || asked >= 0 && !r.stillGood(ctx, g, class, asked) {
 		return fromGood(ctx, r, q, g, class, do)
 	}
 	return reply, err
+}
+
+// stillGood reports whether child i's copy is good after a read. It costs a round trip only if the promise has expired.
+func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changelog.Class, i int) bool {
+	if r.group.Clean.Now() {
+		return true
+	}
+	good, err := r.GoodCopies(ctx, g, class)
+	return err == nil && (good.Has(i) || good == 0) // in a split-brain, the user has chosen the copy
 }
 
 // fromGood is From by what is known of the copies now.
@@ -140,7 +148,7 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 		if good &= r.group.Storing(); good == 0 {
 			return zero, replicas.ErrDown
 		}
-		if good, err = r.unlessMoved(ctx, q, g, good); err != nil {
+		if good, err = r.unlessFenced(ctx, q, g, good); err != nil {
 			return zero, err
 		}
 	}
@@ -162,16 +170,14 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 	return zero, r.group.Explained(replicas.Worst(errs), g, "", errs)
 }
 
-// unlessMoved returns those of the copies with good data that are to be read. A copy that has missed a change of the
-// attributes may not know that the file has moved to another subvolume. It would answer with old data, or refuse
-// although the file is back. If there are only such copies, another one is asked whether the file has moved (rebalanced
-// replica 3, seed 13016797).
-func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data set) (set, error) {
+// unlessFenced narrows the copies with good data to those that may be read. A fence is part of the metadata, so a copy
+// with stale metadata may not know of it. If there are only such copies, another one is asked.
+func (r *Reader) unlessFenced(ctx context.Context, q *fop.Req, g fop.GFID, data set) (set, error) {
 	meta, err := r.GoodCopies(ctx, g, changelog.Metadata)
 	switch {
 	case err != nil || meta == 0:
 		// The copy with good data may be the one that lacks the marks (rebalanced replica 3, seed 1000004059).
-		if moved, _ := r.AskMoved(ctx, q, g); moved != 0 {
+		if moved, _ := r.AskFenced(ctx, q, g); moved != 0 {
 			return 0, syscall.EREMCHG
 		}
 		return data, nil
@@ -184,9 +190,8 @@ func (r *Reader) unlessMoved(ctx context.Context, q *fop.Req, g fop.GFID, data s
 	return data, err
 }
 
-// AskMoved asks all live replicas about g, for the caller of q. One copy may have missed that the file has migrated,
-// and its answer alone would not tell. moved are those that say so, gone those that lack the inode.
-func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, gone set) {
+// AskFenced returns the online replicas that refuse the caller of q with EREMCHG, and those that lack the inode.
+func (r *Reader) AskFenced(ctx context.Context, q *fop.Req, g fop.GFID) (moved, gone set) {
 	for i, a := range r.StatEach(ctx, r.group.View().Up, q.Caller, g).Each {
 		if fop.IsMoved(a.Err) {
 			moved |= changelog.Of(i)
@@ -197,8 +202,7 @@ func (r *Reader) AskMoved(ctx context.Context, q *fop.Req, g fop.GFID) (moved, g
 	return moved, gone
 }
 
-// StatEach asks these children for the attributes of g, at once. A lookup would not tell which of them refuse the
-// caller: bricks answer it also for a file that has moved.
+// StatEach asks these children for the attributes of g. Unlike a lookup, a stat is subject to fences.
 func (r *Reader) StatEach(ctx context.Context, on set, by *fop.Caller, g fop.GFID) replicas.Answers[*fop.StatReply] {
 	return replicas.Ask(on, func(i int) (*fop.StatReply, error) {
 		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: by}, GFID: g})
@@ -210,13 +214,13 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	began := r.group.Clean.Moment()
 	if i := r.knownGood(q.GFID); i >= 0 {
 		reply, certain, err := r.statOn(ctx, q, i)
+		certain = certain && r.knownGood(q.GFID) == i
 		if certain && !began.Outdated() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
 			return reply, err
 		}
 	}
-	// Bricks answer lookups of a file that has moved to another subvolume, since distribution needs that. They refuse a
-	// program's stat, or the file is gone by then, or is back. So a mode that is a mark of a migration is not told
-	// (seeds 1609, 40437 and 61119 of rebalanced replica sets).
+	// A lookup combines the good copies, but also answers for a fenced inode, whose mode may be part of the fence. So a
+	// stat has to confirm that the caller may see the inode, and that this was its real mode.
 	for try := 0; ; try++ {
 		l, err := r.Lookup(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID})
 		if err != nil {
@@ -225,18 +229,22 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 		now, err := From(ctx, r, &q.Req, q.GFID, changelog.Metadata, func(i int) (*fop.StatReply, error) {
 			return r.group.Children[i].Stat(ctx, q)
 		})
-		mark := l.Iatt.Type != fop.TypeDir && l.Iatt.Mode&syscall.S_ISVTX != 0
-		if fop.IsMoved(err) || fop.IsGone(err) || fop.IsDown(err) || err != nil && mark {
+		if fop.IsMoved(err) || fop.IsGone(err) || fop.IsDown(err) {
 			return nil, err
 		}
-		if err != nil || now.Iatt.Mode == l.Iatt.Mode || !mark || try == markTries {
+		if err != nil { // a failing disk is an error, but attributes in split-brain may be shown
+			if good, _ := r.GoodCopies(ctx, q.GFID, changelog.Metadata); good != 0 && !l.Iatt.IsDir() {
+				return nil, err
+			}
+		}
+		if err != nil || now.Iatt.Mode == l.Iatt.Mode || l.Iatt.IsDir() || try == statTries {
 			return &fop.StatReply{Iatt: l.Iatt}, nil
 		}
 	}
 }
 
-// markTries is how often a file is looked at again because its mode may have been a mark. Its copies may differ, too.
-const markTries = 5
+// statTries limits how often Stat starts over, because the copies may have different modes for other reasons.
+const statTries = 5
 
 // knownGood returns a child whose attributes of g are right without asking others, or -1.
 func (r *Reader) knownGood(g fop.GFID) int {

@@ -40,7 +40,7 @@ type Group struct {
 	Quorum   changelog.Quorum
 	// Keys has, for each child, the xattr that counts what it has missed: trusted.afr.NAME-client-N.
 	Keys []string
-	// Marks are the xattrs that tell whether a copy is good: Keys and the dirty mark.
+	// Marks are the xattrs that tell whether a copy is good: Keys, the dirty mark and the generation.
 	Marks []string
 
 	Recovery *names.Recovery
@@ -94,7 +94,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	for _, p := range pending {
 		g.Keys = append(g.Keys, changelog.KeyPrefix+strings.TrimSpace(p))
 	}
-	g.Marks = append(slices.Clone(g.Keys), changelog.DirtyKey)
+	g.Marks = append(slices.Clone(g.Keys), changelog.DirtyKey, fop.GenerationXattr)
 	if arbiters, err := opts.Int("arbiter-count", 0); err != nil {
 		return nil, err
 	} else if arbiters > 0 {

@@ -77,11 +77,11 @@ func Over(child xlator.Xlator) *Guard {
 // own is the caller of the translator's own requests.
 var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
-// openAgain is how long clients may take to open their files and directories again after the brick's process has
-// begun anew. Until then any of these may be open.
+// openAgain is how long clients may take to reopen their files and directories after the brick has restarted. Until
+// then anything may be open.
 const openAgain = 10 * time.Second
 
-// hasMoved reports whether a file migrates or has migrated. An inode that is not there has not.
+// hasMoved reports whether an inode is fenced: frozen for a migration, a linkto file, or an uncommitted copy.
 func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
 	begun := x.isMigrating(g)
 	if !begun {
@@ -112,14 +112,13 @@ func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
 	if _, moved := fop.XattrOf(l.Xattrs, layout.LinktoXattr); moved || l.Iatt.Type == fop.TypeReg {
 		return moved, nil
 	}
-	// A symlink and the like is no linkto file while it is made here. A client that knows it from an earlier stay would
-	// change it too early (seed 17 of the rebalanced simulation).
+	// A client that remembers a symlink or special file on this subvolume must not change the uncommitted copy.
 	_, comes := fop.XattrOf(l.Xattrs, layout.ArrivedXattr)
 	return comes, nil
 }
 
-// mayHaveMoved reports whether a file's attributes are such that its xattrs have to be looked at. Few files have the
-// sticky bit. Symlinks and the like have no mode to tell it.
+// mayHaveMoved reports whether an inode's xattrs have to be read to tell if it is fenced. A fenced regular file has the
+// sticky bit, but other types show nothing in their mode.
 func mayHaveMoved(a *fop.Iatt) bool {
 	return a.Type == fop.TypeReg && a.Mode&syscall.S_ISVTX != 0 || a.Type != fop.TypeReg && a.Type != fop.TypeDir
 }
@@ -134,8 +133,8 @@ func (x *Guard) isMigrating(g fop.GFID) bool {
 	return ok
 }
 
-// noteMarks comes before g gets these xattrs, as a disk may fail after the deed. They may begin a migration, also on a
-// new inode: a healer makes a copy with those of its source (rebalanced replica 2, seed 1369).
+// noteMarks is called before g gets these xattrs, since the request may take effect in spite of an error. A new inode
+// can have an intent record too, if a healer copies it.
 func (x *Guard) noteMarks(g fop.GFID, xattrs []fop.Xattr) {
 	if _, begins := fop.XattrOf(xattrs, layout.MigratingXattr); begins {
 		x.noteMigrating(g, true)
@@ -251,6 +250,9 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 			return nil, err
 		}
 	}
+	if q.Existing {
+		return x.linkGeneration(ctx, q)
+	}
 	x.noteMarks(q.GFID, q.Xattrs)
 	r, err := x.Child.Mknod(ctx, q)
 	if err == nil && r.Iatt.Nlink <= 1 { // else the inode was there, and has got one more name
@@ -263,8 +265,22 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	return r, err
 }
 
-// replace notes that inode g was made anew. Clients that have an earlier one open get the errno why, and open the file
-// again. Else what a program writes after its file was away and has come back would be lost.
+// linkGeneration implements fop.MknodReq.Existing.
+func (x *Guard) linkGeneration(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: q.GFID, Want: []string{fop.GenerationXattr}})
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Iatt.Nlink == 0 || fop.GenerationOf(r.Xattrs) != fop.GenerationOf(q.Xattrs):
+		return nil, syscall.ESTALE
+	case r.Iatt.Type != q.Type:
+		return nil, syscall.EEXIST
+	}
+	return x.Child.Link(ctx, &fop.LinkReq{Req: q.Req, GFID: q.GFID, Parent: q.Parent, Name: q.Name})
+}
+
+// replace invalidates the open handles of g's previous generation, whose writes would otherwise be lost. Their clients
+// get the errno why, and reopen the file.
 func (x *Guard) replace(g fop.GFID, why syscall.Errno) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -274,8 +290,8 @@ func (x *Guard) replace(g fop.GFID, why syscall.Errno) {
 	}
 }
 
-// checkLinkto returns EREMCHG if xattrs are a linkto file's, and g is no such file here. A healer may set them: a file
-// that has just migrated has some, and a copy that lost them before the others would never be healed.
+// checkLinkto returns EREMCHG if the xattrs would turn the real file into a linkto file. Healers are exempt, because a
+// file that has just arrived still has the linkto xattr.
 func (x *Guard) checkLinkto(ctx context.Context, q *fop.Req, g fop.GFID, xattrs []fop.Xattr) error {
 	_, link := fop.XattrOf(xattrs, layout.LinktoXattr)
 	_, migrates := fop.XattrOf(xattrs, layout.MigratingXattr)
@@ -394,8 +410,8 @@ func (x *Guard) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply
 	return change(ctx, x, &q.Req, q.GFID, xlator.Xlator.Setattr, q)
 }
 
-// setSticky is a program's Setattr with the sticky bit. A file that has kept layout.LinktoXattr from its arrival would
-// become a linkto file, and be removed. So it is refused until a client has taken that xattr away.
+// setSticky refuses an application's sticky bit while the file still has the linkto xattr from its arrival. The two
+// together would make it a linkto file, which a lookup could remove.
 func setSticky(child xlator.Xlator, ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	r, err := child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: q.GFID, Want: []string{layout.LinktoXattr}})
 	if err == nil {

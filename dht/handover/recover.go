@@ -157,14 +157,9 @@ func (b *Batch) readOutcome(ctx context.Context, f *File, source role) (role, er
 	if r == nil {
 		return noData, err
 	}
-	id, recorded := arrivalID(r)
-	if stateOf(source, target) == Committed {
-		f.detached = target != data || AtRest(r) || id != f.intent.id
-	} else if f.detached = false; recorded {
-		// This records the abort. An offline brick that has the commit misses the change, and so is overruled.
-		_, err = v.Subs[b.To].Removexattr(ctx, f.unmark(b.To, layout.ArrivedXattr))
-	}
-	return target, err
+	ours := target == data && !AtRest(r) && arrivalID(r) == f.intent.id
+	f.detached = stateOf(source, target) == Committed && !ours
+	return target, nil
 }
 
 // isNamed reports whether a symlink or special file has been committed, that is, has a visible name on the target.

@@ -120,8 +120,8 @@ func intentOf(source *fop.LookupReply) intent {
 }
 
 // arrivalID returns the operation ID in a target's layout.ArrivedXattr, where it follows the name of the source.
-func arrivalID(target *fop.LookupReply) (id uint64, recorded bool) {
-	value, recorded := fop.XattrOf(target.Xattrs, layout.ArrivedXattr)
+func arrivalID(target *fop.LookupReply) uint64 {
+	value, _ := fop.XattrOf(target.Xattrs, layout.ArrivedXattr)
 	_, rest, _ := bytes.Cut(value, []byte{0})
-	return parseIntent(rest).id, recorded
+	return parseIntent(rest).id
 }

@@ -67,6 +67,7 @@ func mknodReq(m *message, q *fop.MknodReq) {
 		m.time(4, &c.Ctime)
 	})
 	optional(m, 12, &q.Lock, m.creatorLock)
+	m.flag(13, &q.Existing)
 }
 
 func symlinkReq(m *message, q *fop.SymlinkReq) {

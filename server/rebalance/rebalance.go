@@ -1,12 +1,11 @@
-// Package rebalance is the process that does one node's part of a volume's rebalance, or of draining bricks.
+// Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
+// that has outgrown its brick.
 //
-// It walks through the volume's directories (walk.go). In each it gives the subvolumes their ranges, moves the files of
-// its own subvolumes that belong elsewhere, and has the names found through their new subvolumes. Processes of several
-// nodes walk at the same time, each for its own subvolumes.
+// In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
+// files up to date (walk.go). The processes of different nodes walk the volume concurrently.
 //
-// The node's daemon starts it, asks how far it is (mgmt.AskRebalance), and ends it. A state file holds what was done
-// and where the walk is. So a process that is started again goes on there (state.go). It works only while the
-// daemon answers, and knows a leader of the pool.
+// The node's daemon starts and stops the process, and polls its progress (mgmt.AskRebalance). A checkpoint lets it
+// resume after a restart (state.go). It pauses while the daemon is unreachable or the pool has no leader.
 package rebalance
 
 import (
@@ -105,8 +104,8 @@ const (
 	askDaemon = time.Second
 )
 
-// followDaemon sends true when the daemon can tell of a stop or a pause, and false when it could not for too long.
-// Without it the process would go on moving files after these.
+// followDaemon reports on attended whether the daemon is able to pass on a stop or a pause. Files must not keep moving
+// after an order that could not reach us.
 func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
 	var heard time.Time
 	for was := false; ctx.Err() == nil; sleep(ctx, askDaemon) {
@@ -140,7 +139,7 @@ func (p *process) daemonAttends(ctx context.Context) bool {
 	return err == nil && !node.Leaderless
 }
 
-// work walks with the newest volfile, while the daemon is there. When there is another volfile it goes on with that.
+// work walks the volume while the daemon is reachable, and restarts from the checkpoint when the volfile changes.
 func (p *process) work(ctx context.Context, volfiles <-chan string, attended <-chan bool) {
 	var walking sync.WaitGroup
 	stop, text, may := func() {}, "", false

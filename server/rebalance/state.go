@@ -33,7 +33,7 @@ type state struct {
 	large  int   // guarded by mu; how many large files are being copied
 }
 
-// A share is how far the walk is within a directory. Its files count as found only at its end, which may be hours away.
+// share is the progress within one directory, whose files are counted only at its end, possibly hours later.
 type share struct {
 	files     int // of the directory
 	misplaced int // of those
@@ -259,9 +259,9 @@ func (s *state) isIdleLocked() bool {
 	return s.saved.Files == s.saved.Before && s.saved.Failed+s.saved.Skipped == 0
 }
 
-// isDrained reports whether a drain ends with this pass. A pass that moves nothing may leave files: programs rename
-// directories to where it has been, and files that it has listed. So the last pass finds no file, and is not the first.
-// Exception: files that neither move nor fail would keep it walking for ever. Commit names them.
+// isDrained reports whether a drain ends with this pass. Applications can rename files behind the walk, so it takes a
+// further pass that finds nothing. It also ends after several passes in which files neither move nor fail; the commit
+// then names them.
 func (s *state) isDrained() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

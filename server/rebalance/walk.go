@@ -113,9 +113,8 @@ func (w *walker) awaitAll(ctx context.Context) error {
 	}
 }
 
-// notConnected says what to do about subvolumes that are away. The daemon puts in the names of their bricks.
-//
-// A replica set is away as soon as it has no quorum. Its removal would lose the files on a brick that is left.
+// notConnected advises on offline subvolumes; the daemon substitutes the names of their bricks. It does not suggest
+// removing a replica set, whose remaining bricks still hold files.
 func (w *walker) notConnected(subvolumes []string) string {
 	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") {
 		return fmt.Sprintf("It will resume when these replica sets have a quorum: %s. For each brick that is "+
@@ -153,8 +152,8 @@ func (w *walker) begin(ctx context.Context) (dir fop.GFID, names []string, err e
 // own is the header of the process's own requests.
 var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 
-// directory rebalances a directory and all below it. names lead there from the root. resume leads from here to where an
-// earlier process was: directories before that are done, and so are the files of those on the way.
+// directory rebalances the tree at the path names. resume is the relative path of the checkpoint: earlier directories
+// are done, and so are the files in its ancestors.
 func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
 	w.pace.awaitResume(ctx)
 	var in *migrate.Contents
@@ -246,8 +245,8 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*mi
 	return in, nil
 }
 
-// tellNamesTwice tells of the names in a directory that have several files. One of these may have moved without
-// an error, and programs may see another one than before.
+// tellNamesTwice reports the names that exist as different files on several subvolumes. After a move, applications may
+// see a different one of them.
 func (w *walker) tellNamesTwice(ctx context.Context, dir fop.GFID, names []string) {
 	for _, name := range w.volume.NamesTwice(dir) {
 		if err := w.checkOnce(ctx, dir, name); err != nil {
@@ -284,9 +283,8 @@ var errUnarranged = errors.New("not all of its entries could be placed on their 
 // goneTries is how often a step is tried that misses a name in a directory which is there.
 const goneTries = 3
 
-// whileThere is untilThere, and no error if a program has removed the directory. A step fails in the same way if just
-// one name in it goes, or cannot get its linkto file. All below the directory would be left out. So the step is tried
-// again, and in the end the error is errUnarranged.
+// whileThere is untilThere, except that it succeeds if the directory has been removed. A step fails with the same errno
+// if only one entry disappears, so it is retried a few times before it ends in errUnarranged.
 func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
 	for try := 1; ; try++ {
 		err := w.untilThere(ctx, dir, names, do)
@@ -302,7 +300,7 @@ func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, d
 	}
 }
 
-// untilThere does a step for a directory, again and again while a subvolume is away.
+// untilThere repeats a step for as long as a subvolume is offline or the directory is busy.
 func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
 	for {
 		err := do()

@@ -135,3 +135,16 @@ func TestDiskNames(t *testing.T) {
 		}
 	}
 }
+
+// Replication knows generations and fences, but not what distribution uses them for.
+func TestReplicationKnowsNoMigration(t *testing.T) {
+	words := regexp.MustCompile(`(?i)migrat|linkto|sticky|ISVTX|\bmover`)
+	names, text := files(t, ".go")
+	for _, name := range names {
+		if in(name, "afr/... cluster/...") && !strings.HasSuffix(name, "_test.go") {
+			if word := words.FindString(text[name]); word != "" {
+				t.Errorf("%s mentions %q, which is the business of dht", name, word)
+			}
+		}
+	}
+}

@@ -441,44 +441,6 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 	}
 }
 
-// A linkto file is made where replica 1 is away, and replica 2 still has an earlier inode with its GFID. That one
-// blames replica 0 for something long healed. Healing ends without a split-brain (rebalanced replica 3, seed 14332).
-func TestEarlierInodeBlamesNewOne(t *testing.T) {
-	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
-		mover := s.connect(0)
-		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-		linkto := &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
-			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("earlier\x00")}}}
-		dir := &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID(), Mode: 0o755}
-		_, dirMade := mover.Mkdir(ctx, dir)
-		_, made := mover.Mknod(ctx, linkto)
-		time.Sleep(5 * time.Second) // the leases end
-		mover.links[2].hold()
-		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
-		mover.links[2].release()
-		_, blamed := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: linkto.GFID, Op: fop.XattropAdd32,
-			Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-0", Value: changelog.One(changelog.Metadata).Bytes()}}})
-		time.Sleep(5 * time.Second)
-
-		mover.links[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-			if op != fop.OpLookup {
-				a.Err = syscall.EIO
-			}
-			return a
-		})
-		linkto.Parent, linkto.Name = dir.GFID, "new"
-		linkto.Xattrs = []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("later\x00")}}
-		_, madeAgain := mover.Mknod(ctx, linkto)
-		if err := errors.Join(dirMade, made, removed, blamed, madeAgain, mover.Close()); err != nil {
-			t.Fatal(err)
-		}
-		s.confirmer.Inode(ctx, dir.GFID)
-		if o, err := s.confirmer.Inode(ctx, linkto.GFID); err != nil || o.Kind == heal.SplitBrain {
-			t.Errorf("healing the linkto file: %+v, %v", o, err)
-		}
-	})
-}
-
 // A linkto file gets a second name by mknod while the only good copy's replica is away. That replica misses a name, and
 // nothing of the inode: there is no split-brain (rebalanced replica 3, seed 26576).
 func TestSecondNameOfLinkto(t *testing.T) {
@@ -491,7 +453,7 @@ func TestSecondNameOfLinkto(t *testing.T) {
 		time.Sleep(5 * time.Second) // the leases end
 		_, changed := s.bricks[1].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: linkto.GFID, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("elsewhere\x00")}}})
-		for _, by := range []int{1, 2} { // replica 2 blames itself, as in TestEarlierInodeBlamesNewOne
+		for _, by := range []int{1, 2} { // replica 2 blames itself
 			s.blameFor(linkto.GFID, by, 0, changelog.Metadata)
 			s.blameFor(linkto.GFID, by, 2, changelog.Metadata)
 		}
@@ -648,45 +610,6 @@ func (s *sim) outdate(g fop.GFID, brick int) {
 	}
 	s.clinks[brick].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
 	s.clinks[brick].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{"user.x"}})
-}
-
-// A linkto file is made on replica 2 only, since the mover loses the others. Replica 0 still has the file from before
-// it migrated away, which blames replica 2. That is no split-brain (rebalanced replica 3, seed 1000000726).
-func TestEarlierInodeBesideCutMknod(t *testing.T) {
-	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
-		mover := s.connect(0)
-		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-		g, dir := s.create(mover, "old", "text"), fop.NewGFID()
-		_, dirMade := mover.Mkdir(ctx, &fop.MkdirReq{Req: own, Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755})
-		time.Sleep(5 * time.Second) // the leases end
-		mover.links[0].hold()
-		_, removed := mover.Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "old"})
-		mover.links[0].release()
-		s.blame(g, 0, 2)
-		time.Sleep(5 * time.Second)
-
-		for i, l := range mover.links {
-			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-				if op == fop.OpMknod {
-					a.Err, a.After = syscall.ENOTCONN, i == 2
-				}
-				return a
-			})
-		}
-		mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: dir, Name: "new", GFID: g, Type: fop.TypeReg,
-			Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("other\x00")}}})
-		if err := errors.Join(dirMade, removed, mover.Close()); err != nil {
-			t.Fatal(err)
-		}
-		m := changelog.NewMatrix(3, changelog.Quorum{N: 3, Type: changelog.QuorumAuto})
-		for _, i := range []int{0, 2} {
-			m.Replied |= changelog.Of(i)
-			copy(m.Pending[i][:], s.copyOf(i, g).pending[:])
-		}
-		if rivals := m.LostBlame(changelog.Data); rivals != 0 {
-			t.Errorf("a copy that healing makes on replica 1 would blame the replicas %v", rivals)
-		}
-	})
 }
 
 // A file has migrated away. Replica 1 has missed the marks, and an old blame of replica 2 makes it look as good. With
@@ -902,34 +825,6 @@ func TestTwoLinktosAtOnce(t *testing.T) {
 			return a
 		})
 		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "d"), "f", g)))
-	})
-}
-
-// A linkto file goes from brick 0 just before another one with its GFID is made, and from brick 1 just after. Brick 2
-// is away. Healing evens the copies out (rebalanced replica 3, seed 3000000180).
-func TestLinktoMadeWhileOneGoes(t *testing.T) {
-	script(t, kind("replica 3"), func(s *sim) {
-		c, g := s.connect(0), fop.NewGFID()
-		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
-		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "old", g)))
-		s.setMtime(c, g, 1)
-		time.Sleep(time.Minute) // the leases end
-		remove := func(i int) {
-			s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "old"})
-		}
-		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
-			if op == fop.OpMknod {
-				remove(0)
-			}
-			return a
-		})
-		s.whileAway(c, 2, func() { p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "new", g))) })
-		remove(1)
-		s.confirmer.Inode(ctx, g)
-		if a, b := s.copyOf(0, g).iatt.Mtime, s.copyOf(1, g).iatt.Mtime; a != b {
-			t.Errorf("the copies have the mtimes %v and %v", a, b)
-		}
 	})
 }
 

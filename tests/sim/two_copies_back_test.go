@@ -66,34 +66,6 @@ func TestEarlierInodeOnFailingDisk(t *testing.T) {
 	})
 }
 
-// Brick 1 fails when a mover asks for a GFID, and brick 0 has no room for the small file. The copy on brick 1 is the
-// only one, and has to be good.
-func TestSmallFileOnFailingDiskAlone(t *testing.T) {
-	script(t, kind("replica 2"), func(s *sim) {
-		mover := s.connect(0)
-		defer mover.Close()
-		p := &earlyProgram{t: s.t, c: mover}
-		s.do(mover, "mkdir d")
-		s.whileAway(mover, 1, func() { s.do(mover, "touch d/unhealed") })
-		time.Sleep(time.Minute)
-		q := fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg,
-			Mode: syscall.S_ISVTX, Copy: &fop.Copy{Content: []byte("text")}}
-		for i, l := range mover.links {
-			l.misbehave(func(op fop.Fop, r any) (a faults.Action) {
-				if i == 0 && op == fop.OpMknod {
-					a.Err = syscall.ENOSPC
-				} else if i == 1 && op == fop.OpLookup && r.(*fop.LookupReq).GFID == q.GFID {
-					a.Err = syscall.EIO
-				}
-				return a
-			})
-		}
-		p.check(mover.Mknod(ctx, &q))
-		time.Sleep(time.Minute) // the leases end
-		s.healSet(0)
-	})
-}
-
 // A program's write has found the old copy of a file, on brick 1 alone. Then the file comes back, by a mover that
 // reaches only brick 0. The program is served from there (rebalanced replica 2, seed 1000000890).
 func TestLeaseOnOldCopyAlone(t *testing.T) {

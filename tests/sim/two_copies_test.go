@@ -103,7 +103,7 @@ func TestRemovedOpenFileBlamesNoBrick(t *testing.T) {
 }
 
 // Brick 0 has missed that a file migrated away. It comes back under a name in another directory. The old copy is
-// blamed, or programs would read it.
+// removed or blamed, or programs would read it.
 func TestFileComesBackBesideOldCopy(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
@@ -121,7 +121,7 @@ func TestFileComesBackBesideOldCopy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.copyOf(1, g).pending[0][changelog.Data] == 0 {
+		if old := s.copyOf(0, g); old != nil && old.data != "" && s.copyOf(1, g).pending[0][changelog.Data] == 0 {
 			t.Error("the old copy is not blamed")
 		}
 	})

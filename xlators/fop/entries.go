@@ -64,7 +64,7 @@ type MkdirReq struct {
 }
 
 // MknodReq makes a regular file, fifo, socket or device. If an inode with this GFID
-// exists on the brick already, the name becomes another link of it (but see Copy).
+// exists on the brick already, the name becomes another link of it (but see Exclusive).
 type MknodReq struct {
 	Req
 	Parent GFID
@@ -82,6 +82,8 @@ type MknodReq struct {
 	Copy *Copy
 	// Lock is as in CreateReq. It requires Copy, which guarantees that the inode is new.
 	Lock *Lock
+	// Existing only links the inode, and fails with ESTALE unless it has a name and the generation given in Xattrs.
+	Existing bool
 }
 
 // Copy is what a healer knows of a regular file besides its attributes.
@@ -132,6 +134,9 @@ type UnlinkReq struct {
 	// Was is what the client knows for sure that the name refers to, if it does. It is not sent.
 	Was Iatt
 }
+
+// TestsMetadata reports whether the outcome depends on the inode's mode or xattrs.
+func (q *UnlinkReq) TestsMetadata() bool { return q.OnlyLinkto }
 
 // RmdirReq removes an empty directory (ENOTEMPTY otherwise).
 type RmdirReq struct {

@@ -31,6 +31,7 @@ var internalXattrs = [...]struct {
 	{DirtyXattr, "", XattrClientState | XattrCached | XattrPerBrick | XattrDirty},
 	{MarkPrefix + "*", "", XattrClientState | XattrCached | XattrPerBrick},
 	{LayoutXattr + "*", "", XattrClientState | XattrCached},
+	{GenerationXattr, "", XattrClientState | XattrCached},
 	{AdoptedXattr, "", XattrClientState},
 
 	{GFIDXattr, "", XattrServersOnly | XattrPerBrick},

@@ -8,14 +8,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A lock outlasts its inode, and distribution makes inodes again with the same GFID. Example: a file is renamed twice,
-// and gets a new linkto file. The lock's holder would change the new inode without a dirty mark, and then undo one that
-// is not there. So a new inode begins with the marks of the locks on its GFID.
+// Locks belong to a GFID, so they can outlast one generation of an inode and apply to the next. The holder would then
+// change the new inode without a dirty mark, and later subtract one that is not there. A new inode therefore starts
+// with the marks of the locks on its GFID.
 //
-// A request may wait below for another client, so no mutex can keep marking and making apart. Where they overlap, the
-// new inode may get a mark too many, which a healer takes away. Example: the lock is released meanwhile. With one too
-// few a change would go unmarked. So a mark is noted before it is stored, and the locks are looked at again after the
-// making.
+// Requests can block below this translator, so no mutex keeps locking and creation apart. An extra mark only costs a
+// heal, while a missing one hides a change. So we remember a mark before storing it, and check the locks again after
+// the creation.
 
 // noteMark notes the mark that is about to be stored with the grant of k.
 func (l *locks) noteMark(g fop.GFID, k *lock, mark []fop.Xattr) {
@@ -28,8 +27,7 @@ func (l *locks) noteMark(g fop.GFID, k *lock, mark []fop.Xattr) {
 	k.mark = mark
 }
 
-// noteLaterMark notes a dirty mark that a client adds under its lock on an inode. Example: a mover has got the lock for
-// a change of attributes, and then empties the file.
+// noteLaterMark remembers a dirty mark that a client adds under a lock it already holds.
 func (l *locks) noteLaterMark(q *fop.XattropReq) {
 	dirty := dirtyOf(q.Deltas)
 	if dirty == nil || q.ByHealer() {
@@ -88,8 +86,7 @@ func (l *locks) marksOfLocks(g fop.GFID) (marks map[*lock][]fop.Xattr) {
 	return marks
 }
 
-// makeMarked has do make inode g, with the marks that its maker asks for and those of the locks on g. Without
-// these, a change by a lock's holder would go unmarked.
+// makeMarked creates inode g by calling do with the requested marks plus those of the locks on g.
 func (l *locks) makeMarked(ctx context.Context, q *fop.Req, g fop.GFID, marks []fop.Xattr,
 	do func(marks []fop.Xattr) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	given := l.marksOfLocks(g)
@@ -103,8 +100,8 @@ func (l *locks) makeMarked(ctx context.Context, q *fop.Req, g fop.GFID, marks []
 	return r, err
 }
 
-// addLateMarks gives a new inode the marks that locks have got while it was made: they may have gone with the old one.
-// given are those that it has. If the disk refuses, the unlock takes the counter below zero, and a healer comes.
+// addLateMarks adds the marks that locks acquired during the creation, beyond those in given. If that fails, the unlock
+// takes the counter below zero, which attracts a healer.
 func (l *locks) addLateMarks(ctx context.Context, q *fop.Req, g fop.GFID, given map[*lock][]fop.Xattr) {
 	var late []fop.Xattr
 	for k, mark := range l.marksOfLocks(g) {

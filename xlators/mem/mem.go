@@ -294,7 +294,7 @@ func (b *brick) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	default:
 		return nil, syscall.EINVAL
 	}
-	if q.Copy != nil && b.named(q.GFID) != nil {
+	if q.Exclusive() && b.named(q.GFID) != nil {
 		return nil, syscall.EEXIST
 	}
 	in, r, err := b.make(&q.Req, q.Parent, q.Name, fop.Iatt{GFID: q.GFID, Type: q.Type, Mode: q.Mode, Rdev: q.Rdev},

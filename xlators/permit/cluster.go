@@ -10,29 +10,10 @@ import (
 
 // Xattrop implements xlator.Cluster.
 func (v *View) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
-	h := q.Req
-	if q.ByHealer() && onlyDirties(q) { // it heals nothing: a mount leaves a mark for a healer so (afr's markTie)
-		caller := *h.Caller
-		caller.Role, h.Caller = fop.Translator, &caller
-	}
-	c := v.check(ctx, &h)
+	c := v.check(ctx, &q.Req)
 	c.counters(q.Deltas)
 	c.marks(q.GFID)
 	return then(&c, v.child.Xattrop, q)
-}
-
-// onlyDirties reports whether a request adds dirty marks, and does nothing else. A mount with limits is refused a
-// healer's requests. Without this exception its mark would be dropped, and no healer would come.
-func onlyDirties(q *fop.XattropReq) bool {
-	if q.Op != fop.XattropAdd32 || q.Early || len(q.EntryCreate)+len(q.EntryDelete) > 0 || len(q.Deltas) != 1 {
-		return false
-	}
-	for counter := range slices.Chunk(q.Deltas[0].Value, 4) {
-		if counter[0] >= 0x80 { // negative
-			return false
-		}
-	}
-	return fop.XattrIs(q.Deltas[0].Name, fop.XattrDirty)
 }
 
 // lock does a request for a lock of g. Readers need locks, too: to look at copies that differ while nothing changes.

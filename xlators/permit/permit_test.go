@@ -117,34 +117,6 @@ func TestRefusedUndoLeavesMarks(t *testing.T) {
 	}
 }
 
-// A mount with limits may not heal. But it may leave a dirty mark for a healer, as replication does in a healer's name.
-func TestMarkForHealer(t *testing.T) {
-	x := memBrick(t)
-	one := []byte{0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0}
-	squashed := Rights{Squash: SquashRoot, AnonUID: 5}
-	r, err := x.Mknod(t.Context(), &fop.MknodReq{Req: fop.Req{Caller: &fop.Caller{UID: 7}}, Parent: fop.RootGFID,
-		Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: syscall.S_ISVTX})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		rights Rights
-		delta  fop.Xattr
-		want   error
-	}{
-		{squashed, fop.Xattr{Name: fop.DirtyXattr, Value: one}, nil},
-		{squashed, fop.Xattr{Name: fop.DirtyXattr, Value: fop.Negated32(one)}, syscall.EACCES},
-		{squashed, fop.Xattr{Name: "trusted.afr.v-client-0", Value: one}, syscall.EACCES},
-		{Rights{ReadOnly: true}, fop.Xattr{Name: fop.DirtyXattr, Value: one}, syscall.EROFS},
-	} {
-		_, err := Over(x, x, c.rights).Xattrop(t.Context(), &fop.XattropReq{GFID: r.Iatt.GFID, Op: fop.XattropAdd32,
-			Req: fop.Req{Caller: &fop.Caller{Role: fop.Healer}}, Deltas: []fop.Xattr{c.delta}})
-		if err != c.want {
-			t.Errorf("%+v adds %v: %v, want %v", c.rights, c.delta, err, c.want)
-		}
-	}
-}
-
 // Root's file gets another name only from distribution, and only where the client could rename it.
 func TestLinkOfRootsFile(t *testing.T) {
 	for _, c := range []struct {

@@ -64,7 +64,7 @@ func (b *brick) Mknod(_ context.Context, q *fop.MknodReq) (*fop.EntryReply, erro
 	}
 	return b.makeClosed(q.Parent, &newNode{name: q.Name, gfid: q.GFID, typ: q.Type, caller: q.Caller, mode: q.Mode,
 		umask: q.Umask, rdev: q.Rdev, open: unix.O_RDWR, xattrs: q.Xattrs, mark: q.Mark, copy: q.Copy,
-		reuse: q.Copy == nil})
+		reuse: !q.Exclusive()})
 }
 
 // Symlink implements xlator.Entries.
