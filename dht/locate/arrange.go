@@ -214,7 +214,8 @@ func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID,
 			switch at := lay.Search(f.vol.Munger.Hash(e.Name)); {
 			case subvols.Hidden(e.Name):
 				hidden[i] = append(hidden[i], e.Name)
-			case e.Iatt.GFID.IsZero() || at != i && !link: // a lookup assigns a missing GFID
+			case e.Iatt.GFID.IsZero() || at != i && !f.vol.IsSurelyLinkto(ctx, q, i, g, e):
+				// A lookup assigns a missing GFID. A file that has just arrived still has the linkto xattr.
 				away[i][e.Name] = e.Iatt.GFID
 			case at != i:
 				needless[i][e.Name] = e.Iatt.GFID
