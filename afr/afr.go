@@ -3,7 +3,7 @@
 // Its rooms:
 //
 //	afr            the fops; how a change is made on all replicas (transaction.go)
-//	afr/lease      the locks and marks under which changes are made
+//	cluster/lease      the locks and marks under which changes are made
 //	afr/read       which copy is good, and what is answered from it
 //	afr/replicas   which bricks are up, whether they are a quorum, which of their answers counts
 //	afr/changelog  the counters that replicas keep about one another, and verdicts from them; no I/O
@@ -43,25 +43,37 @@ import (
 	"time"
 	"weak"
 
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-type set = replicas.Set
+type set = quorum.Set
 
-// replicate is the translator.
+// replicate is the translator. It implements the fops on inodes itself, and leaves those that change names to
+// namespace.
 type replicate struct {
+	*replicaSet
+	*namespace
+	slow slowness
+}
+
+// namespace creates, links, renames and removes names.
+type namespace struct{ *replicaSet }
+
+// A replicaSet is the state that all fops, open files and transactions of one client share.
+type replicaSet struct {
 	group  *replicas.Group
 	leases *lease.Table
 	reader *read.Reader
 	writer *names.Writer
 	single fileSet // open on one copy only
 	locked fileSet // through which programs have taken locks
-	slow   slowness
 	grants lockGrants
 }
 
@@ -75,7 +87,8 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("cluster/replicate %s: %w", env.Name, err)
 	}
-	r := &replicate{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
+	shared := &replicaSet{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
+	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases
 	r.grants.fences = map[uint64]weak.Pointer[fop.Fence]{}
 	for i, c := range subvols {
@@ -125,7 +138,7 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 		for _, b := range before {
 			b.Wait()
 		}
-		ack := &fop.AckReq{Req: fop.Req{Caller: replicas.Internal}, Callback: e.Callback}
+		ack := &fop.AckReq{Req: fop.Req{Caller: members.Internal}, Callback: e.Callback}
 		if _, err := r.group.Children[i].Brick().Ack(context.Background(), ack); err != nil {
 			r.group.Log.Debug("cannot send an acknowledgement to a brick", "child", r.group.Names[i], "error", err)
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/journal"
@@ -119,7 +120,7 @@ func (bs bricks) marks(t *testing.T, i int, g fop.GFID) string {
 	var out []string
 	for _, x := range r.Xattrs {
 		if n, ok := strings.CutPrefix(x.Name, changelog.KeyPrefix); ok {
-			c, err := changelog.Parse(x.Value)
+			c, err := changes.Parse(x.Value)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -5,8 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -106,8 +107,8 @@ func healAll(t *testing.T, bs bricks, g fop.GFID) {
 	names := []string{"v-client-0", "v-client-1", "v-client-2"}
 	keys := []string{"trusted.afr.v-client-0", "trusted.afr.v-client-1", "trusted.afr.v-client-2"}
 	h := heal.New(heal.Config{Name: "v-replicate-0", Names: names, Keys: keys, Arbiter: -1,
-		Quorum: changelog.Quorum{N: 3, Type: changelog.QuorumAuto}}, bs)
-	if o, err := h.Inode(ctx, g); err != nil || o.Kind != heal.Healed {
+		Quorum: quorum.Rule{N: 3, Type: quorum.Auto}}, bs)
+	if o, err := h.Inode(ctx, g); err != nil || o.Kind != healing.Healed {
 		t.Fatalf("healing: %+v, %v", o, err)
 	}
 }

@@ -10,11 +10,12 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/afr/read"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -23,7 +24,7 @@ import (
 // another copy is listed as a whole, and what was given keeps its offsets: programs go on, or back to where they were,
 // as if nothing had happened.
 type dir struct {
-	r    *replicate
+	r    *replicaSet
 	gfid fop.GFID
 
 	mu      sync.Mutex
@@ -37,8 +38,8 @@ type dir struct {
 }
 
 func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
-	d := &dir{r: r, gfid: q.GFID, given: map[string]uint64{}}
-	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
+	d := &dir{r: r.replicaSet, gfid: q.GFID, given: map[string]uint64{}}
+	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changes.Entry, func(i int) (*xlator.OpendirReply, error) {
 		a, err := r.opendirOn(ctx, i, *q)
 		if err == nil {
 			d.use(i, a.Dir)
@@ -53,7 +54,7 @@ func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Ope
 }
 
 // opendirOn opens child i's copy, once that child has caught up with any interrupted namespace operations.
-func (r *replicate) opendirOn(ctx context.Context, i int, q fop.OpendirReq) (*xlator.OpendirReply, error) {
+func (r *replicaSet) opendirOn(ctx context.Context, i int, q fop.OpendirReq) (*xlator.OpendirReply, error) {
 	q.Recovers = true
 	return names.Retry(ctx, r.group.Recovery, i, func() (*xlator.OpendirReply, error) {
 		return r.group.Children[i].Opendir(ctx, &q)
@@ -91,9 +92,9 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		d.whole, d.resumed = nil, false
 	}
 	var bad set
-	switch good, err := d.r.reader.GoodCopies(ctx, d.gfid, changelog.Entry); {
+	switch good, err := d.r.reader.GoodCopies(ctx, d.gfid, changes.Entry); {
 	case err == nil && !good.Has(d.child): // it has missed something meanwhile
-		bad = changelog.Of(d.child)
+		bad = quorum.Of(d.child)
 	case err != nil && !fop.IsGone(err): // a directory that was removed has no more names
 		return nil, err
 	}
@@ -124,10 +125,10 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 				return r, nil
 			}
 		}
-		if !replicas.TryAnother(err) {
+		if !members.TryAnother(err) {
 			return nil, err
 		}
-		bad |= changelog.Of(d.child)
+		bad |= quorum.Of(d.child)
 	}
 }
 
@@ -224,9 +225,9 @@ func (d *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 
 // reopen goes on at another good copy, which is not one of bad.
 func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
-	_, err := read.From(ctx, d.r.reader, q, d.gfid, changelog.Entry, func(i int) (*xlator.OpendirReply, error) {
+	_, err := read.From(ctx, d.r.reader, q, d.gfid, changes.Entry, func(i int) (*xlator.OpendirReply, error) {
 		if bad.Has(i) {
-			return nil, replicas.ErrDown
+			return nil, members.ErrDown
 		}
 		a, err := d.r.opendirOn(ctx, i, fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
 		if err == nil {
@@ -239,7 +240,7 @@ func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 
 // Fsync makes the names durable on every live copy.
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
-	answers := replicas.Ask(d.r.group.View().Up, func(i int) (*fop.Empty, error) {
+	answers := members.Ask(d.r.group.View().Up, func(i int) (*fop.Empty, error) {
 		a, err := d.r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
 		if err != nil {
 			return nil, err
@@ -264,8 +265,8 @@ func (d *dir) blameUnsynced(ctx context.Context, q *fop.Req, synced set) error {
 	if missed == 0 || r.group.Quorum.Divides() {
 		return nil
 	}
-	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: d.gfid})
-	if err != nil || synced&^s.Marks.NotDirty(changelog.Entry) == 0 || missed&^s.Marks.Blamed(changelog.Entry) == 0 {
+	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: d.gfid})
+	if err != nil || synced&^s.Marks.NotDirty(changes.Entry) == 0 || missed&^s.Marks.Blamed(changes.Entry) == 0 {
 		return err
 	}
 	held, err := r.hold(ctx, q, place{dir: d.gfid})

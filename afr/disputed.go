@@ -3,9 +3,10 @@ package afr
 import (
 	"context"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -17,14 +18,14 @@ import (
 //
 // Exception: in a directory that several clients share, their dirty marks look like those of a change that was cut
 // short. Asking before each change would slow them all. There it is done only if each good copy is needed.
-func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
+func (r *replicaSet) findDispute(ctx context.Context, held []heldPlace) error {
 	for _, h := range held {
-		if !h.lease.Undecided(changelog.Entry) || h.lease.OnSingleNames() && r.hasSpare(r.goodCopies(h)) {
+		if !h.lease.Undecided(changes.Entry) || h.lease.OnSingleNames() && r.hasSpare(r.goodCopies(h)) {
 			continue
 		}
 		for _, name := range h.names {
 			if len(r.holdersOf(ctx, h.lease, name)) > 1 {
-				return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}
+				return &members.Unhealed{GFID: h.dir, Whole: true, Why: members.ErrDown}
 			}
 		}
 	}
@@ -32,21 +33,21 @@ func (r *replicate) findDispute(ctx context.Context, held []heldPlace) error {
 }
 
 // hasSpare reports whether the replicas in s are a quorum without any one of them.
-func (r *replicate) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
+func (r *replicaSet) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
 
 // holdersOf returns the good copies of a leased directory by the inode that a name leads to there. The zero GFID has
 // those that lack the name. A copy that cannot say is left out.
-func (r *replicate) holdersOf(ctx context.Context, l *lease.Lease, name string) map[fop.GFID]set {
+func (r *replicaSet) holdersOf(ctx context.Context, l *lease.Lease, name string) map[fop.GFID]set {
 	holders := map[fop.GFID]set{}
-	good := l.Good(changelog.Entry) & l.Members(r.group.View())
-	for i, a := range replicas.Ask(good, func(i int) (*fop.LookupReply, error) {
+	good := l.Good(changes.Entry) & l.Members(r.group.View())
+	for i, a := range members.Ask(good, func(i int) (*fop.LookupReply, error) {
 		return r.group.Children[i].Lookup(ctx,
-			&fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: l.GFID(), Name: name})
+			&fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: l.GFID(), Name: name})
 	}).Each {
 		if a.Err == nil {
-			holders[a.Reply.Iatt.GFID] |= changelog.Of(i)
+			holders[a.Reply.Iatt.GFID] |= quorum.Of(i)
 		} else if fop.IsGone(a.Err) {
-			holders[fop.GFID{}] |= changelog.Of(i)
+			holders[fop.GFID{}] |= quorum.Of(i)
 		}
 	}
 	return holders

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -178,7 +179,7 @@ func (bs bricks) cutMkdir(t *testing.T, q *fop.MkdirReq, reached ...int) {
 	}
 	for _, b := range bs {
 		_, marked := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: q.Parent, Op: fop.XattropAdd32,
-			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}})
+			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}}})
 		err = errors.Join(err, marked)
 	}
 	if err != nil {

@@ -6,10 +6,11 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -30,7 +31,7 @@ type heldPlace struct {
 }
 
 // hold takes part in the leases on the places. The result is in the order of the places; letGo must follow.
-func (r *replicate) hold(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
+func (r *replicaSet) hold(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
 	held, err := r.holdHealed(ctx, q, places)
 	if err != nil || xlator.IsAnswered(ctx) { // the healer would wait for a change that was answered early
 		return held, err
@@ -45,7 +46,7 @@ func (r *replicate) hold(ctx context.Context, q *fop.Req, places ...place) ([]he
 }
 
 // holdHealed is holdOnce, after healing where too few copies are good.
-func (r *replicate) holdHealed(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
+func (r *replicaSet) holdHealed(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
 	for tries := 0; ; tries++ {
 		held, err := r.holdOnce(ctx, q, places)
 		if err == nil || !r.reader.Healed(ctx, err, tries) {
@@ -56,7 +57,7 @@ func (r *replicate) holdHealed(ctx context.Context, q *fop.Req, places []place) 
 
 // holdOnce takes the leases with the copies as they are. They are taken in the order of GFIDs, so that two clients
 // never wait for each other.
-func (r *replicate) holdOnce(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
+func (r *replicaSet) holdOnce(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
 	held := make([]heldPlace, len(places))
 	order := make([]*heldPlace, len(places))
 	for i := range places {
@@ -72,7 +73,7 @@ func (r *replicate) holdOnce(ctx context.Context, q *fop.Req, places []place) ([
 	return held, nil
 }
 
-func (r *replicate) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) error {
+func (r *replicaSet) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) error {
 	in := r.leases.Get(h.dir)
 	switch len(h.names) {
 	case 1:
@@ -86,10 +87,10 @@ func (r *replicate) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) error
 	if len(h.names) > 0 && r.leases.Shared(in) {
 		h.lease, err = r.leases.LockNames(ctx, q, in, h.names)
 	} else {
-		h.lease, err = r.leases.Begin(ctx, q, in, changelog.Entry, h.touches)
+		h.lease, err = r.leases.Begin(ctx, q, in, changes.Entry, h.touches)
 	}
 	if err == nil {
-		if err = r.reader.CheckLease(h.lease, changelog.Entry); err == nil {
+		if err = r.reader.CheckLease(h.lease, changes.Entry); err == nil {
 			h.in = in
 			h.lacking = r.leases.Touch(h.lease, h.names)
 			return nil
@@ -100,7 +101,7 @@ func (r *replicate) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) error
 	return err
 }
 
-func (r *replicate) letGo(held []heldPlace) {
+func (r *replicaSet) letGo(held []heldPlace) {
 	for i := range held {
 		if h := &held[i]; h.in != nil {
 			r.leases.End(h.lease, h.touches)
@@ -125,13 +126,13 @@ func placesOf(names []fop.Link) (places []place) {
 }
 
 // goodCopies returns the children whose copy of the directory has missed no name.
-func (r *replicate) goodCopies(h heldPlace) set {
-	return h.lease.Good(changelog.Entry) & h.lease.Members(r.group.View())
+func (r *replicaSet) goodCopies(h heldPlace) set {
+	return h.lease.Good(changes.Entry) & h.lease.Members(r.group.View())
 }
 
 // changeNames is the transaction that changes the names in the places.
-func (r *replicate) changeNames(held ...heldPlace) *transaction {
-	t := &transaction{r: r, class: changelog.Entry}
+func (r *replicaSet) changeNames(held ...heldPlace) *transaction {
+	t := &transaction{r: r, class: changes.Entry}
 	for _, h := range held {
 		t.leases, t.names = append(t.leases, h.lease), append(t.names, h.names)
 	}
@@ -147,20 +148,20 @@ func checkAllowed(names ...string) error {
 }
 
 // missedByNew counts what a brick has missed that lacks a new inode.
-func missedByNew(t fop.FileType) changelog.Counters {
+func missedByNew(t fop.FileType) changes.Counters {
 	switch t {
 	case fop.TypeReg:
-		return changelog.One(changelog.Data, changelog.Metadata)
+		return changes.One(changes.Data, changes.Metadata)
 	case fop.TypeDir: // the data counter of a directory says: look at all names
-		return changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+		return changes.One(changes.Data, changes.Metadata, changes.Entry)
 	case fop.TypeLink:
-		return changelog.Counters{}
+		return changes.Counters{}
 	}
-	return changelog.One(changelog.Metadata)
+	return changes.One(changes.Metadata)
 }
 
 // Create makes a file, and with it the file's lease.
-func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if err := checkAllowed(q.Name); err != nil {
 		return nil, err
 	}
@@ -176,15 +177,15 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	wrong := r.inheritWrongly(ctx, held[0])
 	in := r.leases.Get(q.GFID)
 	l := r.leases.ForNewFile(in, held[0].lease, q.WantsDelegation())
-	f := &file{r: r, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
+	f := &file{r: r.replicaSet, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
 	t := r.changeNames(held[0])
-	send := sending(r, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
+	send := sending(r.group, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
 		q.Flags &^= syscall.O_TRUNC
 		q.Lock = l.Lock(r.group.Name)
-		q.Mark = append(r.group.Blame(missedByNew(fop.TypeReg), t.absent()), l.Dirty())
+		q.Mark = append(r.group.Blame(missedByNew(fop.TypeReg), t.absent()), r.leases.Dirty(l))
 	})
 	reply, err := run(ctx, t, &q.Req, func(ctx context.Context, to set,
-		header func(i int) fop.Req) replicas.Answers[*xlator.CreateReply] {
+		header func(i int) fop.Req) members.Answers[*xlator.CreateReply] {
 		answers := send(ctx, to, header)
 		for i, a := range answers.Each {
 			if a.Err == nil {
@@ -217,20 +218,20 @@ func (r *replicate) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 // checkNameFree returns EEXIST if a good copy has the new name. Where more than half of the bricks have to agree, the
 // bricks say so themselves. Where one is enough, they do not. Example: an interrupted create left the name on A only.
 // Making it on B, too, would blame A. If A then serves alone, it blames B: split-brain.
-func (r *replicate) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) error {
-	oneIsEnough := r.group.Quorum.Met(changelog.Of(0))
+func (r *namespace) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) error {
+	oneIsEnough := r.group.Quorum.Met(quorum.Of(0))
 	good := r.goodCopies(h)
-	if !oneIsEnough || good.Len() < 2 || h.lease.Alike(r.group) {
+	if !oneIsEnough || good.Len() < 2 || h.lease.Alike(r.group.View()) {
 		return nil
 	}
 	holders, missing := map[fop.GFID]set{}, set(0)
-	for i, a := range replicas.AskFop(ctx, r.group, good, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+	for i, a := range members.AskFop(ctx, r.group.Group, good, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
 		return &fop.LookupReq{Req: *q, Parent: h.dir, Name: h.names[0]}
 	}).Each {
 		if a.Err == nil {
-			holders[a.Reply.Iatt.GFID] |= changelog.Of(i)
+			holders[a.Reply.Iatt.GFID] |= quorum.Of(i)
 		} else if fop.IsGone(a.Err) {
-			missing |= changelog.Of(i)
+			missing |= quorum.Of(i)
 		}
 	}
 	if len(holders) == 0 || missing == 0 {
@@ -243,10 +244,10 @@ func (r *replicate) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) 
 }
 
 // notRemoved returns the replicas that may still have a name which they were asked to remove.
-func notRemoved(answers replicas.Answers[*fop.RemoveReply]) (s set) {
+func notRemoved(answers members.Answers[*fop.RemoveReply]) (s set) {
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsGone(a.Err) {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -255,14 +256,14 @@ func notRemoved(answers replicas.Answers[*fop.RemoveReply]) (s set) {
 // undoDoubtful takes a new file away from replicas that have failed, and may have made it before that. Else healing
 // could bring it back. And distribution could not lead its name to another subvolume, where there is room (rebalanced
 // replica 3, seed 75750). It must be a new file: nothing else has its GFID. left may still have it.
-func (r *replicate) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) (left set) {
-	return notRemoved(replicas.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
+func (r *namespace) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) (left set) {
+	return notRemoved(members.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx),
 			&fop.UnlinkReq{Req: h.undoing(i), Parent: h.dir, Name: h.names[0], GFID: g})
 	}))
 }
 
-func (r *replicate) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+func (r *namespace) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	for tries := 0; ; tries++ {
 		plan, err := r.planDirectory(ctx, q.GFID)
 		if err != nil {
@@ -276,7 +277,7 @@ func (r *replicate) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply
 	}
 }
 
-func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+func (r *namespace) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
 	create := func(plan *reuse) (*fop.EntryReply, error) {
 		return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, q.Type, plan, xlator.Xlator.Mknod,
 			func(q *fop.MknodReq, marks []fop.Xattr) {
@@ -288,7 +289,7 @@ func (r *replicate) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	return r.reusing(ctx, &q.Req, &fop.Iatt{GFID: q.GFID, Type: q.Type, Mode: q.Mode}, q.Copy != nil, create)
 }
 
-func (r *replicate) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+func (r *namespace) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
 	create := func(plan *reuse) (*fop.EntryReply, error) {
 		return makeEntry(ctx, r, q, place{q.Parent, []string{q.Name}}, q.GFID, fop.TypeLink, plan,
 			xlator.Xlator.Symlink, func(q *fop.SymlinkReq, marks []fop.Xattr) {

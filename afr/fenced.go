@@ -4,8 +4,8 @@ import (
 	"context"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -19,12 +19,12 @@ import (
 // this one is unfinished, and the brick that has it should not be left stale. The exception is a quorum whose metadata
 // is stale; see onlyStaleAccepted.
 func insist[R any](ctx context.Context, t *transaction, send sender[R], header func(i int) fop.Req,
-	answers replicas.Answers[R], errs []error) {
+	answers members.Answers[R], errs []error) {
 	if !t.r.group.Quorum.Divides() {
 		return
 	}
 	made, refusing := answers.OK()&t.good, fenced(answers.Errs())&t.good
-	if t.class != changelog.Entry {
+	if t.class != changes.Entry {
 		refusing &= t.current() // any other may be a previous generation
 	}
 	if refusing == 0 || !t.r.group.Quorum.Met(made) {
@@ -42,7 +42,7 @@ func insist[R any](ctx context.Context, t *transaction, send sender[R], header f
 // unguarded returns a header to which no fence applies. A creation keeps its caller, since internal requests are exempt
 // from size limits.
 func (t *transaction) unguarded(h fop.Req) fop.Req {
-	if h.Hash = (fop.NameHash{}); t.class != changelog.Entry || t.onlyGood {
+	if h.Hash = (fop.NameHash{}); t.class != changes.Entry || t.onlyGood {
 		h.Caller = notProgram(h.Caller)
 	}
 	return h
@@ -69,7 +69,7 @@ func (t *transaction) onlyStaleAccepted(errs []error) bool {
 func (t *transaction) current() set {
 	current := t.r.group.All()
 	for _, l := range t.leases {
-		current &= l.Good(changelog.Metadata)
+		current &= l.Good(changes.Metadata)
 	}
 	return current
 }

@@ -10,23 +10,24 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A file is open on every brick that was there when it was opened. On others it is opened when it is needed.
 type file struct {
-	r     *replicate
+	r     *replicaSet
 	in    *lease.Inode // with a reference
 	flags uint32
 
 	mu     sync.Mutex
-	files  [changelog.MaxReplicas]xlator.File // guarded by mu once the file is handed out
-	closed bool                               // guarded by mu
+	files  [quorum.MaxBricks]xlator.File // guarded by mu once the file is handed out
+	closed bool                          // guarded by mu
 	// locks are those that programs took through it. In place of a handle each has the set of children that hold it.
 	// Guarded by mu.
 	locks fop.LockTable
@@ -50,7 +51,7 @@ func (r *replicate) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply
 func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xlator.OpenReply, error) {
 	g, v := r.group, r.group.View()
 	if !g.Usable(v.Up) {
-		return nil, replicas.ErrDown
+		return nil, members.ErrDown
 	}
 	if q.Flags&syscall.O_TRUNC != 0 {
 		if _, err := r.Truncate(ctx, &fop.TruncateReq{Req: q.Req, GFID: q.GFID}); err != nil {
@@ -65,31 +66,31 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
 		if err == nil && look.Outdated() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
-		} else if err == nil || !replicas.TryAnother(err) {
+		} else if err == nil || !members.TryAnother(err) {
 			return reply, err
 		}
 	}
 	with.Want, with.Promise = slices.Concat(q.Want, g.Marks), true
 	with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
-	answers := replicas.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
+	answers := members.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
 		one := with
 		return g.Children[i].Open(ctx, &one)
 	})
 	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
-	f := &file{r: r, flags: with.Flags}
+	f := &file{r: r.replicaSet, flags: with.Flags}
 	var gone, moved set // moved say that the file is on another subvolume
 	for i, a := range answers.Each {
 		if a.Err != nil {
 			if fop.IsGone(a.Err) {
-				gone |= changelog.Of(i)
+				gone |= quorum.Of(i)
 			} else if fop.IsMoved(a.Err) {
-				moved |= changelog.Of(i)
+				moved |= quorum.Of(i)
 			}
 			continue
 		}
 		f.files[i] = a.Reply.File
 		s.Replies[i] = &fop.LookupReply{Iatt: a.Reply.Iatt, Xattrs: a.Reply.Xattrs}
-		s.Present |= changelog.Of(i)
+		s.Present |= quorum.Of(i)
 		s.Iatt = &s.Replies[i].Iatt
 		g.EnterMarks(&s.Marks, i, a.Reply.Xattrs)
 	}
@@ -101,7 +102,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		}
 		errs := answers.Errs()
 		why := g.Explained(g.Verdict(g.All(), errs), q.GFID, "", errs)
-		return nil, replicas.LackedBy(q.GFID, s.Present, gone, why)
+		return nil, members.LackedBy(q.GFID, s.Present, gone, why)
 	}
 	if err := r.reader.CheckNotRemoved(ctx, q.GFID, &s.Marks, gone); err != nil {
 		f.closeAll()
@@ -118,7 +119,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	if fop.IsDown(err) && moved != 0 {
 		// Most copies say that the file is here, so the other one has missed that. It refuses programs, and may be the
 		// only one with the right data (rebalanced replica 3, seed 76137).
-		err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: err}
+		err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
 	}
 	if err != nil {
 		f.closeAll()
@@ -126,7 +127,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	}
 	f.in = r.leases.Get(q.GFID)
 	f.in.Opened(look.Version)
-	r.leases.Remember(q.GFID, &s.Marks, look)
+	r.reader.Remember(q.GFID, &s.Marks, look)
 	out := &xlator.OpenReply{File: f}
 	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
 	return out, nil
@@ -169,7 +170,7 @@ func (f *file) on(ctx context.Context, i int) (xlator.File, error) {
 
 // openOn opens the inode that child i has now. The caller closes it, or enters it into f.files.
 func (f *file) openOn(ctx context.Context, i int) (xlator.File, error) {
-	rep, err := f.r.group.Children[i].Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: replicas.Internal}, GFID: f.in.GFID(),
+	rep, err := f.r.group.Children[i].Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: members.Internal}, GFID: f.in.GFID(),
 		Flags: f.flags})
 	if err != nil {
 		return nil, err
@@ -224,7 +225,7 @@ func (f *file) drop(i int, c xlator.File) {
 // readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
-	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changelog.Data, func(i int) (R, error) {
+	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changes.Data, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
 	})
 	if fop.IsDown(err) && f.r.isFenced(ctx, q.Header(), f.in.GFID()) {
@@ -252,9 +253,9 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 		var none R
 		return none, err
 	}
-	t.r, t.class, t.dataOnly = f.r, changelog.Data, true
+	t.r, t.class, t.dataOnly = f.r, changes.Data, true
 	return changeInode(ctx, t, q.Header(), f.in.GFID(), touches, func(ctx context.Context, to set,
-		header func(i int) fop.Req) replicas.Answers[R] {
+		header func(i int) fop.Req) members.Answers[R] {
 		return onChildren(ctx, f, to, func(i int, c xlator.File) (R, error) { return do(c, fop.With(q, header(i))) })
 	})
 }
@@ -264,8 +265,8 @@ func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transac
 // A child that has had the file open for long may hold a previous generation, and refuse although it is not stale. So
 // unless all refuse, such a child reopens the file and is asked again.
 func onChildren[R any](ctx context.Context, f *file, to set,
-	do func(i int, c xlator.File) (R, error)) replicas.Answers[R] {
-	answers := replicas.Ask(to, func(i int) (R, error) {
+	do func(i int, c xlator.File) (R, error)) members.Answers[R] {
+	answers := members.Ask(to, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(i, c) })
 	})
 	if answers.OK() == to || fenced(answers.Errs()) == to || f.hasLock() { // a lock would go with the earlier inode
@@ -303,7 +304,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	}
 	return changeData(ctx, f, t, q, touches, func(c xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
 		a, err := xlator.WriteAll(ctx, c, q) // a short write on one copy would make copies differ
-		if err != nil && a != nil && !replicas.MayHaveChanged(err) {
+		if err != nil && a != nil && !fop.MayHaveChanged(err) {
 			return a, syscall.EIO // a refusal would say that nothing was written
 		}
 		if err == nil && t.brickDecides {
@@ -357,23 +358,23 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	})
 	for _, h := range halves {
 		var err error
-		if h.lease, err = r.leases.Begin(ctx, &q.Req, h.in, changelog.Data, h.touches); err != nil {
+		if h.lease, err = r.leases.Begin(ctx, &q.Req, h.in, changes.Data, h.touches); err != nil {
 			return nil, err
 		}
 		defer r.leases.End(h.lease, h.touches)
 	}
-	if !from.lease.Alike(r.group) {
+	if !from.lease.Alike(r.group.View()) {
 		return nil, syscall.EXDEV
 	}
 	t := &transaction{
 		r:        r,
-		class:    changelog.Data,
+		class:    changes.Data,
 		dataOnly: true,
 		leases:   []*lease.Lease{to.lease},
 		span:     writes.Span(),
 	}
 	return run(ctx, t, &q.Req, func(ctx context.Context, on set,
-		header func(i int) fop.Req) replicas.Answers[*fop.CopyRangeReply] {
+		header func(i int) fop.Req) members.Answers[*fop.CopyRangeReply] {
 		return onChildren(ctx, d, on, func(i int, dst xlator.File) (*fop.CopyRangeReply, error) {
 			src, err := f.on(ctx, i)
 			if err != nil {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -116,7 +116,7 @@ func (f *file) awaitTurn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply
 	if _, err := f.askForLock(ctx, &now, set.First); err == nil {
 		return reply, nil
 	}
-	var replies [changelog.MaxReplicas]*fop.LkReply
+	var replies [quorum.MaxBricks]*fop.LkReply
 	replies[i] = reply
 	f.takeBack(ctx, q, &replies)
 	return nil, nil
@@ -127,10 +127,10 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	g := f.r.group
 	v := g.View()
 	if !g.Usable(v.Up) {
-		return nil, replicas.ErrDown
+		return nil, members.ErrDown
 	}
 	var have set
-	var replies [changelog.MaxReplicas]*fop.LkReply // of have
+	var replies [quorum.MaxBricks]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
 	for left := v.Up; left != 0; left &^= next(left) {
@@ -138,10 +138,10 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		if q.Cmd == fop.LkWait && have != 0 {
 			ask = f.waitBriefly
 		}
-		answers := replicas.Ask(next(left), func(i int) (*fop.LkReply, error) { return ask(ctx, i, q) })
+		answers := members.Ask(next(left), func(i int) (*fop.LkReply, error) { return ask(ctx, i, q) })
 		for i, a := range answers.Each {
 			if a.Err == nil {
-				have, replies[i], reply = have|changelog.Of(i), a.Reply, a.Reply
+				have, replies[i], reply = have|quorum.Of(i), a.Reply, a.Reply
 			} else {
 				errs = append(errs, a.Err)
 			}
@@ -157,7 +157,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	}
 	if !g.Quorum.Met(have) {
 		f.takeBack(ctx, q, &replies)
-		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
+		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)
 	}
 	if q.Cmd != fop.LkGet {
 		f.dropOlder(ctx, q, g.All()&^have)
@@ -171,7 +171,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 // when they are back.
 func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	defer f.noteLock(q, 0)
-	answers := replicas.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
+	answers := members.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
 	errs := answers.Errs()
 	f.tellMissed(f.r.group.All()&^answers.OK()&^fenced(errs), func(c xlator.File) {
 		c.Lk(context.WithoutCancel(ctx), q)
@@ -180,7 +180,7 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, errs[k]
 	}
 	if !f.r.group.Quorum.Met(answers.OK()) {
-		return nil, cmp.Or[error](replicas.Worst(errs), replicas.ErrDown)
+		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)
 	}
 	f.dropRefused(ctx, fenced(errs), func(c xlator.File) {
 		c.Lk(context.WithoutCancel(ctx), fop.With(q, fop.Req{Caller: notProgram(q.Caller)}))
@@ -236,14 +236,14 @@ func (f *file) lostLock(ctx context.Context) bool {
 	if !f.hasLock() {
 		return false
 	}
-	q := &fop.LkReq{Req: fop.Req{Caller: replicas.Internal}, Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64}
+	q := &fop.LkReq{Req: fop.Req{Caller: members.Internal}, Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64}
 	var lost set
 	for i, c := range files {
 		if c == nil {
 			continue
 		}
 		if _, err := c.Lk(ctx, q); fop.Errno(err) == syscall.EBADFD {
-			lost |= changelog.Of(i)
+			lost |= quorum.Of(i)
 		}
 	}
 	f.mu.Lock()
@@ -305,7 +305,7 @@ func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
 
 // takeBack undoes a lock that not enough children granted, on those that did, with replies: its owner has what it had
 // before.
-func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[changelog.MaxReplicas]*fop.LkReply) {
+func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[quorum.MaxBricks]*fop.LkReply) {
 	if q.Cmd == fop.LkGet {
 		return
 	}
@@ -337,14 +337,14 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.countHolders()
 	f.mu.Unlock()
 	var on set
-	var files [changelog.MaxReplicas]xlator.File // of on
+	var files [quorum.MaxBricks]xlator.File // of on
 	for i := range f.r.group.All().Each {
 		if c, err := f.on(ctx, i); err == nil {
-			on, files[i] = on|changelog.Of(i), c
+			on, files[i] = on|quorum.Of(i), c
 		}
 	}
 	ctx = context.WithoutCancel(ctx)
-	answers := replicas.Ask(on, func(i int) (*fop.Empty, error) { return files[i].Flush(ctx, q) })
+	answers := members.Ask(on, func(i int) (*fop.Empty, error) { return files[i].Flush(ctx, q) })
 	f.tellMissed(f.r.group.All()&^answers.OK()&^fenced(answers.Errs()), func(c xlator.File) { c.Flush(ctx, q) })
 	if on != 0 && answers.OK() == 0 {
 		return nil, answers.Worst()

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -20,7 +20,7 @@ func (s several[R]) err() error {
 	if k < 0 {
 		return nil
 	}
-	changed := func(a xlator.Result[R]) bool { return a.Err == nil || replicas.MayHaveChanged(a.Err) }
+	changed := func(a xlator.Result[R]) bool { return a.Err == nil || fop.MayHaveChanged(a.Err) }
 	if !changed(s[k]) && slices.ContainsFunc(s, changed) {
 		return syscall.EIO
 	}
@@ -44,7 +44,7 @@ type together[R any] struct {
 }
 
 // change makes the change, or says why it could not. A brick that fails to change one of the names has failed.
-func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (several[R], error) {
+func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (several[R], error) {
 	if err := checkAllowed(c.at.names...); err != nil {
 		return nil, err
 	}
@@ -53,15 +53,15 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 		return nil, err
 	}
 	defer r.letGo(held)
-	if !held[0].lease.Alike(r.group) {
-		return nil, replicas.ErrDown
+	if !held[0].lease.Alike(r.group.View()) {
+		return nil, members.ErrDown
 	}
 	t := r.changeNames(held[0])
 	if c.begin != nil {
 		c.begin(t)
 	}
-	send := func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[several[R]] {
-		answers := replicas.Ask(to, func(i int) (several[R], error) {
+	send := func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[several[R]] {
+		answers := members.Ask(to, func(i int) (several[R], error) {
 			reqs := make([]any, len(c.at.names))
 			for k := range reqs {
 				reqs[k] = c.request(t, i, k, header(i))
@@ -97,7 +97,7 @@ func (c *together[R]) change(ctx context.Context, r *replicate, q *fop.Req) (sev
 }
 
 // MakeFiles implements xlator.FileMaker.
-func (r *replicate) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
+func (r *namespace) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
 	if len(qs) > 1 && r.group.Clean.Now() {
 		if made, err := r.makeTogether(ctx, qs); err == nil {
 			return made
@@ -110,7 +110,7 @@ func (r *replicate) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.
 		}
 		// Nothing was undone of what makeTogether made on some bricks. If it is this file, it is made; the bricks that
 		// lack it are healed.
-		if l, e := r.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); e == nil &&
+		if l, e := r.reader.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); e == nil &&
 			l.Iatt.GFID == q.GFID {
 			return &fop.EntryReply{Iatt: l.Iatt}, nil
 		}
@@ -118,7 +118,7 @@ func (r *replicate) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.
 	})
 }
 
-func (r *replicate) makeTogether(ctx context.Context, qs []*fop.MknodReq) (several[*fop.EntryReply], error) {
+func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (several[*fop.EntryReply], error) {
 	names := make([]string, len(qs))
 	for k, q := range qs {
 		names[k] = q.Name
@@ -161,7 +161,7 @@ func (r *replicate) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 }
 
 // RemoveFiles implements xlator.FileMaker.
-func (r *replicate) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
+func (r *namespace) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
 	tried := false
 	if len(qs) > 1 && r.group.Clean.Now() && r.single.count.Load() == 0 {
 		removed, err := r.removeTogether(ctx, qs)
@@ -180,7 +180,7 @@ func (r *replicate) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlat
 	})
 }
 
-func (r *replicate) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (several[*fop.RemoveReply], error) {
+func (r *namespace) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (several[*fop.RemoveReply], error) {
 	names := make([]string, len(qs))
 	for k, q := range qs {
 		names[k] = q.Name

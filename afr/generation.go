@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -44,7 +46,7 @@ func (c *conflict) Unwrap() error { return c.error }
 
 // reusing calls create until its plan holds. want has the GFID, type and mode of the inode. If the GFID is in use the
 // name is linked to it, or the error is EEXIST if the creation is exclusive.
-func (r *replicate) reusing(ctx context.Context, q *fop.Req, want *fop.Iatt, exclusive bool,
+func (r *namespace) reusing(ctx context.Context, q *fop.Req, want *fop.Iatt, exclusive bool,
 	create func(*reuse) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	if err := r.leases.Retire(ctx, want.GFID); err != nil {
 		return nil, err
@@ -82,7 +84,7 @@ func (r *replicate) reusing(ctx context.Context, q *fop.Req, want *fop.Iatt, exc
 }
 
 // planReuse asks the bricks what they hold under a GFID. Unless a majority agrees, it has that healed first.
-func (r *replicate) planReuse(ctx context.Context, want *fop.Iatt) (*reuse, error) {
+func (r *namespace) planReuse(ctx context.Context, want *fop.Iatt) (*reuse, error) {
 	g := r.group
 	for healed := false; ; healed = true {
 		up := g.View().Up
@@ -93,7 +95,7 @@ func (r *replicate) planReuse(ctx context.Context, want *fop.Iatt) (*reuse, erro
 		if m.Replied == 0 || agreed(free) {
 			return create, nil
 		}
-		good := m.Readable(changelog.Metadata)
+		good := m.Readable(changes.Metadata)
 		link := &reuse{generation: m.Generation[cmp.Or(good, m.Replied).Lowest()], existing: true}
 		holders := m.OfGeneration(link.generation)
 		if g.Quorum.Divides() { // a stale copy would be a quorum, and accept what the good one refuses
@@ -110,21 +112,21 @@ func (r *replicate) planReuse(ctx context.Context, want *fop.Iatt) (*reuse, erro
 		case g.Quorum.Met(holders):
 			return link, nil
 		default:
-			return nil, replicas.ErrDown
+			return nil, members.ErrDown
 		}
 	}
 }
 
 // holdersOfGFID returns the counters of the copies that the bricks in s have, and the bricks that are free to create
 // a new one. An unlinked inode that is merely still open gives way to a new one of the same kind.
-func (r *replicate) holdersOfGFID(ctx context.Context, s set, want *fop.Iatt) (m changelog.Matrix, free set) {
+func (r *namespace) holdersOfGFID(ctx context.Context, s set, want *fop.Iatt) (m changelog.Matrix, free set) {
 	m = r.group.Matrix()
-	for i, a := range replicas.AskFop(ctx, r.group, s, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: want.GFID, Want: r.group.Marks}
+	for i, a := range members.AskFop(ctx, r.group.Group, s, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: want.GFID, Want: r.group.Marks}
 	}).Each {
 		if fop.IsGone(a.Err) || a.Err == nil && a.Reply.Iatt.Nlink == 0 &&
 			(want.Type != fop.TypeReg || a.Reply.Iatt.Mode == want.Mode) {
-			free |= changelog.Of(i)
+			free |= quorum.Of(i)
 		} else if a.Err == nil {
 			r.group.EnterMarks(&m, i, a.Reply.Xattrs)
 		}
@@ -133,7 +135,7 @@ func (r *replicate) holdersOfGFID(ctx context.Context, s set, want *fop.Iatt) (m
 }
 
 // healGFID heals the directories in which the holders have an inode, and then the inode, as far as that is possible.
-func (r *replicate) healGFID(ctx context.Context, g fop.GFID, holders set) {
+func (r *namespace) healGFID(ctx context.Context, g fop.GFID, holders set) {
 	links, _ := r.linksOf(ctx, g, holders)
 	var inodes []fop.GFID
 	for _, l := range links {
@@ -142,13 +144,13 @@ func (r *replicate) healGFID(ctx context.Context, g fop.GFID, holders set) {
 		}
 	}
 	for _, g := range append(inodes, g) {
-		r.reader.Healed(ctx, &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}, 0)
+		r.reader.Healed(ctx, &members.Unhealed{GFID: g, Whole: true, Why: members.ErrDown}, 0)
 	}
 }
 
 // planDirectory is planReuse for a directory, which has no generations and cannot be linked. The plan only leaves out
 // the bricks that still have a removed directory with this GFID.
-func (r *replicate) planDirectory(ctx context.Context, g fop.GFID) (*reuse, error) {
+func (r *namespace) planDirectory(ctx context.Context, g fop.GFID) (*reuse, error) {
 	if r.group.Clean.Now() {
 		return nil, nil
 	}
@@ -164,7 +166,7 @@ func (r *replicate) planDirectory(ctx context.Context, g fop.GFID) (*reuse, erro
 
 // lockAgainstHealers locks a GFID that is about to be created with content, and so without a lease. A healer that is
 // working on unlinked copies of the previous generation would truncate the new ones. The error is EAGAIN if one is.
-func (r *replicate) lockAgainstHealers(ctx context.Context, q *fop.MknodReq) (unlock func(), err error) {
+func (r *namespace) lockAgainstHealers(ctx context.Context, q *fop.MknodReq) (unlock func(), err error) {
 	lock := &fop.InodelkReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Domain: r.group.Name,
 		Owner: r.leases.NewOwner(), Cmd: fop.LockTry, Type: fop.LkWrite}
 	if _, err := r.Inodelk(ctx, lock); err != nil {

@@ -5,8 +5,9 @@ import (
 	"context"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -16,17 +17,17 @@ import (
 // attributes.
 
 // inheritWrongly returns the children whose copy of a held directory passes on something else than a good one.
-func (r *replicate) inheritWrongly(ctx context.Context, h heldPlace) (wrong set) {
-	members := h.lease.Members(r.group.View())
-	good := (members & h.lease.Good(changelog.Metadata)).First()
-	stale := members &^ h.lease.Good(changelog.Metadata)
+func (r *namespace) inheritWrongly(ctx context.Context, h heldPlace) (wrong set) {
+	online := h.lease.Members(r.group.View())
+	good := (online & h.lease.Good(changes.Metadata)).First()
+	stale := online &^ h.lease.Good(changes.Metadata)
 	if good == 0 || stale == 0 {
 		return 0
 	}
-	got := replicas.AskFop(ctx, r.group, good|stale, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: h.dir, Want: []string{fop.ACLDefault}}
+	got := members.AskFop(ctx, r.group.Group, good|stale, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: h.dir, Want: []string{fop.ACLDefault}}
 	})
-	var replies [changelog.MaxReplicas]*fop.LookupReply
+	var replies [quorum.MaxBricks]*fop.LookupReply
 	for i, a := range got.Each {
 		if a.Err == nil {
 			replies[i] = a.Reply
@@ -35,7 +36,7 @@ func (r *replicate) inheritWrongly(ctx context.Context, h heldPlace) (wrong set)
 	right := replies[good.Lowest()]
 	for i := range stale.Each {
 		if right != nil && replies[i] != nil && !passOnSame(right, replies[i]) {
-			wrong |= changelog.Of(i)
+			wrong |= quorum.Of(i)
 		}
 	}
 	return wrong
@@ -74,15 +75,15 @@ func (t *transaction) inheritedOtherwise(wrong set) set {
 	var made set
 	for i := range (t.done &^ wrong).Each {
 		if t.inherited[i] != (heritage{}) {
-			made |= changelog.Of(i)
+			made |= quorum.Of(i)
 		}
 	}
 	return made &^ made.LargestSide(func(i, k int) bool { return t.inherited[i] == t.inherited[k] })
 }
 
 // blameInherited blames those of the children in wrong that have made the new inode g.
-func (r *replicate) blameInherited(ctx context.Context, t *transaction, g fop.GFID, wrong set) {
+func (r *namespace) blameInherited(ctx context.Context, t *transaction, g fop.GFID, wrong set) {
 	if wrong &= t.done; wrong != 0 {
-		r.leases.BlameNew(ctx, t.leases[0], g, changelog.One(changelog.Metadata), wrong, t.done&^wrong)
+		r.leases.BlameNew(ctx, t.leases[0], g, changes.One(changes.Metadata), wrong, t.done&^wrong)
 	}
 }

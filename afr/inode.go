@@ -7,8 +7,9 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -20,7 +21,7 @@ import (
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	reply, err := changeUnderLease(ctx, t, q, g, f, send)
-	unsent, brickFailed := t.targets == 0, replicas.MayHaveChanged(err)
+	unsent, brickFailed := t.targets == 0, fop.MayHaveChanged(err)
 	if unsent && brickFailed && t.r.isFenced(ctx, q, g) {
 		err = syscall.EREMCHG
 	}
@@ -31,7 +32,7 @@ func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.G
 //
 // A removed inode remains on the bricks where it is open. If these are no quorum, no request gets far enough to be
 // refused, and the caller would see ENOTCONN instead of the EREMCHG that tells it to look elsewhere.
-func (r *replicate) isFenced(ctx context.Context, q *fop.Req, g fop.GFID) bool {
+func (r *replicaSet) isFenced(ctx context.Context, q *fop.Req, g fop.GFID) bool {
 	if !r.group.Usable(r.group.View().Up) {
 		return false
 	}
@@ -55,7 +56,7 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 			}
 			if err == nil && tries == 0 && r.mustReconcile(ctx, l) {
 				r.leases.End(l, f)
-				r.reader.Healed(ctx, &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}, 0)
+				r.reader.Healed(ctx, &members.Unhealed{GFID: g, Whole: true, Why: members.ErrDown}, 0)
 				continue
 			}
 			if err == nil {
@@ -82,26 +83,26 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 // mustReconcile reports whether an interrupted change has left good copies with different metadata, in a set whose
 // bricks may serve alone. One of them could then accept a request that the other refuses, and overrule it. If healing
 // fails the request goes ahead, so this is checked only once for each lease.
-func (r *replicate) mustReconcile(ctx context.Context, l *lease.Lease) bool {
-	return r.group.Quorum.Divides() && l.Undecided(changelog.Metadata) && l.Good(changelog.Metadata) == r.group.All() &&
+func (r *replicaSet) mustReconcile(ctx context.Context, l *lease.Lease) bool {
+	return r.group.Quorum.Divides() && l.Undecided(changes.Metadata) && l.Good(changes.Metadata) == r.group.All() &&
 		!xlator.IsAnswered(ctx) && !l.Compared.Swap(true) && !r.agreeOnAttributes(ctx, l)
 }
 
 // checkBinding returns fop.ErrDegraded if too few good copies take part in l for a change with fop.Req.Binding. If the
 // missing bricks are online, the error asks for a heal.
-func (r *replicate) checkBinding(l *lease.Lease, class changelog.Class) error {
+func (r *replicaSet) checkBinding(l *lease.Lease, class changes.Class) error {
 	switch v := r.group.View(); {
 	case !r.group.Quorum.Divides() || r.group.Quorum.Binds(l.Good(class)&l.Members(v)):
 		return nil
 	case r.group.Quorum.Binds(v.Up):
-		return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: fop.ErrDegraded}
+		return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: fop.ErrDegraded}
 	}
 	return fop.ErrDegraded
 }
 
 // allowEarly flags what a change has left of an inode: whether the next changes under the lease may be answered before
 // the bricks have them.
-func (r *replicate) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
+func (r *replicaSet) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	if a == nil {
 		return
 	}
@@ -124,8 +125,8 @@ func left(reply any) *fop.Iatt {
 // changeAttrs makes a change of attributes: fop f with request q.
 func changeAttrs[Q, R any, P request[Q]](ctx context.Context, r *replicate, q P, g fop.GFID,
 	f func(xlator.Xlator, context.Context, *Q) (R, error)) (R, error) {
-	t := &transaction{r: r, class: changelog.Metadata}
-	return changeInode(ctx, t, q.Header(), g, lease.Attributes(), sending(r, q, f, nil))
+	t := &transaction{r: r.replicaSet, class: changes.Metadata}
+	return changeInode(ctx, t, q.Header(), g, lease.Attributes(), sending(r.group, q, f, nil))
 }
 
 func (r *replicate) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
@@ -141,10 +142,10 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 			return r.splitSet(ctx, q, x)
 		}
 	}
-	t := &transaction{r: r, class: changelog.Metadata, frozen: placesOf(q.Frozen)}
-	send := sending(r, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) { q.Frozen = nil })
+	t := &transaction{r: r.replicaSet, class: changes.Metadata, frozen: placesOf(q.Frozen)}
+	send := sending(r.group, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) { q.Frozen = nil })
 	if q.Flags != 0 {
-		send = overruling(t, send, sending(r, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) {
+		send = overruling(t, send, sending(r.group, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) {
 			q.Frozen, q.Flags = nil, 0
 		}))
 	}
@@ -161,7 +162,7 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 // stands, and the refusing brick would be blamed without a fault. If it served alone next, that would be a split-brain
 // (rebalanced replica 2, seed 100003642). So it gets the change by force.
 func overruling(t *transaction, send, force sender[*fop.InodeReply]) sender[*fop.InodeReply] {
-	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[*fop.InodeReply] {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[*fop.InodeReply] {
 		answers := send(ctx, to, header)
 		errs, quorum := answers.Errs(), t.r.group.Quorum
 		refusing := (failedWith(errs, syscall.EEXIST) | failedWith(errs, syscall.ENODATA)) & t.good
@@ -180,10 +181,10 @@ func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fo
 			return nil, syscall.EPERM
 		}
 	}
-	t := &transaction{r: r, class: changelog.Metadata}
-	send := sending(r, q, xlator.Xlator.Removexattr, nil)
+	t := &transaction{r: r.replicaSet, class: changes.Metadata}
+	send := sending(r.group, q, xlator.Xlator.Removexattr, nil)
 	if len(q.Names) == 1 { // as programs ask; a copy that lacks the xattr needs only the new ctime
-		send = overruling(t, send, sending(r, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
+		send = overruling(t, send, sending(r.group, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
 			q.Names = nil
 		}))
 	}
@@ -197,7 +198,7 @@ func (r *replicate) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.Xattro
 
 // Truncate changes data: no other operation on it may go on meanwhile.
 func (r *replicate) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-	t := &transaction{r: r, class: changelog.Data, dataOnly: true, span: fop.From(int64(q.Size))}
+	t := &transaction{r: r.replicaSet, class: changes.Data, dataOnly: true, span: fop.From(int64(q.Size))}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Range(0, math.MaxInt64),
-		withinLimits(t, sending(r, q, xlator.Xlator.Truncate, nil), r.undoGrowth, syscall.EFBIG))
+		withinLimits(t, sending(r.group, q, xlator.Xlator.Truncate, nil), r.undoGrowth, syscall.EFBIG))
 }

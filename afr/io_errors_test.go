@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -71,7 +71,7 @@ func TestLogTellsWhyIOError(t *testing.T) {
 		for i := range bs {
 			for j := range 2 {
 				if i != j {
-					bs.blameOn(t, i, j, g, changelog.Data)
+					bs.blameOn(t, i, j, g, changes.Data)
 				}
 			}
 		}

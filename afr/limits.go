@@ -5,7 +5,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -19,7 +19,7 @@ type undoer[R any] func(ctx context.Context, q fop.Req, i, unchanged int, reply 
 
 // withinLimits is send, but fails on every replica if a good copy refuses an application's change with one of limits.
 func withinLimits[R any](t *transaction, send sender[R], undo undoer[R], limits ...syscall.Errno) sender[R] {
-	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
 		answers := send(ctx, to, header)
 		for unchanged, refusal := range answers.Each {
 			if !t.good.Has(unchanged) || !slices.Contains(limits, fop.Errno(refusal.Err)) {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -14,7 +14,7 @@ import (
 // Link answers with the inode's attributes. A copy that is right about the names need not be right about these. They
 // are asked for when the lease is given up: a look may wait for clients that change names. They are unknown if the file
 // has been fenced since. With an error the layer above would link it again (seed 4203).
-func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+func (r *namespace) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	clean := r.group.Clean.Now()
 	if !clean {
 		if err := r.healForLink(ctx, q); err != nil {
@@ -25,7 +25,7 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	if err != nil || clean && reply.Iatt.Known() {
 		return reply, err
 	}
-	a, err := r.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
+	a, err := r.reader.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
 	// A file that is gone may be on another subvolume, if distribution has sent the link.
 	distributed := q.Hash.Known || q.Guards != nil
 	if fop.IsMoved(err) || fop.IsGone(err) && distributed {
@@ -43,7 +43,7 @@ func (r *replicate) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 }
 
 // link creates the name. A brick that misses it is blamed in the directory only.
-func (r *replicate) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	if err := checkAllowed(q.Name); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (r *replicate) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 		_, err := r.removeNew(ctx, i, held[0], fop.TypeReg)
 		return err
 	}
-	send := recorded(t, sending(r, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
+	send := recorded(t, sending(r.group, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
 	reply, err := run(ctx, t, &q.Req, withinLimits(t, send, undo, syscall.ENAMETOOLONG, syscall.EMLINK))
 	if err == nil {
 		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
@@ -71,10 +71,10 @@ func (r *replicate) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 // healForLink has healed what a link needs: a quorum of replicas with both the inode and a good copy of the directory.
 // In a rolling reboot one brick may miss the file, and the next one a name in the directory. The link would fail then,
 // with all bricks up (TestLinkBetweenStaleCopies). Unhealed: that is not possible now.
-func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) error {
+func (r *namespace) healForLink(ctx context.Context, q *fop.LinkReq) error {
 	for tries := 0; ; tries++ {
 		err := r.checkLinkable(ctx, q)
-		if _, unhealed := errors.AsType[*replicas.Unhealed](err); !unhealed {
+		if _, unhealed := errors.AsType[*members.Unhealed](err); !unhealed {
 			return nil // the bricks say why, if the link fails
 		}
 		if !r.reader.Healed(ctx, err, tries) {
@@ -84,15 +84,15 @@ func (r *replicate) healForLink(ctx context.Context, q *fop.LinkReq) error {
 }
 
 // checkLinkable returns Unhealed if healForLink has something to heal.
-func (r *replicate) checkLinkable(ctx context.Context, q *fop.LinkReq) error {
-	good, err := r.reader.GoodCopies(ctx, q.Parent, changelog.Entry)
+func (r *namespace) checkLinkable(ctx context.Context, q *fop.LinkReq) error {
+	good, err := r.reader.GoodCopies(ctx, q.Parent, changes.Entry)
 	if err != nil || good == 0 {
 		return err
 	}
-	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: q.GFID},
+	s, err := r.reader.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: q.GFID},
 		r.group.View())
 	if err == nil && s.Present&^good != 0 && !r.group.Quorum.Met(s.Present&good) {
-		return &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: replicas.ErrDown}
+		return &members.Unhealed{GFID: q.Parent, Whole: true, Why: members.ErrDown}
 	}
 	return err
 }

@@ -4,8 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -30,25 +31,25 @@ func (d *dir) withGoodXattrs(ctx context.Context, q *fop.ReaddirpReq, r *fop.Rea
 	look := make([]any, len(files))
 	for n, k := range files {
 		look[n] = &fop.LookupReq{
-			Req:  fop.Req{Caller: replicas.Internal},
+			Req:  fop.Req{Caller: members.Internal},
 			GFID: r.Entries[k].Iatt.GFID,
 			Want: slices.Concat(q.Want, d.r.group.Marks),
 		}
 	}
 
-	answers := replicas.Ask(up, func(i int) ([]xlator.Result[any], error) {
+	answers := members.Ask(up, func(i int) ([]xlator.Result[any], error) {
 		return xlator.Batch(ctx, d.r.group.Children[i], look), nil
 	})
 	for n, k := range files {
 		m := d.r.group.Matrix()
-		var told [changelog.MaxReplicas]*fop.LookupReply
+		var told [quorum.MaxBricks]*fop.LookupReply
 		for i, batch := range answers.Each {
 			if a, ok := batch.Reply[n].Reply.(*fop.LookupReply); ok && batch.Reply[n].Err == nil {
 				told[i] = a
 				d.r.group.EnterMarks(&m, i, a.Xattrs)
 			}
 		}
-		good := m.Readable(changelog.Metadata)
+		good := m.Readable(changes.Metadata)
 		if good == 0 || good.Has(d.child) {
 			continue
 		}

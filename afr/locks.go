@@ -9,15 +9,16 @@ import (
 	"time"
 	"weak"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // lockAll takes or gives up a lock of inode g for the translators above on all live children: do does it on one. It is
 // held if a quorum has it. If too few copies are there, the inode is healed first.
-func (r *replicate) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, on locking,
+func (r *replicaSet) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	for tries := 0; ; tries++ {
 		reply, err := r.lockOnce(ctx, g, cmd, on, do)
@@ -28,7 +29,7 @@ func (r *replicate) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, on
 }
 
 // lockOnce is lockAll with the copies as they are.
-func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCmd, on locking,
+func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	g, v := r.group, r.group.View()
 	up := v.Up
@@ -36,26 +37,26 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 	if cmd == fop.LockUnlock {
 		// However few children are left: while this client lives, no other could take the lock there. Children that
 		// were away when it was taken say EINVAL.
-		if answers := replicas.Ask(g.All(), undo); answers.OK() == 0 {
+		if answers := members.Ask(g.All(), undo); answers.OK() == 0 {
 			return nil, answers.Worst()
 		}
 		return &fop.LockReply{}, nil
 	}
 	if !g.Usable(up) {
-		return nil, replicas.ErrDown
+		return nil, members.ErrDown
 	}
 	granted := func(answers []xlator.Result[*fop.LockReply]) (s set, errs []error) {
 		errs = make([]error, len(answers))
 		for i, a := range answers {
 			if errs[i] = a.Err; a.Reply != nil && a.Err == nil {
-				s |= changelog.Of(i)
+				s |= quorum.Of(i)
 			}
 		}
 		return s, errs
 	}
 	release := func(answers []xlator.Result[*fop.LockReply]) {
 		s, _ := granted(answers)
-		replicas.Ask(s, undo)
+		members.Ask(s, undo)
 	}
 	take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) { return do(ctx, i, cmd) }
 	answers, err := on(len(g.Children), up.Each, cmd, take, release)
@@ -78,16 +79,16 @@ func (r *replicate) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCm
 	var lack set
 	for i, err := range errs {
 		if err != nil && fop.IsGone(err) {
-			lack |= changelog.Of(i)
+			lack |= quorum.Of(i)
 		}
 	}
 	if have != 0 && lack != 0 && !g.Quorum.Met(lack) {
-		return nil, replicas.LackedBy(inode, have, lack, replicas.ErrDown)
+		return nil, members.LackedBy(inode, have, lack, members.ErrDown)
 	}
-	if err := replicas.Worst(errs); err != nil {
+	if err := members.Worst(errs); err != nil {
 		return nil, err
 	}
-	return nil, replicas.ErrDown
+	return nil, members.ErrDown
 }
 
 // A locking is a way to take one lock on several children. Arguments and results are those of xlator.LockOn.
@@ -131,13 +132,13 @@ func lockMost(ctx context.Context) locking {
 				return nil, syscall.EINTR
 			}
 		}
-		return nil, replicas.ErrDown
+		return nil, members.ErrDown
 	}
 }
 
 // ticket puts children and the version of a view into one number. That of a lock has those that granted it, and the
 // view before they did.
-func ticket(v *replicas.View, s set) uint64 { return v.Version<<changelog.MaxReplicas | uint64(s) }
+func ticket(v *members.View, s set) uint64 { return v.Version<<quorum.MaxBricks | uint64(s) }
 
 // lockGrants has the fences of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket
 // share one, which is forgotten when nobody refers to it any more.
@@ -179,14 +180,14 @@ func (l *lockGrants) review(g *replicas.Group) {
 func holds(g *replicas.Group, ticket uint64) bool {
 	v, have := g.View(), set(ticket)
 	for i := range have.Each {
-		if v.Connections[i] > ticket>>changelog.MaxReplicas {
-			have &^= changelog.Of(i)
+		if v.Connections[i] > ticket>>quorum.MaxBricks {
+			have &^= quorum.Of(i)
 		}
 	}
 	return g.Quorum.Met(have)
 }
 
-func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+func (r *replicaSet) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
 	up := r.group.View().Up
 	if q.Binding && q.Cmd != fop.LockUnlock && r.group.Usable(up) && !r.group.Quorum.Binds(up) {
 		return nil, fop.ErrDegraded
@@ -199,7 +200,7 @@ func (r *replicate) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockRe
 	})
 }
 
-func (r *replicate) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
+func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	on := xlator.LockOn
 	if q.Cmd == fop.LockWait && xlator.IsAnswered(ctx) {
 		on = lockMost(ctx)
@@ -212,8 +213,8 @@ func (r *replicate) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockRe
 }
 
 // Release passes what the layers above release to every live child. What is to be durable has to be on a quorum.
-func (r *replicate) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
-	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply,
+func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply,
 		error) {
 		return r.group.Children[i].Release(ctx, q)
 	})
@@ -240,12 +241,12 @@ func (r *replicate) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 }
 
 // Forget needs nothing: the table holds only what is in use.
-func (r *replicate) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
+func (r *replicaSet) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
 	return &fop.Empty{}, nil
 }
 
 // Disconnect tells all children.
-func (r *replicate) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+func (r *replicaSet) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
 	xlator.Wind(ctx, r.group.Children, xlator.Xlator.Disconnect, q)
 	return &fop.Empty{}, nil
 }

@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // errTooFew means that too few of the bricks that fit the plan for a reused GFID have a good copy of the directory.
-var errTooFew = fmt.Errorf("too few bricks can create the name: %w", replicas.ErrDown)
+var errTooFew = fmt.Errorf("too few bricks can create the name: %w", members.ErrDown)
 
 // A newEntry is the making of a name, with its inode or for one that is there.
 type newEntry struct {
-	r     *replicate
+	r     *namespace
 	t     *transaction
 	req   *fop.Req
 	at    heldPlace
@@ -31,7 +31,7 @@ type newEntry struct {
 
 // makeEntry performs Mkdir, Mknod or Symlink, given as f. mark completes each brick's copy of the request with the
 // counters that the new inode starts with.
-func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p place, g fop.GFID, made fop.FileType,
+func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p place, g fop.GFID, made fop.FileType,
 	plan *reuse, f func(xlator.Xlator, context.Context, *Q) (*fop.EntryReply, error), mark func(q P,
 		marks []fop.Xattr)) (*fop.EntryReply, error) {
 	if err := checkAllowed(p.names...); err != nil {
@@ -59,13 +59,13 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *replicate, q P, p pl
 	}
 	whole := r.beginWhole(n.mknod, n.at.lease)
 	defer whole.end()
-	send := sending(r, q, f, func(i int, q P) {
+	send := sending(r.group, q, f, func(i int, q P) {
 		mark(q, r.group.Blame(n.missed(), n.t.absent()))
 		if mknod, ok := any(q).(*fop.MknodReq); ok {
 			whole.request(mknod)
 		}
 	})
-	create := func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[*fop.EntryReply] {
+	create := func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[*fop.EntryReply] {
 		answers := send(ctx, to, header)
 		for i := range answers.OK().Each {
 			whole.created(i, answers.Of(i))
@@ -96,18 +96,18 @@ func (n *newEntry) prepare(ctx context.Context) error {
 	}
 	t.excluded, t.reuses = n.plan.others, true
 	if t.excluded != 0 && !r.group.Usable(r.goodCopies(n.at)&^t.excluded) {
-		return &replicas.Unhealed{GFID: n.at.dir, Whole: true, Why: errTooFew}
+		return &members.Unhealed{GFID: n.at.dir, Whole: true, Why: errTooFew}
 	}
 	return nil
 }
 
 // missed returns what a replica that misses the name has missed of the inode.
-func (n *newEntry) missed() changelog.Counters {
+func (n *newEntry) missed() changes.Counters {
 	switch {
 	case n.plan != nil && n.plan.existing:
-		return changelog.Counters{}
+		return changes.Counters{}
 	case n.plan != nil && n.made == fop.TypeLink: // it may have another generation
-		return changelog.One(changelog.Metadata)
+		return changes.One(changes.Metadata)
 	}
 	return missedByNew(n.made)
 }
@@ -127,8 +127,8 @@ func (n *newEntry) undo(ctx context.Context, err error) error {
 
 // nameExists tells the two meanings of a brick's EEXIST apart: the name may exist, or the GFID.
 func (n *newEntry) nameExists(ctx context.Context) bool {
-	return replicas.AskFop(ctx, n.r.group, n.t.good, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: n.at.dir, Name: n.at.names[0]}
+	return members.AskFop(ctx, n.r.group.Group, n.t.good, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: n.at.dir, Name: n.at.names[0]}
 	}).OK() != 0
 }
 
@@ -154,14 +154,14 @@ func (n *newEntry) blameMissed(ctx context.Context) (blamed set) {
 // undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about
 // the name until they are healed. Example: two disks of three are full. The next program that makes the name would
 // get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
-func (r *replicate) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
-	return notRemoved(replicas.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
+func (r *namespace) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
+	return notRemoved(members.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
 		return r.removeNew(ctx, i, h, made)
 	}))
 }
 
 // removeNew removes a name that was just created from replica i.
-func (r *replicate) removeNew(ctx context.Context, i int, h heldPlace, made fop.FileType) (*fop.RemoveReply, error) {
+func (r *namespace) removeNew(ctx context.Context, i int, h heldPlace, made fop.FileType) (*fop.RemoveReply, error) {
 	req := h.undoing(i)
 	if made == fop.TypeDir {
 		q := &fop.RmdirReq{Req: req, Parent: h.dir, Name: h.names[0]}

@@ -7,11 +7,12 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/read"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -25,7 +26,7 @@ func (r *replicate) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, e
 }
 
 func (r *replicate) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
-	return read.From(ctx, r.reader, &q.Req, q.GFID, changelog.Metadata, func(i int) (*fop.ReadlinkReply, error) {
+	return read.From(ctx, r.reader, &q.Req, q.GFID, changes.Metadata, func(i int) (*fop.ReadlinkReply, error) {
 		return r.group.Children[i].Readlink(ctx, q)
 	})
 }
@@ -38,9 +39,9 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	if fop.IsPathinfo(q.Name) {
 		return r.pathinfo(ctx, q)
 	}
-	class := changelog.Metadata
+	class := changes.Metadata
 	if fop.IsRealName(q.Name) {
-		class = changelog.Entry
+		class = changes.Entry
 	}
 	return read.From(ctx, r.reader, &q.Req, q.GFID, class, func(i int) (*fop.GetxattrReply, error) {
 		return r.group.Children[i].Getxattr(ctx, q)
@@ -50,20 +51,20 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 // Decide implements xlator.Cluster.
 func (r *replicate) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	if q.What != fop.DecideNames {
-		return r.decide(ctx, q, changelog.Metadata)
+		return r.decide(ctx, q, changes.Metadata)
 	}
-	reply, err := r.decide(ctx, q, changelog.Entry)
+	reply, err := r.decide(ctx, q, changes.Entry)
 	if !fop.IsDown(err) || q.Again == "" {
 		return reply, err
 	}
 	if err := r.reader.Healer.BeforeRepeat(ctx, fop.Link{Parent: q.GFID, Name: q.Again}); err != nil {
 		return nil, err
 	}
-	return r.decide(ctx, q, changelog.Entry)
+	return r.decide(ctx, q, changes.Entry)
 }
 
 // decide has the inode healed if a change of this class was interrupted.
-func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changelog.Class) (*fop.Answer, error) {
+func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.Class) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
 	for tries := 0; ; tries++ {
@@ -71,9 +72,9 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changelo
 		if err == nil {
 			err = r.reader.CheckLease(l, class)
 			// Size and times are attributes, and follow the data.
-			if err == nil && (l.Undecided(class) || class == changelog.Metadata && l.Undecided(changelog.Data)) &&
+			if err == nil && (l.Undecided(class) || class == changes.Metadata && l.Undecided(changes.Data)) &&
 				!r.agreeEnough(ctx, l, q) {
-				err = &replicas.Unhealed{GFID: q.GFID, Whole: true, Why: replicas.ErrDown}
+				err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: members.ErrDown}
 			}
 			r.leases.End(l, lease.Attributes())
 		}
@@ -87,7 +88,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changelo
 		// (rebalanced replica 3, seed 72683).
 		_, e := r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, r.group.View())
 		switch {
-		case fop.IsGone(e) && class == changelog.Metadata && tries == 0 && r.decideRemoval(ctx, q):
+		case fop.IsGone(e) && class == changes.Metadata && tries == 0 && r.decideRemoval(ctx, q):
 			// Healing may have made the inode again, so it is looked at once more.
 		case fop.IsGone(e):
 			return nil, e
@@ -120,14 +121,14 @@ func (r *replicate) mostAgreeOn(ctx context.Context, l *lease.Lease, name string
 
 // agreeOnAttributes reports whether all bricks have granted a lease, and the good copies have the same owner, mode and
 // xattrs. Healing cannot decide otherwise then, whatever was cut short.
-func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool {
-	good := l.Good(changelog.Metadata)
+func (r *replicaSet) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool {
+	good := l.Good(changes.Metadata)
 	if l.Members(r.group.View()) != r.group.All() || !r.group.Quorum.Met(good) {
 		return false
 	}
-	own := fop.Req{Caller: replicas.Internal}
+	own := fop.Req{Caller: members.Internal}
 	var first *fop.LookupReply
-	for _, a := range replicas.Ask(good, func(i int) (*fop.LookupReply, error) {
+	for _, a := range members.Ask(good, func(i int) (*fop.LookupReply, error) {
 		look, err := r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: own, GFID: l.GFID()})
 		if err != nil {
 			return nil, err
@@ -151,7 +152,7 @@ func (r *replicate) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool 
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decided bool) {
 	links, _ := r.linksOf(ctx, q.GFID, r.group.View().Up)
 	for _, l := range links {
-		_, err := r.decide(ctx, &fop.DecideReq{Req: q.Req, GFID: l.Parent}, changelog.Entry)
+		_, err := r.decide(ctx, &fop.DecideReq{Req: q.Req, GFID: l.Parent}, changes.Entry)
 		decided = decided || err == nil
 	}
 	return decided
@@ -159,9 +160,9 @@ func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decide
 
 // linksOf returns the names of an inode on the children in s, once for each child that has them. One child alone would
 // not tell all: copies differ after a change that was cut short. heard are the children that have answered.
-func (r *replicate) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link, heard set) {
-	answers := replicas.Ask(s, func(i int) ([]fop.Link, error) {
-		return xlator.AskLinks(ctx, r.group.Children[i], replicas.Internal, g)
+func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link, heard set) {
+	answers := members.Ask(s, func(i int) ([]fop.Link, error) {
+		return xlator.AskLinks(ctx, r.group.Children[i], members.Internal, g)
 	})
 	for _, a := range answers.Each {
 		links = append(links, a.Reply...)
@@ -176,7 +177,7 @@ func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer,
 	if !r.group.Clean.Now() || r.leases.Shared(in) {
 		return &fop.Answer{}, nil
 	}
-	l, err := r.leases.Begin(ctx, &q.Req, in, changelog.Entry, lease.Attributes())
+	l, err := r.leases.Begin(ctx, &q.Req, in, changes.Entry, lease.Attributes())
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +188,7 @@ func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer,
 // Grant returns what every brick that is online has granted, or nothing if there is no quorum.
 func (r *replicate) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	up := r.group.View().Up
-	answers := replicas.Ask(up, func(i int) (*fop.Space, error) {
+	answers := members.Ask(up, func(i int) (*fop.Space, error) {
 		one := *q
 		if i == r.group.Arbiter {
 			one.Want.Bytes, one.Committed.Bytes = 0, 0
@@ -212,11 +213,11 @@ var _ xlator.Subvolume = (*replicate)(nil)
 func (*replicate) Brick() xlator.Brick { return nil }
 
 func (r *replicate) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
-	return &fop.Answer{Yes: anyYes(replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.Busy, q))}, nil
+	return &fop.Answer{Yes: anyYes(members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.Busy, q))}, nil
 }
 
 func (r *replicate) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
-	answers := replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.InUse, q)
+	answers := members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.InUse, q)
 	if !r.group.Quorum.Met(answers.OK()) {
 		return nil, answers.Worst()
 	}
@@ -224,7 +225,7 @@ func (r *replicate) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, er
 	return &fop.Answer{Yes: answers.OK() != r.group.All() || anyYes(answers)}, nil
 }
 
-func anyYes(answers replicas.Answers[*fop.Answer]) bool {
+func anyYes(answers members.Answers[*fop.Answer]) bool {
 	for _, a := range answers.Each {
 		if a.Err == nil && a.Reply.Yes {
 			return true
@@ -235,7 +236,7 @@ func anyYes(answers replicas.Answers[*fop.Answer]) bool {
 
 // ProgramLocks returns the locks that a quorum holds. A lock on fewer bricks was refused, or is still being taken.
 func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
-	answers := replicas.AskBricks(ctx, r.group, r.group.View().Up, xlator.Brick.ProgramLocks, q)
+	answers := members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.ProgramLocks, q)
 	if !r.group.Quorum.Met(answers.OK()) {
 		return nil, answers.Worst()
 	}
@@ -243,7 +244,7 @@ func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*
 	for i := range answers.OK().Each {
 		all.Any = all.Any || answers.Of(i).Any
 		for _, l := range answers.Of(i).Locks {
-			if has[l] |= changelog.Of(i); r.group.Quorum.Met(has[l]) && !slices.Contains(all.Locks, l) {
+			if has[l] |= quorum.Of(i); r.group.Quorum.Met(has[l]) && !slices.Contains(all.Locks, l) {
 				all.Locks = append(all.Locks, l)
 			}
 		}
@@ -254,7 +255,7 @@ func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*
 // Links returns all names of an inode that any copy knows. A copy that has missed a name does not say so: only that
 // name's directory has marks for it.
 func (r *replicate) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
-	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.LinksReply, error) {
+	answers := members.Ask(r.group.View().Up, func(i int) (*fop.LinksReply, error) {
 		return r.group.Children[i].Links(ctx, q)
 	})
 	if !r.group.Usable(answers.OK()) {
@@ -283,13 +284,13 @@ func (r *replicate) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.Trac
 	if q.Do == fop.StartTracking {
 		r.openAll(ctx, q.GFID) // bricks note changes of open files only
 	}
-	good, err := r.reader.GoodCopies(ctx, q.GFID, changelog.Data)
+	good, err := r.reader.GoodCopies(ctx, q.GFID, changes.Data)
 	number := ticket(v, good)
 	if err != nil || q.Do != fop.StartTracking && q.Token != number {
 		return nil, syscall.ENODATA
 	}
 	asked := v.Up & r.group.Storing()
-	answers := replicas.AskBricks(ctx, r.group, asked, xlator.Brick.TrackWrites, q)
+	answers := members.AskBricks(ctx, r.group.Group, asked, xlator.Brick.TrackWrites, q)
 	if !r.group.Usable(v.Up) || answers.OK() != asked {
 		return nil, syscall.ENODATA
 	}
@@ -304,7 +305,7 @@ func (r *replicate) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.Trac
 
 // pathinfo tells of all copies that can be reached, in GlusterFS's words.
 func (r *replicate) pathinfo(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	answers := replicas.Ask(r.group.View().Up, func(i int) (*fop.GetxattrReply,
+	answers := members.Ask(r.group.View().Up, func(i int) (*fop.GetxattrReply,
 		error) {
 		return r.group.Children[i].Getxattr(ctx, q)
 	})
@@ -327,7 +328,7 @@ func (r *replicate) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, e
 
 // Statfs tells of the brick that has the least room, since every copy must fit.
 func (r *replicate) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
-	answers := replicas.Ask(r.group.View().Up&r.group.Storing(), func(i int) (*fop.StatfsReply,
+	answers := members.Ask(r.group.View().Up&r.group.Storing(), func(i int) (*fop.StatfsReply,
 		error) {
 		return r.group.Children[i].Statfs(ctx, q)
 	})

@@ -3,9 +3,11 @@ package afr
 import (
 	"context"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,7 +17,7 @@ import (
 func newWriter(g *replicas.Group) *names.Writer {
 	stale := make([][]fop.Xattr, len(g.Children))
 	for i := range stale {
-		stale[i] = g.Blame(changelog.One(changelog.Entry), changelog.Of(i))
+		stale[i] = g.Blame(changes.One(changes.Entry), quorum.Of(i))
 	}
 	return names.NewWriter(g.Recovery, stale)
 }
@@ -24,8 +26,8 @@ func newWriter(g *replicas.Group) *names.Writer {
 // replica that has replayed the operation answers with empty().
 func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 	t.onlyGood = true
-	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
-		var replies [changelog.MaxReplicas]R
+	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
+		var replies [quorum.MaxBricks]R
 		var replied set
 		op := names.Op{Targets: to, Prepare: t.irreversible, Final: t.soleCopy, Count: t.batch}
 		op.Send = func(to set, stamp fop.Stamp) []error {
@@ -39,16 +41,16 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 			if !stamp.Prepare {
 				insist(ctx, t, send, stamped, answers, errs)
 				for i := range answers.OK().Each {
-					replies[i], replied = answers.Of(i), replied|changelog.Of(i)
+					replies[i], replied = answers.Of(i), replied|quorum.Of(i)
 				}
 			}
 			return errs
 		}
 		errs := t.apply(ctx, op)
-		answers := replicas.Answers[R]{Children: replicas.Members(to)}
+		answers := members.Answers[R]{Children: members.List(to)}
 		for i := range to.Each {
 			if errs[i] == nil && !replied.Has(i) {
-				replies[i], t.replayed = empty(), t.replayed|changelog.Of(i)
+				replies[i], t.replayed = empty(), t.replayed|quorum.Of(i)
 			}
 			answers.Results = append(answers.Results, xlator.Result[R]{Reply: replies[i], Err: errs[i]})
 		}
@@ -61,7 +63,7 @@ const maxRepeats = 4
 
 // apply performs op, in a new epoch if the current one has been sealed, and returns the errors by child.
 func (t *transaction) apply(ctx context.Context, op names.Op) []error {
-	errs := make([]error, changelog.MaxReplicas)
+	errs := make([]error, quorum.MaxBricks)
 	for tries := 0; ; tries++ {
 		v := t.r.group.View()
 		op.Online, op.View = v.Up, v.Version

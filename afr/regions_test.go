@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/regions"
@@ -77,8 +77,8 @@ func (m *missing) says(i int, spans ...fop.Span) {
 		m.t.Fatal(err)
 	}
 	v, _ := fop.XattrOf(marks.Xattrs, "trusted.afr.v-client-1")
-	n, _ := changelog.Parse(v)
-	if !slices.Equal(got.Spans.All(), spans) || got.Covered["trusted.afr.v-client-1"] != n[changelog.Data] {
+	n, _ := changes.Parse(v)
+	if !slices.Equal(got.Spans.All(), spans) || got.Covered["trusted.afr.v-client-1"] != n[changes.Data] {
 		m.t.Errorf("brick %d says %v for %v, want %v; pending are %v", i, got.Spans.All(), got.Covered, spans, n)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -370,7 +371,7 @@ func TestCreateOverLeftover(t *testing.T) {
 		}
 		if _, err := bs[1].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{{Name: changelog.DirtyKey,
-				Value: changelog.One(changelog.Entry).Bytes()}}}); err != nil {
+				Value: changes.One(changes.Entry).Bytes()}}}); err != nil {
 			t.Fatal(err)
 		}
 		_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "x", GFID: fop.NewGFID(),

@@ -6,14 +6,15 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+func (r *namespace) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	// The healer would wait for a change that was answered early. All copies were alike then.
 	if q.TestsMetadata() && !xlator.IsAnswered(ctx) {
 		r.healMetadata(ctx, q.GFID)
@@ -28,11 +29,11 @@ func (r *replicate) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 
 // healMetadata heals an inode, if that is possible now, before an unlink that depends on its metadata. A stale copy
 // could otherwise decide differently from the good ones.
-func (r *replicate) healMetadata(ctx context.Context, g fop.GFID) {
+func (r *namespace) healMetadata(ctx context.Context, g fop.GFID) {
 	for tries := 0; ; tries++ {
-		good, err := r.reader.GoodCopies(ctx, g, changelog.Metadata)
+		good, err := r.reader.GoodCopies(ctx, g, changes.Metadata)
 		if err == nil && good&r.group.View().Up != r.group.View().Up {
-			err = &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}
+			err = &members.Unhealed{GFID: g, Whole: true, Why: members.ErrDown}
 		}
 		if err == nil || !r.reader.Healed(ctx, err, tries) {
 			return
@@ -41,7 +42,7 @@ func (r *replicate) healMetadata(ctx context.Context, g fop.GFID) {
 }
 
 // unlink is Unlink with the copies as they are.
-func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
@@ -55,7 +56,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		}
 		t := r.changeNames(held[0])
 		t.irreversible, t.soleCopy, t.excluded = target.irreversible, target.soleCopy, target.excluded
-		send := sending(r, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
+		send := sending(r.group, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		})
 		reply, err := run(ctx, t, &q.Req, recorded(t, send, noAttributes[fop.RemoveReply]))
@@ -66,7 +67,7 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 				r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 			}
 			if again && !q.NotLast && fop.Errno(err) == syscall.EBUSY { // the caller has not asked for that refusal
-				err = replicas.ErrDown
+				err = members.ErrDown
 			}
 			r.afterRemoval(err)
 			return reply, err
@@ -76,14 +77,14 @@ func (r *replicate) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 
 // afterRemoval has leases taken anew if a removal may have happened on some copies only: a file that is open may have
 // lost its last name there.
-func (r *replicate) afterRemoval(err error) {
-	if err != nil && (replicas.MayHaveChanged(err) || fop.IsHalfDone(err)) {
+func (r *namespace) afterRemoval(err error) {
+	if err != nil && (fop.MayHaveChanged(err) || fop.IsHalfDone(err)) {
 		r.leases.RenewAll()
 	}
 }
 
 // Rmdir holds all names of the directory that goes, too: no client may create in it.
-func (r *replicate) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+func (r *namespace) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	for tries := 0; ; tries++ {
 		reply, err := r.rmdir(ctx, q)
 		if err == nil || !r.reader.Healed(ctx, err, tries) {
@@ -93,12 +94,13 @@ func (r *replicate) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 }
 
 // rmdir is Rmdir with the copies as they are.
-func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	dir := q.GFID
 	if dir.IsZero() {
-		found, err := r.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.Parent, Name: q.Name})
+		found, err := r.reader.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.Parent,
+			Name: q.Name})
 		if fop.IsUndecided(err) { // after ENOENT, healing could bring the directory back
-			return nil, &replicas.Unhealed{GFID: q.Parent, Whole: true, Why: err}
+			return nil, &members.Unhealed{GFID: q.Parent, Whole: true, Why: err}
 		}
 		if err != nil {
 			return nil, err
@@ -118,7 +120,7 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	}
 	t := r.changeNames(held[0])
 	t.removes(held[1])
-	send := sending(r, q, xlator.Xlator.Rmdir, func(_ int, q *fop.RmdirReq) { q.GFID = dir })
+	send := sending(r.group, q, xlator.Xlator.Rmdir, func(_ int, q *fop.RmdirReq) { q.GFID = dir })
 	reply, err := run(ctx, t, &q.Req, recorded(t, send, noAttributes[fop.RemoveReply]))
 	if err == nil {
 		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
@@ -129,7 +131,7 @@ func (r *replicate) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 // removes prepares the removal of a directory. Stale copies of it take no part, since they may not be empty.
 func (t *transaction) removes(dir heldPlace) {
 	t.excluded |= t.r.group.All() &^ t.r.goodCopies(dir)
-	t.irreversible = !dir.lease.Alike(t.r.group)
+	t.irreversible = !dir.lease.Alike(t.r.group.View())
 }
 
 // checkEmpty looks into the good copies of a directory that is about to go, if a copy of it is stale. That copy may be
@@ -138,16 +140,16 @@ func (t *transaction) removes(dir heldPlace) {
 //
 // Where one brick is a quorum, a dead client may have left a name on one good copy only. That would keep the directory,
 // and be blamed without a fault. So there the copies are looked into after a dead client, too, and have to agree.
-func (r *replicate) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) error {
+func (r *namespace) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) error {
 	good, divides := r.goodCopies(h), r.group.Quorum.Divides()
-	if good == r.group.All() && !h.lease.Undecided(changelog.Entry) {
+	if good == r.group.All() && !h.lease.Undecided(changes.Entry) {
 		return nil
 	}
-	answers := replicas.Ask(good, func(i int) (bool, error) { return r.isEmpty(ctx, q, i, h.dir) })
+	answers := members.Ask(good, func(i int) (bool, error) { return r.isEmpty(ctx, q, i, h.dir) })
 	var empty set
 	for i, a := range answers.Each {
 		if a.Err == nil && a.Reply {
-			empty |= changelog.Of(i)
+			empty |= quorum.Of(i)
 		}
 	}
 	switch {
@@ -158,11 +160,11 @@ func (r *replicate) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) err
 	case empty == answers.OK() || !divides && r.group.Quorum.Met(empty):
 		return nil
 	}
-	return &replicas.Unhealed{GFID: h.dir, Whole: true, Why: replicas.ErrDown}
+	return &members.Unhealed{GFID: h.dir, Whole: true, Why: members.ErrDown}
 }
 
 // isEmpty reports whether child i's copy of a directory has no names.
-func (r *replicate) isEmpty(ctx context.Context, q *fop.Req, i int, dir fop.GFID) (bool, error) {
+func (r *namespace) isEmpty(ctx context.Context, q *fop.Req, i int, dir fop.GFID) (bool, error) {
 	d, err := r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: dir})
 	if err != nil {
 		return false, err
@@ -184,25 +186,25 @@ type removal struct {
 }
 
 // planRemoval examines the file that has a name, which is locked by l.
-func (r *replicate) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link) (removal, error) {
+func (r *namespace) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link) (removal, error) {
 	g := r.group
 	if g.Clean.Now() {
 		return removal{}, nil // all copies are good, and have the same names
 	}
-	asked := l.Good(changelog.Entry) & l.Members(g.View())
-	answers := replicas.AskFop(ctx, g, asked, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, Parent: at.Parent, Name: at.Name, Want: g.Marks}
+	asked := l.Good(changes.Entry) & l.Members(g.View())
+	answers := members.AskFop(ctx, g.Group, asked, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
+		return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: at.Parent, Name: at.Name, Want: g.Marks}
 	})
 	holders, marks := map[fop.GFID]set{}, g.Matrix()
 	var missing, linked set
 	for i, a := range answers.Each {
 		if fop.IsGone(a.Err) {
-			missing |= changelog.Of(i)
+			missing |= quorum.Of(i)
 		} else if a.Err == nil {
-			holders[a.Reply.Iatt.GFID] |= changelog.Of(i)
+			holders[a.Reply.Iatt.GFID] |= quorum.Of(i)
 			g.EnterMarks(&marks, i, a.Reply.Xattrs)
 			if a.Reply.Iatt.Nlink > 1 && !a.Reply.Iatt.IsDir() {
-				linked |= changelog.Of(i)
+				linked |= quorum.Of(i)
 			}
 		}
 	}
@@ -214,14 +216,14 @@ func (r *replicate) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 		}
 	}
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
-	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changelog.Data, changelog.Metadata) != 0)
-	plan.soleCopy = (g.Storing() &^ marks.Blamed(changelog.Data)).Len() == 1
+	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
+	plan.soleCopy = (g.Storing() &^ marks.Blamed(changes.Data)).Len() == 1
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
 		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
-		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
 			GFID: answers.Of(right.Lowest()).Iatt.GFID})
-		if err == nil && s.Marks.Blamed(changelog.Data, changelog.Metadata)&right != 0 {
-			return plan, &replicas.Unhealed{GFID: at.Parent, Whole: true, Why: replicas.ErrDown}
+		if err == nil && s.Marks.Blamed(changes.Data, changes.Metadata)&right != 0 {
+			return plan, &members.Unhealed{GFID: at.Parent, Whole: true, Why: members.ErrDown}
 		}
 	}
 	if linked &= right; linked != 0 && linked == right {
@@ -232,21 +234,21 @@ func (r *replicate) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 		links, told := r.linksOf(ctx, file, linked)
 		for _, other := range slices.DeleteFunc(links, func(l fop.Link) bool { return l == at }) {
 			lacking, good, err := r.reader.WithoutName(ctx, other, file)
-			switch _, unhealed := errors.AsType[*replicas.Unhealed](err); {
+			switch _, unhealed := errors.AsType[*members.Unhealed](err); {
 			case lacking != 0 && (lacking == good || g.Quorum.Met(lacking)): // a stale name, which does not count
 			case g.Quorum.Met(linked):
 				return removal{excluded: answers.OK() &^ linked, notLast: true}, nil
 			case unhealed:
 				return plan, err
 			default: // the others are needed for a quorum, so they have to get the name first
-				return plan, &replicas.Unhealed{GFID: other.Parent, Whole: true, Why: replicas.ErrDown}
+				return plan, &members.Unhealed{GFID: other.Parent, Whole: true, Why: members.ErrDown}
 			}
 		}
 		heard &^= linked &^ told
 	}
 	// Only a quorum is sure to know of every link (TestEachRequestOfChangeFails).
 	if right != 0 && heard != asked && !g.Quorum.Met(heard) {
-		return plan, &replicas.Unhealed{GFID: at.Parent, Whole: true, Why: replicas.ErrDown}
+		return plan, &members.Unhealed{GFID: at.Parent, Whole: true, Why: members.ErrDown}
 	}
 	return plan, nil
 }

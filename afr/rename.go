@@ -5,16 +5,17 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Rename holds both names and, if a directory is replaced, all names in that one. Which directory that is, is known
 // for sure only under the lease: so it is found out, held, and looked at again.
-func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+func (r *namespace) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if err := checkAllowed(q.NewName); err != nil {
 		return nil, err
 	}
@@ -34,7 +35,7 @@ func (r *replicate) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 
 // renameOver renames while holding the names in directory replaced. found is the directory that would be replaced; if
 // it is another one, nothing was done.
-func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq,
+func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	replaced fop.GFID) (reply *fop.RenameReply, found fop.GFID, err error) {
 	places := []place{{q.OldParent, []string{q.OldName}}, {q.NewParent, []string{q.NewName}}}
 	if q.OldParent == q.NewParent {
@@ -72,7 +73,7 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq,
 		}
 		t.excluded, t.irreversible, t.soleCopy = target.excluded, target.irreversible, target.soleCopy
 	}
-	send := recorded(t, sending(r, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
+	send := recorded(t, sending(r.group, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
 	reply, err = run(ctx, t, &q.Req, send)
 	if err == nil {
 		r.allowEarly(from.lease, &q.Req, &reply.PostOldDir)
@@ -84,10 +85,10 @@ func (r *replicate) renameOver(ctx context.Context, q *fop.RenameReq,
 
 // lookupLeased returns what a name leads to, zero if it does not exist. l is the lease on the name, so that any good
 // copy tells.
-func (r *replicate) lookupLeased(ctx context.Context, q *fop.Req, l *lease.Lease, parent fop.GFID,
+func (r *replicaSet) lookupLeased(ctx context.Context, q *fop.Req, l *lease.Lease, parent fop.GFID,
 	name string) (fop.Iatt, error) {
-	good := l.Good(changelog.Entry) & l.Members(r.group.View())
-	err := error(replicas.ErrDown)
+	good := l.Good(changes.Entry) & l.Members(r.group.View())
+	err := error(members.ErrDown)
 	for good != 0 {
 		i := r.group.Prefer(parent, good)
 		var found *fop.LookupReply
@@ -99,22 +100,22 @@ func (r *replicate) lookupLeased(ctx context.Context, q *fop.Req, l *lease.Lease
 		case fop.Errno(err) == syscall.ENOENT:
 			r.leases.LookedInVain(parent, r.group.View())
 			return fop.Iatt{}, nil
-		case !replicas.TryAnother(err):
+		case !members.TryAnother(err):
 			return fop.Iatt{}, err
 		}
-		good &^= changelog.Of(i)
+		good &^= quorum.Of(i)
 	}
 	return fop.Iatt{}, err
 }
 
 // findReplaced returns the GFID of the directory that the rename would replace. Copies may differ after a change that
 // was cut short: then the name is there if a quorum has it, as for a lookup.
-func (r *replicate) findReplaced(ctx context.Context, q *fop.RenameReq, to heldPlace) (dir fop.GFID, err error) {
+func (r *namespace) findReplaced(ctx context.Context, q *fop.RenameReq, to heldPlace) (dir fop.GFID, err error) {
 	if q.Flags != 0 || slices.Contains(to.lacking, q.NewName) {
 		return fop.GFID{}, nil // nothing is replaced
 	}
 	var found fop.Iatt
-	if to.lease.Alike(r.group) {
+	if to.lease.Alike(r.group.View()) {
 		found, err = r.lookupLeased(ctx, &q.Req, to.lease, q.NewParent, q.NewName)
 	} else {
 		s, e := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,
@@ -136,7 +137,7 @@ func (r *replicate) findReplaced(ctx context.Context, q *fop.RenameReq, to heldP
 }
 
 // checkReplaced refuses, before any brick does it, that a directory takes the place of another that is not empty.
-func (r *replicate) checkReplaced(ctx context.Context, q *fop.RenameReq, from, replaced heldPlace) error {
+func (r *namespace) checkReplaced(ctx context.Context, q *fop.RenameReq, from, replaced heldPlace) error {
 	notEmpty := r.checkEmpty(ctx, &q.Req, replaced)
 	if fop.Errno(notEmpty) != syscall.ENOTEMPTY {
 		return notEmpty
@@ -153,7 +154,7 @@ func (r *replicate) checkReplaced(ctx context.Context, q *fop.RenameReq, from, r
 
 // checkAncestors returns Unhealed if too many replicas would refuse to move a directory below itself, since they have
 // missed another move. The rename would fail, and be done on the others (TestMoveBelowFormerChild).
-func (r *replicate) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
+func (r *namespace) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
 	if from.dir == to.dir || r.group.Clean.Now() || xlator.IsAnswered(ctx) {
 		return nil
 	}
@@ -166,16 +167,16 @@ func (r *replicate) checkAncestors(ctx context.Context, q *fop.RenameReq, from, 
 }
 
 // checkMove is checkAncestors for the name in from, which goes into directory to on the replicas in good.
-func (r *replicate) checkMove(ctx context.Context, q *fop.Req, good set, from heldPlace, to fop.GFID) error {
+func (r *namespace) checkMove(ctx context.Context, q *fop.Req, good set, from heldPlace, to fop.GFID) error {
 	moved, err := r.lookupLeased(ctx, q, from.lease, from.dir, from.names[0])
 	if err != nil || !moved.IsDir() {
 		return nil // the bricks say why, if the rename fails
 	}
-	above := replicas.Ask(good, func(i int) ([]fop.GFID, error) { return r.ancestorsOn(ctx, i, to), nil })
+	above := members.Ask(good, func(i int) ([]fop.GFID, error) { return r.ancestorsOn(ctx, i, to), nil })
 	var refusing set
 	for i, a := range above.Each {
 		if slices.Contains(a.Reply, moved.GFID) {
-			refusing |= changelog.Of(i)
+			refusing |= quorum.Of(i)
 		}
 	}
 	if refusing == 0 || refusing == good || r.group.Quorum.Met(good&^refusing) {
@@ -185,7 +186,7 @@ func (r *replicate) checkMove(ctx context.Context, q *fop.Req, good set, from he
 	wrong, right := above.Of(refusing.Lowest()), above.Of((good &^ refusing).Lowest())
 	for k, g := range wrong {
 		if k == len(right) || g != right[k] {
-			return &replicas.Unhealed{GFID: g, Whole: true, Why: replicas.ErrDown}
+			return &members.Unhealed{GFID: g, Whole: true, Why: members.ErrDown}
 		}
 	}
 	return nil
@@ -195,10 +196,10 @@ func (r *replicate) checkMove(ctx context.Context, q *fop.Req, good set, from he
 const deepest = 4096
 
 // ancestorsOn returns a directory and those above it on child i, as far as that child tells.
-func (r *replicate) ancestorsOn(ctx context.Context, i int, dir fop.GFID) []fop.GFID {
+func (r *namespace) ancestorsOn(ctx context.Context, i int, dir fop.GFID) []fop.GFID {
 	way := []fop.GFID{dir}
 	for dir != fop.RootGFID && len(way) < deepest {
-		links := xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, dir)
+		links := xlator.LinksOn(ctx, r.group.Children[i], members.Internal, dir)
 		if len(links) == 0 {
 			break
 		}

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -69,7 +69,7 @@ func (s *fileSet) of(g fop.GFID) []*file {
 
 // openSingle opens on child i of a clean set. The file is noted before the brick is asked, so that a removal that
 // comes between does not miss it.
-func (r *replicate) openSingle(ctx context.Context, q fop.OpenReq, i int, v *replicas.View) (*xlator.OpenReply, error) {
+func (r *replicaSet) openSingle(ctx context.Context, q fop.OpenReq, i int, v *members.View) (*xlator.OpenReply, error) {
 	f := &file{r: r, in: r.leases.Get(q.GFID), flags: q.Flags}
 	r.single.add(f)
 	f.in.Opened(v.Version)
@@ -87,7 +87,7 @@ func (r *replicate) openSingle(ctx context.Context, q fop.OpenReq, i int, v *rep
 }
 
 // openNamed opens on all copies the file that has a name, which is about to go. l is the lease on the name.
-func (r *replicate) openNamed(ctx context.Context, q *fop.Req, parent fop.GFID, name string, l *lease.Lease) {
+func (r *replicaSet) openNamed(ctx context.Context, q *fop.Req, parent fop.GFID, name string, l *lease.Lease) {
 	if r.single.count.Load() == 0 {
 		return
 	}
@@ -97,9 +97,9 @@ func (r *replicate) openNamed(ctx context.Context, q *fop.Req, parent fop.GFID, 
 }
 
 // openAll opens g on all copies, if it is open on one only.
-func (r *replicate) openAll(ctx context.Context, g fop.GFID) {
+func (r *replicaSet) openAll(ctx context.Context, g fop.GFID) {
 	for _, f := range r.single.of(g) {
-		replicas.Ask(r.group.View().Up, func(i int) (xlator.File, error) { return f.on(ctx, i) })
+		members.Ask(r.group.View().Up, func(i int) (xlator.File, error) { return f.on(ctx, i) })
 		r.single.forget(f)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -14,8 +14,8 @@ import (
 // and healed later.
 type slowness struct {
 	mu      sync.Mutex
-	told    [changelog.MaxReplicas]time.Time // guarded by mu; when a child last was slow
-	judging bool                             // guarded by mu
+	told    [quorum.MaxBricks]time.Time // guarded by mu; when a child last was slow
+	judging bool                        // guarded by mu
 }
 
 const (
@@ -78,7 +78,7 @@ func (s *slowness) now() (slow set) {
 	defer s.mu.Unlock()
 	for i, t := range s.told {
 		if time.Since(t) < slowFor {
-			slow |= changelog.Of(i)
+			slow |= quorum.Of(i)
 		}
 	}
 	return slow

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -44,7 +44,7 @@ func TestSlowBrick(t *testing.T) {
 	}{
 		{"one is slow", []int{1}, 0, "", three, "1"},
 		{"one after the other is slow", []int{1, 2}, 0, "", three, "1"},
-		{"another is away", []int{1}, changelog.Of(2), "", three, ""},
+		{"another is away", []int{1}, quorum.Of(2), "", three, ""},
 		{"another has to be healed", []int{1}, 0, "", []string{third, third, ""}, ""},
 		{"another says so of itself", []int{1}, 0, "", []string{"", "", third}, ""},
 		{"it has to be healed itself", []int{1}, 0, "", []string{second, "", second}, "1"},

@@ -10,7 +10,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -39,8 +40,8 @@ func (r *replicate) splitGet(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 		return nil, err
 	}
 	data := s.Iatt.Type == fop.TypeReg &&
-		s.Marks.Direct(changelog.Data).Doubt == changelog.Split
-	meta := s.Marks.Direct(changelog.Metadata).Doubt == changelog.Split
+		s.Marks.Direct(changes.Data).Doubt == changelog.Split
+	meta := s.Marks.Direct(changes.Metadata).Doubt == changelog.Split
 	text := "The file is not under data or metadata split-brain"
 	if data || meta {
 		var names []string
@@ -110,7 +111,7 @@ func (r *replicate) finalize(ctx context.Context, g fop.GFID, name string) error
 	case errors.Is(err, heal.ErrNotSplit):
 		return syscall.EINVAL
 	case errors.Is(err, heal.ErrAway):
-		return replicas.ErrDown
+		return members.ErrDown
 	case err != nil:
 		r.group.Log.Error("a split-brain was not resolved", "gfid", g, "source", name, "error", err)
 		return syscall.EIO

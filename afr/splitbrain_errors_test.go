@@ -8,16 +8,17 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // blameOn has brick i blame brick j for missed changes of the classes.
-func (bs bricks) blameOn(t *testing.T, i, j int, g fop.GFID, classes ...changelog.Class) {
+func (bs bricks) blameOn(t *testing.T, i, j int, g fop.GFID, classes ...changes.Class) {
 	t.Helper()
 	key := fmt.Sprint(changelog.KeyPrefix, "v-client-", j)
 	q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32,
-		Deltas: []fop.Xattr{{Name: key, Value: changelog.One(classes...).Bytes()}}}
+		Deltas: []fop.Xattr{{Name: key, Value: changes.One(classes...).Bytes()}}}
 	if _, err := bs[i].Xattrop(ctx, q); err != nil {
 		t.Fatal(err)
 	}
@@ -36,9 +37,9 @@ func TestSplitBrainErrors(t *testing.T) {
 		{"three copies", 3, nil},
 		{"arbiter", 3, xlator.Options{"arbiter-count": "1"}},
 	} {
-		for _, class := range []changelog.Class{changelog.Data, changelog.Metadata} {
+		for _, class := range []changes.Class{changes.Data, changes.Metadata} {
 			data, meta := works, works
-			if class == changelog.Data {
+			if class == changes.Data {
 				data = syscall.EIO
 			} else if set.opts == nil { // else the arbiter has the right attributes, and the others are healed from it
 				meta = syscall.EIO
@@ -156,7 +157,7 @@ func TestRenameOfDisputedName(t *testing.T) {
 			t.Fatal(err)
 		}
 		other.File.Close()
-		dirty := fop.Xattr{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}
+		dirty := fop.Xattr{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}
 		for _, b := range bs {
 			if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32,
 				Deltas: []fop.Xattr{dirty}}); err != nil {

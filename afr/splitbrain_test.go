@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -20,7 +20,7 @@ func TestFinalizeUnderALease(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for i, key := range []string{"trusted.afr.v-client-1", "trusted.afr.v-client-0"} {
 			q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32,
-				Deltas: []fop.Xattr{{Name: key, Value: changelog.One(changelog.Data).Bytes()}}}
+				Deltas: []fop.Xattr{{Name: key, Value: changes.One(changes.Data).Bytes()}}}
 			if _, err := bs[i].Xattrop(ctx, q); err != nil {
 				t.Fatal(err)
 			}

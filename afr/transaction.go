@@ -6,17 +6,19 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A transaction is one fop that changes something, on all replicas. run makes it: prepare, send, judge, record.
 type transaction struct {
-	r      *replicate
-	class  changelog.Class
+	r      *replicaSet
+	class  changes.Class
 	leases []*lease.Lease // on every inode that changes
 	// names[k] are the names that change in the directory of leases[k]. The healer then looks at these only.
 	names [][]string
@@ -58,11 +60,11 @@ type transaction struct {
 	stand    set  // replicas that have the change, or stand for it
 	vetoed   bool // a good replica holds something else under the reused GFID
 	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
-	inherited [changelog.MaxReplicas]heritage
+	inherited [quorum.MaxBricks]heritage
 }
 
 // sender sends the fop to the replicas in to, at once; header makes the request header for each.
-type sender[R any] func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R]
+type sender[R any] func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R]
 
 // run makes the change. Replicas that miss it are blamed before it returns without an error.
 func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R]) (R, error) {
@@ -86,7 +88,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		return h
 	}
 	var stale set
-	if t.class == changelog.Entry {
+	if t.class == changes.Entry {
 		stale = t.targets &^ t.good // they might create a name that the good copies refuse
 	}
 	answers := send(ctx, t.targets&^stale, header)
@@ -106,7 +108,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	for i, a := range answers.Each {
-		if a.Err == nil && t.class == changelog.Entry {
+		if a.Err == nil && t.class == changes.Entry {
 			t.inherited[i] = heritageOf(a.Reply)
 		}
 	}
@@ -151,7 +153,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 // linksDiffer reports whether the replicas have changed a file of which they tell different link counts. Some have
 // missed a link or an unlink, and the file's marks do not say which (read.Reader.linkCount). The kernel could keep a
 // stale count from the reply, so that goes without attributes then.
-func linksDiffer[R any](answers replicas.Answers[R]) bool {
+func linksDiffer[R any](answers members.Answers[R]) bool {
 	var first uint32
 	for _, a := range answers.Each {
 		if a.Err != nil {
@@ -172,7 +174,7 @@ func linksDiffer[R any](answers replicas.Answers[R]) bool {
 func failedWith(errs []error, errno syscall.Errno) (s set) {
 	for i, err := range errs {
 		if fop.Errno(err) == errno {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -180,7 +182,7 @@ func failedWith(errs []error, errno syscall.Errno) (s set) {
 
 // undoAppend cuts off what replicas have appended, in whole or in part, while others had no room. Else a client that
 // appends it again would have it twice. err is the error for that client; HalfDone: something may be left.
-func undoAppend[R any](ctx context.Context, t *transaction, answers replicas.Answers[R], header func(i int) fop.Req,
+func undoAppend[R any](ctx context.Context, t *transaction, answers members.Answers[R], header func(i int) fop.Req,
 	err error) error {
 	left := false
 	for i, a := range answers.Each {
@@ -190,7 +192,7 @@ func undoAppend[R any](ctx context.Context, t *transaction, answers replicas.Ans
 			_, e := t.r.group.Children[i].Truncate(ctx, &fop.TruncateReq{Req: header(i), GFID: t.leases[0].GFID(),
 				Size: w.Pre.Size})
 			left = left || e != nil
-		case a.Err == nil || replicas.MayHaveChanged(a.Err) && !fop.IsFull(a.Err):
+		case a.Err == nil || fop.MayHaveChanged(a.Err) && !fop.IsFull(a.Err):
 			left = true
 		}
 	}
@@ -210,7 +212,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 		t.good &= l.Good(t.class)
 		for i := range t.members.Each { // one message goes over one connection
 			if l.Session(i) != t.leases[0].Session(i) {
-				t.members &^= changelog.Of(i)
+				t.members &^= quorum.Of(i)
 			}
 		}
 	}
@@ -264,7 +266,7 @@ func (t *transaction) refused(err error) error {
 	for _, l := range t.leases {
 		good := l.Good(t.class) & l.Members(v) & live
 		if t.onlyGood && g.Usable(live) && good != 0 && good != live {
-			return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: replicas.ErrDown}
+			return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: members.ErrDown}
 		}
 		if err == syscall.EIO && good == 0 {
 			g.LogSplit(l.GFID(), t.class)
@@ -281,7 +283,7 @@ func (t *transaction) mark(ctx context.Context, absent set) (stored set, err err
 	stored = t.members
 	for k, l := range t.leases {
 		ok, e := t.r.leases.Mark(ctx, l, t.class, t.namesIn(k), t.span, t.members, absent)
-		stored, err = stored&ok, replicas.Worst([]error{err, e})
+		stored, err = stored&ok, members.Worst([]error{err, e})
 	}
 	return stored, err
 }
@@ -312,7 +314,7 @@ func (t *transaction) needsArbiter(done set, errs []error) bool {
 		return false
 	}
 	moved := fenced(errs)
-	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changelog.Metadata) == 0
+	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changes.Metadata) == 0
 }
 
 // askArbiter asks the arbiter whether programs may use the file on this subvolume. If it does not agree, it counts as a
@@ -320,7 +322,7 @@ func (t *transaction) needsArbiter(done set, errs []error) bool {
 func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 	i := t.r.group.Arbiter
 	if _, errs[i] = t.r.group.Children[i].Stat(ctx, &fop.StatReq{Req: q, GFID: t.leases[0].GFID()}); errs[i] != nil {
-		t.targets |= changelog.Of(i)
+		t.targets |= quorum.Of(i)
 	}
 }
 
@@ -328,13 +330,13 @@ func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 // taken. Where one brick is a quorum, the one that missed the removal would blame the other, and healing would bring
 // the file back. If the bricks cannot tell, the change is not acknowledged either.
 func (t *transaction) checkNotRemoved(ctx context.Context, did set, errs []error) error {
-	if t.class == changelog.Entry || did == 0 || !t.r.group.Quorum.Divides() || !slices.ContainsFunc(errs, fop.IsGone) {
+	if t.class == changes.Entry || did == 0 || !t.r.group.Quorum.Divides() || !slices.ContainsFunc(errs, fop.IsGone) {
 		return nil
 	}
 	if did&t.current() == 0 { // only the copies that are gone may have had a fence
 		return syscall.ESTALE
 	}
-	_, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+	_, err := t.r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
 		GFID: t.leases[0].GFID()})
 	if fop.IsGone(err) {
 		return syscall.ESTALE
@@ -351,23 +353,23 @@ func (t *transaction) judge(errs []error) error {
 	g := t.r.group
 	for i := range t.targets.Each {
 		if errs[i] == nil {
-			t.done |= changelog.Of(i)
-		} else if replicas.MayHaveChanged(errs[i]) {
-			t.doubtful |= changelog.Of(i)
+			t.done |= quorum.Of(i)
+		} else if fop.MayHaveChanged(errs[i]) {
+			t.doubtful |= quorum.Of(i)
 		}
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
 	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.onlyStaleAccepted(errs) {
 		return nil
 	}
-	unsure := slices.ContainsFunc(errs, replicas.MayHaveChanged)
+	unsure := slices.ContainsFunc(errs, fop.MayHaveChanged)
 	if t.done != 0 || unsure {
 		g.Log.Debug("a change reached only some replicas", "gfid", t.leases[0].GFID(), "class", t.class, "done", t.done,
 			"good", t.good, "members", t.members, "errors", errs)
 		t.leaveToHealer()
 	}
 	if t.dataOnly && g.Arbiter >= 0 && !t.targets.Has(g.Arbiter) && !unsure {
-		errs[g.Arbiter] = replicas.Worst(errs) // the arbiter agrees with any refusal
+		errs[g.Arbiter] = members.Worst(errs) // the arbiter agrees with any refusal
 	}
 	name := ""
 	if names := t.namesIn(0); len(names) > 0 {
@@ -385,8 +387,8 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 	}
 	var made set
 	for i := range t.targets.Each {
-		if replicas.MayHaveChanged(errs[i]) || errs[i] == nil {
-			made |= changelog.Of(i)
+		if fop.MayHaveChanged(errs[i]) || errs[i] == nil {
+			made |= quorum.Of(i)
 		}
 	}
 	if made == 0 || t.aborted {
@@ -423,7 +425,7 @@ func (t *transaction) blameMade(ctx context.Context, made set) bool {
 // (rebalanced replica 3, seed 1000013355). So the error is ENOTCONN, unless a quorum blames these replicas.
 func (t *transaction) afterUndo(ctx context.Context, why error, left set) error {
 	if left != 0 && fop.IsHalfDone(why) && !t.blameMade(context.WithoutCancel(ctx), left) {
-		return replicas.ErrDown
+		return members.ErrDown
 	}
 	return why
 }
@@ -435,14 +437,14 @@ func (t *transaction) record(ctx context.Context) error {
 		return nil
 	}
 	t.exclude(failed)
-	errs := []error{replicas.ErrDown}
+	errs := []error{members.ErrDown}
 	for k, l := range t.leases {
 		stored, err := t.r.leases.Blame(ctx, l, t.class, failed, t.namesIn(k), t.stand)
 		t.stand, errs = t.stand&stored, append(errs, err)
 	}
 	if !t.r.group.Quorum.Met(t.stand & t.good) {
 		t.leaveToHealer()
-		return replicas.Worst(errs)
+		return members.Worst(errs)
 	}
 	return nil
 }
@@ -456,7 +458,7 @@ func (t *transaction) answering() (child int, current bool) {
 	best := t.done & t.good &^ t.replayed
 	for _, l := range t.leases {
 		best &= l.GoodForAll()
-		if t.class != changelog.Entry {
+		if t.class != changes.Entry {
 			best &= t.r.group.Storing() // an arbiter does not know sizes
 		}
 	}
@@ -487,10 +489,10 @@ type request[Q any] interface {
 }
 
 // sending sends copies of q, for fop f. edit, if it is there, changes each child's copy.
-func sending[Q, R any, P request[Q]](r *replicate, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
+func sending[Q, R any, P request[Q]](g *replicas.Group, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
 	edit func(i int, q P)) sender[R] {
-	return func(ctx context.Context, to set, header func(i int) fop.Req) replicas.Answers[R] {
-		return replicas.AskFop(ctx, r.group, to, f, func(i int) *Q {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
+		return members.AskFop(ctx, g.Group, to, f, func(i int) *Q {
 			c := fop.With(q, header(i))
 			if edit != nil {
 				edit(i, c)

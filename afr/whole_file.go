@@ -3,8 +3,8 @@ package afr
 import (
 	"context"
 
-	"github.com/gofs/gofs/afr/lease"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -14,7 +14,7 @@ import (
 
 // A wholeFile is the lease of such a file while it is being created. The methods of nil do nothing.
 type wholeFile struct {
-	r     *replicate
+	r     *namespace
 	in    *lease.Inode
 	lease *lease.Lease // nil once it is adopted
 }
@@ -24,7 +24,7 @@ func hasData(q *fop.MknodReq) bool { return q != nil && q.Copy != nil && len(q.C
 
 // beginWhole prepares the lease for an application's file with content, and returns nil for any other request. parent
 // is the lease on its name. end must follow.
-func (r *replicate) beginWhole(q *fop.MknodReq, parent *lease.Lease) *wholeFile {
+func (r *namespace) beginWhole(q *fop.MknodReq, parent *lease.Lease) *wholeFile {
 	if !hasData(q) || !q.ByProgram() {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (r *replicate) beginWhole(q *fop.MknodReq, parent *lease.Lease) *wholeFile 
 // request adds the lock and the dirty mark to one brick's request.
 func (w *wholeFile) request(q *fop.MknodReq) {
 	if w != nil {
-		q.Lock, q.Mark = w.lease.Lock(w.r.group.Name), append(q.Mark, w.lease.Dirty())
+		q.Lock, q.Mark = w.lease.Lock(w.r.group.Name), append(q.Mark, w.r.leases.Dirty(w.lease))
 	}
 }
 
@@ -73,8 +73,8 @@ func (n *newEntry) syncContent(ctx context.Context) error {
 	}
 	g := n.r.group
 	asked := n.t.done & g.Storing()
-	answers := replicas.Ask(asked, func(i int) (*fop.ReleaseReply, error) {
-		h := fop.Req{Caller: replicas.Internal, Session: n.at.lease.Session(i)}
+	answers := members.Ask(asked, func(i int) (*fop.ReleaseReply, error) {
+		h := fop.Req{Caller: members.Internal, Session: n.at.lease.Session(i)}
 		return g.Children[i].Release(context.WithoutCancel(ctx), fop.SyncOf(h, n.gfid))
 	})
 	lost := asked &^ answers.OK()

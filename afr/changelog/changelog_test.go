@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 )
 
 // TestTranscript replays testdata/matrix.txt: each case gives, per child, what it says
@@ -26,19 +29,19 @@ func TestTranscript(t *testing.T) {
 		switch {
 		case text == "" || strings.HasPrefix(text, "#"):
 		case strings.HasPrefix(text, "case "):
-			name, m = text[5:], Matrix{Pending: make([][MaxReplicas]Counters, MaxReplicas)}
+			name, m = text[5:], Matrix{Pending: make([][quorum.MaxBricks]changes.Counters, quorum.MaxBricks)}
 			set := strings.Fields(name[strings.Index(name, "n=")+2:])
 			fmt.Sscan(set[0], &m.N)
 			if slices.Contains(set, "auto") {
-				m.Quorum = Quorum{N: m.N, Type: QuorumAuto}
+				m.Quorum = quorum.Rule{N: m.N, Type: quorum.Auto}
 			}
 			if slices.Contains(set, "arbiter") {
-				m.Stores = All(m.N - 1)
+				m.Stores = quorum.All(m.N - 1)
 			}
 		case strings.HasPrefix(text, "readable "):
 			var class, want string
 			fmt.Sscanf(text, "readable %s %s", &class, &want)
-			for k := Data; k <= Entry; k++ {
+			for k := changes.Data; k <= changes.Entry; k++ {
 				if k.String() == class {
 					if got := letters(m.Readable(k)); got != want {
 						t.Errorf("line %d, %s: Readable(%s) = %s, want %s", line, name, class, got, want)
@@ -54,7 +57,7 @@ func TestTranscript(t *testing.T) {
 func parseRow(t *testing.T, line int, m *Matrix, text string) {
 	who, what, _ := strings.Cut(text, ":")
 	i := int(who[0] - 'A')
-	m.Replied |= Of(i)
+	m.Replied |= quorum.Of(i)
 	for _, w := range strings.Fields(what) {
 		if w == "unreadable" {
 			garbage := func(string) ([]byte, bool) { return []byte("x"), true }
@@ -64,7 +67,7 @@ func parseRow(t *testing.T, line int, m *Matrix, text string) {
 			continue
 		}
 		key, val, ok := strings.Cut(w, "=")
-		var c Counters
+		var c changes.Counters
 		if _, err := fmt.Sscanf(val, "%d,%d,%d", &c[0], &c[1], &c[2]); err != nil || !ok {
 			t.Fatalf("line %d: bad row %q", line, text)
 		}
@@ -76,7 +79,7 @@ func parseRow(t *testing.T, line int, m *Matrix, text string) {
 	}
 }
 
-func letters(s Set) string {
+func letters(s quorum.Set) string {
 	if s == 0 {
 		return "none"
 	}
@@ -89,20 +92,20 @@ func letters(s Set) string {
 
 func TestQuorum(t *testing.T) {
 	for _, c := range []struct {
-		q    Quorum
-		s    Set
+		q    quorum.Rule
+		s    quorum.Set
 		want bool
 	}{
-		{Quorum{N: 3, Type: QuorumAuto}, 0b011, true},
-		{Quorum{N: 3, Type: QuorumAuto}, 0b100, false},
-		{Quorum{N: 2, Type: QuorumAuto}, 0b01, true},
-		{Quorum{N: 2, Type: QuorumAuto}, 0b10, false},
-		{Quorum{N: 4, Type: QuorumAuto}, 0b0110, false},
-		{Quorum{N: 4, Type: QuorumAuto}, 0b0011, true},
-		{Quorum{N: 2}, 0b10, true},
-		{Quorum{N: 2}, 0, false},
-		{Quorum{N: 3, Type: QuorumFixed, Count: 3}, 0b011, false},
-		{Quorum{N: 3, Type: QuorumFixed, Count: 1}, 0b100, true},
+		{quorum.Rule{N: 3, Type: quorum.Auto}, 0b011, true},
+		{quorum.Rule{N: 3, Type: quorum.Auto}, 0b100, false},
+		{quorum.Rule{N: 2, Type: quorum.Auto}, 0b01, true},
+		{quorum.Rule{N: 2, Type: quorum.Auto}, 0b10, false},
+		{quorum.Rule{N: 4, Type: quorum.Auto}, 0b0110, false},
+		{quorum.Rule{N: 4, Type: quorum.Auto}, 0b0011, true},
+		{quorum.Rule{N: 2}, 0b10, true},
+		{quorum.Rule{N: 2}, 0, false},
+		{quorum.Rule{N: 3, Type: quorum.Fixed, Count: 3}, 0b011, false},
+		{quorum.Rule{N: 3, Type: quorum.Fixed, Count: 1}, 0b100, true},
 	} {
 		if got := c.q.Met(c.s); got != c.want {
 			t.Errorf("%+v.Met(%v) = %v, want %v", c.q, c.s, got, c.want)
@@ -113,7 +116,7 @@ func TestQuorum(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c, err := Parse(b)
+		c, err := changes.Parse(b)
 		if err == nil && b != nil && !bytes.Equal(c.Bytes(), b) {
 			t.Errorf("Parse(%x).Bytes() = %x", b, c.Bytes())
 		}
@@ -132,7 +135,7 @@ func TestParseQuorum(t *testing.T) {
 			3, "quorum-count 4 is out of range [1 - 3]"},
 		{"auto", "x", 3, `invalid number format "x" in option "quorum-count"`}, {"fast", "", 3, "'fast' is not valid"},
 	} {
-		q, err := ParseQuorum(c.typ, c.count, c.n)
+		q, err := quorum.Parse(c.typ, c.count, c.n)
 		if got := fmt.Sprint(q, err); !strings.Contains(got, c.want) {
 			t.Errorf("ParseQuorum(%q, %q, %d) = %s, want %s", c.typ, c.count, c.n, got, c.want)
 		}

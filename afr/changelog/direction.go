@@ -1,11 +1,16 @@
 package changelog
 
+import (
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
+)
+
 // A Direction says, for one class of one inode, which copies are right.
 type Direction struct {
 	// Sources have all changes that were ever acknowledged.
-	Sources Set
+	Sources quorum.Set
 	// Sinks are the other children that replied.
-	Sinks Set
+	Sinks quorum.Set
 	// Differ: a change was interrupted, so that some sources may have it, and others not. They have to be compared.
 	Differ bool
 	// Doubt is why there is no source, if so.
@@ -34,14 +39,14 @@ const (
 //  5. There are no sources once a full heal has marked the copies as Diverged.
 //
 // TestDirectionKeepsWhatWasAcknowledged makes random changes, and looks for a source that lacks one.
-func (m *Matrix) Direct(k Class) Direction {
+func (m *Matrix) Direct(k changes.Class) Direction {
 	src := m.Replied & m.holders(k) &^ m.Blamed(k)
 	switch _, blind := m.unknowing(); {
 	case blind, m.HasDiverged(k):
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
-	case k == Entry:
+	case k == changes.Entry:
 		src |= m.blamedInDoubt(k)
 	}
 	d := Direction{Sources: src, Sinks: m.Replied &^ src}
@@ -50,7 +55,7 @@ func (m *Matrix) Direct(k Class) Direction {
 	}
 	switch {
 	case src != 0:
-	case m.Replied != All(m.N):
+	case m.Replied != quorum.All(m.N):
 		d.Doubt = Wait
 	default:
 		d.Doubt = Split
@@ -61,11 +66,11 @@ func (m *Matrix) Direct(k Class) Direction {
 // PossibleSources returns the children whose copy is a source, or may become one when others go away: no child blames
 // it, or fewer than a quorum do. Example: brick 1 alone blames brick 0. When brick 1 is away, nothing speaks against
 // brick 0.
-func (m *Matrix) PossibleSources(k Class) (s Set) {
+func (m *Matrix) PossibleSources(k changes.Class) (s quorum.Set) {
 	for j := range (m.Replied & m.holders(k)).Each {
 		by := m.blamers(j, k)
 		if by == 0 || m.Pending[j][j][k] == 0 && !m.Quorum.Met(by) {
-			s |= Of(j)
+			s |= quorum.Of(j)
 		}
 	}
 	return s
@@ -73,11 +78,11 @@ func (m *Matrix) PossibleSources(k Class) (s Set) {
 
 // fewBlame returns the children of a set that fewer than a quorum may blame. A child that does not say counts as a
 // blamer. A copy that blames itself is none of them, unless that is only for restarts.
-func (m *Matrix) fewBlame(k Class, among Set) (s Set) {
+func (m *Matrix) fewBlame(k changes.Class, among quorum.Set) (s quorum.Set) {
 	unknowing, _ := m.unknowing()
 	for j := range among.Each {
-		if m.Pending[j][j][k]%Restarted == 0 && !m.Quorum.Met((m.blamers(j, k)|unknowing)&^Of(j)) {
-			s |= Of(j)
+		if m.Pending[j][j][k]%Restarted == 0 && !m.Quorum.Met((m.blamers(j, k)|unknowing)&^quorum.Of(j)) {
+			s |= quorum.Of(j)
 		}
 	}
 	return s
@@ -93,7 +98,7 @@ const Restarted = 1 << 16
 const Diverged = 1<<20 + 1
 
 // HasDiverged reports whether a copy carries the Diverged mark for class k.
-func (m *Matrix) HasDiverged(k Class) bool {
+func (m *Matrix) HasDiverged(k changes.Class) bool {
 	for i := range m.Replied.Each {
 		if m.Pending[i][i][k] == Diverged {
 			return true
@@ -104,8 +109,8 @@ func (m *Matrix) HasDiverged(k Class) bool {
 
 // BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with
 // this blame. Else it and child j would be a quorum that takes j's stale copy for a good one.
-func (m *Matrix) BlameBySources(j int) (c Counters) {
-	for k := range Class(classes) {
+func (m *Matrix) BlameBySources(j int) (c changes.Counters) {
+	for k := range changes.Class(changes.Classes) {
 		if s := m.Direct(k).Sources; !s.Has(j) && m.blamers(j, k)&s != 0 {
 			c[k] = 1
 		}
@@ -118,7 +123,7 @@ func (m *Matrix) BlameBySources(j int) (c Counters) {
 //
 // Example: A blames B, which was healed while A was away. Then B and C blame A, and C is lost. C may
 // have blamed either, and a person has to choose.
-func (m *Matrix) LostBlame(k Class) Set {
+func (m *Matrix) LostBlame(k changes.Class) quorum.Set {
 	if m.Direct(k).Sources != 0 {
 		return 0
 	}
@@ -132,33 +137,33 @@ func (m *Matrix) LostBlame(k Class) Set {
 // blamedInDoubt returns the children of fewBlame that only doubtful children blame: those that a quorum blames in turn.
 // Such a child may have missed the healing, or lost power and forgotten that it took its blame back. Any other child is
 // believed: of a brick that lost power, a single child may know what it has forgotten (heal.Confirm).
-func (m *Matrix) blamedInDoubt(k Class) (s Set) {
-	var doubtful Set
+func (m *Matrix) blamedInDoubt(k changes.Class) (s quorum.Set) {
+	var doubtful quorum.Set
 	for i := range m.Replied.Each {
-		if m.Quorum.Met(m.blamers(i, k) &^ Of(i)) {
-			doubtful |= Of(i)
+		if m.Quorum.Met(m.blamers(i, k) &^ quorum.Of(i)) {
+			doubtful |= quorum.Of(i)
 		}
 	}
 	for j := range m.fewBlame(k, m.Replied).Each {
 		if m.blamers(j, k)&^doubtful == 0 {
-			s |= Of(j)
+			s |= quorum.Of(j)
 		}
 	}
 	return s
 }
 
 // blamers returns the children that blame child j.
-func (m *Matrix) blamers(j int, k Class) (s Set) {
+func (m *Matrix) blamers(j int, k changes.Class) (s quorum.Set) {
 	for i := range (m.Replied &^ m.Superseded).Each {
 		if m.Pending[i][j][k] != 0 || m.Superseded.Has(j) {
-			s |= Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
 }
 
 // Marked reports whether anything is counted in class k.
-func (m *Matrix) Marked(k Class) bool {
+func (m *Matrix) Marked(k changes.Class) bool {
 	for i := range m.Replied.Each {
 		if m.Dirty[i][k] != 0 {
 			return true
@@ -173,10 +178,10 @@ func (m *Matrix) Marked(k Class) bool {
 }
 
 // NotDirty returns the children whose dirty count of class k is zero.
-func (m *Matrix) NotDirty(k Class) (s Set) {
+func (m *Matrix) NotDirty(k changes.Class) (s quorum.Set) {
 	for i := range m.Replied.Each {
 		if m.Dirty[i][k] == 0 {
-			s |= Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s

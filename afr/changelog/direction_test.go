@@ -7,6 +7,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 )
 
 // TestDirection replays testdata/direction.txt.
@@ -17,7 +20,7 @@ func TestDirection(t *testing.T) {
 	}
 	defer f.Close()
 	var m Matrix
-	var q Quorum
+	var q quorum.Rule
 	name := ""
 	sc := bufio.NewScanner(f)
 	for line := 1; sc.Scan(); line++ {
@@ -25,11 +28,11 @@ func TestDirection(t *testing.T) {
 		switch {
 		case text == "" || strings.HasPrefix(text, "#"):
 		case strings.HasPrefix(text, "case "):
-			name, m = text[5:], Matrix{Pending: make([][MaxReplicas]Counters, MaxReplicas)}
+			name, m = text[5:], Matrix{Pending: make([][quorum.MaxBricks]changes.Counters, quorum.MaxBricks)}
 			var kind string
 			fmt.Sscanf(name[strings.LastIndex(name, "n=")+2:], "%d %s", &m.N, &kind)
-			if q = (Quorum{N: m.N}); kind == "auto" {
-				q.Type = QuorumAuto
+			if q = (quorum.Rule{N: m.N}); kind == "auto" {
+				q.Type = quorum.Auto
 			}
 		case strings.HasPrefix(text, "direct "):
 			head, want, _ := strings.Cut(text, " : ")
@@ -44,12 +47,12 @@ func TestDirection(t *testing.T) {
 	}
 }
 
-func directed(m *Matrix, class string, q Quorum, stores string) string {
-	var s Set
+func directed(m *Matrix, class string, q quorum.Rule, stores string) string {
+	var s quorum.Set
 	for _, r := range stores {
-		s |= Of(int(r - 'A'))
+		s |= quorum.Of(int(r - 'A'))
 	}
-	for k := Data; k <= Entry; k++ {
+	for k := changes.Data; k <= changes.Entry; k++ {
 		if k.String() != class {
 			continue
 		}
@@ -68,22 +71,22 @@ func TestDirectionKeepsWhatWasAcknowledged(t *testing.T) {
 	for seed := range uint64(20000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		n := 2 + rng.IntN(3)
-		q := Quorum{N: n, Type: QuorumAuto}
+		q := quorum.Rule{N: n, Type: quorum.Auto}
 		m := NewMatrix(n, q)
-		m.Replied = All(n)
-		var missed Set // who missed an acknowledged change
+		m.Replied = quorum.All(n)
+		var missed quorum.Set // who missed an acknowledged change
 		for range 1 + rng.IntN(6) {
 			missed |= change(rng, &m, q)
 		}
-		up := Set(rng.IntN(1<<n)) & All(n)
+		up := quorum.Set(rng.IntN(1<<n)) & quorum.All(n)
 		if !q.Met(up) {
 			continue
 		}
-		for i := range (All(n) &^ up).Each {
-			m.Pending[i] = [MaxReplicas]Counters{}
+		for i := range (quorum.All(n) &^ up).Each {
+			m.Pending[i] = [quorum.MaxBricks]changes.Counters{}
 		}
 		m.Replied = up
-		d := m.Direct(Data)
+		d := m.Direct(changes.Data)
 		if d.Sources&missed != 0 {
 			t.Fatalf("seed %d: sources %s, but %s missed something; %d children, %s asked", seed, letters(d.Sources),
 				letters(missed), n, letters(up))
@@ -96,16 +99,16 @@ func TestDirectionKeepsWhatWasAcknowledged(t *testing.T) {
 
 // change is one change: some children take part, the others are blamed first, perhaps not
 // by all; then some fail. It returns the children that missed it, if it was acknowledged.
-func change(rng *rand.Rand, m *Matrix, q Quorum) Set {
-	part := Set(rng.IntN(1<<m.N)) & All(m.N)
-	good := part &^ m.Blamed(Data)
+func change(rng *rand.Rand, m *Matrix, q quorum.Rule) quorum.Set {
+	part := quorum.Set(rng.IntN(1<<m.N)) & quorum.All(m.N)
+	good := part &^ m.Blamed(changes.Data)
 	if !q.Met(good) {
 		return 0
 	}
-	missing := All(m.N) &^ part
+	missing := quorum.All(m.N) &^ part
 	stored := part
 	if rng.IntN(4) == 0 {
-		stored &= Set(rng.IntN(1 << m.N))
+		stored &= quorum.Set(rng.IntN(1 << m.N))
 	}
 	blame(m, stored, missing)
 	if missing != 0 && stored != part {
@@ -113,7 +116,7 @@ func change(rng *rand.Rand, m *Matrix, q Quorum) Set {
 	}
 	done := part
 	if rng.IntN(2) == 0 {
-		done &= Set(rng.IntN(1 << m.N))
+		done &= quorum.Set(rng.IntN(1 << m.N))
 	}
 	if !q.Met(done & good) {
 		return 0
@@ -121,7 +124,7 @@ func change(rng *rand.Rand, m *Matrix, q Quorum) Set {
 	failed := part &^ done
 	stored = done
 	if rng.IntN(4) == 0 {
-		stored &= Set(rng.IntN(1 << m.N))
+		stored &= quorum.Set(rng.IntN(1 << m.N))
 	}
 	blame(m, stored, failed)
 	if failed != 0 && !q.Met(stored&good) {
@@ -130,10 +133,10 @@ func change(rng *rand.Rand, m *Matrix, q Quorum) Set {
 	return missing | failed
 }
 
-func blame(m *Matrix, by, whom Set) {
+func blame(m *Matrix, by, whom quorum.Set) {
 	for i := range by.Each {
 		for j := range whom.Each {
-			m.Pending[i][j][Data]++
+			m.Pending[i][j][changes.Data]++
 		}
 	}
 }

@@ -1,6 +1,9 @@
 package changelog
 
-import "github.com/gofs/gofs/xlators/fop"
+import (
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/xlators/fop"
+)
 
 // Seen is what one copy of a directory has under a name. Its zero value: nothing.
 type Seen struct {
@@ -13,13 +16,13 @@ type Seen struct {
 // A NameVote decides what a name refers to when copies of its directory disagree.
 type NameVote struct {
 	N    int // of children
-	Seen [MaxReplicas]Seen
+	Seen [quorum.MaxBricks]Seen
 	// Voters are the copies that are asked: the directory's sources. If there are none, since all copies have missed
 	// changes of names, all are asked, and Merge is set.
-	Voters Set
+	Voters quorum.Set
 	Merge  bool
 	// Lives tells which children have an inode under some other name that is right.
-	Lives func(fop.GFID) Set
+	Lives func(fop.GFID) quorum.Set
 	// ContentLost: a copy of the file that stored data is gone, and no copy that is left has the whole content. Of
 	// other inodes: the one copy that is left blames itself.
 	ContentLost func(Seen) bool
@@ -27,7 +30,7 @@ type NameVote struct {
 	Unfinished func(Seen) bool
 	// Only for Merge. Changed are the voters that have recorded a change of this name that others missed. Complete are
 	// the voters that have recorded all such changes in the directory.
-	Changed, Complete Set
+	Changed, Complete quorum.Set
 }
 
 // A Decision is what a name is to refer to; the zero GFID: nothing.
@@ -132,11 +135,11 @@ func (v *NameVote) lastChange() (d Decision, ok bool) {
 
 // adopted returns what another program put on some voters, if rule 1 applies.
 func (v *NameVote) adopted() (s Seen, ok bool) {
-	var without Set
+	var without quorum.Set
 	for i := range v.Voters.Each {
 		switch o := v.Seen[i]; {
 		case o.GFID.IsZero():
-			without |= Of(i)
+			without |= quorum.Of(i)
 		case !o.Adopted || ok && o.GFID != s.GFID:
 			return Seen{}, false
 		default:
@@ -153,15 +156,15 @@ func (v *NameVote) hopeless(s Seen) bool {
 }
 
 // winners returns the side with the most votes.
-func (v *NameVote) winners() Set {
+func (v *NameVote) winners() quorum.Set {
 	return v.Voters.LargestSide(func(i, k int) bool { return v.Seen[i].GFID == v.Seen[k].GFID })
 }
 
 // holders returns the voters that have g under the name.
-func (v *NameVote) holders(g fop.GFID) (s Set) {
+func (v *NameVote) holders(g fop.GFID) (s quorum.Set) {
 	for i := range v.Voters.Each {
 		if v.Seen[i].GFID == g {
-			s |= Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s

@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A namesCase is one case of testdata/names.txt.
 type namesCase struct {
 	NameVote
-	lives      map[fop.GFID]Set
+	lives      map[fop.GFID]quorum.Set
 	lost       fop.GFID
 	unfinished bool
 }
@@ -40,9 +41,9 @@ func TestNamesTranscript(t *testing.T) {
 		switch {
 		case len(w) == 0 || w[0] == "#":
 		case w[0] == "case":
-			what, c = text[5:], &namesCase{lives: map[fop.GFID]Set{}}
+			what, c = text[5:], &namesCase{lives: map[fop.GFID]quorum.Set{}}
 			c.N = int(text[len(text)-1] - '0')
-			c.Lives = func(g fop.GFID) Set { return c.lives[g] }
+			c.Lives = func(g fop.GFID) quorum.Set { return c.lives[g] }
 			c.ContentLost = func(s Seen) bool { return !s.GFID.IsZero() && s.GFID == c.lost }
 			c.Unfinished = func(Seen) bool { return c.unfinished }
 		case w[0] == "merge":
@@ -53,7 +54,7 @@ func TestNamesTranscript(t *testing.T) {
 			c.unfinished = true
 		case w[0] == "lives":
 			for _, child := range w[2] {
-				c.lives[inode(w[1]).GFID] |= Of(int(child - 'A'))
+				c.lives[inode(w[1]).GFID] |= quorum.Of(int(child - 'A'))
 			}
 		case w[0] == "name":
 			decided++
@@ -76,17 +77,17 @@ func TestNamesTranscript(t *testing.T) {
 // row reads what child i has.
 func (c *namesCase) row(i int, w []string) {
 	c.Seen[i] = inode(w[0])
-	c.Voters |= Of(i)
+	c.Voters |= quorum.Of(i)
 	for _, word := range w[1:] {
 		switch word {
 		case "sink":
-			c.Voters &^= Of(i)
+			c.Voters &^= quorum.Of(i)
 		case "adopted":
 			c.Seen[i].Adopted = true
 		case "changed":
-			c.Changed |= Of(i)
+			c.Changed |= quorum.Of(i)
 		case "complete":
-			c.Complete |= Of(i)
+			c.Complete |= quorum.Of(i)
 		}
 	}
 }

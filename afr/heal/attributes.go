@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -14,13 +16,13 @@ import (
 // is held.
 func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, err error) {
 	// 1. Is anything of it marked? What is marked of data and names that the inode does not have ends here, too.
-	classes := []changelog.Class{changelog.Metadata}
+	classes := []changes.Class{changes.Metadata}
 	switch c.typ() {
 	case fop.TypeReg:
-		classes = append(classes, changelog.Entry)
+		classes = append(classes, changes.Entry)
 	case fop.TypeDir:
 	default:
-		classes = append(classes, changelog.Data, changelog.Entry)
+		classes = append(classes, changes.Data, changes.Entry)
 	}
 	if !j.full && !slices.ContainsFunc(classes, c.m.Marked) {
 		return done, nil
@@ -30,42 +32,42 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 	has, known := j.readXattrs(ctx, l, c)
 	if has.undecidable(known) {
 		if known == c.m.Replied {
-			j.reportDiverged(ctx, l, c, known, changelog.Metadata)
+			j.reportDiverged(ctx, l, c, known, changes.Metadata)
 		}
 		return done, nil
 	}
-	d := c.m.Direct(changelog.Metadata)
+	d := c.m.Direct(changes.Metadata)
 	from := j.attrSource(has, known, &d)
 	if from < 0 {
 		return done, nil
 	}
 
 	// 3. Make the others like it.
-	equal := changelog.Of(from)
+	equal := quorum.Of(from)
 	for i := range (known &^ equal).Each {
 		did, err := j.copyAttrs(ctx, l, has, from, i)
 		if did {
-			done.changed |= changelog.Of(i)
+			done.changed |= quorum.Of(i)
 		}
 		if err != nil {
 			j.refused(i, "setting attributes", err)
 			continue
 		}
-		equal |= changelog.Of(i)
+		equal |= quorum.Of(i)
 	}
 
 	// 4. The times come last: all else changes them.
 	if equal, done.changed, err = j.attrTimes(ctx, l, c, from, equal, done.changed); err != nil {
 		return repair{}, err
 	}
-	done.merge(j.h.marksAfter(c, equal, d.Sources|changelog.Of(from), classes...))
+	done.merge(j.h.marksAfter(c, equal, d.Sources|quorum.Of(from), classes...))
 	return done, nil
 }
 
 // readXattrs reads the xattrs of all copies. known are the children that told theirs.
 func (j *job) readXattrs(ctx context.Context, l *lock, c *copies) (has *attrSet, known set) {
 	got := on(c.m.Replied, func(i int) ([]fop.Xattr, error) {
-		r, err := j.h.children[i].Getxattr(ctx, &fop.GetxattrReq{Req: l.req(i), GFID: j.gfid, Internal: true})
+		r, err := j.h.children[i].Getxattr(ctx, &fop.GetxattrReq{Req: l.Req(i), GFID: j.gfid, Internal: true})
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +80,7 @@ func (j *job) readXattrs(ctx context.Context, l *lock, c *copies) (has *attrSet,
 			continue
 		}
 		has.xattrs[i] = got[i].Reply
-		known |= changelog.Of(i)
+		known |= quorum.Of(i)
 	}
 	return has, known
 }
@@ -86,7 +88,7 @@ func (j *job) readXattrs(ctx context.Context, l *lock, c *copies) (has *attrSet,
 // attrSet is what the copies have.
 type attrSet struct {
 	c      *copies
-	xattrs [changelog.MaxReplicas][]fop.Xattr
+	xattrs [quorum.MaxBricks][]fop.Xattr
 }
 
 // same reports whether two copies have the same attributes, times aside.
@@ -116,11 +118,11 @@ func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	switch {
 	case d.Doubt == changelog.Split:
 		if among = j.splitAttrs(s, known); among == 0 {
-			j.doubt(*d, changelog.Metadata)
+			j.doubt(*d, changes.Metadata)
 			return -1
 		}
 	case among == 0:
-		j.doubt(*d, changelog.Metadata)
+		j.doubt(*d, changes.Metadata)
 		return -1
 	}
 	best, votes := -1, 0
@@ -152,9 +154,9 @@ func (j *job) later(c *copies, i, k int) bool {
 func (j *job) withoutContent(c *copies) set {
 	switch c.typ() {
 	case fop.TypeReg:
-		return only(j.h.Arbiter) | c.m.Blamed(changelog.Data)
+		return only(j.h.Arbiter) | c.m.Blamed(changes.Data)
 	case fop.TypeDir:
-		return c.m.Blamed(changelog.Data, changelog.Entry)
+		return c.m.Blamed(changes.Data, changes.Entry)
 	}
 	return 0
 }
@@ -170,7 +172,7 @@ func (j *job) splitAttrs(s *attrSet, known set) set {
 		return known
 	}
 	if j.source >= 0 {
-		return changelog.Of(j.source) & known
+		return quorum.Of(j.source) & known
 	}
 	return only(j.h.preferred(j.h.Policy, s.c, known))
 }
@@ -183,7 +185,7 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	x, a, b := j.h.children[to], &s.c.iatt[from], &s.c.iatt[to]
 	chown := a.UID != b.UID || a.GID != b.GID
 	if chown { // first: it clears bits of the mode, and capabilities
-		if _, err := x.Setattr(ctx, &fop.SetattrReq{Req: l.req(to), GFID: j.gfid, Valid: fop.SetUID | fop.SetGID,
+		if _, err := x.Setattr(ctx, &fop.SetattrReq{Req: l.Req(to), GFID: j.gfid, Valid: fop.SetUID | fop.SetGID,
 			UID: a.UID, GID: a.GID}); err != nil {
 			return true, err
 		}
@@ -195,7 +197,7 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 		}
 	}
 	if len(drop) > 0 {
-		if _, err := x.Removexattr(ctx, &fop.RemovexattrReq{Req: l.req(to), GFID: j.gfid, Names: drop,
+		if _, err := x.Removexattr(ctx, &fop.RemovexattrReq{Req: l.Req(to), GFID: j.gfid, Names: drop,
 			Internal: true}); err != nil {
 			return true, err
 		}
@@ -214,7 +216,7 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	}
 	slices.SortStableFunc(set, func(y, z fop.Xattr) int { return growth(y) - growth(z) })
 	if len(set) > 0 {
-		if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: l.req(to), GFID: j.gfid, Xattrs: set,
+		if _, err := x.Setxattr(ctx, &fop.SetxattrReq{Req: l.Req(to), GFID: j.gfid, Xattrs: set,
 			Internal: true}); err != nil {
 			return true, err
 		}
@@ -222,7 +224,7 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	if a.Type == fop.TypeLink {
 		return true, nil
 	}
-	_, err = x.Setattr(ctx, &fop.SetattrReq{Req: l.req(to), GFID: j.gfid, Valid: fop.SetMode, Mode: a.Mode})
+	_, err = x.Setattr(ctx, &fop.SetattrReq{Req: l.Req(to), GFID: j.gfid, Valid: fop.SetMode, Mode: a.Mode})
 	return true, err
 }
 
@@ -237,17 +239,17 @@ func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal
 		// An arbiter gets no writes, so its files may have other times. Exception: one just made by healing has none.
 		mayDiffer := i == j.h.Arbiter && c.typ() == fop.TypeReg && c.iatt[i].Mtime != fop.Unnoticed
 		if !own && !mayDiffer && !sameTimes(&c.iatt[i], &c.iatt[from]) {
-			late |= changelog.Of(i)
+			late |= quorum.Of(i)
 		}
 	}
 	now := c
 	if c.typ() == fop.TypeDir && late != 0 { // names change a directory's times, under another lock
 		names := j.h.newLock(j.gfid)
-		names.entry = true
-		if err := j.turn.wait(ctx, names); err != nil {
+		names.Entry = true
+		if err := j.turn.Wait(ctx, names.Lock); err != nil {
 			return 0, changed, err
 		}
-		defer names.release(ctx)
+		defer names.Release(ctx)
 		if now = j.h.look(ctx, l, j.gfid); now.m.Replied&c.m.Replied != c.m.Replied {
 			return equal &^ late, changed, nil
 		}
@@ -258,8 +260,8 @@ func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal
 	for i := range late.Each {
 		t := now.iatt[i]
 		t.Ctime = c.iatt[i].Ctime.Later(now.iatt[from].Ctime)
-		if j.times(ctx, l, changelog.Of(i), &t) == 0 {
-			equal &^= changelog.Of(i)
+		if j.times(ctx, l, quorum.Of(i), &t) == 0 {
+			equal &^= quorum.Of(i)
 		}
 	}
 	return equal, changed, nil

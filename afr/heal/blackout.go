@@ -6,7 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -16,7 +17,7 @@ import (
 // others for all names and attributes that were being changed. They are healed as bricks that have missed changes, also
 // if they have more. Content stays dirty, and is compared as after a client's death.
 //
-// What was synced is on that brick, unless it is blamed: see afr/lease/synced.go.
+// What was synced is on that brick, unless it is blamed: see cluster/lease/synced.go.
 
 // elect decides which children speak after a blackout. A child is fit if it stores data, and no other one blames it.
 //
@@ -32,11 +33,11 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	}
 	var mu sync.Mutex // guards fit and behind
 	fit := h.stores()
-	var behind [changelog.MaxReplicas]int // by child: of how many inodes another one has a later change
+	var behind [quorum.MaxBricks]int // by child: of how many inodes another one has a later change
 	err = h.eachInode(ctx, t, slices.Concat(dirty, pending), func(_ *lock, c *copies) error {
 		mu.Lock()
 		defer mu.Unlock()
-		fit &^= c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)
+		fit &^= c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
 		for i := range c.older().Each {
 			behind[i]++
 		}
@@ -67,7 +68,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	}
 	h.Log.Info("most bricks lost power; healing the others from a single source", "source", h.Names[best], "inodes",
 		len(dirty))
-	t.elected = changelog.Of(best)
+	t.elected = quorum.Of(best)
 	return nil
 }
 
@@ -76,7 +77,7 @@ func (c *copies) older() (s set) {
 	for i := range c.m.Replied.Each {
 		for k := range c.m.Replied.Each {
 			if c.iatt[i].Ctime.Before(c.iatt[k].Ctime) {
-				s |= changelog.Of(i)
+				s |= quorum.Of(i)
 			}
 		}
 	}
@@ -92,7 +93,7 @@ func (h *Healer) somePending(ctx context.Context, children set) (pending []fop.G
 	enough := errors.New("enough")
 	for k := range children.Each {
 		most := len(pending) + pendingSample
-		err := h.indexed(ctx, k, fop.IndexPending, func(e *fop.Dirent) error {
+		err := h.Indexed(ctx, k, fop.IndexPending, func(e *fop.Dirent) error {
 			if pending = append(pending, e.Iatt.GFID); len(pending) == most {
 				return enough
 			}

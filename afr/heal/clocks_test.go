@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -105,7 +106,7 @@ func TestTimeSetWhileNamesAreHealed(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	ok[heal.Outcome](t)(r.healer.Inode(ctx, fop.RootGFID))
+	ok[healing.Outcome](t)(r.healer.Inode(ctx, fop.RootGFID))
 	once.Do(func() { t.Fatal("the healer sets no times") })
 	<-done
 	r.healAll()

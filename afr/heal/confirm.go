@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -106,22 +108,22 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 
 // tell tells child i something about its quarantine.
 func (h *Healer) tell(ctx context.Context, i int, what fop.QuarantineAction) (*fop.Answer, error) {
-	return h.children[i].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: caller()}, Do: what})
+	return h.children[i].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: healing.Caller()}, Do: what})
 }
 
 // quarantined asks all children whether they are quarantined. present are those that answer. The error is of one that
 // does not.
 func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err error) {
 	got := on(h.all(), func(k int) (*fop.Answer, error) {
-		return h.children[k].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: caller()}})
+		return h.children[k].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: healing.Caller()}})
 	})
 	for k := range h.all().Each {
 		if e := got[k].Err; e != nil {
 			err = fmt.Errorf("cannot get the quarantine state of %s: %w", h.Names[k], e)
 			continue
 		}
-		if present |= changelog.Of(k); got[k].Reply.Yes {
-			quarantined |= changelog.Of(k)
+		if present |= quorum.Of(k); got[k].Reply.Yes {
+			quarantined |= quorum.Of(k)
 		}
 	}
 	return present, quarantined, err
@@ -130,7 +132,7 @@ func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err
 // dirtyOn returns the inodes that are dirty on some of these children, each once.
 func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, err error) {
 	for k := range children.Each {
-		if err := h.indexed(ctx, k, fop.IndexDirty, func(e *fop.Dirent) error {
+		if err := h.Indexed(ctx, k, fop.IndexDirty, func(e *fop.Dirent) error {
 			dirty = append(dirty, e.Iatt.GFID)
 			return nil
 		}); err != nil {
@@ -159,8 +161,8 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 		}
 		for _, a := range xlator.Each(len(some), func(k int) (struct{}, error) {
 			l := h.newLock(some[k])
-			l.held = t.present
-			c := h.look(ctx, l, l.gfid)
+			l.Held = t.present
+			c := h.look(ctx, l, l.GFID)
 			if c.m.Replied|c.missing != t.present {
 				return struct{}{}, errDown
 			}
@@ -222,7 +224,7 @@ type testimony struct {
 
 // speakers returns the children that blame others for class k of an inode; none if no copy may have lost a change of
 // that class, or none of them has a good one. Then a forgetful copy may be the best.
-func (h *Healer) speakers(t *testimony, c *copies, k changelog.Class) set {
+func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	if c.m.Unread == 0 && !c.unfinished(t.asked, k) {
 		return 0
 	}
@@ -231,7 +233,7 @@ func (h *Healer) speakers(t *testimony, c *copies, k changelog.Class) set {
 	}
 	// With one good copy, no program could write to a VM's image until all of it was compared. What was synced is in
 	// all copies that are not blamed. So content just stays dirty.
-	if k != changelog.Data && h.hasGoodCopy(c, t.elected, k) {
+	if k != changes.Data && h.hasGoodCopy(c, t.elected, k) {
 		return t.elected
 	}
 	return 0
@@ -240,12 +242,12 @@ func (h *Healer) speakers(t *testimony, c *copies, k changelog.Class) set {
 // hasGoodCopy reports whether one of the witnesses has a copy that is good for class k. They tell that of each other: a
 // forgetful child's blame of them may be over, and known to it only because it forgot the end. A single witness cannot
 // tell that of itself.
-func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changelog.Class) bool {
+func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changes.Class) bool {
 	m := c.m
 	if witnesses &= m.Replied; witnesses.Len() > 1 {
 		m.Replied = witnesses
 	}
-	if k == changelog.Data {
+	if k == changes.Data {
 		witnesses &= h.stores()
 	}
 	return witnesses&^m.Blamed(k) != 0
@@ -254,13 +256,13 @@ func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changelog.Class) bool {
 // blame has the speakers blame the other children for an inode. Forgetful ones do not blame each other: that would be a
 // split-brain of all that was being changed.
 func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) error {
-	var lost [changelog.MaxReplicas]changelog.Counters // by speaker
+	var lost [quorum.MaxBricks]changes.Counters // by speaker
 	var speaking set
-	for k := range changelog.Class(len(lost[0])) {
+	for k := range changes.Class(len(lost[0])) {
 		for i := range h.speakers(t, c, k).Each {
-			lost[i][k], speaking = 1, speaking|changelog.Of(i)
-			if k == changelog.Entry && c.typ() == fop.TypeDir {
-				lost[i][changelog.Data] = 1 // the data counter of a directory: all its names
+			lost[i][k], speaking = 1, speaking|quorum.Of(i)
+			if k == changes.Entry && c.typ() == fop.TypeDir {
+				lost[i][changes.Data] = 1 // the data counter of a directory: all its names
 			}
 		}
 	}
@@ -269,7 +271,7 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 		if t.elected.Has(i) {
 			against = t.present &^ t.elected
 		}
-		q := &fop.XattropReq{Req: l.req(i), GFID: l.gfid, Op: fop.XattropAdd32}
+		q := &fop.XattropReq{Req: l.Req(i), GFID: l.GFID, Op: fop.XattropAdd32}
 		for j := range against.Each {
 			if d := beyond(lost[i], c.m.Pending[i][j]); !d.IsZero() {
 				q.Deltas = append(q.Deltas, fop.Xattr{Name: h.Keys[j], Value: d.Bytes()})
@@ -282,7 +284,7 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 	})
 	for i := range speaking.Each {
 		if err := got[i].Err; err != nil && !fop.IsGone(err) {
-			return fmt.Errorf("storing pending counters for %v on %s: %w", l.gfid, h.Names[i], err)
+			return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
 		}
 	}
 	return nil
@@ -291,7 +293,7 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 // beyond returns lost without the classes that are blamed already. That blame says enough. What is known of missed
 // regions (xlators/regions) stays true: the client that made the inode dirty tells in the end which bytes it changed,
 // or never does.
-func beyond(lost, blamed changelog.Counters) changelog.Counters {
+func beyond(lost, blamed changes.Counters) changes.Counters {
 	for k := range lost {
 		if blamed[k] != 0 {
 			lost[k] = 0

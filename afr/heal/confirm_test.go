@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/quarantine"
@@ -19,7 +20,7 @@ func (r *rig) lostPower(which ...int) (dirty fop.GFID, quarantines []*quarantine
 	r.t.Helper()
 	dirty = create(r.t, r.client, fop.RootGFID, "f", "content")
 	r.unmount()
-	mark := changelog.One(changelog.Data, changelog.Metadata)
+	mark := changes.One(changes.Data, changes.Metadata)
 	for i, b := range r.bricks {
 		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dirty, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: mark.Bytes()}}}); err != nil {
@@ -35,10 +36,10 @@ func (r *rig) lostPower(which ...int) (dirty fop.GFID, quarantines []*quarantine
 }
 
 // blamed lists the bricks that are blamed on brick k for missed attributes of an inode.
-func (r *rig) blamed(k int, g fop.GFID) []int { return r.blamedFor(changelog.Metadata, k, g) }
+func (r *rig) blamed(k int, g fop.GFID) []int { return r.blamedFor(changes.Metadata, k, g) }
 
 // blamedFor is blamed for any class.
-func (r *rig) blamedFor(class changelog.Class, k int, g fop.GFID) (out []int) {
+func (r *rig) blamedFor(class changes.Class, k int, g fop.GFID) (out []int) {
 	r.t.Helper()
 	x, err := r.bricks[k].Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true})
 	if err != nil {
@@ -46,7 +47,7 @@ func (r *rig) blamedFor(class changelog.Class, k int, g fop.GFID) (out []int) {
 	}
 	for i, key := range r.keys() {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+key)
-		if n, err := changelog.Parse(v); err != nil || n[class] != 0 {
+		if n, err := changes.Parse(v); err != nil || n[class] != 0 {
 			out = append(out, i)
 		}
 	}
@@ -88,7 +89,7 @@ func TestConfirm(t *testing.T) {
 				if slices.Contains(c.lost, k) { // else programs could not write until the whole file is healed
 					want = nil
 				}
-				if got := r.blamedFor(changelog.Data, k, dirty); !slices.Equal(got, want) {
+				if got := r.blamedFor(changes.Data, k, dirty); !slices.Equal(got, want) {
 					t.Errorf("for the content brick %d blames %v, want %v", k, got, want)
 				}
 			}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -24,16 +26,16 @@ func (h *Healer) newCopies() *copies {
 // look reads attributes and marks from the children that the lock is held on.
 func (h *Healer) look(ctx context.Context, l *lock, g fop.GFID) *copies {
 	c := h.newCopies()
-	got := on(l.held, func(i int) (*fop.LookupReply, error) {
-		return h.children[i].Lookup(ctx, &fop.LookupReq{Req: l.req(i), GFID: g, Want: h.want})
+	got := on(l.Held, func(i int) (*fop.LookupReply, error) {
+		return h.children[i].Lookup(ctx, &fop.LookupReq{Req: l.Req(i), GFID: g, Want: h.want})
 	})
-	for i := range l.held.Each {
+	for i := range l.Held.Each {
 		switch err := got[i].Err; {
 		case err == nil:
 			c.iatt[i] = got[i].Reply.Iatt
 			h.row(c, i, got[i].Reply.Xattrs)
 		case fop.IsGone(err):
-			c.missing |= changelog.Of(i)
+			c.missing |= quorum.Of(i)
 		}
 	}
 	return c
@@ -59,17 +61,17 @@ func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 func (h *Healer) unheard(c *copies) set { return h.all() &^ (c.m.Replied | c.missing) }
 
 // voters returns the copies of a directory that have missed no change of names.
-func (c *copies) voters() set { return c.m.Direct(changelog.Entry).Sources }
+func (c *copies) voters() set { return c.m.Direct(changes.Entry).Sources }
 
 // marked reports whether anything is marked: a child is blamed, or a copy is dirty.
 func (c *copies) marked() bool {
 	return c.m.Mixed() ||
-		c.m.Marked(changelog.Data) || c.m.Marked(changelog.Metadata) || c.m.Marked(changelog.Entry)
+		c.m.Marked(changes.Data) || c.m.Marked(changes.Metadata) || c.m.Marked(changes.Entry)
 }
 
 // blamed reports whether a child is blamed for anything.
 func (c *copies) blamed() bool {
-	return c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry) != 0
+	return c.m.Blamed(changes.Data, changes.Metadata, changes.Entry) != 0
 }
 
 // waits reports whether all that is marked is that some children do not have the inode.
@@ -89,7 +91,7 @@ func (c *copies) waits() bool {
 func (c *copies) nameless() (s set) {
 	for i := range c.m.Replied.Each {
 		if a := &c.iatt[i]; a.Type != fop.TypeDir && a.Nlink == 0 {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -108,7 +110,7 @@ func (h *Healer) needsNameless(c *copies) bool {
 
 // blamesAny reports whether some copy blames a child in s.
 func (c *copies) blamesAny(s set) bool {
-	return c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)&s != 0
+	return c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)&s != 0
 }
 
 // oneTime reports whether all copies have the same times.
@@ -122,7 +124,7 @@ func (c *copies) oneTime() bool {
 }
 
 // unfinished reports whether some copy in s says that a change of class k was under way.
-func (c *copies) unfinished(s set, k changelog.Class) bool {
+func (c *copies) unfinished(s set, k changes.Class) bool {
 	for i := range (s & c.m.Replied).Each {
 		if c.m.Dirty[i][k] != 0 {
 			return true
@@ -132,7 +134,7 @@ func (c *copies) unfinished(s set, k changelog.Class) bool {
 }
 
 // blamedBy reports whether a copy in blamers blames child j.
-func (c *copies) blamedBy(j int, blamers set, k changelog.Class) bool {
+func (c *copies) blamedBy(j int, blamers set, k changes.Class) bool {
 	for i := range blamers.Each {
 		if c.m.Pending[i][j][k] != 0 {
 			return true
@@ -175,10 +177,10 @@ func (c *copies) oneType() bool {
 
 // ofWrongType returns the copies that have missed a change of attributes, and are of another type than a source.
 func (c *copies) ofWrongType() (wrong set) {
-	d := c.m.Direct(changelog.Metadata)
+	d := c.m.Direct(changes.Metadata)
 	for i := range d.Sinks.Each {
 		if d.Sources != 0 && c.iatt[i].Type != c.iatt[d.Sources.Lowest()].Type {
-			wrong |= changelog.Of(i)
+			wrong |= quorum.Of(i)
 		}
 	}
 	return wrong

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -26,11 +29,11 @@ type transfer struct {
 	equal set   // copies that are right already, and the arbiter
 	// trusted are copies whose blame of others is taken over: the sources by the marks, and the arbiter.
 	trusted set
-	old     [changelog.MaxReplicas]int64 // the sinks' sizes before
-	files   [changelog.MaxReplicas]xlator.File
-	session [changelog.MaxReplicas]uint64 // under which it began
-	regions *fop.Spans                    // what is to be compared; nil: all. See dirtyRegions
-	took    time.Duration                 // by the last stretch, with the wait for its lock
+	old     [quorum.MaxBricks]int64 // the sinks' sizes before
+	files   [quorum.MaxBricks]xlator.File
+	session [quorum.MaxBricks]uint64 // under which it began
+	regions *fop.Spans               // what is to be compared; nil: all. See dirtyRegions
+	took    time.Duration            // by the last stretch, with the wait for its lock
 }
 
 // data heals a regular file's data and times. The whole inode's lock is held, and given up here. done is what was
@@ -68,7 +71,7 @@ func (t *transfer) copySmall(ctx context.Context, l *lock, c *copies, done repai
 
 // marksAfter returns what to add to the marks when the sinks that are left are equal to the source.
 func (t *transfer) marksAfter(c *copies) repair {
-	return t.j.h.marksAfter(c, t.to|t.equal, t.trusted, changelog.Data)
+	return t.j.h.marksAfter(c, t.to|t.equal, t.trusted, changes.Data)
 }
 
 // copyLarge heals the data of a large file, while programs go on. The whole inode's lock is held, and given up here.
@@ -107,33 +110,33 @@ func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repai
 
 // plan decides which copy is the source, and which are sinks. nil: there is nothing to do about the data, or no source.
 func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
-	d := c.m.Direct(changelog.Data)
+	d := c.m.Direct(changes.Data)
 	stored := c.m.Replied & j.h.stores()
-	if !c.m.Marked(changelog.Data) {
+	if !c.m.Marked(changes.Data) {
 		return nil
 	}
 	t := &transfer{j: j, trusted: d.Sources}
 	if d.Sources != 0 {
 		// The arbiter is no sink, which would take over blame each time (marksAfter).
-		t.trusted |= c.m.Replied &^ j.h.stores() &^ c.m.Blamed(changelog.Data)
+		t.trusted |= c.m.Replied &^ j.h.stores() &^ c.m.Blamed(changes.Data)
 	}
 	switch {
 	case d.Doubt == changelog.Split:
 		if t.from = j.splitSource(ctx, l, c, stored); t.from < 0 {
-			j.doubt(d, changelog.Data)
+			j.doubt(d, changes.Data)
 			return nil
 		}
-		d.Sources = changelog.Of(t.from)
+		d.Sources = quorum.Of(t.from)
 	case d.Sources == 0:
-		j.doubt(d, changelog.Data)
+		j.doubt(d, changes.Data)
 		return nil
 	default:
-		if clean := d.Sources & c.m.NotDirty(changelog.Data); d.Differ && clean != 0 {
+		if clean := d.Sources & c.m.NotDirty(changes.Data); d.Differ && clean != 0 {
 			d.Sources, d.Differ = clean, false // the dirty ones may have more, which was never acknowledged
 		}
 		t.from = largest(c, d.Sources)
 		if d.Differ {
-			d.Sources = changelog.Of(t.from)
+			d.Sources = quorum.Of(t.from)
 		}
 	}
 	t.to = stored &^ d.Sources
@@ -180,9 +183,9 @@ func (j *job) identical(ctx context.Context, l *lock, c *copies, stored set) boo
 	if c.iatt[first].Size == 0 {
 		return true
 	}
-	t := &transfer{j: j, from: first, to: stored &^ changelog.Of(first)}
+	t := &transfer{j: j, from: first, to: stored &^ quorum.Of(first)}
 	defer t.close()
-	if !t.open(ctx, l) || t.to != stored&^changelog.Of(first) {
+	if !t.open(ctx, l) || t.to != stored&^quorum.Of(first) {
 		return false
 	}
 	for off := int64(0); off < int64(c.iatt[first].Size) && ctx.Err() == nil; off += window {
@@ -205,7 +208,7 @@ func (j *job) identical(ctx context.Context, l *lock, c *copies, stored set) boo
 //     change. Then it is blamed for all of that, or the others are dirty, too. A healer that subtracts such marks
 //     blames the sinks that are away with counters that stand for the whole file.
 func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer) *fop.Spans {
-	d := c.m.Direct(changelog.Data)
+	d := c.m.Direct(changes.Data)
 	if j.full || j.source >= 0 || d.Doubt != changelog.Certain || d.Differ || c.m.Unread != 0 {
 		return nil
 	}
@@ -213,17 +216,17 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 	for i := range c.m.Replied.Each {
 		blames := false
 		for k := range len(j.h.children) {
-			blames = blames || c.m.Pending[i][k][changelog.Data] != 0
+			blames = blames || c.m.Pending[i][k][changes.Data] != 0
 		}
 		switch {
-		case t.to.Has(i) && blames, !t.to.Has(i) && c.m.Dirty[i][changelog.Data] != 0:
+		case t.to.Has(i) && blames, !t.to.Has(i) && c.m.Dirty[i][changes.Data] != 0:
 			return nil
 		case !blames:
 			continue
 		}
 		known := j.askRegions(ctx, l, i)
 		for k := range len(j.h.children) {
-			if known.Covered[j.h.Keys[k]] != c.m.Pending[i][k][changelog.Data] {
+			if known.Covered[j.h.Keys[k]] != c.m.Pending[i][k][changes.Data] {
 				return nil
 			}
 		}
@@ -232,7 +235,7 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 		}
 	}
 	for k := range t.to.Each {
-		if c.m.Pending[t.from][k][changelog.Data] == 0 {
+		if c.m.Pending[t.from][k][changes.Data] == 0 {
 			return nil
 		}
 	}
@@ -242,7 +245,7 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 
 // askRegions asks child i which bytes others have missed. It has no regions if it does not say.
 func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
-	r, err := j.h.children[i].Brick().Regions(ctx, &fop.InodeReq{Req: l.req(i), GFID: j.gfid})
+	r, err := j.h.children[i].Brick().Regions(ctx, &fop.InodeReq{Req: l.Req(i), GFID: j.gfid})
 	if err != nil {
 		return fop.Regions{}
 	}
@@ -251,15 +254,15 @@ func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
 
 // open opens the file on the source and the sinks. false: it cannot be copied.
 func (t *transfer) open(ctx context.Context, l *lock) bool {
-	got := on(t.to|changelog.Of(t.from), func(i int) (*xlator.OpenReply, error) {
+	got := on(t.to|quorum.Of(t.from), func(i int) (*xlator.OpenReply, error) {
 		flags := uint32(syscall.O_RDWR)
 		if i == t.from {
 			flags = syscall.O_RDONLY
 		}
-		return t.j.h.children[i].Open(ctx, &fop.OpenReq{Req: l.req(i), GFID: t.j.gfid, Flags: flags})
+		return t.j.h.children[i].Open(ctx, &fop.OpenReq{Req: l.Req(i), GFID: t.j.gfid, Flags: flags})
 	})
-	t.session = l.session
-	for i := range (t.to | changelog.Of(t.from)).Each {
+	t.session = l.Session
+	for i := range (t.to | quorum.Of(t.from)).Each {
 		if got[i].Err != nil {
 			t.lose(i, "opening", got[i].Err)
 			continue
@@ -285,7 +288,7 @@ func (t *transfer) lose(i int, what string, err error) {
 	if i == t.from {
 		t.to, t.equal = 0, t.equal&t.j.h.stores()
 	}
-	t.to &^= changelog.Of(i)
+	t.to &^= quorum.Of(i)
 	t.j.refused(i, what, err)
 }
 
@@ -294,7 +297,7 @@ func (t *transfer) lose(i int, what string, err error) {
 // there, they could show half of the write that made the source longer. So they grow from the front to the back, by
 // windows (TestHealedWhileRead, TestSourceBreaksWhileHealed).
 func (t *transfer) tails(ctx context.Context, l *lock, c *copies) {
-	taken, where := c.m.PossibleSources(changelog.Data), t.regions
+	taken, where := c.m.PossibleSources(changes.Data), t.regions
 	others := t.to &^ taken
 	t.to, t.regions = t.to&taken, nil
 	end := t.size
@@ -326,9 +329,9 @@ func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 	if t.size-off <= afield {
 		return off
 	}
-	all := t.to | changelog.Of(t.from)
+	all := t.to | quorum.Of(t.from)
 	got := on(all, func(i int) (*fop.SeekReply, error) {
-		return t.files[i].Seek(ctx, &fop.SeekReq{Req: fop.Req{Caller: caller()}, Off: off, Whence: seekData})
+		return t.files[i].Seek(ctx, &fop.SeekReq{Req: fop.Req{Caller: healing.Caller()}, Off: off, Whence: seekData})
 	})
 	data := t.size
 	for i := range all.Each {
@@ -343,7 +346,7 @@ func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 
 // next returns what is to be healed next under one lock, from off on; empty: nothing is left.
 func (t *transfer) next(off int64) fop.Span {
-	much := int64(t.j.turn.much(windowsAfter(t.took)*window, stretch))
+	much := int64(t.j.turn.Much(healing.WindowsAfter(t.took, atOnce)*window, stretch))
 	if t.regions == nil {
 		return fop.Span{Off: off, End: min(off+much, t.size)}
 	}
@@ -369,23 +372,23 @@ func (t *transfer) next(off int64) fop.Span {
 
 // copyStretch heals a stretch under a lock of its range, if the source still is one.
 func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) error {
-	t.j.turn.next(ctx)
-	t.j.turn.windows((min(n, stretch) + window - 1) / window)
+	t.j.turn.Next(ctx)
+	t.j.turn.Windows((min(n, stretch) + window - 1) / window)
 	l := t.j.h.newLock(t.j.gfid)
-	l.start, l.n = off, n
+	l.Start, l.N = off, n
 	began := time.Now()
 	defer func() { t.took = time.Since(began) }()
-	if err := t.j.turn.wait(ctx, l); err != nil {
+	if err := t.j.turn.Wait(ctx, l.Lock); err != nil {
 		return err
 	}
-	defer l.release(ctx)
+	defer l.Release(ctx)
 	now := t.j.h.look(ctx, l, t.j.gfid)
 	if !t.stillRight(l, c, now) {
 		return nil
 	}
 	// A write that failed may have made only a sink longer. Copying would undo the front of that write, and the sink
 	// could be the next source (replica 3, seed 15004933).
-	t.dropOtherSizes(now, now.m.PossibleSources(changelog.Data))
+	t.dropOtherSizes(now, now.m.PossibleSources(changes.Data))
 	t.copyRange(ctx, l, off, n)
 	return nil
 }
@@ -396,21 +399,21 @@ func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) err
 func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 	var same set
 	for i := range now.m.Replied.Each {
-		if l.session[i] == t.session[i] {
-			same |= changelog.Of(i)
+		if l.Session[i] == t.session[i] {
+			same |= quorum.Of(i)
 		}
 	}
 	ok := same.Has(t.from) && t.j.h.Quorum.Met(now.m.Replied)
 	for i := range now.m.Replied.Each {
-		ok = ok && now.m.Pending[i][t.from][changelog.Data] == c.m.Pending[i][t.from][changelog.Data]
+		ok = ok && now.m.Pending[i][t.from][changes.Data] == c.m.Pending[i][t.from][changes.Data]
 	}
 	if gone := t.to &^ same; ok && gone != 0 {
 		t.to &^= gone
-		t.j.out.note(Partly, "a brick went offline")
+		t.j.out.Note(healing.Partly, "a brick went offline")
 	}
 	if !ok {
 		t.to = 0
-		t.j.out.note(Partly, "the source went offline or missed changes itself")
+		t.j.out.Note(healing.Partly, "the source went offline or missed changes itself")
 	}
 	return ok && t.to != 0
 }
@@ -420,8 +423,8 @@ func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 func (t *transfer) dropOtherSizes(now *copies, among set) {
 	for i := range (t.to & among).Each {
 		if now.iatt[i].Size != now.iatt[t.from].Size {
-			t.to &^= changelog.Of(i)
-			t.j.out.note(Partly, "a brick missed changes while it was being healed")
+			t.to &^= quorum.Of(i)
+			t.j.out.Note(healing.Partly, "a brick missed changes while it was being healed")
 		}
 	}
 }
@@ -430,7 +433,7 @@ func (t *transfer) dropOtherSizes(now *copies, among set) {
 // lock is short.
 func (t *transfer) syncFiles(ctx context.Context) {
 	got := on(t.to, func(i int) (*fop.InodeReply, error) {
-		return t.files[i].Fsync(ctx, &fop.FsyncReq{Req: fop.Req{Caller: caller()}})
+		return t.files[i].Fsync(ctx, &fop.FsyncReq{Req: fop.Req{Caller: healing.Caller()}})
 	})
 	for i := range t.to.Each {
 		if got[i].Err != nil {
@@ -443,12 +446,12 @@ func (t *transfer) syncFiles(ctx context.Context) {
 // beginning is subtracted.
 func (t *transfer) conclude(ctx context.Context, c *copies) error {
 	l := t.j.h.newLock(t.j.gfid)
-	if err := t.j.turn.wait(ctx, l); err != nil {
+	if err := t.j.turn.Wait(ctx, l.Lock); err != nil {
 		return err
 	}
 	now := t.j.h.look(ctx, l, t.j.gfid)
 	if !t.stillRight(l, c, now) {
-		l.release(ctx)
+		l.Release(ctx)
 		return nil
 	}
 	t.dropOtherSizes(now, t.to)
@@ -461,7 +464,7 @@ func (t *transfer) conclude(ctx context.Context, c *copies) error {
 // finish gives the sinks the source's size and times, under a lock that covers the whole
 // file, and returns the sinks that it left equal.
 func (t *transfer) finish(ctx context.Context, l *lock) set {
-	r, err := t.j.h.children[t.from].Stat(ctx, &fop.StatReq{Req: l.req(t.from), GFID: t.j.gfid})
+	r, err := t.j.h.children[t.from].Stat(ctx, &fop.StatReq{Req: l.Req(t.from), GFID: t.j.gfid})
 	if err != nil {
 		t.lose(t.from, "reading attributes", err)
 		return 0
@@ -485,9 +488,9 @@ func (t *transfer) reserve(ctx context.Context, l *lock, source *fop.Iatt) {
 		return
 	}
 	for i := range t.to.Each {
-		r, err := t.j.h.children[i].Stat(ctx, &fop.StatReq{Req: l.req(i), GFID: t.j.gfid})
+		r, err := t.j.h.children[i].Stat(ctx, &fop.StatReq{Req: l.Req(i), GFID: t.j.gfid})
 		if err == nil && r.Iatt.Blocks*512 < source.Size && t.files[i] != nil {
-			t.files[i].Fallocate(ctx, &fop.FallocateReq{Req: l.req(i), Len: int64(source.Size)})
+			t.files[i].Fallocate(ctx, &fop.FallocateReq{Req: l.Req(i), Len: int64(source.Size)})
 		}
 	}
 }
@@ -501,7 +504,7 @@ func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop
 	if source.Flags&fop.IattNoXattrs != 0 {
 		return
 	}
-	r, err := t.j.h.children[t.from].Getxattr(ctx, &fop.GetxattrReq{Req: l.req(t.from), GFID: t.j.gfid,
+	r, err := t.j.h.children[t.from].Getxattr(ctx, &fop.GetxattrReq{Req: l.Req(t.from), GFID: t.j.gfid,
 		Name: capability})
 	if fop.Errno(err) == syscall.ENODATA {
 		return
@@ -509,7 +512,7 @@ func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop
 	for i := range t.to.Each {
 		failed := err
 		if err == nil {
-			_, failed = t.j.h.children[i].Setxattr(ctx, &fop.SetxattrReq{Req: l.req(i), GFID: t.j.gfid,
+			_, failed = t.j.h.children[i].Setxattr(ctx, &fop.SetxattrReq{Req: l.Req(i), GFID: t.j.gfid,
 				Xattrs: r.Xattrs, Internal: true})
 		}
 		if failed != nil {
@@ -521,9 +524,9 @@ func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop
 // resize makes sink i as long as the source is.
 func (t *transfer) resize(ctx context.Context, l *lock, i int, size uint64) error {
 	x := t.j.h.children[i]
-	r, err := x.Stat(ctx, &fop.StatReq{Req: l.req(i), GFID: t.j.gfid})
+	r, err := x.Stat(ctx, &fop.StatReq{Req: l.Req(i), GFID: t.j.gfid})
 	if err == nil && r.Iatt.Size != size {
-		_, err = x.Truncate(ctx, &fop.TruncateReq{Req: l.req(i), GFID: t.j.gfid, Size: size})
+		_, err = x.Truncate(ctx, &fop.TruncateReq{Req: l.Req(i), GFID: t.j.gfid, Size: size})
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -47,7 +47,7 @@ func (t *transfer) copyRange(ctx context.Context, l *lock, off, n int64) bool {
 	if t.regions != nil {
 		room = make(chan struct{}, piecesAtOnce)
 	}
-	var failed [changelog.MaxReplicas]atomic.Pointer[error]
+	var failed [quorum.MaxBricks]atomic.Pointer[error]
 	var compared, written atomic.Int64
 	to := t.to
 	for w := range t.windows(off, n) {
@@ -96,7 +96,7 @@ type copier struct {
 	t                 *transfer
 	l                 *lock
 	to                set
-	failed            *[changelog.MaxReplicas]atomic.Pointer[error]
+	failed            *[quorum.MaxBricks]atomic.Pointer[error]
 	compared, written int64
 }
 
@@ -106,7 +106,7 @@ func (c *copier) fail(i int, err error) {
 	if i == c.t.from {
 		c.to = 0
 	}
-	c.to &^= changelog.Of(i)
+	c.to &^= quorum.Of(i)
 }
 
 // window heals one window. What lies beyond the end that a sink had is zeros there, and
@@ -115,7 +115,7 @@ func (c *copier) window(ctx context.Context, off, n int64) {
 	var fresh set
 	for i := range c.to.Each {
 		if c.t.old[i] <= off {
-			fresh |= changelog.Of(i)
+			fresh |= quorum.Of(i)
 		}
 	}
 	c.compared += n
@@ -169,8 +169,8 @@ func join(ps []part, p part) []part {
 // blocks compares a part by the checksums of its blocks, and returns those that differ.
 // zero: the source has zeros in all of it.
 func (t *transfer) blocks(ctx context.Context, l *lock, to set, p part, block int64) (zero bool, out []part) {
-	got := on(to|changelog.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
-		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.req(i), Off: p.off, Len: p.n, Block: block})
+	got := on(to|quorum.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
+		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.Req(i), Off: p.off, Len: p.n, Block: block})
 	})
 	src := got[t.from]
 	for off := int64(0); off < p.n; off += block {
@@ -180,7 +180,7 @@ func (t *transfer) blocks(ctx context.Context, l *lock, to set, p part, block in
 			// Where reading fails, copying will say why.
 			if src.Err != nil || got[i].Err != nil || got[i].Reply.N != src.Reply.N ||
 				!sameSum(src.Reply.Blocks, got[i].Reply.Blocks, at) {
-				q.differ |= changelog.Of(i)
+				q.differ |= quorum.Of(i)
 			}
 		}
 		if q.differ != 0 {
@@ -202,8 +202,8 @@ func sameSum(a, b []byte, at int) bool {
 // differing compares a range by checksum, and returns the sinks whose content is not the source's. zero: the source has
 // zeros there.
 func (t *transfer) differing(ctx context.Context, l *lock, to set, off, n int64) (zero bool, differ set) {
-	got := on(to|changelog.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
-		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.req(i), Off: off, Len: n})
+	got := on(to|quorum.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
+		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.Req(i), Off: off, Len: n})
 	})
 	src := got[t.from]
 	if src.Err != nil {
@@ -211,7 +211,7 @@ func (t *transfer) differing(ctx context.Context, l *lock, to set, off, n int64)
 	}
 	for i := range to.Each {
 		if got[i].Err != nil || got[i].Reply.N != src.Reply.N || got[i].Reply.SHA256 != src.Reply.SHA256 {
-			differ |= changelog.Of(i)
+			differ |= quorum.Of(i)
 		}
 	}
 	return src.Reply.Zero, differ
@@ -239,7 +239,7 @@ func (c *copier) copy(ctx context.Context, p part) {
 // both at most end. A file that cannot tell is all data.
 func (c *copier) extent(ctx context.Context, off, end int64) (data, hole int64) {
 	f := c.t.files[c.t.from]
-	r, err := f.Seek(ctx, &fop.SeekReq{Req: c.l.req(c.t.from), Off: off, Whence: seekData})
+	r, err := f.Seek(ctx, &fop.SeekReq{Req: c.l.Req(c.t.from), Off: off, Whence: seekData})
 	switch {
 	case fop.Errno(err) == syscall.ENXIO:
 		return end, end
@@ -249,7 +249,7 @@ func (c *copier) extent(ctx context.Context, off, end int64) (data, hole int64) 
 		return end, end
 	}
 	data = max(r.Off, off)
-	if r, err = f.Seek(ctx, &fop.SeekReq{Req: c.l.req(c.t.from), Off: data, Whence: seekHole}); err != nil ||
+	if r, err = f.Seek(ctx, &fop.SeekReq{Req: c.l.Req(c.t.from), Off: data, Whence: seekHole}); err != nil ||
 		r.Off <= data {
 		return data, end
 	}
@@ -262,7 +262,7 @@ func (c *copier) punch(ctx context.Context, to set, off, n int64) {
 		if c.t.old[i] <= off {
 			continue
 		}
-		q := &fop.FallocateReq{Req: c.l.req(i), Mode: punchHole, Off: off, Len: n}
+		q := &fop.FallocateReq{Req: c.l.Req(i), Mode: punchHole, Off: off, Len: n}
 		if _, err := c.t.files[i].Fallocate(ctx, q); fop.Errno(err) == syscall.EOPNOTSUPP {
 			c.zero(ctx, i, off, n)
 		} else if err != nil {
@@ -275,7 +275,7 @@ func (c *copier) punch(ctx context.Context, to set, off, n int64) {
 func (c *copier) zero(ctx context.Context, i int, off, n int64) {
 	buf := make([]byte, min(n, window))
 	for end := off + n; off < end; off += int64(len(buf)) {
-		q := &fop.WritevReq{Req: c.l.req(i), Off: off, Data: buf[:min(int64(len(buf)), end-off)]}
+		q := &fop.WritevReq{Req: c.l.Req(i), Off: off, Data: buf[:min(int64(len(buf)), end-off)]}
 		if r, err := c.t.files[i].Writev(ctx, q); err != nil || r.N != len(q.Data) {
 			c.fail(i, short(err))
 			return
@@ -288,7 +288,7 @@ func (c *copier) zero(ctx context.Context, i int, off, n int64) {
 func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bool {
 	buf := buffers.Get().(*[window]byte)
 	defer buffers.Put(buf)
-	r, err := c.t.files[c.t.from].Readv(ctx, &fop.ReadvReq{Req: c.l.req(c.t.from), Off: off, Buf: buf[:n]})
+	r, err := c.t.files[c.t.from].Readv(ctx, &fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n]})
 	if err != nil {
 		c.fail(c.t.from, err)
 		return true
@@ -302,7 +302,7 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 	}
 	to &= c.to
 	got := on(to, func(i int) (*fop.WritevReply, error) {
-		return c.t.files[i].Writev(ctx, &fop.WritevReq{Req: c.l.req(i), Off: off, Data: data})
+		return c.t.files[i].Writev(ctx, &fop.WritevReq{Req: c.l.Req(i), Off: off, Data: data})
 	})
 	for i := range to.Each {
 		if got[i].Err != nil || got[i].Reply.N != len(data) {

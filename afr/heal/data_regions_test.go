@@ -13,6 +13,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -45,7 +47,7 @@ func TestMissedRanges(t *testing.T) {
 			}
 			// A brick that does not know what a counter stands for cannot tell what was missed.
 			missed()
-			one := changelog.One(changelog.Data)
+			one := changes.One(changes.Data)
 			ok[*fop.XattropReply](t)(r.bricks[0].Xattrop(ctx,
 				&fop.XattropReq{GFID: g, Op: fop.XattropAdd32,
 					Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: one.Bytes()}}}))
@@ -74,7 +76,7 @@ func TestMissedRangesWhileAway(t *testing.T) {
 			r.remount()
 			r.hlinks[1].SetDown(true)
 			for range 3 {
-				if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Partly {
+				if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Partly {
 					t.Errorf("healing without the brick: %+v, %v", o, err)
 				}
 			}
@@ -139,7 +141,7 @@ func TestMissedRangesOfFailingBrick(t *testing.T) {
 	write(t, r.client, g, 0, random(size, 1))
 	r.without(1, func() { write(t, r.client, g, 777, random(3000, 2)) })
 	r.remount()
-	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Data).Bytes()}}
+	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Data).Bytes()}}
 	for i, b := range r.bricks {
 		ok[*fop.XattropReply](t)(b.Xattrop(ctx, &fop.XattropReq{GFID: g, Op: fop.XattropAdd32, Deltas: dirty}))
 		if i != 1 {
@@ -148,7 +150,7 @@ func TestMissedRangesOfFailingBrick(t *testing.T) {
 	}
 
 	r.hlinks[1].SetRule(cut(fop.OpWritev, syscall.EIO, false))
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Failed {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Failed {
 		t.Errorf("healing a brick that cannot write: %+v, %v", o, err)
 	}
 	r.hlinks[1].SetRule(nil)
@@ -166,7 +168,7 @@ func TestHealedWhileRead(t *testing.T) {
 	r.remount()
 	// A client died while it wrote the rest: only brick 0 has that.
 	r.unmount()
-	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changelog.Counters{1}.Bytes()}
+	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{1}.Bytes()}
 	for _, b := range r.bricks {
 		ok[*fop.XattropReply](t)(b.Xattrop(ctx, &fop.XattropReq{GFID: g, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{mark}}))
@@ -184,7 +186,7 @@ func TestHealedWhileRead(t *testing.T) {
 			return faults.Action{}
 		})
 	}
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Healed {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Healed {
 		t.Fatalf("healing: %+v, %v", o, err)
 	}
 	if looked.Load() < 10 || wrong.Load() > 0 {
@@ -204,14 +206,14 @@ func TestSourceBreaksWhileHealed(t *testing.T) {
 	write(t, r.client, g, 0, text[:short])
 	r.without(1, func() { write(t, r.client, g, 777, text[777:3777]) })
 	r.unmount()
-	r.mark(1, g, "trusted.afr.v-client-0", changelog.One(changelog.Data))
+	r.mark(1, g, "trusted.afr.v-client-0", changes.One(changes.Data))
 	for i := range r.bricks {
-		r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+		r.mark(i, g, changelog.DirtyKey, changes.One(changes.Data))
 	}
 	write(t, r.bricks[2], g, short, text[short:])
 
 	r.hlinks[2].SetRule(cut(fop.OpReadv, syscall.EIO, false))
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Failed {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Failed {
 		t.Errorf("healing from a broken disk: %+v, %v", o, err)
 	}
 	if now, err := os.ReadFile(filepath.Join(r.dirs[0], "f")); err != nil || !bytes.Equal(now, text[:short]) {
@@ -249,7 +251,7 @@ func TestPowerLostWhileHealed(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Partly {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Partly {
 		t.Errorf("healing: %+v, %v", o, err)
 	}
 	r.healAll()

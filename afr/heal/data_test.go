@@ -16,6 +16,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -114,10 +116,10 @@ func TestWritersGoOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if o.Kind == heal.Healed {
+		if o.Kind == healing.Healed {
 			break
 		}
-		if o.Kind > heal.Busy {
+		if o.Kind > healing.Busy {
 			t.Fatalf("%+v", o)
 		}
 	}
@@ -159,7 +161,7 @@ func TestSplitBrain(t *testing.T) {
 		if st, err := r.healer.Inspect(ctx, g); err != nil || st.Data != heal.Split || st.Type != fop.TypeReg {
 			t.Fatalf("Inspect = %+v, %v", st, err)
 		}
-		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.SplitBrain {
+		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.SplitBrain {
 			t.Fatalf("Inode = %+v, %v", o, err)
 		}
 		if c.policy != heal.PolicyNone {
@@ -191,7 +193,7 @@ func TestNameConflict(t *testing.T) {
 		create(t, r.client, fop.RootGFID, "only1", "1")
 	})
 	o, err := r.healer.Inode(ctx, fop.RootGFID)
-	if err != nil || o.Kind != heal.SplitBrain || o.NamesMade != 2 {
+	if err != nil || o.Kind != healing.SplitBrain || o.NamesMade != 2 {
 		t.Fatalf("Inode = %+v, %v; want split-brain of x, and two names merged", o, err)
 	}
 	if conflicting, err := r.healer.Conflicts(ctx, fop.RootGFID); err != nil || len(conflicting) != 1 ||
@@ -253,7 +255,7 @@ func TestBadInput(t *testing.T) {
 	r.healAll()
 	ok[*fop.InodeReply](t)(r.bricks[1].Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Internal: true,
 		Xattrs: []fop.Xattr{{Name: "trusted.afr.v-client-2", Value: []byte("too long for counters")}}}))
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Healed {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Healed {
 		t.Errorf("Inode = %+v, %v; want it healed: the others know that its copy is right", o, err)
 	}
 	r.healAll()
@@ -272,7 +274,7 @@ func TestBusy(t *testing.T) {
 			Cmd: cmd, Type: fop.LkWrite}))
 	}
 	lock("v-replicate-0:self-heal", fop.LockTry)
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Busy {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Busy {
 		t.Errorf("Inode = %+v, %v; want busy", o, err)
 	}
 	lock("v-replicate-0:self-heal", fop.LockUnlock)
@@ -284,7 +286,7 @@ func TestBusy(t *testing.T) {
 			Deltas: []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0}}}}))
 	}
 	lock("v-replicate-0", fop.LockTry)
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.Busy {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.Busy {
 		t.Errorf("Inode = %+v, %v; want busy", o, err)
 	}
 	if st, err := r.healer.Inspect(ctx, g); err != nil || st.Worst() != heal.Changing {
@@ -319,7 +321,7 @@ func TestHugeHoles(t *testing.T) {
 				g = create(t, r.client, fop.RootGFID, "f", "")
 				r.remount()
 				for i, b := range r.bricks {
-					r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+					r.mark(i, g, changelog.DirtyKey, changes.One(changes.Data))
 					if i > 0 {
 						write(t, b, g, size/2+5, []byte("new"))
 						write(t, b, g, size-3, []byte("end"))

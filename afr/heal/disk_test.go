@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -60,7 +60,7 @@ func (r *rig) resetBrick(i int, same bool) {
 	r.start(i)
 	for k := range r.bricks {
 		r.mark(k, fop.RootGFID, "trusted.afr."+r.keys()[i],
-			changelog.One(changelog.Data, changelog.Metadata, changelog.Entry))
+			changes.One(changes.Data, changes.Metadata, changes.Entry))
 	}
 	r.mount()
 	r.connectHealer(heal.PolicyNone)

@@ -5,7 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -52,7 +53,7 @@ func (h *Healer) currentGeneration(ctx context.Context, g fop.GFID, c *copies) s
 	}
 	var live set
 	for i := range (c.m.Replied &^ c.nameless()).Each {
-		links, err := xlator.AskLinks(ctx, h.children[i], caller(), g)
+		links, err := xlator.AskLinks(ctx, h.children[i], healing.Caller(), g)
 		if err != nil || len(links) == 0 {
 			return 0
 		}
@@ -63,14 +64,14 @@ func (h *Healer) currentGeneration(ctx context.Context, g fop.GFID, c *copies) s
 	if live == 0 {
 		return 0
 	}
-	first := cmp.Or(live&^c.m.Blamed(changelog.Metadata), live).Lowest()
+	first := cmp.Or(live&^c.m.Blamed(changes.Metadata), live).Lowest()
 	current := c.m.OfGeneration(c.m.Generation[first])
 	for i := range (c.m.Replied &^ current).Each {
 		a, b := &c.iatt[first], &c.iatt[i]
 		alike := a.Type == b.Type && a.Mode == b.Mode && !holdsSomething(a) && !holdsSomething(b)
 		// A copy that a healer has only begun may lack its generation. It is blamed, and does not blame in return.
-		unfinished := c.blamedBy(first, only(i)|only(first), changelog.Metadata) &&
-			!c.blamedBy(i, current|only(i), changelog.Metadata)
+		unfinished := c.blamedBy(first, only(i)|only(first), changes.Metadata) &&
+			!c.blamedBy(i, current|only(i), changes.Metadata)
 		if unfinished || live.Has(i) && !alike {
 			return 0
 		}

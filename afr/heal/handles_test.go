@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -62,7 +63,7 @@ func TestWrongIdentity(t *testing.T) {
 				want := "content of f"
 				if full {
 					for _, g := range []fop.GFID{fop.RootGFID, f} {
-						if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind > heal.Partly {
+						if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind > healing.Partly {
 							t.Errorf("Compare = %+v, %v", o, err)
 						}
 					}

@@ -19,6 +19,9 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/faults"
@@ -182,13 +185,13 @@ func (r *rig) connectHealer(p heal.Policy) { r.healer, r.hlinks = r.newHealer(2,
 // newHealer makes a healer with its own connections.
 func (r *rig) newHealer(id uint64, p heal.Policy) (*heal.Healer, []*faults.Faults) {
 	links, subs := r.connect(id)
-	cfg := heal.Config{Name: "v-replicate-0", Names: r.keys(), Arbiter: -1, Quorum: changelog.Quorum{N: len(r.dirs)},
+	cfg := heal.Config{Name: "v-replicate-0", Names: r.keys(), Arbiter: -1, Quorum: quorum.Rule{N: len(r.dirs)},
 		Policy: p}
 	for _, k := range r.keys() {
 		cfg.Keys = append(cfg.Keys, "trusted.afr."+k)
 	}
 	if len(r.dirs) > 2 {
-		cfg.Quorum.Type = changelog.QuorumAuto
+		cfg.Quorum.Type = quorum.Auto
 	}
 	if r.arbiter {
 		cfg.Arbiter = len(r.dirs) - 1
@@ -207,7 +210,7 @@ func (r *rig) without(i int, f func()) {
 }
 
 // healAll heals until nothing is pending and returns the sum of what was done.
-func (r *rig) healAll() (sum heal.Outcome) {
+func (r *rig) healAll() (sum healing.Outcome) {
 	r.t.Helper()
 	r.remount()
 	for round := 0; ; round++ {
@@ -216,13 +219,13 @@ func (r *rig) healAll() (sum heal.Outcome) {
 			return sum
 		}
 		var last string
-		got := xlator.Each(len(gs), func(k int) (heal.Outcome, error) { return r.healer.Inode(ctx, gs[k]) })
+		got := xlator.Each(len(gs), func(k int) (healing.Outcome, error) { return r.healer.Inode(ctx, gs[k]) })
 		for k, g := range gs {
 			o := got[k].Reply
 			if got[k].Err != nil {
 				r.t.Fatalf("healing %v: %v", g, got[k].Err)
 			}
-			if o.Kind == heal.Failed || o.Kind == heal.SplitBrain {
+			if o.Kind == healing.Failed || o.Kind == healing.SplitBrain {
 				r.t.Fatalf("healing %v: %+v", g, o)
 			}
 			sum.BytesWritten += o.BytesWritten
@@ -493,7 +496,7 @@ func TestDirtyLast(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "text")
 	r.remount()
-	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}
+	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changes.One(changes.Data, changes.Metadata).Bytes()}
 	for _, b := range r.bricks {
 		ok[*fop.XattropReply](t)(b.Xattrop(ctx, &fop.XattropReq{GFID: g, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{mark}}))
@@ -527,7 +530,7 @@ func TestHealedBesideAFailedDisk(t *testing.T) {
 	g := create(t, r.client, fop.RootGFID, "f", "text")
 	r.remount()
 	for i := range r.bricks {
-		r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+		r.mark(i, g, changelog.DirtyKey, changes.One(changes.Data))
 	}
 	write(t, r.bricks[1], g, 4, []byte(" and more"))
 	r.hlinks[0].SetRule(func(op fop.Fop, q any) (a faults.Action) {
@@ -536,7 +539,7 @@ func TestHealedBesideAFailedDisk(t *testing.T) {
 		}
 		return a
 	})
-	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind > heal.Partly {
+	if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind > healing.Partly {
 		t.Errorf("healing: %+v, %v", o, err)
 	}
 	for i := 1; i < 3; i++ {
@@ -557,7 +560,7 @@ func TestDecidedBesideMarksThatStay(t *testing.T) {
 	g := create(t, r.client, fop.RootGFID, "f", "text")
 	r.remount()
 	for i := range r.bricks {
-		r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data, changelog.Metadata))
+		r.mark(i, g, changelog.DirtyKey, changes.One(changes.Data, changes.Metadata))
 	}
 	write(t, r.bricks[1], g, 4, []byte(" and more"))
 	r.links[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {

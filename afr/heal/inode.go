@@ -6,18 +6,21 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Inode heals the inode's metadata, data and names, as far as its marks ask for it.
 // ENOTCONN: no quorum of bricks could be reached. EINTR: ctx ended.
-func (h *Healer) Inode(ctx context.Context, g fop.GFID) (Outcome, error) {
+func (h *Healer) Inode(ctx context.Context, g fop.GFID) (healing.Outcome, error) {
 	return h.inode(ctx, g, false, -1)
 }
 
 // Compare is Inode for a full heal: it also looks for differences that no mark records (verify.go).
-func (h *Healer) Compare(ctx context.Context, g fop.GFID) (Outcome, error) {
+func (h *Healer) Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error) {
 	return h.inode(ctx, g, true, -1)
 }
 
@@ -27,35 +30,35 @@ type job struct {
 	gfid   fop.GFID
 	full   bool // compare the copies even without marks
 	source int  // the child that is right in a split-brain, as the user says, or -1
-	turn   *turn
-	out    Outcome
+	turn   *healing.Turn
+	out    healing.Outcome
 
 	repeated bool // the job is BeforeRepeat
 }
 
 // inode heals one inode. The package comment has the same steps. full and source: see job.
-func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (Outcome, error) {
+func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (healing.Outcome, error) {
 	j := &job{h: h, gfid: g, full: full, source: source}
 
 	// 1. The dirty marks of a client that is at work are nothing to heal. Exception: a program waits for the healing,
 	// and would fail if that client kept its lease (rebalanced replica 3, seed 13007570).
 	if !full && source < 0 && !h.Urgent && h.inUse(ctx, g) {
-		return Outcome{Kind: Busy, Why: "a client is modifying it"}, nil
+		return healing.Outcome{Kind: healing.Busy, Why: "a client is modifying it"}, nil
 	}
 
 	// 2. Programs go first.
-	j.turn = h.turn(ctx)
-	defer j.turn.end()
+	j.turn = h.Turn(ctx)
+	defer j.turn.End()
 
 	// 3. One healer at a time.
 	healers := h.healersLock(g)
-	switch err := healers.take(ctx, fop.LockTry); err {
+	switch err := healers.Take(ctx, fop.LockTry); err {
 	case nil:
-		defer healers.release(ctx)
+		defer healers.Release(ctx)
 	case syscall.EAGAIN:
-		return Outcome{Kind: Busy, Why: "another healer is working on it"}, nil
+		return healing.Outcome{Kind: healing.Busy, Why: "another healer is working on it"}, nil
 	default:
-		return Outcome{Kind: Failed}, err
+		return healing.Outcome{Kind: healing.Failed}, err
 	}
 
 	// 4. What do the copies say?
@@ -78,8 +81,8 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 		err = syscall.EINTR
 	}
 
-	if err == nil && j.out.Kind <= Healed && c.blamesAny(c.missing|h.unheard(c)) {
-		j.out.note(Partly, "the bricks that need healing do not have it or are offline")
+	if err == nil && j.out.Kind <= healing.Healed && c.blamesAny(c.missing|h.unheard(c)) {
+		j.out.Note(healing.Partly, "the bricks that need healing do not have it or are offline")
 	}
 	return j.out, err
 }
@@ -91,7 +94,7 @@ func (j *job) readMarks(ctx context.Context, healers *lock) (c *copies, ok bool)
 	if c.m.Unread == 0 || !j.h.Quorum.Met(c.m.Replied) {
 		return c, true
 	}
-	if o := j.h.replaceMarks(ctx, healers, j.gfid, c, j.source); o.Kind > Healed {
+	if o := j.h.replaceMarks(ctx, healers, j.gfid, c, j.source); o.Kind > healing.Healed {
 		j.out = o
 		return c, false
 	}
@@ -106,10 +109,10 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		h.touchIndex(ctx, j.gfid, c.missing)
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied | c.missing):
-		j.out.note(Failed, "")
+		j.out.Note(healing.Failed, "")
 		return false, errDown
 	case c.broken != "":
-		j.out.note(Failed, c.broken)
+		j.out.Note(healing.Failed, c.broken)
 		return false, nil
 	case !j.full && !c.marked():
 		h.touchIndex(ctx, j.gfid, c.m.Replied)
@@ -119,19 +122,19 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		return false, nil
 	case !c.oneType() && c.madeAnew():
 		h.markParents(ctx, j.gfid, c, c.ofWrongType())
-		j.out.note(Partly, "a copy of a different file type must be recreated first")
+		j.out.Note(healing.Partly, "a copy of a different file type must be recreated first")
 		return false, nil
 	case !c.oneType():
-		j.out.note(SplitBrain, "copies are of different types")
+		j.out.Note(healing.SplitBrain, "copies are of different types")
 		return false, nil
 	case c.waits() && c.isNameless():
 		return false, nil
 	case h.needsNameless(c):
-		j.out.note(Partly, "one copy has lost its directory entry and another is offline")
+		j.out.Note(healing.Partly, "one copy has lost its directory entry and another is offline")
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():
 		h.markParents(ctx, j.gfid, c, c.missing)
-		j.out.note(Partly, "it must be created on other bricks first")
+		j.out.Note(healing.Partly, "it must be created on other bricks first")
 		return false, nil
 	}
 	return true, nil
@@ -144,7 +147,7 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 	if c.m.Replied == 0 || c.blamed() {
 		return false
 	}
-	q := &fop.LockedReq{Req: fop.Req{Caller: caller()}, GFID: g, Domain: h.Name}
+	q := &fop.LockedReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g, Domain: h.Name}
 	for _, a := range xlator.Wind(ctx, h.childrenIn(c.m.Replied), xlator.OfBrick(xlator.Brick.Locked), q) {
 		if a.Err == nil && a.Reply.Yes {
 			return true
@@ -164,25 +167,25 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 	// Under the lock that clients take, too, nothing changes. So the copies are looked at again. A brick that has
 	// come meanwhile may have an inode of another type, which would count as healed (rebalanced replica 3, seed 20435).
 	l := j.h.newLock(j.gfid)
-	if err := j.turn.wait(ctx, l); err != nil {
+	if err := j.turn.Wait(ctx, l.Lock); err != nil {
 		return err
 	}
 	c := j.h.look(ctx, l, j.gfid)
 	if !j.h.Quorum.Met(c.m.Replied) || c.broken != "" || !c.oneType() {
-		l.release(ctx)
-		j.out.note(Partly, "bricks connected or disconnected")
+		l.Release(ctx)
+		j.out.Note(healing.Partly, "bricks connected or disconnected")
 		return nil
 	}
 	c, err := j.h.supersede(ctx, l, j.gfid, c)
 	if err != nil || !j.h.Quorum.Met(c.m.Replied) {
-		l.release(ctx)
-		j.out.note(Partly, "a previous generation of the inode could not be marked as stale")
+		l.Release(ctx)
+		j.out.Note(healing.Partly, "a previous generation of the inode could not be marked as stale")
 		return nil
 	}
 	done, err := j.attributes(ctx, l, c)
 	switch {
 	case err != nil:
-		l.release(ctx)
+		l.Release(ctx)
 		return err
 	case typ == fop.TypeReg:
 		return j.data(ctx, l, c, done)
@@ -196,20 +199,20 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 // A copy of a wrong type counts as lacking, or it would never be made anew (rebalanced replica 3, seed 13008916).
 func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking set) {
 	for i := range (c.m.Replied &^ lacking).Each {
-		for _, at := range xlator.LinksOn(ctx, h.children[i], caller(), g) {
-			r, err := h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: at.Parent,
-				Name: at.Name})
+		for _, at := range xlator.LinksOn(ctx, h.children[i], healing.Caller(), g) {
+			r, err := h.children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: healing.Caller()},
+				Parent: at.Parent, Name: at.Name})
 			if err != nil || r.Iatt.GFID != g {
 				continue // the name has been removed
 			}
 			p := h.lookUnlocked(ctx, at.Parent)
 			holders := p.m.Replied & c.m.Replied &^ lacking
-			if p.broken != "" || p.m.Marked(changelog.Entry) || p.m.Marked(changelog.Data) || !h.Quorum.Met(holders) {
+			if p.broken != "" || p.m.Marked(changes.Entry) || p.m.Marked(changes.Data) || !h.Quorum.Met(holders) {
 				continue
 			}
-			q := &fop.XattropReq{Req: fop.Req{Caller: caller()}, GFID: at.Parent, Op: fop.XattropAdd32,
+			q := &fop.XattropReq{Req: fop.Req{Caller: healing.Caller()}, GFID: at.Parent, Op: fop.XattropAdd32,
 				EntryCreate: []string{at.Name},
-				Deltas:      h.blameDeltas(changelog.One(changelog.Entry), lacking&p.m.Replied)}
+				Deltas:      h.blameDeltas(changes.One(changes.Entry), lacking&p.m.Replied)}
 			if len(q.Deltas) == 0 {
 				continue
 			}
@@ -222,35 +225,35 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking
 }
 
 // doubt notes why there is no source.
-func (j *job) doubt(d changelog.Direction, k changelog.Class) {
+func (j *job) doubt(d changelog.Direction, k changes.Class) {
 	if d.Doubt == changelog.Wait {
-		j.out.note(Partly, "the good copy may be on an offline brick")
+		j.out.Note(healing.Partly, "the good copy may be on an offline brick")
 		return
 	}
-	j.out.note(SplitBrain, "all copies have missed changes to "+k.String())
+	j.out.Note(healing.SplitBrain, "all copies have missed changes to "+k.String())
 }
 
 // refused notes that a child did not do what it was asked.
 func (j *job) refused(i int, what string, err error) {
 	if fop.IsDown(err) {
-		j.out.note(Partly, "a brick went offline")
+		j.out.Note(healing.Partly, "a brick went offline")
 		return
 	}
 	j.h.Log.Warn("healing: a brick returned an error",
 		"child", j.h.Names[i], "gfid", j.gfid, "what", what, "error", err)
-	j.out.note(Failed, j.h.Names[i]+": "+what+": "+err.Error())
+	j.out.Note(healing.Failed, j.h.Names[i]+": "+what+": "+err.Error())
 }
 
 // times gives the children in to the times of the one in from.
 func (j *job) times(ctx context.Context, l *lock, to set, from *fop.Iatt) (ok set) {
 	got := on(to, func(i int) (*fop.InodeReply, error) {
-		return j.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: l.req(i), GFID: j.gfid,
+		return j.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: l.Req(i), GFID: j.gfid,
 			Valid: fop.SetAtime | fop.SetMtime | fop.SetCtime,
 			Atime: from.Atime, Mtime: from.Mtime, Ctime: from.Ctime})
 	})
 	for i := range to.Each {
 		if got[i].Err == nil {
-			ok |= changelog.Of(i)
+			ok |= quorum.Of(i)
 		} else {
 			j.refused(i, "setting times", got[i].Err)
 		}

@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -25,7 +27,7 @@ type State struct {
 	// Gone: all children that were reached say that there is no such inode.
 	Gone bool
 	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
-	Unheard changelog.Set
+	Unheard quorum.Set
 }
 
 // Worst is the condition of the class that is worst.
@@ -50,15 +52,15 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isNameless() && (last || c.waits()) {
 		return s, nil
 	}
-	s.Metadata = h.condition(c, changelog.Metadata, active)
+	s.Metadata = h.condition(c, changes.Metadata, active)
 	if s.Type == fop.TypeDir {
-		s.Entry = max(h.condition(c, changelog.Entry, active), h.condition(c, changelog.Data, active))
+		s.Entry = max(h.condition(c, changes.Entry, active), h.condition(c, changes.Data, active))
 		if s.Entry == Split { // names are merged; one that is in conflict shows in healing
 			s.Entry = Needs
 		}
 		return s, nil
 	}
-	s.Data = h.condition(c, changelog.Data, active)
+	s.Data = h.condition(c, changes.Data, active)
 	if !c.oneType() && !c.madeAnew() {
 		s.Metadata = Split
 	}
@@ -70,10 +72,10 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 // the inode now.
 func (h *Healer) lookLocked(ctx context.Context, g fop.GFID, before *copies) (c *copies, active bool) {
 	l := h.newLock(g)
-	l.entry = before.typ() == fop.TypeDir && before.m.Marked(changelog.Entry)
-	switch l.take(ctx, fop.LockTry) {
+	l.Entry = before.typ() == fop.TypeDir && before.m.Marked(changes.Entry)
+	switch l.Take(ctx, fop.LockTry) {
 	case nil:
-		defer l.release(ctx)
+		defer l.Release(ctx)
 		return h.look(ctx, l, g), false
 	case syscall.EAGAIN:
 		return before, true
@@ -82,7 +84,7 @@ func (h *Healer) lookLocked(ctx context.Context, g fop.GFID, before *copies) (c 
 }
 
 // condition judges class k. active: a client has the inode.
-func (h *Healer) condition(c *copies, k changelog.Class, active bool) Condition {
+func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	switch d := c.m.Direct(k); {
 	case !c.m.Marked(k):
 		return Clean
@@ -96,9 +98,9 @@ func (h *Healer) condition(c *copies, k changelog.Class, active bool) Condition 
 
 // allEmpty reports whether copies that blame one another are all the same because there
 // is nothing in them.
-func (h *Healer) allEmpty(c *copies, k changelog.Class) bool {
+func (h *Healer) allEmpty(c *copies, k changes.Class) bool {
 	for i := range (c.m.Replied & h.stores()).Each {
-		if k != changelog.Data || c.iatt[i].Size != 0 {
+		if k != changes.Data || c.iatt[i].Size != 0 {
 			return false
 		}
 	}
@@ -110,12 +112,12 @@ func (h *Healer) allEmpty(c *copies, k changelog.Class) bool {
 func (h *Healer) Conflicts(ctx context.Context, g fop.GFID) (names []string, err error) {
 	l := h.newLock(g).unlocked()
 	c := h.look(ctx, l, g)
-	if c.typ() != fop.TypeDir || c.m.Direct(changelog.Entry).Doubt != changelog.Split {
+	if c.typ() != fop.TypeDir || c.m.Direct(changes.Entry).Doubt != changelog.Split {
 		return nil, nil
 	}
 	has := map[string][]fop.GFID{}
 	for i := range c.m.Replied.Each {
-		err := h.list(ctx, i, l.req(i), g, func(es []fop.Dirent) error {
+		err := h.List(ctx, i, l.Req(i), g, func(es []fop.Dirent) error {
 			for k := range es {
 				has[es[k].Name] = append(has[es[k].Name], es[k].Iatt.GFID)
 			}

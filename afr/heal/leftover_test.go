@@ -9,6 +9,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -139,7 +141,7 @@ func TestExchangedDirectories(t *testing.T) {
 				exchange()
 			}
 			r.remount()
-			if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.Kind > heal.Partly {
+			if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.Kind > healing.Partly {
 				t.Errorf("healing: %+v, %v", o, err)
 			}
 			if names := r.list(fop.RootGFID); !slices.Equal(names, []string{"a", "b"}) {
@@ -178,7 +180,7 @@ func TestNobodyLeftToJudge(t *testing.T) {
 	r.unmount()
 	unlink(t, r.bricks[2], d, "gone")
 	unlink(t, r.bricks[0], d, "kept")
-	all := changelog.One(changelog.Entry, changelog.Data)
+	all := changes.One(changes.Entry, changes.Data)
 	for _, m := range [][2]int{{1, 0}, {2, 0}, {0, 1}, {2, 1}} {
 		r.mark(m[0], d, changelog.KeyPrefix+r.keys()[m[1]], all)
 	}
@@ -189,7 +191,7 @@ func TestNobodyLeftToJudge(t *testing.T) {
 		}
 		return a
 	})
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != heal.Partly {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != healing.Partly {
 		t.Errorf("healing: %+v, %v", o, err)
 	}
 	if _, err := r.bricks[1].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: "kept"}); err != nil {
@@ -204,9 +206,9 @@ func TestListIsForgotten(t *testing.T) {
 	create(t, r.client, fop.RootGFID, "f", "content")
 	r.remount()
 	for _, i := range []int{0, 2} {
-		r.mark(i, fop.RootGFID, changelog.KeyPrefix+r.keys()[1], changelog.Counters{}, "f")
+		r.mark(i, fop.RootGFID, changelog.KeyPrefix+r.keys()[1], changes.Counters{}, "f")
 	}
-	if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.Kind > heal.Healed {
+	if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.Kind > healing.Healed {
 		t.Fatalf("%+v, %v", o, err)
 	}
 	if gs := r.pending(); len(gs) > 0 {
@@ -230,7 +232,7 @@ func TestTimesOfADirectory(t *testing.T) {
 		}
 		return a
 	})
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind > heal.Partly {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind > healing.Partly {
 		t.Errorf("%+v, %v", o, err)
 	}
 	r.healAll()
@@ -263,7 +265,7 @@ func TestDispute(t *testing.T) {
 		if _, err := lookup(); fop.Errno(err) != syscall.EIO {
 			t.Errorf("a disputed name gives %v, want EIO", err)
 		}
-		if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.Kind != heal.Nothing {
+		if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.Kind != healing.Nothing {
 			t.Errorf("without marks: %v, %v", o, err)
 		}
 	}

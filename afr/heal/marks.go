@@ -5,15 +5,18 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A repair is what was healed under one lock. It is recorded when the lock is given up.
 type repair struct {
-	changed set                                // children on which something was changed; it has to be durable first
-	equal   set                                // children whose copies the marks call equal
-	marks   [changelog.MaxReplicas][]fop.Xattr // for each child, what to add to its counters
-	names   []string                           // of a directory: the index forgets that these were missed
+	changed set                           // children on which something was changed; it has to be durable first
+	equal   set                           // children whose copies the marks call equal
+	marks   [quorum.MaxBricks][]fop.Xattr // for each child, what to add to its counters
+	names   []string                      // of a directory: the index forgets that these were missed
 }
 
 // marksAfter returns what to add to the marks when the copies in equal are the same in these classes. sources are the
@@ -35,28 +38,28 @@ type repair struct {
 //
 // Blame of 3 and 4 is added to what there is. No brick knows for which regions it stands, so that the whole file is
 // compared the next time (xlators/regions).
-func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changelog.Class) (r repair) {
+func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Class) (r repair) {
 	r.equal = equal
 	away := h.unheard(c)
 	allEqual := c.m.Replied&^equal == 0
 	decided := allEqual && away == 0 ||
 		!h.Quorum.Divides() && (allEqual || h.Quorum.Met(equal) && c.typ() != fop.TypeDir)
-	underWay := slices.ContainsFunc(classes, func(k changelog.Class) bool { return c.unfinished(equal, k) })
+	underWay := slices.ContainsFunc(classes, func(k changes.Class) bool { return c.unfinished(equal, k) })
 	for i := range c.m.Replied.Each {
 		if decided && equal.Has(i) {
-			var d changelog.Counters
+			var d changes.Counters
 			for _, k := range classes {
-				d[k] = changelog.Back(c.m.Dirty[i][k])
+				d[k] = changes.Back(c.m.Dirty[i][k])
 			}
 			r.add(i, changelog.DirtyKey, d)
 		}
 		for j := range len(h.children) {
-			var d changelog.Counters
+			var d changes.Counters
 			for _, k := range classes {
 				blames := c.m.Pending[i][j][k]
 				switch {
 				case equal.Has(j):
-					d[k] = changelog.Back(blames)
+					d[k] = changes.Back(blames)
 				case decided && equal.Has(i) && !c.missing.Has(j) &&
 					(underWay || blames == 0 && c.unfinished(only(j), k)):
 					d[k] = 1
@@ -82,13 +85,13 @@ func (r *repair) empty() bool {
 
 // add adds d to what changes of a counter on child i. The dirty counter comes last: a brick that fails between two must
 // not have forgotten that a change was under way, and keep the blame for it (TestDirtyLast).
-func (r *repair) add(i int, key string, d changelog.Counters) {
+func (r *repair) add(i int, key string, d changes.Counters) {
 	if d.IsZero() {
 		return
 	}
 	for k, x := range r.marks[i] {
 		if x.Name == key {
-			had, _ := changelog.Parse(x.Value)
+			had, _ := changes.Parse(x.Value)
 			for c := range had {
 				had[c] += d[c]
 			}
@@ -107,7 +110,7 @@ func (r *repair) add(i int, key string, d changelog.Counters) {
 func (r *repair) merge(other repair) {
 	for i := range other.marks {
 		for _, x := range other.marks[i] {
-			d, _ := changelog.Parse(x.Value)
+			d, _ := changes.Parse(x.Value)
 			r.add(i, x.Name, d)
 		}
 	}
@@ -122,19 +125,19 @@ func (r *repair) merge(other repair) {
 func (j *job) recordAndUnlock(ctx context.Context, l *lock, r repair) {
 	changed := r.changed
 	if !r.empty() {
-		changed = r.equal & l.held // the sources too, since clients may have changed them
+		changed = r.equal & l.Held // the sources too, since clients may have changed them
 	}
-	if ok := l.sync(ctx, changed); ok != changed {
-		l.release(ctx)
-		j.out.note(Failed, "the healed changes could not be synced to disk")
+	if ok := l.Sync(ctx, changed); ok != changed {
+		l.Release(ctx)
+		j.out.Note(healing.Failed, "the healed changes could not be synced to disk")
 		return
 	}
 	if l.unmarkAndUnlock(ctx, r) != 0 {
-		j.out.note(Partly, "some pending counters could not be cleared")
+		j.out.Note(healing.Partly, "some pending counters could not be cleared")
 		return
 	}
 	if !r.empty() {
-		j.out.note(Healed, "")
+		j.out.Note(healing.Healed, "")
 	}
 }
 
@@ -147,35 +150,35 @@ const mostNames = 8192
 // that failed to store the marks.
 func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 	ctx = context.WithoutCancel(ctx)
-	last := l.h.mustBeDurable(r) & l.held
+	last := l.h.mustBeDurable(r) & l.Held
 	first := r.names[:min(len(r.names), mostNames)]
 	more := last != 0 || len(first) < len(r.names)
-	got := on(l.held, func(i int) (*fop.ReleaseReply, error) {
-		it := fop.ReleaseItem{GFID: l.gfid, Domain: l.domain, Owner: l.owner, Entry: l.entry, NoUnlock: more,
+	got := on(l.Held, func(i int) (*fop.ReleaseReply, error) {
+		it := fop.ReleaseItem{GFID: l.GFID, Domain: l.Domain, Owner: l.Owner, Entry: l.Entry, NoUnlock: more,
 			Undo: r.marks[i], EntryDelete: first}
-		return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.req(i), Items: []fop.ReleaseItem{it}})
+		return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.Req(i), Items: []fop.ReleaseItem{it}})
 	})
-	for i := range l.held.Each {
+	for i := range l.Held.Each {
 		if got[i].Err != nil || len(got[i].Reply.Errnos) != 1 || got[i].Reply.Errnos[0] != 0 {
-			failed |= changelog.Of(i)
-			l.h.Log.Debug("cannot clear the pending counters on a brick", "child", l.h.Names[i], "gfid", l.gfid,
+			failed |= quorum.Of(i)
+			l.h.Log.Debug("cannot clear the pending counters on a brick", "child", l.h.Names[i], "gfid", l.GFID,
 				"error", got[i].Err)
 		}
 	}
 	for names := range slices.Chunk(r.names[len(first):], mostNames) {
 		// Where the marks stay, so does the rest of the list. What stays without marks does no harm.
-		on(l.held&^failed, func(i int) (*fop.ReleaseReply, error) {
-			it := fop.ReleaseItem{GFID: l.gfid, NoUnlock: true, EntryDelete: names}
-			return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.req(i), Items: []fop.ReleaseItem{it}})
+		on(l.Held&^failed, func(i int) (*fop.ReleaseReply, error) {
+			it := fop.ReleaseItem{GFID: l.GFID, NoUnlock: true, EntryDelete: names}
+			return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.Req(i), Items: []fop.ReleaseItem{it}})
 		})
 	}
 	if last != 0 {
-		failed |= last &^ l.sync(ctx, last&^failed)
+		failed |= last &^ l.Sync(ctx, last&^failed)
 	}
 	if !more {
-		l.held = failed // which may not have given it up either
+		l.Held = failed // which may not have given it up either
 	}
-	l.release(ctx)
+	l.Release(ctx)
 	return failed
 }
 
@@ -189,14 +192,14 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 func (h *Healer) mustBeDurable(r repair) (s set) {
 	alone := false
 	for i := range h.children {
-		alone = alone || h.Quorum.Met(changelog.Of(i))
+		alone = alone || h.Quorum.Met(quorum.Of(i))
 	}
 	for i, deltas := range r.marks {
 		for _, x := range deltas {
-			d, _ := changelog.Parse(x.Value)
+			d, _ := changes.Parse(x.Value)
 			for _, n := range d {
 				if x.Name != changelog.DirtyKey && n != 0 && (alone || int32(n) > 0) {
-					s |= changelog.Of(i)
+					s |= quorum.Of(i)
 				}
 			}
 		}
@@ -205,7 +208,7 @@ func (h *Healer) mustBeDurable(r repair) (s set) {
 }
 
 // blameDeltas returns what to add to a copy's marks, so that it blames each child in s for c.
-func (h *Healer) blameDeltas(c changelog.Counters, s set) (deltas []fop.Xattr) {
+func (h *Healer) blameDeltas(c changes.Counters, s set) (deltas []fop.Xattr) {
 	for i := range s.Each {
 		deltas = append(deltas, fop.Xattr{Name: h.Keys[i], Value: c.Bytes()})
 	}
@@ -213,12 +216,12 @@ func (h *Healer) blameDeltas(c changelog.Counters, s set) (deltas []fop.Xattr) {
 }
 
 // blameOfNew is what a copy on child i, of an inode of type t, is blamed for while it has nothing yet.
-func (h *Healer) blameOfNew(i int, t fop.FileType) changelog.Counters {
+func (h *Healer) blameOfNew(i int, t fop.FileType) changes.Counters {
 	switch {
 	case t == fop.TypeDir: // data: any of its names
-		return changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+		return changes.One(changes.Data, changes.Metadata, changes.Entry)
 	case t == fop.TypeReg && i != h.Arbiter:
-		return changelog.One(changelog.Data, changelog.Metadata)
+		return changes.One(changes.Data, changes.Metadata)
 	}
-	return changelog.One(changelog.Metadata)
+	return changes.One(changes.Metadata)
 }

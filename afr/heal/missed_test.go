@@ -9,6 +9,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -264,7 +266,7 @@ func (sc scene) play(t *testing.T, s *stage, away int) {
 	case sc.written < 0 && sum.BytesWritten > 0, sc.written > 0 && sum.BytesWritten > sc.written:
 		t.Errorf("healing wrote %d bytes", sum.BytesWritten)
 	}
-	if more := s.healAll(); !reflect.DeepEqual(more, heal.Outcome{}) {
+	if more := s.healAll(); !reflect.DeepEqual(more, healing.Outcome{}) {
 		t.Errorf("healing again did %+v", more)
 	}
 }
@@ -307,7 +309,7 @@ func TestListedApart(t *testing.T) {
 	cfg.Short = 1
 	links, subs := r.connect(2)
 	r.healer = heal.New(cfg, subs)
-	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}}
 	for _, b := range r.bricks {
 		ok[*fop.XattropReply](t)(b.Xattrop(ctx, &fop.XattropReq{GFID: d, Op: fop.XattropAdd32, Deltas: dirty}))
 	}
@@ -328,7 +330,7 @@ func TestListedApart(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != heal.Healed || listed.Load() == 0 {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != healing.Healed || listed.Load() == 0 {
 		t.Errorf("healing: %+v, %v; listed %d times", o, err, listed.Load())
 	}
 	r.wantEqual()
@@ -342,7 +344,7 @@ func TestQuorumSuffices(t *testing.T) {
 	r.remount()
 	r.hlinks[1].SetDown(true)
 	o, err := r.healer.Inode(ctx, g)
-	if err != nil || o.Kind != heal.Healed || o.BytesWritten != 3 {
+	if err != nil || o.Kind != healing.Healed || o.BytesWritten != 3 {
 		t.Fatalf("Inode = %+v, %v", o, err)
 	}
 	st, err := r.healer.Inspect(ctx, g)
@@ -392,7 +394,7 @@ func TestNamelessNeedsNothing(t *testing.T) {
 		if _, err := r.healer.Inode(ctx, fop.RootGFID); err != nil {
 			t.Fatal(err)
 		}
-		if o, err := r.healer.Inode(ctx, f); err != nil || o.Kind != heal.Nothing {
+		if o, err := r.healer.Inode(ctx, f); err != nil || o.Kind != healing.Nothing {
 			t.Errorf("healing the file: %+v, %v", o, err)
 		}
 	}

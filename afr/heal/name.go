@@ -7,6 +7,9 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -16,8 +19,8 @@ type nameHealing struct {
 	h    *Healer
 	dir  *dirHealing // that this is a part of
 	name string
-	seen [changelog.MaxReplicas]changelog.Seen // what each child has under it
-	iatt [changelog.MaxReplicas]fop.Iatt
+	seen [quorum.MaxBricks]changelog.Seen // what each child has under it
+	iatt [quorum.MaxBricks]fop.Iatt
 	// reused is set if one of these has a generation, so that equal GFIDs may be different inodes.
 	reused bool
 	// decision is what the name is to refer to; removes: to nothing.
@@ -103,17 +106,17 @@ func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) b
 	if n.removes || refusing&^failed != 0 || others&n.dir.voters&^failed == 0 || !n.h.Quorum.Met(others&^failed) {
 		return false
 	}
-	blame := func(c changelog.Counters) error {
+	blame := func(c changes.Counters) error {
 		return n.dir.held.addMarks(ctx, n.dir.gfid, others, n.h.blameDeltas(c, refusing), n.name)
 	}
-	if blame(changelog.One(changelog.Entry)) != nil {
+	if blame(changes.One(changes.Entry)) != nil {
 		return false
 	}
 	n.fixAll(ctx, last)
 	if !n.isLackedBy(ctx, last) {
 		return true
 	}
-	blame(changelog.One(changelog.Entry).Negated()) // blame that stays does no harm to any file
+	blame(changes.One(changes.Entry).Negated()) // blame that stays does no harm to any file
 	return false
 }
 
@@ -121,7 +124,7 @@ func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) b
 // is no such answer: a disk that fails may have made the inode, and programs could use it.
 func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
 	for i := range s.Each {
-		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), GFID: n.decision.GFID})
+		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), GFID: n.decision.GFID})
 		if !fop.IsGone(err) {
 			return false
 		}
@@ -136,7 +139,7 @@ func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
 func (n *nameHealing) wrong() (s set) {
 	for i := range n.dir.copies.m.Replied.Each {
 		if n.seen[i].GFID != n.decision.GFID || n.hasOtherType(i) && n.dir.voters != only(i) {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -152,7 +155,7 @@ func (n *nameHealing) hasOtherType(i int) bool {
 func (n *nameHealing) look(ctx context.Context) bool {
 	all := n.dir.copies.m.Replied
 	got := on(all, func(i int) (*fop.LookupReply, error) {
-		return n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name,
+		return n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: n.dir.gfid, Name: n.name,
 			Want: []string{fop.AdoptedXattr, fop.GenerationXattr}})
 	})
 	ok := true
@@ -179,16 +182,16 @@ func (n *nameHealing) look(ctx context.Context) bool {
 // only one that is right.
 func (n *nameHealing) markUnreadable(ctx context.Context, i int, err error) {
 	n.dir.mu.Lock()
-	known := fop.Errno(err) != syscall.EIO || n.dir.unreadable || n.dir.copies.m.Marked(changelog.Entry)
+	known := fop.Errno(err) != syscall.EIO || n.dir.unreadable || n.dir.copies.m.Marked(changes.Entry)
 	n.dir.unreadable = n.dir.unreadable || !known
 	n.dir.mu.Unlock()
 	if known {
 		return
 	}
-	q := &fop.XattropReq{Req: fop.Req{Caller: caller()}, GFID: n.dir.gfid, Op: fop.XattropAdd32,
-		Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}}
+	q := &fop.XattropReq{Req: fop.Req{Caller: healing.Caller()}, GFID: n.dir.gfid, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}}}
 	// else the next healing sees it
-	xlator.Wind(ctx, n.h.childrenIn(n.dir.copies.m.Replied&^changelog.Of(i)), xlator.Xlator.Xattrop, q)
+	xlator.Wind(ctx, n.h.childrenIn(n.dir.copies.m.Replied&^quorum.Of(i)), xlator.Xlator.Xattrop, q)
 }
 
 // fixAll makes the name what it is to be on the children in s.
@@ -204,7 +207,7 @@ func (n *nameHealing) fixAll(ctx context.Context, s set) {
 // isFixedOn reports whether the name refers to what was decided on all children in s.
 func (n *nameHealing) isFixedOn(ctx context.Context, s set) bool {
 	for i := range s.Each {
-		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name})
+		a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: n.dir.gfid, Name: n.name})
 		gone := fop.Errno(err) == syscall.ENOENT
 		if !(gone && n.removes || err == nil && a.Iatt.GFID == n.decision.GFID) {
 			return false
@@ -236,7 +239,7 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 	n.dir.moves <- struct{}{}
 	defer func() { <-n.dir.moves }()
 	// What another name was replaced by, or with, may have come from here, or gone here.
-	a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: n.name})
+	a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: n.dir.gfid, Name: n.name})
 	switch {
 	case err == nil && a.Iatt.GFID == n.decision.GFID:
 		return nil
@@ -268,7 +271,7 @@ func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
 	if done, err := put(ctx, i, beside); err != nil || !done {
 		return err
 	}
-	_, err := n.h.children[i].Rename(ctx, &fop.RenameReq{Req: n.dir.held.req(i), OldParent: n.dir.gfid, OldName: beside,
+	_, err := n.h.children[i].Rename(ctx, &fop.RenameReq{Req: n.dir.held.Req(i), OldParent: n.dir.gfid, OldName: beside,
 		NewParent: n.dir.gfid, NewName: n.name, Flags: fop.RenameExchange})
 	if err != nil {
 		return err
@@ -280,7 +283,7 @@ func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
 // record enters a name in the index of the copies in ref, so that it is looked at when
 // the directory is healed again.
 func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) bool {
-	zero := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.Counters{}.Bytes()}}
+	zero := []fop.Xattr{{Name: n.h.Keys[i], Value: changes.Counters{}.Bytes()}}
 	if n.dir.held.addMarks(ctx, n.dir.gfid, ref, zero, name) != nil || n.dir.aside && !n.markAgain(ctx, i, ref) {
 		n.dir.postpone("an entry could not be recorded")
 		return false
@@ -299,7 +302,7 @@ func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) b
 func (n *nameHealing) markAgain(ctx context.Context, i int, ref set) bool {
 	var blamers set
 	for j := range ref.Each {
-		if n.dir.copies.blamedBy(i, only(j), changelog.Entry) {
+		if n.dir.copies.blamedBy(i, only(j), changes.Entry) {
 			blamers |= only(j)
 		}
 	}
@@ -307,7 +310,7 @@ func (n *nameHealing) markAgain(ctx context.Context, i int, ref set) bool {
 	if blamers == 0 {
 		key, holders = changelog.DirtyKey, ref
 	}
-	one := []fop.Xattr{{Name: key, Value: changelog.One(changelog.Entry).Bytes()}}
+	one := []fop.Xattr{{Name: key, Value: changes.One(changes.Entry).Bytes()}}
 	return n.dir.held.addMarks(ctx, n.dir.gfid, holders, one) == nil
 }
 
@@ -327,9 +330,9 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 		n.dir.busy("a directory must be moved, but a client is modifying its current parent")
 		return false, nil
 	}
-	_, err = x.Link(ctx, &fop.LinkReq{Req: n.dir.held.req(i), GFID: g, Parent: n.dir.gfid, Name: name})
+	_, err = x.Link(ctx, &fop.LinkReq{Req: n.dir.held.Req(i), GFID: g, Parent: n.dir.gfid, Name: name})
 	if fop.Errno(err) == syscall.EEXIST { // it went to its place meanwhile, or something else did
-		if a, e := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: n.dir.gfid, Name: name}); e == nil &&
+		if a, e := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: n.dir.gfid, Name: name}); e == nil &&
 			a.Iatt.GFID == g {
 			return true, nil
 		}
@@ -351,18 +354,18 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 			continue
 		}
 		other := n.h.newLock(p)
-		other.entry = true
-		if other.take(ctx, fop.LockTry) != nil {
+		other.Entry = true
+		if other.Take(ctx, fop.LockTry) != nil {
 			return false, nil
 		}
-		defer other.release(ctx)
+		defer other.Release(ctx)
 	}
 	x := n.h.children[i]
-	r, err := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.req(i), Parent: from.Parent, Name: from.Name})
+	r, err := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: from.Parent, Name: from.Name})
 	if err != nil || r.Iatt.GFID != g {
 		return false, nil
 	}
-	_, err = x.Rename(ctx, &fop.RenameReq{Req: n.dir.held.req(i), OldParent: from.Parent, OldName: from.Name,
+	_, err = x.Rename(ctx, &fop.RenameReq{Req: n.dir.held.Req(i), OldParent: from.Parent, OldName: from.Name,
 		NewParent: to.Parent, NewName: to.Name, Flags: fop.RenameNoReplace})
 	switch fop.Errno(err) {
 	case 0:
@@ -405,18 +408,18 @@ func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFI
 // good copies, as one may have missed names or data. Distribution takes a directory's mtime from its latest copy.
 func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	c := n.copiesOf(ctx, g)
-	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changelog.Metadata)
+	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changes.Metadata)
 	if good == 0 {
 		return
 	}
-	if good&^c.m.Blamed(changelog.Data, changelog.Entry) == 0 { // child i may have what they all missed
+	if good&^c.m.Blamed(changes.Data, changes.Entry) == 0 { // child i may have what they all missed
 		good |= c.m.Replied & only(i)
 	}
 	var ctime fop.Time
 	for j := range good.Each {
 		ctime = ctime.Later(c.iatt[j].Ctime)
 	}
-	_, err := n.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: n.dir.held.req(i), GFID: g, Valid: fop.SetCtime,
+	_, err := n.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: n.dir.held.Req(i), GFID: g, Valid: fop.SetCtime,
 		Ctime: ctime})
 	if err != nil {
 		n.h.Log.Debug("a ctime could not be restored", "child", n.h.Names[i], "gfid", g, "error", err)
@@ -442,8 +445,8 @@ func (n *nameHealing) clear(ctx context.Context, i int, name string) error {
 
 // reference returns the copies of the directory that know better than child i.
 func (n *nameHealing) reference(i int) set {
-	if r := n.dir.voters &^ changelog.Of(i); r != 0 {
+	if r := n.dir.voters &^ quorum.Of(i); r != 0 {
 		return r
 	}
-	return n.dir.copies.m.Replied &^ changelog.Of(i)
+	return n.dir.copies.m.Replied &^ quorum.Of(i)
 }

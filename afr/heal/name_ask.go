@@ -3,6 +3,7 @@ package heal
 import (
 	"context"
 
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -11,7 +12,7 @@ import (
 
 // linksOn returns the names of an inode on child i: none if that does not have it, or does not answer.
 func (n *nameHealing) linksOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
-	return xlator.LinksOn(ctx, n.h.children[i], caller(), g)
+	return xlator.LinksOn(ctx, n.h.children[i], healing.Caller(), g)
 }
 
 // copiesOf looks, once, on which children an inode exists, with marks and attributes.

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -89,7 +92,7 @@ func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 		return nil
 	}
 	for _, at := range links {
-		if _, err := n.h.children[i].Unlink(ctx, &fop.UnlinkReq{Req: n.dir.held.req(i), Parent: at.Parent,
+		if _, err := n.h.children[i].Unlink(ctx, &fop.UnlinkReq{Req: n.dir.held.Req(i), Parent: at.Parent,
 			Name: at.Name, GFID: g}); err != nil && !fop.IsGone(err) {
 			return err
 		}
@@ -109,7 +112,7 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 	free = func() {
 		for _, at := range links {
 			if l := locks[at.Parent]; l != nil && at.Parent != n.dir.gfid {
-				l.release(ctx)
+				l.Release(ctx)
 				delete(locks, at.Parent)
 			}
 		}
@@ -119,20 +122,20 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 		l := locks[at.Parent]
 		if l == nil {
 			l = n.h.newLock(at.Parent)
-			l.entry = true
-			if l.take(ctx, fop.LockTry) != nil {
+			l.Entry = true
+			if l.Take(ctx, fop.LockTry) != nil {
 				n.dir.busy("a client is modifying another directory that links to the same inode")
 				return free, false
 			}
 			locks[at.Parent] = l
 			m := &n.h.look(ctx, l, at.Parent).m
-			if m.Direct(changelog.Entry).Sources&^changelog.Of(i) == 0 {
+			if m.Direct(changes.Entry).Sources&^quorum.Of(i) == 0 {
 				n.dir.postpone("another directory that links to the same inode has only one good copy")
 				return free, false
 			}
-			blamers[at.Parent] = m.Replied &^ changelog.Of(i)
+			blamers[at.Parent] = m.Replied &^ quorum.Of(i)
 		}
-		deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: changelog.One(changelog.Entry).Bytes()}}
+		deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: changes.One(changes.Entry).Bytes()}}
 		if l.blameWithOwn(ctx, at.Parent, i, blamers[at.Parent], deltas, at.Name) != nil {
 			n.dir.postpone("pending counters could not be stored")
 			return free, false
@@ -162,11 +165,11 @@ func (h *Healer) neverHad(c *copies, lacking set) (s set) {
 	for j := range lacking.Each {
 		never := true
 		for k, n := range h.blameOfNew(h.stores().Lowest(), c.typ()) {
-			never = never && (n == 0 || c.blamedBy(j, c.m.Replied&^c.m.Blamed(changelog.Class(k)),
-				changelog.Class(k)))
+			never = never && (n == 0 || c.blamedBy(j, c.m.Replied&^c.m.Blamed(changes.Class(k)),
+				changes.Class(k)))
 		}
 		if never {
-			s |= changelog.Of(j)
+			s |= quorum.Of(j)
 		}
 	}
 	return s
@@ -176,14 +179,14 @@ func (h *Healer) neverHad(c *copies, lacking set) (s set) {
 func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free func(), ok bool) {
 	inode := n.h.newLock(s.GFID)
 	names := n.h.newLock(s.GFID)
-	names.entry = true
+	names.Entry = true
 	free = func() {
-		inode.release(ctx)
-		names.release(ctx)
+		inode.Release(ctx)
+		names.Release(ctx)
 	}
 	soon, cancel := context.WithTimeout(ctx, holdOff)
 	defer cancel()
-	ok = inode.take(soon, fop.LockWait) == nil && (s.Type != fop.TypeDir || names.take(soon, fop.LockWait) == nil)
+	ok = inode.Take(soon, fop.LockWait) == nil && (s.Type != fop.TypeDir || names.Take(soon, fop.LockWait) == nil)
 	return free, ok
 }
 
@@ -191,7 +194,7 @@ func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free fun
 // there are others: what i had may have been better (knowAll). false: one of them did not store it.
 func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 	marks := n.h.blameOfNew(i, c.typ())
-	blamers := c.m.Replied &^ c.m.Blamed(changelog.Data, changelog.Metadata, changelog.Entry)
+	blamers := c.m.Replied &^ c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
 	if blamers == 0 {
 		blamers = c.m.Replied
 	}
@@ -211,13 +214,13 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 			continue
 		}
 		d := c.m.BlameBySources(j)
-		for k := changelog.Data; k <= changelog.Entry; k++ {
+		for k := changes.Data; k <= changes.Entry; k++ {
 			if c.typ() == fop.TypeReg && c.m.LostBlame(k).Has(j) {
 				d[k] = 1
 			}
 		}
-		if d[changelog.Entry] != 0 {
-			d[changelog.Data] = 1
+		if d[changes.Entry] != 0 {
+			d[changes.Data] = 1
 		}
 		if !d.IsZero() {
 			xs = append(xs, fop.Xattr{Name: key, Value: d.Bytes()})
@@ -228,14 +231,14 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 
 // maker is the caller that makes a copy of an inode with the attributes a.
 func maker(a *fop.Iatt) *fop.Caller {
-	c := caller()
+	c := healing.Caller()
 	c.UID, c.GID = a.UID, a.GID
 	return c
 }
 
 func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a *fop.Iatt, mark []fop.Xattr) error {
 	x, g := n.h.children[i], n.decision.GFID
-	req := n.dir.held.req(i)
+	req := n.dir.held.Req(i)
 	req.Caller = maker(a)
 	switch a.Type {
 	case fop.TypeDir:
@@ -243,7 +246,7 @@ func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a
 			Mark: mark})
 		return err
 	case fop.TypeLink:
-		r, err := n.h.children[from].Readlink(ctx, &fop.ReadlinkReq{Req: n.dir.held.req(from), GFID: g})
+		r, err := n.h.children[from].Readlink(ctx, &fop.ReadlinkReq{Req: n.dir.held.Req(from), GFID: g})
 		if err != nil {
 			return err
 		}
@@ -257,7 +260,7 @@ func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a
 	}
 	// A listing tells xattrs of the copy that it is read from, which is good for the names, and not yet for this inode.
 	// So the copy gets them from the start, including its generation.
-	r, err := n.h.children[from].Getxattr(ctx, &fop.GetxattrReq{Req: n.dir.held.req(from), GFID: g, Internal: true})
+	r, err := n.h.children[from].Getxattr(ctx, &fop.GetxattrReq{Req: n.dir.held.Req(from), GFID: g, Internal: true})
 	if err != nil {
 		return err
 	}

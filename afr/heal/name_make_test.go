@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // mark adds to a mark on a brick; names are those that were missed.
-func (r *rig) mark(brick int, g fop.GFID, key string, by changelog.Counters, names ...string) {
+func (r *rig) mark(brick int, g fop.GFID, key string, by changes.Counters, names ...string) {
 	r.t.Helper()
 	q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{{Name: key, Value: by.Bytes()}},
 		EntryCreate: names}
@@ -28,7 +29,7 @@ func (r *rig) healWithout(i int) {
 	r.hlinks[i].SetDown(true)
 	defer r.hlinks[i].SetDown(false)
 	for _, g := range gs {
-		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind == heal.Failed || o.Kind == heal.SplitBrain {
+		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind == healing.Failed || o.Kind == healing.SplitBrain {
 			r.t.Fatalf("healing %v without brick %d: %+v, %v", g, i, o, err)
 		}
 	}
@@ -38,7 +39,7 @@ func (r *rig) healWithout(i int) {
 func (r *rig) cutUnlink(brick int, name string) {
 	r.t.Helper()
 	for i := range r.bricks {
-		r.mark(i, fop.RootGFID, changelog.DirtyKey, changelog.One(changelog.Entry))
+		r.mark(i, fop.RootGFID, changelog.DirtyKey, changes.One(changes.Entry))
 	}
 	unlink(r.t, r.bricks[brick], fop.RootGFID, name)
 }
@@ -97,7 +98,7 @@ func TestMakeUnderALease(t *testing.T) {
 	}
 	r.cutUnlink(1, "f")
 	for range 50 {
-		if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.NamesMade > 0 && o.Kind <= heal.Healed {
+		if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.NamesMade > 0 && o.Kind <= healing.Healed {
 			break
 		}
 	}
@@ -162,7 +163,7 @@ func TestOtherType(t *testing.T) {
 		})
 		r.unmount()
 		if everything {
-			r.mark(0, fop.RootGFID, "trusted.afr.v-client-1", changelog.One(changelog.Entry, changelog.Data))
+			r.mark(0, fop.RootGFID, "trusted.afr.v-client-1", changes.One(changes.Entry, changes.Data))
 		}
 		r.healAll()
 		r.wantEqual()
@@ -196,7 +197,7 @@ func TestWantWaitsForClients(t *testing.T) {
 		if !whole {
 			wanted = g
 		}
-		if o, err := r.healer.Want(ctx, wanted, whole); err != nil || o.Kind > heal.Healed {
+		if o, err := r.healer.Want(ctx, wanted, whole); err != nil || o.Kind > healing.Healed {
 			t.Errorf("Want(whole %v) = %+v, %v; want healed", whole, o, err)
 		}
 		r.healAll()
@@ -221,7 +222,7 @@ func TestNamelessCopy(t *testing.T) {
 		}
 		ok[*fop.EntryReply](t)(b.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g,
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX}))
-		r.mark(i, fop.RootGFID, "trusted.afr.v-client-1", changelog.One(changelog.Entry), "f")
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-1", changes.One(changes.Entry), "f")
 	}
 	r.healAll()
 	o.File.Close()
@@ -260,12 +261,12 @@ func TestNoGuessWithoutTheDecidingCopy(t *testing.T) {
 	r.unmount()
 	unlink(t, r.bricks[2], fop.RootGFID, "f")
 	for i := range 2 {
-		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changelog.One(changelog.Data, changelog.Entry))
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changes.One(changes.Data, changes.Entry))
 	}
 	if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.NamesMade != 1 {
 		t.Fatalf("healing the names: %+v, %v", o, err)
 	}
-	if o, err := r.healer.Inode(ctx, f); err != nil || o.Kind != heal.SplitBrain {
+	if o, err := r.healer.Inode(ctx, f); err != nil || o.Kind != healing.SplitBrain {
 		t.Errorf("healing the file: %+v, %v, want a split-brain", o, err)
 	}
 }
@@ -277,10 +278,10 @@ func TestOldBlameIsNoWitness(t *testing.T) {
 	f := create(t, r.client, fop.RootGFID, "f", "old")
 	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })
 	r.unmount()
-	r.mark(1, f, "trusted.afr.v-client-0", changelog.One(changelog.Data, changelog.Metadata))
+	r.mark(1, f, "trusted.afr.v-client-0", changes.One(changes.Data, changes.Metadata))
 	unlink(t, r.bricks[2], fop.RootGFID, "f")
 	for i := range 2 {
-		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changelog.One(changelog.Data, changelog.Entry))
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changes.One(changes.Data, changes.Entry))
 	}
 	r.hlinks[0].SetDown(true)
 	if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.NamesMade != 0 {
@@ -323,7 +324,7 @@ func TestUndecidedNameOnAStaleCopy(t *testing.T) {
 				write(t, r.client, f, 0, []byte("new"))
 				create(t, r.client, fop.RootGFID, "other", "")
 			})
-			r.mark(2, f, "trusted.afr.v-client-1", changelog.One(changelog.Data, changelog.Metadata)) // outdated
+			r.mark(2, f, "trusted.afr.v-client-1", changes.One(changes.Data, changes.Metadata)) // outdated
 			r.interruptUnlink(0, d, "second")
 			remove(r)
 			r.remount()

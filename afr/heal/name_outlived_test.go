@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -45,7 +46,7 @@ func (o outliving) test(t *testing.T) {
 		}
 	})
 	if o.outdated {
-		r.mark(c, f, "trusted.afr.v-client-1", changelog.One(changelog.Data, changelog.Metadata))
+		r.mark(c, f, "trusted.afr.v-client-1", changes.One(changes.Data, changes.Metadata))
 	}
 	r.remount()
 
@@ -77,11 +78,11 @@ func TestLastCopyUnderAnUnhealedName(t *testing.T) {
 	f := create(t, r.client, one, "first", "content")
 	r.remount()
 	ok[*fop.EntryReply](t)(r.bricks[2].Link(ctx, &fop.LinkReq{Req: req(), GFID: f, Parent: two, Name: "second"}))
-	r.mark(2, two, changelog.DirtyKey, changelog.One(changelog.Entry))
+	r.mark(2, two, changelog.DirtyKey, changes.One(changes.Entry))
 	for i, key := range r.keys()[:2] {
-		r.mark(2, two, "trusted.afr."+key, changelog.One(changelog.Data, changelog.Entry))
+		r.mark(2, two, "trusted.afr."+key, changes.One(changes.Data, changes.Entry))
 		unlink(t, r.bricks[i], one, "first")
-		r.mark(i, one, "trusted.afr.v-client-2", changelog.One(changelog.Entry), "first")
+		r.mark(i, one, "trusted.afr.v-client-2", changes.One(changes.Entry), "first")
 	}
 	if _, err := r.healer.Inode(ctx, one); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -43,7 +46,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
 		return false, err
 	}
-	_, err = r.h.children[r.on].Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.req(r.on), Parent: dir, Name: name,
+	_, err = r.h.children[r.on].Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.Req(r.on), Parent: dir, Name: name,
 		GFID: s.GFID})
 	return r.removed(err)
 }
@@ -52,7 +55,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 // would pass for the last (rebalanced replica 2, seed 1028). So where that matters, the brick tells which one is.
 func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies) (gone bool, err error) {
 	x := r.h.children[r.on]
-	q := fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
+	q := fop.UnlinkReq{Req: r.n.dir.held.Req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
 	if r.h.Quorum.Met(only(r.on)) && c.iatt[r.on].Nlink > 1 {
 		oneOfMany := q
 		oneOfMany.NotLast = true
@@ -85,7 +88,7 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 	if !fop.IsFull(err) {
 		return err
 	}
-	open, errOpen := r.h.children[r.on].Brick().InUse(ctx, &fop.InodeReq{Req: r.n.dir.held.req(r.on), GFID: g})
+	open, errOpen := r.h.children[r.on].Brick().InUse(ctx, &fop.InodeReq{Req: r.n.dir.held.Req(r.on), GFID: g})
 	if errOpen != nil || open.Yes {
 		return err
 	}
@@ -95,11 +98,11 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 // leaveBlame has copies without a name blame themselves if the child's copy, which is about to go, blames them. Where
 // one brick is a quorum, they would look good then. A program that has such a copy open would read old data.
 func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
-	if !r.h.Quorum.Divides() || c.m.Blamed(changelog.Data).Has(r.on) {
+	if !r.h.Quorum.Divides() || c.m.Blamed(changes.Data).Has(r.on) {
 		return nil
 	}
 	for i := range c.nameless().Each {
-		if !c.blamedBy(i, only(r.on), changelog.Data) || c.blamedBy(i, only(i), changelog.Data) {
+		if !c.blamedBy(i, only(r.on), changes.Data) || c.blamedBy(i, only(i), changes.Data) {
 			continue
 		}
 		deltas := r.h.blameDeltas(r.h.blameOfNew(i, fop.TypeReg), only(i))
@@ -131,7 +134,7 @@ func (r *removal) empty(ctx context.Context, g fop.GFID, c *copies) (gone bool, 
 		return false, err
 	}
 	for {
-		es, err := r.h.begins(ctx, r.on, r.n.dir.held.req(r.on), g)
+		es, err := r.h.begins(ctx, r.on, r.n.dir.held.Req(r.on), g)
 		if err != nil || len(es) == 0 {
 			return err == nil, err
 		}
@@ -168,14 +171,14 @@ func (r *removal) empty(ctx context.Context, g fop.GFID, c *copies) (gone bool, 
 func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s changelog.Seen, must bool) (gone bool,
 	err error) {
 	healers := r.h.healersLock(s.GFID) // or another healer could take its other last name
-	if healers.take(ctx, fop.LockTry) != nil {
+	if healers.Take(ctx, fop.LockTry) != nil {
 		r.n.dir.postpone("another healer is working on the inode of an entry")
 		return false, nil
 	}
-	defer healers.release(ctx)
+	defer healers.Release(ctx)
 	at := fop.Link{Parent: dir, Name: name}
 	if s.Type != fop.TypeDir {
-		st, err := r.h.children[r.on].Stat(ctx, &fop.StatReq{Req: r.n.dir.held.req(r.on), GFID: s.GFID})
+		st, err := r.h.children[r.on].Stat(ctx, &fop.StatReq{Req: r.n.dir.held.Req(r.on), GFID: s.GFID})
 		if err != nil {
 			return false, err
 		}
@@ -199,7 +202,7 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 
 // unlinkOneOfMany takes a name away from a file that has others.
 func (r *removal) unlinkOneOfMany(ctx context.Context, at fop.Link, g fop.GFID) (gone bool, err error) {
-	_, err = r.h.children[r.on].Unlink(ctx, &fop.UnlinkReq{Req: r.n.dir.held.req(r.on), Parent: at.Parent,
+	_, err = r.h.children[r.on].Unlink(ctx, &fop.UnlinkReq{Req: r.n.dir.held.Req(r.on), Parent: at.Parent,
 		Name: at.Name, GFID: g, NotLast: true})
 	if err == nil {
 		r.n.noteTimes(ctx, r.on, g)
@@ -237,7 +240,7 @@ func (r *removal) placeIsRight(ctx context.Context, ref int, at fop.Link, g fop.
 	if !sources.Has(ref) || sources.Has(r.on) || c.broken != "" {
 		return false
 	}
-	a, err := r.h.children[ref].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: at.Parent,
+	a, err := r.h.children[ref].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: healing.Caller()}, Parent: at.Parent,
 		Name: at.Name})
 	return err == nil && a.Iatt.GFID == g
 }
@@ -253,14 +256,14 @@ func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names
 	}
 	blames := false
 	for j := range r.ref.Each {
-		blames = blames || c.m.Pending[r.on][j][changelog.Entry] != 0
-		all = all || c.m.Pending[r.on][j][changelog.Data] != 0
+		blames = blames || c.m.Pending[r.on][j][changes.Entry] != 0
+		all = all || c.m.Pending[r.on][j][changes.Data] != 0
 	}
 	if !blames || all {
 		return nil, all, nil
 	}
 	names = map[string]bool{}
-	err = r.h.indexed(ctx, r.on, fop.IndexNames(g), func(e *fop.Dirent) error {
+	err = r.h.Indexed(ctx, r.on, fop.IndexNames(g), func(e *fop.Dirent) error {
 		names[e.Name] = true
 		return nil
 	})
@@ -271,7 +274,7 @@ func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names
 func (r *removal) keepDirectory() {
 	r.n.mu.Lock()
 	defer r.n.mu.Unlock()
-	r.n.kept |= changelog.Of(r.on)
+	r.n.kept |= quorum.Of(r.on)
 }
 
 // restoreDirectory makes the directory that child i has under the name anew on the children that have removed it.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -48,7 +50,7 @@ func TestTreeGoesInPieces(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != heal.Healed {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != healing.Healed {
 		t.Errorf("healing the directory: %+v, %v", o, err)
 	}
 	if n := locks.Load(); n < 5 {
@@ -82,9 +84,9 @@ func TestGapIsBlamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	value, _ := fop.XattrOf(root.Xattrs, key)
-	blame, _ := changelog.Parse(value)
+	blame, _ := changes.Parse(value)
 	_, err = r.bricks[1].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "b"})
-	if err != nil && blame[changelog.Entry] == 0 {
+	if err != nil && blame[changes.Entry] == 0 {
 		t.Errorf("brick 1 is not blamed, and says of b: %v", err)
 	}
 	r.hlinks[1].SetRule(nil)
@@ -106,7 +108,7 @@ func TestGapBesideOldBlame(t *testing.T) {
 			t.Fatal("one brick of three has acknowledged a rename")
 		}
 	})
-	old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Entry).Bytes()}
+	old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changes.One(changes.Entry).Bytes()}
 	if _, err := r.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dir, Op: fop.XattropAdd32,
 		Deltas: []fop.Xattr{old}}); err != nil {
 		t.Fatal(err)
@@ -154,7 +156,7 @@ func TestParkedBehindAHealer(t *testing.T) {
 		"dirty": func(t *testing.T, r *rig) {
 			rename(t, r.bricks[0], fop.RootGFID, "a", fop.RootGFID, "b") // without a record, as GlusterFS does it
 			for i := range r.bricks {
-				r.mark(i, fop.RootGFID, changelog.DirtyKey, changelog.One(changelog.Entry))
+				r.mark(i, fop.RootGFID, changelog.DirtyKey, changes.One(changes.Entry))
 			}
 		},
 	} {

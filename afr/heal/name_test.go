@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -18,7 +19,7 @@ func TestOnlyGoodCopyOfOldParent(t *testing.T) {
 	mkdir(t, r.client, from, "d")
 	r.without(0, func() { rename(t, r.client, from, "d", to, "d") })
 	r.unmount()
-	one, f := changelog.One(changelog.Entry), fop.NewGFID()
+	one, f := changes.One(changes.Entry), fop.NewGFID()
 	for _, i := range []int{0, 2} { // brick 1 has missed a name in the old parent
 		ok[*fop.EntryReply](t)(r.bricks[i].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: from, Name: "f", GFID: f,
 			Type: fop.TypeReg, Mode: 0o644}))
@@ -39,7 +40,7 @@ func TestOnlyGoodCopyOfOldParent(t *testing.T) {
 	r.healer.Urgent = true // as in a mount
 	r.healer.Inode(ctx, to)
 	for i := range r.bricks {
-		if slices.Contains(r.blamedFor(changelog.Entry, i, from), 2) {
+		if slices.Contains(r.blamedFor(changes.Entry, i, from), 2) {
 			t.Errorf("brick %d blames the only good copy of the old parent", i)
 		}
 	}

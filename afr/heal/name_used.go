@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -44,9 +45,9 @@ func (n *nameHealing) keepUsed(ctx context.Context) (mustWait bool) {
 
 // usedOn returns the children that have the inode under this name, with content that a voter without it has missed.
 func (n *nameHealing) usedOn(ctx context.Context, s changelog.Seen) (used set, err error) {
-	c, class := n.copiesOf(ctx, s.GFID), changelog.Data
+	c, class := n.copiesOf(ctx, s.GFID), changes.Data
 	if s.Type == fop.TypeDir {
-		class = changelog.Entry
+		class = changes.Entry
 	}
 	for i := range c.m.Replied.Each {
 		missed := false
@@ -54,7 +55,7 @@ func (n *nameHealing) usedOn(ctx context.Context, s changelog.Seen) (used set, e
 			missed = missed || c.blamedBy(j, only(i), class) && n.seen[i].GFID == s.GFID
 		}
 		if missed && s.Type == fop.TypeDir {
-			names, err := n.h.begins(ctx, i, n.dir.held.req(i), s.GFID)
+			names, err := n.h.begins(ctx, i, n.dir.held.Req(i), s.GFID)
 			if err != nil {
 				return 0, err
 			}
@@ -74,7 +75,7 @@ func (n *nameHealing) wasChangedByVoters(ctx context.Context) bool {
 	if n.dir.indexed == nil {
 		n.dir.indexed = map[string]bool{}
 		for i := range n.dir.voters.Each {
-			_ = n.h.indexed(ctx, i, fop.IndexNames(n.dir.gfid), func(e *fop.Dirent) error { // without it, we wait
+			_ = n.h.Indexed(ctx, i, fop.IndexNames(n.dir.gfid), func(e *fop.Dirent) error { // without it, we wait
 				n.dir.indexed[e.Name] = true
 				return nil
 			})
@@ -125,6 +126,6 @@ func (n *nameHealing) isEmptyDirectory(ctx context.Context, d changelog.Decision
 	if d.Type != fop.TypeDir {
 		return false
 	}
-	names, err := n.h.begins(ctx, d.From, n.dir.held.req(d.From), d.GFID)
+	names, err := n.h.begins(ctx, d.From, n.dir.held.Req(d.From), d.GFID)
 	return err == nil && len(names) == 0
 }

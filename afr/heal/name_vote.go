@@ -6,6 +6,9 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -28,7 +31,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	for i := range n.dir.voters.Each {
 		if n.dir.changes[i][n.name] {
-			v.Changed |= changelog.Of(i)
+			v.Changed |= quorum.Of(i)
 		}
 	}
 	n.decision = v.Decide()
@@ -103,7 +106,7 @@ func (n *nameHealing) chooseType(ctx context.Context) {
 			holders |= only(i)
 		}
 	}
-	good := cmp.Or(c.m.Direct(changelog.Metadata).Sources&named, c.m.PossibleSources(changelog.Metadata)&named)
+	good := cmp.Or(c.m.Direct(changes.Metadata).Sources&named, c.m.PossibleSources(changes.Metadata)&named)
 	among, most := cmp.Or(good&holders, good, holders), 0
 	for i := range among.Each {
 		alike := 0
@@ -126,7 +129,7 @@ func (n *nameHealing) chooseConflict() bool {
 		among := n.dir.voters
 		for i := range n.dir.voters.Each {
 			if n.seen[i].GFID.IsZero() || n.seen[i].Type == fop.TypeDir {
-				among &^= changelog.Of(i)
+				among &^= quorum.Of(i)
 			}
 		}
 		pick = n.h.preferred(n.h.Policy, c, among)
@@ -176,7 +179,7 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
 	if n.dir.direction.Doubt != changelog.Split {
-		has &^= c.m.Blamed(changelog.Data)
+		has &^= c.m.Blamed(changes.Data)
 	}
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0
 }
@@ -190,7 +193,7 @@ func (n *nameHealing) hasNoPossibleSource(ctx context.Context, g fop.GFID) bool 
 	}
 	c := n.copiesOf(ctx, g)
 	i := c.m.Replied.Lowest()
-	return i >= 0 && c.missing != 0 && c.missing == n.h.all()&^only(i) && c.m.Pending[i][i][changelog.Metadata] != 0
+	return i >= 0 && c.missing != 0 && c.missing == n.h.all()&^only(i) && c.m.Pending[i][i][changes.Metadata] != 0
 }
 
 // neverFinished reports whether the creation of a file may never have ended. A client marks the file as dirty until it
@@ -202,7 +205,7 @@ func (n *nameHealing) neverFinished(ctx context.Context, s changelog.Seen) bool 
 		return true
 	}
 	for i := range c.m.Replied.Each {
-		if c.m.Dirty[i][changelog.Data] == 0 {
+		if c.m.Dirty[i][changes.Data] == 0 {
 			return false
 		}
 	}
@@ -211,7 +214,7 @@ func (n *nameHealing) neverFinished(ctx context.Context, s changelog.Seen) bool 
 
 func (n *nameHealing) namesUnderWay() bool {
 	for i := range n.dir.voters.Each {
-		if n.dir.copies.m.Dirty[i][changelog.Entry] == 0 {
+		if n.dir.copies.m.Dirty[i][changes.Entry] == 0 {
 			return false
 		}
 	}
@@ -222,7 +225,7 @@ func (n *nameHealing) namesUnderWay() bool {
 func (n *nameHealing) livesOn(ctx context.Context, g fop.GFID) (s set) {
 	for i := range n.copiesOf(ctx, g).m.Replied.Each {
 		if n.hasRightName(ctx, i, g, 0, false) {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -273,7 +276,7 @@ func (n *nameHealing) hasRightName(ctx context.Context, i int, g fop.GFID, depth
 	if !unknown || len(ls) > 0 {
 		return false
 	}
-	_, err := n.h.children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: caller()}, GFID: g})
+	_, err := n.h.children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g})
 	return !fop.IsGone(err) // it may have a name that was never recorded
 }
 
@@ -295,7 +298,7 @@ func (n *nameHealing) isRight(ctx context.Context, l fop.Link, g fop.GFID, depth
 	}
 	has, lacks := false, 0
 	for k := range sources.Each {
-		a, err := n.h.children[k].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: caller()}, Parent: l.Parent,
+		a, err := n.h.children[k].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: healing.Caller()}, Parent: l.Parent,
 			Name: l.Name})
 		if err == nil && a.Iatt.GFID == g || unknown && err != nil && !fop.IsGone(err) {
 			has = true

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -47,7 +50,7 @@ type dirHealing struct {
 	// What was seen at the beginning. In a split-brain, changes are the names that each child has recorded as missed by
 	// others, and complete are the children that have recorded all of them.
 	first    *copies
-	changes  [changelog.MaxReplicas]map[string]bool
+	changes  [quorum.MaxBricks]map[string]bool
 	complete set
 
 	// moves is a lock: new inodes are made side by side, and all else is done one by one. It is a channel, since
@@ -80,13 +83,13 @@ func (j *job) names(ctx context.Context) error {
 	if err := d.lockNames(ctx); err != nil {
 		return err
 	}
-	defer func() { d.held.release(ctx) }()
-	if !j.full && !d.copies.m.Marked(changelog.Entry) && !d.copies.m.Marked(changelog.Data) {
+	defer func() { d.held.Release(ctx) }()
+	if !j.full && !d.copies.m.Marked(changes.Entry) && !d.copies.m.Marked(changes.Data) {
 		d.dropRecord(ctx)
 		return nil
 	}
 	if d.direction.Doubt == changelog.Wait {
-		j.doubt(d.direction, changelog.Entry)
+		j.doubt(d.direction, changes.Entry)
 		return nil
 	}
 
@@ -117,12 +120,12 @@ func (d *dirHealing) dropRecord(ctx context.Context) {
 // lockNames takes the lock of the directory's names and looks.
 func (d *dirHealing) lockNames(ctx context.Context) error {
 	d.held = d.h.newLock(d.gfid)
-	d.held.entry = true
-	if err := d.job.turn.wait(ctx, d.held); err != nil {
+	d.held.Entry = true
+	if err := d.job.turn.Wait(ctx, d.held.Lock); err != nil {
 		return err
 	}
 	d.copies = d.h.look(ctx, d.held, d.gfid)
-	d.direction = d.copies.m.Direct(changelog.Entry)
+	d.direction = d.copies.m.Direct(changes.Entry)
 	d.voters, d.since = d.direction.Sources, time.Now()
 	if d.direction.Doubt == changelog.Split {
 		d.voters = d.copies.m.Replied
@@ -140,16 +143,16 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 	blamers := set(0)
 	for i := range m.Replied.Each {
 		for j := range len(d.h.children) {
-			if m.Pending[i][j][changelog.Entry] != 0 {
-				blamers |= changelog.Of(i)
+			if m.Pending[i][j][changes.Entry] != 0 {
+				blamers |= quorum.Of(i)
 			}
 		}
 	}
-	all = blamers != 0 && !d.job.full && !m.Marked(changelog.Data) && !d.direction.Differ &&
+	all = blamers != 0 && !d.job.full && !m.Marked(changes.Data) && !d.direction.Differ &&
 		d.direction.Doubt == changelog.Certain &&
 		d.job.source < 0
 	got := on(m.Replied, func(i int) (names []string, err error) {
-		err = d.h.indexed(ctx, i, fop.IndexNames(d.gfid), func(e *fop.Dirent) error {
+		err = d.h.Indexed(ctx, i, fop.IndexNames(d.gfid), func(e *fop.Dirent) error {
 			names = append(names, e.Name)
 			return nil
 		})
@@ -158,7 +161,7 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 	for i := range m.Replied.Each {
 		d.noteChanges(i, got[i], blamers.Has(i))
 		names = append(names, got[i].Reply...)
-		all = all && (blamers&changelog.Of(i) == 0 || got[i].Err == nil && len(got[i].Reply) > 0)
+		all = all && (blamers&quorum.Of(i) == 0 || got[i].Err == nil && len(got[i].Reply) > 0)
 	}
 	slices.Sort(names)
 	return slices.Compact(names), all
@@ -176,10 +179,10 @@ func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool
 	}
 	all := !blames || len(got.Reply) > 0
 	for j := range len(d.h.children) {
-		all = all && d.copies.m.Pending[i][j][changelog.Data] == 0 // else any name may have been missed
+		all = all && d.copies.m.Pending[i][j][changes.Data] == 0 // else any name may have been missed
 	}
 	if all {
-		d.complete |= changelog.Of(i)
+		d.complete |= quorum.Of(i)
 	}
 }
 
@@ -199,7 +202,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 	has := map[uint64]set{}
 	all := d.copies.m.Replied
 	for i := range all.Each {
-		ok, err := d.listed(ctx, i, func(e *fop.Dirent) { has[digest(e)] |= changelog.Of(i) })
+		ok, err := d.listed(ctx, i, func(e *fop.Dirent) { has[digest(e)] |= quorum.Of(i) })
 		if !ok {
 			return err
 		}
@@ -207,7 +210,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 	var differing set // the first that has what some lack
 	for _, s := range has {
 		if s != all {
-			differing |= changelog.Of(s.Lowest())
+			differing |= quorum.Of(s.Lowest())
 		}
 	}
 	for i := range differing.Each {
@@ -232,7 +235,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok bool, err error) {
 	var failed error
 	list := func() {
-		failed = d.h.list(ctx, i, fop.Req{Caller: caller()}, d.gfid, func(es []fop.Dirent) error {
+		failed = d.h.List(ctx, i, fop.Req{Caller: healing.Caller()}, d.gfid, func(es []fop.Dirent) error {
 			for k := range es {
 				f(&es[k])
 			}
@@ -255,7 +258,7 @@ func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok
 // healNames heals the names given. false: as for giveWay.
 func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error) {
 	for len(names) > 0 && ctx.Err() == nil {
-		n := min(len(names), d.job.turn.much(fewNames, manyNames))
+		n := min(len(names), d.job.turn.Much(fewNames, manyNames))
 		d.healSideBySide(ctx, d.makeMissingFiles(ctx, names[:n]))
 		names = slices.Concat(names[n:], slices.Sorted(maps.Keys(d.unfinished)))
 		clear(d.unfinished)
@@ -284,7 +287,7 @@ func (d *dirHealing) healSideBySide(ctx context.Context, names []string) {
 // decided does not hold any more, and no marks are subtracted. Example: a brick was away meanwhile. Its machine may
 // have lost power, and with that what was healed there before.
 func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
-	if time.Since(d.since) < patience && !(more && d.job.turn.beside()) {
+	if time.Since(d.since) < patience && !(more && d.job.turn.Beside()) {
 		return true, nil
 	}
 	return d.whileUnlocked(ctx, func() {})
@@ -295,15 +298,15 @@ func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) {
 	return d.relock(ctx, func() error {
 		f()
-		d.job.turn.next(ctx)
+		d.job.turn.Next(ctx)
 		return nil
 	})
 }
 
 // relock gives the lock of the names up, does f, and takes it again. false: as for giveWay.
 func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
-	voters, replied, session := d.voters, d.copies.m.Replied, d.held.session
-	d.held.release(ctx)
+	voters, replied, session := d.voters, d.copies.m.Replied, d.held.Session
+	d.held.Release(ctx)
 	if err := f(); err != nil {
 		return false, err
 	}
@@ -312,8 +315,8 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 	}
 	same := d.copies.m.Replied
 	for i := range same.Each {
-		if d.held.session[i] != session[i] {
-			same &^= changelog.Of(i)
+		if d.held.Session[i] != session[i] {
+			same &^= quorum.Of(i)
 		}
 	}
 	if d.voters != voters || same&replied != replied || d.direction.Doubt == changelog.Wait {
@@ -328,9 +331,9 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 // recorded as missed. The lock may be given up.
 func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	if d.conflict && d.unmarked() {
-		d.job.reportDiverged(ctx, d.held, d.copies, d.voters, changelog.Entry)
+		d.job.reportDiverged(ctx, d.held, d.copies, d.voters, changes.Entry)
 	} else if d.conflict {
-		d.job.out.note(SplitBrain, "the replicas have different inodes under the same name, with no majority")
+		d.job.out.Note(healing.SplitBrain, "the replicas have different inodes under the same name, with no majority")
 	}
 	if d.later || d.conflict {
 		return nil
@@ -342,8 +345,8 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	now := d.h.look(ctx, d.held, d.gfid)
 	if !now.oneTime() {
 		inode := d.h.newLock(d.gfid)
-		defer inode.release(ctx)
-		if ok, err := d.relock(ctx, func() error { return d.job.turn.wait(ctx, inode) }); !ok {
+		defer inode.Release(ctx)
+		if ok, err := d.relock(ctx, func() error { return d.job.turn.Wait(ctx, inode.Lock) }); !ok {
 			return err
 		}
 		now = d.h.look(ctx, d.held, d.gfid)
@@ -354,14 +357,14 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 		return nil
 	}
 	to := set(0)
-	for i := range (equal &^ changelog.Of(from)).Each {
+	for i := range (equal &^ quorum.Of(from)).Each {
 		if !sameTimes(&now.iatt[i], &now.iatt[from]) {
-			to |= changelog.Of(i)
+			to |= quorum.Of(i)
 		}
 	}
 	equal &^= to &^ d.job.times(ctx, d.held, to, &now.iatt[from])
 
-	done := d.h.marksAfter(d.first, equal, d.direction.Sources, changelog.Entry, changelog.Data)
+	done := d.h.marksAfter(d.first, equal, d.direction.Sources, changes.Entry, changes.Data)
 	done.changed = d.changed | to
 	// A list of names must be whole or empty: if blame stays, so do they.
 	if !d.first.blamesAny(d.h.all()&^equal) && slices.Equal(now.m.Pending, d.first.m.Pending) {
@@ -397,16 +400,16 @@ func (d *dirHealing) rightTimes(now *copies, equal set) int {
 }
 
 // postpone notes that a name has to wait, so that the marks of the directory stay.
-func (d *dirHealing) postpone(why string) { d.postponeAs(Partly, why) }
+func (d *dirHealing) postpone(why string) { d.postponeAs(healing.Partly, why) }
 
 // busy is postpone where another client, or healer, has a lock. What a program waits for is tried again soon (Want).
-func (d *dirHealing) busy(why string) { d.postponeAs(Busy, why) }
+func (d *dirHealing) busy(why string) { d.postponeAs(healing.Busy, why) }
 
-func (d *dirHealing) postponeAs(k Kind, why string) {
+func (d *dirHealing) postponeAs(k healing.Kind, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.later = true
-	d.job.out.note(k, why)
+	d.job.out.Note(k, why)
 }
 
 // noteFirst notes a name that is to be healed before this directory.
@@ -425,7 +428,7 @@ func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
 func (d *dirHealing) lose(i int, what string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.failed |= changelog.Of(i)
+	d.failed |= quorum.Of(i)
 	d.job.refused(i, what, err)
 }
 
@@ -433,7 +436,7 @@ func (d *dirHealing) lose(i int, what string, err error) {
 func (d *dirHealing) count(i, made, removed int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.changed |= changelog.Of(i)
+	d.changed |= quorum.Of(i)
 	d.job.out.NamesMade += int64(made)
 	d.job.out.NamesRemoved += int64(removed)
 }

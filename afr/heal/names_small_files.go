@@ -5,7 +5,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -64,7 +65,7 @@ func (d *dirHealing) makeMissingFiles(ctx context.Context, names []string) (othe
 // gets the answers, file by file.
 func (d *dirHealing) askBatches(ctx context.Context, s set, ns []*missingFile, q func(i int, n *missingFile) []any,
 	f func(i int, n *missingFile, got []xlator.Result[any])) {
-	var counts [changelog.MaxReplicas][]int
+	var counts [quorum.MaxBricks][]int
 	got := on(s, func(i int) ([]xlator.Result[any], error) {
 		var all []any
 		for _, n := range ns {
@@ -99,7 +100,7 @@ func (d *dirHealing) findMissingFiles(ctx context.Context, names []string) (ns [
 		all[k].out = Parked(name)
 	}
 	d.askBatches(ctx, d.copies.m.Replied, all, func(i int, n *missingFile) []any {
-		return []any{&fop.LookupReq{Req: d.held.req(i), Parent: d.gfid, Name: n.name, Want: d.h.want}}
+		return []any{&fop.LookupReq{Req: d.held.Req(i), Parent: d.gfid, Name: n.name, Want: d.h.want}}
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
 		n.see(d.h, i, got[0])
 	})
@@ -112,7 +113,7 @@ func (d *dirHealing) findMissingFiles(ctx context.Context, names []string) (ns [
 		if !n.sinks.Has(i) {
 			return nil
 		}
-		return []any{&fop.LookupReq{Req: d.held.req(i), GFID: n.gfid}}
+		return []any{&fop.LookupReq{Req: d.held.Req(i), GFID: n.gfid}}
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
 		if !n.out && !fop.IsGone(got[0].Err) {
 			n.out = true // it is there under another name, or that is not known
@@ -139,7 +140,7 @@ func (n *missingFile) see(h *Healer, i int, got xlator.Result[any]) {
 		n.c.iatt[i] = r.Iatt
 		h.row(n.c, i, r.Xattrs)
 	case fop.Errno(err) == syscall.ENOENT:
-		n.sinks |= changelog.Of(i)
+		n.sinks |= quorum.Of(i)
 	default:
 		n.out = true
 	}
@@ -152,10 +153,10 @@ func (d *dirHealing) simple(n *missingFile) bool {
 	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" || n.c.m.Mixed() {
 		return false
 	}
-	data := n.c.m.Direct(changelog.Data)
-	meta := n.c.m.Direct(changelog.Metadata)
+	data := n.c.m.Direct(changes.Data)
+	meta := n.c.m.Direct(changes.Metadata)
 	if data.Differ || meta.Differ || has&d.h.stores()&^data.Sources != 0 || has&^meta.Sources != 0 ||
-		n.c.m.Blamed(changelog.Data)&has != 0 {
+		n.c.m.Blamed(changes.Data)&has != 0 {
 		return false
 	}
 	if n.from = largest(n.c, data.Sources); n.from < 0 {
@@ -170,7 +171,7 @@ func (d *dirHealing) simple(n *missingFile) bool {
 // to heal.
 func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others []string) {
 	defer func() { d.unmarkFiles(ctx, ns) }()
-	d.job.turn.names(len(ns))
+	d.job.turn.Names(len(ns))
 	d.readFiles(ctx, ns)
 	d.blameSinks(ctx, ns)
 	var sinks set
@@ -187,13 +188,13 @@ func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others [
 	}
 	// One message for all; nothing is unmarked that could be lost.
 	synced := on(sinks, func(i int) (*fop.ReleaseReply, error) {
-		return d.h.children[i].Release(ctx, &fop.ReleaseReq{Req: d.held.req(i), Sync: true})
+		return d.h.children[i].Release(ctx, &fop.ReleaseReq{Req: d.held.Req(i), Sync: true})
 	})
 	for i := range sinks.Each {
 		if err := synced[i].Err; err != nil {
 			d.lose(i, "syncing files to disk", err)
 			for _, n := range ns {
-				n.c.m.Replied &^= changelog.Of(i) & n.sinks
+				n.c.m.Replied &^= quorum.Of(i) & n.sinks
 			}
 		}
 	}
@@ -212,13 +213,13 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		if !n.locked.Has(i) {
 			return nil
 		}
-		look := &fop.LookupReq{Req: d.held.req(i), GFID: n.gfid, Want: d.h.want}
+		look := &fop.LookupReq{Req: d.held.Req(i), GFID: n.gfid, Want: d.h.want}
 		qs := []any{d.lockOf(i, n, fop.LockTry), look}
 		if i == n.from {
 			if n.sinks&d.h.stores() != 0 {
 				look.Content = smallFile
 			}
-			qs = append(qs, &fop.GetxattrReq{Req: d.held.req(i), GFID: n.gfid, Internal: true})
+			qs = append(qs, &fop.GetxattrReq{Req: d.held.Req(i), GFID: n.gfid, Internal: true})
 		}
 		return qs
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
@@ -243,7 +244,7 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		was := n.from
 		n.out = n.out || n.c.m.Replied != seen[n].m.Replied || !d.simple(n)
 		n.from = was
-		n.out = n.out || n.c.m.Blamed(changelog.Data).Has(was)
+		n.out = n.out || n.c.m.Blamed(changes.Data).Has(was)
 		for _, x := range n.xattrs {
 			told += len(x.Name) + len(x.Value)
 		}
@@ -252,7 +253,7 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 }
 
 func (d *dirHealing) lockOf(i int, n *missingFile, cmd fop.LockCmd) *fop.InodelkReq {
-	return &fop.InodelkReq{Req: d.held.req(i), GFID: n.gfid, Domain: d.h.Name, Owner: n.owner, Cmd: cmd,
+	return &fop.InodelkReq{Req: d.held.Req(i), GFID: n.gfid, Domain: d.h.Name, Owner: n.owner, Cmd: cmd,
 		Type: fop.LkWrite}
 }
 
@@ -278,7 +279,7 @@ func (d *dirHealing) blameSinks(ctx context.Context, ns []*missingFile) {
 			return nil
 		}
 		if deltas := add(i, n); len(deltas) > 0 {
-			return []any{&fop.XattropReq{Req: d.held.req(i), GFID: n.gfid, Op: fop.XattropAdd32, Deltas: deltas}}
+			return []any{&fop.XattropReq{Req: d.held.Req(i), GFID: n.gfid, Op: fop.XattropAdd32, Deltas: deltas}}
 		}
 		return nil
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
@@ -304,7 +305,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			return nil
 		}
 		a := &n.c.iatt[n.from]
-		q := &fop.MknodReq{Req: d.held.req(i), Parent: d.gfid, Name: n.name, GFID: n.gfid, Type: fop.TypeReg,
+		q := &fop.MknodReq{Req: d.held.Req(i), Parent: d.gfid, Name: n.name, GFID: n.gfid, Type: fop.TypeReg,
 			Mode:   a.Mode,
 			Xattrs: n.xattrs,
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
@@ -323,7 +324,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			d.lose(i, "making "+n.name, err)
 			return
 		}
-		n.c.m.Replied |= changelog.Of(i)
+		n.c.m.Replied |= quorum.Of(i)
 		n.c.m.Pending[i][i] = d.h.blameOfNew(i, fop.TypeReg)
 		n.c.iatt[i] = n.c.iatt[n.from]
 		d.mu.Lock()
@@ -338,24 +339,24 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 // unmarkFiles subtracts the marks of files that are whole now, and unlocks all.
 func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 	ctx = context.WithoutCancel(ctx)
-	var items [changelog.MaxReplicas][]fop.ReleaseItem
+	var items [quorum.MaxBricks][]fop.ReleaseItem
 	where, last := set(0), set(0)
 	for _, n := range ns {
 		var done repair
 		if !n.out && n.c.m.Replied&n.sinks != 0 {
-			done = d.h.marksAfter(n.c, n.c.m.Replied, n.locked, changelog.Data, changelog.Metadata)
+			done = d.h.marksAfter(n.c, n.c.m.Replied, n.locked, changes.Data, changes.Metadata)
 		}
 		last |= d.h.mustBeDurable(done)
 		for i := range d.h.children {
 			if n.locked.Has(i) || len(done.marks[i]) > 0 {
-				where |= changelog.Of(i)
+				where |= quorum.Of(i)
 				items[i] = append(items[i], fop.ReleaseItem{GFID: n.gfid, Domain: d.h.Name, Owner: n.owner,
 					NoUnlock: !n.locked.Has(i), Undo: done.marks[i]})
 			}
 		}
 	}
 	got := on(where, func(i int) (*fop.ReleaseReply, error) {
-		q := &fop.ReleaseReq{Req: d.held.req(i), Items: slices.Clone(items[i])}
+		q := &fop.ReleaseReq{Req: d.held.Req(i), Items: slices.Clone(items[i])}
 		for k := range q.Items {
 			q.Items[k].NoUnlock = q.Items[k].NoUnlock || last != 0
 		}
@@ -379,13 +380,13 @@ func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 
 // syncMarks makes the marks durable that were changed on the children in last, and then unlocks what is locked on the
 // children in where.
-func (d *dirHealing) syncMarks(ctx context.Context, last, where set, items [changelog.MaxReplicas][]fop.ReleaseItem) {
+func (d *dirHealing) syncMarks(ctx context.Context, last, where set, items [quorum.MaxBricks][]fop.ReleaseItem) {
 	if ok, err := d.h.syncAll(ctx, last); ok != last {
 		d.h.Log.Error("healing: cannot sync pending counters to disk", "gfid", d.gfid, "error", err)
 		d.postpone("some pending counters could not be synced to disk")
 	}
 	on(where, func(i int) (*fop.ReleaseReply, error) {
-		q := &fop.ReleaseReq{Req: d.held.req(i)}
+		q := &fop.ReleaseReq{Req: d.held.Req(i)}
 		for _, it := range items[i] {
 			if !it.NoUnlock {
 				it.Undo = nil

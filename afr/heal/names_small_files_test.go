@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -48,7 +48,7 @@ func TestMissingFiles(t *testing.T) {
 				})
 			}
 			o, err := r.healer.Inode(ctx, dir)
-			if err != nil || o.Kind != heal.Healed || o.NamesMade != 40 {
+			if err != nil || o.Kind != healing.Healed || o.NamesMade != 40 {
 				t.Fatalf("healing the directory: %+v, %v", o, err)
 			}
 			if gs := r.pending(); len(gs) > 0 {
@@ -87,7 +87,7 @@ func TestMissingFilesNotDurable(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	if o, err := r.healer.Inode(ctx, dir); err != nil || o.Kind != heal.Failed {
+	if o, err := r.healer.Inode(ctx, dir); err != nil || o.Kind != healing.Failed {
 		t.Errorf("healing onto a brick that cannot sync: %+v, %v", o, err)
 	}
 	if now := len(r.pending()); now < before {
@@ -182,7 +182,7 @@ func TestPowerLostBetweenNames(t *testing.T) {
 		}
 		return faults.Action{}
 	})
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != heal.Partly {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != healing.Partly {
 		t.Errorf("healing: %+v, %v", o, err)
 	}
 	if !once.Load() {

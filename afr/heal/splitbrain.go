@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -42,9 +45,9 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	if c.m.Replied != h.all() {
 		return ErrAway
 	}
-	data := c.typ() == fop.TypeReg && c.m.Direct(changelog.Data).Doubt == changelog.Split
-	meta := c.m.Direct(changelog.Metadata).Doubt == changelog.Split
-	entry := c.typ() == fop.TypeDir && c.m.Direct(changelog.Entry).Doubt == changelog.Split
+	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.Split
+	meta := c.m.Direct(changes.Metadata).Doubt == changelog.Split
+	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
 	source, err := h.chosen(c, how)
 	switch {
 	case !data && !meta && !entry:
@@ -55,7 +58,7 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 		return err
 	}
 	o, err := h.inode(ctx, g, false, source)
-	if err == nil && o.Kind > Healed {
+	if err == nil && o.Kind > healing.Healed {
 		err = errors.New(o.Why)
 	}
 	return err
@@ -123,7 +126,7 @@ func (h *Healer) preferred(policy Policy, c *copies, among set) int {
 	}
 	for i := range among.Each {
 		wins := true
-		for k := range (among &^ changelog.Of(i)).Each {
+		for k := range (among &^ quorum.Of(i)).Each {
 			wins = wins && better(&c.iatt[i], &c.iatt[k])
 		}
 		if wins {

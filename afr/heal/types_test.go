@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -14,7 +14,7 @@ import (
 // anew, and not given the FIFO's mode (rebalanced replica 3, seed 20435).
 func TestOtherTypeComesBack(t *testing.T) {
 	r, g := newRig(t, 3, false, nil), fop.NewGFID()
-	blame := []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Metadata).Bytes()}}
+	blame := []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: changes.One(changes.Metadata).Bytes()}}
 	for i, b := range r.bricks {
 		q := &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeFifo, Mode: 0o644,
 			Mark: blame}

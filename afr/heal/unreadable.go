@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -15,30 +17,30 @@ import (
 //  3. Else the user has to say which copy is right: source. It is -1 if the user has not.
 //
 // Marks of clients are not lost meanwhile: what cannot be read stays as it is when a client adds to it (fop.Sum32).
-func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copies, source int) (o Outcome) {
+func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copies, source int) (o healing.Outcome) {
 	h.Log.Error("healing: cannot read pending counters", "gfid", g, "why", c.broken)
 	if source < 0 {
 		for k := range c.m.Pending[0][0] {
-			switch d := c.m.Direct(changelog.Class(k)); d.Doubt {
+			switch d := c.m.Direct(changes.Class(k)); d.Doubt {
 			case changelog.Wait:
-				o.note(Partly, c.broken+", and the good copy may be on an offline brick")
+				o.Note(healing.Partly, c.broken+", and the good copy may be on an offline brick")
 			case changelog.Split:
-				o.note(SplitBrain, c.broken+", and the other bricks cannot identify the good copy")
+				o.Note(healing.SplitBrain, c.broken+", and the other bricks cannot identify the good copy")
 			}
 		}
-		if o.Kind == SplitBrain && h.replaceMarksOfEqual(ctx, g) {
-			return Outcome{}
+		if o.Kind == healing.SplitBrain && h.replaceMarksOfEqual(ctx, g) {
+			return healing.Outcome{}
 		}
-		if o.Kind > Healed {
+		if o.Kind > healing.Healed {
 			return o
 		}
 	}
 	got := on(c.m.Unread, func(i int) (struct{}, error) {
-		return struct{}{}, h.replaceMarksOn(ctx, l.req(i), g, c.iatt[i].Type, i, source)
+		return struct{}{}, h.replaceMarksOn(ctx, l.Req(i), g, c.iatt[i].Type, i, source)
 	})
 	for i := range c.m.Unread.Each {
 		if err := got[i].Err; err != nil {
-			o.note(Failed, h.Names[i]+": replacing pending counters: "+err.Error())
+			o.Note(healing.Failed, h.Names[i]+": replacing pending counters: "+err.Error())
 		}
 	}
 	return o
@@ -53,11 +55,11 @@ func (h *Healer) replaceMarksOn(ctx context.Context, req fop.Req, g fop.GFID, t 
 		if blame(j) {
 			deltas = append(deltas, fop.Xattr{Name: key, Value: h.blameOfNew(j, t).Bytes()})
 		} else {
-			rest = append(rest, fop.Xattr{Name: key, Value: changelog.Counters{}.Bytes()})
+			rest = append(rest, fop.Xattr{Name: key, Value: changes.Counters{}.Bytes()})
 		}
 	}
 	// In this order: what is cut short must not leave a copy that looks clean.
-	deltas = append(append(deltas, rest...), fop.Xattr{Name: changelog.DirtyKey, Value: changelog.Counters{}.Bytes()})
+	deltas = append(append(deltas, rest...), fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{}.Bytes()})
 	_, err := h.children[i].Xattrop(ctx, &fop.XattropReq{Req: req, GFID: g, Op: fop.XattropSet, Deltas: deltas})
 	return err
 }
@@ -66,22 +68,22 @@ func (h *Healer) replaceMarksOn(ctx context.Context, req fop.Req, g fop.GFID, t 
 // content and attributes. Then it does not matter which copies they blamed. Directories are not compared. true: it did.
 func (h *Healer) replaceMarksOfEqual(ctx context.Context, g fop.GFID) bool {
 	l := h.newLock(g)
-	if l.take(ctx, fop.LockWait) != nil {
+	if l.Take(ctx, fop.LockWait) != nil {
 		return false
 	}
-	defer l.release(ctx)
+	defer l.Release(ctx)
 	c := h.look(ctx, l, g)
 	j := &job{h: h, gfid: g, source: -1}
 	if c.m.Replied != h.all() || c.m.Unread == 0 || !c.oneType() || c.typ() == fop.TypeDir || !j.sameAttrs(ctx, l, c) ||
 		c.typ() == fop.TypeReg && !j.identical(ctx, l, c, h.stores()) {
 		return false
 	}
-	deltas := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Data, changelog.Metadata).Bytes()}}
+	deltas := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Data, changes.Metadata).Bytes()}}
 	for _, key := range h.Keys {
-		deltas = append(deltas, fop.Xattr{Name: key, Value: changelog.Counters{}.Bytes()})
+		deltas = append(deltas, fop.Xattr{Name: key, Value: changes.Counters{}.Bytes()})
 	}
 	got := on(c.m.Unread, func(i int) (*fop.XattropReply, error) {
-		return h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.req(i), GFID: g, Op: fop.XattropSet, Deltas: deltas})
+		return h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.Req(i), GFID: g, Op: fop.XattropSet, Deltas: deltas})
 	})
 	for i := range c.m.Unread.Each {
 		if got[i].Err != nil {
@@ -95,7 +97,7 @@ func (h *Healer) replaceMarksOfEqual(ctx context.Context, g fop.GFID) bool {
 // sameAttrs reports whether all copies have the same attributes, but for their times.
 func (j *job) sameAttrs(ctx context.Context, l *lock, c *copies) bool {
 	got := on(c.m.Replied, func(i int) (*fop.GetxattrReply, error) {
-		return j.h.children[i].Getxattr(ctx, &fop.GetxattrReq{Req: l.req(i), GFID: j.gfid, Internal: true})
+		return j.h.children[i].Getxattr(ctx, &fop.GetxattrReq{Req: l.Req(i), GFID: j.gfid, Internal: true})
 	})
 	has := attrSet{c: c}
 	first := c.m.Replied.Lowest()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -129,7 +130,7 @@ func TestUnreadableMarksNobodyKnows(t *testing.T) {
 					t.Errorf("read %q, %v, want EIO", got, err)
 				}
 				o, err := r.healer.Inode(ctx, f)
-				if err != nil || o.Kind != heal.SplitBrain || !strings.Contains(o.Why, "cannot read") ||
+				if err != nil || o.Kind != healing.SplitBrain || !strings.Contains(o.Why, "cannot read") ||
 					!strings.Contains(o.Why, fmt.Sprint("v-client-", c.spoiled[len(c.spoiled)-1])) {
 					t.Errorf("Inode = %+v, %v", o, err)
 				}

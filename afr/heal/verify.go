@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -16,8 +19,8 @@ import (
 // A comparison tracks which copies of a file have had the same contents so far.
 type comparison struct {
 	among   set
-	differs [changelog.MaxReplicas]set // for each copy, those that it differs from
-	errs    [changelog.MaxReplicas]error
+	differs [quorum.MaxBricks]set // for each copy, those that it differs from
+	errs    [quorum.MaxBricks]error
 }
 
 // separate records the pairs of copies for which same is false.
@@ -40,14 +43,14 @@ func (v *comparison) largestGroup() set {
 // contradicts. It reports whether healing may continue; if not, j.out says why.
 func (j *job) verifyData(ctx context.Context) (bool, error) {
 	l := j.h.newLock(j.gfid)
-	if err := j.turn.wait(ctx, l); err != nil {
+	if err := j.turn.Wait(ctx, l.Lock); err != nil {
 		return false, err
 	}
-	defer l.release(ctx)
+	defer l.Release(ctx)
 	c := j.h.look(ctx, l, j.gfid)
-	d := c.m.Direct(changelog.Data)
-	if c.m.HasDiverged(changelog.Data) {
-		j.doubt(d, changelog.Data)
+	d := c.m.Direct(changes.Data)
+	if c.m.HasDiverged(changes.Data) {
+		j.doubt(d, changes.Data)
 		return false, nil
 	}
 	if d.Sources.Len() < 2 || !c.oneType() {
@@ -74,10 +77,10 @@ func (j *job) verifyData(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	now := j.h.look(ctx, l, j.gfid)
-	if l.session != t.session || now.m.Replied != c.m.Replied || now.m.Dirty != c.m.Dirty ||
+	if l.Session != t.session || now.m.Replied != c.m.Replied || now.m.Dirty != c.m.Dirty ||
 		!slices.Equal(now.m.Pending, c.m.Pending) {
 		j.out.Finding = "the comparison was interrupted; run the full heal again"
-		j.out.note(Partly, j.out.Finding)
+		j.out.Note(healing.Partly, j.out.Finding)
 		return false, nil
 	}
 	return j.recordVerdict(ctx, l, c, v), nil
@@ -90,30 +93,30 @@ func (v *comparison) compareFile(ctx context.Context, t *transfer, l *lock) erro
 		v.compareRange(ctx, t, l, 0, t.size)
 		return ctx.Err()
 	}
-	l.release(ctx)
+	l.Release(ctx)
 	for off := t.pastHoles(ctx, 0); off < t.size && ctx.Err() == nil; {
-		t.j.turn.next(ctx)
+		t.j.turn.Next(ctx)
 		part := t.j.h.newLock(t.j.gfid)
-		part.start, part.n = off, t.next(off).End-off
-		t.j.turn.windows((part.n + window - 1) / window)
-		if err := t.j.turn.wait(ctx, part); err != nil {
+		part.Start, part.N = off, t.next(off).End-off
+		t.j.turn.Windows((part.N + window - 1) / window)
+		if err := t.j.turn.Wait(ctx, part.Lock); err != nil {
 			return err
 		}
-		v.compareRange(ctx, t, part, off, part.n)
-		part.release(ctx)
-		off = t.pastHoles(ctx, off+part.n)
+		v.compareRange(ctx, t, part, off, part.N)
+		part.Release(ctx)
+		off = t.pastHoles(ctx, off+part.N)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return t.j.turn.wait(ctx, l)
+	return t.j.turn.Wait(ctx, l.Lock)
 }
 
 // compareRange compares n bytes by checksum. A copy that cannot be read differs from all others.
 func (v *comparison) compareRange(ctx context.Context, t *transfer, l *lock, off, n int64) {
 	for w := range t.windows(off, n) {
 		got := on(v.among, func(i int) (*fop.RchecksumReply, error) {
-			r, err := t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.req(i), Off: w.Off, Len: w.End - w.Off})
+			r, err := t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.Req(i), Off: w.Off, Len: w.End - w.Off})
 			if err != nil {
 				v.errs[i] = err
 			}
@@ -136,9 +139,9 @@ func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparis
 		}
 		j.out.Finding = "the contents on " + strings.Join(names, ", ") + " differ from the majority and will be " +
 			"replaced; check that disk"
-		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changelog.One(changelog.Data), v.among&^good))
+		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changes.One(changes.Data), v.among&^good))
 		if err != nil {
-			j.out.note(Failed, "marking a damaged copy: "+err.Error())
+			j.out.Note(healing.Failed, "marking a damaged copy: "+err.Error())
 		}
 		return err == nil
 	}
@@ -149,31 +152,31 @@ func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparis
 			return false
 		}
 	}
-	if c.m.Direct(changelog.Data).Differ {
+	if c.m.Direct(changes.Data).Differ {
 		return true // after an interrupted write, either version is valid
 	}
-	j.reportDiverged(ctx, l, c, v.among, changelog.Data)
+	j.reportDiverged(ctx, l, c, v.among, changes.Data)
 	return false
 }
 
 // reportDiverged records that the rivals differ in class k and that nothing identifies the good copy. That is a
 // split-brain, unless a brick that could still break the tie is offline or lacks the inode.
-func (j *job) reportDiverged(ctx context.Context, l *lock, c *copies, rivals set, k changelog.Class) {
+func (j *job) reportDiverged(ctx context.Context, l *lock, c *copies, rivals set, k changes.Class) {
 	j.out.Finding = "the copies differ (" + k.String() + ") and no majority agrees, so all were kept; "
 	if c.m.Replied != j.h.all() {
 		j.out.Finding += "run the full heal again when all bricks are online"
-		j.out.note(Partly, j.out.Finding)
+		j.out.Note(healing.Partly, j.out.Finding)
 		return
 	}
-	if k == changelog.Metadata && c.typ() == fop.TypeDir {
+	if k == changes.Metadata && c.typ() == fop.TypeDir {
 		// Marking the directory would make everything below it inaccessible.
 		j.out.Finding += "set the directory's owner, mode and xattrs through a mount"
-		j.out.note(SplitBrain, j.out.Finding)
+		j.out.Note(healing.SplitBrain, j.out.Finding)
 		return
 	}
 	j.out.Finding += "choose one with gofs volume heal VOL split-brain source-brick"
-	j.out.note(SplitBrain, j.out.Finding)
-	var mark changelog.Counters
+	j.out.Note(healing.SplitBrain, j.out.Finding)
+	var mark changes.Counters
 	mark[k] = changelog.Diverged
 	for i := range rivals.Each {
 		if err := l.addMarks(ctx, j.gfid, only(i), j.h.blameDeltas(mark, only(i))); err != nil {
@@ -210,5 +213,5 @@ func (n *nameHealing) undecidable() bool {
 
 // unmarked reports whether a full heal is comparing the directory although no change of its names is pending.
 func (d *dirHealing) unmarked() bool {
-	return d.job.full && !d.first.m.Marked(changelog.Entry) && !d.first.m.Marked(changelog.Data)
+	return d.job.full && !d.first.m.Marked(changes.Entry) && !d.first.m.Marked(changes.Data)
 }

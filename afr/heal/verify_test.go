@@ -8,6 +8,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -32,10 +34,10 @@ func (r *rig) wantCopies(want ...string) {
 func (r *rig) wantSplitBrain(g fop.GFID) {
 	r.t.Helper()
 	for range 2 {
-		if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind != heal.SplitBrain {
+		if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind != healing.SplitBrain {
 			r.t.Fatalf("full heal: %+v, %v; want a split-brain", o, err)
 		}
-		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != heal.SplitBrain {
+		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.SplitBrain {
 			r.t.Fatalf("index heal: %+v, %v; want a split-brain", o, err)
 		}
 	}
@@ -63,9 +65,9 @@ func TestFullHealFollowsMajority(t *testing.T) {
 			g := create(t, r.client, fop.RootGFID, "f", c.good)
 			r.corrupt(c.brick, c.bad)
 			for i := 0; c.dirty && i < 3; i++ {
-				r.mark(i, g, changelog.DirtyKey, changelog.One(changelog.Data))
+				r.mark(i, g, changelog.DirtyKey, changes.One(changes.Data))
 			}
-			if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind != heal.Healed {
+			if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind != healing.Healed {
 				t.Errorf("full heal: %v, %v", o.Kind, err)
 			}
 			r.wantCopies(c.good, c.good, c.good)
@@ -116,7 +118,7 @@ func TestFullHealWithFailingBrick(t *testing.T) {
 					}
 					return a
 				})
-				if o, _ := healer.Compare(ctx, g); o.Kind <= heal.Healed {
+				if o, _ := healer.Compare(ctx, g); o.Kind <= healing.Healed {
 					t.Errorf("full heal: %v", o.Kind)
 				}
 				r.wantSplitBrain(g)
@@ -131,10 +133,10 @@ func TestFullHealWaitsForDecidingCopy(t *testing.T) {
 	g := create(t, r.client, fop.RootGFID, "f", "good")
 	r.corrupt(0, "gold")
 	r.hlinks[2].SetDown(true)
-	ok[heal.Outcome](t)(r.healer.Compare(ctx, g))
+	ok[healing.Outcome](t)(r.healer.Compare(ctx, g))
 	r.wantCopies("gold", "good", "good")
 	r.hlinks[2].SetDown(false)
-	ok[heal.Outcome](t)(r.healer.Compare(ctx, g))
+	ok[healing.Outcome](t)(r.healer.Compare(ctx, g))
 	r.wantCopies("good", "good", "good")
 }
 
@@ -149,7 +151,7 @@ func TestFullHealOfAttributesWithoutMajority(t *testing.T) {
 
 	must(t, os.Chmod(r.dirs[0]+"/d", 0o707))
 	before := r.tree(0) + r.tree(1)
-	if o, err := r.healer.Compare(ctx, d); err != nil || o.Kind != heal.SplitBrain {
+	if o, err := r.healer.Compare(ctx, d); err != nil || o.Kind != healing.SplitBrain {
 		t.Errorf("full heal of a directory: %+v, %v", o, err)
 	}
 	if after := r.tree(0) + r.tree(1); after != before {

@@ -7,8 +7,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -59,12 +60,12 @@ func TestVeryManyMissedNames(t *testing.T) {
 	for k := range wire.MaxRequest / 240 {
 		names = append(names, fmt.Sprint(strings.Repeat("n", 240), k))
 	}
-	blame := []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Entry).Bytes()}}
+	blame := []fop.Xattr{{Name: "trusted.afr.v-client-1", Value: changes.One(changes.Entry).Bytes()}}
 	for _, i := range []int{0, 2} {
 		ok[*fop.XattropReply](t)(r.bricks[i].Xattrop(ctx, &fop.XattropReq{GFID: d, Op: fop.XattropAdd32,
 			EntryCreate: names, Deltas: blame}))
 	}
-	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != heal.Healed {
+	if o, err := r.healer.Inode(ctx, d); err != nil || o.Kind != healing.Healed {
 		t.Errorf("healing the directory: %+v, %v", o, err)
 	}
 	if gs := r.pending(); len(gs) > 0 {

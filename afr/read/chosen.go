@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -34,7 +34,7 @@ func (c *Chosen) Of(g fop.GFID) set {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if m, ok := c.made[g]; ok && time.Now().Before(m.until) {
-		return changelog.Of(m.child)
+		return quorum.Of(m.child)
 	}
 	return 0
 }

@@ -5,8 +5,9 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -64,16 +65,16 @@ func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) 
 // readable returns the children whose copy may be read for data (or names) and for metadata. In a split-brain, that
 // is the copy that the user chose, or any.
 func (r *Reader) readable(s *Survey) (data, meta set, err error) {
-	meta = s.Marks.Readable(changelog.Metadata)
+	meta = s.Marks.Readable(changes.Metadata)
 	data = meta
 	switch s.Iatt.Type {
 	case fop.TypeReg:
-		data = s.Marks.Readable(changelog.Data)
+		data = s.Marks.Readable(changes.Data)
 	case fop.TypeDir:
-		data = s.Marks.Readable(changelog.Entry)
+		data = s.Marks.Readable(changes.Entry)
 	}
 	if (data == 0 || meta == 0) && s.Marks.Replied != r.group.All() {
-		return 0, 0, replicas.ErrDown // the right copy may be on a brick that is away
+		return 0, 0, members.ErrDown // the right copy may be on a brick that is away
 	}
 	chosen := s.Present & r.Chosen.Of(s.Iatt.GFID)
 	if chosen == 0 {
@@ -99,7 +100,7 @@ func (r *Reader) readConsistent(ctx context.Context, q *fop.LookupReq, s *Survey
 	var gone error
 	for {
 		i := r.group.Prefer(g, good)
-		agreed := good != changelog.Of(i) || s.Marks.Replied == good // if only i replied, its answer is of one moment
+		agreed := good != quorum.Of(i) || s.Marks.Replied == good // if only i replied, its answer is of one moment
 		for k := range good.Each {
 			agreed = agreed && same(i, k)
 		}
@@ -111,12 +112,12 @@ func (r *Reader) readConsistent(ctx context.Context, q *fop.LookupReq, s *Survey
 		case err == nil:
 			reply.Parent = s.Replies[i].Parent
 			return reply, nil
-		case !replicas.TryAnother(err):
+		case !members.TryAnother(err):
 			return nil, err
 		case fop.IsGone(err):
 			gone = err
 		}
-		if good &^= changelog.Of(i); good == 0 {
+		if good &^= quorum.Of(i); good == 0 {
 			return nil, cmp.Or(gone, err)
 		}
 	}

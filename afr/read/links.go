@@ -5,9 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -17,7 +18,7 @@ import (
 // The names in each directory are therefore counted on a copy that has missed no change of that directory.
 
 // nameCounts says, by child, how many names a file has in one directory.
-type nameCounts [changelog.MaxReplicas]uint32
+type nameCounts [quorum.MaxBricks]uint32
 
 // linkCount returns how many names the file in a survey has. told is what the copy that is read says. That is the
 // result, too, if a brick cannot tell the names. Example: storage.gfid2path is off.
@@ -52,8 +53,8 @@ func (s *Survey) linked() bool {
 // countNames asks the copies in a survey for their names. complete: each has told as many as its link count was.
 func (r *Reader) countNames(ctx context.Context, s *Survey) (byDirectory map[fop.GFID]nameCounts, complete bool) {
 	byDirectory = map[fop.GFID]nameCounts{}
-	for i, a := range replicas.Ask(s.Present, func(i int) ([]fop.Link, error) {
-		return xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, s.Iatt.GFID), nil
+	for i, a := range members.Ask(s.Present, func(i int) ([]fop.Link, error) {
+		return xlator.LinksOn(ctx, r.group.Children[i], members.Internal, s.Iatt.GFID), nil
 	}).Each {
 		if len(a.Reply) != int(s.Replies[i].Iatt.Nlink) {
 			return nil, false
@@ -73,7 +74,7 @@ func (r *Reader) namesIn(ctx context.Context, dir fop.GFID, counts nameCounts, p
 	if n, agreed := counts.most(present); agreed == present {
 		return n
 	}
-	good, err := r.GoodCopies(ctx, dir, changelog.Entry)
+	good, err := r.GoodCopies(ctx, dir, changes.Entry)
 	switch {
 	case fop.IsGone(err), err == nil && good != 0 && good&present == 0: // the good copies have no such file
 		return 0
@@ -88,7 +89,7 @@ func (r *Reader) namesIn(ctx context.Context, dir fop.GFID, counts nameCounts, p
 func (c nameCounts) having() (s set) {
 	for i, n := range c {
 		if n > 0 {
-			s |= changelog.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -111,7 +112,7 @@ func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.
 		reply, err = r.group.Children[i].Stat(ctx, q)
 		return reply, true, err
 	}
-	answers := replicas.Ask(r.group.View().Up|changelog.Of(i), func(k int) (*fop.StatReply, error) {
+	answers := members.Ask(r.group.View().Up|quorum.Of(i), func(k int) (*fop.StatReply, error) {
 		return r.group.Children[k].Stat(ctx, q)
 	})
 	certain = true

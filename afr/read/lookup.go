@@ -6,8 +6,10 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -16,7 +18,7 @@ import (
 func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	v := r.group.View()
 	if !r.group.Usable(v.Up) {
-		return nil, replicas.ErrDown
+		return nil, members.ErrDown
 	}
 	where := q.GFID
 	if q.Name != "" {
@@ -36,7 +38,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		}
 		if began.Outdated() {
 			v = r.group.View()
-		} else if !replicas.TryAnother(err) || fop.Errno(err) == syscall.ENOENT {
+		} else if !members.TryAnother(err) || fop.Errno(err) == syscall.ENOENT {
 			return reply, err
 		}
 	}
@@ -72,9 +74,9 @@ func isNameless(a *fop.Iatt) bool { return a.Nlink == 0 }
 
 // A Survey is what the replicas say about one inode.
 type Survey struct {
-	Replies [changelog.MaxReplicas]*fop.LookupReply // of the children in Present
-	Present set                                     // children that have it, and whose answer counts
-	Clean   bool                                    // the whole set was clean when they were asked
+	Replies [quorum.MaxBricks]*fop.LookupReply // of the children in Present
+	Present set                                // children that have it, and whose answer counts
+	Clean   bool                               // the whole set was clean when they were asked
 	Marks   changelog.Matrix
 	Iatt    *fop.Iatt // of some child in Present: GFID and type are right
 
@@ -92,7 +94,7 @@ const (
 )
 
 // Survey asks all live children about a name or an inode.
-func (r *Reader) Survey(ctx context.Context, q *fop.LookupReq, v *replicas.View) (*Survey, error) {
+func (r *Reader) Survey(ctx context.Context, q *fop.LookupReq, v *members.View) (*Survey, error) {
 	return r.survey(ctx, q, v, moving)
 }
 
@@ -101,11 +103,11 @@ func (r *Reader) SurveyFrozen(ctx context.Context, q *fop.LookupReq) (*Survey, e
 	return r.survey(ctx, q, r.group.View(), frozen)
 }
 
-func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View, at stage) (*Survey, error) {
+func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, at stage) (*Survey, error) {
 	look := r.group.BeginLook(v)
 	with := *q
 	with.Want, with.Promise = slices.Concat(q.Want, r.group.Marks), true
-	answers := replicas.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
+	answers := members.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
 	s := &Survey{}
 	var missing, answered set
 	var moved error // a brick lacks the name, and cannot say whether another subvolume has it
@@ -113,15 +115,15 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 		switch {
 		case a.Err == nil:
 			s.Replies[i] = a.Reply
-			s.Present |= changelog.Of(i)
+			s.Present |= quorum.Of(i)
 		case fop.IsGone(a.Err):
-			missing |= changelog.Of(i)
+			missing |= quorum.Of(i)
 		case fop.IsMoved(a.Err) && q.Name != "":
-			missing |= changelog.Of(i)
+			missing |= quorum.Of(i)
 			moved = a.Err
 		}
-		if !replicas.MayHaveChanged(a.Err) {
-			answered |= changelog.Of(i)
+		if !fop.MayHaveChanged(a.Err) {
+			answered |= quorum.Of(i)
 		}
 	}
 	// Blame is on a quorum, and so is whatever was acknowledged. An inode that no quorum has may have been changed, and
@@ -141,7 +143,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 		case r.group.Quorum.Met(missing|s.Present) && s.nameless():
 			return nil, syscall.ESTALE
 		}
-		return nil, replicas.LackedBy(q.GFID, s.Present, missing, why)
+		return nil, members.LackedBy(q.GFID, s.Present, missing, why)
 	}
 	if q.Name != "" && (missing != 0 || s.differ()) {
 		disputed, err := r.decideName(ctx, q, s, missing, at)
@@ -175,13 +177,13 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *replicas.View,
 			return nil, err
 		}
 	}
-	r.Leases.Remember(s.Iatt.GFID, &s.Marks, look)
+	r.Remember(s.Iatt.GFID, &s.Marks, look)
 	return s, nil
 }
 
 // surveyInode asks all bricks about the inode that a name leads to. Those that lack the name may have the inode all
 // the same, and know which copies are bad.
-func (r *Reader) surveyInode(ctx context.Context, q *fop.LookupReq, name *Survey, v *replicas.View, at stage) (*Survey,
+func (r *Reader) surveyInode(ctx context.Context, q *fop.LookupReq, name *Survey, v *members.View, at stage) (*Survey,
 	error) {
 	found := name.Replies[name.Present.Lowest()]
 	s, err := r.survey(ctx, &fop.LookupReq{Req: q.Req, GFID: found.Iatt.GFID, Want: q.Want}, v, at)
@@ -189,7 +191,7 @@ func (r *Reader) surveyInode(ctx context.Context, q *fop.LookupReq, name *Survey
 	case fop.Errno(err) == syscall.ESTALE && at == moving:
 		return r.freezeAndSurvey(ctx, q) // it was removed since, but another may have its name now
 	case fop.Errno(err) == syscall.ESTALE: // all good copies have the name, but few have the inode
-		return nil, &replicas.Unhealed{GFID: found.Iatt.GFID, Why: replicas.ErrDown}
+		return nil, &members.Unhealed{GFID: found.Iatt.GFID, Why: members.ErrDown}
 	case err != nil:
 		return nil, err
 	}
@@ -224,21 +226,21 @@ func (s *Survey) nameless() bool {
 // preferNamed treats unlinked copies as stale if another one has a name and is readable, and reports whether there were
 // any. The other bricks may have lost their blame of such a copy together with their own. If a quorum has no name for
 // the inode, it was removed, and all copies are equally good.
-func (s *Survey) preferNamed(q changelog.Quorum) bool {
+func (s *Survey) preferNamed(q quorum.Rule) bool {
 	var named, nameless set
 	for i := range s.Present.Each {
 		if isNameless(&s.Replies[i].Iatt) {
-			nameless |= changelog.Of(i)
+			nameless |= quorum.Of(i)
 		} else {
-			named |= changelog.Of(i)
+			named |= quorum.Of(i)
 		}
 	}
-	good := s.Marks.Readable(changelog.Data) & s.Marks.Readable(changelog.Metadata)
+	good := s.Marks.Readable(changes.Data) & s.Marks.Readable(changes.Metadata)
 	if nameless == 0 || q.Met(nameless) || named&good == 0 {
 		return false
 	}
 	for j := range nameless.Each {
-		s.Marks.Pending[named.Lowest()][j] = changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+		s.Marks.Pending[named.Lowest()][j] = changes.One(changes.Data, changes.Metadata, changes.Entry)
 	}
 	return true
 }

@@ -6,7 +6,9 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,7 +17,7 @@ import (
 // directory. If these disagree, too, a change may be in flight: disputed.
 func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, missing set, at stage) (disputed bool,
 	err error) {
-	good, err := r.GoodCopies(ctx, q.Parent, changelog.Entry)
+	good, err := r.GoodCopies(ctx, q.Parent, changes.Entry)
 	if err != nil {
 		return false, err
 	}
@@ -24,7 +26,7 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	missing &= good
 	switch {
 	case s.Present == 0 && missing == 0:
-		return false, replicas.ErrDown // the good copies did not answer
+		return false, members.ErrDown // the good copies did not answer
 	case s.Present == 0 && some && !r.group.Quorum.Met(missing):
 		// Example: an unlink failed, and was done on A only. B is stale, and C has a disk that cannot always be read
 		// (seed 87131).
@@ -34,7 +36,7 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	}
 	holders := map[fop.GFID]set{}
 	for i := range s.Present.Each {
-		holders[s.Replies[i].Iatt.GFID] |= changelog.Of(i)
+		holders[s.Replies[i].Iatt.GFID] |= quorum.Of(i)
 	}
 	if at == moving && (len(holders) > 1 || missing != 0) {
 		return true, nil
@@ -69,20 +71,20 @@ func (r *Reader) Majority(holders map[fop.GFID]set, missing set) (set, error) {
 // WithoutName returns the good copies of a directory: they have missed no change of its names. lacking are those of
 // them where link does not lead to g. If the directory is gone, no copy has the name.
 func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (lacking, good set, err error) {
-	good, err = r.GoodCopies(ctx, link.Parent, changelog.Entry)
+	good, err = r.GoodCopies(ctx, link.Parent, changes.Entry)
 	if fop.IsGone(err) {
 		return r.group.All(), r.group.All(), nil
 	}
 	if err != nil {
 		return 0, 0, err
 	}
-	answers := replicas.Ask(good, func(i int) (*fop.LookupReply, error) {
-		return r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal},
+	answers := members.Ask(good, func(i int) (*fop.LookupReply, error) {
+		return r.group.Children[i].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
 			Parent: link.Parent, Name: link.Name})
 	})
 	for i, a := range answers.Each {
 		if fop.IsGone(a.Err) || a.Err == nil && a.Reply.Iatt.GFID != g {
-			lacking |= changelog.Of(i)
+			lacking |= quorum.Of(i)
 		}
 	}
 	return lacking, good, nil
@@ -122,7 +124,7 @@ func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.M
 			}
 		}
 	}
-	return staleIf(named || m.Replied != 0 && m.Unread == 0 && m.Readable(changelog.Metadata) == 0)
+	return staleIf(named || m.Replied != 0 && m.Unread == 0 && m.Readable(changes.Metadata) == 0)
 }
 
 func staleIf(removed bool) error {
@@ -135,9 +137,9 @@ func staleIf(removed bool) error {
 // namesOn returns the names of child i's copy of g. A disk still tells the last name of a copy that has none, and that
 // would pass for a removal that it has missed. Example: a program has a removed file open, and the other brick is new.
 func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, error) {
-	x, own := r.group.Children[i], fop.Req{Caller: replicas.Internal}
+	x, own := r.group.Children[i], fop.Req{Caller: members.Internal}
 	known, err := x.Links(ctx, &fop.LinksReq{Req: own, GFID: g})
-	if replicas.MayHaveChanged(err) {
+	if fop.MayHaveChanged(err) {
 		return nil, err
 	}
 	if err != nil || len(known.Links) == 0 {
@@ -154,7 +156,7 @@ func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, er
 // look again.
 func (r *Reader) AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present set) {
 	for i := range present.Each {
-		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], replicas.Internal, g) {
+		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], members.Internal, g) {
 			if thaw, err := r.Leases.Freeze(ctx, q, link.Parent, link.Name); err == nil {
 				thaw()
 			}

@@ -13,14 +13,16 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-type set = replicas.Set
+type set = quorum.Set
 
 // A Reader reads from the copies of one set.
 type Reader struct {
@@ -35,7 +37,7 @@ type Reader struct {
 // New makes a reader of g, with the table of this client's leases. Close must follow.
 func New(g *replicas.Group, postOpDelay time.Duration) *Reader {
 	r := &Reader{group: g}
-	r.Leases = lease.NewTable(g, r, postOpDelay)
+	r.Leases = lease.NewTable(g.Group, ledger{r}, postOpDelay)
 	r.Healer = heal.New(heal.Config{Name: g.Name, Names: g.Names, Keys: g.Keys, Arbiter: g.Arbiter, Quorum: g.Quorum,
 		NewOwner: r.Leases.NewOwner, Urgent: true, Log: g.Log}, g.Children)
 	r.wanted.init()
@@ -49,10 +51,10 @@ func (r *Reader) Close() {
 }
 
 // GoodCopies returns the children whose copy of g has missed nothing of class. Empty: split-brain.
-func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changelog.Class) (set, error) {
+func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class) (set, error) {
 	v := r.group.View()
 	if !r.group.Usable(v.Up) {
-		return 0, replicas.ErrDown
+		return 0, members.ErrDown
 	}
 	if good, members, leased := r.Leases.Good(g, class, v); leased {
 		return r.unlessAway(good, members)
@@ -63,7 +65,7 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changelog.Cla
 	if good, ok := r.Leases.RecentlyGood(g, class, v); ok {
 		return r.unlessAway(good, v.Up)
 	}
-	s, err := r.survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: replicas.Internal}, GFID: g}, v, frozen)
+	s, err := r.survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: g}, v, frozen)
 	if err != nil {
 		return 0, err
 	}
@@ -82,7 +84,7 @@ func (e *partlyRemoved) Unwrap() error { return e.error }
 
 // goodAfterRemovers is GoodCopies, and looks again after an unlink that is under way. Else a program that reads an open
 // file could get ENOTCONN while another client removes it. The caller has to be free to wait for that client.
-func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, class changelog.Class) (set, error) {
+func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, class changes.Class) (set, error) {
 	good, err := r.GoodCopies(ctx, g, class)
 	if _, partly := errors.AsType[*partlyRemoved](err); !partly {
 		return good, err
@@ -95,7 +97,7 @@ func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, 
 // only if all copies have missed something is it a split-brain.
 func (r *Reader) unlessAway(good, asked set) (set, error) {
 	if good == 0 && asked != r.group.All() {
-		return 0, replicas.ErrDown
+		return 0, members.ErrDown
 	}
 	return good, nil
 }
@@ -105,7 +107,7 @@ func (r *Reader) unlessAway(good, asked set) (set, error) {
 //
 // The copy may become stale, or be replaced by another generation, while the request is in flight. So the read is
 // repeated if the bricks have reported such a change meanwhile, or if the copy turns out to be stale afterwards.
-func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
+func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
 	do func(i int) (R, error)) (R, error) {
 	in := r.Leases.Get(g) // reports are kept only for inodes with a reference
 	defer r.Leases.Put(in)
@@ -118,7 +120,7 @@ func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class c
 }
 
 // stillGood reports whether child i's copy is good after a read. It costs a round trip only if the promise has expired.
-func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changelog.Class, i int) bool {
+func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changes.Class, i int) bool {
 	if r.group.Clean.Now() {
 		return true
 	}
@@ -127,7 +129,7 @@ func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changelog.Clas
 }
 
 // fromGood is From by what is known of the copies now.
-func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changelog.Class,
+func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
 	do func(i int) (R, error)) (R, error) {
 	var zero R
 	good, err := r.goodAfterRemovers(ctx, q, g, class)
@@ -144,36 +146,36 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 		r.group.LogSplit(g, class)
 		return zero, syscall.EIO
 	}
-	if class == changelog.Data {
+	if class == changes.Data {
 		if good &= r.group.Storing(); good == 0 {
-			return zero, replicas.ErrDown
+			return zero, members.ErrDown
 		}
 		if good, err = r.unlessFenced(ctx, q, g, good); err != nil {
 			return zero, err
 		}
 	}
-	errs := make([]error, changelog.MaxReplicas)
+	errs := make([]error, quorum.MaxBricks)
 	for good != 0 {
 		i, done := r.group.Prefer(g, good), func() {}
-		if class == changelog.Data {
+		if class == changes.Data {
 			i = r.group.PreferData(g, good)
 			done = r.group.CountRead(i)
 		}
 		reply, err := do(i)
 		done()
-		if err == nil || !replicas.TryAnother(err) {
+		if err == nil || !members.TryAnother(err) {
 			return reply, err
 		}
 		errs[i] = err
-		good &^= changelog.Of(i)
+		good &^= quorum.Of(i)
 	}
-	return zero, r.group.Explained(replicas.Worst(errs), g, "", errs)
+	return zero, r.group.Explained(members.Worst(errs), g, "", errs)
 }
 
 // unlessFenced narrows the copies with good data to those that may be read. A fence is part of the metadata, so a copy
 // with stale metadata may not know of it. If there are only such copies, another one is asked.
 func (r *Reader) unlessFenced(ctx context.Context, q *fop.Req, g fop.GFID, data set) (set, error) {
-	meta, err := r.GoodCopies(ctx, g, changelog.Metadata)
+	meta, err := r.GoodCopies(ctx, g, changes.Metadata)
 	switch {
 	case err != nil || meta == 0:
 		// The copy with good data may be the one that lacks the marks (rebalanced replica 3, seed 1000004059).
@@ -184,7 +186,7 @@ func (r *Reader) unlessFenced(ctx context.Context, q *fop.Req, g fop.GFID, data 
 	case meta&data != 0:
 		return meta & data, nil
 	}
-	_, err = From(ctx, r, q, g, changelog.Metadata, func(i int) (*fop.StatReply, error) {
+	_, err = From(ctx, r, q, g, changes.Metadata, func(i int) (*fop.StatReply, error) {
 		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller}, GFID: g})
 	})
 	return data, err
@@ -194,17 +196,17 @@ func (r *Reader) unlessFenced(ctx context.Context, q *fop.Req, g fop.GFID, data 
 func (r *Reader) AskFenced(ctx context.Context, q *fop.Req, g fop.GFID) (moved, gone set) {
 	for i, a := range r.StatEach(ctx, r.group.View().Up, q.Caller, g).Each {
 		if fop.IsMoved(a.Err) {
-			moved |= changelog.Of(i)
+			moved |= quorum.Of(i)
 		} else if fop.IsGone(a.Err) {
-			gone |= changelog.Of(i)
+			gone |= quorum.Of(i)
 		}
 	}
 	return moved, gone
 }
 
 // StatEach asks these children for the attributes of g. Unlike a lookup, a stat is subject to fences.
-func (r *Reader) StatEach(ctx context.Context, on set, by *fop.Caller, g fop.GFID) replicas.Answers[*fop.StatReply] {
-	return replicas.Ask(on, func(i int) (*fop.StatReply, error) {
+func (r *Reader) StatEach(ctx context.Context, on set, by *fop.Caller, g fop.GFID) members.Answers[*fop.StatReply] {
+	return members.Ask(on, func(i int) (*fop.StatReply, error) {
 		return r.group.Children[i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: by}, GFID: g})
 	})
 }
@@ -215,7 +217,7 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	if i := r.knownGood(q.GFID); i >= 0 {
 		reply, certain, err := r.statOn(ctx, q, i)
 		certain = certain && r.knownGood(q.GFID) == i
-		if certain && !began.Outdated() && !replicas.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
+		if certain && !began.Outdated() && !members.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
 			return reply, err
 		}
 	}
@@ -226,14 +228,14 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 		if err != nil {
 			return nil, err
 		}
-		now, err := From(ctx, r, &q.Req, q.GFID, changelog.Metadata, func(i int) (*fop.StatReply, error) {
+		now, err := From(ctx, r, &q.Req, q.GFID, changes.Metadata, func(i int) (*fop.StatReply, error) {
 			return r.group.Children[i].Stat(ctx, q)
 		})
 		if fop.IsMoved(err) || fop.IsGone(err) || fop.IsDown(err) {
 			return nil, err
 		}
 		if err != nil { // a failing disk is an error, but attributes in split-brain may be shown
-			if good, _ := r.GoodCopies(ctx, q.GFID, changelog.Metadata); good != 0 && !l.Iatt.IsDir() {
+			if good, _ := r.GoodCopies(ctx, q.GFID, changes.Metadata); good != 0 && !l.Iatt.IsDir() {
 				return nil, err
 			}
 		}

@@ -6,9 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/lease"
 	"github.com/gofs/gofs/afr/replicas"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -48,7 +49,7 @@ func (w *wanted) init() {
 // Healed has the inode healed that err says is not, and reports whether to try the operation again. tries is how
 // often that was done. The caller uses no lease, since the healer may need it.
 func (r *Reader) Healed(ctx context.Context, err error, tries int) bool {
-	u, ok := errors.AsType[*replicas.Unhealed](err)
+	u, ok := errors.AsType[*members.Unhealed](err)
 	if !ok {
 		return false
 	}
@@ -61,7 +62,7 @@ func (r *Reader) Healed(ctx context.Context, err error, tries int) bool {
 }
 
 // heal has an inode healed, and reports whether that has ended.
-func (r *Reader) heal(ctx context.Context, u *replicas.Unhealed) bool {
+func (r *Reader) heal(ctx context.Context, u *members.Unhealed) bool {
 	end := r.beginHealing(want{u.GFID, u.Whole})
 	if end == nil {
 		return false
@@ -106,15 +107,15 @@ func (r *Reader) beginHealing(what want) chan struct{} {
 
 // CheckLease returns an error if healing would allow a change of class under l: enough bricks take part, and one copy
 // is good, but no quorum is.
-func (r *Reader) CheckLease(l *lease.Lease, class changelog.Class) error {
-	members := l.Members(r.group.View())
-	good := l.Good(class) & members
+func (r *Reader) CheckLease(l *lease.Lease, class changes.Class) error {
+	online := l.Members(r.group.View())
+	good := l.Good(class) & online
 	sources := good
-	if class == changelog.Data {
+	if class == changes.Data {
 		sources &= r.group.Storing()
 	}
-	if good == members || sources == 0 || !r.group.Usable(members) || r.group.Enough(good, members) == nil {
+	if good == online || sources == 0 || !r.group.Usable(online) || r.group.Enough(good, online) == nil {
 		return nil
 	}
-	return &replicas.Unhealed{GFID: l.GFID(), Whole: true, Why: replicas.ErrDown}
+	return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: members.ErrDown}
 }

@@ -20,7 +20,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -33,7 +33,7 @@ import (
 //  4. It is committed if a brick has prepared it and another one may have applied it, and deleted the only good copy.
 //  5. Any other operation is aborted, including those that no brick reported. The exception is when the bricks whose
 //     records are unavailable are a quorum themselves; then nothing is aborted.
-func Decide(q members.Quorum, reports []*fop.EpochState) *fop.Verdict {
+func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 	var latest *fop.EpochState
 	for _, s := range reports {
 		if s != nil && s.Verdict != nil && (latest == nil || s.Accepted > latest.Accepted) {
@@ -45,25 +45,25 @@ func Decide(q members.Quorum, reports []*fop.EpochState) *fop.Verdict {
 	}
 
 	v, ops := &fop.Verdict{}, map[uint64]*tally{}
-	var witnesses members.Set
+	var witnesses quorum.Set
 	for i, s := range reports {
 		// Positions in a record mean nothing once bricks have been added to the set or removed from it.
 		if s == nil || s.Members == 0 || int(s.Self) != i || int(s.Bricks) != len(reports) {
 			continue
 		}
-		witnesses, v.Members, v.Done = witnesses|members.Of(i), s.Members, max(v.Done, s.Done)
+		witnesses, v.Members, v.Done = witnesses|quorum.Of(i), s.Members, max(v.Done, s.Done)
 		for _, r := range s.Records {
 			if ops[r.Seq] == nil {
-				ops[r.Seq] = &tally{r, map[fop.Progress]members.Set{}}
+				ops[r.Seq] = &tally{r, map[fop.Progress]quorum.Set{}}
 			}
-			ops[r.Seq].on[r.Progress] |= members.Of(i)
+			ops[r.Seq].on[r.Progress] |= quorum.Of(i)
 		}
 	}
-	silent := members.Set(v.Members) &^ witnesses
+	silent := quorum.Set(v.Members) &^ witnesses
 	v.Complete = witnesses != 0 && !q.Met(silent)
 	for _, seq := range slices.Sorted(maps.Keys(ops)) {
 		op := ops[seq]
-		targets := members.Set(op.Targets)
+		targets := quorum.Set(op.Targets)
 		switch {
 		case seq <= v.Done, !q.Met(targets &^ op.on[fop.Refused]):
 			continue
@@ -82,5 +82,5 @@ func Decide(q members.Quorum, reports []*fop.EpochState) *fop.Verdict {
 // A tally is an operation, and the bricks that have reported it by their progress.
 type tally struct {
 	fop.Record
-	on map[fop.Progress]members.Set
+	on map[fop.Progress]quorum.Set
 }

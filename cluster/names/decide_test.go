@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -18,8 +18,8 @@ func TestDecide(t *testing.T) {
 		"AD?": "done", "RDD": "done",
 		".!?": "unknown", "!!!": "unknown", ".?": "unknown",
 	} {
-		q, _ := members.ParseQuorum("", "", len(bricks))
-		all := uint32(members.All(q.N))
+		q, _ := quorum.Parse("", "", len(bricks))
+		all := uint32(quorum.All(q.N))
 		targets := all
 		if i := strings.Index(bricks, "x"); i >= 0 {
 			targets &^= 1 << i
@@ -57,7 +57,7 @@ func TestDecide(t *testing.T) {
 func TestHighestBallotStands(t *testing.T) {
 	first, second := &fop.Verdict{}, &fop.Verdict{Complete: true}
 	reports := []*fop.EpochState{{Accepted: 1, Verdict: first}, {Accepted: 2, Verdict: second}, {}}
-	if got := Decide(members.Quorum{N: 3, Type: members.QuorumAuto}, reports); got != second {
+	if got := Decide(quorum.Rule{N: 3, Type: quorum.Auto}, reports); got != second {
 		t.Errorf("the verdict is %+v", got)
 	}
 }
@@ -65,7 +65,7 @@ func TestHighestBallotStands(t *testing.T) {
 func TestRecordsOfAnotherReplicaCountDecideNothing(t *testing.T) {
 	old := &fop.EpochState{Membership: fop.Membership{Self: 1, Bricks: 3, Members: 7},
 		Records: []fop.Record{{Seq: 1, Targets: 7, Progress: fop.Applied}}}
-	if v := Decide(members.Quorum{N: 2}, []*fop.EpochState{old, old}); v.Complete || len(v.Commit) > 0 {
+	if v := Decide(quorum.Rule{N: 2}, []*fop.EpochState{old, old}); v.Complete || len(v.Commit) > 0 {
 		t.Errorf("the verdict is %+v", v)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/journal"
@@ -59,13 +59,13 @@ func (r *rig) connect(id uint64, rule faults.Rule) (*Writer, []*faults.Faults) {
 		l.SetRule(rule)
 		links, children = append(links, l), append(children, l)
 	}
-	recovery := NewRecovery(children, members.Quorum{N: 3, Type: members.QuorumAuto}, slog.New(slog.DiscardHandler))
+	recovery := NewRecovery(children, quorum.Rule{N: 3, Type: quorum.Auto}, slog.New(slog.DiscardHandler))
 	return NewWriter(recovery, slices.Repeat([][]fop.Xattr{{{Name: staleXattr, Value: []byte{0, 0, 0, 1}}}}, 3)), links
 }
 
 // rename performs rename number n in a directory.
 func (r *rig) rename(w *Writer, dir fop.GFID, n int, prepare bool) Result {
-	send := func(to members.Set, stamp fop.Stamp) (errs []error) {
+	send := func(to quorum.Set, stamp fop.Stamp) (errs []error) {
 		for _, a := range xlator.EachOf(3, to.Each, func(i int) (*fop.RenameReply, error) {
 			return w.bricks[i].Rename(r.t.Context(), &fop.RenameReq{Req: fop.Req{Caller: &fop.Caller{}, Stamp: &stamp},
 				OldParent: dir, OldName: fmt.Sprint(n % 2), NewParent: dir, NewName: fmt.Sprint(1 - n%2)})

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -24,14 +24,14 @@ const (
 // with any locks held, and concurrently.
 type Recovery struct {
 	bricks []xlator.Xlator
-	quorum members.Quorum
+	quorum quorum.Rule
 	log    *slog.Logger
 	id     fop.GFID      // random; makes clients recover epochs in different orders and back off by different times
 	busy   chan struct{} // a lock, so that the requests of this process do not compete with each other
 }
 
 // NewRecovery returns a Recovery for bricks, which remain the caller's to close.
-func NewRecovery(bricks []xlator.Xlator, q members.Quorum, log *slog.Logger) *Recovery {
+func NewRecovery(bricks []xlator.Xlator, q quorum.Rule, log *slog.Logger) *Recovery {
 	return &Recovery{bricks: bricks, quorum: q, log: log, id: fop.NewGFID(), busy: make(chan struct{}, 1)}
 }
 
@@ -81,13 +81,13 @@ func (r *Recovery) send(ctx context.Context, i int, q fop.JournalReq) (*fop.Jour
 }
 
 // broadcast sends a step to the bricks in to at once. It returns the replies by brick, and the bricks that gave one.
-func (r *Recovery) broadcast(ctx context.Context, to members.Set,
-	q fop.JournalReq) (replies []*fop.JournalReply, answered members.Set) {
+func (r *Recovery) broadcast(ctx context.Context, to quorum.Set,
+	q fop.JournalReq) (replies []*fop.JournalReply, answered quorum.Set) {
 	replies = make([]*fop.JournalReply, len(r.bricks))
 	send := func(i int) (*fop.JournalReply, error) { return r.send(ctx, i, q) }
 	for i, a := range xlator.EachOf(len(r.bricks), to.Each, send) {
 		if to.Has(i) && a.Err == nil {
-			replies[i], answered = a.Reply, answered|members.Of(i)
+			replies[i], answered = a.Reply, answered|quorum.Of(i)
 		}
 	}
 	return replies, answered
@@ -105,11 +105,11 @@ func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool) (*ending,
 	if err != nil {
 		return nil, err
 	}
-	all := members.All(len(r.bricks))
+	all := quorum.All(len(r.bricks))
 	replies, answered := r.broadcast(ctx, all, fop.JournalReq{Step: fop.JournalDecide, Epoch: e, Verdict: v, Own: own})
 	r.log.Debug("recovered an epoch", "epoch", e, "done", v.Done, "committed", len(v.Commit), "complete", v.Complete,
 		"bricks", answered)
-	needed := cmp.Or(members.Set(v.Members), all)&all&^answered != 0
+	needed := cmp.Or(quorum.Set(v.Members), all)&all&^answered != 0
 	for i := range answered.Each {
 		s := &replies[i].State
 		needed = needed || s.Phase < fop.EpochClosed || s.Connected
@@ -125,7 +125,7 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 	var highest uint64
 	for try := range maxBallots {
 		q := fop.JournalReq{Step: fop.JournalSeal, Epoch: e, Ballot: highest + 1}
-		replies, answered := r.broadcast(ctx, members.All(len(r.bricks)), q)
+		replies, answered := r.broadcast(ctx, quorum.All(len(r.bricks)), q)
 		reports := make([]*fop.EpochState, len(replies))
 		for i := range answered.Each {
 			s := &replies[i].State
@@ -154,10 +154,10 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 	return nil, syscall.ENOTCONN
 }
 
-func granted(replies []*fop.JournalReply) (s members.Set) {
+func granted(replies []*fop.JournalReply) (s quorum.Set) {
 	for i, reply := range replies {
 		if reply != nil && reply.Granted {
-			s |= members.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -25,11 +25,11 @@ type Writer struct {
 type epoch struct {
 	id      fop.Epoch
 	view    uint64
-	members members.Set
+	members quorum.Set
 	opened  chan struct{} // closed when the bricks have answered JournalOpen
 
 	// These are guarded by Writer.mu.
-	missing   members.Set   // the members on which opening has failed; constant once opened is closed
+	missing   quorum.Set    // the members on which opening has failed; constant once opened is closed
 	last      uint64        // the last sequence number given out
 	running   []uint64      // the first sequence number of each operation that is not done, ascending
 	recovered chan struct{} // set when an operation is interrupted, and closed once ending is valid
@@ -42,9 +42,9 @@ func NewWriter(r *Recovery, stale [][]fop.Xattr) *Writer { return &Writer{Recove
 
 // An Op is a link, unlink, rmdir or rename, or a batch of them.
 type Op struct {
-	Targets members.Set // a quorum; all other bricks are already marked stale in its directories
-	Online  members.Set // all bricks that are connected
-	View    uint64      // a number that rises whenever a connection begins or ends
+	Targets quorum.Set // a quorum; all other bricks are already marked stale in its directories
+	Online  quorum.Set // all bricks that are connected
+	View    uint64     // a number that rises whenever a connection begins or ends
 	// Prepare has a quorum record the operation before any brick applies it, at the cost of a round trip. It is for
 	// removing an inode that could not be restored from the other bricks if the removal were aborted.
 	Prepare bool
@@ -52,7 +52,7 @@ type Op struct {
 	// Count is the number of requests in a batch, whose request k gets the sequence number stamp.Seq+k. 0 means one.
 	Count int
 	// Send sends the operation with a stamp to some bricks, and returns their errors by brick.
-	Send func(to members.Set, stamp fop.Stamp) []error
+	Send func(to quorum.Set, stamp fop.Stamp) []error
 }
 
 // A Result says what became of an operation.
@@ -61,12 +61,12 @@ type Result struct {
 	// quorum, only ENOTCONN and EIO leave open whether it takes effect.
 	Errs []error
 	// Doubtful are the targets that may differ from the outcome. The caller must no longer treat them as good copies.
-	Doubtful members.Set
+	Doubtful quorum.Set
 	// Aborted says that the operation will never take effect, whatever its errors are.
 	Aborted bool
 	// Repeat, if not empty, is a quorum on which an aborted operation may well succeed, because it failed only for lack
 	// of an open epoch. The caller has to mark the other targets stale before it tries.
-	Repeat members.Set
+	Repeat quorum.Set
 }
 
 // Apply performs an operation. It does not return before the outcome is decided, unless there is no quorum to do so.
@@ -122,7 +122,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 			continue
 		}
 		if records := end.replies[i].State.Records; count(records, first, last, fop.Overruled) > 0 {
-			res.Doubtful |= members.Of(i)
+			res.Doubtful |= quorum.Of(i)
 		} else if count(records, first, last, fop.Applied) == max(op.Count, 1) && possible {
 			res.Errs[i] = nil
 		}
@@ -137,7 +137,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 }
 
 // abort turns the answers to an operation that will never take effect into its result.
-func (res *Result) abort(targets members.Set) {
+func (res *Result) abort(targets quorum.Set) {
 	if sealed := failing(res.Errs, targets, isSealed); sealed != 0 {
 		res.Repeat = sealed | failing(res.Errs, targets, isRefusal)
 	}
@@ -153,10 +153,10 @@ func isSealed(err error) bool  { return fop.Errno(err) == fop.ErrSealed }
 func isRefusal(err error) bool { return err != nil && !fop.MayHaveChanged(err) }
 
 // failing returns the bricks in among whose error is of a kind.
-func failing(errs []error, among members.Set, kind func(error) bool) (s members.Set) {
+func failing(errs []error, among quorum.Set, kind func(error) bool) (s quorum.Set) {
 	for i := range among.Each {
 		if kind(errs[i]) {
-			s |= members.Of(i)
+			s |= quorum.Of(i)
 		}
 	}
 	return s
@@ -215,7 +215,7 @@ func (w *Writer) open(ctx context.Context, e *epoch) {
 	defer w.mu.Unlock()
 	for i := range e.members.Each {
 		if err := answers[i].Err; err != nil && fop.Errno(err) != syscall.ENODATA {
-			e.missing |= members.Of(i)
+			e.missing |= quorum.Of(i)
 		}
 	}
 	close(e.opened)

@@ -182,9 +182,9 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 // Lk gives a lock back if the file began to migrate while the lock was waited for: its other clients lock it where it
 // is now.
 //
-// A client that may answer early about the file asks all bricks for locks at once (afr/lease/program_locks.go). Beside
-// such a request both programs could be refused, so that client is called back first. A layer below would wait for it
-// under the inode's lock, which its requests may need.
+// A client that may answer early about the file asks all bricks for locks at once (cluster/lease/program_locks.go).
+// Beside such a request both programs could be refused, so that client is called back first. A layer below would wait
+// for it under the inode's lock, which its requests may need.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Cmd != fop.LkGet && q.Type != fop.LkUnlock {
 		if err := f.x.awaitEarly(ctx, &q.Req, f.g); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -72,7 +73,7 @@ func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out 
 	}
 	for _, id := range bricks {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)
-		if n, err := changelog.Parse(v); err != nil || !n.IsZero() {
+		if n, err := changes.Parse(v); err != nil || !n.IsZero() {
 			out = append(out, id)
 		}
 	}
@@ -86,7 +87,7 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 		return &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("%q is not a brick of volume %s", id,
 			b.cfg.Volume)}
 	}
-	mark := changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+	mark := changes.One(changes.Data, changes.Metadata, changes.Entry)
 	if err := b.addMark(ctx, fop.RootGFID, changelog.KeyPrefix+id, mark); err != nil {
 		return fmt.Errorf("cannot mark the brick for healing: %w", err)
 	}
@@ -102,7 +103,7 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 }
 
 // addMark adds to the counters under one key of an inode.
-func (b *process) addMark(ctx context.Context, g fop.GFID, key string, c changelog.Counters) error {
+func (b *process) addMark(ctx context.Context, g fop.GFID, key string, c changes.Counters) error {
 	_, err := b.below.Xattrop(ctx, &fop.XattropReq{Req: asDaemon, GFID: g, Op: fop.XattropAdd32,
 		Deltas: []fop.Xattr{{Name: key, Value: c.Bytes()}}})
 	return err

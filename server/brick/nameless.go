@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/fop"
@@ -34,7 +35,7 @@ func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
 
 // blameNameless has each of those files blame the brick with this id. false: some could not be marked, and look good.
 func (b *process) blameNameless(ctx context.Context, id string) bool {
-	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
+	blame := changes.Counters{changes.Data: changelog.Restarted, changes.Metadata: changelog.Restarted}
 	for _, g := range posix.InheritedNameless(b.xlators.posix) {
 		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+withoutDisk(id), blame) != nil {
 			return false
@@ -57,7 +58,7 @@ func (b *process) endNamelessGrace(ctx context.Context) {
 // adding zero to their marks.
 func (b *process) dropNameless(ctx context.Context) {
 	for _, g := range posix.ReleaseNameless(b.xlators.posix) {
-		b.addMark(ctx, g, changelog.DirtyKey, changelog.Counters{}) // it only tidies up
+		b.addMark(ctx, g, changelog.DirtyKey, changes.Counters{}) // it only tidies up
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -36,7 +37,7 @@ func TestNamelessBlamesItself(t *testing.T) {
 		run(t, cfg)
 		mark := make([]byte, 12)
 		_, err = unix.Fgetxattr(int(f.Fd()), changelog.KeyPrefix+"v-client-0", mark)
-		if n, _ := changelog.Parse(mark); err != nil || n.IsZero() {
+		if n, _ := changes.Parse(mark); err != nil || n.IsZero() {
 			names := make([]byte, 256)
 			size, _ := unix.Flistxattr(int(f.Fd()), names)
 			t.Errorf("disk %d: the copy looks good: %v; it has %q", disk, err, names[:max(size, 0)])

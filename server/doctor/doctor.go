@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -94,11 +94,11 @@ func diskOf(b *mgmt.BrickHealth) disk { return disk{b.NodeID, b.Room.Filesystem}
 
 // judgeQuorum applies the clients' rule to the bricks that clients know.
 func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
-	var up changelog.Set
+	var up quorum.Set
 	known, data := 0, false
 	for _, b := range set.Bricks {
 		if b.State == mgmt.BrickOnline {
-			up, data = up|changelog.Of(known), data || !b.Arbiter
+			up, data = up|quorum.Of(known), data || !b.Arbiter
 		}
 		if b.State != mgmt.BrickJoining {
 			known++
@@ -109,15 +109,15 @@ func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 }
 
 // quorumOf is the rule for a set of n bricks.
-func quorumOf(v *mgmt.VolumeHealth, n int) changelog.Quorum {
-	q, err := changelog.ParseQuorum(v.QuorumType, v.QuorumCount, n)
+func quorumOf(v *mgmt.VolumeHealth, n int) quorum.Rule {
+	q, err := quorum.Parse(v.QuorumType, v.QuorumCount, n)
 	switch {
 	case err == nil:
 		return q
 	case q.Count > n: // further bricks are joining
-		return changelog.Quorum{N: n, Type: changelog.QuorumFixed, Count: n}
+		return quorum.Rule{N: n, Type: quorum.Fixed, Count: n}
 	}
-	return changelog.Quorum{N: n, Type: changelog.QuorumAuto} // fixed, and the count is not set yet
+	return quorum.Rule{N: n, Type: quorum.Auto} // fixed, and the count is not set yet
 }
 
 // An exam collects the findings of a Health.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -23,7 +23,7 @@ func (*dark) Dirty(context.Context, int, func(fop.GFID) error) error { return ni
 // A client vanishes while all bricks are online, so its file is dirty but no brick is blamed. The clock is simulated.
 func TestAbandonedFileIsHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &index{pending: map[fop.GFID]heal.Kind{}, dirty: true}
+		x := &index{pending: map[fop.GFID]healing.Kind{}, dirty: true}
 		s := newTestSet(t, x)
 		s.start(t.Context())
 		defer s.close()
@@ -31,10 +31,10 @@ func TestAbandonedFileIsHealed(t *testing.T) {
 		s.event(1, xlator.Event{Kind: xlator.ChildUp})
 		time.Sleep(time.Minute)
 		for _, step := range []struct {
-			state heal.Kind
+			state healing.Kind
 			lasts time.Duration
 			tries int
-		}{{heal.Busy, time.Minute, 0}, {heal.Healed, 10 * time.Second, 1}, {heal.Failed, time.Minute, 1}} {
+		}{{healing.Busy, time.Minute, 0}, {healing.Healed, 10 * time.Second, 1}, {healing.Failed, time.Minute, 1}} {
 			x.mu.Lock()
 			x.pending[gfid(1)], x.tried = step.state, 0
 			x.mu.Unlock()
@@ -49,7 +49,7 @@ func TestAbandonedFileIsHealed(t *testing.T) {
 // A file was removed while it was dirty. Its entry in the index does not have to wait for the periodic crawl.
 func TestEntryOfRemovedFileIsCrawled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &index{pending: map[fop.GFID]heal.Kind{}, dirty: true}
+		x := &index{pending: map[fop.GFID]healing.Kind{}, dirty: true}
 		s := newTestSet(t, x)
 		s.start(t.Context())
 		defer s.close()
@@ -57,7 +57,7 @@ func TestEntryOfRemovedFileIsCrawled(t *testing.T) {
 		s.event(1, xlator.Event{Kind: xlator.ChildUp})
 		time.Sleep(time.Minute)
 		x.mu.Lock()
-		x.pending[gfid(1)] = heal.Nothing
+		x.pending[gfid(1)] = healing.Nothing
 		x.mu.Unlock()
 		time.Sleep(10 * time.Second)
 		if x.tries() == 0 {

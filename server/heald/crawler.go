@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -303,23 +303,23 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 }
 
 // count counts what came of healing an inode.
-func (c *crawler) count(t *tally, g fop.GFID, r heal.Outcome, err error) {
+func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	c.written.Add(r.BytesWritten)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case r.Kind == heal.SplitBrain:
+	case r.Kind == healing.SplitBrain:
 		t.split++
 		if len(t.splits) < keptSplits {
 			t.splits[g] = true
 		}
-	case err != nil || r.Kind == heal.Failed:
+	case err != nil || r.Kind == healing.Failed:
 		t.failed++
 		c.s.log.Info("an inode was not healed", "gfid", g, "why", r.Why, "error", err)
-	case r.Kind == heal.Healed:
+	case r.Kind == healing.Healed:
 		t.healed++
 		c.healed.Add(1)
-	case r.Kind == heal.Partly || r.Kind == heal.Busy:
+	case r.Kind == healing.Partly || r.Kind == healing.Busy:
 		t.left++
 	}
 }
@@ -344,7 +344,7 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 					return ctx.Err()
 				}
 				if err != nil && !fop.IsGone(err) {
-					c.count(t, dir, heal.Outcome{Why: "it cannot be listed"}, err)
+					c.count(t, dir, healing.Outcome{Why: "it cannot be listed"}, err)
 				}
 				next = append(next, below...)
 			}

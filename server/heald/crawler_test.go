@@ -15,8 +15,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -29,9 +30,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type index struct {
 	xlator.Xlator
 	mu      sync.Mutex
-	pending map[fop.GFID]heal.Kind // guarded by mu; what healing it will say; Healed takes it out
-	waits   map[fop.GFID]fop.GFID  // guarded by mu; healed only after the other
-	dirty   bool                   // they are dirty only: not counted. guarded by mu
+	pending map[fop.GFID]healing.Kind // guarded by mu; what healing it will say; Healed takes it out
+	waits   map[fop.GFID]fop.GFID     // guarded by mu; healed only after the other
+	dirty   bool                      // they are dirty only: not counted. guarded by mu
 	tried   int
 	drops   int // guarded by mu; calls of Sweep
 	ejected int
@@ -79,26 +80,26 @@ func (x *index) Pending(_ context.Context, _ int, yield func(fop.GFID) error) er
 	return nil
 }
 
-func (x *index) Inode(_ context.Context, g fop.GFID) (heal.Outcome, error) {
+func (x *index) Inode(_ context.Context, g fop.GFID) (healing.Outcome, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.tried++
 	if on, ok := x.waits[g]; ok {
 		if _, still := x.pending[on]; still {
-			return heal.Outcome{Kind: heal.Partly}, nil
+			return healing.Outcome{Kind: healing.Partly}, nil
 		}
 	}
 	k, ok := x.pending[g]
 	switch {
 	case !ok:
-		return heal.Outcome{}, nil
-	case k == heal.Healed:
+		return healing.Outcome{}, nil
+	case k == healing.Healed:
 		delete(x.pending, g)
-		return heal.Outcome{Kind: heal.Healed, BytesWritten: 10}, nil
-	case k == heal.Failed:
-		return heal.Outcome{Kind: k}, errors.New("refused")
+		return healing.Outcome{Kind: healing.Healed, BytesWritten: 10}, nil
+	case k == healing.Failed:
+		return healing.Outcome{Kind: k}, errors.New("refused")
 	}
-	return heal.Outcome{Kind: k}, nil
+	return healing.Outcome{Kind: k}, nil
 }
 
 func (x *index) Confirm(context.Context, int) (bool, error) {
@@ -115,7 +116,7 @@ func (x *index) tries() int {
 	return x.tried
 }
 
-func (x *index) Compare(ctx context.Context, g fop.GFID) (heal.Outcome, error) {
+func (x *index) Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error) {
 	return x.Inode(ctx, g)
 }
 
@@ -125,11 +126,11 @@ func (x *index) Inspect(_ context.Context, g fop.GFID) (heal.State, error) {
 	switch k, ok := x.pending[g]; {
 	case !ok:
 		return heal.State{}, nil
-	case k == heal.SplitBrain:
+	case k == healing.SplitBrain:
 		return heal.State{Data: heal.Split}, nil
-	case k == heal.Busy:
+	case k == healing.Busy:
 		return heal.State{Data: heal.Changing}, nil
-	case k == heal.Nothing: // only its entry in the index is left
+	case k == healing.Nothing: // only its entry in the index is left
 		return heal.State{Gone: true}, nil
 	}
 	return heal.State{Data: heal.Needs}, nil
@@ -138,7 +139,7 @@ func (x *index) Inspect(_ context.Context, g fop.GFID) (heal.State, error) {
 func (x *index) Resolve(_ context.Context, g fop.GFID, _ heal.Resolution) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.pending[g] != heal.SplitBrain {
+	if x.pending[g] != healing.SplitBrain {
 		return heal.ErrNotSplit
 	}
 	delete(x.pending, g)
@@ -184,8 +185,8 @@ func newTestSet(t *testing.T, x *index) *set {
 // TestInfoAtWork: what clients are only changing is not told, neither by name nor in the counts.
 func TestInfoAtWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestSet(t, &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Busy, gfid(2): heal.Failed,
-			gfid(3): heal.Busy}})
+		s := newTestSet(t, &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Busy, gfid(2): healing.Failed,
+			gfid(3): healing.Busy}})
 		s.claim(gfid(2))
 		for _, entries := range []bool{false, true} {
 			r, err := s.crawlers[0].info(t.Context(), &mgmt.HealInfoAsk{Entries: entries})
@@ -201,8 +202,8 @@ func gfid(n byte) fop.GFID { return fop.GFID{15: n, 0: 9} }
 
 func TestCrawler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Healed, gfid(2): heal.Healed,
-			gfid(3): heal.SplitBrain, gfid(4): heal.Failed},
+		x := &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Healed, gfid(2): healing.Healed,
+			gfid(3): healing.SplitBrain, gfid(4): healing.Failed},
 			waits: map[fop.GFID]fop.GFID{gfid(1): gfid(2)}}
 		s := newTestSet(t, x)
 		s.start(t.Context())
@@ -253,7 +254,7 @@ type wide struct {
 	left, most atomic.Int64 // directories to be made; goroutines
 }
 
-func (x *wide) Inode(context.Context, fop.GFID) (o heal.Outcome, err error) {
+func (x *wide) Inode(context.Context, fop.GFID) (o healing.Outcome, err error) {
 	x.most.Store(max(x.most.Load(), int64(runtime.NumGoroutine())))
 	for range 100 {
 		if x.left.Add(-1) >= 0 {
@@ -265,7 +266,7 @@ func (x *wide) Inode(context.Context, fop.GFID) (o heal.Outcome, err error) {
 
 // What waits to be healed is in the index, not in memory.
 func TestWideTree(t *testing.T) {
-	x := &wide{index: &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Healed}}}
+	x := &wide{index: &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Healed}}}
 	x.left.Store(20000)
 	s := newTestSet(t, x.index)
 	s.engine = x
@@ -303,7 +304,7 @@ func TestSetsFollowTheVolfile(t *testing.T) {
 // comes by, it is healed soon after the client has ended.
 func TestDirtyAndInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Busy}, dirty: true}
+		x := &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Busy}, dirty: true}
 		s := newTestSet(t, x)
 		s.start(t.Context())
 		defer s.close()
@@ -314,7 +315,7 @@ func TestDirtyAndInUse(t *testing.T) {
 			t.Errorf("an inode in use was tried %d times in 20 seconds", n)
 		}
 		x.mu.Lock()
-		x.pending[gfid(1)] = heal.Healed
+		x.pending[gfid(1)] = healing.Healed
 		x.mu.Unlock()
 		time.Sleep(mostRest)
 		x.mu.Lock()
@@ -351,15 +352,15 @@ func (x *unreadable) Inspect(context.Context, fop.GFID) (heal.State, error) { re
 
 // An inode whose marks the brick cannot read is not taken for healed.
 func TestInfoOfFailingDisk(t *testing.T) {
-	x := &index{pending: map[fop.GFID]heal.Kind{gfid(1): heal.Failed}}
+	x := &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Failed}}
 	for name, c := range map[string]struct {
 		engine *unreadable
 		want   int
 	}{
 		"no brick answers":       {&unreadable{x, heal.State{}, syscall.ENOTCONN}, 1},
-		"the other one lacks it": {&unreadable{x, heal.State{Gone: true, Unheard: changelog.Of(0)}, nil}, 1},
-		"the other has no marks": {&unreadable{x, heal.State{Unheard: changelog.Of(0)}, nil}, 1},
-		"it has gone from here":  {&unreadable{x, heal.State{Gone: true, Unheard: changelog.Of(1)}, nil}, 0},
+		"the other one lacks it": {&unreadable{x, heal.State{Gone: true, Unheard: quorum.Of(0)}, nil}, 1},
+		"the other has no marks": {&unreadable{x, heal.State{Unheard: quorum.Of(0)}, nil}, 1},
+		"it has gone from here":  {&unreadable{x, heal.State{Gone: true, Unheard: quorum.Of(1)}, nil}, 0},
 	} {
 		s := newTestSet(t, x)
 		s.engine = c.engine

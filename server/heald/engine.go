@@ -8,6 +8,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -15,8 +17,8 @@ import (
 
 // An Engine makes the copies of a set's inodes equal: heal.Healer does.
 type Engine interface {
-	Inode(ctx context.Context, g fop.GFID) (heal.Outcome, error)
-	Compare(ctx context.Context, g fop.GFID) (heal.Outcome, error)
+	Inode(ctx context.Context, g fop.GFID) (healing.Outcome, error)
+	Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error)
 	Inspect(ctx context.Context, g fop.GFID) (heal.State, error)
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	Confirm(ctx context.Context, child int) (was bool, err error)
@@ -46,7 +48,7 @@ func NewEngine(n *volfile.Node, children []xlator.Xlator, log *slog.Logger) (Eng
 	typ, _ := n.Get("quorum-type")
 	count, _ := n.Get("quorum-count")
 	var err error
-	if cfg.Quorum, err = changelog.ParseQuorum(typ, count, len(children)); err != nil {
+	if cfg.Quorum, err = quorum.Parse(typ, count, len(children)); err != nil {
 		return nil, fmt.Errorf("set %s: %w", n.Name, err)
 	}
 	if policy, ok := n.Get("favorite-child-policy"); ok {

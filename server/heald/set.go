@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -277,7 +278,7 @@ func (s *set) forgetGone(ctx context.Context, child int, g fop.GFID) error {
 	var back []fop.Xattr
 	for _, key := range s.gone {
 		v, _ := fop.XattrOf(r.Xattrs, key)
-		if n, err := changelog.Parse(v); err == nil && !n.IsZero() {
+		if n, err := changes.Parse(v); err == nil && !n.IsZero() {
 			back = append(back, fop.Xattr{Name: key, Value: n.Negated().Bytes()})
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -14,7 +14,7 @@ import (
 // time to come.
 func TestSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestSet(t, &index{pending: map[fop.GFID]heal.Kind{}})
+		s := newTestSet(t, &index{pending: map[fop.GFID]healing.Kind{}})
 		waits := func() time.Duration {
 			begin := time.Now()
 			if !s.stable(t.Context()) {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -29,7 +29,7 @@ var failingDir, goodDir, unmarked = gfid(1), gfid(2), gfid(3)
 
 // newTree makes a set over a tree.
 func newTree(t *testing.T, fails error) (*set, *tree) {
-	x := &tree{&index{pending: map[fop.GFID]heal.Kind{unmarked: heal.Healed}, dirty: true}, fails}
+	x := &tree{&index{pending: map[fop.GFID]healing.Kind{unmarked: healing.Healed}, dirty: true}, fails}
 	s := newTestSet(t, x.index)
 	s.children[0], s.engine = x, x
 	return s, x
@@ -103,7 +103,7 @@ type slowTree struct {
 	begun bool
 }
 
-func (x *slowTree) Compare(ctx context.Context, g fop.GFID) (heal.Outcome, error) {
+func (x *slowTree) Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error) {
 	if !x.begun {
 		x.begun = true
 		<-ctx.Done()

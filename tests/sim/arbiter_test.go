@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -148,7 +148,7 @@ func TestSourceFailsBesideArbiter(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
-		s.leaveDirtyFor(g, changelog.Data)
+		s.leaveDirtyFor(g, changes.Data)
 		s.bricks[0].disk.SetRule(refuse(fop.OpReadv, fop.OpRchecksum))
 		s.confirmer.Inode(ctx, g)
 		if text, err := s.read(c, g); text != "text" {
@@ -202,7 +202,7 @@ func TestFileComesBackWhileOldCopyIsHealed(t *testing.T) {
 		f := s.openOnFirstSet(c, syscall.O_RDWR)
 		defer f.Close()
 		s.drain(0, f.name)
-		s.leaveDirtyFor(f.gfid, changelog.Data)
+		s.leaveDirtyFor(f.gfid, changes.Data)
 		mover, m := s.moverFrom(1)
 		defer mover.Close()
 		s.clinks[1].misbehave(func(op fop.Fop, _ any) (a faults.Action) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -61,7 +61,7 @@ func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
 			defer m.Close()
 			s.do(m, "mkdir a", "mkdir b")
 			s.do(m, scene...)
-			s.useNewNameAgain(m, func(a fop.GFID) { s.blameFor(a, 2, 1, changelog.Entry) })
+			s.useNewNameAgain(m, func(a fop.GFID) { s.blameFor(a, 2, 1, changes.Entry) })
 		})
 	}
 }
@@ -101,7 +101,7 @@ func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 		defer m.Close()
 		s.do(m, "mkdir a", "mkdir b", "mkdir a/x", "touch a/x/f", "write a/x/f text")
 		s.useNewNameAgain(m, func(a fop.GFID) {
-			old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changelog.One(changelog.Entry).Bytes()}
+			old := fop.Xattr{Name: "trusted.afr.v-client-1", Value: changes.One(changes.Entry).Bytes()}
 			if _, err := s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: a, Op: fop.XattropAdd32,
 				Deltas: []fop.Xattr{old}, EntryCreate: []string{"x"}}); err != nil {
 				t.Fatal(err)
@@ -284,8 +284,8 @@ func TestRenameOntoOwnUndecidedName(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.leaveDirty(root)
-		s.blameFor(root, 1, 0, changelog.Entry)
-		s.blameFor(root, 2, 0, changelog.Entry)
+		s.blameFor(root, 1, 0, changes.Entry)
+		s.blameFor(root, 2, 0, changes.Entry)
 		c.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if l, is := q.(*fop.LookupReq); is && l.Name == free {
 				a.Err = syscall.EIO
@@ -481,8 +481,8 @@ func TestRenameThatQuorumHasIsNotUndone(t *testing.T) {
 		time.Sleep(time.Minute) // the leases end
 		s.dieDuring("mv q/x p/d", 0b110, -1)
 		for _, i := range []int{1, 2} {
-			s.blameFor(p, i, 0, changelog.Entry)
-			s.blameFor(q, i-1, 2, changelog.Entry)
+			s.blameFor(p, i, 0, changes.Entry)
+			s.blameFor(q, i-1, 2, changes.Entry)
 		}
 		s.confirmer.Inode(ctx, q)
 		s.healAll()

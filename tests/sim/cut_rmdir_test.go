@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -42,8 +42,8 @@ func (h halfRemoval) run(s *sim) {
 	p, d, others := s.path(c, "p"), s.path(c, "p/d"), []fop.GFID{s.path(c, "p/x/f"), s.path(c, "q/x/f")}
 	time.Sleep(time.Minute) // the leases end
 	if h.stale {
-		s.blameFor(p, 0, 1, changelog.Entry)
-		s.blameFor(p, 2, 1, changelog.Entry)
+		s.blameFor(p, 0, 1, changes.Entry)
+		s.blameFor(p, 2, 1, changes.Entry)
 	}
 	h.cut(s, c)
 	completed := h.alive && h.stale // the stale brick makes a quorum for the client's own recovery
@@ -60,8 +60,8 @@ func (h halfRemoval) run(s *sim) {
 	}
 	time.Sleep(time.Minute)
 
-	s.blameFor(p, 0, 1, changelog.Entry)
-	s.blameFor(p, 2, 1, changelog.Entry)
+	s.blameFor(p, 0, 1, changes.Entry)
+	s.blameFor(p, 2, 1, changes.Entry)
 	s.clinks[2].hold()
 	s.confirmer.Inode(ctx, p)
 	s.clinks[2].release()
@@ -248,8 +248,8 @@ func (u unnoticedRemoval) run(s *sim) {
 	s.clinks[0].release()
 
 	outvote := func(i int) {
-		s.blameFor(p, 0, i, changelog.Entry)
-		s.blameFor(p, 3-i, i, changelog.Entry)
+		s.blameFor(p, 0, i, changes.Entry)
+		s.blameFor(p, 3-i, i, changes.Entry)
 	}
 	if u.stale != 0 {
 		outvote(u.stale)
@@ -281,8 +281,8 @@ func TestRefusedHealingBacksOff(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x")
 		p, d := s.path(c, "p"), s.path(c, "p/d")
 		time.Sleep(time.Minute) // the leases end
-		s.blameFor(p, 0, 1, changelog.Entry)
-		s.blameFor(p, 2, 1, changelog.Entry)
+		s.blameFor(p, 0, 1, changes.Entry)
+		s.blameFor(p, 2, 1, changes.Entry)
 		halfRemoval{from: "p/x", alive: true}.cut(s, c)
 		before := c.links[1].sent()
 		makeFile(c, d, "f")                            // it may fail
@@ -360,7 +360,7 @@ func TestCutRmdirKeepsMode(t *testing.T) {
 		s.whileAway(c, stale, func() {
 			p.check(c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: d, Valid: fop.SetMode, Mode: 0o700}))
 		})
-		s.blameFor(d, stale, healed, changelog.Metadata, changelog.Entry)
+		s.blameFor(d, stale, healed, changes.Metadata, changes.Entry)
 		c.links[stale].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpRmdir {
 				a.Err = syscall.EIO

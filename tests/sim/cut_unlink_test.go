@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -28,7 +29,7 @@ func TestNamelessCopyIsNoWitness(t *testing.T) {
 		}
 		s.outdate(g, 0)
 		s.bricks[2].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{{
-			Name: changelog.DirtyKey, Value: changelog.One(changelog.Data).Bytes()}}})
+			Name: changelog.DirtyKey, Value: changes.One(changes.Data).Bytes()}}})
 		if _, err := s.bricks[2].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"}); err != nil {
 			t.Fatal(err)
 		}
@@ -62,8 +63,8 @@ func TestUnlinkBesideMarkedReplica(t *testing.T) {
 		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 		_, marked := s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}})
-		s.blameFor(g, 2, 0, changelog.Metadata)
-		s.blameFor(g, 2, 1, changelog.Metadata)
+		s.blameFor(g, 2, 0, changes.Metadata)
+		s.blameFor(g, 2, 1, changes.Metadata)
 		_, removed := s.bricks[1].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: fop.RootGFID, Name: "f"})
 		if marked != nil || removed != nil {
 			t.Fatal(marked, removed)
@@ -84,16 +85,16 @@ func TestCutUnlinkLeavesRivals(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
-		s.blameFor(g, 0, 2, changelog.Data, changelog.Metadata)
+		s.blameFor(g, 0, 2, changes.Data, changes.Metadata)
 		for i := 1; i <= 2; i++ {
 			chmod := &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}
 			if _, err := s.clinks[i].Setattr(ctx, chmod); err != nil {
 				t.Fatal(err)
 			}
-			s.blameFor(g, i, 0, changelog.Metadata)
+			s.blameFor(g, i, 0, changes.Metadata)
 		}
-		s.blameFor(fop.RootGFID, 0, 2, changelog.Entry)
-		s.blameFor(fop.RootGFID, 1, 2, changelog.Entry)
+		s.blameFor(fop.RootGFID, 0, 2, changes.Entry)
+		s.blameFor(fop.RootGFID, 1, 2, changes.Entry)
 		s.dieDuring("rm f", 1<<1, -1)
 		s.healWithout(1, fop.RootGFID)
 		s.wantHealedTree("")

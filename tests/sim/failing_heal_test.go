@@ -9,7 +9,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -36,7 +36,7 @@ func damages() []damage {
 	stranded := func(before []string) func(*sim, *client) {
 		return func(s *sim, m *client) {
 			s.do(m, before...)
-			s.strand(m, func(a fop.GFID) { s.blameFor(a, 2, 1, changelog.Entry) })
+			s.strand(m, func(a fop.GFID) { s.blameFor(a, 2, 1, changes.Entry) })
 		}
 	}
 	cut := func(before []string) func(*sim, *client) {

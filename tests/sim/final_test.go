@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -17,8 +19,8 @@ type copied struct {
 	xattr   string
 	data    string
 	names   map[string]fop.GFID // directories
-	dirty   changelog.Counters
-	pending []changelog.Counters // against each brick
+	dirty   changes.Counters
+	pending []changes.Counters // against each brick
 }
 
 // finish ends the run: no client works any more, and all bricks are there. It checks what
@@ -87,7 +89,7 @@ func (s *sim) copyOf(i int, g fop.GFID) *copied {
 	if err != nil {
 		return nil
 	}
-	c := &copied{iatt: l.Iatt, pending: make([]changelog.Counters, len(s.bricks))}
+	c := &copied{iatt: l.Iatt, pending: make([]changes.Counters, len(s.bricks))}
 	x, err := b.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true})
 	if err != nil {
 		s.t.Fatal(err)
@@ -95,9 +97,9 @@ func (s *sim) copyOf(i int, g fop.GFID) *copied {
 	for _, x := range x.Xattrs {
 		switch n, ok := strings.CutPrefix(x.Name, "trusted.afr.v-client-"); {
 		case ok:
-			c.pending[n[0]-'0'], _ = changelog.Parse(x.Value)
+			c.pending[n[0]-'0'], _ = changes.Parse(x.Value)
 		case x.Name == changelog.DirtyKey:
-			c.dirty, _ = changelog.Parse(x.Value)
+			c.dirty, _ = changes.Parse(x.Value)
 		case x.Name == "user.x":
 			c.xattr = string(x.Value)
 		}
@@ -183,10 +185,10 @@ func (s *sim) linksOn(i int, g fop.GFID) uint32 {
 func (s *sim) quorum() bool { return s.conf.replicas() > 2 }
 
 // quorumRule is that of a set of this kind.
-func (s *sim) quorumRule() changelog.Quorum {
-	q := changelog.Quorum{N: s.conf.replicas()}
+func (s *sim) quorumRule() quorum.Rule {
+	q := quorum.Rule{N: s.conf.replicas()}
 	if s.quorum() {
-		q.Type = changelog.QuorumAuto
+		q.Type = quorum.Auto
 	}
 	return q
 }
@@ -198,9 +200,9 @@ func isDir(copies []*copied) bool {
 
 // noteDisputed notes the inodes that one good copy of a directory has, and another has under no name. Their removal or
 // their creation was cut short. Such a file may have no good copy, which checkInode would take for a split-brain.
-func noteDisputed(copies []*copied, good changelog.Set, disputed map[fop.GFID]bool) {
+func noteDisputed(copies []*copied, good quorum.Set, disputed map[fop.GFID]bool) {
 	for i := range good.Each {
-		for j := range (good &^ changelog.Of(i)).Each {
+		for j := range (good &^ quorum.Of(i)).Each {
 			others := slices.Collect(maps.Values(copies[j].names))
 			for _, g := range copies[i].names {
 				disputed[g] = disputed[g] || !slices.Contains(others, g)
@@ -213,14 +215,14 @@ func noteDisputed(copies []*copied, good changelog.Set, disputed map[fop.GFID]bo
 func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop.GFID {
 	m := changelog.NewMatrix(len(s.bricks), s.quorumRule())
 	if s.conf.arbiter {
-		m.Stores = changelog.All(2)
+		m.Stores = quorum.All(2)
 	}
 	copies := make([]*copied, len(s.bricks))
 	for i := range s.bricks {
 		if copies[i] = s.copyOf(i, g); copies[i] == nil {
 			continue
 		}
-		m.Replied |= changelog.Of(i)
+		m.Replied |= quorum.Of(i)
 		m.Dirty[i] = copies[i].dirty
 		copy(m.Pending[i][:], copies[i].pending)
 		for _, h := range copies[i].names {
@@ -234,20 +236,20 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 	}
 	stores := m.Replied
 	if s.conf.arbiter {
-		stores &^= changelog.Of(len(s.bricks) - 1)
+		stores &^= quorum.Of(len(s.bricks) - 1)
 	}
 	// The copy that knew which of two others is right may have gone with a removal that was not acknowledged. The file
 	// goes then, too. Sharers' files have no model: the copies of their directory tell.
 	decided := in == nil && !disputed[g] || in != nil && (in.typ != fop.TypeReg || certain(in, now()))
 	if isDir(copies) {
-		noteDisputed(copies, m.Readable(changelog.Entry), disputed)
+		noteDisputed(copies, m.Readable(changes.Entry), disputed)
 	}
-	for _, k := range []changelog.Class{changelog.Data, changelog.Metadata} {
+	for _, k := range []changes.Class{changes.Data, changes.Metadata} {
 		holders := m.Replied
-		if k == changelog.Data && isDir(copies) {
+		if k == changes.Data && isDir(copies) {
 			continue // for a directory these marks mean that any of its names may differ
 		}
-		if k == changelog.Data {
+		if k == changes.Data {
 			holders = stores // what only an arbiter has is left of a change that failed
 		}
 		if s.quorum() && decided && holders != 0 && m.Readable(k) == 0 {
@@ -255,13 +257,13 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 		}
 	}
 	if in != nil && in.typ == fop.TypeReg && certain(in, now()) && s.quorum() &&
-		m.Readable(changelog.Data)&stores == 0 {
+		m.Readable(changes.Data)&stores == 0 {
 		report("no brick that stores data is good")
 	}
 	var next []fop.GFID
 	for i := range m.Replied.Each {
 		c := copies[i]
-		if s.calm && (!c.dirty.IsZero() || slices.ContainsFunc(c.pending, func(p changelog.Counters) bool {
+		if s.calm && (!c.dirty.IsZero() || slices.ContainsFunc(c.pending, func(p changes.Counters) bool {
 			return !p.IsZero()
 		})) {
 			report("brick %d has marks after a calm run", i)
@@ -270,16 +272,16 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 			s.checkPair(copies, i, j, &m, stores, report)
 		}
 		sure := in != nil && certain(in, now()) // else the copies that knew who is bad may be gone
-		if sure && m.Readable(changelog.Data)&stores&changelog.Of(i) != 0 && in.typ == fop.TypeReg &&
+		if sure && m.Readable(changes.Data)&stores&quorum.Of(i) != 0 && in.typ == fop.TypeReg &&
 			!slices.Contains(in.data.now(), c.data) {
 			report("brick %d is not blamed and holds %q, want one of %q", i, c.data, in.data.now())
 		}
-		if sure && m.Readable(changelog.Metadata).Has(i) && !slices.Contains(in.attrs.now(),
+		if sure && m.Readable(changes.Metadata).Has(i) && !slices.Contains(in.attrs.now(),
 			attrs{c.iatt.Mode, c.xattr}) {
 			report("brick %d is not blamed and holds attributes %o %q, want one of %v", i, c.iatt.Mode, c.xattr,
 				in.attrs.now())
 		}
-		if c.names == nil || !m.Readable(changelog.Entry).Has(i) {
+		if c.names == nil || !m.Readable(changes.Entry).Has(i) {
 			continue
 		}
 		for _, name := range sortedNames(c.names) {
@@ -298,14 +300,14 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 }
 
 // checkPair checks that a difference between two copies is explained.
-func (s *sim) checkPair(copies []*copied, i, j int, m *changelog.Matrix, stores changelog.Set,
+func (s *sim) checkPair(copies []*copied, i, j int, m *changelog.Matrix, stores quorum.Set,
 	report func(string, ...any)) {
 	if i >= j {
 		return
 	}
 	a, b := copies[i], copies[j]
-	both := changelog.Of(i) | changelog.Of(j)
-	explained := func(k changelog.Class) bool {
+	both := quorum.Of(i) | quorum.Of(j)
+	explained := func(k changes.Class) bool {
 		for n := range m.Replied.Each {
 			if m.Dirty[n][k] != 0 {
 				return true
@@ -313,13 +315,13 @@ func (s *sim) checkPair(copies []*copied, i, j int, m *changelog.Matrix, stores 
 		}
 		return m.Blamed(k)&both != 0
 	}
-	if stores&both == both && a.data != b.data && !explained(changelog.Data) {
+	if stores&both == both && a.data != b.data && !explained(changes.Data) {
 		report("bricks %d and %d differ in data, and no mark says so", i, j)
 	}
-	if (a.iatt.Mode != b.iatt.Mode || a.xattr != b.xattr) && !explained(changelog.Metadata) {
+	if (a.iatt.Mode != b.iatt.Mode || a.xattr != b.xattr) && !explained(changes.Metadata) {
 		report("bricks %d and %d differ in attributes, and no mark says so", i, j)
 	}
-	if !explained(changelog.Entry) {
+	if !explained(changes.Entry) {
 		for name, g := range a.names {
 			if b.names[name] != g {
 				report("bricks %d and %d differ in %s, and no mark says so", i, j, name)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
@@ -67,8 +67,8 @@ func (s *sim) reuseBesideOldCopy(old string, interrupted bool) {
 	}
 	time.Sleep(time.Minute) // the leases end
 	s.markAsMover(s.bricks[0], g, layout.MigratingXattr, []byte{0})
-	s.blameFor(g, 0, 1, changelog.Data, changelog.Metadata)
-	s.blameFor(g, 0, 2, changelog.Data, changelog.Metadata)
+	s.blameFor(g, 0, 1, changes.Data, changes.Metadata)
+	s.blameFor(g, 0, 2, changes.Data, changes.Metadata)
 
 	if old == "unreadable" {
 		creator.links[0].misbehave(refuse(fop.OpLookup))

@@ -11,6 +11,8 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -215,10 +217,10 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 		if c.Close(); err == nil || s.copyOf(0, g) != nil || s.copyOf(2, g) == nil {
 			t.Fatalf("the mkdir: %v; or the directory is not on brick 2 alone", err)
 		}
-		s.blameFor(g, 2, 2, changelog.Data, changelog.Metadata, changelog.Entry)
+		s.blameFor(g, 2, 2, changes.Data, changes.Metadata, changes.Entry)
 
 		s.confirmer.Inode(ctx, fop.RootGFID)
-		if o, err := s.confirmer.Inode(ctx, g); err != nil || o.Kind == heal.SplitBrain {
+		if o, err := s.confirmer.Inode(ctx, g); err != nil || o.Kind == healing.SplitBrain {
 			t.Errorf("healing the directory: %+v, %v", o, err)
 		}
 	})
@@ -238,7 +240,7 @@ func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
 				s.clinks[1].misbehave(refuse(fop.OpXattrop))
 			}
 			s.confirmer.Inode(ctx, fop.RootGFID)
-			blames := func(i int) bool { return s.copyOf(i, fop.RootGFID).pending[0][changelog.Entry] != 0 }
+			blames := func(i int) bool { return s.copyOf(i, fop.RootGFID).pending[0][changes.Entry] != 0 }
 			if s.copyOf(0, g) == nil && s.copyOf(1, g) != nil && !(blames(1) && blames(2)) {
 				t.Errorf("stored %v: a quorum has the directory, and brick 0 may still decide that it is to go", stored)
 			}
@@ -296,12 +298,12 @@ func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
 }
 
 // leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
-func (s *sim) leaveDirty(g fop.GFID) { s.leaveDirtyFor(g, changelog.Entry) }
+func (s *sim) leaveDirty(g fop.GFID) { s.leaveDirtyFor(g, changes.Entry) }
 
 // leaveDirtyFor marks all copies of an inode, as a change of that class does that is cut short.
-func (s *sim) leaveDirtyFor(g fop.GFID, class changelog.Class) {
+func (s *sim) leaveDirtyFor(g fop.GFID, class changes.Class) {
 	s.t.Helper()
-	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(class).Bytes()}}
+	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(class).Bytes()}}
 	for _, b := range s.bricks {
 		if _, err := b.Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g,
 			Op: fop.XattropAdd32, Deltas: dirty}); err != nil {
@@ -348,7 +350,7 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
 		s.whileAway(c, stale, func() { s.do(c, "write f more") })
-		s.leaveDirtyFor(g, changelog.Metadata)
+		s.leaveDirtyFor(g, changes.Metadata)
 		s.setMtime(s.clinks[with], g, 77)
 		time.Sleep(time.Second)
 		s.setMtime(s.clinks[stale], g, 77)

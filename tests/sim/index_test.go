@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -38,7 +39,7 @@ func (x *index) mark(g fop.GFID, xs []fop.Xattr, add bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, v := range xs {
-		c, _ := changelog.Parse(v.Value)
+		c, _ := changes.Parse(v.Value)
 		if !strings.HasPrefix(v.Name, changelog.KeyPrefix) || add && c.IsZero() {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	diskindex "github.com/gofs/gofs/xlators/index"
@@ -100,14 +101,14 @@ func (w *indexTwins) blame()     { w.toggle(fmt.Sprint("trusted.afr.v-client-", 
 
 // toggle sets a counter of some directory's mark to 1, or back to 0.
 func (w *indexTwins) toggle(key string) {
-	g, class := w.pickDir(), changelog.Entry
+	g, class := w.pickDir(), changes.Entry
 	if w.rng.IntN(4) == 0 {
-		class = changelog.Metadata
+		class = changes.Metadata
 	}
-	delta := changelog.One(class)
+	delta := changes.One(class)
 	if r, err := w.onDisk.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true}); err == nil {
 		v, _ := fop.XattrOf(r.Xattrs, key)
-		if now, _ := changelog.Parse(v); now[class] != 0 {
+		if now, _ := changes.Parse(v); now[class] != 0 {
 			delta = delta.Negated()
 		}
 	}

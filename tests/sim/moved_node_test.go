@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -207,7 +207,7 @@ func (s *sim) makeBesideBlamingInode(typ fop.FileType, full bool) {
 	}
 	time.Sleep(time.Minute) // the leases end
 	s.whileAway(c, 0, func() { s.do(c, "rm old/f") })
-	s.blameFor(g, 0, 2, changelog.Data, changelog.Metadata)
+	s.blameFor(g, 0, 2, changes.Data, changes.Metadata)
 	if full {
 		c.links[1].misbehave(noRoom(false))
 	} else {

@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
-	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
@@ -33,15 +34,15 @@ func TestReadOfMovedFile(t *testing.T) {
 		defer r.File.Close()
 		time.Sleep(5 * time.Second) // the lease ends
 		own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-		blame := func(by, whom int, k changelog.Class) error {
+		blame := func(by, whom int, k changes.Class) error {
 			key := fmt.Sprint("trusted.afr.v-client-", whom)
 			_, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: own, GFID: g, Op: fop.XattropAdd32,
-				Deltas: []fop.Xattr{{Name: key, Value: changelog.One(k).Bytes()}}})
+				Deltas: []fop.Xattr{{Name: key, Value: changes.One(k).Bytes()}}})
 			return err
 		}
 		_, err = s.bricks[2].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0}}}})
-		if err := errors.Join(err, blame(1, 2, changelog.Data), blame(2, 1, changelog.Metadata)); err != nil {
+		if err := errors.Join(err, blame(1, 2, changes.Data), blame(2, 1, changes.Metadata)); err != nil {
 			s.t.Fatal(err)
 		}
 		c.links[0].hold()
@@ -116,7 +117,7 @@ func TestLinktoBesideNamelessFile(t *testing.T) {
 			s.t.Fatal(err)
 		}
 		for _, i := range []int{1, 2} {
-			if blame := s.copyOf(i, g).pending[0]; blame[changelog.Data] == 0 || blame[changelog.Metadata] == 0 {
+			if blame := s.copyOf(i, g).pending[0]; blame[changes.Data] == 0 || blame[changes.Metadata] == 0 {
 				s.t.Errorf("the linkto file of brick %d has %v against the old file", i, blame)
 			}
 		}
@@ -384,12 +385,12 @@ func TestNoSplitBrainRemembered(t *testing.T) {
 }
 
 // blame has a brick of the first set say that another one has missed a write to g.
-func (s *sim) blame(g fop.GFID, by, whom int) { s.blameFor(g, by, whom, changelog.Data) }
+func (s *sim) blame(g fop.GFID, by, whom int) { s.blameFor(g, by, whom, changes.Data) }
 
 // blameFor is blame for changes of any classes.
-func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changelog.Class) {
+func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changes.Class) {
 	s.t.Helper()
-	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changelog.One(classes...).Bytes()}
+	x := fop.Xattr{Name: fmt.Sprint("trusted.afr.v-client-", whom), Value: changes.One(classes...).Bytes()}
 	if _, err := s.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
 		GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{x}}); err != nil {
 		s.t.Fatal(err)
@@ -412,7 +413,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 			own, root, hidden := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, fop.RootGFID,
 				".gofs-dht-"+g.String()
 			leads := []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte(setName(&s.conf, 0) + "\x00")}}
-			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Entry).Bytes()}}
+			dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}}
 			for _, b := range s.bricks[3:] {
 				for name, g := range map[string]fop.GFID{name: {0: 9}, hidden: g} {
 					_, err := b.Mknod(ctx, &fop.MknodReq{Req: own, Parent: root, Name: name, GFID: g, Type: fop.TypeReg,
@@ -454,8 +455,8 @@ func TestSecondNameOfLinkto(t *testing.T) {
 		_, changed := s.bricks[1].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: linkto.GFID, Internal: true,
 			Xattrs: []fop.Xattr{{Name: layout.LinktoXattr, Value: []byte("elsewhere\x00")}}})
 		for _, by := range []int{1, 2} { // replica 2 blames itself
-			s.blameFor(linkto.GFID, by, 0, changelog.Metadata)
-			s.blameFor(linkto.GFID, by, 2, changelog.Metadata)
+			s.blameFor(linkto.GFID, by, 0, changes.Metadata)
+			s.blameFor(linkto.GFID, by, 2, changes.Metadata)
 		}
 
 		mover.links[1].hold()
@@ -465,7 +466,7 @@ func TestSecondNameOfLinkto(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.confirmer.Inode(ctx, fop.RootGFID)
-		if o, err := s.confirmer.Inode(ctx, linkto.GFID); err != nil || o.Kind == heal.SplitBrain {
+		if o, err := s.confirmer.Inode(ctx, linkto.GFID); err != nil || o.Kind == healing.SplitBrain {
 			t.Errorf("healing the linkto file: %+v, %v", o, err)
 		}
 		second := &fop.LookupReq{Req: own, Parent: fop.RootGFID, Name: "second"}
@@ -606,7 +607,7 @@ func delayFirst(c *client, delayed fop.Fop, meanwhile func(brick int)) {
 func (s *sim) outdate(g fop.GFID, brick int) {
 	own := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 	for _, by := range []int{(brick + 1) % 3, (brick + 2) % 3} {
-		s.blameFor(g, by, brick, changelog.Data, changelog.Metadata)
+		s.blameFor(g, by, brick, changes.Data, changes.Metadata)
 	}
 	s.clinks[brick].Truncate(ctx, &fop.TruncateReq{Req: own, GFID: g})
 	s.clinks[brick].Removexattr(ctx, &fop.RemovexattrReq{Req: own, GFID: g, Names: []string{"user.x"}})
@@ -630,8 +631,8 @@ func TestReadBesideUndecidedMarks(t *testing.T) {
 				Value: []byte{0}}}}); err != nil {
 			s.t.Fatal(err)
 		}
-		s.blameFor(g, 1, 2, changelog.Data, changelog.Metadata)
-		s.blameFor(g, 2, 1, changelog.Metadata)
+		s.blameFor(g, 1, 2, changes.Data, changes.Metadata)
+		s.blameFor(g, 2, 1, changes.Metadata)
 		c.links[0].hold()
 		if a, err := open.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 10)}); !fop.IsMoved(err) {
 			s.t.Errorf("the program reads %+v, %v", a, err)
@@ -648,7 +649,7 @@ func TestRemovalBetweenRivals(t *testing.T) {
 		g := s.create(c, "f", "new")
 		time.Sleep(5 * time.Second) // the lease ends
 		s.outdate(g, 0)
-		s.blameFor(g, 0, 1, changelog.Data, changelog.Metadata)
+		s.blameFor(g, 0, 1, changes.Data, changes.Metadata)
 		c.links[2].hold()
 		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpUnlink {
@@ -676,12 +677,12 @@ func TestTypeBesideOldBlame(t *testing.T) {
 					Type: typ, Mode: 0o644}); err != nil {
 					t.Fatal(err)
 				}
-				s.blameFor(g, i, 0, changelog.Metadata)
+				s.blameFor(g, i, 0, changes.Metadata)
 			}
-			s.blameFor(g, 0, 1, changelog.Metadata)
+			s.blameFor(g, 0, 1, changes.Metadata)
 			for _, by := range voters {
 				for stale := len(voters); stale < 3; stale++ {
-					s.blameFor(fop.RootGFID, by, stale, changelog.Entry, changelog.Data)
+					s.blameFor(fop.RootGFID, by, stale, changes.Entry, changes.Data)
 				}
 			}
 			s.healAll()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -95,7 +96,7 @@ func TestOnlyNamelessCopyHasAllData(t *testing.T) {
 
 // restarted marks brick i's copy of a file without a name, as the start of its process does (server/brick).
 func (s *sim) restarted(i int, g fop.GFID) {
-	blame := changelog.Counters{changelog.Data: changelog.Restarted, changelog.Metadata: changelog.Restarted}
+	blame := changes.Counters{changes.Data: changelog.Restarted, changes.Metadata: changelog.Restarted}
 	if _, err := s.bricks[i].Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: g, Op: fop.XattropAdd32,
 		Deltas: []fop.Xattr{{Name: fmt.Sprint("trusted.afr.v-client-", i), Value: blame.Bytes()}}}); err != nil {
 		s.t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -133,7 +133,7 @@ func (s *sim) connectToTwo() *client {
 
 // addThird has the first two bricks blame the third one for all of the root, as add-brick does (server/brick).
 func (s *sim) addThird() {
-	all := changelog.One(changelog.Data, changelog.Metadata, changelog.Entry)
+	all := changes.One(changes.Data, changes.Metadata, changes.Entry)
 	for _, l := range s.clinks[:2] {
 		if _, err := l.Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: fop.RootGFID, Op: fop.XattropAdd32,
 			Deltas: []fop.Xattr{{Name: "trusted.afr.v-client-2", Value: all.Bytes()}}}); err != nil {

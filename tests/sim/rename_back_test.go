@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -86,10 +86,10 @@ func TestOldNameOnArbiterOnly(t *testing.T) {
 		time.Sleep(time.Minute) // the leases end
 		s.leaveRename(fop.RenameReq{OldParent: q, OldName: "x", NewParent: p, NewName: "d"}, 1, 2)
 		for _, i := range []int{1, 2} {
-			s.blameFor(p, i, 0, changelog.Entry)
+			s.blameFor(p, i, 0, changes.Entry)
 		}
-		s.blameFor(q, 0, 1, changelog.Entry)
-		s.blameFor(q, 2, 1, changelog.Entry)
+		s.blameFor(q, 0, 1, changes.Entry)
+		s.blameFor(q, 2, 1, changes.Entry)
 		if _, err := s.clinks[2].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: q, Name: "x", GFID: fop.NewGFID(),
 			Type: fop.TypeReg}); err != nil {
 			t.Fatal(err)

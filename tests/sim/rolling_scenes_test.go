@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -151,8 +151,8 @@ func TestOldParentKeepsItsSource(t *testing.T) {
 					a.Err = syscall.EIO
 				}
 				if l, ok := request.(*fop.EntrylkReq); ok && l.GFID == p {
-					s.blameFor(p, 0, 2, changelog.Entry)
-					s.blameFor(p, 1, 2, changelog.Entry)
+					s.blameFor(p, 0, 2, changes.Entry)
+					s.blameFor(p, 1, 2, changes.Entry)
 				}
 				return a
 			})

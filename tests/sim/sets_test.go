@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -27,9 +28,9 @@ func (s *sim) checkSets() {
 // of a directory lead to.
 func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
 	m := changelog.NewMatrix(n, s.quorumRule())
-	m.Stores = changelog.All(n)
+	m.Stores = quorum.All(n)
 	if s.conf.arbiter {
-		m.Stores = changelog.All(n - 1)
+		m.Stores = quorum.All(n - 1)
 	}
 	copies := make([]*copied, n)
 	for i := range n {
@@ -38,7 +39,7 @@ func (s *sim) checkSet(from, n int, g fop.GFID) (next []fop.GFID) {
 			continue
 		}
 		copies[i] = c
-		m.Replied |= changelog.Of(i)
+		m.Replied |= quorum.Of(i)
 		m.Dirty[i] = c.dirty
 		copy(m.Pending[i][:], c.pending[from:from+n])
 		for _, name := range sortedNames(c.names) {

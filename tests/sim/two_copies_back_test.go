@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -146,7 +146,7 @@ func TestChangeOfOldCopyOnFailingDisk(t *testing.T) {
 			g := s.create(c, "f", "text")
 			time.Sleep(time.Minute) // the leases end
 			if stale {
-				s.blameFor(g, 1, 0, changelog.Metadata)
+				s.blameFor(g, 1, 0, changes.Metadata)
 			}
 			p.check(c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 2}))
 			mover.links[0].hold()

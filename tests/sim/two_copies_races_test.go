@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -152,7 +152,7 @@ func TestLinktoBesideFileOnStaleDirectory(t *testing.T) {
 			p.check(c.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o644}))
 		})
 		time.Sleep(time.Minute)
-		s.blameFor(e, 1, 0, changelog.Entry)
+		s.blameFor(e, 1, 0, changes.Entry)
 		if _, err := c.Mknod(ctx, leadingLinkto(e, "l", g)); !fop.IsMoved(err) {
 			t.Errorf("mknod: %v", err)
 		}
@@ -246,7 +246,7 @@ func TestNewCopyKnowsItsBlame(t *testing.T) {
 		s.whileAway(mover, 0, func() { s.do(mover, "touch e/missed") }) // the set is not clean
 		remove := func(i int) { s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: d, Name: "old"}) }
 		remove(1)
-		s.blameFor(d, 1, 0, changelog.Entry)
+		s.blameFor(d, 1, 0, changes.Entry)
 		beforeMknod(mover, func() { remove(0) })
 		q := linktoRequest(fop.RootGFID, "new", g)
 		q.Copy = &fop.Copy{Content: []byte("content")}

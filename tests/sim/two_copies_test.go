@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/faults"
@@ -121,7 +122,7 @@ func TestFileComesBackBesideOldCopy(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if old := s.copyOf(0, g); old != nil && old.data != "" && s.copyOf(1, g).pending[0][changelog.Data] == 0 {
+		if old := s.copyOf(0, g); old != nil && old.data != "" && s.copyOf(1, g).pending[0][changes.Data] == 0 {
 			t.Error("the old copy is not blamed")
 		}
 	})
@@ -226,7 +227,7 @@ func TestParkedCopyThatBlamesItself(t *testing.T) {
 		if err := errors.Join(parked, removed); err != nil {
 			t.Fatal(err)
 		}
-		s.blameFor(g, 0, 0, changelog.Data, changelog.Metadata)
+		s.blameFor(g, 0, 0, changes.Data, changes.Metadata)
 		if _, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g}); !fop.IsGone(err) {
 			t.Errorf("the lookup: %v", err)
 		}
@@ -516,7 +517,7 @@ func TestBrickBlamedByHealerKnowsIt(t *testing.T) {
 				s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/d")
 				p, q := s.path(c, "p"), s.path(c, "q")
 				s.cutRenameOn(c, "p/d", "q/d", 0, with)
-				s.blameFor(p, 1-with, with, changelog.Entry)
+				s.blameFor(p, 1-with, with, changes.Entry)
 				var stored atomic.Int32
 				for _, l := range s.clinks {
 					l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
@@ -550,7 +551,7 @@ func TestChmodBesideNotedMode(t *testing.T) {
 			{Name: layout.LinktoXattr, Value: []byte(setName(&s.conf, 1) + "\x00")}}}))
 		for _, b := range s.bricks[:2] {
 			p.check(b.Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: g, Op: fop.XattropAdd32,
-				Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changelog.One(changelog.Metadata).Bytes()}}}))
+				Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Metadata).Bytes()}}}))
 		}
 		p.check(c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
 		time.Sleep(time.Minute)

@@ -1,6 +1,6 @@
 // Package upcall keeps promises to clients: before what they read of copies becomes stale, the brick calls them back.
 //
-// A client that has read the marks of an inode knows for a second which copies are good (replicas.FreshFor). Then
+// A client that has read the marks of an inode knows for a second which copies are good (members.FreshFor). Then
 // another client may blame a copy for missing a change, and tell its program that the change is done. From then on the
 // first client must not read the old content from that copy. So the brick notes each such read of marks as a promise.
 // It answers a blame only when all clients with a promise have acknowledged the callback, or the second is over.

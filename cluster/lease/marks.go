@@ -1,0 +1,112 @@
+package lease
+
+import (
+	"context"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Mark stores, on the children in on, the marks that a change of class needs beyond those that came with the lease:
+// dirty, if another class was marked so far, and blame for the children in absent, which do not take part. It returns
+// the children that have stored them all. names are those that change in a directory, span is where data changes.
+func (t *Table) Mark(ctx context.Context, l *Lease, class changes.Class, names []string, span fop.Span, on,
+	absent set) (stored set, err error) {
+	l.in.mu.Lock()
+	needDirty := l.dirty[class] == 0
+	if class != changes.Entry { // each name has to be blamed for, data and attributes once
+		absent &^= l.blamed[class]
+	}
+	l.changed[class] = true
+	l.regions.changed.Add(span)
+	l.in.mu.Unlock()
+	stored = on
+	if needDirty {
+		var ok set
+		ok, err = t.markDirty(ctx, l, class, on)
+		stored &= ok
+	}
+	if absent != 0 {
+		ok, e := t.Blame(ctx, l, class, absent, names, on)
+		stored, err = stored&ok, members.Worst([]error{err, e})
+	}
+	return stored, err
+}
+
+// markDirty adds the dirty mark of a class to a lease that was taken for another. Several changes may find the class
+// unmarked and mark it at once. So the lease counts the marks, or some would stay when it is given up
+// (afr: TestMarksUndoneAsOftenAsAdded).
+func (t *Table) markDirty(ctx context.Context, l *Lease, class changes.Class, on set) (set, error) {
+	one := changes.One(class)
+	ok, err := t.count(ctx, l, on, &fop.XattropReq{Deltas: []fop.Xattr{t.ledger.Dirty(one)}})
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	l.dirty[class]++
+	l.complete &^= on &^ ok
+	return ok, err
+}
+
+// Blame notes on the children in on that those in missed have missed a change under the lease, and returns which have
+// stored it. Without names, the healer looks at all names of a directory.
+func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed set, names []string, on set) (set,
+	error) {
+	on &^= missed
+	t.group.Log.Debug("blaming", "children", missed, "class", class, "gfid", l.in.gfid, "names", names)
+	c := changes.One(class)
+	switch {
+	case class != changes.Entry:
+	case names == nil:
+		c = changes.One(changes.Entry, changes.Data)
+	case len(names) == 2:
+		c[changes.Entry] = 2
+	}
+	ok, err := t.count(ctx, l, on, &fop.XattropReq{EntryCreate: names, Deltas: t.ledger.Blame(c, missed)})
+	l.in.mu.Lock()
+	l.blames++
+	if class == changes.Data {
+		l.regions.noteBlame(ok, missed)
+	}
+	if t.group.Quorum.Met(ok) && names == nil {
+		l.blamed[class] |= missed
+	}
+	l.in.mu.Unlock()
+	t.group.EndClean()
+	t.Forget(l.in.gfid)
+	return ok, err
+}
+
+// BlameNew notes on the copies of a new inode g that the children in missed lack it. It reports whether a quorum has
+// stored that. parent is the lease under which it was made, made the children that have it.
+func (t *Table) BlameNew(ctx context.Context, parent *Lease, g fop.GFID, c changes.Counters, missed, made set) bool {
+	deltas := t.ledger.Blame(c, missed)
+	if len(deltas) == 0 {
+		return true
+	}
+	on := &Lease{in: &Inode{gfid: g}, session: parent.session}
+	ok, _ := t.count(context.WithoutCancel(ctx), on, made, &fop.XattropReq{Deltas: deltas})
+	return t.group.Quorum.Met(ok)
+}
+
+// count adds counters on the lease's inode, and returns the children that did. The error tells why others did not:
+// ESTALE where the inode is gone, ENOTCONN if nothing better is known.
+func (t *Table) count(ctx context.Context, l *Lease, on set, q *fop.XattropReq) (set, error) {
+	q.GFID, q.Op = l.in.gfid, fop.XattropAdd32
+	answers := members.Ask(on, func(i int) (*fop.XattropReply, error) {
+		one := *q
+		one.Req = fop.Req{Caller: members.Internal, Session: l.session[i]}
+		return t.group.Children[i].Xattrop(ctx, &one)
+	})
+	ok := answers.OK()
+	if ok == on {
+		return ok, nil
+	}
+	for i, a := range answers.Each {
+		if a.Err != nil && !fop.IsDown(a.Err) && !fop.IsGone(a.Err) {
+			t.group.Log.Warn("a heal marker could not be stored",
+				"child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
+				fop.Errno(a.Err))
+		}
+	}
+	return ok, answers.Worst()
+}

@@ -1,0 +1,227 @@
+package lease
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/cluster/members"
+)
+
+// The reaper gives up leases that no operation used for the post-op delay, many at a time.
+type reaper struct {
+	mu      sync.Mutex
+	held    map[*slot]struct{} // guarded by mu; slots that hold a lease
+	stopped bool               // guarded by mu
+	ended   []*Lease           // guarded by mu; leases on single names that are to be given up
+	ending  bool               // guarded by mu: a task is at work on ended
+	wake    chan struct{}
+	done    chan struct{}
+	loop    sync.WaitGroup
+}
+
+func (k *reaper) start(t *Table) {
+	k.held = map[*slot]struct{}{}
+	k.wake = make(chan struct{}, 1)
+	k.done = make(chan struct{})
+	every := max(t.postOpDelay/4, 10*time.Millisecond)
+	k.loop.Go(func() { k.run(t, every) })
+	k.loop.Go(func() { t.group.KeepClean(k.done, min(every, members.FreshFor/4)) })
+}
+
+// stop ends the loop and gives up everything that is held.
+func (k *reaper) stop(t *Table) {
+	k.mu.Lock()
+	stopped := k.stopped
+	k.stopped = true
+	k.mu.Unlock()
+	if stopped {
+		return
+	}
+	close(k.done)
+	k.loop.Wait()
+	t.group.Tasks.Wait()
+	k.sweep(t, time.Now().Add(time.Hour))
+	t.group.Tasks.Wait()
+}
+
+// add notes that s holds a lease, which keeps its inode in the table.
+func (k *reaper) add(t *Table, s *slot) {
+	t.Get(s.in.gfid)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.held[s] = struct{}{}
+}
+
+func (k *reaper) remove(t *Table, s *slot) {
+	k.mu.Lock()
+	delete(k.held, s)
+	k.mu.Unlock()
+	t.Put(s.in)
+}
+
+// all lists the slots whose lease is held or being released, in no particular order.
+func (k *reaper) all() []*slot {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Collect(maps.Keys(k.held))
+}
+
+// slots lists those that hold a lease which is due, in the order of their GFIDs, names last. Bricks then see the same
+// each time that the same happened. due is called with in.mu held; what it saw may be over when slots returns.
+func (k *reaper) slots(due func(*Lease) bool) []*slot {
+	all := slices.DeleteFunc(k.all(), func(s *slot) bool {
+		s.in.mu.Lock()
+		defer s.in.mu.Unlock()
+		return s.state != held || !due(s.lease)
+	})
+	slices.SortFunc(all, func(a, b *slot) int {
+		if a.in != b.in || a == b {
+			return a.in.gfid.Compare(b.in.gfid)
+		} else if a == &a.in.names {
+			return 1
+		}
+		return -1
+	})
+	return all
+}
+
+// RenewAll has all leases taken anew before their next use: something may have become of their inodes that is seen only
+// then.
+func (t *Table) RenewAll() {
+	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
+		s.in.mu.Lock()
+		if l := s.lease; s.state == held {
+			t.afterYield(l, func() { l.contended = true })
+		}
+		s.in.mu.Unlock()
+	}
+}
+
+// Wake has the reaper look at once, since a brick came or went. After a brick came, leases are given up that it did not
+// grant: it can take part in the next ones. After a brick went, that gives up none; those that are idle go as usual.
+func (t *Table) Wake() {
+	select {
+	case t.reaper.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (k *reaper) run(t *Table, every time.Duration) {
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-k.done:
+			return
+		case <-k.wake:
+		case <-tick.C:
+		}
+		k.sweep(t, time.Now())
+	}
+}
+
+// An idleLease is a slot's lease as it was when no operation used it.
+type idleLease struct {
+	slot  *slot
+	lease *Lease
+	uses  uint64
+}
+
+// ifUnused calls f with in.mu held, if the slot still has the lease and no operation has used it since. It reports
+// whether that is so.
+func (c idleLease) ifUnused(f func()) bool {
+	c.slot.in.mu.Lock()
+	defer c.slot.in.mu.Unlock()
+	unused := c.slot.state == held && c.slot.lease == c.lease && c.lease.users == 0 && c.lease.uses == c.uses
+	if unused {
+		f()
+	}
+	return unused
+}
+
+// settleIdle ends early answers under the leases, and waits for what was answered. A lease that is in use again is left
+// out. Else a program that comes back after a pause would wait at each change, for up to earlyAgain.
+//
+// A change that is waited for may need any of these leases, and would wait for ever for one that is half given up. So
+// none is given up before settleIdle has returned (TestSweepBesideEarlyChange).
+func (t *Table) settleIdle(idle []idleLease) {
+	for _, c := range idle {
+		if c.ifUnused(func() {}) {
+			t.settle(c.lease)
+		}
+	}
+}
+
+// sweep gives up the leases that were last used before now minus the post-op delay, and those that must be renewed.
+// Making things durable takes long; so that comes first, while the leases can still be used. Then those go that were
+// not used meanwhile.
+func (k *reaper) sweep(t *Table, now time.Time) {
+	t.yieldOutdated(t.group.View())
+	idle := k.idle(t, now.Add(-t.postOpDelay))
+	if len(idle) == 0 {
+		return
+	}
+	durable := t.syncAll()
+	t.settleIdle(idle)
+	var slots []*slot
+	var leases []*Lease
+	for _, c := range idle {
+		if c.ifUnused(c.slot.release) {
+			slots, leases = append(slots, c.slot), append(leases, c.lease)
+		}
+	}
+	for _, l := range leases {
+		t.blameLost(l, durable)
+	}
+	t.unlock(leases)
+	for _, s := range slots {
+		t.vacate(s)
+	}
+}
+
+// idle lists the leases that were last used before limit, or must be renewed.
+func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
+	v := t.group.View()
+	var out []idleLease
+	due := func(l *Lease) bool { return l.users == 0 && (l.lastUse.Before(limit) || l.mustRenew(v)) }
+	for _, s := range k.slots(due) {
+		s.in.mu.Lock()
+		if s.state == held && due(s.lease) {
+			out = append(out, idleLease{s, s.lease, s.lease.uses})
+		}
+		s.in.mu.Unlock()
+	}
+	return out
+}
+
+// giveUpNames gives up a lease on single names in the background. Those that end while others are being made durable
+// are made so together.
+func (k *reaper) giveUpNames(t *Table, l *Lease) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.ended = append(k.ended, l)
+	if k.ending {
+		return
+	}
+	k.ending = true
+	t.group.Tasks.Go(func() {
+		for ls := k.takeEnded(); len(ls) > 0; ls = k.takeEnded() {
+			durable := t.makeDurable(ls)
+			for _, l := range ls {
+				t.blameLost(l, durable)
+			}
+			t.unlock(ls)
+		}
+	})
+}
+
+// takeEnded takes the leases that are to be given up; none: the task ends.
+func (k *reaper) takeEnded() []*Lease {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	ls := k.ended
+	k.ended, k.ending = nil, len(ls) > 0
+	return ls
+}

@@ -1,0 +1,182 @@
+package lease
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A lease is given up in three steps: what was changed under it is made durable; children where it is not are blamed;
+// then the marks are undone and the locks given back, in one message to each child.
+
+// giveUp gives up the lease of a slot in state releasing.
+func (t *Table) giveUp(s *slot) {
+	ls := []*Lease{s.lease}
+	t.blameLost(s.lease, t.makeDurable(ls))
+	t.unlock(ls)
+	t.vacate(s)
+}
+
+// vacate ends the releasing of a slot.
+func (t *Table) vacate(s *slot) {
+	s.in.mu.Lock()
+	defer s.in.mu.Unlock()
+	s.released()
+	t.reaper.remove(t, s)
+}
+
+// makeDurable makes durable what was changed under the leases, names and data, and returns the children that did. It
+// comes before the marks are undone: see the third invariant of the package.
+func (t *Table) makeDurable(ls []*Lease) set {
+	var items []fop.ReleaseItem
+	for _, l := range ls {
+		l.in.mu.Lock()
+		changed := l.changed != [3]bool{}
+		l.in.mu.Unlock()
+		if changed && !slices.ContainsFunc(items, func(it fop.ReleaseItem) bool { return it.GFID == l.in.gfid }) {
+			items = append(items, fop.ReleaseItem{GFID: l.in.gfid, NoUnlock: true})
+		}
+	}
+	if len(items) == 0 {
+		return t.group.All()
+	}
+	return t.sync(items).OK()
+}
+
+// sync makes the items durable on all children that are up; no items: everything. Over which connection does not
+// matter: blameLost counts only children whose connection lasted.
+func (t *Table) sync(items []fop.ReleaseItem) members.Answers[*fop.ReleaseReply] {
+	return members.Ask(t.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
+		return t.group.Children[i].Release(context.Background(),
+			&fop.ReleaseReq{Req: fop.Req{Caller: members.Internal}, Sync: true, Items: items})
+	})
+}
+
+// syncAll makes everything on all children durable, and returns those that did.
+func (t *Table) syncAll() set {
+	answers := t.sync(nil)
+	for i, a := range answers.Each {
+		if a.Err != nil && !fop.IsDown(a.Err) {
+			t.group.Log.Error("a brick could not sync its data to disk; the changes remain marked for healing", "child",
+				t.group.Names[i], "err", a.Err)
+		}
+	}
+	return answers.OK()
+}
+
+// blameLost blames, before a lease's dirty marks are undone, each child that took part in it and was lost since: what
+// it had may not have been durable. A child that only refused a change of names, and is still there, is blamed for
+// these already.
+//
+// Exception: sets in which each half may go on alone, such as two copies without quorum. There the dirty marks stay
+// instead. The lost child has everything, unless its machine lost power, and then the others are told to blame it for
+// what is dirty (heal.Confirm). Were it blamed now, it would be stale for the others, and they for it after its next
+// change: split-brain, of changes that both had (tests/sim: TestTurns).
+func (t *Table) blameLost(l *Lease, durable set) {
+	v := t.group.View()
+	l.in.mu.Lock()
+	l.complete = l.members(v) & durable
+	complete, changed, blamed := l.complete, l.changed, l.blamed
+	l.in.mu.Unlock()
+	lost := l.granted &^ complete
+	for c := range changed {
+		class := changes.Class(c)
+		toBlame := lost &^ blamed[c]
+		if class == changes.Entry {
+			toBlame &^= l.connected(v) & durable
+		}
+		if !changed[c] || toBlame == 0 {
+			continue
+		}
+		// Only children that could have gone on without the lost ones may blame them: a quorum of good copies. Blame
+		// by a minority, or by a stale copy, would make a split-brain.
+		stored := set(0)
+		if !t.group.Quorum.Divides() && t.group.Enough(complete&l.good[c], complete) == nil {
+			stored, _ = t.Blame(context.Background(), l, class, toBlame, nil, complete)
+		}
+		if !t.group.Quorum.Met(stored) {
+			l.in.mu.Lock()
+			l.keepDirty = true
+			l.in.mu.Unlock()
+		}
+	}
+}
+
+const (
+	// mostSpans is how many spans one message tells, about 1 MiB; with those of one lease more, which are fop.MostSpans
+	// at most, it is far from wire.MaxRequest.
+	mostSpans = 16 * fop.MostSpans
+	// mostLeases is how many leases one message gives up, 1 MiB at most: while a disk takes long to make things
+	// durable, a client may come to hold tens of thousands.
+	mostLeases = 2048
+)
+
+// unlock undoes the leases' marks and gives back their locks on all children, in as few messages as may be.
+func (t *Table) unlock(ls []*Lease) {
+	for len(ls) > 0 {
+		n := 0
+		for spans := 0; n < min(len(ls), mostLeases) && spans < mostSpans; n++ {
+			ls[n].in.mu.Lock()
+			spans += ls[n].regions.length()
+			ls[n].in.mu.Unlock()
+		}
+		t.unlockTogether(ls[:n])
+		ls = ls[n:]
+	}
+}
+
+// unlockTogether is unlock in one message to each child. Children that were lost on the way keep their marks, and
+// have lost the locks anyway.
+func (t *Table) unlockTogether(ls []*Lease) {
+	reqs := make([]*fop.ReleaseReq, len(t.group.Children))
+	var to set
+	for i := range reqs {
+		if reqs[i] = t.unlockReq(ls, i); len(reqs[i].Items) > 0 {
+			to |= quorum.Of(i)
+		}
+	}
+	answers := members.Ask(to, func(i int) (*fop.ReleaseReply, error) {
+		return t.group.Children[i].Release(context.Background(), reqs[i])
+	})
+	for i, a := range answers.Each {
+		if a.Err != nil && !fop.IsDown(a.Err) {
+			t.group.Log.Error("cannot clear pending counters; the inodes remain marked for healing", "child",
+				t.group.Names[i], "err", a.Err)
+		}
+	}
+}
+
+// unlockReq makes the message to child i. Leases of different connections cannot share one. So only those of the
+// newest are in it; the locks of older ones have gone with their connections.
+func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
+	q := &fop.ReleaseReq{Req: fop.Req{Caller: members.Internal}}
+	for _, l := range ls {
+		if l.granted.Has(i) {
+			q.Session = max(q.Session, l.session[i])
+		}
+	}
+	for _, l := range ls {
+		if !l.granted.Has(i) || l.session[i] != q.Session {
+			continue
+		}
+		for k, name := range l.lockNames() {
+			it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: l.entry, Name: name}
+			if k == 0 {
+				l.in.mu.Lock()
+				if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
+					it.Undo = []fop.Xattr{t.ledger.Dirty(l.dirty.Negated())}
+					l.regions.tell(i, t.ledger, &it)
+				} else {
+					it.MarksLeft = l.dirty.Total()
+				}
+				l.in.mu.Unlock()
+			}
+			q.Items = append(q.Items, it)
+		}
+	}
+	return q
+}

@@ -1,0 +1,229 @@
+package lease
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Table maps GFIDs to what this client knows of the inodes. An inode is in it while it has a reference or a lease.
+type Table struct {
+	group       *members.Group
+	ledger      Ledger
+	postOpDelay time.Duration // an idle lease is given up after it
+	owners      atomic.Uint64 // the last lock owner given out
+	shards      [64]shard
+	reaper      reaper
+}
+
+type shard struct {
+	mu     sync.Mutex
+	inodes map[fop.GFID]*Inode // guarded by mu
+}
+
+// An Inode is what this client knows of an inode.
+type Inode struct {
+	gfid fop.GFID
+	refs int // guarded by its shard's mu
+
+	mu   sync.Mutex
+	seen seen // guarded by mu
+	// sharedUntil: several clients work in this directory, so its names are locked one by one. Guarded by mu.
+	sharedUntil time.Time
+	// opened is the Version of the view in which a quorum of bricks last had the inode, since a program here has it
+	// open. 0: none has. Guarded by mu. See CleanFor.
+	opened uint64
+	yields uint64 // how often Table.Yield was called; guarded by mu
+	doubts uint64 // how often Table.Forget was called; guarded by mu
+
+	locking lockRequests // guarded by mu
+
+	contents slot // data and attributes; guarded by mu
+	names    slot // of a directory; guarded by mu
+}
+
+// seen is which copies were good when their marks were last read without a lease.
+type seen struct {
+	look  members.Look
+	good  [3]set // by class
+	valid bool
+}
+
+// NewTable makes a table whose leases are given up after they were idle for postOpDelay. Close must follow.
+func NewTable(g *members.Group, ledger Ledger, postOpDelay time.Duration) *Table {
+	t := &Table{group: g, ledger: ledger, postOpDelay: postOpDelay}
+	for i := range t.shards {
+		t.shards[i].inodes = map[fop.GFID]*Inode{}
+	}
+	t.reaper.start(t)
+	return t
+}
+
+// Close gives up all leases.
+func (t *Table) Close() { t.reaper.stop(t) }
+
+// NewOwner returns a lock owner that this client has not used.
+func (t *Table) NewOwner() fop.LkOwner { return fop.LkOwner(t.owners.Add(1)) }
+
+func (t *Table) shard(g fop.GFID) *shard { return &t.shards[g[15]%64] }
+
+// Get returns the inode with a reference, which Put gives up.
+func (t *Table) Get(g fop.GFID) *Inode {
+	s := t.shard(g)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.inodes[g]
+	if in == nil {
+		in = &Inode{gfid: g}
+		in.contents.in, in.names.in = in, in
+		s.inodes[g] = in
+	}
+	in.refs++
+	return in
+}
+
+// Put gives up a reference.
+func (t *Table) Put(in *Inode) {
+	s := t.shard(in.gfid)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if in.refs--; in.refs == 0 {
+		delete(s.inodes, in.gfid)
+	}
+}
+
+// peek returns the inode if it is in the table, without a reference.
+func (t *Table) peek(g fop.GFID) *Inode {
+	s := t.shard(g)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inodes[g]
+}
+
+// GFID names the inode.
+func (in *Inode) GFID() fop.GFID { return in.gfid }
+
+func (in *Inode) slotOf(class changes.Class) *slot {
+	if class == changes.Entry {
+		return &in.names
+	}
+	return &in.contents
+}
+
+// Opened notes that a program has opened the inode, which a quorum of bricks had in view version. A later open changes
+// nothing: it may be closed first, and take the good copies of a removed file with it. See Table.Remember.
+func (in *Inode) Opened(version uint64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.opened = cmp.Or(in.opened, version)
+}
+
+// CleanFor reports whether one brick's answer about g is as good as all bricks' together.
+//
+// A file without a name lives on a brick only while it is open there. If the good copies end with their bricks'
+// processes, so does the blame of a stale copy, and what is left looks clean. So after a brick came or went, what
+// a program has open is looked at on a quorum first.
+func (t *Table) CleanFor(g fop.GFID, v *members.View) bool {
+	if !t.group.Clean.Now() {
+		return false
+	}
+	in := t.peek(g)
+	if in == nil {
+		return true
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.opened == 0 || in.opened == v.Version
+}
+
+// Remember stores which copies are good as found since look, for an inode that has a reference. It would
+// be forgotten at once for another. Nothing is stored if this client has heard of a missed change since.
+// Nor is it if only a child that did not answer may have a good copy: that would be remembered as a split-brain.
+func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
+	in := t.peek(g)
+	if in == nil {
+		return
+	}
+	s := seen{look: look, good: found.Good, valid: true}
+	for c := range s.good {
+		s.valid = s.valid && (s.good[c] != 0 || found.Present == t.group.All())
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if t.group.StillHolds(look) { // the belief ends first, then Forget is called
+		in.seen = s
+	}
+	// Blame goes with the copies that have it, when they are closed without a name. Then a stale one would look clean.
+	if in.opened != 0 && found.Stale == 0 {
+		in.opened = max(in.opened, look.Version)
+	}
+}
+
+// Forget forgets which copies of g are good.
+func (t *Table) Forget(g fop.GFID) {
+	in := t.peek(g)
+	if in == nil {
+		return
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.seen.valid = false
+	in.doubts++
+}
+
+// Doubts counts how often this client has forgotten which copies are good, mostly since it heard of new blame. A copy
+// that was good when a read began may be stale when it answers. So a reader compares the count before and after.
+func (in *Inode) Doubts() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.doubts
+}
+
+// RecentlyGood returns which copies of g are good for class, if that was seen a moment ago.
+func (t *Table) RecentlyGood(g fop.GFID, class changes.Class, v *members.View) (good set, ok bool) {
+	in := t.peek(g)
+	if in == nil {
+		return 0, false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	s := in.seen
+	return s.good[class], s.valid && s.look.Version == v.Version && time.Since(s.look.At) < members.FreshFor &&
+		!s.look.Outdated()
+}
+
+// Good returns which copies of g are good for class, if this client has the lease, and the lease's members.
+func (t *Table) Good(g fop.GFID, class changes.Class, v *members.View) (good, members set, ok bool) {
+	in := t.peek(g)
+	if in == nil {
+		return 0, 0, false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	s := in.slotOf(class)
+	if s.state != held || s.lease.mustRenew(v) {
+		return 0, 0, false
+	}
+	members = s.lease.members(v)
+	return s.lease.good[class] & members, members, true
+}
+
+// GoodForAll returns the copies of g whose data, names and attributes are right, if this client has its lease.
+func (t *Table) GoodForAll(g fop.GFID, v *members.View) (good set, ok bool) {
+	in := t.peek(g)
+	if in == nil {
+		return 0, false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	s := &in.contents
+	if s.state != held || s.lease.mustRenew(v) {
+		return 0, false
+	}
+	return s.lease.GoodForAll() & s.lease.members(v) & t.group.Storing(), true
+}
