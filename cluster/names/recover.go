@@ -17,7 +17,7 @@ const (
 	// between double from about a millisecond.
 	maxBallots = 12
 	// maxRetries is how often a request is repeated because further epochs were sealed during a recovery.
-	maxRetries = 8
+	maxRetries = 64
 )
 
 // Recovery recovers the epochs of one set of bricks. It takes no locks on the bricks, so its methods may be called

@@ -25,9 +25,12 @@ func (j *Journal) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply,
 // Rename implements xlator.Entries.
 func (j *Journal) Rename(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameReply, err error) {
 	r := fop.Record{Rename: fop.With(q, recordable(q.Req, 0))}
-	if q.Stamp != nil && q.Flags == fop.RenameExchange {
+	if q.Stamp != nil && (q.Flags == fop.RenameExchange || q.Stamp.Prepare) {
 		if r.Source, err = j.inodeAt(ctx, q.Caller.Client, r.Names()[0]); err != nil {
 			return nil, err
+		}
+		if r.Source.IsZero() && q.Stamp.Prepare { // refusing it after the preparation would take a recovery
+			return nil, syscall.ENOENT
 		}
 	}
 	return record(ctx, j, q.Stamp, r, j.Child.Rename, q)
