@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -48,7 +49,7 @@ func TestUnlockInParts(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer g.StopWaiting()
-			table := NewTable(g, nil, time.Second)
+			table := NewTable(g, plainLedger{}, time.Second)
 			defer table.Close()
 			ls := make([]*Lease, c.leases)
 			for k := range ls {
@@ -71,4 +72,18 @@ func TestUnlockInParts(t *testing.T) {
 			}
 		})
 	}
+}
+
+// plainLedger writes counters of a realistic size.
+type plainLedger struct{ Ledger }
+
+func (plainLedger) Dirty(c changes.Counters) fop.Xattr {
+	return fop.Xattr{Name: fop.DirtyXattr, Value: c.Bytes()}
+}
+
+func (plainLedger) Blame(c changes.Counters, missed quorum.Set) (deltas []fop.Xattr) {
+	for i := range missed.Each {
+		deltas = append(deltas, fop.Xattr{Name: fmt.Sprint("trusted.afr.volume-client-", i), Value: c.Bytes()})
+	}
+	return deltas
 }
