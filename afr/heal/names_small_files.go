@@ -363,10 +363,12 @@ func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 		return d.h.children[i].Release(ctx, q)
 	})
 	if last != 0 {
-		d.syncMarks(ctx, last, where, items)
+		d.syncMarks(ctx, last)
+		d.unlockFiles(ctx, where, items)
 	}
 	for i := range where.Each {
 		if got[i].Err != nil {
+			d.unlockFiles(ctx, only(i), items) // the request may not have reached the locks
 			d.postpone("some pending counters could not be cleared")
 			continue
 		}
@@ -378,21 +380,24 @@ func (d *dirHealing) unmarkFiles(ctx context.Context, ns []*missingFile) {
 	}
 }
 
-// syncMarks makes the marks durable that were changed on the children in last, and then unlocks what is locked on the
-// children in where.
-func (d *dirHealing) syncMarks(ctx context.Context, last, where set, items [quorum.MaxBricks][]fop.ReleaseItem) {
+// syncMarks makes the counters durable on the children in last.
+func (d *dirHealing) syncMarks(ctx context.Context, last set) {
 	if ok, err := d.h.syncAll(ctx, last); ok != last {
 		d.h.Log.Error("healing: cannot sync pending counters to disk", "gfid", d.gfid, "error", err)
 		d.postpone("some pending counters could not be synced to disk")
 	}
-	on(where, func(i int) (*fop.ReleaseReply, error) {
-		q := &fop.ReleaseReq{Req: d.held.Req(i)}
+}
+
+// unlockFiles releases the locks among items on the children in where, and leaves the counters alone.
+func (d *dirHealing) unlockFiles(ctx context.Context, where set, items [quorum.MaxBricks][]fop.ReleaseItem) {
+	on(where, func(i int) ([]xlator.Result[any], error) {
+		var unlocks []any
 		for _, it := range items[i] {
 			if !it.NoUnlock {
-				it.Undo = nil
-				q.Items = append(q.Items, it)
+				unlocks = append(unlocks, &fop.InodelkReq{Req: d.held.Req(i), GFID: it.GFID, Domain: it.Domain,
+					Owner: it.Owner, Cmd: fop.LockUnlock, Type: fop.LkWrite})
 			}
 		}
-		return d.h.children[i].Release(ctx, q)
+		return xlator.Batch(ctx, d.h.children[i], unlocks), nil
 	})
 }

@@ -31,6 +31,7 @@ import (
 //  2. An operation is aborted if so many bricks refused it that it cannot have reached a quorum.
 //  3. It is committed if a brick has applied it: it may have been acknowledged, or seen by another client.
 //  4. It is committed if a brick has prepared it and another one may have applied it, and deleted the only good copy.
+//     So is one that may have taken effect on a failing brick, unless all targets have answered and one refused it.
 //  5. Any other operation is aborted, including those that no brick reported. The exception is when the bricks whose
 //     records are unavailable are a quorum themselves; then nothing is aborted.
 func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
@@ -63,13 +64,13 @@ func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 	v.Complete = witnesses != 0 && !q.Met(silent)
 	for _, seq := range slices.Sorted(maps.Keys(ops)) {
 		op := ops[seq]
-		targets := quorum.Set(op.Targets)
+		targets, doubtful := quorum.Set(op.Targets), op.on[fop.Started]|op.on[fop.Apparent]
 		switch {
 		case seq <= v.Done, !q.Met(targets &^ op.on[fop.Refused]):
 			continue
 		case op.on[fop.Applied] != 0:
 			op.Progress = fop.Applied
-		case op.on[fop.Started] != 0, op.on[fop.Prepared] != 0 && targets&silent != 0:
+		case targets&silent != 0 && op.on[fop.Prepared]|doubtful != 0, doubtful != 0 && op.on[fop.Refused] == 0:
 			op.Progress = fop.Prepared
 		default:
 			continue

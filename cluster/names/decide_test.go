@@ -15,6 +15,7 @@ func TestDecide(t *testing.T) {
 		"A..": "commit", "A.?": "commit", "AR?": "commit", "AAR": "commit", "A!?": "commit", "Ax?": "commit",
 		"P.?": "commit", "Px?": "commit", "S..": "commit", "A?": "commit", "AR": "commit",
 		"..?": "abort", "ARR": "abort", "ARx": "abort", "PP.": "abort", "PPx": "abort", "..!": "abort", "..": "abort",
+		"~..": "commit", "~R?": "commit", "~R": "abort", "~R.": "abort", // with "~" it is Apparent
 		"AD?": "done", "RDD": "done",
 		".!?": "unknown", "!!!": "unknown", ".?": "unknown",
 	} {
@@ -27,7 +28,7 @@ func TestDecide(t *testing.T) {
 		reports := make([]*fop.EpochState, q.N)
 		for i, c := range bricks {
 			s := &fop.EpochState{Membership: fop.Membership{Self: uint32(i), Bricks: uint32(q.N), Members: all}}
-			switch p := strings.IndexRune(" PSAR", c); {
+			switch p := strings.IndexRune(" PSARO~", c); {
 			case p > 0:
 				s.Records = []fop.Record{{Seq: 1, Targets: targets, Progress: fop.Progress(p)}}
 			case c == 'D':

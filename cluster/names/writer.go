@@ -108,6 +108,13 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		w.finish(ctx, e, stamp.Seq)
 		return
 	}
+	if failed == refused && failed != op.Targets && w.quorum.Divides() {
+		// Each side is a quorum, and nothing is in doubt. Only the caller can know which is right, and blames the
+		// other.
+		w.leave(e)
+		w.finish(ctx, e, stamp.Seq)
+		return
+	}
 
 	end := w.interrupt(ctx, e)
 	first, last := stamp.Seq, stamp.Seq+uint64(max(op.Count, 1))-1
@@ -123,7 +130,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		}
 		if records := end.replies[i].State.Records; count(records, first, last, fop.Overruled) > 0 {
 			res.Doubtful |= quorum.Of(i)
-		} else if count(records, first, last, fop.Applied) == max(op.Count, 1) && possible {
+		} else if count(records, first, last, fop.Applied, fop.Apparent) == max(op.Count, 1) && possible {
 			res.Errs[i] = nil
 		}
 	}
@@ -232,6 +239,15 @@ func (w *Writer) finish(ctx context.Context, e *epoch, seq uint64) {
 	}
 }
 
+// leave keeps further operations out of an epoch.
+func (w *Writer) leave(e *epoch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.current == e {
+		w.current = nil
+	}
+}
+
 // isRetired reports whether an epoch gets no more operations, and all that it had are done. mu is held.
 func (w *Writer) isRetired(e *epoch) bool { return e != nil && e != w.current && len(e.running) == 0 }
 
@@ -247,10 +263,8 @@ func (w *Writer) interrupt(ctx context.Context, e *epoch) *ending {
 	if first {
 		e.recovered = make(chan struct{})
 	}
-	if w.current == e {
-		w.current = nil
-	}
 	w.mu.Unlock()
+	w.leave(e)
 	if first {
 		e.ending, _ = w.recover(ctx, e.id, true)
 		close(e.recovered)

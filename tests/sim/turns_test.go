@@ -184,7 +184,7 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-// TestApart: two clients reach one brick each at the same time. What one changes after the other has removed it stays.
+// TestApart: two clients reach one brick each at the same time. A file that one writes and the other deletes stays.
 func TestApart(t *testing.T) {
 	script(t, configs[0], func(s *sim) {
 		a, b := s.connect(0), s.connect(1)
@@ -203,7 +203,7 @@ func TestApart(t *testing.T) {
 		time.Sleep(time.Second)
 		s.healAll()
 		time.Sleep(3 * time.Second)
-		if got, want := s.tree(a), "late=text moved new"; got != want {
+		if got, want := s.tree(a), "early=text late=text moved new"; got != want {
 			t.Errorf("after healing there are %s, want %s", got, want)
 		}
 		a.Close()

@@ -55,7 +55,13 @@ const (
 	Applied                       // it has taken effect
 	Refused                       // it has failed without effect
 	Overruled                     // the brick could not follow the verdict, and has marked its directories stale
+	// Apparent means that it ended in a disk error or a crash, and the names are as if it had taken effect. They may
+	// have been so before, as with the unlink of a name that never existed.
+	Apparent
 )
+
+// InEffect reports whether the brick's names are as the operation would leave them.
+func (p Progress) InEffect() bool { return p == Applied || p == Apparent }
 
 // A Record is a namespace operation in a brick's journal. Exactly one of its requests is set.
 type Record struct {

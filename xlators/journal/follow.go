@@ -32,7 +32,7 @@ func differences(s *fop.EpochState) (list []difference) {
 	v := s.Verdict
 	for _, r := range s.Records {
 		_, committed := search(v.Commit, r.Seq)
-		if !committed && v.Complete && (r.Progress == fop.Applied || r.Progress == fop.Started) {
+		if !committed && v.Complete && (r.Progress.InEffect() || r.Progress == fop.Started) {
 			list = append(list, difference{Record: r})
 		}
 	}
@@ -46,7 +46,7 @@ func differences(s *fop.EpochState) (list []difference) {
 			d.Record = s.Records[k]
 		}
 		d.replay = !s.NoReplay && d.Progress != fop.Started
-		if d.Progress != fop.Applied && d.Progress != fop.Overruled {
+		if !d.Progress.InEffect() && d.Progress != fop.Overruled {
 			list = append(list, d)
 		}
 	}
@@ -106,7 +106,7 @@ func (j *Journal) replay(ctx context.Context, e *epoch, d difference) bool {
 	}
 	r.Progress = j.progressAfter(ctx, e, &r, err)
 	j.note(e, r)
-	return r.Progress == fop.Applied || d.tentative && !fop.MayHaveChanged(err)
+	return r.Progress.InEffect() || d.tentative && !fop.MayHaveChanged(err)
 }
 
 // markStale records that this brick is wrong about the names. From then on it is like a brick that has missed an

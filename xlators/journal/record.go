@@ -142,7 +142,7 @@ func (j *Journal) inspect(ctx context.Context, e *epoch, r *fop.Record) fop.Prog
 		applied = found != r.Source
 	}
 	if applied {
-		return fop.Applied
+		return fop.Apparent
 	}
 	return fop.Refused
 }
