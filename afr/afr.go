@@ -1,30 +1,36 @@
-// Package afr keeps several copies of a directory tree identical: the replicate translator.
+// Package afr is the replicate translator, which keeps identical copies of a directory tree on several bricks.
 //
-// Its rooms:
+// The client does the replicating. To change an inode:
 //
-//	afr            the fops; how a change is made on all replicas (transaction.go)
-//	cluster/lease      the locks and marks under which changes are made
-//	afr/read       which copy is good, and what is answered from it
-//	afr/replicas   which bricks are up, whether they are a quorum, which of their answers counts
-//	afr/changelog  the counters that replicas keep about one another, and verdicts from them; no I/O
-//	afr/heal       how a copy gets what it has missed
+//  1. It takes a lease: a lock on all online bricks, each of which stores a dirty mark as it grants the lock.
+//  2. It blames the replicas that cannot take part, by incrementing their pending counters on the others.
+//  3. It sends the change to the replicas in parallel. An arbiter gets names and attributes, but no data.
+//  4. If a quorum of good copies applied it, the client blames those that failed and then reports success. Otherwise
+//     the application gets an error, and the dirty marks stay for the healer.
+//  5. Once the lease has been idle for a second, the client syncs the changes, clears the dirty marks and unlocks.
 //
-// How a change is made:
+// This maintains three invariants (docs/replication.md has the argument):
 //
-//  1. The client takes the lease on each inode that it changes: a lock on all live bricks, which store a dirty mark
-//     with it. The lease of a new file comes with its creation.
-//  2. Replicas that cannot take part are blamed on the others, before the change.
-//  3. The change goes to all replicas at once: one round trip. An arbiter keeps names and attributes, and gets no data.
-//  4. Replicas that failed are blamed, before the program hears of success.
-//  5. It is a success if a quorum of good copies did it. Else the program gets an error, and the dirty marks stay for
-//     the healer.
-//  6. Leases that are idle for a second are given up together: changes made durable, marks undone, locks given back.
+//   - Every acknowledged change is on a quorum of good copies.
+//   - A brick that lacks such a change is blamed on a quorum, or the inode is still dirty.
+//   - Nothing is read from a copy that is known to be stale.
 //
-// What always holds: nothing is read from a copy that is known to have missed something. Every change that was
-// acknowledged is on a quorum, or in its marks. docs/replication.md has the argument.
+// Counters cannot describe an interrupted link, unlink, rmdir or rename, so these also go through the bricks' journals
+// (recorded.go).
 //
-// Locks are taken in GlusterFS's domain, the name of this translator: inodelk 0..inf for data and metadata of an
-// inode; entrylk without a name for all names of a directory; entrylk with a name while several clients work in it.
+// The work is divided as follows:
+//
+//	afr              the fops, and the transaction that changes all replicas (transaction.go)
+//	afr/read         finding a good copy and reading from it
+//	afr/heal         bringing stale copies up to date
+//	afr/changelog    deciding from the counters which copies are good; no I/O
+//	afr/replicas     the counters' xattrs for one set, and split-brain reports
+//	cluster/members  which bricks are online, and which of their answers counts
+//	cluster/lease    the locks and marks under which changes are made
+//	cluster/names    committing or aborting interrupted namespace operations
+//
+// As in GlusterFS, the lock domain is the translator's name. An inodelk on 0..inf covers an inode's data and metadata,
+// and an entrylk without a name covers a whole directory. Clients that share a directory lock single names instead.
 //
 // Volfile:
 //
@@ -73,11 +79,11 @@ type replicaSet struct {
 	reader *read.Reader
 	writer *names.Writer
 	single fileSet // open on one copy only
-	locked fileSet // through which programs have taken locks
+	locked fileSet // files through which applications have taken locks
 	grants lockGrants
 }
 
-// New makes a replicate translator.
+// New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	postOpDelay, err := opts.Seconds("post-op-delay-secs", time.Second)
 	if err != nil {
@@ -97,7 +103,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	return r, nil
 }
 
-// childEvent follows what happens at child i. It must not block.
+// childEvent handles an event from child i. It must not block.
 func (r *replicate) childEvent(i int, e xlator.Event) {
 	switch e.Kind {
 	case xlator.ChildUp, xlator.ChildDown:
@@ -128,8 +134,7 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 	}
 }
 
-// acknowledge tells child i that this client does not rely any more on what it saw before a callback. What is in before
-// is waited for.
+// acknowledge answers child i's recall in the background, once everything in before is done.
 func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup) {
 	if e.Callback == 0 {
 		return
@@ -145,17 +150,17 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 	})
 }
 
-// Promised implements xlator.Delegator. It holds while all bricks are up, and no copy has missed anything. Then each
-// change comes to the brick that has answered, and that one calls back.
+// Promised implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale, because
+// every change then reaches the brick that we read from, which recalls them.
 func (r *replicate) Promised() (epoch uint64, now bool) {
 	c := &r.group.Clean
 	epoch = c.Epoch()
-	return epoch, c.Now() && c.Epoch() == epoch // else the promise may be that of the next epoch
+	return epoch, c.Now() && c.Epoch() == epoch // otherwise it may belong to the next epoch
 }
 
-// invalidated handles child i's news that another client blamed a brick for a missed change of an inode. That
-// client's program hears of its change only when this client has acknowledged that it does not rely on what it saw
-// before. Without an inode, the brick warns that any answer may be old.
+// invalidated handles child i's notice that another client has blamed a brick for an inode. That client's change does
+// not complete until we acknowledge that we have dropped what we cached. A notice without a GFID warns that any answer
+// may be stale.
 func (r *replicate) invalidated(i int, e xlator.Event) {
 	if e.GFID.IsZero() {
 		r.group.Warned()
@@ -167,10 +172,10 @@ func (r *replicate) invalidated(i int, e xlator.Event) {
 	r.group.Tell(xlator.Event{Kind: xlator.Invalidate, GFID: e.GFID})
 }
 
-// Watch tells of quorum won and lost.
+// Watch reports gaining and losing quorum.
 func (r *replicate) Watch(f func(xlator.Event)) { r.group.Watch(f) }
 
-// Close gives up all leases, marks undone, and closes the children.
+// Close releases all leases and closes the children.
 func (r *replicate) Close() error {
 	r.group.StopWaiting()
 	r.reader.Close()

@@ -20,9 +20,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A dir lists one good copy of a directory. Offsets belong to the brick that gave them. When that brick is lost,
-// another copy is listed as a whole, and what was given keeps its offsets: programs go on, or back to where they were,
-// as if nothing had happened.
+// A dir lists one good copy of a directory. Offsets are only valid on the brick that issued them, so if that brick
+// fails we read another copy into memory and keep the offsets already returned. Applications can then continue or seek
+// back without noticing.
 type dir struct {
 	r    *replicaSet
 	gfid fop.GFID
@@ -30,10 +30,10 @@ type dir struct {
 	mu      sync.Mutex
 	child   int               // guarded by mu: which copy
 	d       xlator.Dir        // guarded by mu
-	given   map[string]uint64 // guarded by mu: names given since offset 0, with the offset after each
+	given   map[string]uint64 // guarded by mu: names returned since offset 0, with the offset after each
 	resumed bool              // guarded by mu: another copy was opened since offset 0
-	// whole is the listing since the copy changed, in the order of its offsets; nil: it did not since offset 0.
-	// Guarded by mu.
+	// whole is the in-memory listing, sorted by offset, or nil unless we have switched copies since offset 0. Guarded
+	// by mu.
 	whole []fop.Dirent
 }
 
@@ -61,7 +61,7 @@ func (r *replicaSet) opendirOn(ctx context.Context, i int, q fop.OpendirReq) (*x
 	})
 }
 
-// use makes the copy on child i the one that is listed. It closes the one before, which would stay open on its brick.
+// use switches the listing to child i's copy, and closes the previous one so that it does not leak on its brick.
 func (d *dir) use(i int, open xlator.Dir) {
 	if d.d != nil {
 		d.d.Close()
@@ -69,22 +69,21 @@ func (d *dir) use(i int, open xlator.Dir) {
 	d.child, d.d = i, open
 }
 
-// Readdirp gives attributes only while no brick blames another: a copy's word about
-// each inode would have to be checked with the others, which lookup does. Otherwise
-// only GFID, type and the xattrs asked for are given.
+// Readdirp returns attributes only while the set is clean. Otherwise each inode would have to be checked against the
+// other copies, which is left to lookup, and entries have just the GFID, type and requested xattrs.
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	began := d.r.group.Clean.Moment()
 	r, err := d.list(ctx, q)
-	if began.Outdated() { // these names do not count as given
+	if began.Outdated() { // these names will not be returned
 		maps.DeleteFunc(d.given, func(_ string, off uint64) bool { return off > q.Off })
 		return d.list(ctx, q)
 	}
 	return r, err
 }
 
-// list is Readdirp by what is known of the copies now. mu is held.
+// list is one attempt at Readdirp. mu is held.
 func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	clean := d.r.group.Clean.Now()
 	if q.Off == 0 {
@@ -93,7 +92,7 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	}
 	var bad set
 	switch good, err := d.r.reader.GoodCopies(ctx, d.gfid, changes.Entry); {
-	case err == nil && !good.Has(d.child): // it has missed something meanwhile
+	case err == nil && !good.Has(d.child): // it has become stale
 		bad = quorum.Of(d.child)
 	case err != nil && !fop.IsGone(err): // a directory that was removed has no more names
 		return nil, err
@@ -132,8 +131,7 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	}
 }
 
-// listWhole lists a copy that took the place of another one. Names that were given keep their offsets, others come
-// after them.
+// listWhole reads a replacement copy into memory. Names already returned keep their offsets, and the others follow.
 func (d *dir) listWhole(ctx context.Context, q *fop.ReaddirpReq) error {
 	var last uint64
 	for _, off := range d.given {
@@ -148,7 +146,7 @@ func (d *dir) listWhole(ctx context.Context, q *fop.ReaddirpReq) error {
 			for _, e := range es {
 				off, was := d.given[e.Name]
 				if !was {
-					if heal.Parked(e.Name) || last == math.MaxInt64 { // the program has read to the end
+					if heal.Parked(e.Name) || last == math.MaxInt64 { // the application has read to the end
 						continue
 					}
 					last++
@@ -171,7 +169,7 @@ func (d *dir) listWhole(ctx context.Context, q *fop.ReaddirpReq) error {
 	return nil
 }
 
-// wholeSize is how much is asked for at once when a directory is listed as a whole, in bytes.
+// wholeSize is the size of listWhole's requests, in bytes.
 const wholeSize = 128 << 10
 
 // fromWhole answers from d.whole.
@@ -196,10 +194,10 @@ func forgetAttributes(r *fop.ReaddirpReply) {
 	}
 }
 
-// next goes on with the listing of the copy that is open, without what the healer has put there.
+// next continues listing the open copy, hiding the healer's temporary names.
 //
-// A name may get a new offset while a program lists the directory. Example: the healer exchanges what is wrong under a
-// name for what is right, and btrfs gives both names new places at the end. Such a name is not given twice.
+// A name can get a new offset during the listing: when the healer exchanges two entries, for example, btrfs moves both
+// to the end. Such a name is not returned twice.
 func (d *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	for qq := *q; ; {
 		r, err := d.d.Readdirp(ctx, &qq)
@@ -212,7 +210,7 @@ func (d *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		}
 		r.Entries = slices.DeleteFunc(r.Entries, func(e fop.Dirent) bool {
 			off, was := d.given[e.Name]
-			return heal.Parked(e.Name) || was && off <= q.Off && e.Off > off // it has got a new offset since
+			return heal.Parked(e.Name) || was && off <= q.Off && e.Off > off // its offset has changed
 		})
 		for i := range r.Entries {
 			d.given[r.Entries[i].Name] = r.Entries[i].Off
@@ -223,7 +221,7 @@ func (d *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	}
 }
 
-// reopen goes on at another good copy, which is not one of bad.
+// reopen switches to a good copy that is not in bad.
 func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 	_, err := read.From(ctx, d.r.reader, q, d.gfid, changes.Entry, func(i int) (*xlator.OpendirReply, error) {
 		if bad.Has(i) {

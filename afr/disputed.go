@@ -10,14 +10,14 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A change that was cut short leaves good copies that disagree about a name. The next change of that name succeeds on
-// some of them only. With two good copies the program would get ENOTCONN, although enough bricks are up. With three,
-// it may be told that the name exists, and a listing of the third copy would lack it. So the healer decides first.
+// An interrupted creation, or an operation without a journal record, can leave good copies that disagree about a name.
+// The next operation on it would succeed on only some of them. With two good copies the application would get ENOTCONN
+// although enough bricks are online; with three it could get EEXIST for a name that a listing lacks. So we heal first.
 
-// findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names, else nil.
+// findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names.
 //
-// Exception: in a directory that several clients share, their dirty marks look like those of a change that was cut
-// short. Asking before each change would slow them all. There it is done only if each good copy is needed.
+// In a shared directory, other clients' dirty marks look like an interrupted operation. Checking every time would slow
+// them all down, so there we check only if every good copy is needed for quorum.
 func (r *replicaSet) findDispute(ctx context.Context, held []heldPlace) error {
 	for _, h := range held {
 		if !h.lease.Undecided(changes.Entry) || h.lease.OnSingleNames() && r.hasSpare(r.goodCopies(h)) {
@@ -35,8 +35,8 @@ func (r *replicaSet) findDispute(ctx context.Context, held []heldPlace) error {
 // hasSpare reports whether the replicas in s are a quorum without any one of them.
 func (r *replicaSet) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
 
-// holdersOf returns the good copies of a leased directory by the inode that a name leads to there. The zero GFID has
-// those that lack the name. A copy that cannot say is left out.
+// holdersOf groups the good copies of a leased directory by the inode that name refers to, with the zero GFID for those
+// that lack it. Copies whose lookup fails are omitted.
 func (r *replicaSet) holdersOf(ctx context.Context, l *lease.Lease, name string) map[fop.GFID]set {
 	holders := map[fop.GFID]set{}
 	good := l.Good(changes.Entry) & l.Members(r.group.View())

@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A place is names in a directory that a fop changes. No names: the whole directory.
+// A place is the names that a fop changes in one directory, or the whole directory if there are none.
 type place struct {
 	dir   fop.GFID
 	names []string
@@ -30,10 +30,10 @@ type heldPlace struct {
 	lacking []string // of names: those known not to exist
 }
 
-// hold takes part in the leases on the places. The result is in the order of the places; letGo must follow.
+// hold leases the places and returns them in the same order. The caller must call letGo.
 func (r *replicaSet) hold(ctx context.Context, q *fop.Req, places ...place) ([]heldPlace, error) {
 	held, err := r.holdHealed(ctx, q, places)
-	if err != nil || xlator.IsAnswered(ctx) { // the healer would wait for a change that was answered early
+	if err != nil || xlator.IsAnswered(ctx) { // the healer would wait for this very write-back
 		return held, err
 	}
 	dispute := r.findDispute(ctx, held)
@@ -41,7 +41,7 @@ func (r *replicaSet) hold(ctx context.Context, q *fop.Req, places ...place) ([]h
 		return held, nil
 	}
 	r.letGo(held)
-	r.reader.Healed(ctx, dispute, 0) // if that fails, the change may still succeed: a rename over the name, for one
+	r.reader.Healed(ctx, dispute, 0) // even if this fails the operation may succeed, such as a rename over the name
 	return r.holdHealed(ctx, q, places)
 }
 
@@ -55,8 +55,7 @@ func (r *replicaSet) holdHealed(ctx context.Context, q *fop.Req, places []place)
 	}
 }
 
-// holdOnce takes the leases with the copies as they are. They are taken in the order of GFIDs, so that two clients
-// never wait for each other.
+// holdOnce takes the leases without healing, in GFID order to avoid deadlock between clients.
 func (r *replicaSet) holdOnce(ctx context.Context, q *fop.Req, places []place) ([]heldPlace, error) {
 	held := make([]heldPlace, len(places))
 	order := make([]*heldPlace, len(places))
@@ -111,7 +110,7 @@ func (r *replicaSet) letGo(held []heldPlace) {
 	}
 }
 
-// placesOf are the places where the names are. Of several names in one directory, that is the whole directory.
+// placesOf groups names into places. Several names in one directory become the whole directory.
 func placesOf(names []fop.Link) (places []place) {
 	for _, l := range names {
 		if k := slices.IndexFunc(places, func(p place) bool { return p.dir == l.Parent }); k >= 0 {
@@ -130,7 +129,7 @@ func (r *replicaSet) goodCopies(h heldPlace) set {
 	return h.lease.Good(changes.Entry) & h.lease.Members(r.group.View())
 }
 
-// changeNames is the transaction that changes the names in the places.
+// changeNames returns the transaction for a namespace operation on the places.
 func (r *replicaSet) changeNames(held ...heldPlace) *transaction {
 	t := &transaction{r: r, class: changes.Entry}
 	for _, h := range held {
@@ -139,7 +138,7 @@ func (r *replicaSet) changeNames(held ...heldPlace) *transaction {
 	return t
 }
 
-// checkAllowed refuses programs the names under which the healer keeps things.
+// checkAllowed returns EPERM for names that are reserved for the healer.
 func checkAllowed(names ...string) error {
 	if slices.ContainsFunc(names, heal.Parked) {
 		return syscall.EPERM
@@ -147,12 +146,12 @@ func checkAllowed(names ...string) error {
 	return nil
 }
 
-// missedByNew counts what a brick has missed that lacks a new inode.
+// missedByNew returns the blame for a brick that lacks a new inode.
 func missedByNew(t fop.FileType) changes.Counters {
 	switch t {
 	case fop.TypeReg:
 		return changes.One(changes.Data, changes.Metadata)
-	case fop.TypeDir: // the data counter of a directory says: look at all names
+	case fop.TypeDir: // on a directory, the data counter means "compare all names"
 		return changes.One(changes.Data, changes.Metadata, changes.Entry)
 	case fop.TypeLink:
 		return changes.Counters{}
@@ -160,7 +159,7 @@ func missedByNew(t fop.FileType) changes.Counters {
 	return changes.One(changes.Metadata)
 }
 
-// Create makes a file, and with it the file's lease.
+// Create creates a file and takes its lease in the same request.
 func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if err := checkAllowed(q.Name); err != nil {
 		return nil, err
@@ -215,9 +214,9 @@ func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	return reply, nil
 }
 
-// checkNameFree returns EEXIST if a good copy has the new name. Where more than half of the bricks have to agree, the
-// bricks say so themselves. Where one is enough, they do not. Example: an interrupted create left the name on A only.
-// Making it on B, too, would blame A. If A then serves alone, it blames B: split-brain.
+// checkNameFree returns EEXIST if a good copy has the new name. This is needed only where one brick is a quorum; a
+// majority would refuse by itself. If an interrupted create left the name on A only, creating it on B would blame A.
+// Should A then serve alone, it would blame B and cause a split-brain.
 func (r *namespace) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) error {
 	oneIsEnough := r.group.Quorum.Met(quorum.Of(0))
 	good := r.goodCopies(h)
@@ -253,9 +252,9 @@ func notRemoved(answers members.Answers[*fop.RemoveReply]) (s set) {
 	return s
 }
 
-// undoDoubtful takes a new file away from replicas that have failed, and may have made it before that. Else healing
-// could bring it back. And distribution could not lead its name to another subvolume, where there is room (rebalanced
-// replica 3, seed 75750). It must be a new file: nothing else has its GFID. left may still have it.
+// undoDoubtful removes a new file from replicas that returned an error but may have created it, and returns those that
+// may still have it. Otherwise healing could bring it back, and distribution could not redirect the name to a subvolume
+// with free space. The GFID must be new.
 func (r *namespace) undoDoubtful(ctx context.Context, t *transaction, h heldPlace, g fop.GFID) (left set) {
 	return notRemoved(members.Ask(t.doubtful, func(i int) (*fop.RemoveReply, error) {
 		return r.group.Children[i].Unlink(context.WithoutCancel(ctx),

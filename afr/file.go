@@ -19,7 +19,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A file is open on every brick that was there when it was opened. On others it is opened when it is needed.
+// A file is open on every brick that was online at the time of Open, and is opened on the others on demand.
 type file struct {
 	r     *replicaSet
 	in    *lease.Inode // with a reference
@@ -28,16 +28,16 @@ type file struct {
 	mu     sync.Mutex
 	files  [quorum.MaxBricks]xlator.File // guarded by mu once the file is handed out
 	closed bool                          // guarded by mu
-	// locks are those that programs took through it. In place of a handle each has the set of children that hold it.
-	// Guarded by mu.
+	// locks are the locks that applications have taken through the file. Their Handle field stores the set of children
+	// that hold them. Guarded by mu.
 	locks fop.LockTable
 
-	lockLost     atomic.Bool   // too few children hold one of locks; written with mu held
-	locksChecked atomic.Uint64 // the View.Version at which the children were last asked for that
+	lockLost     atomic.Bool   // one of locks has lost its quorum; written with mu held
+	locksChecked atomic.Uint64 // the View.Version at which that was last checked
 }
 
-// Open opens on all live bricks, so that each keeps the data while a program has it open, and learns which copies are
-// good.
+// Open opens the file on all online bricks, so that each keeps the data if it is unlinked, and learns which copies are
+// good. See single_copy.go for an exception.
 func (r *replicate) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	for tries := 0; ; tries++ {
 		reply, err := r.open(ctx, q, false)
@@ -47,7 +47,7 @@ func (r *replicate) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply
 	}
 }
 
-// open is Open with the copies as they are. waited: no client can be removing the file any more.
+// open is Open without healing. waited is set once we have waited for concurrent unlinks.
 func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xlator.OpenReply, error) {
 	g, v := r.group, r.group.View()
 	if !g.Usable(v.Up) {
@@ -78,7 +78,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	})
 	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
 	f := &file{r: r.replicaSet, flags: with.Flags}
-	var gone, moved set // moved say that the file is on another subvolume
+	var gone, moved set // moved have fenced the file
 	for i, a := range answers.Each {
 		if a.Err != nil {
 			if fop.IsGone(a.Err) {
@@ -117,8 +117,8 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	}
 	reply, err := r.reader.Answer(ctx, &fop.LookupReq{Req: q.Req, Want: q.Want}, s)
 	if fop.IsDown(err) && moved != 0 {
-		// Most copies say that the file is here, so the other one has missed that. It refuses programs, and may be the
-		// only one with the right data (rebalanced replica 3, seed 76137).
+		// Most copies have no fence, so this one has missed its removal. It refuses applications until it is healed,
+		// and may be the only one with good data.
 		err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
 	}
 	if err != nil {
@@ -156,7 +156,7 @@ func (f *file) on(ctx context.Context, i int) (xlator.File, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed { // a removal wanted to keep it (openAll)
+	if f.closed { // closed during openAll
 		c.Close()
 		return nil, syscall.EBADF
 	}
@@ -178,8 +178,8 @@ func (f *file) openOn(ctx context.Context, i int) (xlator.File, error) {
 	return rep.File, nil
 }
 
-// replace makes c the file on child i, and closes the one before. If f was closed meanwhile, c would stay open for
-// good. So c is closed then.
+// replace installs c as the file on child i and closes the previous one. If f has been closed meanwhile, it closes c
+// instead, which would otherwise leak.
 func (f *file) replace(i int, c xlator.File) {
 	f.mu.Lock()
 	if !f.closed {
@@ -191,9 +191,9 @@ func (f *file) replace(i int, c xlator.File) {
 	}
 }
 
-// onChild does a fop with the file on child i. EBADFD: the child lost the file in a reconnect, because it did not
-// have it then, or because another client had its lock. The file is opened once more, unless its program would go on
-// without the lock that it believes to have.
+// onChild performs a fop on child i's file. EBADFD means that the file could not be reclaimed after a reconnect,
+// because it was missing or another client had taken its lock. We then reopen it once, unless the application would
+// continue without a lock that it believes it holds.
 func onChild[R any](ctx context.Context, f *file, i int, do func(xlator.File) (R, error)) (R, error) {
 	var zero R
 	for again := false; ; again = true {
@@ -246,7 +246,7 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	return readFile(ctx, f, q, xlator.File.Rchecksum)
 }
 
-// changeData makes a change of the file's data on the bricks that keep data: do does it on one of them.
+// changeData performs a data change by calling do for each data brick.
 func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transaction, q P, touches lease.Footprint,
 	do func(c xlator.File, q P) (R, error)) (R, error) {
 	if err := f.checkLocks(ctx); err != nil {
@@ -269,7 +269,7 @@ func onChildren[R any](ctx context.Context, f *file, to set,
 	answers := members.Ask(to, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(i, c) })
 	})
-	if answers.OK() == to || fenced(answers.Errs()) == to || f.hasLock() { // a lock would go with the earlier inode
+	if answers.OK() == to || fenced(answers.Errs()) == to || f.hasLock() { // reopening would drop the lock
 		return answers
 	}
 	for k, i := range answers.Children {
@@ -290,8 +290,7 @@ func onChildren[R any](ctx context.Context, f *file, to set,
 	return answers
 }
 
-// Writev goes to all bricks that keep data. Where bytes go in an O_APPEND file is decided on the bricks, so these
-// writes come one after the other.
+// Writev writes to all data bricks. Each brick picks the offset of an append itself, so appends are serialised.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	touches := lease.Range(q.Off, q.Off+int64(len(q.Data))-1)
 	t := &transaction{span: touches.Span(), more: q.More, syncs: (f.flags|q.Flags)&syscall.O_DSYNC != 0}
@@ -333,8 +332,8 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 	})
 }
 
-// CopyFileRange lets each brick copy its own bytes. That is right only while all copies of the source are the same,
-// and no other client changes it: under its lease. Otherwise the caller copies by reading and writing.
+// CopyFileRange has each brick copy locally. That is correct only if all copies of the source are identical and we hold
+// its lease. Otherwise it returns EXDEV, and the caller falls back to reading and writing.
 func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
 	d, ok := dst.(*file)
 	if !ok || d.r != f.r || d.in == f.in || q.Len <= 0 {
@@ -344,7 +343,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 		return nil, err
 	}
 	r := f.r
-	// A write behind the range may move the source's end, and with that how much a brick copies.
+	// A write beyond the range may extend the source, and so change how much a brick copies.
 	reads, writes := lease.Range(q.Off, math.MaxInt64), lease.Range(q.DstOff, q.DstOff+q.Len-1)
 	type half struct {
 		in      *lease.Inode

@@ -15,13 +15,13 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Lk takes a program's lock on one child after the other, in order. Else two programs could wait for each other, or
-// both be refused. It is held if a quorum has it. A program that cannot have it keeps what it had. An unlock goes to
-// all children at once, and so does a request without a rival (lease/program_locks.go). A program that waits for a
-// later child does not keep the earlier ones for long (waitBriefly, awaitTurn).
+// Lk takes an application's lock on the children in order, since two applications could otherwise deadlock or both be
+// refused. The lock is held once a quorum grants it, and a failed request leaves existing locks as they were. Unlocks
+// and uncontended requests (cluster/lease/program_locks.go) go to all children in parallel. A request that blocks on a
+// later child does not hold the earlier ones for long (waitBriefly, awaitTurn).
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
-		// Two programs that share the lock, and each want it alone, would wait for each other on different bricks.
+		// Two applications that both upgrade a shared lock would wait for each other on different bricks.
 		qq := *q
 		qq.Cmd = fop.LkSet
 		if reply, err := f.lk(ctx, &qq); !fop.CostsFlock(err) {
@@ -30,7 +30,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		qq.Type = fop.LkUnlock
 		f.lk(context.WithoutCancel(ctx), &qq)
 	}
-	// A program may wait for days. Children that went meanwhile may be back, so that a quorum was there all the time.
+	// The wait can last for days. Children may have left and returned without the set ever losing quorum, so retry.
 	for {
 		before := f.r.group.View().Version
 		reply, err := f.lk(ctx, q)
@@ -70,11 +70,11 @@ func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 }
 
-// A child that was away when a lock was taken grants it to a program that waits. If the waiter kept that, the holder
-// could not change its lock, or each would wait for the other. So a waiter keeps some children only for unlockLag while
-// it waits for another one. Then it gives them back, and waits for that child alone.
+// A child that was offline when a lock was taken will grant it to a waiter. If the waiter kept it, the holder could not
+// change its lock, or the two would deadlock. So a waiter holds partial grants only for unlockLag, then releases them
+// and waits for the blocking child alone.
 
-// unlockLag is how much later than the first child the others may get an unlock, without a waiter losing its turn.
+// unlockLag is how far apart an unlock may reach the children without a waiter losing its turn.
 const unlockLag = 100 * time.Millisecond
 
 // lockedOn is the error of a request that has waited for this child for unlockLag.
@@ -99,11 +99,11 @@ func (f *file) waitBriefly(ctx context.Context, i int, q *fop.LkReq) (*fop.LkRep
 	return reply, err
 }
 
-// awaitTurn waits until child i grants a lock. If the waiter gave the lock back then, a holder that takes it again and
-// again would always come first. So the waiter keeps it while all children are asked without waiting.
+// awaitTurn waits until child i grants a lock, and keeps it while trying all children without blocking. Releasing it
+// first would let a holder that keeps relocking starve the waiter.
 //
-// Neither a reply nor an error: the lock was given back, or the child has a fault. That is left to the next try.
-// Exception: ENOLCK, with which a child refuses to wait. The next try would end here again.
+// It returns nil, nil if the caller should retry, because the lock was released again or the child failed. ENOLCK, with
+// which a child refuses to wait, is returned since a retry would end the same way.
 func (f *file) awaitTurn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
 	reply, err := f.lkOn(ctx, i, q)
 	if refusesLock(err) || fop.Errno(err) == syscall.ENOLCK {
@@ -122,7 +122,7 @@ func (f *file) awaitTurn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply
 	return nil, nil
 }
 
-// askForLock takes or tests a lock on the live children. Of those that are left, next picks the ones to ask at once.
+// askForLock takes or tests a lock on the online children. next picks which of the remaining ones to ask in parallel.
 func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set) set) (*fop.LkReply, error) {
 	g := f.r.group
 	v := g.View()
@@ -150,7 +150,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 			f.takeBack(ctx, q, &replies)
 			return nil, errs[k]
 		}
-		// A child that was away when a lock was taken lacks it.
+		// Any conflict counts, since a child that was offline may not know of a lock.
 		if q.Cmd == fop.LkGet && reply != nil && reply.Type != fop.LkUnlock {
 			return reply, nil
 		}
@@ -167,8 +167,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	return reply, nil
 }
 
-// unlock gives a lock up on all children at once. Those that are away are told, too: else they would get the lock again
-// when they are back.
+// unlock releases a lock on all children in parallel, including offline ones, which would otherwise reclaim it.
 func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	defer f.noteLock(q, 0)
 	answers := members.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, q) })
@@ -188,9 +187,9 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	return answers.Of(answers.OK().Lowest()), nil
 }
 
-// tellMissed is for children that have missed that locks were given up. A child that is away notes that, and does not
-// take them again. But f may not be open there, while the locks were taken through another file. So tell gets each file
-// that has been used for locks on the inode.
+// tellMissed passes an unlock to children that missed it, so that they do not reclaim the lock on reconnecting. f may
+// not be open there and the lock may have been taken through another file, so tell is called for every file that has
+// been used to lock the inode.
 func (f *file) tellMissed(missed set, tell func(c xlator.File)) {
 	if missed == 0 {
 		return
@@ -221,14 +220,14 @@ func (f *file) lkOn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, err
 	return onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
 }
 
-// refusesLock reports whether an error is a child's answer for the program, and not a fault of that child.
+// refusesLock reports whether err is an answer for the application rather than a failure of the child.
 func refusesLock(err error) bool {
 	e := fop.Errno(err)
 	return e == syscall.EAGAIN || e == syscall.EINTR || e == syscall.EINVAL || e == syscall.EDEADLK
 }
 
-// lostLock reports whether a lock that was taken through the file is not held by a quorum any more. All children are
-// asked before a change is made on any.
+// lostLock reports whether a lock taken through the file has lost its quorum. It asks all children, so that we know
+// before changing any of them.
 func (f *file) lostLock(ctx context.Context) bool {
 	f.mu.Lock()
 	files := f.files
@@ -254,7 +253,7 @@ func (f *file) lostLock(ctx context.Context) bool {
 	return f.countHolders()
 }
 
-// countHolders sets lockLost by the locks as they are, and returns it. mu is held.
+// countHolders recomputes and returns lockLost. mu is held.
 func (f *file) countHolders() bool {
 	lost := slices.ContainsFunc(f.locks.On(f.in.GFID()), func(l fop.HeldLock) bool {
 		return !f.r.group.Quorum.Met(set(l.Handle))
@@ -263,9 +262,9 @@ func (f *file) countHolders() bool {
 	return lost
 }
 
-// checkLocks returns EBADFD if a lock is lost that was taken through the file. A change would succeed on the children
-// that have not noticed, beside those of the lock's new holder. Locks are lost in reconnects only, so children are
-// asked once after each.
+// checkLocks returns EBADFD if a lock taken through the file has been lost. A change would otherwise succeed on the
+// children that have not noticed, and race with the new holder. Only a reconnect loses locks, so we ask once after
+// each.
 func (f *file) checkLocks(ctx context.Context) error {
 	if version := f.r.group.View().Version; f.locksChecked.Load() != version {
 		f.lostLock(ctx)
@@ -285,15 +284,15 @@ func (f *file) noteLock(q *fop.LkReq, holders set) {
 	f.countHolders()
 }
 
-// hasLock reports whether a program may hold a lock that it took through the file.
+// hasLock reports whether an application may hold a lock through the file.
 func (f *file) hasLock() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.locks.On(f.in.GFID())) > 0
 }
 
-// dropOlder is for children that have missed a read lock. It may replace a write lock, which they would get again when
-// they are back. Other readers would be kept out.
+// dropOlder unlocks the range on children that missed a read lock. It may have downgraded a write lock, which they
+// would otherwise reclaim, blocking other readers.
 func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
 	if q.Type != fop.LkRead || missed == 0 {
 		return
@@ -303,14 +302,13 @@ func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
 	f.tellMissed(missed, func(c xlator.File) { c.Lk(context.WithoutCancel(ctx), &unlock) })
 }
 
-// takeBack undoes a lock that not enough children granted, on those that did, with replies: its owner has what it had
-// before.
+// takeBack undoes a lock that too few children granted, using their replies to restore the owner's previous locks.
 func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[quorum.MaxBricks]*fop.LkReply) {
 	if q.Cmd == fop.LkGet {
 		return
 	}
 	ctx = context.WithoutCancel(ctx)
-	own := notProgram(q.Caller) // bricks refuse programs if the file is fenced
+	own := notProgram(q.Caller) // a fenced file refuses applications
 	for i, a := range replies {
 		if a == nil {
 			continue
@@ -329,8 +327,8 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[quorum.MaxB
 	}
 }
 
-// Flush drops an owner's locks on all bricks. They may have been taken through another file, so that this one
-// is opened where it is not (single_copy.go).
+// Flush drops an owner's locks on all bricks. They may have been taken through another file, so this one is first
+// opened wherever it is not yet (single_copy.go).
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.mu.Lock()
 	f.locks.Flush(f.in.GFID(), q.Owner)

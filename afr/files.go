@@ -10,11 +10,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// several is what one brick answers to requests that are about names of one directory.
+// several is one brick's answers to a batch of requests in one directory.
 type several[R any] []xlator.Result[R]
 
-// err is nil if the brick has done all. A refusal says that nothing has changed, and leaves no mark. So if the brick
-// may have done some, the error is EIO.
+// err returns nil if all requests succeeded. A refusal implies that nothing changed and leaves no mark, so it becomes
+// EIO if part of the batch may have been applied.
 func (s several[R]) err() error {
 	k := slices.IndexFunc(s, func(a xlator.Result[R]) bool { return a.Err != nil })
 	if k < 0 {
@@ -27,8 +27,8 @@ func (s several[R]) err() error {
 	return s[k].Err
 }
 
-// together is one change of several names in a directory, with one message to each brick. It is for sets in which no
-// copy has missed anything. If it fails, the names are changed one by one.
+// together changes several names in a directory with one message per brick. It requires a clean set. If it fails, the
+// caller falls back to one name at a time.
 type together[R any] struct {
 	at place
 	// replayed, if set, makes it a recorded operation, and returns the reply of a brick that has replayed it.
@@ -37,13 +37,13 @@ type together[R any] struct {
 	begin func(t *transaction)
 	// done, if set, is called for each request k that child i has performed, even if the change fails.
 	done func(i, k int, reply R)
-	// request returns the one about name k for child i.
+	// request returns child i's request for name k.
 	request func(t *transaction, i, k int, h fop.Req) any
-	// record is called with what was answered to request k, when a quorum has all changes.
+	// record is called with the reply to request k once a quorum has the whole batch.
 	record func(t *transaction, k int, reply R)
 }
 
-// change makes the change, or says why it could not. A brick that fails to change one of the names has failed.
+// change runs the batch. A brick that fails one request counts as having failed them all.
 func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (several[R], error) {
 	if err := checkAllowed(c.at.names...); err != nil {
 		return nil, err
@@ -108,8 +108,8 @@ func (r *namespace) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.
 		if fop.Errno(err) != syscall.EEXIST {
 			return made, err
 		}
-		// Nothing was undone of what makeTogether made on some bricks. If it is this file, it is made; the bricks that
-		// lack it are healed.
+		// A failed makeTogether undoes nothing. If the name refers to our file, the creation has succeeded, and the
+		// bricks that lack it will be healed.
 		if l, e := r.reader.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); e == nil &&
 			l.Iatt.GFID == q.GFID {
 			return &fop.EntryReply{Iatt: l.Iatt}, nil

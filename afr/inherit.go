@@ -12,11 +12,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// On each brick a new inode inherits its ACL and its group from that brick's copy of the directory. If that copy has
-// missed a change of these, the inode's copies would differ for good. So such a brick is blamed for the new inode's
-// attributes.
+// A new inode inherits its ACL and group from each brick's own copy of the directory. If that copy is stale, the
+// inode's copies would differ permanently, so the brick is blamed for the new inode's metadata.
 
-// inheritWrongly returns the children whose copy of a held directory passes on something else than a good one.
+// inheritWrongly returns the children whose copy of a held directory would pass on a stale ACL or group.
 func (r *namespace) inheritWrongly(ctx context.Context, h heldPlace) (wrong set) {
 	online := h.lease.Members(r.group.View())
 	good := (online & h.lease.Good(changes.Metadata)).First()
@@ -50,10 +49,10 @@ func passOnSame(a, b *fop.LookupReply) bool {
 	return bytes.Equal(aclA, aclB) && groupA == groupB && (!groupA || a.Iatt.GID == b.Iatt.GID)
 }
 
-// A heritage is what a new inode's attributes show of what it has inherited. A default ACL shows in the mode.
+// A heritage is the inherited part of a new inode's attributes. A default ACL shows in the mode.
 type heritage struct{ gid, mode uint32 }
 
-// heritageOf returns the heritage in a reply; zero if that is not of a new inode.
+// heritageOf returns the heritage in a reply, or zero unless the inode is new.
 func heritageOf(reply any) heritage {
 	switch r := reply.(type) {
 	case *xlator.CreateReply:
@@ -66,11 +65,11 @@ func heritageOf(reply any) heritage {
 	return heritage{}
 }
 
-// inheritedOtherwise returns the children on which the new inode has inherited something else than on most. Those in
-// wrong have no say.
+// inheritedOtherwise returns the children on which the new inode's heritage differs from the most common one, ignoring
+// those in wrong.
 //
-// The lease on names does not keep other clients from changing the directory's attributes. So a chgrp may come to one
-// brick before the new name, and to another one after it.
+// An entry lease does not cover the directory's attributes, so another client's chgrp can reach one brick before the
+// creation and another after it.
 func (t *transaction) inheritedOtherwise(wrong set) set {
 	var made set
 	for i := range (t.done &^ wrong).Each {
@@ -81,7 +80,7 @@ func (t *transaction) inheritedOtherwise(wrong set) set {
 	return made &^ made.LargestSide(func(i, k int) bool { return t.inherited[i] == t.inherited[k] })
 }
 
-// blameInherited blames those of the children in wrong that have made the new inode g.
+// blameInherited blames the children in wrong that have created g.
 func (r *namespace) blameInherited(ctx context.Context, t *transaction, g fop.GFID, wrong set) {
 	if wrong &= t.done; wrong != 0 {
 		r.leases.BlameNew(ctx, t.leases[0], g, changes.One(changes.Metadata), wrong, t.done&^wrong)

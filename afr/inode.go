@@ -14,10 +14,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// changeInode makes a change of data or attributes of inode g under its lease.
+// changeInode changes the data or attributes of g under its lease.
 //
-// After EREMCHG distribution makes the change again on another subvolume, and an append could be there twice. So that
-// error takes the place of a brick's failure only if the change was sent to no replica.
+// After EREMCHG, distribution repeats the change on another subvolume, which could duplicate an append. So a brick's
+// failure is turned into EREMCHG only if nothing was sent.
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	reply, err := changeUnderLease(ctx, t, q, g, f, send)
@@ -40,7 +40,7 @@ func (r *replicaSet) isFenced(ctx context.Context, q *fop.Req, g fop.GFID) bool 
 	return moved != 0 && r.group.Quorum.Met(moved|gone)
 }
 
-// changeUnderLease takes the lease, heals what keeps it from being of use, and runs the transaction.
+// changeUnderLease takes the lease, heals the inode if necessary, and runs the transaction.
 func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
 	var none R
@@ -100,8 +100,8 @@ func (r *replicaSet) checkBinding(l *lease.Lease, class changes.Class) error {
 	return fop.ErrDegraded
 }
 
-// allowEarly flags what a change has left of an inode: whether the next changes under the lease may be answered before
-// the bricks have them.
+// allowEarly sets fop.IattEarly in a reply's attributes if the lease carries a write delegation, and clears it
+// otherwise.
 func (r *replicaSet) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	if a == nil {
 		return
@@ -111,7 +111,7 @@ func (r *replicaSet) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	}
 }
 
-// left returns what a change says that it has left of the inode; nil: nothing.
+// left returns the post-operation attributes in a reply, or nil.
 func left(reply any) *fop.Iatt {
 	switch r := reply.(type) {
 	case *fop.InodeReply:
@@ -122,7 +122,7 @@ func left(reply any) *fop.Iatt {
 	return nil
 }
 
-// changeAttrs makes a change of attributes: fop f with request q.
+// changeAttrs performs the metadata fop f with request q.
 func changeAttrs[Q, R any, P request[Q]](ctx context.Context, r *replicate, q P, g fop.GFID,
 	f func(xlator.Xlator, context.Context, *Q) (R, error)) (R, error) {
 	t := &transaction{r: r.replicaSet, class: changes.Metadata}
@@ -155,12 +155,12 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Attributes(), send)
 }
 
-// overruling is send for a change that a brick refuses because it has an xattr, or lacks it. force makes the change in
-// either case.
+// overruling wraps send for a change that a brick may refuse because an xattr exists or is missing. force is its
+// unconditional form.
 //
-// Good copies differ about an xattr if a client has died while it changed that. Where one brick is a quorum, the change
-// stands, and the refusing brick would be blamed without a fault. If it served alone next, that would be a split-brain
-// (rebalanced replica 2, seed 100003642). So it gets the change by force.
+// Good copies can differ if a client died while changing the xattr. Where one brick is a quorum the change would
+// succeed, and the refusing brick would be blamed for no fault of its own. That becomes a split-brain if it then serves
+// alone, so we force the change on it.
 func overruling(t *transaction, send, force sender[*fop.InodeReply]) sender[*fop.InodeReply] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[*fop.InodeReply] {
 		answers := send(ctx, to, header)
@@ -183,7 +183,7 @@ func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fo
 	}
 	t := &transaction{r: r.replicaSet, class: changes.Metadata}
 	send := sending(r.group, q, xlator.Xlator.Removexattr, nil)
-	if len(q.Names) == 1 { // as programs ask; a copy that lacks the xattr needs only the new ctime
+	if len(q.Names) == 1 { // as from applications; a copy without the xattr needs only the new ctime
 		send = overruling(t, send, sending(r.group, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
 			q.Names = nil
 		}))
@@ -196,7 +196,7 @@ func (r *replicate) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.Xattro
 	return changeAttrs(ctx, r, q, q.GFID, xlator.Xlator.Xattrop)
 }
 
-// Truncate changes data: no other operation on it may go on meanwhile.
+// Truncate excludes all other changes to the file's data while it runs.
 func (r *replicate) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	t := &transaction{r: r.replicaSet, class: changes.Data, dataOnly: true, span: fop.From(int64(q.Size))}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Range(0, math.MaxInt64),

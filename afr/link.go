@@ -11,9 +11,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Link answers with the inode's attributes. A copy that is right about the names need not be right about these. They
-// are asked for when the lease is given up: a look may wait for clients that change names. They are unknown if the file
-// has been fenced since. With an error the layer above would link it again (seed 4203).
+// Link returns the inode's attributes, which may be stale on a brick whose directory is good. So unless the set is
+// clean we fetch them separately, after ending our use of the lease because a lookup may wait for other clients. If the
+// file has been fenced by then they are left unknown, since an error would make the layer above repeat the link.
 func (r *namespace) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	clean := r.group.Clean.Now()
 	if !clean {
@@ -32,7 +32,7 @@ func (r *namespace) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 		reply.Iatt = fop.Iatt{}
 		return reply, nil
 	}
-	if fop.IsGone(err) { // it was linked, and is removed since, or the bricks that have it were lost just now
+	if fop.IsGone(err) { // the link succeeded, but the file or its bricks have gone since
 		return reply, nil
 	}
 	if err != nil {
@@ -68,9 +68,9 @@ func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	return reply, err
 }
 
-// healForLink has healed what a link needs: a quorum of replicas with both the inode and a good copy of the directory.
-// In a rolling reboot one brick may miss the file, and the next one a name in the directory. The link would fail then,
-// with all bricks up (TestLinkBetweenStaleCopies). Unhealed: that is not possible now.
+// healForLink heals until a quorum has both the inode and a good copy of the directory, or returns Unhealed. In a
+// rolling reboot one brick may miss the file and the next a name in the directory, and the link would fail with all
+// bricks online (TestLinkBetweenStaleCopies).
 func (r *namespace) healForLink(ctx context.Context, q *fop.LinkReq) error {
 	for tries := 0; ; tries++ {
 		err := r.checkLinkable(ctx, q)

@@ -11,9 +11,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// withGoodXattrs puts right the xattrs in a listing that the copy that is listed gave. That copy has missed no name,
-// but may have missed changes of the inodes that the names lead to. Then dht, which classifies files by an xattr,
-// would list such a file twice, or not at all.
+// withGoodXattrs fixes stale xattrs in a listing. The listed brick has all the names, but may have missed changes to
+// their inodes. dht classifies files by an xattr, and would list such a file twice or not at all.
 func (d *dir) withGoodXattrs(ctx context.Context, q *fop.ReaddirpReq, r *fop.ReaddirpReply) *fop.ReaddirpReply {
 	files := []int{}
 	for k := range r.Entries {

@@ -16,8 +16,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// lockAll takes or gives up a lock of inode g for the translators above on all live children: do does it on one. It is
-// held if a quorum has it. If too few copies are there, the inode is healed first.
+// lockAll takes or releases a lock on g for the translators above, calling do for each online child. The lock is held
+// once a quorum grants it. If too few bricks have the inode, it is healed first.
 func (r *replicaSet) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	for tries := 0; ; tries++ {
@@ -28,15 +28,15 @@ func (r *replicaSet) lockAll(ctx context.Context, g fop.GFID, cmd fop.LockCmd, o
 	}
 }
 
-// lockOnce is lockAll with the copies as they are.
+// lockOnce is lockAll without healing.
 func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockCmd, on locking,
 	do func(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply, error)) (*fop.LockReply, error) {
 	g, v := r.group, r.group.View()
 	up := v.Up
 	undo := func(i int) (*fop.LockReply, error) { return do(context.WithoutCancel(ctx), i, fop.LockUnlock) }
 	if cmd == fop.LockUnlock {
-		// However few children are left: while this client lives, no other could take the lock there. Children that
-		// were away when it was taken say EINVAL.
+		// Unlock even without quorum, or the remaining children would stay locked for as long as this client lives.
+		// Those that never granted the lock return EINVAL.
 		if answers := members.Ask(g.All(), undo); answers.OK() == 0 {
 			return nil, answers.Worst()
 		}
@@ -64,8 +64,8 @@ func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockC
 		return nil, err
 	}
 	have, errs := granted(answers)
-	// Where one brick is a quorum, the one that grants may have missed a new layout. Other clients lock the name on
-	// another subvolume then (rebalanced replica 2, seed 14574). So any refusal counts there.
+	// Where one brick is a quorum, the granting one may have missed a new layout, under which other clients lock the
+	// name on another subvolume. So any EREMCHG counts there.
 	moved := slices.ContainsFunc(errs, fop.IsMoved)
 	if g.Quorum.Met(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
@@ -101,15 +101,15 @@ type (
 )
 
 const (
-	// lockPause is how long lockMost waits between two tries, and lockTries how often it tries. Together that is less
-	// than bricks wait for a client that has answered early.
+	// lockPause and lockTries pace lockMost. Their product is less than the time that bricks wait for a write
+	// delegation to be returned.
 	lockPause = 20 * time.Millisecond
 	lockTries = 400
 )
 
-// lockMost is the locking of a name whose change was answered early. A brick that has lost this client for a moment may
-// have given the lock to another client. That one waits for the change at the other bricks. So it is not waited for:
-// more than half of the bricks are enough. ENOTCONN: so many have lost this client that the other one has the lock.
+// lockMost locks a name for write-back. A brick that briefly lost this client may have granted the lock to another,
+// which is now waiting for our write-back on the other bricks. To avoid deadlock we never block, and settle for a
+// majority. The error is ENOTCONN if so many bricks lost us that the other client holds the lock.
 func lockMost(ctx context.Context) locking {
 	return func(n int, children iter.Seq[int], _ fop.LockCmd, take lockTaker, release func(lockAnswers)) (lockAnswers,
 		error) {
@@ -136,8 +136,8 @@ func lockMost(ctx context.Context) locking {
 	}
 }
 
-// ticket puts children and the version of a view into one number. That of a lock has those that granted it, and the
-// view before they did.
+// ticket packs a set and a view's version into one number. A lock's ticket has the children that granted it and the
+// view from before the request.
 func ticket(v *members.View, s set) uint64 { return v.Version<<quorum.MaxBricks | uint64(s) }
 
 // lockGrants has the fences of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket
@@ -212,7 +212,7 @@ func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 	})
 }
 
-// Release passes what the layers above release to every live child. What is to be durable has to be on a quorum.
+// Release forwards the request to every online child. A sync has to succeed on a quorum.
 func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply,
 		error) {

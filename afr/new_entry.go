@@ -14,7 +14,7 @@ import (
 // errTooFew means that too few of the bricks that fit the plan for a reused GFID have a good copy of the directory.
 var errTooFew = fmt.Errorf("too few bricks can create the name: %w", members.ErrDown)
 
-// A newEntry is the making of a name, with its inode or for one that is there.
+// A newEntry is the creation of a name, for a new inode or an existing one.
 type newEntry struct {
 	r     *namespace
 	t     *transaction
@@ -25,7 +25,7 @@ type newEntry struct {
 	mknod *fop.MknodReq // nil for the other fops
 
 	plan *reuse // nil if the GFID is new
-	// wrong are the replicas whose copy of the directory gives a new inode other attributes than it should have.
+	// wrong are the replicas on which the new inode inherits stale attributes.
 	wrong set
 }
 
@@ -85,7 +85,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p pl
 	return reply, nil
 }
 
-// withContent reports whether the fop makes a file together with its content.
+// withContent reports whether the fop creates a file with its content.
 func (n *newEntry) withContent() bool { return n.mknod != nil && n.mknod.Copy != nil }
 
 // prepare tells the transaction which replicas take part.
@@ -101,7 +101,7 @@ func (n *newEntry) prepare(ctx context.Context) error {
 	return nil
 }
 
-// missed returns what a replica that misses the name has missed of the inode.
+// missed returns the inode's blame for a replica that misses the creation.
 func (n *newEntry) missed() changes.Counters {
 	switch {
 	case n.plan != nil && n.plan.existing:
@@ -116,7 +116,7 @@ func (n *newEntry) missed() changes.Counters {
 func (n *newEntry) undo(ctx context.Context, err error) error {
 	t := n.t
 	left := n.r.undoNew(ctx, t, n.at, n.made) | t.doubtful
-	if n.made == fop.TypeDir { // distribution can make these again without harm
+	if n.made == fop.TypeDir { // distribution can safely repeat a mkdir
 		return err
 	}
 	if t.vetoed && left == 0 && !fop.IsMoved(err) && !n.nameExists(ctx) {
@@ -132,8 +132,8 @@ func (n *newEntry) nameExists(ctx context.Context) bool {
 	}).OK() != 0
 }
 
-// blameMissed blames the replicas that lack the inode after a fop that succeeded, or whose copy is not as it should be.
-// It returns those that a quorum now blames for lacking it.
+// blameMissed blames the replicas whose copy is missing or wrong after a successful creation. It returns those that a
+// quorum now blames for lacking it.
 func (n *newEntry) blameMissed(ctx context.Context) (blamed set) {
 	r, t := n.r, n.t
 	// The counters that an inode starts with recall no client, and one may remember the previous generation's.
@@ -144,16 +144,16 @@ func (n *newEntry) blameMissed(ctx context.Context) (blamed set) {
 	if r.leases.BlameNew(ctx, n.at.lease, n.gfid, n.missed(), missed, t.done) {
 		blamed |= missed
 	}
-	if n.req.ByProgram() { // distribution's own requests may meet earlier inodes, with any mode
+	if n.req.ByProgram() { // internal requests may find existing inodes, with any mode
 		n.wrong |= t.inheritedOtherwise(n.wrong)
 	}
 	r.blameInherited(ctx, t, n.gfid, n.wrong)
 	return blamed
 }
 
-// undoNew takes a name away again from the replicas that made it, since no quorum did. Else they would disagree about
-// the name until they are healed. Example: two disks of three are full. The next program that makes the name would
-// get EEXIST from the third brick, or the name would lead to two inodes: EIO. left may still have it.
+// undoNew removes a name that was created on less than a quorum, and returns the replicas that may still have it.
+// Otherwise they would disagree until healed. With two of three disks full, for example, the next creation would get
+// EEXIST from the third brick, or leave two inodes under the name and cause EIO.
 func (r *namespace) undoNew(ctx context.Context, t *transaction, h heldPlace, made fop.FileType) (left set) {
 	return notRemoved(members.Ask(t.done, func(i int) (*fop.RemoveReply, error) {
 		return r.removeNew(ctx, i, h, made)

@@ -81,15 +81,14 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.
 		if err == nil {
 			return &fop.Answer{Yes: true}, nil
 		}
-		if e := r.leases.Retire(ctx, q.GFID); e != nil { // it would go on to say that the copies differ
+		if e := r.leases.Retire(ctx, q.GFID); e != nil { // the lease would still report that the copies differ
 			return nil, e
 		}
-		// A program may have a file open that is removed. Healing does not make it again where it was not open
-		// (rebalanced replica 3, seed 72683).
+		// The file may be unlinked but open, and healing does not recreate it on the other bricks.
 		_, e := r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, r.group.View())
 		switch {
 		case fop.IsGone(e) && class == changes.Metadata && tries == 0 && r.decideRemoval(ctx, q):
-			// Healing may have made the inode again, so it is looked at once more.
+			// Healing may have recreated the inode, so check again.
 		case fop.IsGone(e):
 			return nil, e
 		case !r.reader.Healed(ctx, err, tries):
@@ -98,8 +97,8 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.
 	}
 }
 
-// agreeEnough reports whether a request asks about a part of an inode only, and healing could not change that part.
-// Healing all of it takes long with a large file, and may never end beside a failing disk.
+// agreeEnough reports whether q concerns only a part of the inode that healing could not change. A complete heal is
+// slow for a large file, and may never finish with a failing disk.
 func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.DecideReq) bool {
 	if q.Only != "" {
 		return r.mostAgreeOn(ctx, l, q.Only)
@@ -119,8 +118,8 @@ func (r *replicate) mostAgreeOn(ctx context.Context, l *lease.Lease, name string
 	return false
 }
 
-// agreeOnAttributes reports whether all bricks have granted a lease, and the good copies have the same owner, mode and
-// xattrs. Healing cannot decide otherwise then, whatever was cut short.
+// agreeOnAttributes reports whether all bricks have granted the lease and the good copies have the same owner, mode and
+// xattrs. Healing cannot change these then, whatever was interrupted.
 func (r *replicaSet) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool {
 	good := l.Good(changes.Metadata)
 	if l.Members(r.group.View()) != r.group.All() || !r.group.Quorum.Met(good) {
@@ -146,9 +145,9 @@ func (r *replicaSet) agreeOnAttributes(ctx context.Context, l *lease.Lease) bool
 	return true
 }
 
-// decideRemoval has the replicas agree on the names of an inode that a quorum lacks, and reports whether they did for
-// any. A client that died may have removed it from two of three. The third is not blamed, and would go on to answer
-// lookups for all (TestOldCopyOnOneReplica).
+// decideRemoval reconciles the directories that name an inode which a quorum lacks, and reports whether that worked for
+// any. A client may have died after removing it from two bricks of three. The third is not blamed, and would keep
+// answering lookups for the set (TestOldCopyOnOneReplica).
 func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decided bool) {
 	links, _ := r.linksOf(ctx, q.GFID, r.group.View().Up)
 	for _, l := range links {
@@ -158,8 +157,8 @@ func (r *replicate) decideRemoval(ctx context.Context, q *fop.DecideReq) (decide
 	return decided
 }
 
-// linksOf returns the names of an inode on the children in s, once for each child that has them. One child alone would
-// not tell all: copies differ after a change that was cut short. heard are the children that have answered.
+// linksOf returns the names of an inode on all children in s, with duplicates, because any one copy may lack some.
+// heard are the children that answered.
 func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fop.Link, heard set) {
 	answers := members.Ask(s, func(i int) ([]fop.Link, error) {
 		return xlator.AskLinks(ctx, r.group.Children[i], members.Internal, g)
@@ -252,8 +251,8 @@ func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*
 	return all, nil
 }
 
-// Links returns all names of an inode that any copy knows. A copy that has missed a name does not say so: only that
-// name's directory has marks for it.
+// Links returns the names that any copy has for an inode. A missed link is recorded on the directory, so the inode's
+// marks do not show which copy has them all.
 func (r *replicate) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
 	answers := members.Ask(r.group.View().Up, func(i int) (*fop.LinksReply, error) {
 		return r.group.Children[i].Links(ctx, q)
@@ -272,17 +271,16 @@ func (r *replicate) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply
 	return all, nil
 }
 
-// TrackWrites has all copies note where a file's data changes, or tells what any of them has noted.
+// TrackWrites starts tracking a file's changed ranges on all copies, or returns the union of what they have tracked.
 //
-// A write that is under way when the bricks are asked may have come to one copy before that, and come to another one
-// later. What a client reads from that one meanwhile is old, and only that brick tells of the write next time. So all
-// bricks that the client may have read from must answer: if one has come or gone since the last question, or cannot
-// tell, nothing is known. Nor is it if a copy is blamed that was good at the last question. It may have been read from,
-// and lacks a write that the others had before they took notes (rebalanced replica 3, seed 63911).
+// A write in flight may reach one copy before this call and another after it. The caller can read old data from the
+// second, and only that brick reports the write next time. So every brick that may have been read must answer, and the
+// error is ENODATA if one fails, or has connected or disconnected since the last call. The same applies if a good copy
+// has become stale, since it may lack a write that the others got before tracking began.
 func (r *replicate) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
 	v := r.group.View()
 	if q.Do == fop.StartTracking {
-		r.openAll(ctx, q.GFID) // bricks note changes of open files only
+		r.openAll(ctx, q.GFID) // bricks track only open files
 	}
 	good, err := r.reader.GoodCopies(ctx, q.GFID, changes.Data)
 	number := ticket(v, good)
@@ -303,7 +301,7 @@ func (r *replicate) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.Trac
 	return all, nil
 }
 
-// pathinfo tells of all copies that can be reached, in GlusterFS's words.
+// pathinfo lists all reachable copies in GlusterFS's format.
 func (r *replicate) pathinfo(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	answers := members.Ask(r.group.View().Up, func(i int) (*fop.GetxattrReply,
 		error) {
@@ -326,7 +324,7 @@ func (r *replicate) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, e
 	return xlator.FindAll(ctx, r.group.Children, q)
 }
 
-// Statfs tells of the brick that has the least room, since every copy must fit.
+// Statfs reports the brick with the least free space, since every copy must fit.
 func (r *replicate) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
 	answers := members.Ask(r.group.View().Up&r.group.Storing(), func(i int) (*fop.StatfsReply,
 		error) {

@@ -15,7 +15,7 @@ import (
 )
 
 func (r *namespace) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	// The healer would wait for a change that was answered early. All copies were alike then.
+	// The healer would wait for this very write-back, and a write delegation implies identical copies.
 	if q.TestsMetadata() && !xlator.IsAnswered(ctx) {
 		r.healMetadata(ctx, q.GFID)
 	}
@@ -41,7 +41,7 @@ func (r *namespace) healMetadata(ctx context.Context, g fop.GFID) {
 	}
 }
 
-// unlink is Unlink with the copies as they are.
+// unlink is Unlink without healing.
 func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
@@ -75,15 +75,15 @@ func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 	}
 }
 
-// afterRemoval has leases taken anew if a removal may have happened on some copies only: a file that is open may have
-// lost its last name there.
+// afterRemoval renews all leases if a removal may have reached only some copies, since an open file may have lost its
+// last name there.
 func (r *namespace) afterRemoval(err error) {
 	if err != nil && (fop.MayHaveChanged(err) || fop.IsHalfDone(err)) {
 		r.leases.RenewAll()
 	}
 }
 
-// Rmdir holds all names of the directory that goes, too: no client may create in it.
+// Rmdir also leases the directory being removed, so that no client can create entries in it.
 func (r *namespace) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	for tries := 0; ; tries++ {
 		reply, err := r.rmdir(ctx, q)
@@ -93,7 +93,7 @@ func (r *namespace) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	}
 }
 
-// rmdir is Rmdir with the copies as they are.
+// rmdir is Rmdir without healing.
 func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	dir := q.GFID
 	if dir.IsZero() {
@@ -134,12 +134,12 @@ func (t *transaction) removes(dir heldPlace) {
 	t.irreversible = !dir.lease.Alike(t.r.group.View())
 }
 
-// checkEmpty looks into the good copies of a directory that is about to go, if a copy of it is stale. That copy may be
-// empty only because it missed what others have, and would let the directory go. Unhealed: the good copies disagree,
-// and the empty ones are no quorum.
+// checkEmpty checks that the good copies of a directory are empty before it is removed. That is needed if a copy is
+// stale, and so may be empty only because it missed entries, or if an operation was interrupted. It returns Unhealed if
+// the good copies disagree and the empty ones are not a quorum.
 //
-// Where one brick is a quorum, a dead client may have left a name on one good copy only. That would keep the directory,
-// and be blamed without a fault. So there the copies are looked into after a dead client, too, and have to agree.
+// Where one brick is a quorum they must all agree. A copy with a name left by a dead client would otherwise refuse the
+// removal, and be blamed for no fault of its own.
 func (r *namespace) checkEmpty(ctx context.Context, q *fop.Req, h heldPlace) error {
 	good, divides := r.goodCopies(h), r.group.Quorum.Divides()
 	if good == r.group.All() && !h.lease.Undecided(changes.Entry) {

@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Rename holds both names and, if a directory is replaced, all names in that one. Which directory that is, is known
-// for sure only under the lease: so it is found out, held, and looked at again.
+// Rename leases both names, and any directory that it replaces. That directory is known for certain only under the
+// lease, so we look it up, lease it too, and check again.
 func (r *namespace) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if err := checkAllowed(q.NewName); err != nil {
 		return nil, err
@@ -33,8 +33,8 @@ func (r *namespace) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRe
 	}
 }
 
-// renameOver renames while holding the names in directory replaced. found is the directory that would be replaced; if
-// it is another one, nothing was done.
+// renameOver renames while also leasing the directory replaced. If the target turns out to be a different one, it does
+// nothing and returns that as found.
 func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	replaced fop.GFID) (reply *fop.RenameReply, found fop.GFID, err error) {
 	places := []place{{q.OldParent, []string{q.OldName}}, {q.NewParent, []string{q.NewName}}}
@@ -83,8 +83,8 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	return reply, found, err
 }
 
-// lookupLeased returns what a name leads to, zero if it does not exist. l is the lease on the name, so that any good
-// copy tells.
+// lookupLeased returns the attributes for a name, or zero if it does not exist. l locks the name, so any good copy can
+// answer.
 func (r *replicaSet) lookupLeased(ctx context.Context, q *fop.Req, l *lease.Lease, parent fop.GFID,
 	name string) (fop.Iatt, error) {
 	good := l.Good(changes.Entry) & l.Members(r.group.View())
@@ -108,8 +108,8 @@ func (r *replicaSet) lookupLeased(ctx context.Context, q *fop.Req, l *lease.Leas
 	return fop.Iatt{}, err
 }
 
-// findReplaced returns the GFID of the directory that the rename would replace. Copies may differ after a change that
-// was cut short: then the name is there if a quorum has it, as for a lookup.
+// findReplaced returns the directory that the rename would replace, if any. If the copies differ, the name exists if a
+// quorum has it, as for a lookup.
 func (r *namespace) findReplaced(ctx context.Context, q *fop.RenameReq, to heldPlace) (dir fop.GFID, err error) {
 	if q.Flags != 0 || slices.Contains(to.lacking, q.NewName) {
 		return fop.GFID{}, nil // nothing is replaced
@@ -136,7 +136,7 @@ func (r *namespace) findReplaced(ctx context.Context, q *fop.RenameReq, to heldP
 	return found.GFID, nil
 }
 
-// checkReplaced refuses, before any brick does it, that a directory takes the place of another that is not empty.
+// checkReplaced returns ENOTEMPTY, before any brick is changed, if a directory would replace a non-empty one.
 func (r *namespace) checkReplaced(ctx context.Context, q *fop.RenameReq, from, replaced heldPlace) error {
 	notEmpty := r.checkEmpty(ctx, &q.Req, replaced)
 	if fop.Errno(notEmpty) != syscall.ENOTEMPTY {
@@ -152,8 +152,8 @@ func (r *namespace) checkReplaced(ctx context.Context, q *fop.RenameReq, from, r
 	return nil // every brick does the same, whatever it knows of the directory
 }
 
-// checkAncestors returns Unhealed if too many replicas would refuse to move a directory below itself, since they have
-// missed another move. The rename would fail, and be done on the others (TestMoveBelowFormerChild).
+// checkAncestors returns Unhealed if too many replicas have missed an earlier rename, and would refuse this one as
+// moving a directory below itself. It would then fail after taking effect on the others (TestMoveBelowFormerChild).
 func (r *namespace) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
 	if from.dir == to.dir || r.group.Clean.Now() || xlator.IsAnswered(ctx) {
 		return nil
@@ -182,7 +182,7 @@ func (r *namespace) checkMove(ctx context.Context, q *fop.Req, good set, from he
 	if refusing == 0 || refusing == good || r.group.Quorum.Met(good&^refusing) {
 		return nil
 	}
-	// Where the two ways up part, a refusing replica has a name that the other one has not.
+	// Heal the directory where the two chains diverge: the refusing replica has an extra name there.
 	wrong, right := above.Of(refusing.Lowest()), above.Of((good &^ refusing).Lowest())
 	for k, g := range wrong {
 		if k == len(right) || g != right[k] {
@@ -192,10 +192,10 @@ func (r *namespace) checkMove(ctx context.Context, q *fop.Req, good set, from he
 	return nil
 }
 
-// deepest bounds the way up from a directory, in case that a brick's links form a circle.
+// deepest bounds the walk to the root, in case a brick's links form a cycle.
 const deepest = 4096
 
-// ancestorsOn returns a directory and those above it on child i, as far as that child tells.
+// ancestorsOn returns a directory and its ancestors, as far as child i knows them.
 func (r *namespace) ancestorsOn(ctx context.Context, i int, dir fop.GFID) []fop.GFID {
 	way := []fop.GFID{dir}
 	for dir != fop.RootGFID && len(way) < deepest {

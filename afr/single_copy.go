@@ -13,11 +13,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// While the whole set is clean, a file that is opened for reading is opened on one copy only. But a file without a
-// name lives only where it is open. So before this client removes a name, it opens such a file on all copies. If
-// another client removes the last name, the file is gone: ESTALE.
+// While the set is clean, a read-only open goes to one brick. But an unlinked file survives only where it is open, so
+// this client opens it on all bricks before removing a name. If another client removes the last name, reads can fail
+// with ESTALE.
 
-// A fileSet has open files by their inodes.
+// A fileSet indexes open files by GFID.
 type fileSet struct {
 	count atomic.Int64 // of files
 
@@ -67,8 +67,8 @@ func (s *fileSet) of(g fop.GFID) []*file {
 	return slices.Collect(maps.Keys(s.files[g]))
 }
 
-// openSingle opens on child i of a clean set. The file is noted before the brick is asked, so that a removal that
-// comes between does not miss it.
+// openSingle opens the file on child i of a clean set. It registers the file first, so that a concurrent unlink cannot
+// miss it.
 func (r *replicaSet) openSingle(ctx context.Context, q fop.OpenReq, i int, v *members.View) (*xlator.OpenReply, error) {
 	f := &file{r: r, in: r.leases.Get(q.GFID), flags: q.Flags}
 	r.single.add(f)
@@ -80,13 +80,13 @@ func (r *replicaSet) openSingle(ctx context.Context, q fop.OpenReq, i int, v *me
 	}
 	f.replace(i, reply.File)
 	reply.File = f
-	if reply.Iatt.Nlink == 0 { // the other copies would go with its older descriptors, as in a change of the graph
+	if reply.Iatt.Nlink == 0 { // the other copies would vanish with older descriptors, as in a graph switch
 		r.openAll(ctx, q.GFID)
 	}
 	return reply, nil
 }
 
-// openNamed opens on all copies the file that has a name, which is about to go. l is the lease on the name.
+// openNamed is openAll for a name that is about to be removed, and that l locks.
 func (r *replicaSet) openNamed(ctx context.Context, q *fop.Req, parent fop.GFID, name string, l *lease.Lease) {
 	if r.single.count.Load() == 0 {
 		return

@@ -9,9 +9,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// slowness is which children do not answer in time. A brick whose disk hangs would hold up every change, which waits
-// for all live bricks. If the others can go on without it, and lack nothing that only it may have, it is given up,
-// and healed later.
+// slowness tracks the children that do not answer in time. Changes wait for all online bricks, so one hanging disk
+// would stall them all. We eject such a brick, to be healed later, if the others are a quorum and have everything that
+// it has.
 type slowness struct {
 	mu      sync.Mutex
 	told    [quorum.MaxBricks]time.Time // guarded by mu; when a child last was slow
@@ -19,14 +19,13 @@ type slowness struct {
 }
 
 const (
-	// slowFor is how long a child counts as slow after it was last said to be, which is repeated several times a
-	// second.
+	// slowFor is how long a child counts as slow after a report. Reports repeat several times a second.
 	slowFor = 2 * time.Second
-	// judgement bounds the question to the others.
+	// judgement is the timeout for asking the other bricks.
 	judgement = 3 * time.Second
 )
 
-// childSlow is told that child i keeps a request waiting. It does not block.
+// childSlow handles a report that child i is slow. It does not block.
 func (r *replicate) childSlow(i int, reason string) {
 	r.slow.mu.Lock()
 	defer r.slow.mu.Unlock()
@@ -43,7 +42,7 @@ func (r *replicate) childSlow(i int, reason string) {
 	})
 }
 
-// judge gives up child i if the others are enough.
+// judge ejects child i if the others can do without it.
 func (r *replicate) judge(i int, reason string) {
 	up := r.group.View().Up
 	rest := up &^ r.slow.now()
@@ -68,8 +67,8 @@ func (r *replicate) judge(i int, reason string) {
 	e.Eject(reason)
 }
 
-// knowAll reports whether the children in s know of all changes that were acknowledged. The others are no quorum, and
-// so made none without one of s, which then stored the blame for those that missed it.
+// knowAll reports whether the children in s know of every acknowledged change. If the rest are not a quorum, every
+// change involved a child in s, which blames those that missed it.
 func (r *replicate) knowAll(s set) bool { return !r.group.Quorum.Met(r.group.All() &^ s) }
 
 // now returns the children that are slow.

@@ -16,7 +16,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// GlusterFS's extended attributes by which a split-brain is looked at, and ended, from a mount.
+// GlusterFS's virtual xattrs for inspecting and resolving a split-brain from a mount.
 const (
 	splitPrefix = "replica.split-brain-"
 	// splitStatus reads which classes are in split-brain and what there is to choose from.
@@ -26,7 +26,7 @@ const (
 	splitChoice = splitPrefix + "choice"
 	// splitTimeout sets after how many minutes choices made from now on end.
 	splitTimeout = splitPrefix + "choice-timeout"
-	// splitFinalize sets whose copy the others get. What they had is lost.
+	// splitFinalize names the copy that overwrites the others.
 	splitFinalize = splitPrefix + "heal-finalize"
 )
 
@@ -61,7 +61,7 @@ func yes(b bool) string {
 	return "no"
 }
 
-// splitSet does what setting one of the attributes asks for. Nothing is stored.
+// splitSet carries out the command in a virtual xattr, which is not stored.
 func (r *replicate) splitSet(ctx context.Context, q *fop.SetxattrReq, x fop.Xattr) (*fop.InodeReply, error) {
 	value := strings.TrimRight(string(x.Value), "\x00")
 	var err error
@@ -101,7 +101,7 @@ func (r *replicate) storing(name string) (int, error) {
 	return i, nil
 }
 
-// finalize gives the others what a child has.
+// finalize resolves a split-brain in favour of the named child.
 func (r *replicate) finalize(ctx context.Context, g fop.GFID, name string) error {
 	child, err := r.storing(name)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A transaction is one fop that changes something, on all replicas. run makes it: prepare, send, judge, record.
+// A transaction is one change on all replicas. run performs it in four steps: prepare, send, judge, record.
 type transaction struct {
 	r      *replicaSet
 	class  changes.Class
@@ -23,18 +23,18 @@ type transaction struct {
 	// names[k] are the names that change in the directory of leases[k]. The healer then looks at these only.
 	names [][]string
 	span  fop.Span    // where data changes
-	more  []fop.Piece // and where else
-	// frozen are places whose names no client may change meanwhile. They are held after the inode itself: a client that
-	// takes its lease may have to wait for others that remove its names.
+	more  []fop.Piece // further ranges
+	// frozen are names that no client may change meanwhile. They are leased after the inode, because taking its lease
+	// may involve waiting for clients that are unlinking it.
 	frozen []place
 
-	// brickDecides: each brick decides where data changes, as for an append. span is not known before.
+	// brickDecides is set if each brick picks the range, as for an append, so span is not known in advance.
 	brickDecides bool
-	// appends: the fop is an append. Where disks have no room for it, it is taken back from the others.
+	// appends is set for an append, which is undone if it fails for lack of space.
 	appends bool
-	// syncs: the change is durable when it is answered, and so must the blame be for replicas that miss it.
+	// syncs is set if the change must be durable before the reply, and so must any blame for missing it.
 	syncs bool
-	// dataOnly: the arbiter does not get the fop. Its lock and marks stand for it, unless it objects (askArbiter).
+	// dataOnly is set if the arbiter does not get the fop. It still counts for quorum unless it objects (askArbiter).
 	dataOnly bool
 	// onlyGood: stale copies take no part, because they may have other inodes under the names. See recorded.
 	onlyGood bool
@@ -48,28 +48,28 @@ type transaction struct {
 	// reuses: the fop creates a name with a GFID that may have been used before; see veto.
 	reuses bool
 
-	// What the steps find out:
+	// Results of the steps:
 	members  set  // replicas that take part
 	good     set  // of members: those that have missed nothing of the class
 	targets  set  // of members: those that get the fop
 	done     set  // of targets: those that did it
 	replayed set  // of done: those that did it during recovery, and so gave no attributes
 	aborted  bool // recovery has decided that the fop does not take effect
-	// doubtful, of targets: those that failed, and may have done it all the same.
+	// doubtful are the targets that failed but may have applied the fop.
 	doubtful set
-	stand    set  // replicas that have the change, or stand for it
+	stand    set  // done, plus a silent arbiter
 	vetoed   bool // a good replica holds something else under the reused GFID
-	// inherited is, by child of done, what a new inode has got from that copy of its directory: see inheritedOtherwise.
+	// inherited is what a new inode has inherited on each child in done; see inheritedOtherwise.
 	inherited [quorum.MaxBricks]heritage
 }
 
-// sender sends the fop to the replicas in to, at once; header makes the request header for each.
+// sender sends the fop to the replicas in to in parallel. header returns each one's request header.
 type sender[R any] func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R]
 
-// run makes the change. Replicas that miss it are blamed before it returns without an error.
+// run performs the transaction. If it succeeds, the replicas that missed it have been blamed.
 func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R]) (R, error) {
 	var none R
-	// From the first effect to the last mark nothing can be cancelled, or copies would differ without a mark.
+	// Cancelling between the first effect and the last mark would leave copies that differ without a mark.
 	ctx = context.WithoutCancel(ctx)
 
 	// Prepare: find out which replicas take part, store marks, and blame the others.
@@ -81,7 +81,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		return none, err
 	}
 
-	// Send: to all at once, but for stale copies. These get the fop only when the others have done it.
+	// Send: in parallel, except that stale copies of a directory wait until a quorum has succeeded.
 	header := func(i int) fop.Req {
 		h := *q
 		h.Session = t.leases[0].Session(i)
@@ -124,9 +124,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		return none, t.forAnotherTry(ctx, err, errs)
 	}
 
-	// Record: blame those that failed, before the program hears of success.
+	// Record: blame the replicas that failed before reporting success.
 	if err := t.record(ctx); err != nil {
-		if t.appends && fop.IsFull(err) { // the layer above would make room, and append it again
+		if t.appends && fop.IsFull(err) { // the layer above would find space and append again
 			err = &fop.HalfDone{Why: err}
 		}
 		return none, err
@@ -150,9 +150,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	return reply, nil
 }
 
-// linksDiffer reports whether the replicas have changed a file of which they tell different link counts. Some have
-// missed a link or an unlink, and the file's marks do not say which (read.Reader.linkCount). The kernel could keep a
-// stale count from the reply, so that goes without attributes then.
+// linksDiffer reports whether the replies have different link counts for a file. Some replica has missed a link or
+// unlink, and the file's marks do not say which (read.Reader.linkCount). We then return no attributes, so that the
+// kernel cannot cache a stale count.
 func linksDiffer[R any](answers members.Answers[R]) bool {
 	var first uint32
 	for _, a := range answers.Each {
@@ -180,8 +180,8 @@ func failedWith(errs []error, errno syscall.Errno) (s set) {
 	return s
 }
 
-// undoAppend cuts off what replicas have appended, in whole or in part, while others had no room. Else a client that
-// appends it again would have it twice. err is the error for that client; HalfDone: something may be left.
+// undoAppend truncates what some replicas appended while others were full, so that a retry does not duplicate it. It
+// returns err, wrapped in HalfDone if something may be left.
 func undoAppend[R any](ctx context.Context, t *transaction, answers members.Answers[R], header func(i int) fop.Req,
 	err error) error {
 	left := false
@@ -253,12 +253,11 @@ func (t *transaction) prepare(ctx context.Context) error {
 	return nil
 }
 
-// refused returns the error of a change for which too few copies are good. err is what it would be if that cannot be
-// mended.
+// refused returns the error for a change with too few good copies: Unhealed if healing would help, and otherwise err.
 //
-// A rename or an rmdir needs copies that are right about two directories. Example: of two bricks each has missed a name
-// in one of them. Either is enough for one directory, and none for both. So one of them is healed first. That holds for
-// a replica that an earlier change has taken out of the lease, too.
+// A rename or rmdir needs bricks that are good for two directories. If each of two bricks is stale in a different one,
+// neither qualifies until one directory is healed. The same goes for a replica that an earlier change has excluded from
+// the lease.
 func (t *transaction) refused(err error) error {
 	g := t.r.group
 	v := g.View()
@@ -278,7 +277,7 @@ func (t *transaction) refused(err error) error {
 // absent are the replicas that do not take part, and are blamed for that.
 func (t *transaction) absent() set { return t.r.group.All() &^ t.members }
 
-// mark stores on the members what marks the change needs, and returns those that have them all.
+// mark stores the marks that the change needs, and returns the members that stored them all.
 func (t *transaction) mark(ctx context.Context, absent set) (stored set, err error) {
 	stored = t.members
 	for k, l := range t.leases {
@@ -296,7 +295,7 @@ func (t *transaction) namesIn(k int) []string {
 	return t.names[k]
 }
 
-// silentArbiter returns the arbiter, if it stands for a change of data and has not objected. Else the set is empty.
+// silentArbiter returns the arbiter if it counts for a data change without receiving it, and otherwise the empty set.
 func (t *transaction) silentArbiter() set {
 	if !t.dataOnly {
 		return 0
@@ -317,8 +316,8 @@ func (t *transaction) needsArbiter(done set, errs []error) bool {
 	return moved != 0 && moved != t.targets || done != 0 && done&t.leases[0].Good(changes.Metadata) == 0
 }
 
-// askArbiter asks the arbiter whether programs may use the file on this subvolume. If it does not agree, it counts as a
-// target that has failed, and its error is entered into errs.
+// askArbiter checks that the arbiter has not fenced the file. If the check fails, the arbiter becomes a failed target,
+// with its error in errs.
 func (t *transaction) askArbiter(ctx context.Context, q fop.Req, errs []error) {
 	i := t.r.group.Arbiter
 	if _, errs[i] = t.r.group.Children[i].Stat(ctx, &fop.StatReq{Req: q, GFID: t.leases[0].GFID()}); errs[i] != nil {
@@ -347,8 +346,8 @@ func (t *transaction) checkNotRemoved(ctx context.Context, did set, errs []error
 	return err
 }
 
-// judge finds out from the errors, by child, which replicas did the change, and returns an error if no quorum of good
-// copies did.
+// judge works out from each child's error which replicas applied the change, and fails unless a quorum of good copies
+// did.
 func (t *transaction) judge(errs []error) error {
 	g := t.r.group
 	for i := range t.targets.Each {
@@ -378,9 +377,9 @@ func (t *transaction) judge(errs []error) error {
 	return g.Explained(g.Verdict(t.good, errs), t.leases[0].GFID(), name, errs)
 }
 
-// forAnotherTry prepares that the layer above makes the change again, on another subvolume. It does so after some
-// errors. Replicas that have made the change already would have it twice. A quorum that has refused it blames them.
-// Without such a quorum the error is HalfDone.
+// forAnotherTry handles the errors after which the layer above retries, possibly on another subvolume. So that the
+// change is not applied twice, a quorum that refused it blames the replicas that may have it. Without such a quorum the
+// error is HalfDone.
 func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error) error {
 	if e := fop.Errno(why); e != syscall.EREMCHG && e != syscall.ESTALE && e != syscall.EBADFD {
 		return why
@@ -400,11 +399,11 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 	return why
 }
 
-// blameMade has the replicas in made blamed for a change that the others lack. It reports whether a quorum of good
-// copies has stored that: then healing takes the change back.
+// blameMade blames the replicas in made for a change that the others lack. It reports whether a quorum of good copies
+// stored the blame, in which case healing undoes the change.
 //
-// Replicas that have lost the file for good count beside one good copy. No quorum can be had without that copy then
-// (rebalanced arbiter, seed 2303).
+// Given one good copy, replicas that have permanently lost the file count too, since no quorum can form without that
+// copy.
 func (t *transaction) blameMade(ctx context.Context, made set) bool {
 	lacking := t.targets &^ made
 	enough := func() bool { return lacking&t.good != 0 && t.r.group.Quorum.Met(lacking&t.good|t.leases[0].Lost()) }
@@ -419,10 +418,10 @@ func (t *transaction) blameMade(ctx context.Context, made set) bool {
 	return enough()
 }
 
-// afterUndo returns the error of a new file that failed with why, and that the replicas in left may still have.
+// afterUndo returns the error for a creation that failed with why, and whose file may remain on the replicas in left.
 //
-// After EREMCHG distribution makes the file on another subvolume. If healing kept it here, it would be there twice
-// (rebalanced replica 3, seed 1000013355). So the error is ENOTCONN, unless a quorum blames these replicas.
+// After EREMCHG, distribution creates the file on another subvolume, so it would exist twice if healing kept it here.
+// The error is therefore ENOTCONN unless a quorum blames these replicas.
 func (t *transaction) afterUndo(ctx context.Context, why error, left set) error {
 	if left != 0 && fop.IsHalfDone(why) && !t.blameMade(context.WithoutCancel(ctx), left) {
 		return members.ErrDown
@@ -430,7 +429,7 @@ func (t *transaction) afterUndo(ctx context.Context, why error, left set) error 
 	return why
 }
 
-// record blames the replicas that did not do the change. Without a quorum that has stored the blame, the change failed.
+// record blames the replicas that failed. The change fails too unless a quorum stores the blame.
 func (t *transaction) record(ctx context.Context) error {
 	failed := t.failed()
 	if failed == 0 {
@@ -452,8 +451,7 @@ func (t *transaction) record(ctx context.Context) error {
 // failed are the replicas that got the fop and did not do it.
 func (t *transaction) failed() set { return t.targets &^ t.done }
 
-// answering returns the child whose reply the program gets. current: its attributes are right. Else it has missed
-// something else of what was changed.
+// answering picks the child whose reply is returned. current is false if its attributes may be stale or missing.
 func (t *transaction) answering() (child int, current bool) {
 	best := t.done & t.good &^ t.replayed
 	for _, l := range t.leases {
@@ -488,7 +486,7 @@ type request[Q any] interface {
 	Header() *fop.Req
 }
 
-// sending sends copies of q, for fop f. edit, if it is there, changes each child's copy.
+// sending returns a sender that calls f with a copy of q for each child, adjusted by edit unless that is nil.
 func sending[Q, R any, P request[Q]](g *replicas.Group, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
 	edit func(i int, q P)) sender[R] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
