@@ -1,16 +1,16 @@
-// Package changelog decides which copies of an inode are right. It is the pure part of replication: no I/O, no clock,
-// no logger.
+// Package changelog decides which copies of an inode are good. It is the pure part of replication, without I/O, clocks
+// or logging.
 //
-// Every copy of an inode has counters in its xattrs:
+// Every copy has two kinds of counters in its xattrs, together called marks:
 //
-//   - dirty: so many changes are under way, or were interrupted, on this very copy;
-//   - pending, one for each child of the replica set: that child missed so many changes. The copy blames the child.
+//   - dirty counts the changes to this copy that are in progress or were interrupted;
+//   - pending, one per child, counts the changes that the child has missed. If it is not zero, the copy blames that
+//     child.
 //
-// A Matrix holds the counters of all copies that could be read. Matrix.Readable and Matrix.Direct say which copies may
-// be read, and which ones are healed from which. A NameVote decides what a name refers to when copies of a directory
-// disagree. A Quorum says which children may act without the others.
+// A Matrix holds the counters of all reachable copies. Matrix.Readable says which may be read, and Matrix.Direct which
+// are healed from which. A NameVote decides what a name refers to when the copies of a directory disagree.
 //
-// testdata has an example for each rule, which the tests replay.
+// The tests replay an example of each rule from testdata.
 package changelog
 
 import (
@@ -31,7 +31,7 @@ const KeyPrefix = fop.MarkPrefix
 // A Matrix holds what each child of a replica set says about one inode.
 type Matrix struct {
 	N       int
-	Quorum  quorum.Rule                          // by which changes are acknowledged; its zero value: by any child
+	Quorum  quorum.Rule                          // needed to acknowledge a change; if zero, any one child
 	Stores  quorum.Set                           // the children that store data; 0 means all
 	Replied quorum.Set                           // children whose row is known
 	Pending [][quorum.MaxBricks]changes.Counters // Pending[i][j]: i says that j missed changes
@@ -50,8 +50,8 @@ func NewMatrix(n int, q quorum.Rule) Matrix {
 	return Matrix{N: n, Quorum: q, Pending: make([][quorum.MaxBricks]changes.Counters, n)}
 }
 
-// Enter enters what child i says; value returns an xattr of its copy, if there is one,
-// and pending are the keys that blame each child. The error tells what could not be read.
+// Enter records child i's counters. value looks up an xattr of its copy, and pending has the key that blames each
+// child. If a counter is malformed, it adds i to Unread and returns an error.
 func (m *Matrix) Enter(i int, pending []string, value func(key string) ([]byte, bool)) error {
 	m.Replied |= quorum.Of(i)
 	generation, _ := value(fop.GenerationXattr)
@@ -100,14 +100,14 @@ func (m *Matrix) Mixed() bool {
 	return m.Replied != 0 && m.OfGeneration(m.Generation[m.Replied.Lowest()]) != m.Replied
 }
 
-// unknowing returns the children that do not say which copies they blame. blind: they are a quorum, so that only they
-// may know of a change.
+// unknowing returns the children whose counters are unknown. blind is set if some are unreadable and together they are
+// a quorum, which alone may know of a change.
 func (m *Matrix) unknowing() (s quorum.Set, blind bool) {
 	s = quorum.All(m.N)&^m.Replied | m.Unread
 	return s, m.Unread != 0 && m.Quorum.Met(s)
 }
 
-// holders returns the children whose copy holds what class k is about.
+// holders returns the children that store class k.
 func (m *Matrix) holders(k changes.Class) quorum.Set {
 	if k == changes.Data && m.Stores != 0 {
 		return m.Stores
@@ -115,8 +115,8 @@ func (m *Matrix) holders(k changes.Class) quorum.Set {
 	return quorum.All(m.N)
 }
 
-// Blamed returns the children that some copy blames for missed changes of one of the classes. A copy that
-// blames itself was begun by the healer, and is not finished.
+// Blamed returns the children that some copy blames in one of the classes. A copy can blame itself, for example until
+// the healer has completed it.
 func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 	bad := m.Superseded
 	for i := range (m.Replied &^ m.Superseded).Each {
@@ -133,14 +133,14 @@ func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 
 // Readable returns the children whose copy may be read for class k:
 //
-//  1. those that no copy blames;
-//  2. if these are no quorum, also those that only doubtful children blame (blamedInDoubt). Example: brick A lost
-//     power, and forgot that it took back its blame of B, which was healed. C blames A for what A has forgotten.
-//     Without this rule only C would be readable, and the set could do nothing until A is healed;
-//  3. if there are none that hold the data, the sources (Direct).
+//  1. Those that no copy blames.
+//  2. If these are not a quorum, also those of blamedInDoubt. Suppose A loses power and forgets that it stopped blaming
+//     the healed B, and C blames A for what it lost. Without this rule only C would be readable, and the set would be
+//     stuck until A is healed.
+//  3. If none of the unblamed stores the class, the sources (Direct).
 //
-// It is empty in a split-brain, and if the right copy may be on a child that did not reply. Exception: in a split-brain
-// of names all copies may be read, since healing throws no name away.
+// The result is empty in a split-brain, or if the good copy may be on a child that did not reply. In an entry
+// split-brain, however, all copies are readable, since healing merges them.
 func (m *Matrix) Readable(k changes.Class) quorum.Set {
 	good := m.Replied &^ m.Blamed(k)
 	if _, blind := m.unknowing(); blind {

@@ -5,13 +5,13 @@ import (
 	"github.com/gofs/gofs/cluster/quorum"
 )
 
-// A Direction says, for one class of one inode, which copies are right.
+// A Direction says which copies to heal from which, for one class of one inode.
 type Direction struct {
 	// Sources have all changes that were ever acknowledged.
 	Sources quorum.Set
 	// Sinks are the other children that replied.
 	Sinks quorum.Set
-	// Differ: a change was interrupted, so that some sources may have it, and others not. They have to be compared.
+	// Differ is set if a change was interrupted. Only some sources may have it, so they must be compared.
 	Differ bool
 	// Doubt is why there is no source, if so.
 	Doubt Doubt
@@ -26,19 +26,18 @@ const (
 	Split         // all copies have missed changes
 )
 
-// Direct judges class k by what the children say.
+// Direct finds the sources and sinks for class k.
 //
-//  1. The copies that no child blames are sources.
-//  2. If there is none, those are that fewer than a quorum may blame (fewBlame). A change is acknowledged only when a
-//     quorum blames all copies that missed it. So such a copy has missed nothing that was acknowledged: its blame comes
-//     from changes that failed.
-//  3. There are no sources if too many children do not say which copies they blame, since they are away or their marks
-//     cannot be read. If these are a quorum, they may have acknowledged changes that all others missed.
-//  4. If different bricks decided the two names of a cut rename, both could go. So for names, the copies of
-//     blamedInDoubt are sources, too (tests/sim: TestDenseFaults, seeds 586 and 880).
+//  1. Copies that no child blames are sources.
+//  2. Failing that, so are those that less than a quorum can be blaming (fewBlame). A change is acknowledged only once
+//     a quorum blames every copy that missed it, so their blame comes from failed changes.
+//  3. There are no sources if the children that are offline or have unreadable marks are a quorum (unknowing), since
+//     they may have acknowledged changes that all others missed.
+//  4. For entries, the copies of blamedInDoubt are sources too. If different bricks decided the two names of an
+//     unrecorded, interrupted rename, both could be removed (TestDenseFaults).
 //  5. There are no sources once a full heal has marked the copies as Diverged.
 //
-// TestDirectionKeepsWhatWasAcknowledged makes random changes, and looks for a source that lacks one.
+// TestDirectionKeepsWhatWasAcknowledged checks with random changes that no source lacks one.
 func (m *Matrix) Direct(k changes.Class) Direction {
 	src := m.Replied & m.holders(k) &^ m.Blamed(k)
 	switch _, blind := m.unknowing(); {
@@ -63,9 +62,8 @@ func (m *Matrix) Direct(k changes.Class) Direction {
 	return d
 }
 
-// PossibleSources returns the children whose copy is a source, or may become one when others go away: no child blames
-// it, or fewer than a quorum do. Example: brick 1 alone blames brick 0. When brick 1 is away, nothing speaks against
-// brick 0.
+// PossibleSources returns the children that are sources or could become so, because less than a quorum blames them. If
+// only brick 1 blames brick 0, for example, brick 0 looks good once brick 1 goes offline.
 func (m *Matrix) PossibleSources(k changes.Class) (s quorum.Set) {
 	for j := range (m.Replied & m.holders(k)).Each {
 		by := m.blamers(j, k)
@@ -76,8 +74,8 @@ func (m *Matrix) PossibleSources(k changes.Class) (s quorum.Set) {
 	return s
 }
 
-// fewBlame returns the children of a set that fewer than a quorum may blame. A child that does not say counts as a
-// blamer. A copy that blames itself is none of them, unless that is only for restarts.
+// fewBlame returns the children in among that less than a quorum blames, counting unknown counters as blame. It
+// excludes copies that blame themselves, other than for restarts.
 func (m *Matrix) fewBlame(k changes.Class, among quorum.Set) (s quorum.Set) {
 	unknowing, _ := m.unknowing()
 	for j := range among.Each {
@@ -88,8 +86,8 @@ func (m *Matrix) fewBlame(k changes.Class, among quorum.Set) (s quorum.Set) {
 	return s
 }
 
-// Restarted is what a copy without a name adds to its blame of itself when its brick starts. It may have missed changes
-// of which the blame has gone with other copies. While too few are gone for that, it can still be a source (fewBlame).
+// Restarted is the self-blame that an unlinked but open copy gets when its brick starts. It may have missed changes
+// whose blame vanished with other copies. It can still be a source while too few are gone for that (fewBlame).
 const Restarted = 1 << 16
 
 // Diverged is the count with which each copy blames itself when a full heal finds a difference that neither marks nor a
@@ -107,8 +105,8 @@ func (m *Matrix) HasDiverged(k changes.Class) bool {
 	return false
 }
 
-// BlameBySources returns the classes for which a source blames child j, each counted once. A new copy has to begin with
-// this blame. Else it and child j would be a quorum that takes j's stale copy for a good one.
+// BlameBySources returns 1 for each class in which a source blames child j. A new copy must start with this blame, or
+// it could form a quorum with j in which j's stale copy looks good.
 func (m *Matrix) BlameBySources(j int) (c changes.Counters) {
 	for k := range changes.Class(changes.Classes) {
 		if s := m.Direct(k).Sources; !s.Has(j) && m.blamers(j, k)&s != 0 {
@@ -118,11 +116,11 @@ func (m *Matrix) BlameBySources(j int) (c changes.Counters) {
 	return c
 }
 
-// LostBlame returns the children that a copy which is lost may have blamed, where that decides which is right. A new
-// copy has to blame them, or Direct would take the blame that is left for that of changes which failed.
+// LostBlame returns the children that a lost copy may have blamed, if that would decide which is good. Its replacement
+// must blame them, or Direct would attribute the remaining blame to failed changes.
 //
-// Example: A blames B, which was healed while A was away. Then B and C blame A, and C is lost. C may
-// have blamed either, and a person has to choose.
+// For example, A blames B, which is healed while A is offline. Then B and C blame A, and C is lost. C could have blamed
+// either, so an operator has to choose.
 func (m *Matrix) LostBlame(k changes.Class) quorum.Set {
 	if m.Direct(k).Sources != 0 {
 		return 0
@@ -134,9 +132,9 @@ func (m *Matrix) LostBlame(k changes.Class) quorum.Set {
 	return rivals
 }
 
-// blamedInDoubt returns the children of fewBlame that only doubtful children blame: those that a quorum blames in turn.
-// Such a child may have missed the healing, or lost power and forgotten that it took its blame back. Any other child is
-// believed: of a brick that lost power, a single child may know what it has forgotten (heal.Confirm).
+// blamedInDoubt returns the children of fewBlame whose accusers are all blamed by a quorum themselves. Such an accuser
+// may have missed the heal, or lost the clearing of its counter in a power failure. Any other accuser is believed,
+// since it may be the only one that knows what a brick lost in a power failure (heal.Confirm).
 func (m *Matrix) blamedInDoubt(k changes.Class) (s quorum.Set) {
 	var doubtful quorum.Set
 	for i := range m.Replied.Each {

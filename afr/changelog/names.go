@@ -5,11 +5,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Seen is what one copy of a directory has under a name. Its zero value: nothing.
+// Seen is what one copy of a directory has under a name, or zero if it has nothing.
 type Seen struct {
 	GFID fop.GFID
 	Type fop.FileType
-	// Adopted: another program put the inode on the brick, past the volume. A copy without the name never had it.
+	// Adopted is set if the inode was put directly on the brick, so a copy without the name never had it.
 	Adopted bool
 }
 
@@ -17,47 +17,46 @@ type Seen struct {
 type NameVote struct {
 	N    int // of children
 	Seen [quorum.MaxBricks]Seen
-	// Voters are the copies that are asked: the directory's sources. If there are none, since all copies have missed
-	// changes of names, all are asked, and Merge is set.
+	// Voters are the directory's sources. If there are none because every copy is stale, all copies vote and Merge is
+	// set.
 	Voters quorum.Set
 	Merge  bool
-	// Lives tells which children have an inode under some other name that is right.
+	// Lives returns the children that have an inode under another valid name.
 	Lives func(fop.GFID) quorum.Set
-	// ContentLost: a copy of the file that stored data is gone, and no copy that is left has the whole content. Of
-	// other inodes: the one copy that is left blames itself.
+	// ContentLost reports whether a data copy of a file is gone and no remaining one is complete. For other types, it
+	// reports whether the only remaining copy blames itself.
 	ContentLost func(Seen) bool
-	// Unfinished: all copies of the file say that a change is under way, so that its creation may never have ended.
+	// Unfinished reports whether all copies of a file are dirty, so that its creation may never have completed.
 	Unfinished func(Seen) bool
 	// Only for Merge. Changed are the voters that have recorded a change of this name that others missed. Complete are
 	// the voters that have recorded all such changes in the directory.
 	Changed, Complete quorum.Set
 }
 
-// A Decision is what a name is to refer to; the zero GFID: nothing.
+// A Decision is what a name should refer to. The zero GFID means that it is removed.
 type Decision struct {
 	Seen
 	From int // a child that has it
-	// Conflict: copies have different inodes under the name, and no majority. The user has to choose.
+	// Conflict is set if the copies have different inodes and no majority, so the user has to choose.
 	Conflict bool
 }
 
-// Decide says what the name refers to.
+// Decide returns what the name should refer to.
 //
-// The voters have all changes that were acknowledged. If they differ, a change was cut short, and both outcomes are
-// right. But no file may be lost, and the two names of a rename must come to the same end. So the first rule counts
-// that applies:
+// The voters have all acknowledged changes, and the journal decides interrupted links, unlinks, rmdirs and renames. So
+// voters differ only after an interrupted creation or an operation without a record. Either outcome is valid then, but
+// no file may be lost. The first matching rule applies:
 //
-//  1. What another program put on some bricks stays, if the other voters have nothing under the name, nor the inode.
-//  2. The side with the most votes wins; of equal sides that with the first child. What it has stays, unless that is a
-//     file whose content is lost, and either a voter does not have it under the name or its creation is unfinished.
-//  3. If the winning side has nothing, or such a file, another inode may stay: one that no winner has under another
-//     name, if its content is not lost. It may be the last copy. Example: a creation was cut short on one of two
-//     bricks. But if the winners are a majority of the replicas, it goes. It was never acknowledged, or is being
-//     removed. Exception: a file that has replaced the winners' file stays unless its own content is lost. Else a
-//     failed rename would take its target's name away. That file may keep its old name, too.
-//  4. Else the name goes.
+//  1. An adopted inode stays if the other voters have neither the name nor the inode.
+//  2. The largest side wins, or in a tie the one with the first child. Its inode stays, unless the content is lost and
+//     either a voter lacks the name or the creation is unfinished.
+//  3. If the winners have nothing worth keeping, another voter's inode stays, since it may be the last copy. That
+//     excludes a file whose content is lost, and a directory that a winner has elsewhere. If the winners are a majority
+//     of the replicas, the inode was never acknowledged or is being deleted, and it goes too, unless it is a file that
+//     replaced theirs: a failed rename must not remove its target's name.
+//  4. Otherwise the name is removed.
 //
-// With Merge there are acknowledged changes on both sides: see merge. testdata/names.txt has an example for each rule.
+// With Merge, both sides have acknowledged changes; see merge. testdata/names.txt has an example of each rule.
 func (v *NameVote) Decide() Decision {
 	if v.Merge {
 		if d, ok := v.lastChange(); ok {
@@ -86,13 +85,13 @@ func (v *NameVote) Decide() Decision {
 	return Decision{}
 }
 
-// merge is Decide when acknowledged changes stand against each other:
+// merge is Decide for conflicting acknowledged changes:
 //
-//  1. If only some copies have recorded a change of the name, they changed it last, and what they have counts
-//     (lastChange). Example: A missed that x was made, and B missed that y was removed. Then x stays, and y goes.
-//  2. Of different inodes under the name, that which a majority of the replicas has; else it is a conflict.
-//  3. A name that only some have stays. Exceptions: a file whose content is lost, and a directory that is elsewhere on
-//     the others. A directory has one name: that which more copies have, or the first one.
+//  1. If only some copies recorded a change of the name, they changed it last and win (lastChange). If A missed the
+//     creation of x and B the removal of y, x stays and y goes.
+//  2. Among different inodes, the one on a majority of the replicas wins. Otherwise there is a conflict.
+//  3. A name that only some have stays, except for a file whose content is lost. A directory that the others have
+//     elsewhere can keep only one name: the more common one, or in a tie the first child's.
 func (v *NameVote) merge(first Seen, others []Seen) Decision {
 	if first.GFID.IsZero() {
 		first, others = others[0], others[1:]
@@ -118,8 +117,8 @@ func (v *NameVote) merge(first Seen, others []Seen) Decision {
 	return v.keep(first)
 }
 
-// lastChange returns what the copies have that recorded a change of the name, if they agree, and all others have surely
-// not changed it.
+// lastChange follows the copies that recorded a change of the name, if they agree and no other copy can have changed
+// it.
 func (v *NameVote) lastChange() (d Decision, ok bool) {
 	if v.Changed == 0 || v.Voters&^(v.Changed|v.Complete) != 0 {
 		return Decision{}, false
@@ -133,7 +132,7 @@ func (v *NameVote) lastChange() (d Decision, ok bool) {
 	return v.keep(s), !v.hopeless(s)
 }
 
-// adopted returns what another program put on some voters, if rule 1 applies.
+// adopted returns the inode to which rule 1 applies, if any.
 func (v *NameVote) adopted() (s Seen, ok bool) {
 	var without quorum.Set
 	for i := range v.Voters.Each {
@@ -149,8 +148,7 @@ func (v *NameVote) adopted() (s Seen, ok bool) {
 	return s, ok && without != 0 && v.Lives(s.GFID)&without == 0
 }
 
-// hopeless reports whether a file is not worth its name: the content is lost, and its removal was begun, or its
-// creation never ended.
+// hopeless reports whether a file's content is lost, and it was also partly removed or never fully created.
 func (v *NameVote) hopeless(s Seen) bool {
 	return !s.GFID.IsZero() && v.ContentLost(s) && (v.holders(s.GFID) != v.Voters || v.Unfinished(s))
 }
