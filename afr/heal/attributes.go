@@ -12,10 +12,10 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// attributes heals owner, mode, xattrs and times. Regular files get their times with their data. The whole inode's lock
-// is held.
+// attributes heals owner, mode, xattrs and times, under the lock on the whole inode. Regular files get their times with
+// their data.
 func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, err error) {
-	// 1. Is anything of it marked? What is marked of data and names that the inode does not have ends here, too.
+	// 1. Check for marks. Those of classes that this file type does not have are cleared here too.
 	classes := []changes.Class{changes.Metadata}
 	switch c.typ() {
 	case fop.TypeReg:
@@ -28,7 +28,7 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 		return done, nil
 	}
 
-	// 2. Which copy is right?
+	// 2. Choose the source.
 	has, known := j.readXattrs(ctx, l, c)
 	if has.undecidable(known) {
 		if known == c.m.Replied {
@@ -42,7 +42,7 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 		return done, nil
 	}
 
-	// 3. Make the others like it.
+	// 3. Copy its attributes to the others.
 	equal := quorum.Of(from)
 	for i := range (known &^ equal).Each {
 		did, err := j.copyAttrs(ctx, l, has, from, i)
@@ -56,7 +56,7 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 		equal |= quorum.Of(i)
 	}
 
-	// 4. The times come last: all else changes them.
+	// 4. Set the times last, since everything else changes them.
 	if equal, done.changed, err = j.attrTimes(ctx, l, c, from, equal, done.changed); err != nil {
 		return repair{}, err
 	}
@@ -64,7 +64,7 @@ func (j *job) attributes(ctx context.Context, l *lock, c *copies) (done repair, 
 	return done, nil
 }
 
-// readXattrs reads the xattrs of all copies. known are the children that told theirs.
+// readXattrs reads the xattrs of all copies. known are the children that answered.
 func (j *job) readXattrs(ctx context.Context, l *lock, c *copies) (has *attrSet, known set) {
 	got := on(c.m.Replied, func(i int) ([]fop.Xattr, error) {
 		r, err := j.h.children[i].Getxattr(ctx, &fop.GetxattrReq{Req: l.Req(i), GFID: j.gfid, Internal: true})
@@ -96,8 +96,8 @@ func (s *attrSet) same(i, k int) bool {
 	return sameAttributes(&s.c.iatt[i], &s.c.iatt[k], s.xattrs[i], s.xattrs[k])
 }
 
-// SameAttributes reports whether healing would find the attributes of two copies equal, times aside. The replies have
-// all xattrs that the bricks store, and are not changed.
+// SameAttributes reports whether the healer considers two copies' attributes equal, ignoring times. The replies must
+// include all stored xattrs, and are not modified.
 func SameAttributes(a, b *fop.LookupReply) bool {
 	return a.Iatt.Type == b.Iatt.Type &&
 		sameAttributes(&a.Iatt, &b.Iatt, replicated(slices.Clone(a.Xattrs)), replicated(slices.Clone(b.Xattrs)))
@@ -111,8 +111,7 @@ func sameAttributes(a, b *fop.Iatt, ofA, ofB []fop.Xattr) bool {
 		})
 }
 
-// attrSource picks the copy to follow: of the sources, the one that most others agree with; of several the one that was
-// changed last. -1: there is none.
+// attrSource picks the source that most others agree with, or in a tie the latest. It returns -1 if there is none.
 func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	among := d.Sources & known
 	switch {
@@ -140,8 +139,8 @@ func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	return best
 }
 
-// later reports whether i was changed later than k. A copy that lacks content comes after all others. If it were
-// followed, they would keep times that differ (TestTimesBesideStaleCopy).
+// later reports whether copy i changed after copy k. A copy without content ranks last, since following it would leave
+// the others with different times (TestTimesBesideStaleCopy).
 func (j *job) later(c *copies, i, k int) bool {
 	if without := j.withoutContent(c); without.Has(i) != without.Has(k) {
 		return without.Has(k)
@@ -149,8 +148,8 @@ func (j *job) later(c *copies, i, k int) bool {
 	return i != j.h.Arbiter && (k == j.h.Arbiter || c.iatt[k].Ctime.Before(c.iatt[i].Ctime))
 }
 
-// withoutContent returns the copies that lack data of a file, or names of a directory. Their mtime may be too old, and
-// is never handed on (TestDirectoryTimeNeverGoesBack).
+// withoutContent returns the copies that lack data or entries. Their mtime may be too old, so it is never propagated
+// (TestDirectoryTimeNeverGoesBack).
 func (j *job) withoutContent(c *copies) set {
 	switch c.typ() {
 	case fop.TypeReg:
@@ -161,8 +160,8 @@ func (j *job) withoutContent(c *copies) set {
 	return 0
 }
 
-// splitAttrs returns the copies to choose from in a split-brain: all if they are equal, else what the user or the
-// policy says. None: neither says anything.
+// splitAttrs returns the candidates in a split-brain: all copies if they are equal, and otherwise the choice of the
+// user or the policy, if any.
 func (j *job) splitAttrs(s *attrSet, known set) set {
 	same := true
 	for i := range known.Each {
@@ -177,7 +176,7 @@ func (j *job) splitAttrs(s *attrSet, known set) set {
 	return only(j.h.preferred(j.h.Policy, s.c, known))
 }
 
-// copyAttrs makes the attributes of child to those of child from. did: something changed.
+// copyAttrs copies attributes between two children, and reports whether anything may have changed.
 func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) (did bool, err error) {
 	if s.same(from, to) {
 		return false, nil
@@ -209,7 +208,7 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 			set = append(set, y)
 		}
 	}
-	// On ext4 all xattrs share one block. One that grows may need the room of one that shrinks, so that comes first.
+	// On ext4 all xattrs share one block, so shrink values first to free space for those that grow.
 	growth := func(y fop.Xattr) int {
 		was, _ := fop.XattrOf(s.xattrs[to], y.Name)
 		return len(y.Value) - len(was)
@@ -228,15 +227,15 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 	return true, err
 }
 
-// attrTimes gives the copies in equal the times of copy from, whose attributes they have now. If from lacks content
-// (withoutContent), a copy keeps its own mtime, and gets a ctime no older than the source's. It returns the copies of
-// equal that have the right times, and where something was changed.
+// attrTimes gives the copies in equal the times of from. If from lacks content (withoutContent), each keeps its mtime
+// and gets a ctime no older than the source's. It returns the copies whose times are now correct, and those that were
+// changed.
 func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal, changed set) (right, touched set,
 	err error) {
 	own := j.withoutContent(c).Has(from)
 	late := changed
 	for i := range equal.Each {
-		// An arbiter gets no writes, so its files may have other times. Exception: one just made by healing has none.
+		// An arbiter gets no writes, so its times may differ, unless the healer has just created the copy without any.
 		mayDiffer := i == j.h.Arbiter && c.typ() == fop.TypeReg && c.iatt[i].Mtime != fop.Unnoticed
 		if !own && !mayDiffer && !sameTimes(&c.iatt[i], &c.iatt[from]) {
 			late |= quorum.Of(i)
@@ -267,11 +266,10 @@ func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal
 	return equal, changed, nil
 }
 
-// sameTimes compares times that all copies have the same. Reading moves atime on one.
+// sameTimes compares mtime and ctime. It ignores atime, which a read updates on one copy only.
 func sameTimes(a, b *fop.Iatt) bool { return a.Mtime == b.Mtime && a.Ctime == b.Ctime }
 
-// replicated returns those xattrs that are the same on all copies, sorted: not those
-// that a brick keeps for itself.
+// replicated drops the per-brick xattrs from xs and sorts the rest.
 func replicated(xs []fop.Xattr) []fop.Xattr {
 	xs = slices.DeleteFunc(xs, func(x fop.Xattr) bool { return fop.XattrIs(x.Name, fop.XattrPerBrick) })
 	slices.SortFunc(xs, func(a, b fop.Xattr) int { return strings.Compare(a.Name, b.Name) })

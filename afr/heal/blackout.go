@@ -11,21 +11,21 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// In a blackout most bricks of a set lose power, and each goes back to another moment. Copies then differ by many
-// changes, and none is blamed. A vote on each name would mix these moments: a directory could get two names, and a file
-// none. One brick alone has a tree that was there once, as a local disk has. So one brick is elected, and blames the
-// others for all names and attributes that were being changed. They are healed as bricks that have missed changes, also
-// if they have more. Content stays dirty, and is compared as after a client's death.
+// In a blackout most bricks of a set lose power, and each rolls back to a different moment. The copies then differ by
+// many changes, yet none is blamed. Voting on each name would mix these moments, and could leave a directory with two
+// names or a file with none. Only a single brick has a tree that really existed. So we elect one, which blames the
+// others for all dirty entries and metadata, even where they are ahead of it. Data stays dirty, and is compared as
+// after a client crash.
 //
-// What was synced is on that brick, unless it is blamed: see cluster/lease/synced.go.
+// An unblamed brick has everything that was synced; see cluster/lease/synced.go.
 
-// elect decides which children speak after a blackout. A child is fit if it stores data, and no other one blames it.
+// elect chooses the source after a blackout. A child is fit if it stores data and is not blamed.
 //
-//  1. If a witness is fit, no child is elected: that one has forgotten nothing.
-//  2. Else the fit child is elected that has forgotten least, by the times of the inodes. Witnesses still come first
-//     where their copy is good. Exception: an arbiter alone would keep names of files that have no data any more.
-//  3. If only one that is away may be fit: ErrAlone. Let in now, the others would blame it when it comes.
-//  4. Else names for which no witness speaks are left to the healer's vote.
+//  1. If a witness is fit, there is no election, since it has lost nothing.
+//  2. Otherwise the fit child with the latest ctimes is elected. Witnesses still take precedence where their copy is
+//     good, except for a lone arbiter, which would keep the names of files whose data is gone.
+//  3. If only an offline child can be fit, the error is ErrAlone. If the others served now, they would blame it.
+//  4. If none is fit, names without a good witness are left to the healer's vote.
 func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) error {
 	pending, err := h.somePending(ctx, t.present)
 	if err != nil {
@@ -33,7 +33,7 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	}
 	var mu sync.Mutex // guards fit and behind
 	fit := h.stores()
-	var behind [quorum.MaxBricks]int // by child: of how many inodes another one has a later change
+	var behind [quorum.MaxBricks]int // by child: the number of inodes that are newer elsewhere
 	err = h.eachInode(ctx, t, slices.Concat(dirty, pending), func(_ *lock, c *copies) error {
 		mu.Lock()
 		defer mu.Unlock()
@@ -84,8 +84,8 @@ func (c *copies) older() (s set) {
 	return s
 }
 
-// pendingSample is how many inodes of each child are looked at for which it blames others. All could be millions, and
-// no client is served meanwhile. Blame that the sample misses still counts for its own inode (hasGoodCopy).
+// pendingSample limits how many pending inodes are examined per child, since there may be millions and clients are
+// waiting. Blame outside the sample still counts for its own inode (hasGoodCopy).
 const pendingSample = 1000
 
 // somePending returns inodes for which these children blame others, pendingSample of each at most.

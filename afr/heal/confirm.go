@@ -14,38 +14,35 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// errNotFirst: the child waits for another one that lost power, too.
+// errNotFirst means that another child's healer is responsible for the confirmation.
 var errNotFirst = errors.New("another brick of the replica set also lost power; its heal daemon will confirm both")
 
-// ErrAlone is an error of Confirm: the children that answer are no quorum, or none of them is fit to be elected. They
-// were told to wait on for the others.
+// ErrAlone is returned by Confirm if the online children are not a quorum, or none is fit to be elected. Their
+// quarantine has been extended.
 var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", errDown)
 
-// Confirm lets clients come to child i again after its machine lost power. Until then the brick is quarantined
-// (xlators/quarantine): it may have forgotten changes, and its own marks of them.
+// Confirm releases child i from quarantine (xlators/quarantine) after a power failure, in which it may have lost
+// changes along with its own marks for them.
 //
-//  1. The children that have not lost power are the witnesses. If they are no quorum, see blackout.go.
-//  2. The witnesses list what is dirty there. A client subtracts a dirty mark only when the change is durable on
-//     every child that took part, or that child is blamed. So what i has forgotten is of an inode that is dirty on
-//     another child, or for which i is blamed already.
-//  3. The witnesses blame i for each such inode of which one of them has a good copy. So i's copy counts for nothing
-//     until it is healed.
-//  4. This blame is made durable, and the quarantine ends.
+//  1. The children that kept their power are the witnesses. If they are not a quorum, see blackout.go.
+//  2. They list their dirty inodes. A dirty mark is cleared only once every participant has synced the change or is
+//     blamed, so anything that i lost is either on these lists or already blamed.
+//  3. They blame i for each listed inode of which one of them has a good copy.
+//  4. The blame is synced, and the quarantine ends.
 //
-// All other children are needed: a change that i has forgotten may be known to a single one of them.
-// ConfirmWithoutAway is the exception.
+// All other children must answer, since only one may know of a lost change; but see ConfirmWithoutAway.
 //
-// Children that lost power together are confirmed together, by the healer of the first one. If one was let in alone, it
-// would blame the others, although it has forgotten as much.
+// Children that lost power together are confirmed together, by the first one's healer. One that served alone would
+// blame the others, although it has lost just as much.
 //
-// false: i is not quarantined. After an error it still may be, and Confirm is to be called again. ENOTCONN: not all
-// children could be reached; ErrAlone is such an error.
+// Confirm reports whether i was quarantined. After an error it may still be, and the caller should retry. The error is
+// ENOTCONN, or ErrAlone which wraps it, if a child is unreachable.
 func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, false)
 }
 
-// ConfirmWithoutAway is Confirm for a set that cannot wait any longer for some children. If all others have lost power,
-// and are a quorum of more than one, they are confirmed among themselves.
+// ConfirmWithoutAway is Confirm without waiting for offline children, provided that the online ones all lost power and
+// are a quorum of at least two.
 func (h *Healer) ConfirmWithoutAway(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, true)
 }
@@ -92,7 +89,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	if ok, err := h.syncAll(ctx, t.witnesses|t.elected); ok != t.witnesses|t.elected {
 		return true, fmt.Errorf("syncing pending counters: %w", err)
 	}
-	// i is the last: the first of them that is quarantined is the one whose healer works.
+	// Release i last, so that this healer stays responsible until all are done.
 	for k := len(h.children) - 1; k >= i; k-- {
 		if !forgetful.Has(k) {
 			continue
@@ -106,13 +103,12 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	return true, nil
 }
 
-// tell tells child i something about its quarantine.
+// tell sends a quarantine action to child i.
 func (h *Healer) tell(ctx context.Context, i int, what fop.QuarantineAction) (*fop.Answer, error) {
 	return h.children[i].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: healing.Caller()}, Do: what})
 }
 
-// quarantined asks all children whether they are quarantined. present are those that answer. The error is of one that
-// does not.
+// quarantined returns the children that answer, those that are quarantined, and the error of one that did not answer.
 func (h *Healer) quarantined(ctx context.Context) (present, quarantined set, err error) {
 	got := on(h.all(), func(k int) (*fop.Answer, error) {
 		return h.children[k].Brick().Quarantine(ctx, &fop.QuarantineReq{Req: fop.Req{Caller: healing.Caller()}})
@@ -143,16 +139,16 @@ func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, e
 	return slices.Compact(dirty), nil
 }
 
-// inodesAtOnce is how many inodes a confirmation works on side by side.
+// inodesAtOnce is how many inodes a confirmation handles in parallel.
 const inodesAtOnce = 32
 
-// errLetIn: a brick has not waited for the end of its confirmation.
+// errLetIn means that a quarantine expired during the confirmation.
 var errLetIn = errors.New("a brick has admitted clients in the meantime")
 
-// eachInode calls f with what the children that are present have of each inode, for several at once.
+// eachInode calls f concurrently with the copies of each inode.
 //
-// That may take longer than bricks wait, and clients would meet half of the blame. So the bricks are told to wait on
-// while it makes progress. If one has not, an elected child must blame it no further: clients may have changed it.
+// If the quarantine expired meanwhile, clients would see only part of the blame, so we extend it while making progress.
+// Should it expire anyway, an elected child must stop blaming that brick, which clients may have changed.
 func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 	f func(l *lock, c *copies) error) error {
 	for some := range slices.Chunk(inodes, inodesAtOnce) {
@@ -177,15 +173,15 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 	return nil
 }
 
-// A try that has lasted for longTry may outlast the bricks' wait. They wait for the first patientTries, however long.
+// An attempt that exceeds longTry may outlast the quarantine, which is extended for the first patientTries of them.
 const (
 	longTry      = 5 * time.Second
 	patientTries = 3
 )
 
-// keepWaiting reports whether the forgetful children are still quarantined. One inode that always fails must not keep
-// them out for long. So they are told to wait on only by a try that has come further than all before it, or is one of
-// the first long ones.
+// keepWaiting reports whether the forgetful children are still quarantined. So that one failing inode cannot keep them
+// out indefinitely, it extends the quarantine only if this attempt has got further than any before, or is one of the
+// first long ones.
 func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
 	if !t.long && time.Since(t.began) > longTry {
 		t.long = true
@@ -206,24 +202,24 @@ func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
 	return all
 }
 
-// A testimony says which children blame which others after a loss of power. Without that blame, a copy that has
-// forgotten changes would pass for a good one. A witness is a child that has kept its power.
+// A testimony says who blames whom after a power failure, so that a copy which lost changes does not look good. A
+// witness is a child that kept its power.
 type testimony struct {
 	present   set // children that answer
 	forgetful set // of present: those that are quarantined
 	witnesses set // of the others: those that blame the forgetful ones
-	// asked are the children whose dirty marks count: the witnesses, and in a blackout all. Else a copy would be blamed
-	// that has only forgotten the end of its mark, and may be the one good copy.
+	// asked are the children whose dirty marks count: only the witnesses, except in a blackout. Otherwise we could
+	// blame the only good copy merely because it lost the clearing of its mark.
 	asked   set
-	elected set // one of forgetful, which speaks where no witness is good; mostly there is none (blackout.go)
+	elected set // the source where no witness is good; usually empty (blackout.go)
 
-	began   time.Time // when this try did
+	began   time.Time // start of this attempt
 	long    bool      // it has lasted for longTry
 	handled int       // how many inodes it has looked at
 }
 
-// speakers returns the children that blame others for class k of an inode; none if no copy may have lost a change of
-// that class, or none of them has a good one. Then a forgetful copy may be the best.
+// speakers returns the children that blame the others for class k of an inode. There are none if no change can have
+// been lost, or if no candidate has a good copy, in which case a forgetful one may be the best.
 func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	if c.m.Unread == 0 && !c.unfinished(t.asked, k) {
 		return 0
@@ -231,17 +227,16 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	if h.hasGoodCopy(c, t.witnesses, k) {
 		return t.witnesses & c.m.Replied
 	}
-	// With one good copy, no program could write to a VM's image until all of it was compared. What was synced is in
-	// all copies that are not blamed. So content just stays dirty.
+	// Data just stays dirty, since every unblamed copy has what was synced. With a single good copy, a VM could not
+	// write to its image until all of it had been compared.
 	if k != changes.Data && h.hasGoodCopy(c, t.elected, k) {
 		return t.elected
 	}
 	return 0
 }
 
-// hasGoodCopy reports whether one of the witnesses has a copy that is good for class k. They tell that of each other: a
-// forgetful child's blame of them may be over, and known to it only because it forgot the end. A single witness cannot
-// tell that of itself.
+// hasGoodCopy reports whether a witness has a good copy for class k. Only the witnesses' counters count, since a power
+// failure may have revived blame that was cleared. A single witness cannot vouch for itself, though.
 func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changes.Class) bool {
 	m := c.m
 	if witnesses &= m.Replied; witnesses.Len() > 1 {
@@ -253,8 +248,8 @@ func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changes.Class) bool {
 	return witnesses&^m.Blamed(k) != 0
 }
 
-// blame has the speakers blame the other children for an inode. Forgetful ones do not blame each other: that would be a
-// split-brain of all that was being changed.
+// blame has the speakers blame the other children for an inode. Forgetful children do not blame each other, which would
+// put every dirty inode in split-brain.
 func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) error {
 	var lost [quorum.MaxBricks]changes.Counters // by speaker
 	var speaking set
@@ -290,9 +285,8 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 	return nil
 }
 
-// beyond returns lost without the classes that are blamed already. That blame says enough. What is known of missed
-// regions (xlators/regions) stays true: the client that made the inode dirty tells in the end which bytes it changed,
-// or never does.
+// beyond returns lost without the classes that are already blamed. The recorded dirty regions (xlators/regions) stay
+// valid, because the client that dirtied the inode either reports all its ranges in the end or reports none.
 func beyond(lost, blamed changes.Counters) changes.Counters {
 	for k := range lost {
 		if blamed[k] != 0 {

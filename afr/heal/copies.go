@@ -41,15 +41,15 @@ func (h *Healer) look(ctx context.Context, l *lock, g fop.GFID) *copies {
 	return c
 }
 
-// lookUnlocked is look on all children, without a lock: what it says may be over.
+// lookUnlocked is look on all children without a lock, so the result may be out of date.
 func (h *Healer) lookUnlocked(ctx context.Context, g fop.GFID) *copies {
 	return h.look(ctx, h.newLock(g).unlocked(), g)
 }
 
-// row enters a child's marks into the matrix. Its attributes are there already.
+// row enters child i's marks into the matrix. c.iatt[i] must be set.
 func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 	if c.iatt[i].Type == fop.TypeReg {
-		c.m.Stores = h.stores() // of other types the arbiter has all that there is
+		c.m.Stores = h.stores() // for other types the arbiter has a full copy
 	}
 	err := c.m.Enter(i, h.Keys, func(key string) ([]byte, bool) { return fop.XattrOf(xs, key) })
 	if err != nil {
@@ -74,7 +74,7 @@ func (c *copies) blamed() bool {
 	return c.m.Blamed(changes.Data, changes.Metadata, changes.Entry) != 0
 }
 
-// waits reports whether all that is marked is that some children do not have the inode.
+// waits reports whether the only marks are blame for children that lack the inode.
 func (c *copies) waits() bool {
 	if c.missing == 0 || c.blamesAny(c.m.Replied) || !c.blamesAny(c.missing) {
 		return false
@@ -87,7 +87,7 @@ func (c *copies) waits() bool {
 	return true
 }
 
-// nameless returns the copies that have no name any more, and are there only since a program has them open.
+// nameless returns the copies that are unlinked but open.
 func (c *copies) nameless() (s set) {
 	for i := range c.m.Replied.Each {
 		if a := &c.iatt[i]; a.Type != fop.TypeDir && a.Nlink == 0 {
@@ -97,12 +97,12 @@ func (c *copies) nameless() (s set) {
 	return s
 }
 
-// isNameless reports whether all copies are nameless. Bricks that lack the inode cannot get it.
+// isNameless reports whether all copies are unlinked but open. Such an inode cannot be recreated elsewhere.
 func (c *copies) isNameless() bool { return c.m.Replied != 0 && c.nameless() == c.m.Replied }
 
-// needsNameless reports whether a child is away, and the others are a quorum only with a copy that has lost its name.
-// That copy goes when it is closed, and its marks with it. Then a healed copy and the one that was away would blame
-// each other, and no third would decide (rebalanced replica 3, seed 14441). So healing waits.
+// needsNameless reports whether a child is offline and the others are a quorum only with an unlinked copy. Healing must
+// wait then: that copy's marks vanish when it is closed, and the healed copy and the offline one would blame each other
+// with nothing to break the tie.
 func (h *Healer) needsNameless(c *copies) bool {
 	named := c.m.Replied &^ c.nameless()
 	return h.unheard(c) != 0 && named != 0 && !h.Quorum.Met(named) && h.Quorum.Met(c.m.Replied)
@@ -123,7 +123,7 @@ func (c *copies) oneTime() bool {
 	return true
 }
 
-// unfinished reports whether some copy in s says that a change of class k was under way.
+// unfinished reports whether a copy in s is dirty for class k.
 func (c *copies) unfinished(s set, k changes.Class) bool {
 	for i := range (s & c.m.Replied).Each {
 		if c.m.Dirty[i][k] != 0 {
@@ -155,7 +155,7 @@ func holdsSomething(a *fop.Iatt) bool {
 	return a.Type == fop.TypeDir || a.Type == fop.TypeReg && a.Size > 0
 }
 
-// madeAnew reports whether copies of a wrong type can be made anew when their names are healed (makeAnew).
+// madeAnew reports whether copies of the wrong type can safely be recreated (makeAnew).
 func (c *copies) madeAnew() bool {
 	for i := range c.m.Replied.Each {
 		if holdsSomething(&c.iatt[i]) {

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// window is how much is compared with one checksum at first.
+	// window is the unit in which data is compared and copied.
 	window = 1 << 20
-	// stretch is how much is healed under one lock of a range: writers wait for no more.
+	// stretch is how much is healed under one range lock, which bounds how long writers wait.
 	stretch = 8 * window
 )
 
@@ -24,10 +24,10 @@ const (
 type transfer struct {
 	j     *job
 	from  int   // the source
-	to    set   // the sinks, but for those that failed; it stays the same while copyRange is at work
+	to    set   // the sinks that have not failed; constant during copyRange
 	size  int64 // of the source
 	equal set   // copies that are right already, and the arbiter
-	// trusted are copies whose blame of others is taken over: the sources by the marks, and the arbiter.
+	// trusted are the copies whose blame the sinks inherit: the sources and the arbiter.
 	trusted set
 	old     [quorum.MaxBricks]int64 // the sinks' sizes before
 	files   [quorum.MaxBricks]xlator.File
@@ -36,15 +36,15 @@ type transfer struct {
 	took    time.Duration            // by the last stretch, with the wait for its lock
 }
 
-// data heals a regular file's data and times. The whole inode's lock is held, and given up here. done is what was
-// healed under it before.
+// data heals a regular file's data and times, and releases l, which locks the whole inode. done is what has already
+// been healed under l.
 func (j *job) data(ctx context.Context, l *lock, c *copies, done repair) error {
 	t := j.plan(ctx, l, c)
 	if t == nil { // there is nothing to do, or no source
 		j.recordAndUnlock(ctx, l, done)
 		return nil
 	}
-	if t.to == 0 { // all copies are equal, and only their marks are not
+	if t.to == 0 { // the copies are equal, so just clear the marks
 		done.merge(t.marksAfter(c))
 		j.recordAndUnlock(ctx, l, done)
 		return nil
@@ -60,7 +60,7 @@ func (j *job) data(ctx context.Context, l *lock, c *copies, done repair) error {
 	return t.copyLarge(ctx, l, c, done)
 }
 
-// copySmall heals the data of a small file under the whole inode's lock, which is given up here.
+// copySmall heals a small file entirely under l, and releases it.
 func (t *transfer) copySmall(ctx context.Context, l *lock, c *copies, done repair) error {
 	t.copyRange(ctx, l, 0, t.size)
 	done.changed |= t.finish(ctx, l)
@@ -74,9 +74,9 @@ func (t *transfer) marksAfter(c *copies) repair {
 	return t.j.h.marksAfter(c, t.to|t.equal, t.trusted, changes.Data)
 }
 
-// copyLarge heals the data of a large file, while programs go on. The whole inode's lock is held, and given up here.
+// copyLarge heals a large file while applications keep writing. It releases l, which locks the whole inode.
 func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repair) error {
-	// 1. Under the lock of the whole file: make all copies equally long. Then clients' changes go to all alike.
+	// 1. With the whole file locked, give all copies the same size, so that clients' changes affect them alike.
 	t.regions = t.j.dirtyRegions(ctx, l, c, t)
 	t.tails(ctx, l, c)
 	for i := range t.to.Each {
@@ -86,7 +86,7 @@ func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repai
 	}
 	t.j.recordAndUnlock(ctx, l, done)
 
-	// 2. Copy stretch by stretch, each under a lock of its range. Between them programs write.
+	// 2. Copy one stretch at a time under a range lock. Applications can write in between.
 	for off := int64(0); t.to != 0 && ctx.Err() == nil; {
 		next := t.next(t.pastHoles(ctx, off))
 		if next.Off >= next.End {
@@ -101,14 +101,14 @@ func (t *transfer) copyLarge(ctx context.Context, l *lock, c *copies, done repai
 		return ctx.Err()
 	}
 
-	// 3. Make most of it durable while programs write on, so that the last lock is short.
+	// 3. Sync without a lock, to keep the last step short.
 	t.syncFiles(ctx)
 
-	// 4. Under the lock of the whole file: times, and the marks.
+	// 4. Lock the whole file again, set the times and clear the marks.
 	return t.conclude(ctx, c)
 }
 
-// plan decides which copy is the source, and which are sinks. nil: there is nothing to do about the data, or no source.
+// plan chooses the source and the sinks. It returns nil if there is nothing to do, or no source.
 func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	d := c.m.Direct(changes.Data)
 	stored := c.m.Replied & j.h.stores()
@@ -117,7 +117,7 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	}
 	t := &transfer{j: j, trusted: d.Sources}
 	if d.Sources != 0 {
-		// The arbiter is no sink, which would take over blame each time (marksAfter).
+		// As a sink, the arbiter would inherit the blame again on every heal (marksAfter).
 		t.trusted |= c.m.Replied &^ j.h.stores() &^ c.m.Blamed(changes.Data)
 	}
 	switch {
@@ -148,7 +148,7 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	return t
 }
 
-// largest picks the largest file; of several, that which was changed last.
+// largest picks the largest copy, or in a tie the latest.
 func largest(c *copies, among set) int {
 	best := -1
 	for i := range among.Each {
@@ -160,8 +160,8 @@ func largest(c *copies, among set) int {
 	return best
 }
 
-// splitSource picks a copy although all are blamed: any if all are the same, else what
-// the user or the policy says. -1: neither says anything.
+// splitSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user or the
+// policy, or -1.
 func (j *job) splitSource(ctx context.Context, l *lock, c *copies, stored set) int {
 	if j.identical(ctx, l, c, stored) {
 		return stored.Lowest()
@@ -197,16 +197,15 @@ func (j *job) identical(ctx context.Context, l *lock, c *copies, stored set) boo
 	return ctx.Err() == nil
 }
 
-// dirtyRegions asks the copies that blame the sinks which bytes these have missed. nil: they cannot tell, and the whole
-// file is to be compared. The whole inode's lock is held. Outside the regions the sinks are equal to the source,
-// because
+// dirtyRegions returns the ranges that the sinks have missed, or nil if the whole file must be compared. The whole
+// inode is locked. Outside these ranges the sinks equal the source, because:
 //
-//   - a client whose change a sink missed, or may have forgotten, blamed the sink on a quorum of good copies. One of
-//     these has answered;
-//   - each copy that blames a sink knows which bytes each of its counters stands for (xlators/regions);
-//   - no other change was under way: no copy but the sinks is dirty. A sink that is dirty was lost in the middle of a
-//     change. Then it is blamed for all of that, or the others are dirty, too. A healer that subtracts such marks
-//     blames the sinks that are away with counters that stand for the whole file.
+//   - A client whose change a sink missed or may have lost has blamed it on a quorum of good copies, one of which has
+//     answered.
+//   - Each blaming copy knows the ranges behind all its counters (xlators/regions).
+//   - No other change was in progress, since only sinks are dirty. A dirty sink dropped out during a change, so either
+//     it is blamed for all of it or the others are dirty too. A healer that clears such marks blames offline sinks for
+//     the whole file.
 func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer) *fop.Spans {
 	d := c.m.Direct(changes.Data)
 	if j.full || j.source >= 0 || d.Doubt != changelog.Certain || d.Differ || c.m.Unread != 0 {
@@ -243,7 +242,7 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 	return all
 }
 
-// askRegions asks child i which bytes others have missed. It has no regions if it does not say.
+// askRegions asks child i which ranges others have missed. The result is empty on error.
 func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
 	r, err := j.h.children[i].Brick().Regions(ctx, &fop.InodeReq{Req: l.Req(i), GFID: j.gfid})
 	if err != nil {
@@ -252,7 +251,7 @@ func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
 	return *r
 }
 
-// open opens the file on the source and the sinks. false: it cannot be copied.
+// open opens the source and the sinks, and reports whether the source is open.
 func (t *transfer) open(ctx context.Context, l *lock) bool {
 	got := on(t.to|quorum.Of(t.from), func(i int) (*xlator.OpenReply, error) {
 		flags := uint32(syscall.O_RDWR)
@@ -275,15 +274,15 @@ func (t *transfer) open(ctx context.Context, l *lock) bool {
 func (t *transfer) close() {
 	for _, f := range t.files {
 		if f != nil {
-			_ = f.Close() // what was written is made durable by name
+			_ = f.Close() // the data is synced separately
 		}
 	}
 }
 
-// lose takes a child out: its copy stays as wrong as it was, and blamed. If it is the source, all sinks are out.
+// lose drops a failed child from the transfer, so it stays blamed. Losing the source drops all sinks.
 //
-// A source that fails and the arbiter would be a quorum, and blame the one copy that can be read (marksAfter). So the
-// arbiter does not count as equal then (rebalanced arbiter, seed 405).
+// The arbiter then no longer counts as equal. Together with the failing source it would be a quorum, and blame the only
+// readable copy (marksAfter).
 func (t *transfer) lose(i int, what string, err error) {
 	if i == t.from {
 		t.to, t.equal = 0, t.equal&t.j.h.stores()
@@ -292,10 +291,10 @@ func (t *transfer) lose(i int, what string, err error) {
 	t.j.refused(i, what, err)
 }
 
-// tails gives the sinks that clients or healers may take for a right copy what lies beyond their end, and the window in
-// which that is. Made as long as the source at once, they would show zeros that no program wrote. And if healing ended
-// there, they could show half of the write that made the source longer. So they grow from the front to the back, by
-// windows (TestHealedWhileRead, TestSourceBreaksWhileHealed).
+// tails extends the sinks that could be taken for good copies by appending real data, one window at a time, starting
+// with the window that holds their end. Truncating them to full size would expose zeros that nobody wrote, and an
+// interrupted heal could expose half of the write that extended the source (TestHealedWhileRead,
+// TestSourceBreaksWhileHealed).
 func (t *transfer) tails(ctx context.Context, l *lock, c *copies) {
 	taken, where := c.m.PossibleSources(changes.Data), t.regions
 	others := t.to &^ taken
@@ -316,15 +315,14 @@ func (t *transfer) tails(ctx context.Context, l *lock, c *copies) {
 }
 
 const (
-	// scattered is how many pieces, and afield how many bytes from the first to the last, are
-	// healed under one lock of a range.
+	// scattered limits the number of regions under one range lock, and afield the bytes that they span.
 	scattered = 64
 	afield    = 16 * stretch
 )
 
-// pastHoles returns where, from off on, the source or a sink may have data. Without it, all zeros of a sparse file
-// would be read: hours for some terabytes. It needs no lock: what a client changes meanwhile comes to all copies, or
-// leaves a mark. A rest of afield bytes is not worth asking.
+// pastHoles returns the first offset from off at which any copy may have data, since reading terabytes of holes would
+// take hours. It needs no lock, because a concurrent write reaches all copies or leaves a mark. For the last afield
+// bytes it does not bother to ask.
 func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 	if t.size-off <= afield {
 		return off
@@ -344,7 +342,7 @@ func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 	return max(off, data-data%window)
 }
 
-// next returns what is to be healed next under one lock, from off on; empty: nothing is left.
+// next returns the next range to heal under one lock, which is empty at the end.
 func (t *transfer) next(off int64) fop.Span {
 	much := int64(t.j.turn.Much(healing.WindowsAfter(t.took, atOnce)*window, stretch))
 	if t.regions == nil {
@@ -370,7 +368,7 @@ func (t *transfer) next(off int64) fop.Span {
 	return out
 }
 
-// copyStretch heals a stretch under a lock of its range, if the source still is one.
+// copyStretch heals a stretch under a range lock, if the source is still good.
 func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) error {
 	t.j.turn.Next(ctx)
 	t.j.turn.Windows((min(n, stretch) + window - 1) / window)
@@ -386,16 +384,16 @@ func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) err
 	if !t.stillRight(l, c, now) {
 		return nil
 	}
-	// A write that failed may have made only a sink longer. Copying would undo the front of that write, and the sink
-	// could be the next source (replica 3, seed 15004933).
+	// A failed write may have extended only a sink. Copying would undo the first part of that write, and the sink could
+	// become the next source.
 	t.dropOtherSizes(now, now.m.PossibleSources(changes.Data))
 	t.copyRange(ctx, l, off, n)
 	return nil
 }
 
-// stillRight reports whether the source has missed nothing since c. Sinks that cannot be seen any more are out. So are
-// those that were away meanwhile: the machine may have lost power, and with that what the sink got before; and the
-// healers' lock went with the connection.
+// stillRight reports whether the source has missed nothing since c, and a sink is left. It drops sinks that are
+// unreachable or have reconnected: they have lost the healers' lock, and may have lost the healed data in a power
+// failure.
 func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 	var same set
 	for i := range now.m.Replied.Each {
@@ -418,8 +416,8 @@ func (t *transfer) stillRight(l *lock, c, now *copies) bool {
 	return ok && t.to != 0
 }
 
-// dropOtherSizes takes the sinks in among out that are not as long as the source. Clients write to sinks, too: so a
-// change has come to only one of the two, and has left a mark.
+// dropOtherSizes drops the sinks in among whose size differs from the source's. Clients write to sinks too, so a change
+// has reached only one of the two, and has left a mark.
 func (t *transfer) dropOtherSizes(now *copies, among set) {
 	for i := range (t.to & among).Each {
 		if now.iatt[i].Size != now.iatt[t.from].Size {
@@ -429,8 +427,7 @@ func (t *transfer) dropOtherSizes(now *copies, among set) {
 	}
 }
 
-// syncFiles makes most of what was written durable while writers go on, so that the last
-// lock is short.
+// syncFiles syncs the sinks without blocking writers, so that the final lock is held only briefly.
 func (t *transfer) syncFiles(ctx context.Context) {
 	got := on(t.to, func(i int) (*fop.InodeReply, error) {
 		return t.files[i].Fsync(ctx, &fop.FsyncReq{Req: fop.Req{Caller: healing.Caller()}})
@@ -442,8 +439,8 @@ func (t *transfer) syncFiles(ctx context.Context) {
 	}
 }
 
-// conclude ends a long transfer: if the source still is one, under the lock of the whole file, what was marked at the
-// beginning is subtracted.
+// conclude ends a long transfer. It locks the whole file and, if the source is still good, subtracts the marks seen at
+// the start.
 func (t *transfer) conclude(ctx context.Context, c *copies) error {
 	l := t.j.h.newLock(t.j.gfid)
 	if err := t.j.turn.Wait(ctx, l.Lock); err != nil {
@@ -481,8 +478,8 @@ func (t *transfer) finish(ctx context.Context, l *lock) set {
 	return ok
 }
 
-// reserve gives the sinks all the file's room, if the source has that. What a program has reserved by fallocate looks
-// like a hole. A sink without room for it is healed all the same.
+// reserve preallocates the sinks if the source is fully allocated, since space from fallocate looks like a hole. A sink
+// that lacks the space is healed anyway.
 func (t *transfer) reserve(ctx context.Context, l *lock, source *fop.Iatt) {
 	if source.Size == 0 || source.Blocks*512 < source.Size {
 		return
@@ -495,11 +492,11 @@ func (t *transfer) reserve(ctx context.Context, l *lock, source *fop.Iatt) {
 	}
 }
 
-// capability is the xattr that a write, or a truncation, takes from a file.
+// capability is the xattr that a write or truncate removes.
 const capability = "security.capability"
 
-// restoreCapabilities gives the sinks back what healing their data has taken. The source's attributes were healed
-// before.
+// restoreCapabilities restores the xattr that writing to the sinks has removed. The source's attributes are already
+// healed.
 func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop.Iatt) {
 	if source.Flags&fop.IattNoXattrs != 0 {
 		return

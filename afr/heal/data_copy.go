@@ -16,12 +16,10 @@ import (
 )
 
 const (
-	// atOnce is how many windows of a stretch are healed at a time, and piecesAtOnce how many
-	// pieces that were missed.
+	// atOnce is how many windows are healed in parallel, and piecesAtOnce how many dirty regions.
 	atOnce       = 4
 	piecesAtOnce = 16
-	// coarse is the size of the blocks that are compared first, grain that of those in
-	// coarse ones that differ.
+	// coarse blocks are compared first, and those that differ again in blocks of size grain.
 	coarse = 64 << 10
 	grain  = 4 << 10
 
@@ -33,14 +31,14 @@ const (
 // buffers hold a window each.
 var buffers = sync.Pool{New: func() any { return new([window]byte) }}
 
-// A part is a piece of a file that some sinks have otherwise.
+// A part is a range in which some sinks differ from the source.
 type part struct {
 	off, n int64
 	differ set
 }
 
-// copyRange makes the sinks' content of a range that of the source. Windows are healed side
-// by side; a sink that fails is out. false: the source failed, and all are out.
+// copyRange heals a range, several windows in parallel, and drops the sinks that fail. It returns false, with all sinks
+// dropped, if the source fails.
 func (t *transfer) copyRange(ctx context.Context, l *lock, off, n int64) bool {
 	var wg sync.WaitGroup
 	room := make(chan struct{}, atOnce)
@@ -109,8 +107,7 @@ func (c *copier) fail(i int, err error) {
 	c.to &^= quorum.Of(i)
 }
 
-// window heals one window. What lies beyond the end that a sink had is zeros there, and
-// need not be asked for.
+// window heals one window. Beyond its original size a sink has only zeros, so no checksum is needed.
 func (c *copier) window(ctx context.Context, off, n int64) {
 	var fresh set
 	for i := range c.to.Each {
@@ -157,7 +154,7 @@ func (c *copier) divide(ctx context.Context, to set, p part, block int64) (out [
 	return out
 }
 
-// join adds a part to a list, to the last one if it continues that.
+// join appends p, merging it with the last part if possible.
 func join(ps []part, p part) []part {
 	if k := len(ps) - 1; k >= 0 && ps[k].off+ps[k].n == p.off && ps[k].differ == p.differ {
 		ps[k].n += p.n
@@ -166,8 +163,7 @@ func join(ps []part, p part) []part {
 	return append(ps, p)
 }
 
-// blocks compares a part by the checksums of its blocks, and returns those that differ.
-// zero: the source has zeros in all of it.
+// blocks returns the blocks of p whose checksums differ, and whether the source is all zeros in p.
 func (t *transfer) blocks(ctx context.Context, l *lock, to set, p part, block int64) (zero bool, out []part) {
 	got := on(to|quorum.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
 		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.Req(i), Off: p.off, Len: p.n, Block: block})
@@ -190,7 +186,7 @@ func (t *transfer) blocks(ctx context.Context, l *lock, to set, p part, block in
 	return src.Err == nil && src.Reply.Zero, out
 }
 
-// sameSum compares one checksum of two lists; one that is missing in both is of nothing.
+// sameSum compares one checksum of two lists. It counts as equal if both lack it.
 func sameSum(a, b []byte, at int) bool {
 	end := at + sha256.Size
 	if len(a) < end || len(b) < end {
@@ -199,8 +195,8 @@ func sameSum(a, b []byte, at int) bool {
 	return bytes.Equal(a[at:end], b[at:end])
 }
 
-// differing compares a range by checksum, and returns the sinks whose content is not the source's. zero: the source has
-// zeros there.
+// differing returns the sinks whose checksum of a range differs from the source's, and whether the source is all zeros
+// there.
 func (t *transfer) differing(ctx context.Context, l *lock, to set, off, n int64) (zero bool, differ set) {
 	got := on(to|quorum.Of(t.from), func(i int) (*fop.RchecksumReply, error) {
 		return t.files[i].Rchecksum(ctx, &fop.RchecksumReq{Req: l.Req(i), Off: off, Len: n})
@@ -217,8 +213,7 @@ func (t *transfer) differing(ctx context.Context, l *lock, to set, off, n int64)
 	return src.Reply.Zero, differ
 }
 
-// copy brings a part to the sinks that lack it: data as data, holes as holes. A part in
-// which no block is zero has no holes.
+// copy writes a part to the sinks that differ, preserving holes. A part without a zero block has none.
 func (c *copier) copy(ctx context.Context, p part) {
 	if c.write(ctx, p.differ, p.off, p.n, true) {
 		return
@@ -235,8 +230,7 @@ func (c *copier) copy(ctx context.Context, p part) {
 	}
 }
 
-// extent returns where, from off on, the source's first data begins and where it ends,
-// both at most end. A file that cannot tell is all data.
+// extent returns the source's first data extent between off and end. If seeking fails, everything counts as data.
 func (c *copier) extent(ctx context.Context, off, end int64) (data, hole int64) {
 	f := c.t.files[c.t.from]
 	r, err := f.Seek(ctx, &fop.SeekReq{Req: c.l.Req(c.t.from), Off: off, Whence: seekData})
@@ -271,7 +265,7 @@ func (c *copier) punch(ctx context.Context, to set, off, n int64) {
 	}
 }
 
-// zero writes zeros where there can be no holes.
+// zero writes zeros where holes are not supported.
 func (c *copier) zero(ctx context.Context, i int, off, n int64) {
 	buf := make([]byte, min(n, window))
 	for end := off + n; off < end; off += int64(len(buf)) {
@@ -283,8 +277,7 @@ func (c *copier) zero(ctx context.Context, i int, off, n int64) {
 	}
 }
 
-// write copies a range of at most a window. dense: only if no block of it is zero, else
-// nothing is done. false: nothing was done.
+// write copies at most one window. If dense is set and a block is all zeros, it writes nothing and returns false.
 func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bool {
 	buf := buffers.Get().(*[window]byte)
 	defer buffers.Put(buf)
@@ -296,7 +289,7 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 	data := buf[:r.N]
 	switch {
 	case len(data) == 0:
-		return true // the file became shorter, and the sinks will
+		return true // the file has shrunk, and the sinks will follow
 	case dense && sparse(data):
 		return false
 	}
@@ -325,7 +318,7 @@ func sparse(data []byte) bool {
 	return false
 }
 
-// short is the error of a write that was cut short without one.
+// short returns err, or ENOSPC for a short write without an error.
 func short(err error) error {
 	if err == nil {
 		return syscall.ENOSPC

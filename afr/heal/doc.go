@@ -1,71 +1,54 @@
-// Package heal makes the copies of an inode in a replica set equal again. They differ after a brick missed changes, or
-// a client died in the middle of one. Which copy is right is decided in afr/changelog, by the marks that the bricks
-// keep. This package reads marks and copies, and makes the wrong copies (sinks) like the right ones (sources).
+// Package heal reconciles the copies of an inode after a brick has missed changes or a client has died during one.
 //
-// # The healing of one file
+// The healer is just another client. For each inode (inode.go) it does the following:
 //
-// Healer.inode in inode.go takes these steps. To follow them, read inode.go, attributes.go, data.go and data_copy.go.
-//
-//  1. inUse: if a client is at work on the file, its dirty marks are its own, and nothing is to be healed.
-//  2. turn: wait, if programs are at work on the bricks, so that healing takes its share of the time only
-//     (throttle.go).
-//  3. Take the healers' lock. It keeps other healers off the file, and no client.
-//  4. readMarks: what do the copies say?
-//  5. canBegin: is there anything to heal, and can it be done now?
-//  6. attributesAndData: lock the whole file, as clients do, and look again. What follows is done under this lock.
-//  7. attributes: heal owner, mode and xattrs. Choose the source, and make the other copies like it (copyAttrs).
-//  8. data: choose the source and the sinks (plan), and copy what differs (copyRange). Above 1 MiB, copyLarge does so
-//     in stretches, each under a lock of its range, while programs write between them. If the bricks know what was
-//     missed, nothing else is compared (dirtyRegions).
-//  9. recordAndUnlock: make the equal copies durable, subtract the marks that were seen, and unlock (marks.go).
-//
-// # The healing of one directory
-//
-// The same, with names in place of step 8, under a lock of their own. job.names in names.go locks the directory's
-// names, and finds those that may differ: recordedNames, or compareAll. They are healed in portions, and between them
-// clients may have the directory.
-//
-//   - makeMissingFiles makes small files with all that is in them, many in one message (names_small_files.go).
-//   - healName heals any other name (name.go). vote decides what is right (name_vote.go). fix puts the name right: it
-//     makes a new inode, empty, with marks that say so (name_make.go), gives a name to an inode that is there, or takes
-//     a name away (name_remove.go). What is made empty gets its content when its own turn comes.
+//  1. Skip it if its only marks belong to an active client, and yield to applications (cluster/healing).
+//  2. Take the healers' lock, which excludes other healers but not clients.
+//  3. Take the lock that clients use, and read the marks. afr/changelog divides the copies into good ones (sources) and
+//     stale ones (sinks).
+//  4. Copy the attributes (attributes.go), and then the data or entries, from a source to the sinks.
+//  5. Sync the copies, subtract the marks and unlock (marks.go).
 //
 // # Invariants
 //
-//   - A mark is subtracted only after what it stands for is on the disks of all copies that are called equal.
-//     Subtracted are the counters that were read, no more: what is missed meanwhile stays marked.
+//   - A mark is subtracted only once the change behind it is durable on all copies declared equal
+//     (TestPowerLostWhileHealed, TestPowerLostBetweenNames). Only the counts that were read are subtracted, so anything
+//     missed meanwhile stays marked.
+//   - Wherever the healer dies, no stale copy looks good (TestHealerDies).
+//   - A new copy never hides the blame of a stale one (TestMakeFromAStaleCopy, TestMakeFromTheArbiter).
 //   - Where no mark explains a difference, only a majority may overwrite a copy (verify.go).
-//   - A quorum of bricks is enough. A brick that is away keeps its marks, and stays blamed.
-//   - An inode that has a right name anywhere is not lost with its last name on a sink. It is moved to its right place
-//     there, or waits for it under a name of the healer's, .gofs-heal-<gfid> (moveAway in name_remove.go).
-//   - A sink that no copy blames is read by clients meanwhile. So a wrong name is exchanged, not removed and made anew
-//     (replace in name.go), and a file that was longer gets its end first (tails in data.go).
-//   - A session that ended during the healing ends the healing of that brick: its machine may have lost power.
+//   - A quorum is enough. An offline brick keeps its marks and stays blamed, and healing waits if it may be the only
+//     source (TestNobodyLeftToJudge).
+//   - An inode with a valid name anywhere is not deleted with its last name on a sink. It is moved into place, or
+//     parked as .gofs-heal-<gfid> until it can be (moveAway, TestRenamedWhileLookedFor).
+//   - An unblamed sink stays readable. So a wrong entry is exchanged atomically (replace), and a short file is extended
+//     with real data (tails).
+//   - A brick that reconnects drops out of the heal, since it may have lost power.
 //
-// # Lessons of the simulation
+// docs/replication.md lists the known gaps.
 //
-// Where a fault was found, the code says so, and a test keeps it:
+// # Files
 //
-//   - wherever a healer dies, no copy looks right that is not: TestHealerDies
-//   - a power failure right after healing: TestPowerLostWhileHealed, TestPowerLostBetweenNames, mustBeDurable in
-//     marks.go
-//   - a copy made from a stale one: TestMakeFromAStaleCopy, knowAll in name_make.go
-//   - the arbiter is the only witness: TestMakeFromTheArbiter, and last in name.go
-//   - clients rename what is looked for: TestRenamedWhileLookedFor
-//   - the only brick that is right goes away: TestNobodyLeftToJudge
-//   - two copies that served in turn: tests/sim, TestAlternate; keepModified in name_vote.go
-//   - two names of one directory healed side by side: tests/sim, arbiter, seed 1001338; rename in name.go
+// Only blocks that differ are copied (data.go, data_copy.go), and if the bricks know which ranges were missed, only
+// those are compared. Files above 1 MiB are healed under range locks, so that applications can keep writing.
 //
-// docs/replication.md lists the cases that are still open.
+// # Directories
 //
-// # Other ways in
+// Entries are healed under the entry lock, in batches between which clients can use the directory (names.go). The names
+// come from the bricks' indices, or from comparing listings. Small missing files are created in bulk with their content
+// (names_small_files.go). For any other name the good copies vote (name_vote.go), and the healer links, moves, creates
+// or removes it where a copy differs (name.go). New inodes start empty and blamed, and are filled by their own heal.
 //
-// Want heals what a program waits for, with the directories above it (want.go). Inspect says what is to be healed
-// (inspect.go), Resolve ends a split-brain as the user wants (splitbrain.go), Confirm ends the quarantine of a brick
-// that lost power (confirm.go, blackout.go). Pending lists what bricks know to be unhealed (index.go).
+// The journal decides interrupted links, unlinks, rmdirs and renames before the healer gets its lock (cluster/names).
+// So good copies disagree only after an interrupted creation or an operation without a record.
 //
-// # Locks
+// # Entry points
 //
-// The healers' lock comes first, then those that clients take, as afr takes them: tried on all bricks, else in the
-// order of the bricks (xlator.LockOn). The lock of a second directory is only tried for, or waited for with a limit.
+// Inode and Compare serve the heal daemon, and Want an application that is waiting. Inspect reports what needs healing,
+// Resolve ends a split-brain, and Confirm ends a brick's quarantine after a power failure.
+//
+// # Lock order
+//
+// The healers' lock comes before the clients' locks. These are tried on all bricks, and on contention taken in brick
+// order (xlator.LockOn). A second directory is locked only without blocking, or with a timeout.
 package heal

@@ -21,33 +21,31 @@ type Config struct {
 	Keys    []string // trusted.afr.<brick-id> of each child
 	Arbiter int      // index of the child that stores no data, or -1
 	Quorum  quorum.Rule
-	// Policy decides split-brains of data and metadata without being asked.
+	// Policy resolves split-brains automatically.
 	Policy Policy
-	// Short is the size up to which a file is healed under one lock, and whole, and a directory
-	// is listed under one. 0: 1 MiB.
+	// Short is the size up to which a file is healed, or a directory listed, under a single lock. The default is 1 MiB.
 	Short int64
-	// NewOwner makes the owner of a lock; nil: the Healer does. If a client uses the same connections, the two must
-	// have different owners, or the bricks would take their locks for one.
+	// NewOwner, if set, allocates lock owners. A client that shares the connections must use different owners, or their
+	// locks would not exclude each other.
 	NewOwner func() fop.LkOwner
-	// Urgent: programs wait for what is healed, so that healing does not give way to them.
+	// Urgent disables throttling, because applications are waiting for the heal.
 	Urgent bool
 	Log    *slog.Logger
 }
 
-// Healer heals inodes of one replica set. Its methods may be called at any time from any
-// goroutine.
+// Healer heals the inodes of one replica set. It is safe for concurrent use.
 type Healer struct {
 	Config
 	*healing.Bricks
 	children []xlator.Xlator
 	want     []string // the keys and the dirty key
 	owners   atomic.Uint64
-	// furthestConfirmed is how many inodes the best try of the confirmation that is under way has looked at.
+	// furthestConfirmed is the most inodes that any attempt at the current confirmation has handled.
 	furthestConfirmed atomic.Int64
 	longTries         atomic.Int64 // how many long tries that confirmation has had
 }
 
-// New makes a Healer over the set's children, which stay the caller's.
+// New creates a Healer. The children remain the caller's to close.
 func New(cfg Config, children []xlator.Xlator) *Healer {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
@@ -81,7 +79,7 @@ func (h *Healer) childrenIn(s set) (cs []xlator.Xlator) {
 	return cs
 }
 
-// on does f for each child in s at once; the answers are by child.
+// on calls f for the children in s in parallel, and returns the results by child.
 func on[R any](s set, f func(i int) (R, error)) []xlator.Result[R] {
 	return xlator.EachOf(quorum.MaxBricks, s.Each, f)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// begins returns the first entries of a directory on child i, a page at most. None: it is empty.
+// begins returns the first page of a directory's entries on child i.
 func (h *Healer) begins(ctx context.Context, i int, req fop.Req, g fop.GFID) ([]fop.Dirent, error) {
 	o, err := h.children[i].Opendir(ctx, &fop.OpendirReq{Req: req, GFID: g})
 	if err != nil {
@@ -25,8 +25,7 @@ func (h *Healer) begins(ctx context.Context, i int, req fop.Req, g fop.GFID) ([]
 	return r.Entries, nil
 }
 
-// touchIndex adds zero to an inode's marks. So a brick notices that there are none, or no such inode, and drops it from
-// its index.
+// touchIndex adds zero to an inode's marks, so that the bricks drop it from their index if it is clean or gone.
 func (h *Healer) touchIndex(ctx context.Context, g fop.GFID, on set) {
 	zero := changes.Counters{}.Bytes()
 	q := &fop.XattropReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g, Op: fop.XattropAdd32}

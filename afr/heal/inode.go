@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Inode heals the inode's metadata, data and names, as far as its marks ask for it.
-// ENOTCONN: no quorum of bricks could be reached. EINTR: ctx ended.
+// Inode heals the metadata, data and entries of g as its marks require. It returns ENOTCONN without a quorum, and EINTR
+// if ctx ends.
 func (h *Healer) Inode(ctx context.Context, g fop.GFID) (healing.Outcome, error) {
 	return h.inode(ctx, g, false, -1)
 }
@@ -29,28 +29,28 @@ type job struct {
 	h      *Healer
 	gfid   fop.GFID
 	full   bool // compare the copies even without marks
-	source int  // the child that is right in a split-brain, as the user says, or -1
+	source int  // the user's choice in a split-brain, or -1
 	turn   *healing.Turn
 	out    healing.Outcome
 
 	repeated bool // the job is BeforeRepeat
 }
 
-// inode heals one inode. The package comment has the same steps. full and source: see job.
+// inode heals one inode. See job for full and source.
 func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (healing.Outcome, error) {
 	j := &job{h: h, gfid: g, full: full, source: source}
 
-	// 1. The dirty marks of a client that is at work are nothing to heal. Exception: a program waits for the healing,
-	// and would fail if that client kept its lease (rebalanced replica 3, seed 13007570).
+	// An active client's dirty marks need no healing. But an application that is waiting for the heal would fail if
+	// that client kept its lease.
 	if !full && source < 0 && !h.Urgent && h.inUse(ctx, g) {
 		return healing.Outcome{Kind: healing.Busy, Why: "a client is modifying it"}, nil
 	}
 
-	// 2. Programs go first.
+	// Yield to applications.
 	j.turn = h.Turn(ctx)
 	defer j.turn.End()
 
-	// 3. One healer at a time.
+	// Exclude other healers.
 	healers := h.healersLock(g)
 	switch err := healers.Take(ctx, fop.LockTry); err {
 	case nil:
@@ -61,18 +61,18 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 		return healing.Outcome{Kind: healing.Failed}, err
 	}
 
-	// 4. What do the copies say?
+	// Read the marks.
 	c, ok := j.readMarks(ctx, healers)
 	if !ok {
 		return j.out, nil
 	}
 
-	// 5. Is there anything to heal, and can it be done now?
+	// Check that healing is needed and possible.
 	if ok, err := j.canBegin(ctx, c); !ok {
 		return j.out, err
 	}
 
-	// 6. to 9. Heal, and subtract the marks.
+	// Heal, and subtract the marks.
 	err := j.attributesAndData(ctx, c.typ())
 	if err == nil && c.typ() == fop.TypeDir {
 		err = j.names(ctx)
@@ -87,8 +87,8 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 	return j.out, err
 }
 
-// readMarks reads marks and attributes of all copies. Marks that cannot be read are replaced first. false: they could
-// not be.
+// readMarks reads the marks and attributes of all copies. It first replaces unreadable marks, and returns false if that
+// fails.
 func (j *job) readMarks(ctx context.Context, healers *lock) (c *copies, ok bool) {
 	c = j.h.look(ctx, healers, j.gfid)
 	if c.m.Unread == 0 || !j.h.Quorum.Met(c.m.Replied) {
@@ -101,7 +101,7 @@ func (j *job) readMarks(ctx context.Context, healers *lock) (c *copies, ok bool)
 	return j.h.look(ctx, healers, j.gfid), true
 }
 
-// canBegin reports whether there is something to heal that does not have to wait. Else j.out says why.
+// canBegin reports whether there is something to heal now. If it has to wait, j.out says why.
 func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 	h := j.h
 	switch {
@@ -140,8 +140,8 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 	return true, nil
 }
 
-// inUse reports whether no copy is blamed, and a client holds a lock of this replica set. Then the dirty marks are that
-// client's, and nothing has to be healed. Locks of distribution do not count: its clients wait for healing under them.
+// inUse reports whether no copy is blamed and a client holds one of this set's locks, which explains any dirty marks.
+// Distribution's locks do not count, since clients hold them while waiting for a heal.
 func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 	c := h.lookUnlocked(ctx, g)
 	if c.m.Replied == 0 || c.blamed() {
@@ -164,8 +164,8 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 		}
 	}
 
-	// Under the lock that clients take, too, nothing changes. So the copies are looked at again. A brick that has
-	// come meanwhile may have an inode of another type, which would count as healed (rebalanced replica 3, seed 20435).
+	// Look again under the clients' lock. A brick that has connected meanwhile may have an inode of another type, which
+	// must not count as healed.
 	l := j.h.newLock(j.gfid)
 	if err := j.turn.Wait(ctx, l.Lock); err != nil {
 		return err
@@ -194,9 +194,9 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 	return nil
 }
 
-// markParents has directories healed that name an inode which some copies lack, although the directory has no marks.
-// The inode went past the volume, or has another GFID there. The names are then voted on as if they had been missed.
-// A copy of a wrong type counts as lacking, or it would never be made anew (rebalanced replica 3, seed 13008916).
+// markParents blames the children in lacking for g's names, in parent directories that have no marks. That is needed if
+// the inode was removed directly on a brick, or has another GFID there. A copy of the wrong type also counts as
+// lacking, or it would never be recreated.
 func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking set) {
 	for i := range (c.m.Replied &^ lacking).Each {
 		for _, at := range xlator.LinksOn(ctx, h.children[i], healing.Caller(), g) {
@@ -219,7 +219,7 @@ func (h *Healer) markParents(ctx context.Context, g fop.GFID, c *copies, lacking
 			h.Log.Error("healing: an entry refers to a different inode on one brick, although its directory has no "+
 				"pending heal",
 				"gfid", g, "parent", at.Parent, "name", at.Name, "children", lacking)
-			xlator.Wind(ctx, h.childrenIn(holders), xlator.Xlator.Xattrop, q) // else the next crawl sees it
+			xlator.Wind(ctx, h.childrenIn(holders), xlator.Xlator.Xattrop, q) // the next crawl retries
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (j *job) doubt(d changelog.Direction, k changes.Class) {
 	j.out.Note(healing.SplitBrain, "all copies have missed changes to "+k.String())
 }
 
-// refused notes that a child did not do what it was asked.
+// refused records an error from child i.
 func (j *job) refused(i int, what string, err error) {
 	if fop.IsDown(err) {
 		j.out.Note(healing.Partly, "a brick went offline")

@@ -10,31 +10,30 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Condition is how it stands with one class of an inode; of several, the greatest counts.
+// Condition is the health of one class of an inode. Greater values are worse.
 type Condition int
 
 const (
 	Clean    Condition = iota
-	Changing           // a client is at work on it: nothing has to be healed
+	Changing           // a client is modifying it, so no heal is needed
 	Needs              // it needs healing
 	Split              // split-brain
 )
 
-// State is how it stands with an inode.
+// State is the health of an inode.
 type State struct {
 	Data, Metadata, Entry Condition
 	Type                  fop.FileType // TypeUnknown: no child has it
-	// Gone: all children that were reached say that there is no such inode.
+	// Gone is set if no reachable child has the inode.
 	Gone bool
 	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
 	Unheard quorum.Set
 }
 
-// Worst is the condition of the class that is worst.
+// Worst returns the worst condition of any class.
 func (s State) Worst() Condition { return max(s.Data, s.Metadata, s.Entry) }
 
-// Inspect looks at an inode. ENOTCONN: no child could be reached.
-// What it says may be over when it returns.
+// Inspect returns a snapshot of an inode's state, or ENOTCONN if no child is reachable.
 func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	c := h.lookUnlocked(ctx, g)
 	active := c.marked() && !c.blamed() && h.inUse(ctx, g)
@@ -48,7 +47,7 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 		return State{}, errDown
 	}
 	s := State{Type: c.typ(), Unheard: h.unheard(c)}
-	// The last copy of a file without a name cannot be healed, and would be listed until it is closed.
+	// The last copy of an unlinked file cannot be healed, and would be listed until it is closed.
 	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isNameless() && (last || c.waits()) {
 		return s, nil
 	}
@@ -67,9 +66,8 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	return s, nil
 }
 
-// lookLocked looks again, under a lock, at an inode that was dirty and not locked. A client may have ended its work
-// between the two, or begun anew. Marks that are there under the lock are of no client that lives. active: a client has
-// the inode now.
+// lookLocked re-examines a dirty, unlocked inode under a lock, since a client may have finished or started between the
+// two checks. Marks seen under the lock belong to no live client. active is set if a client holds the lock.
 func (h *Healer) lookLocked(ctx context.Context, g fop.GFID, before *copies) (c *copies, active bool) {
 	l := h.newLock(g)
 	l.Entry = before.typ() == fop.TypeDir && before.m.Marked(changes.Entry)
@@ -83,7 +81,7 @@ func (h *Healer) lookLocked(ctx context.Context, g fop.GFID, before *copies) (c 
 	return before, false
 }
 
-// condition judges class k. active: a client has the inode.
+// condition assesses class k. active is set if a client holds the lock.
 func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	switch d := c.m.Direct(k); {
 	case !c.m.Marked(k):
@@ -96,8 +94,7 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	return Needs
 }
 
-// allEmpty reports whether copies that blame one another are all the same because there
-// is nothing in them.
+// allEmpty reports whether k is Data and all copies are empty, so that mutual blame does not matter.
 func (h *Healer) allEmpty(c *copies, k changes.Class) bool {
 	for i := range (c.m.Replied & h.stores()).Each {
 		if k != changes.Data || c.iatt[i].Size != 0 {

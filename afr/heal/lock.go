@@ -19,8 +19,7 @@ func (h *Healer) newLock(g fop.GFID) *lock {
 	return &lock{h.NewLock(g, h.Name, h.NewOwner()), h}
 }
 
-// healersLock describes the lock that keeps other healers off an inode, and no client. GlusterFS's healers take it,
-// too.
+// healersLock describes the lock that excludes other healers, including GlusterFS's, but not clients.
 func (h *Healer) healersLock(g fop.GFID) *lock {
 	l := h.newLock(g)
 	l.Domain = h.Name + ":self-heal"
@@ -33,8 +32,8 @@ func (l *lock) unlocked() *lock {
 	return l
 }
 
-// addMarks adds deltas to the marks of inode g on the children in s, and enters names in their indexes: these were
-// missed in g. An error: one of them did not do it, and others may have.
+// addMarks adds deltas to g's marks on the children in s, and indexes names as missed in g. After an error, some of
+// them may have done so.
 func (l *lock) addMarks(ctx context.Context, g fop.GFID, s set, deltas []fop.Xattr, names ...string) error {
 	for _, a := range on(s, func(i int) (*fop.XattropReply, error) {
 		return l.h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.Req(i), GFID: g, Op: fop.XattropAdd32,
@@ -47,11 +46,11 @@ func (l *lock) addMarks(ctx context.Context, g fop.GFID, s set, deltas []fop.Xat
 	return nil
 }
 
-// blameWithOwn adds deltas, which blame child i, to the marks on the blamers and on i itself.
+// blameWithOwn adds deltas, which blame child i, on the blamers and on i itself.
 //
-// With a child that is away now, i could later be a quorum that knows of no blame. So it blames itself, after the
-// others have (rebalanced replica 3, seed 13003983). Where one brick is a quorum, it does so first. Else a healer that
-// dies in between would leave a stale copy that serves alone (rebalanced replica 2, seed 34820).
+// Without self-blame, i and a child that is now offline could form a quorum that knows of no blame. Normally i comes
+// last. Where one brick is a quorum it comes first, or a healer that died in between would leave a stale copy able to
+// serve alone.
 func (l *lock) blameWithOwn(ctx context.Context, g fop.GFID, i int, blamers set, deltas []fop.Xattr,
 	names ...string) error {
 	first, second := blamers, only(i)
@@ -64,7 +63,7 @@ func (l *lock) blameWithOwn(ctx context.Context, g fop.GFID, i int, blamers set,
 	return l.addMarks(ctx, g, second, deltas, names...)
 }
 
-// syncAll makes everything durable on the children in s. It returns those that could, and why another could not.
+// syncAll syncs everything on the children in s. It returns those that succeeded, and the error of one that did not.
 func (h *Healer) syncAll(ctx context.Context, s set) (ok set, err error) {
 	got := on(s, func(i int) (*fop.ReleaseReply, error) {
 		return h.children[i].Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: healing.Caller()}, Sync: true})

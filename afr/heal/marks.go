@@ -11,33 +11,33 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A repair is what was healed under one lock. It is recorded when the lock is given up.
+// A repair is what was healed under one lock. It is recorded when the lock is released.
 type repair struct {
-	changed set                           // children on which something was changed; it has to be durable first
+	changed set                           // children that were modified, and must be synced first
 	equal   set                           // children whose copies the marks call equal
 	marks   [quorum.MaxBricks][]fop.Xattr // for each child, what to add to its counters
-	names   []string                      // of a directory: the index forgets that these were missed
+	names   []string                      // entries to remove from the directory's index
 }
 
-// marksAfter returns what to add to the marks when the copies in equal are the same in these classes. sources are the
-// copies that were right before.
+// marksAfter returns the deltas that record that the copies in equal are now identical in these classes. sources are
+// the copies that were good before.
 //
 //  1. Blame of the copies in equal is subtracted.
-//  2. If these are all copies that were seen, or a quorum, their dirty marks are subtracted, too.
-//  3. If a change was under way then, the other children are blamed: those that are away, and those that could not be
-//     healed. It may have ended otherwise there, or they may blame copies that are equal now. Without this blame that
-//     would be a split-brain. Example: one disk is full. What the two others agree on is decided all the same, and
-//     programs need not wait for room (rebalanced replica 3, seed 67177).
-//  4. A copy in equal takes over the sources' blame of other copies. It knows now what they know.
+//  2. If they are all reachable copies, or a quorum, so are their dirty marks.
+//  3. If a change was in progress, they then blame the children that are offline or could not be healed. The change may
+//     have ended differently there, or those may blame the healed copies, which would be a split-brain. So with one
+//     full disk the other two settle the outcome, and applications need not wait for space.
+//  4. The copies in equal inherit the sources' blame of other copies.
 //
-// Exceptions to 2 and 3:
-//   - If a child that is away may serve alone (Quorum.Divides), it may blame the copies here with the same right. So
-//     the dirty marks stay until all children are there.
-//   - Of a directory a quorum is not enough. The new blame would stand for any of its names, and each try to heal the
-//     copy that fails would compare all of them.
+// Steps 2 and 3 have two exceptions:
 //
-// Blame of 3 and 4 is added to what there is. No brick knows for which regions it stands, so that the whole file is
-// compared the next time (xlators/regions).
+//   - If an offline child may serve alone (Quorum.Divides), it could equally blame these copies, so the dirty marks
+//     stay until all are online.
+//   - For a directory a quorum is not enough. The new blame would cover all its names, and every attempt to heal the
+//     failing copy would compare them all.
+//
+// The blame from steps 3 and 4 comes on top of any existing count. It has no recorded regions, so the next heal
+// compares the whole file (xlators/regions).
 func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Class) (r repair) {
 	r.equal = equal
 	away := h.unheard(c)
@@ -83,8 +83,8 @@ func (r *repair) empty() bool {
 	return true
 }
 
-// add adds d to what changes of a counter on child i. The dirty counter comes last: a brick that fails between two must
-// not have forgotten that a change was under way, and keep the blame for it (TestDirtyLast).
+// add adds d to a counter's delta for child i. The dirty counter stays last, so that a brick which fails partway cannot
+// lose the dirty mark while keeping the blame (TestDirtyLast).
 func (r *repair) add(i int, key string, d changes.Counters) {
 	if d.IsZero() {
 		return
@@ -119,9 +119,9 @@ func (r *repair) merge(other repair) {
 	r.equal |= other.equal
 }
 
-// recordAndUnlock ends what was healed under one lock: it makes the copies durable, changes their marks, and gives the
-// lock up. If one of those that are called equal cannot be made durable, no marks change. The others do not count: a
-// brick whose disk has failed still grants locks, and would keep a quorum from agreeing (TestHealedBesideAFailedDisk).
+// recordAndUnlock syncs the copies, updates their marks and releases l. If a copy in r.equal cannot be synced, no marks
+// change. Other copies are ignored, since a brick with a failed disk still grants locks and would keep the rest from
+// agreeing (TestHealedBesideAFailedDisk).
 func (j *job) recordAndUnlock(ctx context.Context, l *lock, r repair) {
 	changed := r.changed
 	if !r.empty() {
@@ -141,12 +141,11 @@ func (j *job) recordAndUnlock(ctx context.Context, l *lock, r repair) {
 	}
 }
 
-// mostNames is how many names one message takes from the index: of the longest, 2 MiB, half of what a
-// message may have.
+// mostNames is how many index entries one message removes: at most 2 MiB, half the message size limit.
 const mostNames = 8192
 
-// unmarkAndUnlock adds r to the marks and gives the lock up, which is of a whole inode or of all names. That is one
-// message, unless marks have to be durable first (mustBeDurable), or there are very many names. It returns the children
+// unmarkAndUnlock applies r to the marks and releases l, which covers a whole inode or directory. That takes one
+// message, unless the marks must be synced first (mustBeDurable) or there are very many names. It returns the children
 // that failed to store the marks.
 func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 	ctx = context.WithoutCancel(ctx)
@@ -166,7 +165,7 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 		}
 	}
 	for names := range slices.Chunk(r.names[len(first):], mostNames) {
-		// Where the marks stay, so does the rest of the list. What stays without marks does no harm.
+		// Where the marks remain, keep the rest of the index too. Entries without marks are harmless.
 		on(l.Held&^failed, func(i int) (*fop.ReleaseReply, error) {
 			it := fop.ReleaseItem{GFID: l.GFID, NoUnlock: true, EntryDelete: names}
 			return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.Req(i), Items: []fop.ReleaseItem{it}})
@@ -176,19 +175,19 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 		failed |= last &^ l.Sync(ctx, last&^failed)
 	}
 	if !more {
-		l.Held = failed // which may not have given it up either
+		l.Held = failed // these may not have unlocked either
 	}
 	l.Release(ctx)
 	return failed
 }
 
-// mustBeDurable returns the children whose marks have to be on the disk before the inode can be changed again. A brick
-// that loses power right after healing comes back with the marks as they were.
+// mustBeDurable returns the children whose new marks must be synced before unlocking, because a power failure would
+// revert them. That matters in two cases:
 //
-//   - A copy that was healed may be the only one that knows which children its source blamed. No copy is dirty any
-//     more, so that Confirm would not tell it.
-//   - Where one brick is a quorum, the other one may go on alone meanwhile, and blame it. If it came back with blame
-//     that was subtracted, that would be a split-brain. In other sets a quorum outvotes it.
+//   - A healed copy may be the only one to know whom its source blamed. Nothing is dirty any more, so Confirm would not
+//     restore that.
+//   - Where one brick is a quorum, the other may continue alone and blame it. Revived blame would then cause a
+//     split-brain, whereas in other sets it is outvoted.
 func (h *Healer) mustBeDurable(r repair) (s set) {
 	alone := false
 	for i := range h.children {
@@ -215,7 +214,7 @@ func (h *Healer) blameDeltas(c changes.Counters, s set) (deltas []fop.Xattr) {
 	return deltas
 }
 
-// blameOfNew is what a copy on child i, of an inode of type t, is blamed for while it has nothing yet.
+// blameOfNew returns the blame for a new, empty copy of type t on child i.
 func (h *Healer) blameOfNew(i int, t fop.FileType) changes.Counters {
 	switch {
 	case t == fop.TypeDir: // data: any of its names

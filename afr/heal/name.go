@@ -23,7 +23,7 @@ type nameHealing struct {
 	iatt [quorum.MaxBricks]fop.Iatt
 	// reused is set if one of these has a generation, so that equal GFIDs may be different inodes.
 	reused bool
-	// decision is what the name is to refer to; removes: to nothing.
+	// decision is what the name should refer to, and removes is set if that is nothing.
 	decision changelog.Decision
 	removes  bool
 
@@ -36,12 +36,12 @@ type nameHealing struct {
 func (d *dirHealing) healName(ctx context.Context, name string) {
 	n := &nameHealing{h: d.h, dir: d, name: name, looked: map[fop.GFID]*copies{}}
 
-	// 1. What do the copies have under it?
+	// 1. Look the name up on every copy.
 	if !n.look(ctx) {
 		return
 	}
 
-	// 2. What is right? The copies vote. In a split-brain the user or the policy may choose. What is parked goes.
+	// 2. Vote, except that parked names always go. In a split-brain the user or the policy may choose.
 	if !Parked(name) {
 		if mustWait := n.vote(ctx); mustWait {
 			return
@@ -54,7 +54,7 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 		return
 	}
 
-	// 3. Put the name right where it is wrong. Some children have to wait for the others.
+	// 3. Fix the copies that differ. Some have to wait for the others.
 	wrong := n.wrong()
 	if (wrong != 0 || n.reused) && !n.supersede(ctx) {
 		return
@@ -75,13 +75,13 @@ func (d *dirHealing) healName(ctx context.Context, name string) {
 	}
 }
 
-// fixedLast returns the children in wrong that have to wait until the name is right on the others.
+// fixedLast returns the children in wrong that must wait until the others are fixed.
 //
-// If the name goes, that is the arbiter. It may be the only child which knows that a copy of the inode is stale, and it
-// forgets that with the inode.
+// For a removal that is the arbiter. It may be the only child to know that a copy is stale, and loses that record with
+// the inode.
 //
-// If the name stays, they are those without a vote. Else a quorum could have the inode, and programs use it, while a
-// voter without it may still decide alone (tests/sim, TestUndecidedDirectoryGoesToVotersFirst).
+// If the name stays, it is the non-voters. Otherwise applications could use the inode on a quorum while a voter without
+// it could still decide alone (TestUndecidedDirectoryGoesToVotersFirst).
 func (n *nameHealing) fixedLast(wrong set) set {
 	switch {
 	case n.removes:
@@ -92,12 +92,12 @@ func (n *nameHealing) fixedLast(wrong set) set {
 	return 0
 }
 
-// fixPastRefusing makes the name on the children in last, although the voters in refusing lack it. Else one failing
-// disk beside a stale brick would stop all changes of the directory (tests/sim, TestSinkBesideFailingVoter). The other
-// copies blame those voters first, so that these cannot decide alone. false: the name still has to wait.
+// fixPastRefusing creates the name on the children in last although the voters in refusing have failed to. Otherwise
+// one failing disk plus one stale brick would block the directory (TestSinkBesideFailingVoter). Those voters are blamed
+// first, so that they cannot decide alone. It returns false if the name still has to wait.
 //
-// A voter that has refused nothing must remain. If two blamed each other for different names, none would be a source.
-// If the children in last refuse, too, the blame is taken back. Else no file could be removed on two full disks.
+// One voter without any failure must remain, since two that blamed each other would leave no source. If the children in
+// last fail too, the blame is withdrawn, or no file could be deleted from two full disks.
 func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) bool {
 	n.dir.mu.Lock()
 	failed := n.dir.failed
@@ -116,12 +116,12 @@ func (n *nameHealing) fixPastRefusing(ctx context.Context, refusing, last set) b
 	if !n.isLackedBy(ctx, last) {
 		return true
 	}
-	blame(changes.One(changes.Entry).Negated()) // blame that stays does no harm to any file
+	blame(changes.One(changes.Entry).Negated()) // leftover blame endangers no file
 	return false
 }
 
-// isLackedBy reports whether all children in s say that they lack the inode which the name is to refer to. An error
-// is no such answer: a disk that fails may have made the inode, and programs could use it.
+// isLackedBy reports whether all children in s confirm that they lack the chosen inode. Other errors do not count,
+// since a failing disk may have created it, and applications could use it.
 func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
 	for i := range s.Each {
 		_, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), GFID: n.decision.GFID})
@@ -132,10 +132,10 @@ func (n *nameHealing) isLackedBy(ctx context.Context, s set) bool {
 	return true
 }
 
-// wrong returns the children on which the name does not refer to what it is to.
+// wrong returns the children on which the name differs from the decision.
 //
-// Exception: the only voter keeps an inode of another type. It would be blamed for the name, and no copy of the
-// directory would be right. It is made anew when the others are healed (markParents).
+// A sole voter keeps an inode of the wrong type for now, since blaming it would leave the directory without a good
+// copy. The inode is recreated once the others are healed (markParents).
 func (n *nameHealing) wrong() (s set) {
 	for i := range n.dir.copies.m.Replied.Each {
 		if n.seen[i].GFID != n.decision.GFID || n.hasOtherType(i) && n.dir.voters != only(i) {
@@ -151,7 +151,7 @@ func (n *nameHealing) hasOtherType(i int) bool {
 		n.decision.Type != fop.TypeUnknown
 }
 
-// look sees what the copies have under the name. false: a brick cannot say.
+// look looks the name up on every copy, and returns false if a brick fails.
 func (n *nameHealing) look(ctx context.Context) bool {
 	all := n.dir.copies.m.Replied
 	got := on(all, func(i int) (*fop.LookupReply, error) {
@@ -177,9 +177,8 @@ func (n *nameHealing) look(ctx context.Context) bool {
 	return ok
 }
 
-// markUnreadable marks the directory as dirty, since child i cannot read what it has under this name (err). So the
-// index lists the directory until the brick is mended. No child is blamed: this one may have missed nothing, and be the
-// only one that is right.
+// markUnreadable marks the directory dirty if child i's lookup failed with EIO, so that it stays in the index until the
+// brick is fixed. The child is not blamed, since it may have the only good copy.
 func (n *nameHealing) markUnreadable(ctx context.Context, i int, err error) {
 	n.dir.mu.Lock()
 	known := fop.Errno(err) != syscall.EIO || n.dir.unreadable || n.dir.copies.m.Marked(changes.Entry)
@@ -190,11 +189,11 @@ func (n *nameHealing) markUnreadable(ctx context.Context, i int, err error) {
 	}
 	q := &fop.XattropReq{Req: fop.Req{Caller: healing.Caller()}, GFID: n.dir.gfid, Op: fop.XattropAdd32,
 		Deltas: []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(changes.Entry).Bytes()}}}
-	// else the next healing sees it
+	// If this fails, the next heal retries.
 	xlator.Wind(ctx, n.h.childrenIn(n.dir.copies.m.Replied&^quorum.Of(i)), xlator.Xlator.Xattrop, q)
 }
 
-// fixAll makes the name what it is to be on the children in s.
+// fixAll applies the decision on the children in s.
 func (n *nameHealing) fixAll(ctx context.Context, s set) {
 	on(s, func(i int) (struct{}, error) {
 		if err := n.fix(ctx, i); err != nil {
@@ -216,9 +215,9 @@ func (n *nameHealing) isFixedOn(ctx context.Context, s set) bool {
 	return true
 }
 
-// fix makes the name on child i what it is to be. There are five cases: the name goes (clear); the child lacks the
-// inode (makeInode); it has the inode under another name only (linkOrMove); it has something else under the name
-// (replace), or an inode of another type (makeAnew).
+// fix applies the decision on child i. There are five cases: the name is removed (clear), the inode is missing
+// (makeInode), it exists only under another name (linkOrMove), the name refers to another inode (replace), or the inode
+// has the wrong type (makeAnew).
 func (n *nameHealing) fix(ctx context.Context, i int) error {
 	if n.decision.GFID.IsZero() {
 		n.dir.moves <- struct{}{}
@@ -238,7 +237,7 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 	}
 	n.dir.moves <- struct{}{}
 	defer func() { <-n.dir.moves }()
-	// What another name was replaced by, or with, may have come from here, or gone here.
+	// Look again, since healing another name may have moved an inode to or from this one.
 	a, err := n.h.children[i].Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: n.dir.gfid, Name: n.name})
 	switch {
 	case err == nil && a.Iatt.GFID == n.decision.GFID:
@@ -256,11 +255,11 @@ func (n *nameHealing) fix(ctx context.Context, i int) error {
 	return err
 }
 
-// replace puts what is right in the place of what is wrong, in one step: the right inode gets a name beside it, both
-// are exchanged, and then the wrong one goes. Clients may read this copy meanwhile, and would find no such name. And if
-// the disk became full halfway, the missing name would count as a removal. missing: child i has to get the inode first.
+// replace swaps the correct inode in atomically: it gives it a temporary name, exchanges the two, and removes the wrong
+// one. If the name were ever absent, clients reading this copy would get ENOENT, and after a full disk the absence
+// would count as a removal. missing is set if child i lacks the inode.
 func (n *nameHealing) replace(ctx context.Context, i int, missing bool) error {
-	beside := parkPrefix + n.seen[i].GFID.String() // where what is wrong waits, if it has to
+	beside := parkPrefix + n.seen[i].GFID.String() // where the wrong inode is parked if necessary
 	if !n.record(ctx, i, n.reference(i), beside) {
 		return nil
 	}
@@ -294,11 +293,11 @@ func (n *nameHealing) record(ctx context.Context, i int, ref set, name string) b
 	return true
 }
 
-// markAgain adds a mark to the directory before child i gets a name of the healer's. Another healer may have listed
-// that child already. It subtracts the marks that it saw, and the name would stay without any (replica 3, seed 23915).
+// markAgain adds a mark to the directory before a name is parked on child i, and reports whether it was stored. Another
+// healer that has already listed that child would otherwise clear the last marks, and the parked name would stay.
 //
-// New blame could leave no copy that is right. So only copies in ref that blame i do so once more. If none does, they
-// are marked dirty. false: the mark was not stored.
+// New blame could leave no good copy, so only the copies in ref that already blame i add to it. If there are none, they
+// are marked dirty instead.
 func (n *nameHealing) markAgain(ctx context.Context, i int, ref set) bool {
 	var blamers set
 	for j := range ref.Each {
@@ -314,13 +313,13 @@ func (n *nameHealing) markAgain(ctx context.Context, i int, ref set) bool {
 	return n.dir.held.addMarks(ctx, n.dir.gfid, holders, one) == nil
 }
 
-// linkOrMove gives an inode that child i has already the name: a file gets one more name, and a directory is moved.
+// linkOrMove gives the name to an inode that child i already has, by linking a file or moving a directory.
 func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done bool, err error) {
 	x, g := n.h.children[i], n.decision.GFID
 	if n.decision.Type == fop.TypeDir {
 		for _, at := range n.linksOn(ctx, i, g) {
 			if at == (fop.Link{Parent: n.dir.gfid, Name: name}) {
-				return true, nil // when healing was cut short
+				return true, nil // left by an interrupted heal
 			}
 			done, err := n.rename(ctx, i, at, fop.Link{Parent: n.dir.gfid, Name: name}, g)
 			if done || err != nil {
@@ -346,8 +345,8 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 	return err == nil, err
 }
 
-// rename moves g on child i, if it is there and the target is free. The lock of another directory is only tried for.
-// done: it was moved.
+// rename moves g on child i if it is still there and the target is free, and reports whether it did. It does not wait
+// for another directory's lock.
 func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fop.GFID) (done bool, err error) {
 	for k, p := range [...]fop.GFID{from.Parent, to.Parent} {
 		if p == n.dir.gfid || k == 1 && p == from.Parent {
@@ -372,24 +371,24 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 		n.dir.count(i, 1, 1)
 		n.noteTimes(ctx, i, g)
 		if to.Parent == n.dir.gfid && to.Name != n.name && !Parked(to.Name) {
-			// That name is healed side by side with this one. It may have been decided already that nothing has it,
-			// when child i had nothing there (arbiter, seed 1001338).
+			// That name is being healed concurrently, and may have been decided while child i had nothing there. So
+			// heal it again.
 			n.dir.mu.Lock()
 			n.dir.unfinished[to.Name] = true
 			n.dir.mu.Unlock()
 		}
 		return true, nil
-	case syscall.EINVAL: // the place is below what is moved
+	case syscall.EINVAL: // the target is inside the moved directory
 		n.noteMisplacedAbove(ctx, i, to.Parent)
 		return false, nil
 	case syscall.EEXIST, syscall.ENOENT, syscall.ESTALE, syscall.ENOTEMPTY:
-		return false, nil // the place is not there, or taken
+		return false, nil // the target's directory is missing, or its name is taken
 	}
 	return false, err
 }
 
-// noteMisplacedAbove has the directories from dir upwards healed first that child i has in other places than a copy
-// that knows better. Else two directories that have become each other's parent would wait (TestParentBecomesChild).
+// noteMisplacedAbove asks for dir and its ancestors to be healed first where child i has them in the wrong place.
+// Otherwise a parent and child that swapped roles would wait for each other (TestParentBecomesChild).
 func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFID) {
 	ref := n.reference(i).Lowest()
 	for depth := 0; ref >= 0 && dir != fop.RootGFID && depth < maxDepth; depth++ {
@@ -404,8 +403,9 @@ func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFI
 	}
 }
 
-// noteTimes gives an inode on child i the ctime of the link or rename that it had missed. That is the latest of the
-// good copies, as one may have missed names or data. Distribution takes a directory's mtime from its latest copy.
+// noteTimes gives an inode on child i the ctime of the link or rename that it missed. It uses the latest of the good
+// copies, as some may have missed entries or data. This matters because distribution takes a directory's mtime from its
+// most recently changed copy.
 func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	c := n.copiesOf(ctx, g)
 	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changes.Metadata)
@@ -426,8 +426,8 @@ func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
 	}
 }
 
-// clear takes away what child i has in the place of what is right, and has now under the name
-// given. What lives on elsewhere goes to its place, or waits for it.
+// clear removes child i's wrong inode, which is now under name. If it is still needed elsewhere, it is moved there or
+// left to wait.
 func (n *nameHealing) clear(ctx context.Context, i int, name string) error {
 	r := n.removalOn(i)
 	_, err := r.remove(ctx, n.dir.gfid, name, n.seen[i], false)
@@ -443,7 +443,7 @@ func (n *nameHealing) clear(ctx context.Context, i int, name string) error {
 	return err
 }
 
-// reference returns the copies of the directory that know better than child i.
+// reference returns the copies of the directory that child i should follow.
 func (n *nameHealing) reference(i int) set {
 	if r := n.dir.voters &^ quorum.Of(i); r != 0 {
 		return r

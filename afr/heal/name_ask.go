@@ -8,14 +8,14 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// The questions about inodes that all steps of a name's healing put to the bricks.
+// Inode queries that all steps of healing a name share.
 
 // linksOn returns the names of an inode on child i: none if that does not have it, or does not answer.
 func (n *nameHealing) linksOn(ctx context.Context, i int, g fop.GFID) []fop.Link {
 	return xlator.LinksOn(ctx, n.h.children[i], healing.Caller(), g)
 }
 
-// copiesOf looks, once, on which children an inode exists, with marks and attributes.
+// copiesOf returns an inode's marks and attributes on all children, and caches the result.
 func (n *nameHealing) copiesOf(ctx context.Context, g fop.GFID) *copies {
 	n.mu.Lock()
 	c := n.looked[g]

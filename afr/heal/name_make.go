@@ -13,20 +13,17 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// holdOff is how long making a copy waits for a client to give the inode up. It waits while
-// it keeps others from the directory.
+// holdOff is how long we wait for a client to release an inode. It is short because the directory is locked.
 const holdOff = 50 * time.Millisecond
 
-// makeInode makes the inode, empty, on child i, under a name in the directory:
+// makeInode creates an empty copy of the inode under name on child i:
 //
-//  1. The inode is locked, so that no client is at work on it: a client whose lease is older than the copy would
-//     believe the copy.
-//  2. The copies that there are must know of all that was acknowledged (knowAll). A copy that was lost took with it
-//     its blame of others. A new copy and a stale one would be a quorum that knows nothing
-//     (TestMakeFromAStaleCopy).
-//  3. These copies blame i for all of the inode.
-//  4. The new copy is made. It blames itself, for clients that cannot reach the others, and all that the good copies
-//     blame.
+//  1. Lock the inode, since a client whose lease predates the copy would trust it.
+//  2. Check that the existing copies know of every acknowledged change (knowAll). A lost copy takes its blame of others
+//     with it, and a new copy and a stale one would be a quorum that looks clean (TestMakeFromAStaleCopy).
+//  3. Have these copies blame i for the whole inode.
+//  4. Create the copy. It blames everyone whom the good copies blame, and also itself, for clients that cannot reach
+//     the others.
 func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done bool, err error) {
 	free, ok := n.lockInode(ctx, n.decision.Seen)
 	defer free()
@@ -74,8 +71,8 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	return err == nil, err
 }
 
-// makeAnew replaces the inode that child i has by one of the right type. It goes with all its names. What has data
-// stays, since no such file changes its type.
+// makeAnew removes child i's inode with all its names, and recreates it with the correct type. An inode with data is
+// left alone, since those never change type.
 func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 	if holdsSomething(&n.copiesOf(ctx, n.decision.GFID).iatt[i]) {
 		n.dir.postpone("the copies of an entry have different file types, and one holds data")
@@ -101,12 +98,11 @@ func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 	return err
 }
 
-// blameForNames locks the directories of the links, and blames child i there for these names, before it loses them.
-// Those directories may count as healed, and nothing else would give the names back: if the healer dies, or in other
-// directories than this one (rebalanced replica 3, seeds 60475, 70066 and 71137). free gives the locks up.
+// blameForNames locks the links' directories and blames child i for these names before it loses them. Nothing else
+// would restore them in other directories, or in this one if the healer dies. free releases the locks.
 //
-// In another directory child i may be one of the copies that are right. Blame by a stale copy alone would not count
-// there, and the name would be taken for one that was removed (seed 75029). So a right copy has to blame i, too.
+// Child i may be a source in another directory. Blame from a stale copy alone would not count there, and the name would
+// look deleted, so a good copy has to blame i too.
 func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link) (free func(), ok bool) {
 	locks := map[fop.GFID]*lock{n.dir.gfid: n.dir.held}
 	free = func() {
@@ -144,9 +140,8 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 	return free, true
 }
 
-// knowAll reports whether the copies that there are know of all that was acknowledged of an inode. It is so if the
-// other children are no quorum, or have all lost it. Children that missed that it was made do not count among them. A
-// symbolic link does not change.
+// knowAll reports whether the existing copies know of every acknowledged change to an inode. They do if the other
+// children have all lost it, or are not a quorum once those that never had it are left out. Symlinks never change.
 func (h *Healer) knowAll(c *copies) bool {
 	others := h.all() &^ c.m.Replied
 	if c.broken != "" {
@@ -158,9 +153,8 @@ func (h *Healer) knowAll(c *copies) bool {
 	return !h.Quorum.Met(others &^ h.neverHad(c, c.missing))
 }
 
-// neverHad returns the children in lacking that good copies blame for all of an inode, as if they had missed that it
-// was made. A child that is away must not be in lacking: it may have been healed since, and the copy that blames it be
-// the stale one (replica 3, seed 17017373).
+// neverHad returns the children in lacking that good copies blame for the whole inode, as after a missed creation.
+// lacking must not include offline children, which may have been healed without their accuser knowing.
 func (h *Healer) neverHad(c *copies, lacking set) (s set) {
 	for j := range lacking.Each {
 		never := true
@@ -175,7 +169,7 @@ func (h *Healer) neverHad(c *copies, lacking set) (s set) {
 	return s
 }
 
-// lockInode takes the locks under which clients change an inode. free gives them up.
+// lockInode takes the locks under which clients change an inode. free releases them.
 func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free func(), ok bool) {
 	inode := n.h.newLock(s.GFID)
 	names := n.h.newLock(s.GFID)
@@ -190,23 +184,22 @@ func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free fun
 	return free, ok
 }
 
-// blameNewCopy has the copies that there are blame the one on child i, which is not finished. Stale ones do not, if
-// there are others: what i had may have been better (knowAll). false: one of them did not store it.
+// blameNewCopy has the existing copies blame child i's unfinished one, and reports whether all stored that. Stale
+// copies take part only if there are no others, since i's lost copy may have been better (knowAll).
 func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 	marks := n.h.blameOfNew(i, c.typ())
 	blamers := c.m.Replied &^ c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
 	if blamers == 0 {
 		blamers = c.m.Replied
 	}
-	// A copy that blames i already does it once more. No brick knows which regions this counter stands for, so that all
-	// of the file is copied.
+	// Add to any existing blame. The extra count has no recorded regions, so the whole file is copied.
 	deltas := []fop.Xattr{{Name: n.h.Keys[i], Value: marks.Bytes()}}
 	return n.dir.held.addMarks(ctx, n.decision.GFID, blamers, deltas) == nil
 }
 
-// newMarks are the marks that a new copy on child i begins with: blame of itself, and that of others which the good
-// copies have. Which names these missed is not known here: all. A file's copy also blames what the one before it may
-// have blamed (changelog.LostBlame).
+// newMarks returns the initial marks for a new copy on child i. It blames itself and everyone whom the good copies
+// blame, in a directory for all names since we do not know which were missed. A file also blames those whom its
+// predecessor may have blamed (changelog.LostBlame).
 func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	xs := []fop.Xattr{{Name: h.Keys[i], Value: h.blameOfNew(i, c.typ()).Bytes()}}
 	for j, key := range h.Keys {
@@ -229,7 +222,7 @@ func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
 	return xs
 }
 
-// maker is the caller that makes a copy of an inode with the attributes a.
+// maker returns the caller for creating a copy with a's owner.
 func maker(a *fop.Iatt) *fop.Caller {
 	c := healing.Caller()
 	c.UID, c.GID = a.UID, a.GID
@@ -258,8 +251,8 @@ func (n *nameHealing) makeEmpty(ctx context.Context, i, from int, name string, a
 			Mark: mark, Xattrs: xs})
 		return err
 	}
-	// A listing tells xattrs of the copy that it is read from, which is good for the names, and not yet for this inode.
-	// So the copy gets them from the start, including its generation.
+	// Listings take xattrs from a brick that is good for the directory, even before this inode is healed there. So
+	// create the copy with its xattrs, including the generation.
 	r, err := n.h.children[from].Getxattr(ctx, &fop.GetxattrReq{Req: n.dir.held.Req(from), GFID: g, Internal: true})
 	if err != nil {
 		return err

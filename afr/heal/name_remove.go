@@ -13,13 +13,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A removal takes names away on one child. An inode that the copies in ref still need is not lost with them.
+// A removal removes names from one child, without losing an inode that the copies in ref still need.
 type removal struct {
 	h   *Healer
 	n   *nameHealing // that this is a part of
 	on  int          // the child
-	ref set          // copies of the directory that know better
-	// interrupted: a directory was not emptied to its end, since others wait for the names.
+	ref set          // the copies of the directory to follow
+	// interrupted is set if emptying a directory was paused to let clients in.
 	interrupted bool
 }
 
@@ -28,8 +28,8 @@ func (n *nameHealing) removalOn(i int) *removal {
 	return &removal{h: n.h, n: n, on: i, ref: n.reference(i)}
 }
 
-// remove takes away a name, with all that is below it. must: the name has to become free, so that an inode that is
-// needed is parked under a name of the healer's. gone: the name is free.
+// remove removes a name recursively, and reports whether it is gone. If must is set, an inode that is still needed is
+// parked if necessary to free the name.
 func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s changelog.Seen, must bool) (gone bool,
 	err error) {
 	c := r.n.copiesOf(ctx, s.GFID)
@@ -51,8 +51,8 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	return r.removed(err)
 }
 
-// unlink takes away a name of the file with the copies c. Its other names may have gone since these were seen, and none
-// would pass for the last (rebalanced replica 2, seed 1028). So where that matters, the brick tells which one is.
+// unlink removes one name of a file. The link count in c may be out of date, so that we could remove the last name
+// unawares. Where that matters, the brick checks it.
 func (r *removal) unlink(ctx context.Context, at fop.Link, g fop.GFID, c *copies) (gone bool, err error) {
 	x := r.h.children[r.on]
 	q := fop.UnlinkReq{Req: r.n.dir.held.Req(r.on), Parent: at.Parent, Name: at.Name, GFID: g}
@@ -95,8 +95,8 @@ func (r *removal) blameLastCopy(ctx context.Context, g fop.GFID, c *copies) erro
 	return nil
 }
 
-// leaveBlame has copies without a name blame themselves if the child's copy, which is about to go, blames them. Where
-// one brick is a quorum, they would look good then. A program that has such a copy open would read old data.
+// leaveBlame makes unlinked but open copies blame themselves if the copy about to be removed blames them. Where one
+// brick is a quorum they would otherwise look good, and applications would read stale data.
 func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
 	if !r.h.Quorum.Divides() || c.m.Blamed(changes.Data).Has(r.on) {
 		return nil
@@ -125,9 +125,8 @@ func (r *removal) removed(err error) (bool, error) {
 	return false, err
 }
 
-// empty removes all names in a directory, with copies c, that no copy in ref has any more. There may be very many,
-// while clients wait for the directory that is healed. So it stops when its time is over, and the rest is left for the
-// next time (interrupted). At least one name goes each time (TestTreeGoesInPieces).
+// empty removes all entries of directory g, which the copies in ref no longer have. Clients are waiting for the parent,
+// so it stops when its time is up and sets interrupted, but only after removing at least one (TestTreeGoesInPieces).
 func (r *removal) empty(ctx context.Context, g fop.GFID, c *copies) (gone bool, err error) {
 	unseen, all, err := r.namesToKeep(ctx, g, c)
 	if err != nil {
@@ -163,14 +162,14 @@ func (r *removal) empty(ctx context.Context, g fop.GFID, c *copies) (gone bool, 
 	}
 }
 
-// moveAway frees the name of an inode that is needed:
+// moveAway frees the name of an inode that is still needed:
 //
-//  1. A file that has other names here loses this one.
-//  2. Else the inode is moved to its right place.
-//  3. If it cannot go there yet, and the name must become free, it is parked in the directory that is healed.
+//  1. A file with other names on this child just loses this one.
+//  2. Otherwise the inode is moved to where it belongs.
+//  3. If that is not possible yet and must is set, it is parked in the directory being healed.
 func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s changelog.Seen, must bool) (gone bool,
 	err error) {
-	healers := r.h.healersLock(s.GFID) // or another healer could take its other last name
+	healers := r.h.healersLock(s.GFID) // or another healer could remove its only other name
 	if healers.Take(ctx, fop.LockTry) != nil {
 		r.n.dir.postpone("another healer is working on the inode of an entry")
 		return false, nil
@@ -200,7 +199,7 @@ func (r *removal) moveAway(ctx context.Context, dir fop.GFID, name string, s cha
 	return r.n.rename(ctx, r.on, at, fop.Link{Parent: r.n.dir.gfid, Name: park}, s.GFID)
 }
 
-// unlinkOneOfMany takes a name away from a file that has others.
+// unlinkOneOfMany removes a name unless it is the file's last.
 func (r *removal) unlinkOneOfMany(ctx context.Context, at fop.Link, g fop.GFID) (gone bool, err error) {
 	_, err = r.h.children[r.on].Unlink(ctx, &fop.UnlinkReq{Req: r.n.dir.held.Req(r.on), Parent: at.Parent,
 		Name: at.Name, GFID: g, NotLast: true})
@@ -213,7 +212,7 @@ func (r *removal) unlinkOneOfMany(ctx context.Context, at fop.Link, g fop.GFID) 
 	return r.removed(err)
 }
 
-// moveToPlace moves an inode to a place that another copy has it at, and that is right.
+// moveToPlace moves an inode to where a good copy has it.
 func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (done bool, err error) {
 	for ref := range (r.n.copiesOf(ctx, g).m.Replied & r.ref).Each {
 		for _, to := range r.n.linksOn(ctx, ref, g) {
@@ -232,8 +231,7 @@ func (r *removal) moveToPlace(ctx context.Context, at fop.Link, g fop.GFID) (don
 	return false, nil
 }
 
-// placeIsRight reports whether g can be moved to a place: copy ref has it there, and is right about the names of that
-// directory, and child r.on is not.
+// placeIsRight reports whether child ref has g at this name, and is a source for that directory while r.on is not.
 func (r *removal) placeIsRight(ctx context.Context, ref int, at fop.Link, g fop.GFID) bool {
 	c := r.n.copiesOf(ctx, at.Parent)
 	sources := c.voters()
@@ -245,11 +243,11 @@ func (r *removal) placeIsRight(ctx context.Context, ref int, at fop.Link, g fop.
 	return err == nil && a.Iatt.GFID == g
 }
 
-// errNotEmpty: a directory stays, since it has names that the children which removed it had missed.
+// errNotEmpty means that a directory stays, because the children that removed it had missed some of its entries.
 var errNotEmpty = errors.New("it contains entries that other bricks missed")
 
-// namesToKeep returns which names have to stay in a directory that is to go from the child. all: it is not known which
-// names the children that removed it had missed.
+// namesToKeep returns the entries of a directory that the children which removed it had missed, and that must therefore
+// stay. all is set if we cannot tell which they are.
 func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names map[string]bool, all bool, err error) {
 	if !r.n.removes || !r.h.Quorum.Divides() {
 		return nil, false, nil
@@ -270,14 +268,14 @@ func (r *removal) namesToKeep(ctx context.Context, g fop.GFID, c *copies) (names
 	return names, len(names) == 0, err
 }
 
-// keepDirectory notes that a directory stays on the child, and with it the one under the name that is healed.
+// keepDirectory records that a directory stays on the child, and therefore so does the name being healed.
 func (r *removal) keepDirectory() {
 	r.n.mu.Lock()
 	defer r.n.mu.Unlock()
 	r.n.kept |= quorum.Of(r.on)
 }
 
-// restoreDirectory makes the directory that child i has under the name anew on the children that have removed it.
+// restoreDirectory recreates child i's directory on the children that have removed it.
 func (n *nameHealing) restoreDirectory(ctx context.Context, i int) {
 	n.h.Log.Warn("healing: restored a directory that was missing on some bricks, because it is not empty",
 		"parent", n.dir.gfid, "name", n.name, "gfid", n.seen[i].GFID, "child", n.h.Names[i])

@@ -12,8 +12,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// vote decides what the name is to refer to: changelog.NameVote has the rules. What follows here are the questions that
-// it asks about the inodes. mustWait: one of them has no answer now, and the name is postponed.
+// vote decides what the name should refer to, using changelog.NameVote and then the exceptions that need I/O. It
+// returns true if the name has been postponed for lack of an answer.
 func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	if n.undecidable() {
 		n.decision = changelog.Decision{Conflict: true}
@@ -44,9 +44,9 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	return n.keepUsed(ctx)
 }
 
-// keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file goes, as it has no
-// content, and would take along the synced one that it has replaced (TestArbiterKnowsFileWithoutData). So the file of
-// the data bricks stays. If they have different ones, nothing tells which is the later, and neither stays.
+// keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file has no content and is
+// dropped, which would also lose the synced file that it replaced (TestArbiterKnowsFileWithoutData). So the data
+// bricks' file stays. If they have different ones, we cannot tell which is newer, and keep neither.
 func (n *nameHealing) keepFileWithData(ctx context.Context) {
 	stores := n.h.stores()
 	if !n.removes || n.dir.voters == 0 || n.dir.voters&stores != 0 || n.seen[n.dir.voters.Lowest()].GFID.IsZero() {
@@ -64,11 +64,11 @@ func (n *nameHealing) keepFileWithData(ctx context.Context) {
 	}
 }
 
-// giveUpSingleCopy has the name follow a voter that lacks the chosen inode, if that cannot be made there (knowAll).
-// Else the two voters would disagree until the third brick is back, and programs would get ENOTCONN.
+// giveUpSingleCopy follows a voter that lacks the chosen inode, if it cannot be created there (knowAll). Otherwise
+// applications would get ENOTCONN until the third brick returns to break the tie.
 //
-// The inode is being made, removed or replaced. Only the client that repeats the change knows that it is not missed:
-// it is made again then, or was to go. Exception: a copy that blames the voter has changes of others, and stays.
+// This is safe only for a client that is about to repeat the interrupted operation, which will recreate the inode or
+// remove it anyway. A copy that blames the voter has other changes, and stays.
 func (n *nameHealing) giveUpSingleCopy(ctx context.Context) {
 	if !n.dir.job.repeated || n.decision.GFID.IsZero() || n.h.Quorum.Divides() {
 		return
@@ -82,12 +82,11 @@ func (n *nameHealing) giveUpSingleCopy(ctx context.Context) {
 	n.removes = n.decision.GFID.IsZero()
 }
 
-// chooseType picks the child to go by if the copies of the inode under the name have different types (hasOtherType). It
-// is one of those that have missed nothing of the inode, and has the type that most of them have (rebalanced replica 3,
-// seed 63103).
+// chooseType picks the child to follow if the inode's copies have different types (hasOtherType). It takes the most
+// common type among the good copies of the inode.
 //
-// It need not be a voter. A copy that is right about the names may have an earlier inode. If each directory went by its
-// own voters, healing would make the inode anew with one type and the other in turn (seed 1000006949).
+// That child need not be a voter, since a good directory may contain a previous generation. If each directory followed
+// its own voters, healing would recreate the inode with alternating types.
 func (n *nameHealing) chooseType(ctx context.Context) {
 	g := n.decision.GFID
 	if g.IsZero() || n.decision.Type == fop.TypeDir || n.wrong() == 0 {
@@ -170,8 +169,8 @@ func (n *nameHealing) hasUnseenChanges(ctx context.Context, i int, s changelog.S
 	return missed && !n.isNeeded(ctx, s.GFID, only(i), 0)
 }
 
-// contentLost reports whether the content of a file can be had nowhere: a copy that stored it is gone, and all that are
-// left have missed changes, or store no data. While copies of the directory are merged, stale content counts, too.
+// contentLost reports whether a file's content is unrecoverable: a data copy is gone, and the rest are stale or on the
+// arbiter. When merging directories, even stale content is worth keeping.
 func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	if s.Type != fop.TypeReg {
 		return n.hasNoPossibleSource(ctx, s.GFID)
@@ -184,9 +183,9 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0
 }
 
-// hasNoPossibleSource is contentLost for an inode that is no regular file: one copy is left, and it blames itself.
-// Copies made from it would be in split-brain for good. Example: a mkdir was taken back on all bricks but one, whose
-// disk failed (tests/sim, TestOnlyCopyBlamesItself).
+// hasNoPossibleSource is contentLost for other file types: the only remaining copy blames itself, so copies of it would
+// be in permanent split-brain. That happens if a mkdir is undone everywhere except on a failing disk
+// (TestOnlyCopyBlamesItself).
 func (n *nameHealing) hasNoPossibleSource(ctx context.Context, g fop.GFID) bool {
 	if n.dir.direction.Doubt == changelog.Split {
 		return false
@@ -196,9 +195,9 @@ func (n *nameHealing) hasNoPossibleSource(ctx context.Context, g fop.GFID) bool 
 	return i >= 0 && c.missing != 0 && c.missing == n.h.all()&^only(i) && c.m.Pending[i][i][changes.Metadata] != 0
 }
 
-// neverFinished reports whether the creation of a file may never have ended. A client marks the file as dirty until it
-// is durable on a quorum: all copies say that a change is under way. Or its removal was begun, and has come to all that
-// stored data: all copies of its directory say that a change of names is under way.
+// neverFinished reports whether a file's creation may never have completed. A new file stays dirty until it is durable
+// on a quorum, so that is the case if all copies are dirty. It also reports a removal that reached all data bricks and
+// left the directory dirty on all voters.
 func (n *nameHealing) neverFinished(ctx context.Context, s changelog.Seen) bool {
 	c := n.copiesOf(ctx, s.GFID)
 	if c.m.Replied&n.h.stores() == 0 && n.namesUnderWay() {
@@ -221,7 +220,7 @@ func (n *nameHealing) namesUnderWay() bool {
 	return true
 }
 
-// livesOn returns the children that surely have an inode under a name that is right.
+// livesOn returns the children that definitely have g under a valid name.
 func (n *nameHealing) livesOn(ctx context.Context, g fop.GFID) (s set) {
 	for i := range n.copiesOf(ctx, g).m.Replied.Each {
 		if n.hasRightName(ctx, i, g, 0, false) {
@@ -231,14 +230,14 @@ func (n *nameHealing) livesOn(ctx context.Context, g fop.GFID) (s set) {
 	return s
 }
 
-// maxDepth is how far up a tree is looked whether it is to stay.
+// maxDepth limits how many ancestors are examined.
 const maxDepth = 128
 
-// maxMoves is how often an inode is looked for under new names, if clients rename it meanwhile.
+// maxMoves limits how often we follow an inode that clients keep renaming.
 const maxMoves = 8
 
-// isNeeded reports whether an inode is to stay: some child, those in except aside, has it under a name that the sources
-// of its directory confirm, or cannot judge. Copies that are themselves wrong about its name do not count.
+// isNeeded reports whether an inode must be kept, because a child outside except has it under a name that the
+// directory's sources confirm or cannot rule out.
 func (n *nameHealing) isNeeded(ctx context.Context, g fop.GFID, except set, depth int) bool {
 	if g == fop.RootGFID || depth > maxDepth {
 		return true
@@ -251,10 +250,10 @@ func (n *nameHealing) isNeeded(ctx context.Context, g fop.GFID, except set, dept
 	return false
 }
 
-// hasRightName reports whether child i has g under a name that is right; unknown, if that cannot be told.
+// hasRightName reports whether child i has g under a valid name. In doubt it returns unknown.
 func (n *nameHealing) hasRightName(ctx context.Context, i int, g fop.GFID, depth int, unknown bool) bool {
 	if n.copiesOf(ctx, g).iatt[i].Nlink == 0 {
-		return false // it is there because a client has it open
+		return false // unlinked but open
 	}
 	ls := n.linksOn(ctx, i, g)
 	for again := 0; ; again++ {
@@ -280,7 +279,7 @@ func (n *nameHealing) hasRightName(ctx context.Context, i int, g fop.GFID, depth
 	return !fop.IsGone(err) // it may have a name that was never recorded
 }
 
-// isRight reports whether a name is right; unknown, if that cannot be told.
+// isRight reports whether l is a valid name for g. In doubt it returns unknown.
 func (n *nameHealing) isRight(ctx context.Context, l fop.Link, g fop.GFID, depth int, unknown bool) bool {
 	if Parked(l.Name) {
 		return false // its right name is elsewhere
@@ -306,7 +305,7 @@ func (n *nameHealing) isRight(ctx context.Context, l fop.Link, g fop.GFID, depth
 			lacks++
 		}
 	}
-	// What a majority lacks is going to be removed there. Else both names of a rename that was cut short could wait for
-	// each other (arbiter, seed 6475).
+	// A name that a majority lacks will be removed, so it does not count. Otherwise the two names of an unrecorded,
+	// interrupted rename could wait for each other.
 	return has && (unknown || 2*lacks <= len(n.h.children))
 }

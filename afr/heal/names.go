@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// patience is how long the lock of a directory's names is kept from its users.
+	// patience is how long the healer holds a directory's entry lock at a time.
 	patience = 50 * time.Millisecond
 	// atOnceNames is how many names are healed at a time.
 	atOnceNames = 16
-	// manyNames is how many are looked at in one piece of work, fewNames beside programs.
+	// manyNames is the size of a batch, or fewNames while applications are active.
 	manyNames, fewNames = 256, 128
-	// parkPrefix begins the name, on a sink, of what waits for its right place there.
+	// parkPrefix starts the temporary name of an inode that is waiting to be moved into place on a sink.
 	parkPrefix = ".gofs-heal-"
 )
 
-// Parked reports whether a name is the healer's own, and nothing for programs.
+// Parked reports whether a name is reserved for the healer and hidden from applications.
 func Parked(name string) bool { return strings.HasPrefix(name, parkPrefix) }
 
 // A dirHealing is the healing of one directory's names.
@@ -36,11 +36,10 @@ type dirHealing struct {
 	h    *Healer
 	gfid fop.GFID // the directory's
 	job  *job     // that this is a part of
-	// aside: single names are healed without the healers' lock. Another healer may be halfway through the directory.
+	// aside is set when healing single names without the healers' lock, possibly alongside another healer.
 	aside bool
 
-	// What is seen under the lock of the directory's names. Clients may have the directory between two portions. Then
-	// these are set anew (lockNames).
+	// The state seen under the entry lock. Clients may get the lock between batches, so lockNames refreshes it.
 	held      *lock
 	since     time.Time // when the lock was taken
 	copies    *copies
@@ -53,21 +52,21 @@ type dirHealing struct {
 	changes  [quorum.MaxBricks]map[string]bool
 	complete set
 
-	// moves is a lock: new inodes are made side by side, and all else is done one by one. It is a channel, since
-	// requests are made under it: the clock of the simulation stands still while a goroutine waits for a Mutex.
+	// moves is a lock that serialises all fixes except creating inodes. It is a channel because it is held across
+	// requests, and the simulation's clock stops while a goroutine waits for a Mutex.
 	moves    chan struct{}
 	indexing chan struct{}   // likewise a lock
 	indexed  map[string]bool // guarded by indexing; nil until wasChangedByVoters needs it
 
-	// What comes of it.
+	// Results.
 	mu         sync.Mutex      // guards all below
-	changed    set             // children on which a name was made or removed
-	failed     set             // children that did not do what was asked
+	changed    set             // children on which a name was created or removed
+	failed     set             // children that returned an error
 	unreadable bool            // a child could not say what it has; see markUnreadable
 	later      bool            // some name has to wait
 	conflict   bool            // some name is in split-brain
 	recorded   []string        // names that healing entered in the index itself
-	unfinished map[string]bool // names to go on with when others have had the directory
+	unfinished map[string]bool // names to resume in a later batch
 }
 
 // directory begins the healing of names in the job's inode.
@@ -78,7 +77,7 @@ func (j *job) directory() *dirHealing {
 
 // names heals a directory's names.
 func (j *job) names(ctx context.Context) error {
-	// 1. Lock all names. Is anything marked, and do enough copies say what they know?
+	// 1. Lock the directory, and check that it has marks and enough copies answer.
 	d := j.directory()
 	if err := d.lockNames(ctx); err != nil {
 		return err
@@ -110,14 +109,14 @@ func (j *job) names(ctx context.Context) error {
 	return d.conclude(ctx, recorded)
 }
 
-// dropRecord forgets names that were once recorded in a directory without marks.
+// dropRecord removes leftover index entries of a directory without marks.
 func (d *dirHealing) dropRecord(ctx context.Context) {
 	if names, _ := d.recordedNames(ctx); len(names) > 0 {
 		d.held.unmarkAndUnlock(ctx, repair{names: names})
 	}
 }
 
-// lockNames takes the lock of the directory's names and looks.
+// lockNames takes the entry lock and reads the directory's marks.
 func (d *dirHealing) lockNames(ctx context.Context) error {
 	d.held = d.h.newLock(d.gfid)
 	d.held.Entry = true
@@ -136,8 +135,8 @@ func (d *dirHealing) lockNames(ctx context.Context) error {
 	return nil
 }
 
-// recordedNames returns the names that the copies have recorded as missed by others. all: no other was missed. A copy
-// that blames no other may have recorded names, too, for a healing that was cut short.
+// recordedNames returns the names that the indices list as missed, and whether that list is complete. Even a copy that
+// blames nobody may list some, from an interrupted heal.
 func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all bool) {
 	m := &d.copies.m
 	blamers := set(0)
@@ -167,8 +166,8 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 	return slices.Compact(names), all
 }
 
-// noteChanges notes which names child i has recorded as missed by others. If copies blame one another, that tells
-// which of them changed a name last. blames: child i blames another one.
+// noteChanges stores the names in child i's index, which in a split-brain show who changed a name last. blames is set
+// if i blames another child.
 func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool) {
 	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) {
 		return
@@ -179,16 +178,16 @@ func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool
 	}
 	all := !blames || len(got.Reply) > 0
 	for j := range len(d.h.children) {
-		all = all && d.copies.m.Pending[i][j][changes.Data] == 0 // else any name may have been missed
+		all = all && d.copies.m.Pending[i][j][changes.Data] == 0 // otherwise any name may have been missed
 	}
 	if all {
 		d.complete |= quorum.Of(i)
 	}
 }
 
-// compareAll compares the listings of all copies and heals where they differ. In memory is one
-// number for each name; which names differ is found by listing again. Names are looked at once more
-// before anything is done about them. Types count, too: see nameHealing.hasOtherType.
+// compareAll compares the listings of all copies and heals the differences. To save memory it keeps only a hash of each
+// entry, and lists again to find the names, which are looked up once more before being fixed. The hash includes the
+// type; see nameHealing.hasOtherType.
 func (d *dirHealing) compareAll(ctx context.Context) error {
 	seed := maphash.MakeSeed()
 	digest := func(e *fop.Dirent) uint64 {
@@ -207,7 +206,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 			return err
 		}
 	}
-	var differing set // the first that has what some lack
+	var differing set // for each difference, the first child with the entry
 	for _, s := range has {
 		if s != all {
 			differing |= quorum.Of(s.Lowest())
@@ -230,7 +229,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 	return nil
 }
 
-// listed calls f with each name that child i has; in a large directory, which takes long, apart. false: as
+// listed calls f for each of child i's entries, releasing the lock meanwhile if the directory is large. For ok, see
 // giveWay.
 func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok bool, err error) {
 	var failed error
@@ -255,7 +254,7 @@ func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok
 	return ok, err
 }
 
-// healNames heals the names given. false: as for giveWay.
+// healNames heals names in batches. For the result, see giveWay.
 func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error) {
 	for len(names) > 0 && ctx.Err() == nil {
 		n := min(len(names), d.job.turn.Much(fewNames, manyNames))
@@ -269,7 +268,7 @@ func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error
 	return true, nil
 }
 
-// healSideBySide heals names side by side.
+// healSideBySide heals names in parallel.
 func (d *dirHealing) healSideBySide(ctx context.Context, names []string) {
 	var wg sync.WaitGroup
 	room := make(chan struct{}, atOnceNames)
@@ -283,9 +282,9 @@ func (d *dirHealing) healSideBySide(ctx context.Context, names []string) {
 	wg.Wait()
 }
 
-// giveWay lets clients have the directory that wait for it. more: further names are to be healed. false: what was
-// decided does not hold any more, and no marks are subtracted. Example: a brick was away meanwhile. Its machine may
-// have lost power, and with that what was healed there before.
+// giveWay lets waiting clients use the directory. more is set if names remain to be healed. It returns false if earlier
+// decisions no longer hold, so that the marks must stay: a brick that has reconnected, for example, may have lost our
+// fixes in a power failure.
 func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 	if time.Since(d.since) < patience && !(more && d.job.turn.Beside()) {
 		return true, nil
@@ -293,8 +292,8 @@ func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 	return d.whileUnlocked(ctx, func() {})
 }
 
-// whileUnlocked does f while clients may have the directory. What they change meanwhile is the same on all copies, or
-// they blame a copy for it anew. false: as for giveWay.
+// whileUnlocked calls f without the entry lock. Clients' changes meanwhile either reach all copies or add new blame.
+// For the result, see giveWay.
 func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) {
 	return d.relock(ctx, func() error {
 		f()
@@ -303,7 +302,7 @@ func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) 
 	})
 }
 
-// relock gives the lock of the names up, does f, and takes it again. false: as for giveWay.
+// relock releases the entry lock, calls f, and locks again. For the result, see giveWay.
 func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 	voters, replied, session := d.voters, d.copies.m.Replied, d.held.Session
 	d.held.Release(ctx)
@@ -327,8 +326,8 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 	return true, nil
 }
 
-// conclude subtracts the marks that were seen first, unless some name has to wait. recorded are names that copies had
-// recorded as missed. The lock may be given up.
+// conclude subtracts the marks seen at the start, unless a name has to wait. recorded are the names from the indices.
+// It may release the lock.
 func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	if d.conflict && d.unmarked() {
 		d.job.reportDiverged(ctx, d.held, d.copies, d.voters, changes.Entry)
@@ -339,9 +338,8 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 		return nil
 	}
 
-	// Copies that had missed names have old times: all copies get those of one. A client could set them meanwhile, and
-	// that would be undone on some copies. So the inode's lock is needed, too, and it comes first
-	// (rebalanced replica 3, seed 12466).
+	// Copies that missed entries have old times, so all get those of one source. That could partly undo a client's
+	// concurrent utimes, so we need the inode lock too, which must be taken first.
 	now := d.h.look(ctx, d.held, d.gfid)
 	if !now.oneTime() {
 		inode := d.h.newLock(d.gfid)
@@ -366,7 +364,7 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 
 	done := d.h.marksAfter(d.first, equal, d.direction.Sources, changes.Entry, changes.Data)
 	done.changed = d.changed | to
-	// A list of names must be whole or empty: if blame stays, so do they.
+	// The index must be complete or empty, so it stays as long as any blame does.
 	if !d.first.blamesAny(d.h.all()&^equal) && slices.Equal(now.m.Pending, d.first.m.Pending) {
 		done.names = slices.Concat(recorded, d.recorded)
 	}
@@ -374,11 +372,11 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	return nil
 }
 
-// rightTimes returns the child in equal whose copy of the directory has the right times; -1: there is none.
+// rightTimes returns the child in equal whose directory times the others should get, or -1.
 //
-// A voter may have missed the last change of a client that died. With its times, backups would miss that change, too.
-// So the voter with the latest ctime is taken, and an arbiter only if there is no other. Exception: in a split-brain
-// each copy has names of its own, and the latest mtime of all decides.
+// A voter may have missed a dead client's last change, and its times would hide that change from backups. So we pick
+// the latest ctime, and an arbiter only as a last resort. In a split-brain each copy has its own entries, and the
+// latest mtime wins.
 func (d *dirHealing) rightTimes(now *copies, equal set) int {
 	split, among := d.direction.Doubt == changelog.Split, d.voters&equal
 	if withData := among &^ only(d.h.Arbiter); withData != 0 && !split {
@@ -402,7 +400,7 @@ func (d *dirHealing) rightTimes(now *copies, equal set) int {
 // postpone notes that a name has to wait, so that the marks of the directory stay.
 func (d *dirHealing) postpone(why string) { d.postponeAs(healing.Partly, why) }
 
-// busy is postpone where another client, or healer, has a lock. What a program waits for is tried again soon (Want).
+// busy is postpone for a lock conflict, after which Want retries soon.
 func (d *dirHealing) busy(why string) { d.postponeAs(healing.Busy, why) }
 
 func (d *dirHealing) postponeAs(k healing.Kind, why string) {
@@ -421,10 +419,10 @@ func (d *dirHealing) noteFirst(at fop.Link) {
 	}
 }
 
-// away are the children that cannot say what they have.
+// away returns the children that did not answer.
 func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
 
-// lose notes that child i did not do what was asked: it stays blamed.
+// lose records an error from child i, which stays blamed.
 func (d *dirHealing) lose(i int, what string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -432,7 +430,7 @@ func (d *dirHealing) lose(i int, what string, err error) {
 	d.job.refused(i, what, err)
 }
 
-// count counts names that were made and removed on child i.
+// count records names created and removed on child i.
 func (d *dirHealing) count(i, made, removed int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -12,26 +12,25 @@ import (
 )
 
 const (
-	// smallFile is the size up to which a file is made with its content.
+	// smallFile is the size up to which a file is created with its content.
 	smallFile = 64 << 10
 	// together is how much content travels in one message.
 	together = 2 << 20
 )
 
-// A missingFile is a small regular file that some copies of a directory lack, and all others agree about. It is made
-// there with everything that is in it, under its own lock, together with many others. Each step is one message to each
-// brick:
+// A missingFile is a small regular file that some copies of a directory lack and the rest agree about. Such files are
+// created in bulk with their content, each under its own lock. Every step is one message per brick:
 //
 //  1. Look the names up (findMissingFiles).
 //  2. Lock the files, and read content and marks (readFiles).
-//  3. Have the copies that there are blame the new ones (blameSinks).
-//  4. Make the files (writeFiles).
-//  5. Make them durable.
+//  3. Have the existing copies blame the new ones (blameSinks).
+//  4. Create the files (writeFiles).
+//  5. Sync them.
 //  6. Subtract the marks, and unlock (unmarkFiles).
 type missingFile struct {
 	name    string
 	gfid    fop.GFID
-	c       *copies // that there are
+	c       *copies // the existing copies
 	sinks   set
 	from    int // the copy that is followed
 	owner   fop.LkOwner
@@ -42,8 +41,8 @@ type missingFile struct {
 	content []byte
 }
 
-// makeMissingFiles makes the files among the names that are simple enough, and returns the other names. If something
-// goes wrong halfway, the marks say so, and a later healing goes on.
+// makeMissingFiles creates the files that qualify as a missingFile, and returns the other names. After a failure the
+// marks remain, and a later heal continues.
 func (d *dirHealing) makeMissingFiles(ctx context.Context, names []string) (others []string) {
 	ns, others := d.findMissingFiles(ctx, names)
 	for len(ns) > 0 && ctx.Err() == nil {
@@ -61,8 +60,8 @@ func (d *dirHealing) makeMissingFiles(ctx context.Context, names []string) (othe
 	return others
 }
 
-// askBatches has each child in s perform the requests that q makes for each file that is not out, in one message. f
-// gets the answers, file by file.
+// askBatches sends each child in s one message with q's requests for every file that has not dropped out, and passes
+// each file's answers to f.
 func (d *dirHealing) askBatches(ctx context.Context, s set, ns []*missingFile, q func(i int, n *missingFile) []any,
 	f func(i int, n *missingFile, got []xlator.Result[any])) {
 	var counts [quorum.MaxBricks][]int
@@ -146,8 +145,8 @@ func (n *missingFile) see(h *Healer, i int, got xlator.Result[any]) {
 	}
 }
 
-// simple reports whether a file can be made with all that is in it, and picks the copy to follow. The copies that there
-// are must be a quorum, right about the name, and right about the file.
+// simple reports whether a file can be created with its content, and picks the source. The existing copies must be a
+// quorum, and agree on both the name and the file.
 func (d *dirHealing) simple(n *missingFile) bool {
 	has := n.c.m.Replied
 	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" || n.c.m.Mixed() {
@@ -163,12 +162,11 @@ func (d *dirHealing) simple(n *missingFile) bool {
 		return false
 	}
 	a := &n.c.iatt[n.from]
-	// What is sparse stays so.
+	// Sparse files take the ordinary path, which preserves holes.
 	return n.sinks&d.h.stores() == 0 || a.Size <= smallFile && a.Blocks*512 >= a.Size
 }
 
-// makeFiles makes files on the copies that lack them, and returns the names that others have
-// to heal.
+// makeFiles creates the files where they are missing, and returns the names left for healName.
 func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others []string) {
 	defer func() { d.unmarkFiles(ctx, ns) }()
 	d.job.turn.Names(len(ns))
@@ -186,7 +184,7 @@ func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others [
 			others = append(others, n.name)
 		}
 	}
-	// One message for all; nothing is unmarked that could be lost.
+	// Sync them all at once, before any mark is cleared.
 	synced := on(sinks, func(i int) (*fop.ReleaseReply, error) {
 		return d.h.children[i].Release(ctx, &fop.ReleaseReq{Req: d.held.Req(i), Sync: true})
 	})
@@ -201,7 +199,7 @@ func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others [
 	return others
 }
 
-// readFiles locks the files where they are and reads what is in them, and how they are marked now.
+// readFiles locks the existing copies, and reads their content and current marks.
 func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 	seen := make(map[*missingFile]*copies, len(ns))
 	for _, n := range ns {
@@ -223,7 +221,7 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		}
 		return qs
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
-		if got[0].Err != nil { // a client works on it
+		if got[0].Err != nil { // a client is using it
 			n.out = true
 			return
 		}
@@ -257,8 +255,8 @@ func (d *dirHealing) lockOf(i int, n *missingFile, cmd fop.LockCmd) *fop.Inodelk
 		Type: fop.LkWrite}
 }
 
-// blameSinks has the copies that there are blame the children that lack a file, if they do not yet. A file is small, so
-// that it does not matter which of its regions are missed.
+// blameSinks has the existing copies blame the children that lack a file, unless they already do. Dirty regions do not
+// matter for small files.
 func (d *dirHealing) blameSinks(ctx context.Context, ns []*missingFile) {
 	add := func(i int, n *missingFile) (deltas []fop.Xattr) {
 		for s := range n.sinks.Each {
@@ -297,8 +295,7 @@ func (d *dirHealing) blameSinks(ctx context.Context, ns []*missingFile) {
 	})
 }
 
-// writeFiles makes the files. A child that has made one counts as a copy from then on, which blames itself until all
-// is durable.
+// writeFiles creates the files. Each new copy blames itself until it has been synced.
 func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFile) {
 	d.askBatches(ctx, sinks, ns, func(i int, n *missingFile) []any {
 		if !n.sinks.Has(i) {

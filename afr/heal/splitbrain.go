@@ -17,7 +17,7 @@ type How int
 
 const (
 	BiggerFile  How = iota // the file that is larger than all others
-	LatestMtime            // the one whose data was changed after all others'
+	LatestMtime            // the one that was modified last
 	SourceChild            // the one of Resolution.Child
 )
 
@@ -27,14 +27,14 @@ type Resolution struct {
 	Child int
 }
 
-// What Resolve may find.
+// Errors of Resolve.
 var (
 	ErrNotSplit     = errors.New("File not in split-brain")
 	ErrNoBigger     = errors.New("No bigger file")
 	ErrNoLatest     = errors.New("No difference in mtime")
 	ErrUseSource    = errors.New("Use source-brick option to heal metadata split-brain")
 	ErrNoSuchSource = errors.New("the source brick does not have the file")
-	// ErrAway: some brick could not be asked; perhaps it has the right copy.
+	// ErrAway means that a brick, which may have the good copy, is unreachable.
 	ErrAway = errors.New("all bricks of the replica set must be up")
 )
 
@@ -103,8 +103,7 @@ func ParsePolicy(s string) (Policy, error) {
 	return 0, fmt.Errorf("%q is not a favourite-child policy: want none, size, ctime, mtime or majority", s)
 }
 
-// preferred returns the child whose copy the policy prefers in a split-brain. -1: there is no policy, or it does not
-// tell two copies apart.
+// preferred returns the child that the policy picks in a split-brain, or -1 if there is no policy or a tie.
 func (h *Healer) preferred(policy Policy, c *copies, among set) int {
 	among &= h.stores()
 	better := func(a, b *fop.Iatt) bool {
@@ -136,8 +135,7 @@ func (h *Healer) preferred(policy Policy, c *copies, among set) int {
 	return -1
 }
 
-// majority returns a child whose copy has the size and mtime that more than half of all children have; -1: there is
-// none.
+// majority returns a child whose size and mtime a majority of the set shares, or -1.
 func (h *Healer) majority(c *copies, among set) int {
 	for i := range among.Each {
 		n := 0

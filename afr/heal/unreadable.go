@@ -9,14 +9,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// replaceMarks replaces marks that cannot be read. The healers' lock is held.
+// replaceMarks replaces unreadable marks. The healers' lock is held.
 //
-//  1. If the other copies know which copy is right, the copy with such marks is made to blame itself. It is healed like
-//     any other sink.
-//  2. If not, it may be the only good copy. If all copies are equal, that does not matter, and the marks are dropped.
-//  3. Else the user has to say which copy is right: source. It is -1 if the user has not.
+//  1. If the other copies identify a source, the affected copy blames itself, and is healed like any sink.
+//  2. Otherwise it may be the only good copy. If all copies are equal that does not matter, and the marks are dropped.
+//  3. Otherwise the user has to choose. source is that choice, or -1.
 //
-// Marks of clients are not lost meanwhile: what cannot be read stays as it is when a client adds to it (fop.Sum32).
+// No client's mark is lost meanwhile, since adding to an unreadable counter leaves it unchanged (fop.Sum32).
 func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copies, source int) (o healing.Outcome) {
 	h.Log.Error("healing: cannot read pending counters", "gfid", g, "why", c.broken)
 	if source < 0 {
@@ -58,14 +57,14 @@ func (h *Healer) replaceMarksOn(ctx context.Context, req fop.Req, g fop.GFID, t 
 			rest = append(rest, fop.Xattr{Name: key, Value: changes.Counters{}.Bytes()})
 		}
 	}
-	// In this order: what is cut short must not leave a copy that looks clean.
+	// Blame comes first, so that an interruption cannot leave a copy that looks clean.
 	deltas = append(append(deltas, rest...), fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{}.Bytes()})
 	_, err := h.children[i].Xattrop(ctx, &fop.XattropReq{Req: req, GFID: g, Op: fop.XattropSet, Deltas: deltas})
 	return err
 }
 
-// replaceMarksOfEqual replaces marks that cannot be read by dirty ones, if all copies are there and have the same
-// content and attributes. Then it does not matter which copies they blamed. Directories are not compared. true: it did.
+// replaceMarksOfEqual replaces unreadable marks with dirty ones if all copies are present and identical, so that their
+// blame does not matter. It reports whether it did. Directories are not compared.
 func (h *Healer) replaceMarksOfEqual(ctx context.Context, g fop.GFID) bool {
 	l := h.newLock(g)
 	if l.Take(ctx, fop.LockWait) != nil {

@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// busyPause is how often it is looked again whether others have finished with what is wanted.
+	// busyPause is the interval between retries while others hold a lock.
 	busyPause = 20 * time.Millisecond
-	// busyFor is how long that goes on.
+	// busyFor is how long we keep retrying.
 	busyFor = 10 * time.Second
-	// longestPause bounds the pause that doubles while a brick refuses, or a name waits for one.
+	// longestPause caps the exponential backoff while a brick is failing or offline.
 	longestPause = time.Second
 )
 
-// Want heals what a program waits for. If the inode is missing somewhere, it is made there, with the directories above
-// it. No other name in these is looked at. whole: attributes, data and names of the inode are healed, too.
+// Want heals an inode that an application is waiting for. It creates the inode and its ancestors where they are
+// missing, ignoring their siblings. If whole is set, it heals the attributes, data and entries too. It fails with
+// ENOTCONN without a quorum, and if ctx ends.
 func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Outcome, err error) {
 	begin := time.Now()
 	end := begin.Add(busyFor)
@@ -47,12 +48,12 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 		if err := pause(ctx, wait); err != nil {
 			return o, err
 		}
-		// Bricks would get thousands of requests if a disk keeps refusing, or a name waits for a brick that is away.
-		// Names that have left a wrong place are progress, and so are new ones unless a disk has refused.
+		// Back off unless there is progress, or a failing or offline brick would cause thousands of requests. Removed
+		// names are progress, and so are created ones unless a brick failed.
 		switch idle := o.NamesMade == made && p.NamesMade+p.NamesRemoved == 0; {
 		case o.NamesRemoved != removed || !idle && p.Kind != healing.Failed:
 			wait = busyPause
-		case p.Kind == healing.Busy: // a lock may be free at any moment: the program loses a tenth of its time at most
+		case p.Kind == healing.Busy: // the lock may be free any moment, so add at most a tenth to the wait
 			wait = max(busyPause, time.Since(begin)/10)
 		default:
 			wait = min(2*wait, longestPause)
@@ -60,7 +61,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 	}
 }
 
-// existSoon is exist. It waits, until end at most, for clients and healers that have locks it needs.
+// existSoon is exist, but retries after lock conflicts until end.
 func (h *Healer) existSoon(ctx context.Context, g fop.GFID, end time.Time) (o healing.Outcome, err error) {
 	for {
 		o = healing.Outcome{}
@@ -73,7 +74,7 @@ func (h *Healer) existSoon(ctx context.Context, g fop.GFID, end time.Time) (o he
 	}
 }
 
-// pause lets others finish that are at work on what is wanted.
+// pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
@@ -83,8 +84,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// exist makes an inode on all children that can be reached and lack it, or have it of another type, by healing its
-// names.
+// exist heals an inode's names, so that every reachable child has it with the correct type.
 func (h *Healer) exist(ctx context.Context, g fop.GFID, o *healing.Outcome, depth int) error {
 	c := h.lookUnlocked(ctx, g)
 	if g == fop.RootGFID || c.missing == 0 && c.oneType() || c.m.Replied == 0 || depth > maxDepth {
@@ -108,16 +108,16 @@ func (h *Healer) exist(ctx context.Context, g fop.GFID, o *healing.Outcome, dept
 	return nil
 }
 
-// oneName heals one name of a directory. The directory's marks stay, since other names may have been missed. Another
-// healer may be at work on the directory: the lock of its names keeps the two apart, as it does clients.
+// oneName heals a single name. The directory's marks stay, since others may have been missed. The entry lock serialises
+// it with clients and with any other healer in the directory.
 func (h *Healer) oneName(ctx context.Context, at fop.Link, o *healing.Outcome) error {
 	j := &job{h: h, gfid: at.Parent, source: -1}
 	defer func() { o.Add(j.out) }()
 	return j.oneName(ctx, at.Name)
 }
 
-// BeforeRepeat heals a name whose change was cut short, and is about to be made again. It can do so while a brick is
-// away, which other healing may have to wait for: see giveUpSingleCopy.
+// BeforeRepeat heals a name before an interrupted operation on it is repeated. Unlike other heals it need not wait for
+// an offline brick; see giveUpSingleCopy.
 func (h *Healer) BeforeRepeat(ctx context.Context, at fop.Link) error {
 	j := &job{h: h, gfid: at.Parent, source: -1, repeated: true}
 	return j.oneName(ctx, at.Name)
