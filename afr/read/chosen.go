@@ -10,8 +10,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Chosen are the copies that users chose to read from in a split-brain. They are this client's alone, and nothing on
-// disk knows of them.
+// Chosen holds the copies that users chose to read in a split-brain. The choices exist only in this client's memory. It
+// is safe for concurrent use.
 type Chosen struct {
 	mu      sync.Mutex
 	timeout time.Duration       // guarded by mu; 0: defaultChoice
@@ -39,7 +39,7 @@ func (c *Chosen) Of(g fop.GFID) set {
 	return 0
 }
 
-// Choose remembers a choice; child -1: none any more.
+// Choose records a choice, or clears it if child is -1. It returns ENOSPC if there are too many.
 func (c *Chosen) Choose(g fop.GFID, child int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +67,7 @@ func (c *Chosen) Choose(g fop.GFID, child int) error {
 	return nil
 }
 
-// SetTimeout sets after how many minutes choices end that are made from now on.
+// SetTimeout sets the lifetime of future choices. It returns EINVAL unless that is between a minute and a year.
 func (c *Chosen) SetTimeout(minutes string) error {
 	n, err := strconv.Atoi(minutes)
 	if err != nil || n < 1 || n > 60*24*365 {

@@ -11,15 +11,14 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Bricks are asked side by side, and answer at different moments. Example: brick A answers with old attributes, and
-// is healed right after; then brick B answers, and does not blame A any more. Together it looks as if A's old
-// answer were good.
+// Bricks are asked in parallel, but answer at different moments. If A returns stale attributes and is then healed, and
+// B answers afterwards without blaming A, A's stale answer looks good.
 //
-// So an answer counts only if all copies that may be read say the same: one of them was good all the time. Else the
-// chosen brick is asked once more, and is good by then. Content may differ while attributes are the same. So none is
-// taken along with an answer of this kind.
+// So an answer counts only if all readable copies agree, since one of them was good throughout. Otherwise we ask the
+// chosen brick again, which is good by then. Content can differ even when the attributes agree, so it is never
+// prefetched with such an answer.
 
-// Answer makes the reply to a lookup from the copies that may be read.
+// Answer builds a lookup's reply from the readable copies. It returns ENOTCONN if the good one may be offline.
 func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.LookupReply, error) {
 	reply, err := r.fromReadable(ctx, q, s)
 	if err == nil && q.ByProgram() {
@@ -74,7 +73,7 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 		data = s.Marks.Readable(changes.Entry)
 	}
 	if (data == 0 || meta == 0) && s.Marks.Replied != r.group.All() {
-		return 0, 0, members.ErrDown // the right copy may be on a brick that is away
+		return 0, 0, members.ErrDown // the good copy may be offline
 	}
 	chosen := s.Present & r.Chosen.Of(s.Iatt.GFID)
 	if chosen == 0 {
@@ -89,18 +88,18 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 	return data, meta, nil
 }
 
-// readConsistent returns what the preferred child of those in good says: at once if all of them say the same, else
-// asked anew. A child that cannot answer any more is left out.
+// readConsistent returns the reply of the preferred child in good, asking it again unless they all agree. If it fails,
+// the next one is tried.
 //
-// If none answers, an inode that is gone from one child counts before another child's failing disk. The name is looked
-// up again then, and programs get no EIO (rebalanced arbiter, seed 100026083).
+// If all fail, a missing inode takes precedence over a disk error, so that the name is looked up again and the
+// application does not get EIO.
 func (r *Reader) readConsistent(ctx context.Context, q *fop.LookupReq, s *Survey, good set,
 	same func(i, k int) bool) (*fop.LookupReply, error) {
 	g := s.Iatt.GFID
 	var gone error
 	for {
 		i := r.group.Prefer(g, good)
-		agreed := good != quorum.Of(i) || s.Marks.Replied == good // if only i replied, its answer is of one moment
+		agreed := good != quorum.Of(i) || s.Marks.Replied == good // a single reply is consistent by itself
 		for k := range good.Each {
 			agreed = agreed && same(i, k)
 		}
@@ -135,14 +134,14 @@ func withWanted(q *fop.LookupReq, a *fop.LookupReply) *fop.LookupReply {
 	return &out
 }
 
-// sameData reports whether children i and k say the same of data, or names.
+// sameData reports whether children i and k agree on mtime and file size.
 func (s *Survey) sameData(i, k int) bool {
 	a, b := &s.Replies[i].Iatt, &s.Replies[k].Iatt
 	return (a.Size == b.Size || a.IsDir()) && a.Mtime == b.Mtime
 }
 
-// sameAttributes reports whether children i and k say the same of attributes. The arbiter does not get changes of
-// data, and so has other times.
+// sameAttributes reports whether children i and k agree on the attributes. The arbiter gets no writes, so its ctime is
+// ignored.
 func (r *Reader) sameAttributes(q *fop.LookupReq, s *Survey, i, k int) bool {
 	a, b := &s.Replies[i].Iatt, &s.Replies[k].Iatt
 	alikeStoring := r.group.Storing().Has(i) == r.group.Storing().Has(k)

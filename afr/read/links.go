@@ -13,15 +13,15 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A brick that misses a link or an unlink is blamed in the directory, and not in the file. So a good copy of a file may
-// have a stale link count. Then tar would store the file twice, and a program that locks by link(2) would be misled.
-// The names in each directory are therefore counted on a copy that has missed no change of that directory.
+// A brick that misses a link or unlink is blamed in the directory, not in the file, so even a good copy can have a
+// stale link count. That would make tar store the file twice, and break locking by link(2). We therefore count the
+// names in each directory on a good copy of that directory.
 
 // nameCounts says, by child, how many names a file has in one directory.
 type nameCounts [quorum.MaxBricks]uint32
 
-// linkCount returns how many names the file in a survey has. told is what the copy that is read says. That is the
-// result, too, if a brick cannot tell the names. Example: storage.gfid2path is off.
+// linkCount returns the link count of the surveyed file. It falls back to told, the count on the copy being read, if a
+// brick cannot list the names, for example because storage.gfid2path is off.
 func (r *Reader) linkCount(ctx context.Context, s *Survey, told uint32) uint32 {
 	if s.Clean || told == 0 || told > fop.MostLinks || s.Present.Len() < 2 || !s.linked() {
 		return told
@@ -50,7 +50,7 @@ func (s *Survey) linked() bool {
 	return false
 }
 
-// countNames asks the copies in a survey for their names. complete: each has told as many as its link count was.
+// countNames asks the surveyed copies for their names. complete is set if each list matches that copy's link count.
 func (r *Reader) countNames(ctx context.Context, s *Survey) (byDirectory map[fop.GFID]nameCounts, complete bool) {
 	byDirectory = map[fop.GFID]nameCounts{}
 	for i, a := range members.Ask(s.Present, func(i int) ([]fop.Link, error) {
@@ -95,9 +95,8 @@ func (c nameCounts) having() (s set) {
 	return s
 }
 
-// most returns the count that most of the children in s have, and those that have it. Good copies differ while a change
-// is under way, or after it was cut short. Of two counts the lower child's is taken, in each directory alike. So a file
-// that is being renamed is counted once.
+// most returns the most common count in s, and the children that have it. Good copies can differ while an operation is
+// in progress or interrupted. Ties go to the lowest child in every directory, so a file being renamed is counted once.
 func (c nameCounts) most(s set) (n uint32, with set) {
 	if with = s.LargestSide(func(i, k int) bool { return c[i] == c[k] }); with != 0 {
 		n = c[with.Lowest()]

@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Lookup asks all live bricks, compares what they say, and answers with a good copy. While the whole set is clean, one
-// brick answers for all, or the lease on the directory does.
+// Lookup asks all online bricks and answers from a good copy. While the set is clean, one brick or the directory's
+// lease is enough. It returns ENOTCONN without a quorum.
 func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	v := r.group.View()
 	if !r.group.Usable(v.Up) {
@@ -25,7 +25,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		where = q.Parent
 	}
 	if began := r.group.Clean.Moment(); r.Leases.CleanFor(where, v) {
-		// gofs's own requests see more names than programs do.
+		// Internal requests see more names than applications do.
 		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT
 		}
@@ -80,25 +80,25 @@ type Survey struct {
 	Marks   changelog.Matrix
 	Iatt    *fop.Iatt // of some child in Present: GFID and type are right
 
-	partlyRemoved bool // some copies have no name, and count as stale for that
+	partlyRemoved bool // some copies are unlinked, and therefore count as stale
 }
 
 // A stage of a lookup tells whether other clients may be changing what is looked up.
 type stage int
 
 const (
-	// moving: a change may be in flight. Where replicas disagree, the name is frozen, and looked up again.
+	// moving means that a change may be in flight. If replicas disagree, we freeze the name and look again.
 	moving stage = iota
-	// frozen: the caller has the name's lease, or has waited for it. What replicas disagree about is decided.
+	// frozen means that the caller holds the name's lease or has waited for it, so a disagreement is real.
 	frozen
 )
 
-// Survey asks all live children about a name or an inode.
+// Survey asks all online children about a name or an inode. The error is Unhealed if healing may help.
 func (r *Reader) Survey(ctx context.Context, q *fop.LookupReq, v *members.View) (*Survey, error) {
 	return r.survey(ctx, q, v, moving)
 }
 
-// SurveyFrozen is Survey for a caller that has the lease under which the name, or the inode, is changed.
+// SurveyFrozen is Survey for a caller that holds the lease on the name or inode.
 func (r *Reader) SurveyFrozen(ctx context.Context, q *fop.LookupReq) (*Survey, error) {
 	return r.survey(ctx, q, r.group.View(), frozen)
 }
@@ -126,8 +126,8 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 			answered |= quorum.Of(i)
 		}
 	}
-	// Blame is on a quorum, and so is whatever was acknowledged. An inode that no quorum has may have been changed, and
-	// nothing that answered would tell.
+	// Acknowledged changes and their blame are on a quorum, so fewer copies than that could all be stale without
+	// showing it.
 	if !r.group.Quorum.Met(answered) || s.Present == 0 || q.Name == "" && !r.group.Quorum.Met(s.Present) {
 		inode, errs := q.GFID, answers.Errs()
 		if q.Name != "" {
@@ -167,7 +167,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 	s.Iatt = &s.Replies[s.Present.Lowest()].Iatt
 	if q.Name == "" {
 		if s.partlyRemoved = s.preferNamed(r.group.Quorum); s.partlyRemoved && at == moving {
-			// Perhaps a client is just removing the last name, and all copies are as good (arbiter, seed 1631).
+			// A client may be in the middle of the last unlink, in which case all copies are equally good.
 			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
 			return r.survey(ctx, q, r.group.View(), frozen)
 		}
@@ -212,8 +212,7 @@ func (s *Survey) differ() bool {
 	return false
 }
 
-// nameless reports whether the inode has no name on the replicas that have it, and is there only since a program has it
-// open.
+// nameless reports whether all copies are unlinked but open.
 func (s *Survey) nameless() bool {
 	for i := range s.Present.Each {
 		if !isNameless(&s.Replies[i].Iatt) {

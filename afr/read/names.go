@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// decideName decides about a name on which the replicas disagree. Only those count that have missed no change of the
-// directory. If these disagree, too, a change may be in flight: disputed.
+// decideName resolves a disagreement about a name by following the good copies of the directory. It returns disputed if
+// these disagree too and a change may be in flight.
 func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, missing set, at stage) (disputed bool,
 	err error) {
 	good, err := r.GoodCopies(ctx, q.Parent, changes.Entry)
@@ -28,8 +28,7 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	case s.Present == 0 && missing == 0:
 		return false, members.ErrDown // the good copies did not answer
 	case s.Present == 0 && some && !r.group.Quorum.Met(missing):
-		// Example: an unlink failed, and was done on A only. B is stale, and C has a disk that cannot always be read
-		// (seed 87131).
+		// For example, an unrecorded unlink reached only A, B is stale, and C has intermittent read errors.
 		return false, &fop.Undecided{Why: syscall.ENOENT}
 	case s.Present == 0:
 		return false, syscall.ENOENT
@@ -43,7 +42,7 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	}
 	s.Present, err = r.Majority(holders, missing)
 	switch err {
-	case syscall.EIO: // A change was cut short, and a replica is away. Healing decides between the two outcomes.
+	case syscall.EIO: // no majority after an interrupted operation, so the healer has to decide
 		return false, r.group.Disagreed(q.Parent, q.Name, holders)
 	case syscall.ENOENT:
 		return false, &fop.Undecided{Why: err}
@@ -51,11 +50,11 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 	return false, err
 }
 
-// Majority returns the children that are right about what a name leads to. holders has those that have the name, by
-// the inode that it leads to there; missing are those that lack it. All have missed no change of the directory, and no
-// client can be changing the name.
+// Majority returns the children that have the correct inode under a name. holders groups the children by their inode,
+// and missing lack the name. All must have good copies of the directory, and the name must be locked.
 //
-// A name that was acknowledged is on a quorum: else ENOENT. EIO: it leads to different inodes, and none has a majority.
+// It returns ENOENT if less than a quorum has the name, since an acknowledged one is always on a quorum, and EIO if
+// there are different inodes and none has a majority.
 func (r *Reader) Majority(holders map[fop.GFID]set, missing set) (set, error) {
 	for _, s := range holders {
 		switch {
@@ -68,8 +67,8 @@ func (r *Reader) Majority(holders map[fop.GFID]set, missing set) (set, error) {
 	return 0, syscall.EIO
 }
 
-// WithoutName returns the good copies of a directory: they have missed no change of its names. lacking are those of
-// them where link does not lead to g. If the directory is gone, no copy has the name.
+// WithoutName returns the good copies of link's directory, and those of them in which link does not refer to g. If the
+// directory is gone, all copies lack the name.
 func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (lacking, good set, err error) {
 	good, err = r.GoodCopies(ctx, link.Parent, changes.Entry)
 	if fop.IsGone(err) {
@@ -90,15 +89,15 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 	return lacking, good, nil
 }
 
-// CheckNotRemoved returns ESTALE if an inode that no majority of the bricks has was removed while the brick in m that
-// has it was away. That brick cannot tell: with the inode, the others have lost their blame of it. Its names tell:
-// copies that have missed no change of the directories lack them. If none can be asked, the inode is there. Another
-// error is that of a disk which cannot tell the names: its copy may be a previous generation.
+// CheckNotRemoved returns ESTALE if an inode that no majority has was deleted while the bricks in m were offline. The
+// blame for them vanished with the other copies, so we check whether the good copies of the parent directories lack its
+// names. If none can be asked, the inode counts as existing. If a disk cannot list the names, its error is returned,
+// since its copy may be a previous generation.
 //
-// A copy that a program keeps open has no name that could tell. It blames itself if it may be stale
-// (heal.blameLastCopy). So does one that a healer has parked for its removal: that name may be undecided.
+// An unlinked but open copy has no name to check, so it blames itself if it may be stale (heal.blameLastCopy). The same
+// goes for one parked for removal, whose name may be undecided.
 //
-// Exception: an inode that was made while the others were away. Its copy blames them.
+// A copy that blames the bricks in gone was created while they were offline, and is not deleted.
 func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) error {
 	if gone == 0 || g == fop.RootGFID || 2*m.Replied.Len() > len(r.group.Children) {
 		return nil
@@ -134,8 +133,8 @@ func staleIf(removed bool) error {
 	return nil
 }
 
-// namesOn returns the names of child i's copy of g. A disk still tells the last name of a copy that has none, and that
-// would pass for a removal that it has missed. Example: a program has a removed file open, and the other brick is new.
+// namesOn returns the names of child i's copy of g. A brick still reports the last name of an unlinked but open file.
+// We ignore that, since it would look like a missed removal if, for example, the other brick is new.
 func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, error) {
 	x, own := r.group.Children[i], fop.Req{Caller: members.Internal}
 	known, err := x.Links(ctx, &fop.LinksReq{Req: own, GFID: g})
@@ -151,9 +150,8 @@ func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, er
 	return known.Links, nil
 }
 
-// AwaitRemovers waits for clients that may be removing an inode, which the children in present have and others lack.
-// Such a client has the lock of one of its names. If there is none, the removal has ended. Either way, it is time to
-// look again.
+// AwaitRemovers waits for clients that may be deleting an inode which only the children in present still have. Such a
+// client holds the lock on one of its names. The caller should then look again.
 func (r *Reader) AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present set) {
 	for i := range present.Each {
 		for _, link := range xlator.LinksOn(ctx, r.group.Children[i], members.Internal, g) {

@@ -1,10 +1,10 @@
-// Package read answers reading fops from copies that have missed nothing.
+// Package read serves reading fops from good copies.
 //
-// Which copies are good is known from the marks that all replicas keep about one another. In the order of their cost,
-// it is looked up where this is free: the client has the inode's lease; the whole set is clean; the marks were read a
-// moment ago, and the bricks call back when that changes. Else a quorum of bricks is asked (Survey).
+// The pending counters show which copies are good. No request is needed for them if the client holds the inode's lease,
+// if the whole set is clean, or if it read them recently and the bricks have not recalled them. Otherwise it asks a
+// quorum (Survey).
 //
-// Where enough bricks are up, but too few copies are good, the inode is healed first, while the program waits.
+// If enough bricks are online but too few copies are good, the application waits while the inode is healed.
 package read
 
 import (
@@ -24,17 +24,17 @@ import (
 
 type set = quorum.Set
 
-// A Reader reads from the copies of one set.
+// A Reader reads from the copies of one set. It is safe for concurrent use.
 type Reader struct {
 	Leases *lease.Table
-	Healer *heal.Healer // heals what a program waits for
+	Healer *heal.Healer // heals inodes on demand
 	Chosen Chosen
 
 	group  *replicas.Group
 	wanted wanted
 }
 
-// New makes a reader of g, with the table of this client's leases. Close must follow.
+// New creates a reader for g, along with this client's lease table. The caller must call Close.
 func New(g *replicas.Group, postOpDelay time.Duration) *Reader {
 	r := &Reader{group: g}
 	r.Leases = lease.NewTable(g.Group, ledger{r}, postOpDelay)
@@ -44,13 +44,14 @@ func New(g *replicas.Group, postOpDelay time.Duration) *Reader {
 	return r
 }
 
-// Close gives up all leases.
+// Close cancels on-demand heals and releases all leases.
 func (r *Reader) Close() {
 	r.wanted.cancel()
 	r.Leases.Close()
 }
 
-// GoodCopies returns the children whose copy of g has missed nothing of class. Empty: split-brain.
+// GoodCopies returns the children whose copy of g is good for class, or none in a split-brain. It returns ENOTCONN
+// without a quorum, or if the good copy may be offline.
 func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class) (set, error) {
 	v := r.group.View()
 	if !r.group.Usable(v.Up) {
@@ -76,14 +77,14 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class
 	return good, err
 }
 
-// partlyRemoved says that no copy is good while some have lost their last name. These count as stale (preferNamed), but
-// another client's unlink may just be on its way to the rest. Example: only the arbiter lacks it (arbiter, seed 1895).
+// partlyRemoved means that no copy is good because unlinked ones count as stale (preferNamed). Another client's unlink
+// may simply not have reached the rest yet, for example the arbiter.
 type partlyRemoved struct{ error }
 
 func (e *partlyRemoved) Unwrap() error { return e.error }
 
-// goodAfterRemovers is GoodCopies, and looks again after an unlink that is under way. Else a program that reads an open
-// file could get ENOTCONN while another client removes it. The caller has to be free to wait for that client.
+// goodAfterRemovers is GoodCopies, but waits for an unlink in progress, which could otherwise fail a read of the open
+// file with ENOTCONN. The caller must hold nothing that the unlinking client needs.
 func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, class changes.Class) (set, error) {
 	good, err := r.GoodCopies(ctx, g, class)
 	if _, partly := errors.AsType[*partlyRemoved](err); !partly {
@@ -93,8 +94,8 @@ func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, 
 	return r.GoodCopies(ctx, g, class)
 }
 
-// unlessAway is good, and ErrDown if that is empty while a child was not asked. That one may have the right copy:
-// only if all copies have missed something is it a split-brain.
+// unlessAway returns good, or ErrDown if it is empty and some child was not asked. That child may have a good copy, so
+// we cannot call it a split-brain.
 func (r *Reader) unlessAway(good, asked set) (set, error) {
 	if good == 0 && asked != r.group.All() {
 		return 0, members.ErrDown
@@ -128,7 +129,7 @@ func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changes.Class,
 	return err == nil && (good.Has(i) || good == 0) // in a split-brain, the user has chosen the copy
 }
 
-// fromGood is From by what is known of the copies now.
+// fromGood is one attempt at From.
 func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
 	do func(i int) (R, error)) (R, error) {
 	var zero R
@@ -178,7 +179,7 @@ func (r *Reader) unlessFenced(ctx context.Context, q *fop.Req, g fop.GFID, data 
 	meta, err := r.GoodCopies(ctx, g, changes.Metadata)
 	switch {
 	case err != nil || meta == 0:
-		// The copy with good data may be the one that lacks the marks (rebalanced replica 3, seed 1000004059).
+		// The copy with good data may be the one that has missed the fence.
 		if moved, _ := r.AskFenced(ctx, q, g); moved != 0 {
 			return 0, syscall.EREMCHG
 		}

@@ -13,21 +13,20 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A brick that is back counts for nothing until it is healed. If another one is lost meanwhile, the good copies may
-// be no quorum, although enough bricks are up. Programs would get errors until the heal daemon comes to what they
-// want. So the client has just that inode healed, waits for it, and goes on. What is acknowledged is on a quorum of
-// good copies, as ever.
+// A brick that returns does not count until it is healed. If another fails meanwhile, the good copies may be less than
+// a quorum although enough bricks are online. Rather than return errors until the heal daemon gets there, the client
+// heals the inode itself and retries. Changes still need a quorum of good copies.
 
 const (
-	// wantedFor is how long a program waits for what is being healed for it.
+	// wantedFor is how long an application waits for one heal.
 	wantedFor = 10 * time.Second
 	// wantedTries is how often an operation is tried again after healing.
 	wantedTries = 4
-	// mostWanted bounds how many inodes are healed at once for programs.
+	// mostWanted limits the number of concurrent on-demand heals.
 	mostWanted = 64
 )
 
-// wanted are the inodes that are being healed because programs wait for them.
+// wanted tracks the heals that applications are waiting for.
 type wanted struct {
 	ctx    context.Context // ends when the client does
 	cancel context.CancelFunc
@@ -46,8 +45,8 @@ func (w *wanted) init() {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 }
 
-// Healed has the inode healed that err says is not, and reports whether to try the operation again. tries is how
-// often that was done. The caller uses no lease, since the healer may need it.
+// Healed heals the inode if err is an Unhealed, and reports whether to retry the operation. tries counts the retries so
+// far. The caller must not be using a lease, since the healer may need it.
 func (r *Reader) Healed(ctx context.Context, err error, tries int) bool {
 	u, ok := errors.AsType[*members.Unhealed](err)
 	if !ok {
@@ -79,8 +78,8 @@ func (r *Reader) heal(ctx context.Context, u *members.Unhealed) bool {
 	return false
 }
 
-// beginHealing begins to heal an inode, if that is not under way, and returns what is closed at the end. nil: there
-// is too much to do.
+// beginHealing starts or joins a heal, and returns a channel that is closed when it ends. It returns nil if too many
+// are running or the reader is closed.
 func (r *Reader) beginHealing(what want) chan struct{} {
 	w := &r.wanted
 	w.mu.Lock()
