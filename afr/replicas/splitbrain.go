@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// LogSplit has the log tell that a program gets an I/O error because no copy of an inode is right for class, and which
-// brick blames which. The bricks are asked in the background.
+// LogSplit logs that an application gets EIO because an inode is in split-brain for class, and who blames whom. It asks
+// the bricks in the background.
 func (g *Group) LogSplit(gfid fop.GFID, class changes.Class) {
 	g.LogIOError(gfid, "", class.String(), "split-brain: every copy has missed changes", func(
 		ctx context.Context) []any {
@@ -64,10 +64,8 @@ func (d *Disagreement) Error() string {
 
 func (d *Disagreement) Unwrap() error { return syscall.EIO }
 
-// Disagreed returns the error for a name that leads to different inodes. Healing the directory helps, mostly.
-//
-// With a brick away, EIO would tell of a split-brain that may be none: that brick may make a majority for one of the
-// inodes. So the error is ENOTCONN then.
+// Disagreed returns the error for a name that refers to different inodes, which healing the directory usually fixes. It
+// wraps ENOTCONN rather than EIO while a brick is offline, since that brick may complete a majority.
 func (g *Group) Disagreed(dir fop.GFID, name string, holders map[fop.GFID]quorum.Set) error {
 	if g.View().Up != g.All() {
 		return &members.Unhealed{GFID: dir, Whole: true, Why: members.ErrDown}
@@ -75,7 +73,7 @@ func (g *Group) Disagreed(dir fop.GFID, name string, holders map[fop.GFID]quorum
 	return &members.Unhealed{GFID: dir, Whole: true, Why: &Disagreement{dir, name, holders}}
 }
 
-// LogDisagreement has the log tell that a program gets an I/O error because a name leads to different inodes.
+// LogDisagreement logs that an application gets EIO because a name refers to different inodes.
 func (g *Group) LogDisagreement(d *Disagreement) {
 	g.LogIOError(d.Dir, d.Name, "name", "split-brain: bricks have different files under the same name", func(
 		context.Context) []any {
@@ -91,7 +89,7 @@ func (g *Group) LogDisagreement(d *Disagreement) {
 	})
 }
 
-// splitBrainCommand is what an administrator gives to see all split-brains of the volume.
+// splitBrainCommand returns the command that lists the volume's split-brains.
 func (g *Group) splitBrainCommand() string {
 	volume := g.Name
 	if end := strings.LastIndex(volume, "-replicate-"); end > 0 {
