@@ -11,8 +11,8 @@ type Class int
 
 // The classes are those of GlusterFS, and so is the second meaning of Data.
 const (
-	// Data is a file's content. Of a directory, which has none, it says that any of its names may have been missed: the
-	// healer compares all of them. Entry alone says that the index lists the names that were missed.
+	// Data is a file's content. On a directory it means that any name may have been missed, so the healer compares them
+	// all. With Entry alone, the index lists the missed names.
 	Data Class = 0
 	// Metadata is owner, mode, xattrs and times.
 	Metadata Class = 1
@@ -55,7 +55,7 @@ func (c Counters) Bytes() []byte {
 	return b
 }
 
-// Negated returns -c, as an xattrop that takes c back adds it.
+// Negated returns -c, the xattrop delta that undoes c.
 func (c Counters) Negated() Counters {
 	for i := range c {
 		c[i] = Back(c[i])
@@ -63,8 +63,7 @@ func (c Counters) Negated() Counters {
 	return c
 }
 
-// Back is what to add to take back n, or, of absurdly many, as many as can be taken back at
-// once (fop.Sum32).
+// Back returns the delta that subtracts n, capped at what one xattrop can subtract (fop.Sum32).
 func Back(n uint32) uint32 { return -min(n, 1<<31) }
 
 // IsZero reports whether nothing is counted.
