@@ -10,9 +10,9 @@ import (
 // Page is how many bytes of a directory are listed at once.
 const Page = 128 << 10
 
-// Pending calls yield with the inodes that a child's index lists, in this order: directories of which it knows which
-// Names were missed, since small files are healed with their names; inodes for which it blames others; dirty inodes. An
-// inode may be listed more than once, or have been healed meanwhile. An error of yield ends it.
+// Pending calls yield for the inodes in a child's index, stopping at the first error. Directories with missed names
+// come first, since small files are healed along with them, then inodes with pending counters, then dirty ones. An
+// inode may appear twice, or be healed already.
 func (h *Bricks) Pending(ctx context.Context, child int, yield func(fop.GFID) error) error {
 	for _, list := range [...]fop.GFID{fop.IndexEntries, fop.IndexPending, fop.IndexDirty} {
 		if err := h.Indexed(ctx, child, list, func(e *fop.Dirent) error { return yield(e.Iatt.GFID) }); err != nil {

@@ -32,8 +32,8 @@ func (h *Bricks) NewLock(g fop.GFID, domain string, owner fop.LkOwner) *Lock {
 // Req is the header of a request to child i under the lock.
 func (l *Lock) Req(i int) fop.Req { return fop.Req{Caller: Caller(), Session: l.Session[i]} }
 
-// Take takes the lock on as many children as can be reached. EAGAIN: cmd is LockTry, and another client has it.
-// ENOTCONN: too few granted it. After an error it is held nowhere.
+// Take locks all reachable children. It returns EAGAIN if cmd is LockTry and another client holds the lock, and
+// ENOTCONN without a quorum. After an error nothing is held.
 func (l *Lock) Take(ctx context.Context, cmd fop.LockCmd) error {
 	ask := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
 		return names.Retry(ctx, l.h.Recovery, i, func() (*fop.LockReply, error) { return l.one(ctx, i, cmd) })
@@ -73,8 +73,7 @@ func (l *Lock) one(ctx context.Context, i int, cmd fop.LockCmd) (*fop.LockReply,
 		Cmd: cmd, Type: fop.LkWrite, Start: l.Start, Len: l.N})
 }
 
-// Release gives the lock up where it is held. That a connection is lost does not matter:
-// the lock went with it.
+// Release unlocks. Errors are ignored, since a lock ends with its connection.
 func (l *Lock) Release(ctx context.Context) {
 	ctx = context.WithoutCancel(ctx)
 	xlator.EachOf(quorum.MaxBricks, l.Held.Each, func(i int) (*fop.LockReply, error) {
@@ -83,8 +82,7 @@ func (l *Lock) Release(ctx context.Context) {
 	l.Held, l.Session = 0, [quorum.MaxBricks]uint64{}
 }
 
-// Sync makes durable, on the children in s, what was changed of the inode, and returns
-// those that could.
+// Sync syncs the inode on the children in s, and returns those that succeeded.
 func (l *Lock) Sync(ctx context.Context, s quorum.Set) (ok quorum.Set) {
 	got := xlator.EachOf(quorum.MaxBricks, s.Each, func(i int) (*fop.ReleaseReply, error) {
 		it := fop.ReleaseItem{GFID: l.GFID, Domain: l.Domain, Owner: l.Owner, NoUnlock: true}

@@ -4,32 +4,32 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Kind is how the healing of an inode ended; of several, the greatest counts.
+// Kind is how the healing of an inode ended. Greater values take precedence.
 type Kind int
 
 const (
-	Nothing    Kind = iota // was to be done
-	Healed                 // all copies that could be reached are equal, and say so
+	Nothing    Kind = iota // there was nothing to do
+	Healed                 // all reachable copies are equal, and marked so
 	Partly                 // something waits: for a brick, or for another inode to be healed first
-	Busy                   // another healer, or a client that is at work, has the inode
+	Busy                   // another healer or an active client holds the lock
 	SplitBrain             // the marks do not tell which copy is right
-	Failed                 // a brick refused what was asked of it
+	Failed                 // a brick returned an error
 )
 
 func (k Kind) String() string {
 	return [...]string{"nothing", "healed", "partly", "busy", "split-brain", "failed"}[k]
 }
 
-// Outcome is what came of healing an inode.
+// Outcome is the result of healing an inode.
 type Outcome struct {
 	Kind          Kind
 	BytesCompared int64 // on the source
 	BytesWritten  int64 // to all sinks
 	NamesMade     int64
 	NamesRemoved  int64
-	// Made are directories that healing began on some brick: it goes on in them.
+	// Made are the directories that were created on some brick, and need healing next.
 	Made []fop.GFID
-	// First are names that are to be healed before: what waits belongs there, or below. Not all, if they are many.
+	// First are names to heal before retrying, because a waiting inode belongs at or below them. It may be truncated.
 	First []fop.Link
 	// Why says what is missing, if Kind is greater than Healed.
 	Why string
@@ -50,5 +50,5 @@ func (o *Outcome) Add(p Outcome) {
 	o.First = append(o.First, p.First...)
 }
 
-// Note records why the healing has ended in a kind, unless it has a worse one already.
+// Note records k and its reason, unless the outcome is already as bad.
 func (o *Outcome) Note(k Kind, why string) { o.Add(Outcome{Kind: k, Why: why}) }

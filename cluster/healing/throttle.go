@@ -9,39 +9,38 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Healing gives way to programs. It is done in pieces. While programs are at work on the set's bricks the pieces are
-// small, and after each there is a rest that is some times as long. So healing takes its part of the time whatever is
-// scarce: processors, disks or the network. What is healed side by side shares that part.
+// Healing yields to applications by working in pieces. While applications are using the bricks, the pieces are small,
+// and each is followed by a pause several times as long. That limits healing to a fixed share of the time, whether the
+// bottleneck is CPU, disk or network. Concurrent heals split that share.
 
 const (
-	// share of the time is for healing beside programs: one part in so many.
+	// share limits healing to 1/share of the time while applications are active.
 	share = 10
-	// An inode, a window of a large file, and a name among others have at most this time, rest and all. So healing does
-	// not become slower than that, whatever programs do. Inodes have little: what is changed in a directory that a
-	// brick lacks is one more inode to heal.
+	// These cap the time, including the pause, for an inode, a window of a large file and a name in a batch, which
+	// guarantees a minimum rate. Inodes get little, since each change in a directory that a brick lacks adds another
+	// one to heal.
 	forInode  = 10 * time.Millisecond
 	forWindow = 40 * time.Millisecond
 	forName   = 8 * time.Millisecond
-	// mostRest bounds a rest when many share.
+	// mostRest caps a pause when many heals are running.
 	mostRest = time.Second
 )
 
-// WindowsAfter returns how many windows the next stretch of a file has beside programs, if the last one took so long.
-// A stretch is what is healed under one lock, for which a writer has to sync the file and give up its lease. With one
-// window in each, a busy machine would spend much of its time on locks. So there is one more window for each forWindow
-// that the last stretch took. Beyond atOnce they would be healed one after the other, and writers would wait longer.
+// WindowsAfter returns how many windows to heal under the next range lock while applications are active, given how long
+// the last stretch took. Each lock makes a writer sync the file and release its lease, so with single windows a busy
+// machine would spend much of its time locking. We add a window for each forWindow taken, up to atOnce; any more would
+// run sequentially and delay writers.
 func WindowsAfter(took time.Duration, atOnce int) int { return min(1+int(took/forWindow), atOnce) }
 
-// A throttle spreads the pieces of one set's healing over time. Its zero value has had none.
+// A throttle paces the healing of one set. The zero value is ready to use.
 type throttle struct {
 	mu     sync.Mutex
-	beside bool          // guarded by mu; programs were at work when last asked
+	beside bool          // guarded by mu; applications were active at the last check
 	next   time.Time     // guarded by mu; when the next piece may begin
-	usual  time.Duration // guarded by mu; what the last piece had
+	usual  time.Duration // guarded by mu; the time allotted to the last piece
 }
 
-// begin books a piece and returns how long to rest before it, and the time that it has.
-// beside: programs are at work.
+// begin books a piece, and returns the pause before it and the time allotted. beside is set if applications are active.
 func (p *throttle) begin(beside bool, now time.Time) (rest, booked time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +53,7 @@ func (p *throttle) begin(beside bool, now time.Time) (rest, booked time.Duration
 	return rest, p.usual
 }
 
-// end corrects what was booked for a piece by how long it took; it has no more than most.
+// end corrects a piece's booking by how long it took, up to most.
 func (p *throttle) end(booked, took, most time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,8 +61,7 @@ func (p *throttle) end(booked, took, most time.Duration) {
 	p.next = p.next.Add(p.usual - booked)
 }
 
-// A Turn is one piece of work after the other of what heals one inode. It is used by one
-// goroutine.
+// A Turn paces the successive pieces of one inode's heal. It is used by one goroutine.
 type Turn struct {
 	h      *Bricks
 	began  time.Time
@@ -71,7 +69,7 @@ type Turn struct {
 	most   time.Duration
 }
 
-// Turn begins a first piece when healing may go on. No lock of clients is held.
+// Turn waits until the first piece may begin. The caller must hold no lock that clients need.
 func (h *Bricks) Turn(ctx context.Context) *Turn {
 	t := &Turn{h: h}
 	t.begin(ctx)
@@ -94,7 +92,7 @@ func (t *Turn) begin(ctx context.Context) {
 // End finishes the last piece.
 func (t *Turn) End() { t.h.throttle.end(t.booked, time.Since(t.began), t.most) }
 
-// Wait takes a lock that programs may have. To wait for them is no work.
+// Wait takes a lock, without counting the wait as work. Its errors are those of Lock.Take.
 func (t *Turn) Wait(ctx context.Context, l *Lock) error {
 	begin := time.Now()
 	err := l.Take(ctx, fop.LockWait)
@@ -102,26 +100,26 @@ func (t *Turn) Wait(ctx context.Context, l *Lock) error {
 	return err
 }
 
-// Next ends a piece and begins another. No lock of clients is held.
+// Next ends a piece and waits to begin another. The caller must hold no lock that clients need.
 func (t *Turn) Next(ctx context.Context) {
 	t.End()
 	t.begin(ctx)
 }
 
-// Names says that n names are healed together in this piece.
+// Names adds n names to this piece's time limit.
 func (t *Turn) Names(n int) { t.most += time.Duration(n) * forName }
 
-// Windows says that so many windows of a file are looked at in this piece.
+// Windows adds n windows to this piece's time limit.
 func (t *Turn) Windows(n int64) { t.most += time.Duration(n) * forWindow }
 
-// Beside reports whether programs were at work when the last piece began.
+// Beside reports whether applications were active when the last piece began.
 func (t *Turn) Beside() bool {
 	t.h.throttle.mu.Lock()
 	defer t.h.throttle.mu.Unlock()
 	return t.h.throttle.beside
 }
 
-// Much is how much to do in one piece: few beside programs, else many.
+// Much returns few while applications are active, and otherwise many.
 func (t *Turn) Much(few, many int) int {
 	if t.Beside() {
 		return few
@@ -129,7 +127,7 @@ func (t *Turn) Much(few, many int) int {
 	return many
 }
 
-// besidePrograms asks the bricks whether programs are at work there.
+// besidePrograms asks the bricks whether applications are active.
 func (h *Bricks) besidePrograms(ctx context.Context) bool {
 	q := &fop.Req{Caller: Caller()}
 	for _, a := range xlator.Wind(ctx, h.children, xlator.OfBrick(xlator.Brick.Busy), q) {
