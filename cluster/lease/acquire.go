@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// acquire takes a new lease for a change of class on all live children, dirty marks set.
+// acquire takes a new lease for class on all online children, which sets the dirty marks.
 func (t *Table) acquire(ctx context.Context, q *fop.Req, in *Inode, class changes.Class) (*Lease, error) {
 	l := &Lease{in: in, entry: class == changes.Entry, owner: t.NewOwner(), lastUse: time.Now()}
 	l.regions.synced = l.lastUse
@@ -25,7 +25,8 @@ func (t *Table) acquire(ctx context.Context, q *fop.Req, in *Inode, class change
 	return l, t.lock(ctx, q, l)
 }
 
-// LockNames takes a lease on single names of a directory that several clients work in, for one operation. End ends it.
+// LockNames leases single names of a shared directory for one operation. It fails like Begin, and on success the caller
+// must call End.
 func (t *Table) LockNames(ctx context.Context, q *fop.Req, in *Inode, names []string) (*Lease, error) {
 	l := &Lease{
 		in:    in,
@@ -44,9 +45,8 @@ func (t *Table) Shared(in *Inode) bool {
 	return time.Now().Before(in.sharedUntil) && in.names.state == free
 }
 
-// Freeze keeps all clients from changing a name until thaw is called. Nothing is going to be changed. So if this
-// client does not have the lease on the directory's names, the name is locked without marks: a brick whose disk is
-// full can take part.
+// Freeze keeps all clients from changing a name until thaw is called. Unless this client has leased the directory, it
+// locks the name without marks, so that a brick with a full disk can take part.
 func (t *Table) Freeze(ctx context.Context, q *fop.Req, dir fop.GFID, name string) (thaw func(), err error) {
 	in := t.Get(dir)
 	in.mu.Lock()
@@ -57,7 +57,7 @@ func (t *Table) Freeze(ctx context.Context, q *fop.Req, dir fop.GFID, name strin
 		if l, err := t.Begin(ctx, q, in, changes.Entry, f); err == nil {
 			return func() { t.End(l, f); t.Put(in) }, nil
 		}
-		// The lease had to be taken anew, with marks, and a disk is full.
+		// Renewing the lease needs marks, which fails on a full disk.
 	}
 	l := &Lease{in: in, entry: true, names: []string{name}, owner: t.NewOwner()}
 	if err := t.lock(ctx, q, l); err != nil {
@@ -110,7 +110,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 				l.grantedEarly |= quorum.Of(i)
 			}
 		}
-		if q.WantsDelegation() || !l.entry { // else it was not refused, and the first program's change may ask for it
+		if q.WantsDelegation() || !l.entry { // otherwise it was not refused, so a later change may ask at once
 			t.noteEarly(l, l.grantedEarly)
 		}
 		if l.entry {
@@ -126,7 +126,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 			t.noteLost(l, answers, gone)
 			return nil
 		}
-		// Perhaps another client is just removing the file, or making it.
+		// Another client may be removing or creating the file right now.
 		t.drop(l)
 		t.ledger.AwaitRemovers(ctx, q, l.in.gfid, named)
 	}
@@ -154,7 +154,7 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	}
 }
 
-// drop gives back what the children granted of a lease that cannot be had whole.
+// drop releases a partly granted lease.
 func (t *Table) drop(l *Lease) {
 	t.unlock([]*Lease{l})
 	l.granted, l.complete = 0, 0
@@ -207,7 +207,7 @@ func (t *Table) lockOne(ctx context.Context, q *fop.Req, l *Lease, i int, cmd fo
 	return first, nil
 }
 
-// lockNames are the names that the lease's lock is taken on; "": all of the directory, or an inode itself.
+// lockNames returns the names to lock, where "" stands for the whole directory or inode.
 func (l *Lease) lockNames() []string {
 	if l.names == nil {
 		return []string{""}
@@ -215,7 +215,7 @@ func (l *Lease) lockNames() []string {
 	return l.names
 }
 
-// unlockNames takes back the first names of a lease that could not be had whole.
+// unlockNames releases the names that child i granted before a later one failed.
 func (t *Table) unlockNames(ctx context.Context, l *Lease, i int, names []string, session uint64) {
 	q := &fop.ReleaseReq{Req: fop.Req{Caller: members.Internal, Session: session}}
 	for k, name := range names {
@@ -240,9 +240,9 @@ func errorsOf(answers lockAnswers) []error {
 	return errs
 }
 
-// unlinkedCopies returns the children whose copy of a file has lost its last name in a removal that was cut short.
-// Such a copy goes when it is closed, with all that was written to it since. The file lives on in the copies that
-// have a name; so what is written has to be on enough of these. 0: a quorum says that the file was removed.
+// unlinkedCopies returns the copies that lost their last name in an interrupted removal, and those that still have one.
+// An unlinked copy vanishes on close, so writes must reach enough named ones. If a quorum has unlinked the file, it
+// really was deleted, and unlinked is empty.
 func (t *Table) unlinkedCopies(l *Lease, answers lockAnswers) (unlinked, named set) {
 	for i := range l.granted.Each {
 		switch a := &answers[i].Reply.Iatt; {

@@ -8,8 +8,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// ForNewFile makes the lease that a new file is created with: the request to create it carries lock and mark. parent
-// is the lease on the names of its directory. early asks for a write delegation too. Adopt or Abandon must follow.
+// ForNewFile prepares the lease for a new file, whose create request carries the lock and the mark. parent is the entry
+// lease on its directory, and early also asks for a write delegation. The caller must call Adopt or Abandon.
 func (t *Table) ForNewFile(in *Inode, parent *Lease, early bool) *Lease {
 	l := &Lease{
 		in:          in,
@@ -30,12 +30,12 @@ func (l *Lease) Lock(domain string) *fop.Lock {
 	return &fop.Lock{Domain: domain, Owner: l.owner, Early: l.askedEarly}
 }
 
-// Dirty is the mark that they store with it.
+// Dirty returns the mark to store with the new file.
 func (t *Table) Dirty(l *Lease) fop.Xattr {
 	return t.ledger.Dirty(l.dirty)
 }
 
-// NoteCreated notes that child i has made the file, with the lock.
+// NoteCreated records that child i has created and locked the file. Calls must not be concurrent.
 func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 	l.granted |= quorum.Of(i)
 	l.session[i] = r.Session
@@ -44,8 +44,8 @@ func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 	}
 }
 
-// Adopt puts the lease of a new file into its slot. blamed are the children that lack the file, as a quorum has noted.
-// Those in wrong have it with other attributes, and are blamed for these.
+// Adopt installs the lease of a new file. A quorum blames the children in blamed for lacking it, and those in wrong are
+// blamed for having different attributes.
 func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	good := l.granted &^ blamed // a brick that fails one file of a batch is blamed for them all
 	l.complete, l.alike = good, good == t.group.All() && wrong == 0
@@ -59,7 +59,7 @@ func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	if s.state != free {
-		// The program's GFID was used before, and another operation has resolved it already.
+		// The GFID was used before, and another operation has already leased it.
 		t.group.Tasks.Go(func() { t.Abandon(l) })
 		return
 	}
@@ -67,7 +67,7 @@ func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	t.reaper.add(t, s)
 }
 
-// Abandon gives back the lease of a file whose creation failed. The marks stay: some children may have the file.
+// Abandon releases the lease of a failed creation. The marks stay, since some children may have the file.
 func (t *Table) Abandon(l *Lease) {
 	l.in.mu.Lock()
 	l.keepDirty = true

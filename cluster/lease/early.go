@@ -12,17 +12,17 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// early is the permission to answer programs before the bricks have their changes (fop.IattEarly). It comes with a
-// lease, if all copies are the same, and all bricks call back before another client sees the
-// inode. The translators above give the answers, and are told when that ends.
+// early is a write delegation: permission for the translators above to acknowledge changes before the bricks have them
+// (fop.IattEarly). It comes with a lease if all copies are identical and every brick promises to recall it before
+// another client sees the inode.
 //
-// What always holds: once changes were allowed to be answered early, the lock is given back only after yield has
-// returned, and what was added to unsent is done. So no other client gets the lock between an answer and the change. A
-// lease that is contended allows none: its lock goes back after the operations that use it.
+// Invariant: once it has been granted, the lock is released only after yield has returned and unsent has drained. So no
+// other client gets the lock between an acknowledgement and its write-back. A contended lease allows no write-back,
+// since it is released as soon as its users finish.
 type early struct {
 	state  atomic.Int32   // an earlyState
 	ends   sync.Once      // done by yield
-	unsent sync.WaitGroup // changes that programs were told of, and bricks lack; see also BeginLockAtOnce
+	unsent sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
 	since  time.Time      // when it was asked for
 }
 
@@ -32,19 +32,19 @@ type earlyState = int32
 const (
 	earlyAsked earlyState = iota
 	earlyGranted
-	earlyOver // those above are being told, or unsent may have something yet
+	earlyOver // being recalled; unsent may not have drained
 	earlyDone // the bricks have everything
 )
 
-// earlyAgain is how long after it ended, or was refused, the permission is asked for again. For so long a brick refuses
-// it after another client has looked at the inode.
+// earlyAgain is how long we wait before asking for a delegation again. Bricks refuse one for that long after another
+// client has accessed the inode.
 const earlyAgain = 2*time.Second + 100*time.Millisecond
 
-// holds reports whether programs may be answered early. It is false before those above are told of the end. Else a
-// reply in between would allow it anew, and nothing would end that (TestReplyDuringYield).
+// holds reports whether the delegation is valid. It turns false before the layers above get the recall, or a reply in
+// between would grant it again with nothing left to end it (TestReplyDuringYield).
 func (e *early) holds() bool { return e != nil && e.state.Load() == earlyGranted }
 
-// mayHaveUnsent reports whether bricks may lack changes that programs were told of.
+// mayHaveUnsent reports whether the bricks may lack acknowledged changes.
 func (e *early) mayHaveUnsent() bool {
 	if e == nil {
 		return false
@@ -53,7 +53,7 @@ func (e *early) mayHaveUnsent() bool {
 	return s != earlyAsked && s != earlyDone
 }
 
-// noteEarly gives the lease the permission, if all bricks have granted it.
+// noteEarly gives the lease a write delegation if all bricks have granted one.
 func (t *Table) noteEarly(l *Lease, granted set) {
 	e := &early{since: time.Now()}
 	if l.alike && granted == t.group.All() {
@@ -62,9 +62,8 @@ func (t *Table) noteEarly(l *Lease, granted set) {
 	l.early.Store(e)
 }
 
-// missEarly takes the permission back from a lease that is about to be held, if a brick has called back meanwhile.
-// The callback can overtake the answer to the lock. Then the brick does not wait for this client any more, though the
-// answer says that it does. in.mu is held.
+// missEarly drops a new lease's delegation if a recall has arrived meanwhile. A recall can overtake the reply that
+// grants the delegation, and the brick then no longer waits for this client. in.mu is held.
 func (l *Lease) missEarly() {
 	if l.yields != l.in.yields {
 		l.early.Store(&early{since: time.Now()})
@@ -78,8 +77,8 @@ func (in *Inode) yieldsNow() uint64 {
 	return in.yields
 }
 
-// MayAnswerEarly reports whether changes under the lease may be answered before the bricks have them. If not, but that
-// is wanted, the bricks may be asked again in the background.
+// MayAnswerEarly reports whether the lease carries a write delegation. If it does not and one is wanted, it may ask the
+// bricks again in the background.
 func (t *Table) MayAnswerEarly(l *Lease, wanted bool) bool {
 	e := l.early.Load()
 	if !l.Alike(t.group.View()) || l.isContended() {
@@ -94,7 +93,7 @@ func (t *Table) MayAnswerEarly(l *Lease, wanted bool) bool {
 	return e.holds()
 }
 
-// askEarly asks the bricks for the permission again, for a lease that had, or was refused, old.
+// askEarly requests a new delegation after old has ended or was refused.
 func (t *Table) askEarly(l *Lease, old, again *early) {
 	if old != nil {
 		old.unsent.Wait()
@@ -114,8 +113,8 @@ func (t *Table) askEarly(l *Lease, old, again *early) {
 	again.state.CompareAndSwap(earlyAsked, earlyGranted)
 }
 
-// yield ends early answers about the lease's inode. What it returns has to be waited for before the lock is given back.
-// in.mu is not held.
+// yield recalls the lease's write delegation from the layers above. The caller must wait for the result before
+// unlocking, and must not hold in.mu.
 func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	e := l.early.Load()
 	if e == nil {
@@ -123,7 +122,7 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	}
 	e.ends.Do(func() {
 		if !e.state.CompareAndSwap(earlyAsked, earlyDone) {
-			l.in.mu.Lock() // else BeginLockAtOnce could add to unsent while that is waited for
+			l.in.mu.Lock() // or BeginLockAtOnce could add to unsent during a Wait
 			e.state.Store(earlyOver)
 			l.in.mu.Unlock()
 			t.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: l.in.gfid, Before: &e.unsent})
@@ -136,8 +135,8 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 	return &e.unsent
 }
 
-// afterYield calls f, which ends the use of a lease that is held, when the bricks have all that programs were told. The
-// changes come there under the lease: so it can be used until then. in.mu is held, and is when f is called.
+// afterYield calls f, which ends the use of a held lease, once write-back has drained. The lease stays usable until
+// then, because write-back needs it. in.mu is held, also when f runs.
 func (t *Table) afterYield(l *Lease, f func()) {
 	if l.contended || !l.early.Load().mayHaveUnsent() {
 		f()
@@ -153,7 +152,7 @@ func (t *Table) afterYield(l *Lease, f func()) {
 	})
 }
 
-// settle ends early answers about the lease's inode, and returns when the bricks have all that programs were told.
+// settle recalls the lease's write delegation and waits for write-back to drain.
 func (t *Table) settle(l *Lease) {
 	t.yield(l).Wait()
 	if e := l.early.Load(); e != nil {
@@ -161,7 +160,7 @@ func (t *Table) settle(l *Lease) {
 	}
 }
 
-// Yield is yield for this client's leases on g.
+// Yield recalls this client's write delegations on g. The results are done once write-back has drained.
 func (t *Table) Yield(g fop.GFID) (unsent []*sync.WaitGroup) {
 	in := t.peek(g)
 	if in == nil {
@@ -179,7 +178,7 @@ func (t *Table) Yield(g fop.GFID) (unsent []*sync.WaitGroup) {
 	return unsent
 }
 
-// yieldOutdated yields the leases that a brick has not granted which came since. They are taken anew then.
+// yieldOutdated recalls the delegations of leases that predate a brick's connection, so that they can be renewed.
 func (t *Table) yieldOutdated(v *members.View) {
 	outdated := func(l *Lease) bool { return l.early.Load().holds() && l.misses(v) }
 	for _, s := range t.reaper.slots(outdated) {

@@ -11,7 +11,7 @@ type Footprint struct {
 	name1, name2 string
 }
 
-// Nothing is the footprint of an operation that commutes with all others. Example: fsync.
+// Nothing is the footprint of an operation that commutes with all others, such as fsync.
 var Nothing = Footprint{start: 0, end: -1}
 
 // Range is the footprint of a change of data from byte start to byte end.
@@ -20,10 +20,10 @@ func Range(start, end int64) Footprint { return Footprint{start: start, end: end
 // Attributes is the footprint of a change of attributes.
 func Attributes() Footprint { f := Nothing; f.attributes = true; return f }
 
-// Names is the footprint of a change of up to two names; "": none.
+// Names is the footprint of a namespace operation on up to two names. Empty ones are ignored.
 func Names(a, b string) Footprint { f := Nothing; f.name1, f.name2 = a, b; return f }
 
-// AllNames is the footprint of what happens to a whole directory. No name in it may change meanwhile.
+// AllNames is the footprint of an operation that excludes all namespace operations in a directory.
 func AllNames() Footprint { f := Nothing; f.allNames = true; return f }
 
 func (f Footprint) changesNames() bool { return f.allNames || f.name1 != "" || f.name2 != "" }

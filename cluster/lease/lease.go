@@ -1,8 +1,24 @@
-// Package lease keeps one client's leases on the inodes of a replica set.
+// Package lease manages one client's leases on the inodes of a set.
 //
-// A lease is an exclusive lock on all live bricks, whose grant stores a dirty mark in the same message. Under it,
-// operations of this client change the inode. An inode has up to two: one for its data and attributes, and, of a
-// directory, one for its names. Each lives in a slot, which is in one of four states:
+// A lease is an exclusive lock on all online bricks, each of which stores a dirty mark as it grants the lock. The first
+// change takes the lease, and later ones share it. When it goes idle or another client wants it, the client syncs the
+// changes, blames the bricks that lack them, clears the dirty marks and unlocks. A Ledger defines the format of the
+// marks.
+//
+// # Invariants
+//
+//  1. Nothing is changed unless a quorum has granted the lease.
+//  2. A lock ends with its connection. Every change names that connection (the session), so no brick applies it without
+//     the lock.
+//  3. A dirty mark is cleared only once every participating brick has synced the change or is blamed. Otherwise a brick
+//     could lose both the change and its own marks in a power failure, and nothing would show that it is stale
+//     (TestPowerTwice, TestPowerAfterHealing).
+//  4. A change cannot be cancelled between its first effect and its last mark.
+//
+// # States
+//
+// An inode has one lease for data and attributes, and a directory a second one for its entries. Each lives in a slot,
+// whose methods make these transitions:
 //
 //	         Begin                    a quorum granted the lock
 //	free ─────────────► acquiring ─────────────────────────────► held ◄─┐ Begin and End:
@@ -13,20 +29,11 @@
 //	 │   changes durable, marks undone, unlocked                  ▼ delay, or it is outdated
 //	 └───────────────────────────────────────────────────── releasing
 //
-// Only the methods of slot change the state. The lease that comes with a new file goes from free to held at once. When
-// several clients work in one directory, single names are locked for one operation each: such leases have no slot.
+// A new file's lease comes with its creation, and goes straight from free to held. Clients that share a directory lock
+// single names for one operation at a time, and such leases have no slot. A lease can also carry a write delegation
+// (early.go).
 //
-// What always holds:
-//
-//  1. Nothing is changed under a lease that a quorum does not hold.
-//  2. A lock dies with the connection that it was granted on. Every change names that connection, the session. So no
-//     brick does it without the lock.
-//  3. A dirty mark is undone only after the change is durable on every brick that took part, or after the others blame
-//     those where it is not. Else a brick that loses power forgets the change together with its own marks, and
-//     nothing tells that it is stale (tests/sim: TestPowerTwice, TestPowerAfterHealing).
-//  4. Between the first effect of a change and its last mark nothing can be cancelled.
-//
-// Lock order: Inode.mu, then the reaper's or a shard's. No lock is held during a call to a child.
+// Lock order: Inode.mu, then the reaper's or a shard's. No mutex is held during a call to a child.
 package lease
 
 import (
@@ -45,34 +52,34 @@ import (
 
 type set = quorum.Set
 
-// A Lease is a lock that bricks granted, with its marks.
+// A Lease is a lock that bricks have granted, with its marks. Once acquired, it is safe for concurrent use.
 type Lease struct {
 	// Compared is set by the first operation that compares the metadata of the copies.
 	Compared atomic.Bool
 
 	in    *Inode
-	slot  *slot // nil: a lease on single names, or one that has not got its slot yet
-	entry bool  // it is on names, else on data and attributes
+	slot  *slot // nil for single names, and until the lease is held
+	entry bool  // covers entries rather than data and attributes
 	names []string
 	owner fop.LkOwner
 
 	// Set while the lease is acquired, and not changed after.
 	granted set // children that granted the lock
-	// grantedEarly, of granted: children that call this client back before another one sees the inode.
+	// grantedEarly are the children that also granted a write delegation.
 	grantedEarly set
 	askedEarly   bool   // for a new file: its creation asked for that
 	yields       uint64 // Inode.yields before the children were asked
-	// connections are those of the members.View before. If a child's has changed, the lock is lost there.
+	// connections are from the View before locking. A child whose value has changed has lost the lock.
 	connections [quorum.MaxBricks]uint64
 	// session is the brick's own number for the connection on which it granted the lock. Changes have to name it.
 	session [quorum.MaxBricks]uint64
 	good    [3]set // by class: copies that had missed nothing when the lock was granted
-	lost    set    // children that lack a file of which no copy has a name
-	// alike: when the lock was granted, all copies were the same: nothing was marked but by this lease.
+	lost    set    // children that lack an unlinked but open file
+	// alike is set if all copies were identical at the grant, with no marks but this lease's.
 	alike bool
-	// early tells whether programs may be answered before the bricks have their changes; nil: never.
+	// early is the write delegation, or nil if none was requested.
 	early atomic.Pointer[early]
-	// undecided, by class: when the lock was granted, a copy said that a change was cut short.
+	// undecided is set for the classes in which the grant found an interrupted change.
 	undecided [3]bool
 
 	// The fields below are guarded by in.mu.
@@ -83,7 +90,7 @@ type Lease struct {
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
 	regions              regions
-	// keepDirty: a change ended without a quorum. Its marks stay, and lead the healer to it.
+	// keepDirty is set if a change failed to reach a quorum, so the marks must stay for the healer.
 	keepDirty bool
 	contended bool // another client wants the lock, or could have it without this one
 	known     knownNames
@@ -101,10 +108,10 @@ func (l *Lease) OnSingleNames() bool { return l.names != nil }
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
 
-// Granted returns the children that granted the lock. The others were away, lack the inode, or have a failing disk.
+// Granted returns the children that granted the lock. The others were offline, lack the inode, or failed.
 func (l *Lease) Granted() set { return l.granted }
 
-// Lost returns the children that lack the file, if no copy of it has a name. Healing never gives it to them.
+// Lost returns the children that lack an unlinked but open file. Healing never recreates it there.
 func (l *Lease) Lost() set { return l.lost }
 
 // Good returns the children whose copy had missed nothing of a class when the lock was granted.
@@ -126,7 +133,7 @@ func (l *Lease) Members(v *members.View) set {
 // members is Members; in.mu is held.
 func (l *Lease) members(v *members.View) set { return l.complete & l.connected(v) }
 
-// connected returns the children that have been there ever since they granted the lock.
+// connected returns the children that have stayed connected since granting the lock.
 func (l *Lease) connected(v *members.View) set {
 	s := l.granted & v.Up
 	for i := range s.Each {
@@ -137,16 +144,15 @@ func (l *Lease) connected(v *members.View) set {
 	return s
 }
 
-// Alike reports whether all copies of the inode are the same for sure: all bricks granted the lock, no copy had missed
-// anything, and no change was cut short before or under the lease.
+// Alike reports whether all copies are known to be identical: every brick granted the lock, none is stale, and no
+// change was interrupted before or under the lease.
 func (l *Lease) Alike(v *members.View) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	return l.alike && !l.keepDirty && l.members(v) == l.granted
 }
 
-// Undecided reports whether a change was cut short, before or under the lease: copies that have missed nothing may
-// differ.
+// Undecided reports whether a change was interrupted before or under the lease, so that good copies may differ.
 func (l *Lease) Undecided(c changes.Class) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
@@ -175,16 +181,16 @@ func (t *Table) LeaveToHealer(l *Lease) {
 	t.afterYield(l, func() { l.contended = true })
 }
 
-// mustRenew reports whether the lease has to be taken anew before its next use: another client wants it, or a brick is
-// there that did not grant it. in.mu is held.
+// mustRenew reports whether the lease must be reacquired before its next use, because another client wants it or a
+// brick has connected. in.mu is held.
 func (l *Lease) mustRenew(v *members.View) bool {
 	if l.contended {
 		return true
 	}
-	return l.misses(v) && !l.early.Load().mayHaveUnsent() // what programs were told comes to the bricks first
+	return l.misses(v) && !l.early.Load().mayHaveUnsent() // write-back has to drain first
 }
 
-// misses reports whether a brick is there that did not grant the lease over its present connection.
+// misses reports whether an online brick has connected since the lease was granted.
 func (l *Lease) misses(v *members.View) bool {
 	for i := range v.Up.Each {
 		if l.connections[i] != v.Connections[i] {
@@ -194,8 +200,8 @@ func (l *Lease) misses(v *members.View) bool {
 	return false
 }
 
-// outdated reports whether the lease has to be taken anew before a change of class. That is so, too, if the copies that
-// were good when it was granted are not enough any more: others may have been healed since. in.mu is held.
+// outdated reports whether the lease must be reacquired before a change of class. That includes having too few good
+// copies left, since others may have been healed. in.mu is held.
 func (t *Table) outdated(l *Lease, class changes.Class) bool {
 	v := t.group.View()
 	if l.mustRenew(v) {
@@ -205,15 +211,14 @@ func (t *Table) outdated(l *Lease, class changes.Class) bool {
 	return t.group.Usable(v.Up) && t.group.Enough(l.good[class]&members, members) != nil
 }
 
-// Begin lets an operation that changes class of an inode use the inode's lease, which is taken first if need be.
-// Operations of this client whose footprints conflict wait for one another. End must follow. The caller holds a
-// reference to in.
+// Begin starts an operation under the inode's lease for class, acquiring it if necessary, and waits for this client's
+// operations whose footprints conflict. The caller must hold a reference to in, and call End on success. Errors include
+// ENOTCONN without a quorum, EINTR if ctx ends, and Unhealed if too few bricks have the inode.
 func (t *Table) Begin(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, f Footprint) (*Lease, error) {
 	s := in.slotOf(class)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	// A lease that this call has taken serves it even if another client wants it already. Else two clients could take
-	// it from each other for ever.
+	// Use a lease that we have just acquired even if it is already contended, or two clients could livelock.
 	var own *Lease
 	for {
 		usable := s.state == held && (s.lease == own || !t.outdated(s.lease, class))
@@ -273,8 +278,9 @@ func (t *Table) End(l *Lease, f Footprint) {
 	}
 }
 
-// Retire gives up this client's lease on g and waits until it is released, for example before a new generation of g is
-// created. The lease's marks are on the previous one.
+// Retire releases this client's leases on g and waits for that, for example before a new generation is created, since
+// their marks are on the previous one. It returns EINTR if ctx ends, and ENOTCONN if a write-back would have to wait
+// for itself.
 func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	in := t.peek(g)
 	if in == nil {
@@ -305,7 +311,7 @@ func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	return nil
 }
 
-// Contended handles the news that another client wants a lock of ours.
+// Contended handles a brick's notice that another client wants one of our locks. It does not block.
 func (t *Table) Contended(e xlator.Event) {
 	in := t.peek(e.GFID)
 	if in == nil {
@@ -326,7 +332,7 @@ func (t *Table) Contended(e xlator.Event) {
 	}
 }
 
-// contend has a lease given up that another client wants: now, or after its users. in.mu is held.
+// contend releases a lease that another client wants, as soon as it has no users. in.mu is held.
 func (t *Table) contend(s *slot) {
 	s.lease.contended = true
 	if s.lease.users == 0 {

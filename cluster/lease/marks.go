@@ -8,14 +8,14 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Mark stores, on the children in on, the marks that a change of class needs beyond those that came with the lease:
-// dirty, if another class was marked so far, and blame for the children in absent, which do not take part. It returns
-// the children that have stored them all. names are those that change in a directory, span is where data changes.
+// Mark stores on the children in on the marks that a change still needs: a dirty mark if the lease has none for class,
+// and blame for the children in absent. names and span say which entries or data change. It returns the children that
+// stored everything, and the worst error of the others.
 func (t *Table) Mark(ctx context.Context, l *Lease, class changes.Class, names []string, span fop.Span, on,
 	absent set) (stored set, err error) {
 	l.in.mu.Lock()
 	needDirty := l.dirty[class] == 0
-	if class != changes.Entry { // each name has to be blamed for, data and attributes once
+	if class != changes.Entry { // entries are blamed per name, other classes only once
 		absent &^= l.blamed[class]
 	}
 	l.changed[class] = true
@@ -34,9 +34,8 @@ func (t *Table) Mark(ctx context.Context, l *Lease, class changes.Class, names [
 	return stored, err
 }
 
-// markDirty adds the dirty mark of a class to a lease that was taken for another. Several changes may find the class
-// unmarked and mark it at once. So the lease counts the marks, or some would stay when it is given up
-// (afr: TestMarksUndoneAsOftenAsAdded).
+// markDirty adds a dirty mark for class to a lease that was taken for another. Concurrent changes may each add one, so
+// the lease counts them in order to clear them all (TestMarksUndoneAsOftenAsAdded).
 func (t *Table) markDirty(ctx context.Context, l *Lease, class changes.Class, on set) (set, error) {
 	one := changes.One(class)
 	ok, err := t.count(ctx, l, on, &fop.XattropReq{Deltas: []fop.Xattr{t.ledger.Dirty(one)}})
@@ -76,8 +75,8 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 	return ok, err
 }
 
-// BlameNew notes on the copies of a new inode g that the children in missed lack it. It reports whether a quorum has
-// stored that. parent is the lease under which it was made, made the children that have it.
+// BlameNew records on the children in made that those in missed lack the new inode g, and reports whether a quorum
+// stored that. parent is the lease under which it was created.
 func (t *Table) BlameNew(ctx context.Context, parent *Lease, g fop.GFID, c changes.Counters, missed, made set) bool {
 	deltas := t.ledger.Blame(c, missed)
 	if len(deltas) == 0 {

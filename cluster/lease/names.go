@@ -10,17 +10,17 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Programs look for names before they make them, and each look would cost a message. While this client has the lease
-// on a directory's names, no other client makes any. So after a few lookups in vain the names are listed once. A name
-// that is not listed, and was not touched by this client since, does not exist.
+// Applications look names up before creating them, at a round trip each. While we hold a directory's entry lease, no
+// other client can add names. So after a few negative lookups we list the directory once, and then know that a name
+// does not exist unless it was listed or we have touched it since.
 //
-// A process that was stopped for a minute must not believe in locks that it has lost meanwhile. So this holds only
-// while the set is clean, which is asked twice a second, and all bricks have granted the lease.
+// A process that was suspended must not rely on locks that it has lost. So this cache is used only if all bricks
+// granted the lease and the set is clean, which is checked twice a second.
 
 const (
-	// listAfter is how many lookups in vain under one lease have its names listed.
+	// listAfter is the number of negative lookups under one lease that triggers a listing.
 	listAfter = 4
-	// mostNames is how many names are listed at most; a larger directory is not known.
+	// mostNames is the size of the largest directory that is cached.
 	mostNames = 4096
 	listSize  = 64 << 10 // bytes of names asked for at once
 )
@@ -30,7 +30,7 @@ type knownNames struct {
 	inVain   int  // lookups of names that do not exist
 	listing  bool // the names are listed, or being listed
 	complete bool // every name that exists is in mayExist
-	// mayExist are the listed names and those touched since the listing began; nil: no listing, or too many.
+	// mayExist has the names listed or touched since the listing began. It is nil without a usable listing.
 	mayExist map[string]struct{}
 }
 
@@ -67,7 +67,7 @@ func (t *Table) Lacks(dir fop.GFID, name string, v *members.View) bool {
 	return l.sure(t, v) && l.known.lacks(name)
 }
 
-// Touch notes that names are about to be made or taken away under l, and returns those that are known not to exist now.
+// Touch records that names are about to be created or removed under l, and returns those known not to exist yet.
 func (t *Table) Touch(l *Lease, names []string) (lacking []string) {
 	if l.slot == nil {
 		return nil
@@ -123,7 +123,7 @@ func (t *Table) LookedInVain(dir fop.GFID, v *members.View) {
 	})
 }
 
-// listNames returns all names of a directory on child i. Not ok: it cannot be read, or has too many.
+// listNames returns all names in child i's copy of dir, or false if it is unreadable or too large.
 func (t *Table) listNames(dir fop.GFID, i int) (names []string, ok bool) {
 	if i < 0 {
 		return nil, false

@@ -1,21 +1,20 @@
 package lease
 
-// Two programs that ask all bricks for a lock at once could each get it on some, and both be refused. So bricks are
-// asked one after the other, at a round trip each.
+// Two applications that ask all bricks for a lock in parallel could each get some, and both be refused. So bricks are
+// normally asked in order, at a round trip each.
 //
-// Exception: a file that this client is writing to, such as a database. While the lease allows early answers, bricks
-// call back before they serve another client's program. The acknowledgement waits for the request that is under way.
-// That request has no rival then, and may go to all bricks at once.
+// That is unnecessary under a write delegation, as for a database file. Bricks recall it before serving another client,
+// and our acknowledgement waits for the request in flight. That request therefore has no competitor, and can go to all
+// bricks at once.
 
-// lockRequests are the requests of this client's programs for locks on one inode that are under way.
+// lockRequests tracks this client's application lock requests that are in flight for one inode.
 type lockRequests struct {
 	inOrder int           // how many ask one brick after the other
-	atOnce  chan struct{} // closed when the one that asks all at once has ended; nil: there is none
+	atOnce  chan struct{} // closed when the parallel request ends; nil if there is none
 }
 
-// BeginLockAtOnce begins a program's request for a lock that goes to all bricks at once. Beside another request both
-// could be refused. So end is nil unless no other one can reach a brick until end is called. The request must not wait
-// for the lock, since other clients wait for end.
+// BeginLockAtOnce starts an application's lock request to all bricks in parallel. It returns nil unless it can exclude
+// competing requests until end is called. The request must not block, since other clients wait for end.
 func (in *Inode) BeginLockAtOnce() (end func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -38,8 +37,8 @@ func (in *Inode) BeginLockAtOnce() (end func()) {
 	}
 }
 
-// BeginLockInOrder begins a program's request for a lock on the inode that asks one brick after the other. Beside a
-// request that goes to all bricks at once, both could be refused. So it waits for that one. end must follow.
+// BeginLockInOrder starts an application's lock request to one brick after another. It waits for any parallel request,
+// since both could otherwise be refused. The caller must call end.
 func (in *Inode) BeginLockInOrder() (end func()) {
 	in.mu.Lock()
 	in.locking.inOrder++

@@ -9,13 +9,13 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 )
 
-// The reaper gives up leases that no operation used for the post-op delay, many at a time.
+// The reaper releases, in batches, the leases that have been idle for the post-op delay.
 type reaper struct {
 	mu      sync.Mutex
 	held    map[*slot]struct{} // guarded by mu; slots that hold a lease
 	stopped bool               // guarded by mu
-	ended   []*Lease           // guarded by mu; leases on single names that are to be given up
-	ending  bool               // guarded by mu: a task is at work on ended
+	ended   []*Lease           // guarded by mu; leases on single names that await release
+	ending  bool               // guarded by mu; a task is releasing them
 	wake    chan struct{}
 	done    chan struct{}
 	loop    sync.WaitGroup
@@ -30,7 +30,7 @@ func (k *reaper) start(t *Table) {
 	k.loop.Go(func() { t.group.KeepClean(k.done, min(every, members.FreshFor/4)) })
 }
 
-// stop ends the loop and gives up everything that is held.
+// stop ends the loop and releases all leases.
 func (k *reaper) stop(t *Table) {
 	k.mu.Lock()
 	stopped := k.stopped
@@ -68,8 +68,8 @@ func (k *reaper) all() []*slot {
 	return slices.Collect(maps.Keys(k.held))
 }
 
-// slots lists those that hold a lease which is due, in the order of their GFIDs, names last. Bricks then see the same
-// each time that the same happened. due is called with in.mu held; what it saw may be over when slots returns.
+// slots lists the slots whose lease is held and due, sorted by GFID with entry leases last, so that requests are
+// deterministic. due is called with in.mu held, and its result may be out of date on return.
 func (k *reaper) slots(due func(*Lease) bool) []*slot {
 	all := slices.DeleteFunc(k.all(), func(s *slot) bool {
 		s.in.mu.Lock()
@@ -87,8 +87,7 @@ func (k *reaper) slots(due func(*Lease) bool) []*slot {
 	return all
 }
 
-// RenewAll has all leases taken anew before their next use: something may have become of their inodes that is seen only
-// then.
+// RenewAll forces all leases to be reacquired before their next use, which reveals what has happened to their inodes.
 func (t *Table) RenewAll() {
 	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
 		s.in.mu.Lock()
@@ -99,8 +98,8 @@ func (t *Table) RenewAll() {
 	}
 }
 
-// Wake has the reaper look at once, since a brick came or went. After a brick came, leases are given up that it did not
-// grant: it can take part in the next ones. After a brick went, that gives up none; those that are idle go as usual.
+// Wake runs the reaper now, after a brick has connected or disconnected. A new connection releases the older leases, so
+// that the brick can join the next ones, whereas a disconnect releases nothing early. It does not block.
 func (t *Table) Wake() {
 	select {
 	case t.reaper.wake <- struct{}{}:
@@ -141,11 +140,11 @@ func (c idleLease) ifUnused(f func()) bool {
 	return unused
 }
 
-// settleIdle ends early answers under the leases, and waits for what was answered. A lease that is in use again is left
-// out. Else a program that comes back after a pause would wait at each change, for up to earlyAgain.
+// settleIdle recalls the leases' write delegations and waits for write-back. It skips leases that are in use again, or
+// an application resuming after a pause would lose write-back for up to earlyAgain.
 //
-// A change that is waited for may need any of these leases, and would wait for ever for one that is half given up. So
-// none is given up before settleIdle has returned (TestSweepBesideEarlyChange).
+// Write-back may need any of these leases, and would deadlock on a half-released one. So none is released until
+// settleIdle returns (TestSweepBesideEarlyChange).
 func (t *Table) settleIdle(idle []idleLease) {
 	for _, c := range idle {
 		if c.ifUnused(func() {}) {
@@ -154,9 +153,8 @@ func (t *Table) settleIdle(idle []idleLease) {
 	}
 }
 
-// sweep gives up the leases that were last used before now minus the post-op delay, and those that must be renewed.
-// Making things durable takes long; so that comes first, while the leases can still be used. Then those go that were
-// not used meanwhile.
+// sweep releases the leases that have been idle for the post-op delay or must be renewed. Syncing is slow, so it
+// happens first, while they are still usable. Those used meanwhile are kept.
 func (k *reaper) sweep(t *Table, now time.Time) {
 	t.yieldOutdated(t.group.View())
 	idle := k.idle(t, now.Add(-t.postOpDelay))
@@ -196,8 +194,7 @@ func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
 	return out
 }
 
-// giveUpNames gives up a lease on single names in the background. Those that end while others are being made durable
-// are made so together.
+// giveUpNames releases a lease on single names in the background. Leases that end during one sync share the next.
 func (k *reaper) giveUpNames(t *Table, l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -217,7 +214,7 @@ func (k *reaper) giveUpNames(t *Table, l *Lease) {
 	})
 }
 
-// takeEnded takes the leases that are to be given up; none: the task ends.
+// takeEnded takes the leases that await release. If there are none, the task must end.
 func (k *reaper) takeEnded() []*Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -11,28 +11,27 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// regions is where data was changed under a lease. Without it, a healer compares the whole file. So bricks are told,
-// when the lease is given up, that the children blamed under it lack no more than these regions (xlators/regions). If
-// a client dies before, its dirty marks have the whole file compared.
+// regions tracks the ranges written under a lease, so that the healer need not compare the whole file. On release we
+// tell the bricks that the blamed children lack only these (xlators/regions). If the client dies first, its dirty marks
+// force a full comparison.
 //
-// Changes before the blame count, too: a brick that took part at first may have lost them since. A lease that is in
-// use all the time would come to stand for the whole file. So what was changed is made durable every minute, and then
-// forgotten.
+// Writes from before the blame count too, since the brick may have lost them. A busy lease would eventually cover the
+// whole file, so every minute we sync the ranges and forget them.
 type regions struct {
 	changed fop.Spans
 	syncing fop.Spans // being made durable
 	synced  time.Time // when that was last begun
-	// blames[i][j] is how many counters of data child i stored against child j; nil: none.
+	// blames[i][j] is how often child i has blamed child j for data. It is nil until the first blame.
 	blames *[quorum.MaxBricks][quorum.MaxBricks]uint32
-	// anywhere: a stale copy took part in a change whose place each brick decided, such as an append. It may be
-	// wrong in other places than the good copies were changed.
+	// anywhere is set if a stale copy took part in a change whose offset each brick picks, such as an append. It may
+	// then differ outside the tracked ranges.
 	anywhere bool
 }
 
 // syncEvery is how often the changes under a lease in use are made durable.
 const syncEvery = time.Minute
 
-// noteBlame notes that the children in by have stored a counter of data against each in missed.
+// noteBlame records that the children in by have blamed those in missed for data.
 func (r *regions) noteBlame(by, missed set) {
 	if r.blames == nil {
 		r.blames = new([quorum.MaxBricks][quorum.MaxBricks]uint32)
@@ -92,8 +91,7 @@ func (r *regions) keepSyncing() {
 	r.syncing = fop.Spans{}
 }
 
-// syncRegions begins to make durable what was changed under a lease that no operation uses, if that was not done for
-// long. in.mu is held.
+// syncRegions starts syncing an unused lease's ranges, if syncEvery has passed. in.mu is held.
 func (t *Table) syncRegions(l *Lease) {
 	r := &l.regions
 	if l.lastUse.Sub(r.synced) < syncEvery || len(r.changed.All()) == 0 || len(r.syncing.All()) > 0 {

@@ -10,10 +10,10 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A lease is given up in three steps: what was changed under it is made durable; children where it is not are blamed;
-// then the marks are undone and the locks given back, in one message to each child.
+// Releasing a lease takes three steps: sync its changes, blame the children that failed to, and then clear the marks
+// and unlock in one message per child.
 
-// giveUp gives up the lease of a slot in state releasing.
+// giveUp releases the lease of a slot that is in state releasing.
 func (t *Table) giveUp(s *slot) {
 	ls := []*Lease{s.lease}
 	t.blameLost(s.lease, t.makeDurable(ls))
@@ -21,7 +21,7 @@ func (t *Table) giveUp(s *slot) {
 	t.vacate(s)
 }
 
-// vacate ends the releasing of a slot.
+// vacate frees a slot after its lease is released.
 func (t *Table) vacate(s *slot) {
 	s.in.mu.Lock()
 	defer s.in.mu.Unlock()
@@ -29,8 +29,8 @@ func (t *Table) vacate(s *slot) {
 	t.reaper.remove(t, s)
 }
 
-// makeDurable makes durable what was changed under the leases, names and data, and returns the children that did. It
-// comes before the marks are undone: see the third invariant of the package.
+// makeDurable syncs the changes made under the leases, and returns the children that succeeded. It must precede
+// clearing the marks (invariant 3).
 func (t *Table) makeDurable(ls []*Lease) set {
 	var items []fop.ReleaseItem
 	for _, l := range ls {
@@ -47,8 +47,8 @@ func (t *Table) makeDurable(ls []*Lease) set {
 	return t.sync(items).OK()
 }
 
-// sync makes the items durable on all children that are up; no items: everything. Over which connection does not
-// matter: blameLost counts only children whose connection lasted.
+// sync syncs the items, or everything if there are none, on all online children. It needs no session, since blameLost
+// counts only children that stayed connected.
 func (t *Table) sync(items []fop.ReleaseItem) members.Answers[*fop.ReleaseReply] {
 	return members.Ask(t.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
 		return t.group.Children[i].Release(context.Background(),
@@ -68,14 +68,13 @@ func (t *Table) syncAll() set {
 	return answers.OK()
 }
 
-// blameLost blames, before a lease's dirty marks are undone, each child that took part in it and was lost since: what
-// it had may not have been durable. A child that only refused a change of names, and is still there, is blamed for
-// these already.
+// blameLost blames each child that granted a lease but has dropped out, and so may not have synced its changes. It runs
+// before the dirty marks are cleared. A connected child that merely refused a namespace operation is already blamed for
+// those names.
 //
-// Exception: sets in which each half may go on alone, such as two copies without quorum. There the dirty marks stay
-// instead. The lost child has everything, unless its machine lost power, and then the others are told to blame it for
-// what is dirty (heal.Confirm). Were it blamed now, it would be stale for the others, and they for it after its next
-// change: split-brain, of changes that both had (tests/sim: TestTurns).
+// Where bricks may serve alone, the dirty marks stay instead. The lost child has everything unless it lost power, in
+// which case heal.Confirm blames it for what is dirty. If we blamed it now and it then served alone, each side would
+// blame the other: a split-brain over changes that both have (TestTurns).
 func (t *Table) blameLost(l *Lease, durable set) {
 	v := t.group.View()
 	l.in.mu.Lock()
@@ -107,15 +106,15 @@ func (t *Table) blameLost(l *Lease, durable set) {
 }
 
 const (
-	// mostSpans is how many spans one message tells, about 1 MiB; with those of one lease more, which are fop.MostSpans
-	// at most, it is far from wire.MaxRequest.
+	// mostSpans limits the spans in one message to about 1 MiB. The last lease may add up to fop.MostSpans, which is
+	// still far below wire.MaxRequest.
 	mostSpans = 16 * fop.MostSpans
-	// mostLeases is how many leases one message gives up, 1 MiB at most: while a disk takes long to make things
-	// durable, a client may come to hold tens of thousands.
+	// mostLeases limits the leases released per message, to at most 1 MiB. A client can accumulate tens of thousands
+	// during a slow sync.
 	mostLeases = 2048
 )
 
-// unlock undoes the leases' marks and gives back their locks on all children, in as few messages as may be.
+// unlock clears the leases' marks and releases their locks, in as few messages as possible.
 func (t *Table) unlock(ls []*Lease) {
 	for len(ls) > 0 {
 		n := 0
@@ -150,8 +149,8 @@ func (t *Table) unlockTogether(ls []*Lease) {
 	}
 }
 
-// unlockReq makes the message to child i. Leases of different connections cannot share one. So only those of the
-// newest are in it; the locks of older ones have gone with their connections.
+// unlockReq builds the message for child i. A message has only one session, so it includes just the leases of the
+// newest; older locks have ended with their connections.
 func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
 	q := &fop.ReleaseReq{Req: fop.Req{Caller: members.Internal}}
 	for _, l := range ls {

@@ -8,12 +8,12 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Machines may lose power one after the other. A sync then succeeds without the first brick, and the others could
-// forget that they blame it. Its copy would pass for a good one, and might win against what was synced
-// (heal.Healer.Confirm). So a sync is acknowledged only when the blame for bricks that lack it is durable, too.
+// Machines may lose power one after another. A sync then succeeds without the first brick, and the others could lose
+// their blame of it. Its copy would look good, and might overwrite synced data (heal.Healer.Confirm). So a sync is
+// acknowledged only once that blame is durable too.
 
-// SyncBlame makes the blame durable that was stored under the lease, if it is not yet. An error: no quorum of the
-// children in on has done that.
+// SyncBlame syncs any blame stored under the lease that is not durable yet. It fails unless that succeeds on a quorum
+// of the children in on.
 func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 	l.in.mu.Lock()
 	blames, synced := l.blames, l.syncedBlames
@@ -33,9 +33,9 @@ func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 	return nil
 }
 
-// BlameUnsynced follows a sync of inode g that was no change under a lease, such as that of a directory. It has
-// succeeded on the children in durable. The others are blamed now for this client's changes, and not only when their
-// lease ends. In a set of two they are not, for the reason that blameLost gives. Errors as of SyncBlame.
+// BlameUnsynced is called after g was synced outside a transaction, as a directory is. It blames the children not in
+// durable for this client's changes now, rather than when the lease ends, with the exception that blameLost describes.
+// It fails like SyncBlame.
 func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) error {
 	in := t.peek(g)
 	if in == nil || durable == t.group.All() {
@@ -94,7 +94,7 @@ func (s *slot) awaitRelease(ctx context.Context) error {
 	return nil
 }
 
-// join returns the slot's lease for an operation that changes nothing; nil: none is held. Else End must follow.
+// join returns the slot's lease for an operation that changes nothing. Unless it is nil, the caller must call End.
 func (s *slot) join() *Lease {
 	s.in.mu.Lock()
 	defer s.in.mu.Unlock()

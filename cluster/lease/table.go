@@ -11,11 +11,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Table maps GFIDs to what this client knows of the inodes. An inode is in it while it has a reference or a lease.
+// Table holds this client's state for each inode that is referenced or leased. It is safe for concurrent use.
 type Table struct {
 	group       *members.Group
 	ledger      Ledger
-	postOpDelay time.Duration // an idle lease is given up after it
+	postOpDelay time.Duration // how long an idle lease is kept
 	owners      atomic.Uint64 // the last lock owner given out
 	shards      [64]shard
 	reaper      reaper
@@ -33,10 +33,10 @@ type Inode struct {
 
 	mu   sync.Mutex
 	seen seen // guarded by mu
-	// sharedUntil: several clients work in this directory, so its names are locked one by one. Guarded by mu.
+	// sharedUntil is when we stop locking this directory name by name for other clients' sake. Guarded by mu.
 	sharedUntil time.Time
-	// opened is the Version of the view in which a quorum of bricks last had the inode, since a program here has it
-	// open. 0: none has. Guarded by mu. See CleanFor.
+	// opened is the last View.Version in which a quorum had this open inode, or 0 if no application here has opened it.
+	// See CleanFor. Guarded by mu.
 	opened uint64
 	yields uint64 // how often Table.Yield was called; guarded by mu
 	doubts uint64 // how often Table.Forget was called; guarded by mu
@@ -54,7 +54,7 @@ type seen struct {
 	valid bool
 }
 
-// NewTable makes a table whose leases are given up after they were idle for postOpDelay. Close must follow.
+// NewTable creates a table that releases leases idle for postOpDelay. The caller must call Close.
 func NewTable(g *members.Group, ledger Ledger, postOpDelay time.Duration) *Table {
 	t := &Table{group: g, ledger: ledger, postOpDelay: postOpDelay}
 	for i := range t.shards {
@@ -64,7 +64,7 @@ func NewTable(g *members.Group, ledger Ledger, postOpDelay time.Duration) *Table
 	return t
 }
 
-// Close gives up all leases.
+// Close releases all leases.
 func (t *Table) Close() { t.reaper.stop(t) }
 
 // NewOwner returns a lock owner that this client has not used.
@@ -72,7 +72,7 @@ func (t *Table) NewOwner() fop.LkOwner { return fop.LkOwner(t.owners.Add(1)) }
 
 func (t *Table) shard(g fop.GFID) *shard { return &t.shards[g[15]%64] }
 
-// Get returns the inode with a reference, which Put gives up.
+// Get returns the inode with a reference, which Put releases.
 func (t *Table) Get(g fop.GFID) *Inode {
 	s := t.shard(g)
 	s.mu.Lock()
@@ -87,7 +87,7 @@ func (t *Table) Get(g fop.GFID) *Inode {
 	return in
 }
 
-// Put gives up a reference.
+// Put releases a reference.
 func (t *Table) Put(in *Inode) {
 	s := t.shard(in.gfid)
 	s.mu.Lock()
@@ -115,19 +115,19 @@ func (in *Inode) slotOf(class changes.Class) *slot {
 	return &in.contents
 }
 
-// Opened notes that a program has opened the inode, which a quorum of bricks had in view version. A later open changes
-// nothing: it may be closed first, and take the good copies of a removed file with it. See Table.Remember.
+// Opened records that an application has opened the inode, which a quorum had in that view. Later opens are ignored,
+// since they may be closed first and take an unlinked file's good copies with them. See Table.Remember.
 func (in *Inode) Opened(version uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.opened = cmp.Or(in.opened, version)
 }
 
-// CleanFor reports whether one brick's answer about g is as good as all bricks' together.
+// CleanFor reports whether any one brick can answer for g.
 //
-// A file without a name lives on a brick only while it is open there. If the good copies end with their bricks'
-// processes, so does the blame of a stale copy, and what is left looks clean. So after a brick came or went, what
-// a program has open is looked at on a quorum first.
+// An unlinked file survives on a brick only while it is open there. If the bricks with the good copies restart, their
+// blame vanishes too, and a stale copy looks clean. So after a change of view, open files are checked on a quorum
+// first.
 func (t *Table) CleanFor(g fop.GFID, v *members.View) bool {
 	if !t.group.Clean.Now() {
 		return false
@@ -141,9 +141,9 @@ func (t *Table) CleanFor(g fop.GFID, v *members.View) bool {
 	return in.opened == 0 || in.opened == v.Version
 }
 
-// Remember stores which copies are good as found since look, for an inode that has a reference. It would
-// be forgotten at once for another. Nothing is stored if this client has heard of a missed change since.
-// Nor is it if only a child that did not answer may have a good copy: that would be remembered as a split-brain.
+// Remember caches which copies were found good since look, provided that the inode is referenced. It caches nothing if
+// we have heard of new blame since, or if the only good copy may be on a child that did not answer, which would look
+// like a split-brain.
 func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
 	in := t.peek(g)
 	if in == nil {
@@ -155,10 +155,10 @@ func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if t.group.StillHolds(look) { // the belief ends first, then Forget is called
+	if t.group.StillHolds(look) { // EndClean precedes Forget, so no invalidation is missed
 		in.seen = s
 	}
-	// Blame goes with the copies that have it, when they are closed without a name. Then a stale one would look clean.
+	// Blame vanishes when unlinked copies are closed, and a stale one would then look clean.
 	if in.opened != 0 && found.Stale == 0 {
 		in.opened = max(in.opened, look.Version)
 	}
