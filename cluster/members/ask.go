@@ -23,7 +23,7 @@ func List(s quorum.Set) []int {
 	return out
 }
 
-// Ask has each child in to do something, all at once, and waits for all of them.
+// Ask calls do for the children in to in parallel, and waits for all of them.
 func Ask[R any](to quorum.Set, do func(i int) (R, error)) Answers[R] {
 	children := List(to)
 	return Answers[R]{children, xlator.Each(len(children), func(k int) (R, error) { return do(children[k]) })}
@@ -62,7 +62,7 @@ func (a Answers[R]) OK() quorum.Set {
 	return ok
 }
 
-// Of returns the reply of child i; its zero value: i was not asked, or failed.
+// Of returns child i's reply, or the zero value if it failed or was not asked.
 func (a Answers[R]) Of(i int) (reply R) {
 	for j, r := range a.Each {
 		if i == j && r.Err == nil {
@@ -75,7 +75,7 @@ func (a Answers[R]) Of(i int) (reply R) {
 // Set replaces the answer of child i, which was asked.
 func (a Answers[R]) Set(i int, r xlator.Result[R]) { a.Results[slices.Index(a.Children, i)] = r }
 
-// Errs returns the errors, by child; nil: it succeeded, or was not asked.
+// Errs returns the errors by child, with nil for those that succeeded or were not asked.
 func (a Answers[R]) Errs() []error {
 	errs := make([]error, quorum.MaxBricks)
 	for i, r := range a.Each {
@@ -84,7 +84,7 @@ func (a Answers[R]) Errs() []error {
 	return errs
 }
 
-// Worst returns the error to report if the request failed: see Worst. ErrDown: none was asked, or none failed.
+// Worst returns the error to report for a failed request, or ErrDown if no child returned one.
 func (a Answers[R]) Worst() error {
 	if err := Worst(a.Errs()); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (a Answers[R]) Worst() error {
 	return ErrDown
 }
 
-// And returns the answers of a and b, which are of different children.
+// And combines a and b, which must come from different children.
 func (a Answers[R]) And(b Answers[R]) Answers[R] {
 	return Answers[R]{Children: append(a.Children, b.Children...), Results: append(a.Results, b.Results...)}
 }

@@ -21,8 +21,8 @@ const (
 	readFirst     readMode = iota // the first
 	readByInode                   // by GFID: the same for all clients
 	readByClient                  // by GFID and client
-	readLeastBusy                 // the one with the fewest reads of this client under way
-	readFastest                   // the one that answered reads in the shortest time lately
+	readLeastBusy                 // the fewest reads in flight from this client
+	readFastest                   // the lowest recent latency
 	readLeastWait                 // the least product of both
 	readModes
 )
@@ -36,11 +36,11 @@ type reading struct {
 	loads       [quorum.MaxBricks]readLoad
 }
 
-// A readLoad is what reading data from one child is like. It is kept only for the modes from readLeastBusy on.
+// A readLoad holds one child's read statistics. It is kept only for the modes from readLeastBusy on.
 type readLoad struct {
 	underWay atomic.Int64
-	// took is about how long a read takes, in nanoseconds; 0: not known. It sinks while others
-	// are read from, so that a child that was slow once is tried again.
+	// took is the average latency in nanoseconds, or 0 if unknown. It decays while other children are read, so that one
+	// that was slow gets another try.
 	took atomic.Int64
 }
 
@@ -64,8 +64,8 @@ func (c *reading) configure(opts xlator.Options, names []string) error {
 	return err
 }
 
-// Prefer returns the child of s to read inode gfid from: the configured one; else spread by the mode over those on
-// this machine, or over all that keep data. -1: s is empty.
+// Prefer returns the child in s to read gfid from, or -1 if s is empty. Unless one is configured, the read mode picks
+// among the local data bricks, or failing that among all of them.
 func (g *Group) Prefer(gfid fop.GFID, s quorum.Set) int {
 	c := &g.reading
 	if d := s & g.Storing(); d != 0 {
@@ -104,7 +104,7 @@ func (g *Group) PreferData(gfid fop.GFID, s quorum.Set) int {
 	if local.Has(first) {
 		s &= local
 	}
-	best := first // of equals, as any other mode
+	best := first // break ties as the other modes do
 	for i := range (s & g.Storing()).Each {
 		if g.reading.cost(i) < g.reading.cost(best) {
 			best = i
@@ -144,7 +144,7 @@ func (g *Group) CountRead(i int) (done func()) {
 		if was := l.took.Load(); was != 0 {
 			now = was + (now-was)/8
 		}
-		l.took.Store(now) // that a racing read's time is lost does not matter
+		l.took.Store(now) // losing a concurrent update is harmless
 		for k := range g.All().Each {
 			if k != i {
 				o := &c.loads[k].took

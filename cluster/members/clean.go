@@ -9,27 +9,27 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// FreshFor is how long marks that were read are believed without a lease. Bricks call back if they change earlier.
+// FreshFor is how long marks may be cached without a lease. Bricks recall them if they change sooner.
 const FreshFor = fop.PromiseTime
 
-// Cleanliness remembers that a moment ago all bricks were up, and no copy in the set was known to have missed anything.
-// While that holds, one brick answers for all.
+// Cleanliness caches the fact that the set is clean: all bricks are online, and no copy is blamed. While that holds,
+// any one brick can answer for the set.
 type Cleanliness struct {
-	until    atomic.Pointer[time.Time] // up to when it is believed; nil: it is not
-	ended    atomic.Uint64             // how often the belief was ended
-	outdated atomic.Uint64             // how often the answers under way ceased to count: see Moment
+	until    atomic.Pointer[time.Time] // when the cached state expires; nil if not clean
+	ended    atomic.Uint64             // counts calls of EndClean
+	outdated atomic.Uint64             // counts invalidations of requests in flight; see Moment
 	wanted   xlator.Instant            // when Now was called last
-	// again has the bricks asked at once. Else each file that programs look at in the first quarter of a second after a
-	// pause would cost a request to every brick.
+	// again triggers a poll at once. Otherwise every access in the first quarter second after a pause would go to all
+	// bricks.
 	again chan struct{}
-	// interrupted: the set was not clean at the last look. Used by pollClean only, as breaks is.
+	// interrupted is set if the last poll found the set not clean. Only pollClean uses it and breaks.
 	interrupted bool
-	breaks      uint64 // the sum of what the bricks said last as StateReply.Breaks
-	// unanswered: the log says already that a brick does not answer the question.
+	breaks      uint64 // the sum of the bricks' Breaks at the last poll
+	// unanswered is set once we have logged that a brick fails the poll.
 	unanswered atomic.Bool
 }
 
-// ofInterest is how long after a call of Now the client goes on to ask the bricks.
+// ofInterest is how long polling continues after a call of Now.
 const ofInterest = 2 * time.Second
 
 // Now reports whether the whole set is clean.
@@ -45,8 +45,8 @@ func (c *Cleanliness) Now() bool {
 	return false
 }
 
-// left returns for how long after now the belief lasts. The machine's clock may be set back, and its monotonic clock
-// stands still while it sleeps. Either would outlast the bricks' promise, so the belief ends by whichever is first.
+// left returns how much longer the set counts as clean. The wall clock can be set back, and the monotonic clock stops
+// during suspend. Either could outlast the bricks' promise, so we use whichever expires first.
 func (c *Cleanliness) left(now time.Time) time.Duration {
 	until := c.until.Load()
 	if until == nil {
@@ -65,13 +65,13 @@ func (c *Cleanliness) askAgain() {
 // Believe notes that the set is clean until then.
 func (c *Cleanliness) Believe(until time.Time) { c.until.Store(&until) }
 
-// Epoch changes when something may have been missed that a brick would have called back for.
+// Epoch changes whenever a recall may have been missed.
 func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
 
-// Warned notes that a brick has given up waiting for a client that answers early (xlators/upcall). Its answers may be
-// old from now on, and no marks say so yet.
+// Warned records that a brick has stopped waiting for the holder of a write delegation (xlators/upcall). Its answers
+// may now be stale, although no marks say so yet.
 func (g *Group) Warned() {
-	g.EndClean() // first: what is asked again must not go to one brick
+	g.EndClean() // first, so that retries do not go to a single brick
 	g.Clean.outdated.Add(1)
 }
 
@@ -82,29 +82,29 @@ type Moment struct {
 	outdated uint64
 }
 
-// Moment returns the present one. It is called before it is decided whether one brick answers for all.
+// Moment returns the current moment. Call it before deciding whether one brick may answer for the set.
 func (c *Cleanliness) Moment() Moment { return Moment{c, c.outdated.Load()} }
 
 // Outdated reports whether a brick has warned since (Group.Warned), or the set has ceased to be clean.
 func (m Moment) Outdated() bool { return m.of.outdated.Load() != m.outdated }
 
-// disbelieve ends the belief. Bricks call back only for the first file of which a copy misses something. So no answer
-// counts that was asked for under the belief, whichever file it is about.
+// disbelieve drops the clean state. Bricks send a recall only for the first inode that is blamed, so this invalidates
+// the requests in flight for all inodes.
 func (c *Cleanliness) disbelieve() {
 	if c.until.Swap(nil) != nil {
 		c.outdated.Add(1)
 	}
 }
 
-// EndClean ends the belief: a brick came or went, or a copy has missed something.
+// EndClean drops the clean state and recalls read delegations, after a change of view or new blame.
 func (g *Group) EndClean() {
 	g.Clean.ended.Add(1)
 	g.Clean.disbelieve()
 	g.Tell(xlator.Event{Kind: xlator.Recall})
 }
 
-// KeepClean keeps this client's knowledge of whether the set is clean, until done is closed. It works beside all else:
-// giving up leases waits for disks, and the knowledge would end meanwhile.
+// KeepClean polls whether the set is clean until done is closed. It needs its own goroutine, since the state would
+// expire while the reaper waits for disks.
 func (g *Group) KeepClean(done <-chan struct{}, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -145,8 +145,8 @@ func (g *Group) pollClean() {
 	}
 }
 
-// nothingPending asks all children how many inodes they know of which a copy has missed something, and reports whether
-// each says 0. breaks is the sum of what they say of callbacks that may have been missed.
+// nothingPending reports whether no child has any pending heals. breaks is the sum of their counts of recalls that may
+// have been missed.
 func (g *Group) nothingPending(ctx context.Context) (breaks uint64, clean bool) {
 	answers := AskBricks(ctx, g, g.All(), xlator.Brick.Pending,
 		&fop.PendingReq{Req: fop.Req{Caller: Internal}, Promise: true})

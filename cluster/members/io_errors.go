@@ -11,9 +11,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// An I/O error does not tell a program, or its administrator, what is wrong. So the client's log does: which file it is
-// about, what the bricks said, and what to do. It does so once for each file and reason in a while, since programs try
-// again.
+// EIO alone does not say what is wrong, so the client logs the file, the bricks' answers and what to do. Since
+// applications retry, ioErrors rate-limits these messages by file and reason.
 type ioErrors struct {
 	mu     sync.Mutex
 	logged map[ioError]time.Time // guarded by mu
@@ -21,7 +20,7 @@ type ioErrors struct {
 
 type ioError struct {
 	gfid   fop.GFID
-	name   string // in directory gfid; none: gfid itself
+	name   string // an entry in gfid, or empty for gfid itself
 	reason string
 }
 
@@ -30,7 +29,7 @@ const (
 	logAgainAfter = 10 * time.Minute
 	// mostIOErrors bounds how many are logged, and remembered, in that time.
 	mostIOErrors = 1000
-	// lookFor is how long bricks are asked for what the log is to tell.
+	// lookFor is the timeout for collecting a message's details.
 	lookFor = 10 * time.Second
 )
 
@@ -59,8 +58,8 @@ func (l *ioErrors) isNew(e ioError) bool {
 	return true
 }
 
-// Explained returns err, the verdict on a request about an inode, or a name in directory gfid. If a program gets an I/O
-// error by it, the log tells what each child said: errs, by child.
+// Explained returns err, the verdict on a request about gfid or a name in it. If that is EIO, it logs each child's
+// error from errs.
 func (g *Group) Explained(err error, gfid fop.GFID, name string, errs []error) error {
 	if fop.Errno(err) != syscall.EIO {
 		return err

@@ -1,8 +1,16 @@
-// Package members is one client's view of the replicas of a set: which bricks are up, whether they are enough to go
-// on, which of their answers counts when they differ, and which copy to read from.
+// Package members is one client's view of the bricks of a set: which are online, whether they are a quorum, which error
+// counts when they disagree, and which one to read from.
 //
-// Children have numbers: their places in the volfile. A Set is a set of these numbers. An arbiter is a child
-// that keeps names and attributes, but no data. Everything here is safe for concurrent use.
+// A caller takes the current View, checks that it is Usable, sends a request to the bricks in parallel (Ask), and
+// reduces their errors to one (Verdict). While the set is clean, one brick can answer reads for all (Cleanliness).
+// Callers rely on three invariants:
+//
+//   - A View is immutable. Every connect or disconnect creates a new version, which shows whose locks are lost.
+//   - The set is usable only with a quorum that includes a data brick. An arbiter stores just names and attributes.
+//   - The set counts as clean only while all bricks are online, report no pending heals, and have promised to recall
+//     this client before acknowledging new blame.
+//
+// Bricks are called children, and numbered by their position in the volfile. A Group is safe for concurrent use.
 package members
 
 import (
@@ -22,7 +30,7 @@ import (
 // ErrDown is the answer when too few replicas can be reached.
 const ErrDown = syscall.ENOTCONN
 
-// Internal is the caller of the requests that the client makes for itself: marks, locks, looks at other copies.
+// Internal is the caller for the client's own requests, such as marks, locks and lookups on other copies.
 var Internal = &fop.Caller{Role: fop.Translator}
 
 // A Group is the replicas of one set. The fields that are exported do not change after New.
@@ -31,7 +39,7 @@ type Group struct {
 	Log      *slog.Logger
 	Children []xlator.Xlator
 	Names    []string // of the children, in the volfile
-	Arbiter  int      // -1: every child keeps data
+	Arbiter  int      // -1 if there is none
 	Quorum   quorum.Rule
 	Recovery *names.Recovery
 	Clean    Cleanliness
@@ -43,22 +51,20 @@ type Group struct {
 	view     atomic.Pointer[View]
 
 	mu sync.Mutex // serialises changes of view
-	// reports: changes wait until each child has said once whether it is up, or a brick that is just connecting would
-	// be blamed for missing them.
+	// reports delays changes until each child has reported once, so that a brick still connecting is not blamed.
 	reports *xlator.FirstReports
 }
 
-// A View is which children are up. It is replaced, never changed.
+// A View is an immutable snapshot of which children are online.
 type View struct {
 	Up      quorum.Set
 	Local   quorum.Set // of Up: those on this machine, if the volume prefers them
-	Version uint64     // counts how often a child came or went
-	// Connections tells, for each child, the Version with which it came or went last. A lock that it granted before is
-	// lost.
+	Version uint64     // counts connects and disconnects
+	// Connections has the Version of each child's last connect or disconnect. Locks granted before it are lost.
 	Connections [quorum.MaxBricks]uint64
 }
 
-// New makes the group of subvols as opts describe it.
+// New creates the group of subvols. It fails if their number or an option is invalid.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, error) {
 	n := len(subvols)
 	if n < 2 || n > quorum.MaxBricks {
@@ -105,14 +111,14 @@ func (g *Group) Storing() quorum.Set {
 	return g.All()
 }
 
-// View is which children are up now.
+// View returns the current view.
 func (g *Group) View() *View { return g.view.Load() }
 
 // Usable reports whether the set can serve with the children in up: a quorum, one of which keeps data.
 func (g *Group) Usable(up quorum.Set) bool { return g.Quorum.Met(up) && up&g.Storing() != 0 }
 
-// Enough reports whether a change may be made when the copies in good are, of the children that take part, those that
-// have missed nothing. EIO: split-brain, every copy has missed something.
+// Enough returns nil if the good copies among the participants in part suffice for a change. Otherwise it returns EIO
+// if every copy is known to be stale (split-brain), or ErrDown.
 func (g *Group) Enough(good, part quorum.Set) error {
 	if g.Usable(good) {
 		return nil
@@ -123,10 +129,10 @@ func (g *Group) Enough(good, part quorum.Set) error {
 	return ErrDown
 }
 
-// AwaitReports returns when every child has said whether it is up, or did not say so for long. EINTR: ctx ended before.
+// AwaitReports waits until every child has reported its state or timed out. It returns EINTR if ctx ends first.
 func (g *Group) AwaitReports(ctx context.Context) error { return g.reports.Wait(ctx) }
 
-// Follow notes that child i came or went.
+// Follow updates the view after child i has connected or disconnected.
 func (g *Group) Follow(i int, e xlator.Event) {
 	up := e.Kind == xlator.ChildUp
 	g.mu.Lock()
@@ -159,7 +165,7 @@ func (g *Group) Follow(i int, e xlator.Event) {
 	}
 }
 
-// afterReports tells the translators above, which may be waiting for a first report, too.
+// afterReports reports a missing quorum to the translators above, which may also be waiting for a first report.
 func (g *Group) afterReports() {
 	if !g.Usable(g.View().Up) {
 		g.tellNoQuorum()
@@ -173,7 +179,7 @@ func (g *Group) tellNoQuorum() {
 // Tell passes an event to the translators above.
 func (g *Group) Tell(e xlator.Event) { g.watchers.Tell(e) }
 
-// Watch has f called when the quorum is won or lost, beginning with what is so now.
+// Watch registers f for events such as gaining or losing quorum, and calls it at once if the set is usable.
 func (g *Group) Watch(f func(xlator.Event)) {
 	g.watchers.Add(f)
 	if g.Usable(g.View().Up) {
@@ -181,7 +187,7 @@ func (g *Group) Watch(f func(xlator.Event)) {
 	}
 }
 
-// StopWaiting ends the time in which changes wait for the first reports: the client is being closed.
+// StopWaiting unblocks AwaitReports when the client is closing.
 func (g *Group) StopWaiting() { g.reports.Stop() }
 
 // Close closes the children.

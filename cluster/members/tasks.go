@@ -2,7 +2,7 @@ package members
 
 import "sync"
 
-// Tasks is the work that goes on after the call that began it: giving up leases, healing for a program, listing names.
+// Tasks tracks background work, such as releasing leases and healing on demand. It is safe for concurrent use.
 type Tasks struct {
 	mu      sync.Mutex
 	running int       // guarded by mu

@@ -8,16 +8,15 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Verdict picks the error to report for a request that failed, from the errors by child; only those of the children in
-// among count. One copy may lack what the others have, or refuse what they would do. So enough replicas have to agree:
-// more than half of the set, or all that answered, if these are a quorum.
+// Verdict picks the error for a failed request from the errors of the children in among. A single copy may lack what
+// the others have or refuse what they accept, so enough must agree: a majority of the set, or all that answered if they
+// are a quorum.
 //
 //  1. If enough say that the inode is gone, it is.
-//  2. If enough do not do it, the request is refused: at least one refuses, and the others refuse or lack the inode.
-//     A stale copy may say for ever that the inode has moved. So if more than half refuse for other reasons, these
-//     count (rebalanced replica 3, seed 299).
-//  3. If one says that the inode has moved to another subvolume, the layer above has to look.
-//  4. Else the worst failure counts, and ErrDown if there was none.
+//  2. If enough refuse or lack the inode, the refusal counts. A stale copy may return EREMCHG indefinitely, so other
+//     refusals take precedence if they come from a majority.
+//  3. If one returns EREMCHG, so do we, and the layer above has to look elsewhere.
+//  4. Otherwise the worst failure counts, or ErrDown if there was none.
 func (g *Group) Verdict(among quorum.Set, errs []error) error {
 	var refused, gone, answered quorum.Set
 	var refusals, losses, failures []error
@@ -55,8 +54,8 @@ func (g *Group) Verdict(among quorum.Set, errs []error) error {
 	return ErrDown
 }
 
-// Worst picks the error to report of several, in GlusterFS's order: what a brick said comes before what could not be
-// reached. nil: there is none.
+// Worst picks the error to report in GlusterFS's order, in which any answer outranks an unreachable brick. It returns
+// nil if there is none.
 func Worst(errs []error) error {
 	rank := func(e error) int {
 		switch fop.Errno(e) {
@@ -82,8 +81,8 @@ func Worst(errs []error) error {
 	return worst
 }
 
-// TryAnother reports whether another good copy may answer better than the one that said err to a reading fop. That is
-// so if err tells of the brick (EIO, EUCLEAN, EMFILE), or that it lacks the inode; not if the fop is refused.
+// TryAnother reports whether a read that failed with err should be retried on another good copy. It should after a
+// brick's failure (EIO, EUCLEAN, EMFILE) or a missing inode, but not after a refusal.
 func TryAnother(err error) bool {
 	return fop.MayHaveChanged(err) || fop.IsGone(err) || fop.Errno(err) == syscall.EBADFD
 }
