@@ -11,18 +11,18 @@ type Type int
 
 const (
 	None  Type = iota // one child is enough
-	Auto              // more than half; of an even number exactly half with the first
-	Fixed             // Count
+	Auto              // a majority, or exactly half including the first child
+	Fixed             // at least Rule.Count children
 )
 
-// A Rule says which sets of children may act.
+// A Rule says which sets of children are a quorum.
 type Rule struct {
 	N     int
 	Type  Type
 	Count int
 }
 
-// Met reports whether s may act.
+// Met reports whether s is a quorum.
 func (q Rule) Met(s Set) bool {
 	n := s.Len()
 	switch q.Type {
@@ -34,8 +34,8 @@ func (q Rule) Met(s Set) bool {
 	return n >= 1
 }
 
-// Divides reports whether two sets without a common child may both act: each could then make changes that the other
-// misses, so that both blame each other.
+// Divides reports whether two disjoint sets can both be quorums. Each could then make changes that the other misses,
+// causing a split-brain.
 func (q Rule) Divides() bool {
 	switch q.Type {
 	case Auto:
@@ -49,8 +49,8 @@ func (q Rule) Divides() bool {
 // Binds reports whether every quorum includes a child in s.
 func (q Rule) Binds(s Set) bool { return !q.Met(All(q.N) &^ s) }
 
-// Parse reads options quorum-type and quorum-count of a set of n children. Without a type
-// it is auto for three and more, else none.
+// Parse parses the options quorum-type and quorum-count for n children, and fails if they are invalid. The default is
+// auto for three or more children, and otherwise none.
 func Parse(typ, count string, n int) (Rule, error) {
 	q := Rule{N: n}
 	if count != "" {

@@ -10,7 +10,7 @@ import (
 // MaxBricks is the size of the largest set.
 const MaxBricks = 16
 
-// Set is a set of children of a replica set, as bits.
+// Set is a bitmask of children.
 type Set uint16
 
 // All returns the first n children.
@@ -25,7 +25,7 @@ func (s Set) Has(i int) bool { return s>>i&1 != 0 }
 // Len counts the children in s.
 func (s Set) Len() int { return bits.OnesCount16(uint16(s)) }
 
-// Lowest returns the first child in the set; -1: it is empty.
+// Lowest returns the first child in s, or -1 if it is empty.
 func (s Set) Lowest() int {
 	for i := range s.Each {
 		return i
@@ -33,7 +33,7 @@ func (s Set) Lowest() int {
 	return -1
 }
 
-// First returns the set of the first child in s; of an empty set, the empty set.
+// First returns a set with only the first child of s, if any.
 func (s Set) First() Set { return s & -s }
 
 // Each returns the children in s, lowest first.
@@ -45,7 +45,7 @@ func (s Set) Each(yield func(int) bool) {
 	}
 }
 
-// LargestSide returns the most children of s that agree with each other; of equal sides that with the lowest child.
+// LargestSide returns the largest group in s that agrees, or in a tie the one with the lowest child.
 func (s Set) LargestSide(agree func(i, k int) bool) (most Set) {
 	for i := range s.Each {
 		var same Set
