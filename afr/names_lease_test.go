@@ -163,3 +163,37 @@ func TestAbsentOthers(t *testing.T) {
 		}
 	})
 }
+
+// Failed lookups start a listing while a batch of new files is on its way to the bricks. The files are found
+// afterwards.
+func TestListingDoesNotOvertakeBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBricks(t, 3).client(t, 1, nil)
+		r, release := c.Xlator.(*replicate), make(chan struct{})
+		r.group.Clean.Believe(time.Now().Add(time.Hour))
+		for _, l := range c.links {
+			l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpMknod {
+					a.Wait = release
+				}
+				return a
+			})
+		}
+		var batch []*fop.MknodReq
+		for _, name := range []string{"a", "b", "c"} {
+			batch = append(batch, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
+				Type: fop.TypeReg, Copy: &fop.Copy{}})
+		}
+		go r.MakeFiles(ctx, batch)
+		synctest.Wait()
+		for i := range 4 {
+			found(t, c, fop.RootGFID, fmt.Sprint(i))
+		}
+		synctest.Wait()
+		close(release)
+		synctest.Wait()
+		if !found(t, c, fop.RootGFID, "a") {
+			t.Error("a file of the batch is not found")
+		}
+	})
+}

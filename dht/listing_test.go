@@ -112,7 +112,8 @@ func TestContentsTellFileFromLinktoWithoutAttributes(t *testing.T) {
 		}
 	}
 	in, err := d.Contents(ctx, fop.RootGFID, d.vol.Names[:1])
-	if want := []migrate.Group{{0, 1, []string{file}}}; err != nil || !reflect.DeepEqual(in.Misplaced, want) {
+	want := []migrate.Group{{From: 0, To: 1, Names: []string{file}}}
+	if err != nil || !reflect.DeepEqual(in.Misplaced, want) {
 		t.Errorf("contents: %+v, %v; want to move %v", in, err, want)
 	}
 }

@@ -108,9 +108,6 @@ func (l *Lease) OnSingleNames() bool { return l.names != nil }
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
 
-// Granted returns the children that granted the lock. The others were offline, lack the inode, or failed.
-func (l *Lease) Granted() set { return l.granted }
-
 // Lost returns the children that lack an unlinked but open file. Healing never recreates it there.
 func (l *Lease) Lost() set { return l.lost }
 

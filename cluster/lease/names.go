@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -97,7 +98,9 @@ func (t *Table) LookedInVain(dir fop.GFID, v *members.View) {
 		return
 	}
 	k := &l.known
-	if k.inVain++; k.inVain < listAfter || k.listing {
+	// A running batch does not say which names it creates, and the listing could overtake it.
+	batch := slices.ContainsFunc(in.names.running, func(f Footprint) bool { return f.allNames })
+	if k.inVain++; k.inVain < listAfter || k.listing || batch {
 		return
 	}
 	k.listing, k.mayExist = true, map[string]struct{}{}
