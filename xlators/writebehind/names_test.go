@@ -20,7 +20,7 @@ func allow(post *fop.Iatt) { post.Flags |= fop.IattEarly | fop.IattNoXattrs }
 
 func (n namesToo) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	time.Sleep(n.delay)
-	r, err := n.members.Create(ctx, q)
+	r, err := n.replicas.Create(ctx, q)
 	if err == nil {
 		r.Iatt.Flags |= fop.IattKept | fop.IattNoXattrs
 		allow(&r.PostDir)
@@ -30,7 +30,7 @@ func (n namesToo) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateR
 
 func (n namesToo) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
 	time.Sleep(n.delay)
-	r, err := n.members.Mknod(ctx, q)
+	r, err := n.replicas.Mknod(ctx, q)
 	if err == nil {
 		r.Iatt.Flags |= fop.IattKept | fop.IattNoXattrs | fop.IattEarly
 		allow(&r.PostDir)
@@ -40,7 +40,7 @@ func (n namesToo) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, 
 
 func (n namesToo) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	time.Sleep(n.delay)
-	r, err := n.members.Unlink(ctx, q)
+	r, err := n.replicas.Unlink(ctx, q)
 	if err == nil {
 		allow(&r.PostDir)
 	}
@@ -49,7 +49,7 @@ func (n namesToo) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRepl
 
 func (n namesToo) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	time.Sleep(n.delay)
-	r, err := n.members.Rename(ctx, q)
+	r, err := n.replicas.Rename(ctx, q)
 	if err == nil {
 		allow(&r.PostOldDir)
 		allow(&r.PostNewDir)
