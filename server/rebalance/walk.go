@@ -422,6 +422,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	w.state.count(func(p *mgmt.RebalanceProgress) {
 		switch {
 		case moved:
+			p.Waiting = ""
 			p.Files++
 			p.Bytes += size
 		case errors.Is(err, migrate.ErrInUse), errors.Is(err, migrate.ErrFull), errors.Is(err, migrate.ErrNames),
@@ -447,5 +448,7 @@ func (w *walker) awaitBricks(ctx context.Context, file string) bool {
 		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
 			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
 	})
-	return sleep(ctx, patience) == nil
+	sleep(ctx, patience)
+	w.pace.awaitResume(ctx)
+	return ctx.Err() == nil
 }

@@ -520,3 +520,34 @@ func (x *slowLocks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockRe
 	time.Sleep(time.Millisecond)
 	return x.Child.Inodelk(ctx, q)
 }
+
+// degraded is a set of two that lacks a brick until a certain time.
+type degraded struct {
+	xlator.Pass
+	until time.Time
+}
+
+func (x *degraded) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	if q.Binding && time.Now().Before(x.until) {
+		return nil, fop.ErrDegraded
+	}
+	return x.Child.Inodelk(ctx, q)
+}
+
+func TestWaitsForBothBricks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subs := subvolumes(t, 2)
+		fill(t, volume(t, subs[:1], xlator.Options{}), fop.RootGFID, 0)
+		subs[1] = &degraded{xlator.Pass{Child: subs[1]}, time.Now().Add(time.Minute)}
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+		said := make(chan string, 1)
+		time.AfterFunc(31*time.Second, func() { said <- p.state.progress().Waiting })
+		err := walk(t, t.Context(), p, volume(t, subs, xlator.Options{}))
+		if end := p.state.progress(); err != nil || end.Files == 0 || end.Failed+end.Skipped > 0 {
+			t.Errorf("%+v, %v", end, err)
+		}
+		if why := <-said; !strings.Contains(why, "both bricks") {
+			t.Errorf("the status said %q", why)
+		}
+	})
+}
