@@ -189,7 +189,6 @@ type file struct {
 	gfid fop.GFID
 
 	mu     sync.Mutex
-	closed bool                  // guarded by mu
 	owners map[lockedBy]struct{} // guarded by mu; nil until the first lock
 }
 
@@ -326,11 +325,9 @@ func (f *file) drop(drop func(*posixTable)) {
 // Close drops the locks that were taken through this file.
 func (f *file) Close() error {
 	f.mu.Lock()
-	owners, again := f.owners, f.closed
-	f.owners, f.closed = nil, true
+	owners := f.owners
+	f.owners = nil
 	f.mu.Unlock()
-	if !again {
-	}
 	for b := range owners {
 		f.drop(func(t *posixTable) { t.dropFile(b.owner, b.flock, f) })
 	}
