@@ -119,7 +119,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 	end := w.interrupt(ctx, e)
 	first, last := stamp.Seq, stamp.Seq+uint64(max(op.Count, 1))-1
 	if end != nil && end.Complete && count(end.Commit, first, last, fop.Applied, fop.Prepared) == 0 {
-		res.abort(op.Targets)
+		res.abort(w.quorum, op.Targets)
 		return
 	}
 	// After a disk error, a brick cannot tell an unlink that worked from one of a name that never existed.
@@ -144,14 +144,16 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 }
 
 // abort turns the answers to an operation that will never take effect into its result.
-func (res *Result) abort(targets quorum.Set) {
+func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	if sealed := failing(res.Errs, targets, isSealed); sealed != 0 {
 		res.Repeat = sealed | failing(res.Errs, targets, isRefusal)
 	}
 	failed := failing(res.Errs, targets, isError)
 	res.Aborted, res.Doubtful = true, targets&^failed
 	for i := range res.Doubtful.Each {
-		res.Errs[i] = res.Errs[failed.Lowest()]
+		if res.Errs[i] = syscall.ENOTCONN; q.Met(failed) { // one brick's reason may be that it is stale
+			res.Errs[i] = res.Errs[failed.Lowest()]
+		}
 	}
 }
 
