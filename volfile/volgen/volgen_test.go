@@ -170,6 +170,10 @@ func TestActingOptionsAreRead(t *testing.T) {
 		}
 		below, _ := filepath.Glob(filepath.Join("../..", dir, "*/*.go"))
 		files = append(files, below...)
+		if dir == "afr" { // it passes its options on
+			shared, _ := filepath.Glob("../../cluster/members/*.go")
+			files = append(files, shared...)
+		}
 		for _, f := range files {
 			text, err := os.ReadFile(f)
 			if err != nil {
