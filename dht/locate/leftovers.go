@@ -21,6 +21,12 @@ type Leftover struct {
 // deleted. A drain needs this, because no lookup leads to a parked file whose intent is gone.
 func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) error {
 	own := subvols.Unnoticed()
+	// Without RENAME_EXCHANGE a file gets its hidden name before its intent exists, so wait for running renames.
+	running, err := f.vol.LockName(ctx, &own, parked.Sub, dir, subvols.AllNames)
+	if err != nil {
+		return subvols.UnlessGone(err)
+	}
+	running.Unlock(ctx)
 	if err := f.vol.DecideNames(ctx, &own, dir, ""); err != nil {
 		return err
 	}
@@ -49,6 +55,19 @@ func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) erro
 // CheckEmpty returns ENOTEMPTY if applications can see a name in dir, and otherwise removes the leftovers there. It
 // returns EAGAIN if another client keeps one of the names locked.
 func (f *Finder) CheckEmpty(ctx context.Context, q *fop.Req, dir fop.GFID) error {
+	hidden, err := f.onlyHidden(ctx, q, dir)
+	if err == nil && slices.ContainsFunc(hidden, func(e Leftover) bool { return intent.IsParked(e.Name) }) {
+		// The listings are not atomic, so they may have missed the intent of a file that was parked meanwhile.
+		_, err = f.onlyHidden(ctx, q, dir)
+	}
+	if err != nil {
+		return err
+	}
+	return subvols.OnEach(hidden, func(e Leftover) error { return f.remove(ctx, q, dir, e) })
+}
+
+// onlyHidden removes the stale linkto files in dir and returns its hidden entries. Its errors are those of CheckEmpty.
+func (f *Finder) onlyHidden(ctx context.Context, q *fop.Req, dir fop.GFID) ([]Leftover, error) {
 	var all []Leftover
 	for _, a := range xlator.Each(len(f.vol.Subs), func(i int) (left []Leftover, err error) {
 		err = f.vol.List(ctx, &fop.Req{Caller: q.Caller}, i, dir, func(e *fop.Dirent) error {
@@ -61,7 +80,7 @@ func (f *Finder) CheckEmpty(ctx context.Context, q *fop.Req, dir fop.GFID) error
 		return left, subvols.UnlessGone(err)
 	}) {
 		if a.Err != nil {
-			return a.Err
+			return nil, a.Err
 		}
 		all = append(all, a.Reply...)
 	}
@@ -69,12 +88,11 @@ func (f *Finder) CheckEmpty(ctx context.Context, q *fop.Req, dir fop.GFID) error
 	for _, e := range all {
 		if !subvols.Hidden(e.Name) {
 			if err := f.checkAbsent(ctx, q, dir, e.Name); err != nil {
-				return err
+				return nil, err
 			}
 		}
 	}
-	all = slices.DeleteFunc(all, func(e Leftover) bool { return !subvols.Hidden(e.Name) })
-	return subvols.OnEach(all, func(e Leftover) error { return f.remove(ctx, q, dir, e) })
+	return slices.DeleteFunc(all, func(e Leftover) bool { return !subvols.Hidden(e.Name) }), nil
 }
 
 // checkAbsent returns ENOTEMPTY if a name exists, and otherwise removes its linkto files.

@@ -50,8 +50,14 @@ func (m *Mover) Contents(ctx context.Context, dir fop.GFID, subvolumes []string)
 		}
 	}
 	in, err := m.contents(ctx, &own, dir, subvolumes, lay)
-	if err != nil || len(in.waiting) == 0 {
-		return in, err
+	if err == nil {
+		err = m.addParkedElsewhere(ctx, &own, dir, subvolumes, in)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(in.waiting) == 0 {
+		return in, nil
 	}
 	var stuck []error
 	for _, data := range in.waiting {
@@ -63,6 +69,29 @@ func (m *Mover) Contents(ctx context.Context, dir fop.GFID, subvolumes []string)
 		in.Stuck = stuck
 	}
 	return in, err
+}
+
+// addParkedElsewhere adds the files that are parked on the staying subvolumes, if removing the drained ones could make
+// them unrecoverable. A linkto file on a drained subvolume may be such a file's intent, and a volume that shrinks to
+// one subvolume no longer recovers intents at all.
+func (m *Mover) addParkedElsewhere(ctx context.Context, own *fop.Req, dir fop.GFID, listed []string,
+	in *Contents) error {
+	staying := slices.DeleteFunc(m.vol.InLockOrder(), func(i int) bool { return !m.vol.Stays[i] })
+	draining := slices.ContainsFunc(listed, func(s string) bool { return !m.vol.Stays[slices.Index(m.vol.Names, s)] })
+	if !draining || in.Needless == 0 && len(staying) > 1 {
+		return nil
+	}
+	for _, i := range staying {
+		err := m.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
+			if intent.IsParked(e.Name) {
+				in.waiting = append(in.waiting, locate.Leftover{Sub: i, Dirent: *e})
+			}
+		})
+		if subvols.UnlessGone(err) != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // contents is Contents for the layout lay, whatever the directory has.
