@@ -23,7 +23,7 @@ type distribute struct {
 
 	moves    *handover.Volume
 	askMover AskMover      // nil if files that outgrow their subvolume stay there
-	growth   chan struct{} // holds one while a file moves that has outgrown its subvolume
+	growth   chan struct{} // a semaphore, held while an outgrown file is being moved
 
 	files   atomic.Uint64 // numbers the open files
 	opened  openFiles

@@ -11,30 +11,30 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Locks of programs migrate with their file. Each client brings its own ones, as bricks bind them to its connection:
+// Applications' locks migrate with their file. Bricks tie a lock to a connection, so each client transfers its own:
 //
-//  1. The file is marked, so that its locks do not change any more. The mover has the old bricks call the clients
+//  1. The mover freezes the file, so that its locks cannot change, and has the source's bricks notify the clients
 //     (fop.ProgramLocksReq.Migrate).
-//  2. Each client opens the file on its new subvolume, and takes the locks there, too (bringLocks).
-//  3. When all locks of the old subvolume are on the new one, the mover decides that the file has moved. If a client
-//     does not answer within a second, the file stays.
-//  4. The clients wait for the end of the migration, and give up the locks where the file is not.
+//  2. Each client opens the file on the target and takes the same locks there (bringLocks).
+//  3. The mover commits once the target has all of the source's locks. It aborts if a client does not respond within a
+//     second.
+//  4. The clients wait for the outcome, and release their locks on the subvolume that does not have the file.
 //
-// At every moment the locks are where the file is.
+// So the subvolume that has the file has its locks at all times.
 
-// programLocks are the locks that programs have through this client. The zero value is ready.
+// programLocks tracks the locks that applications hold through this client. The zero value is ready to use.
 type programLocks struct {
 	held fop.LockTable // by openFile.number
 
 	mu       sync.Mutex
-	files    map[fop.GFID][]*openFile // guarded by mu; through which locks were taken, or asked for
+	files    map[fop.GFID][]*openFile // guarded by mu; the handles through which locks were requested
 	bringing map[fop.GFID]bool        // guarded by mu
-	// changing has a channel for each request under way that changes an inode's locks without waiting for others. It is
-	// closed when held has the change. Guarded by mu.
+	// changing has a channel for each non-blocking lock request in flight, which is closed once the result is recorded
+	// in held. Guarded by mu.
 	changing map[fop.GFID][]chan struct{}
 }
 
-// beginChange is called before such a request is sent, and end after its answer was recorded.
+// beginChange registers a non-blocking lock request before it is sent. Call end after recording the result.
 func (p *programLocks) beginChange(g fop.GFID) (end func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,8 +54,8 @@ func (p *programLocks) beginChange(g fop.GFID) (end func()) {
 	}
 }
 
-// heldThrough returns the locks that programs have through f. A lock that a brick has just given up would be taken
-// again at the file's new place, and stay. So answers that are on their way are waited for.
+// heldThrough returns the locks held through f. It first waits for requests in flight; otherwise a lock that was just
+// released could be taken again on the target, and would leak.
 func (p *programLocks) heldThrough(f *openFile) []fop.LkReq {
 	p.mu.Lock()
 	changing := slices.Clone(p.changing[f.gfid])
@@ -66,7 +66,7 @@ func (p *programLocks) heldThrough(f *openFile) []fop.LkReq {
 	return p.held.Of(f.gfid, f.number)
 }
 
-// note is called before a program may get a lock through f.
+// note registers f before a lock is requested through it.
 func (p *programLocks) note(f *openFile) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,14 +92,15 @@ func (p *programLocks) forget(f *openFile) {
 	}
 }
 
-// of returns the open files of an inode through which programs may have locks.
+// of returns the handles of an inode that may hold locks.
 func (p *programLocks) of(g fop.GFID) []*openFile {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.files[g])
 }
 
-// begin is false if the locks of the inode are being brought already: each replica calls, and more than once.
+// begin returns false if the inode's locks are already being transferred. Every replica sends the notification, and may
+// repeat it.
 func (p *programLocks) begin(g fop.GFID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,7 +120,7 @@ func (p *programLocks) end(g fop.GFID) {
 	delete(p.bringing, g)
 }
 
-// bringLocks is called when file g migrates, on which this client's programs have locks. It does not block.
+// bringLocks handles the notification that file g, on which this client holds locks, is migrating. It does not block.
 func (d *distribute) bringLocks(g fop.GFID) {
 	if !d.locks.begin(g) {
 		return
@@ -134,8 +135,8 @@ func (d *distribute) bringLocks(g fop.GFID) {
 	})
 }
 
-// bringLocks takes the file's locks on its new subvolume, too, and waits for the end of the migration. Then the file is
-// used where it is, and has its locks there alone.
+// bringLocks duplicates the handle's locks on the target, and waits for the migration to end. It then keeps only the
+// handle and the locks on the subvolume that has the file.
 func (f *openFile) bringLocks(ctx context.Context) {
 	if !f.beginFollowing(ctx) {
 		return
@@ -167,7 +168,7 @@ func (f *openFile) bringLocks(ctx context.Context) {
 		left = f.replace(old, now)
 	}
 	if left == old {
-		dropLocks(ctx, old, held) // programs may wait for them there
+		dropLocks(ctx, old, held) // other applications may be waiting for them there
 	}
 	f.release(left)
 }
@@ -183,7 +184,7 @@ func (d *distribute) hasFile(ctx context.Context, i int, g fop.GFID) bool {
 	return !link || locate.IsMigrating(&r.Iatt, r.Xattrs)
 }
 
-// takeLocks takes locks that programs have at another place.
+// takeLocks acquires locks that applications already hold on another subvolume.
 func takeLocks(ctx context.Context, at *openAt, held []fop.LkReq) error {
 	for _, l := range held {
 		l.Req, l.Cmd = subvols.OwnRequest(&fop.Req{}), fop.LkSet
@@ -194,21 +195,21 @@ func takeLocks(ctx context.Context, at *openAt, held []fop.LkReq) error {
 	return nil
 }
 
-// dropLocks gives up the locks at a place where the file is not any more.
+// dropLocks releases the locks on a subvolume that the file has left.
 func dropLocks(ctx context.Context, at *openAt, held []fop.LkReq) {
 	for _, l := range held {
 		l.Req, l.Cmd, l.Type = subvols.OwnRequest(&fop.Req{}), fop.LkSet, fop.LkUnlock
-		at.Lk(ctx, &l) // if it fails, they go when the file is closed there
+		at.Lk(ctx, &l) // if this fails, closing the handle releases them
 	}
 }
 
-// Lk locks the file where it is, and remembers the lock.
+// Lk locks the file on its current subvolume, and records the lock.
 func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Cmd == fop.LkGet {
 		return onOpen(ctx, f, xlator.File.Lk, q)
 	}
-	// A brick takes a program's flock away while it waits for another kind. The old one would be brought to the file's
-	// new place all the same. So it is given up here, where that is recorded.
+	// A brick releases a flock while it waits to convert it to another type. We release it explicitly so that our table
+	// agrees, or a migration would restore the old lock on the target.
 	if q.Flock && q.Cmd == fop.LkWait && len(f.d.locks.held.Of(f.gfid, f.number)) > 0 {
 		now := *q
 		now.Cmd = fop.LkSet
@@ -223,7 +224,7 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	return f.setLock(ctx, q)
 }
 
-// setLock takes or gives up a lock, and records that.
+// setLock acquires or releases a lock, and records the result.
 func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	locks := &f.d.locks
 	if q.Type != fop.LkUnlock {
@@ -254,7 +255,7 @@ func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, erro
 		r, err := onOpen(ctx, f, func(at xlator.File, ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 			defer locks.beginChange(f.gfid)()
 			r, err := at.Flush(ctx, q)
-			if !fop.IsMoved(err) { // else the brick still has the locks, and the mover waits until they are brought
+			if !fop.IsMoved(err) { // otherwise the brick still has the locks, and the mover waits for their transfer
 				locks.held.Flush(f.gfid, q.Owner)
 			}
 			return r, err

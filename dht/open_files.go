@@ -10,11 +10,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A file without a name lives only where it is open. A program that has not used its file since that migrated has it
-// open at the old place, and would lose it with its last name. So before this client removes a name, it opens the file
-// where it is now. If another client removes the last name, the file is gone: ESTALE.
+// An unlinked file survives only on a subvolume where it is open. A handle that has been idle since a migration still
+// refers to the source, and would not keep the file alive. So before this client removes a name, it opens the file on
+// its current subvolume. If another client removes the last name, the handle returns ESTALE.
 
-// openFiles are the files that programs have open. The zero value is ready to use.
+// openFiles holds the applications' open handles. The zero value is ready to use.
 type openFiles struct {
 	mu    sync.Mutex
 	files map[fop.GFID][]*openFile // guarded by mu
@@ -44,18 +44,18 @@ func (o *openFiles) of(g fop.GFID) []*openFile {
 	return slices.Clone(o.files[g])
 }
 
-// keepOpen has file g stay open on subvolume sub for as long as programs have it open. It may have left that subvolume
-// and come back, so their places do not tell whether that is needed. They follow when they use the file next.
+// keepOpen keeps file g open on subvolume sub for as long as applications have it open. Even a handle on sub needs
+// this, since the file may have left and come back. The handles themselves are reopened on their next use.
 func (d *distribute) keepOpen(ctx context.Context, sub int, g fop.GFID) {
 	for _, f := range d.opened.of(g) {
 		r, err := d.vol.Subs[sub].Open(ctx, &fop.OpenReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g, Flags: f.flags})
-		if err == nil { // else it stays open only where it was
+		if err == nil { // otherwise only the old handle remains
 			f.keep(r.File)
 		}
 	}
 }
 
-// keep has c open, in the place of what was kept before, until f is closed.
+// keep holds c open until f is closed, replacing any handle that was kept before.
 func (f *openFile) keep(c xlator.File) {
 	f.mu.Lock()
 	if !f.closed {

@@ -11,30 +11,30 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// openFile is a file that a program has open. When the file has migrated, it is opened where it is now.
+// openFile is an application's file handle. After a migration it reopens the file on the new subvolume.
 type openFile struct {
 	d     *distribute
 	gfid  fop.GFID
-	flags uint32 // without those that change the file when it is opened
+	flags uint32 // the flags for reopening, without O_CREAT, O_EXCL and O_TRUNC
 	// number is the file's handle in programLocks.held.
 	number uint64
 
-	// following holds one while the file is opened at another place. It is no mutex, since that waits for bricks, and
-	// perhaps for the end of a migration.
+	// following is a semaphore that is held while the file is being reopened. That can take as long as a migration, so
+	// waiters must be able to give up, which a mutex would not allow.
 	following chan struct{}
 
 	mu     sync.Mutex
 	at     *openAt     // guarded by mu
 	kept   xlator.File // guarded by mu; see keepOpen
-	locked bool        // guarded by mu: a program took a lock through it
+	locked bool        // guarded by mu; an application has requested a lock through this handle
 	closed bool        // guarded by mu
 }
 
-// openAt is a file open on one subvolume. It is closed when no fop uses it any more.
+// openAt is a reference-counted handle on one subvolume.
 type openAt struct {
 	xlator.File
 	sub  int
-	uses int // guarded by openFile.mu; 1 for being openFile.at
+	uses int // guarded by openFile.mu; one for each running fop, and one for openFile.at
 }
 
 var _ xlator.File = (*openFile)(nil)
@@ -98,7 +98,7 @@ func (f *openFile) release(at *openAt) {
 	}
 }
 
-// wasLocked reports whether a program has ever asked for a lock through the file.
+// wasLocked reports whether an application has ever requested a lock through this handle.
 func (f *openFile) wasLocked() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -176,16 +176,16 @@ func (f *openFile) followIfAway(ctx context.Context) {
 		return
 	}
 	if c := f.d.vol.Inodes.Get(f.gfid); c != nil && c.Cached != at.sub {
-		f.follow(ctx, at) // where that fails, the fop says that the subvolume is away
+		f.follow(ctx, at) // if this fails, the fop reports that the subvolume is offline
 	}
 }
 
-// isLost reports whether a brick does not have a file open any more, or not at all.
+// isLost reports whether err means that a brick has lost the handle, or no longer has the file.
 func isLost(err error) bool {
 	return fop.Errno(err) == syscall.EBADFD || fop.Errno(err) == syscall.ESTALE
 }
 
-// onOpen does a fop on the open file where it is.
+// onOpen runs a fop on the file's current handle. If the file has migrated, it reopens the file and retries.
 func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, context.Context, Q) (R, error),
 	q Q) (R, error) {
 	f.followIfAway(ctx)
@@ -195,11 +195,11 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		f.release(at)
 		switch {
 		case fop.IsHalfDone(err) && !fop.IsFull(err) && f.appends(q):
-			return r, syscall.ENOTCONN // as if the connection had been lost: it may be there, or not
-		// A lost lock must be noticed.
+			return r, syscall.ENOTCONN // the outcome is unknown, and a retry could append twice
+		// A handle with locks is not reopened, because the application must learn that they are lost.
 		case isLost(err) && try < subvols.CopyTries && len(f.d.locks.heldThrough(f)) == 0:
-			// The connection was lost, and the file could not be opened again, since it was migrating. Or some replicas
-			// have forgotten it since it migrated.
+			// Either a migration kept the file from being reopened after a reconnect, or some replicas have dropped it
+			// since it migrated.
 		case !fop.IsMoved(err):
 			return r, err
 		case try == subvols.SettleTries:
@@ -250,7 +250,7 @@ func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 		rest.Off, rest.Data, rest.More = q.Off+int64(r.N), q.Data[r.N:], nil
 		more, err := f.write(ctx, &rest)
 		if err != nil || more.N == 0 {
-			break // the program hears of it when it writes the rest
+			break // the application gets the error when it writes the rest
 		}
 		r.N, r.Post = r.N+more.N, more.Post
 	}
@@ -300,12 +300,12 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 	}
 	r, err := from.CopyFileRange(ctx, q, to.File)
 	if fop.IsMoved(err) || isLost(err) || fop.IsFull(err) {
-		err = syscall.EXDEV // the caller reads and writes, and so finds out where they are, or has the file moved
+		err = syscall.EXDEV // the caller falls back to reads and writes, which handle these errors
 	}
 	return r, err
 }
 
-// Close closes the file where it is.
+// Close releases the handles on the subvolumes, and forgets the file's locks.
 func (f *openFile) Close() error {
 	f.d.opened.forget(f)
 	f.mu.Lock()

@@ -12,9 +12,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// With one subvolume there is nothing to distribute. But the volume may have had more, and no rebalance clears what
-// these have left. Programs would take a linkto file for its file, emptied, and a backup would replace the last good
-// copy. A file that was about to migrate would refuse them for ever. So both are cleared when they are seen.
+// With one subvolume there is nothing to distribute, but the volume may once have had more, and no rebalance cleans up
+// after them. A leftover linkto file would look like an empty file, which a backup could copy over its last good
+// version. A frozen file would refuse applications for ever. So both are repaired on access.
 
 // lookupSingle is Lookup with one subvolume.
 func (d *distribute) lookupSingle(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
@@ -34,11 +34,11 @@ func (d *distribute) lookupSingle(ctx context.Context, q *fop.LookupReq) (*fop.L
 	return r, err
 }
 
-// mayBeLeftOver reports whether attributes may be those of a linkto file, or of a file that was about to migrate.
+// mayBeLeftOver reports whether the attributes could be those of a linkto file or a frozen file.
 func mayBeLeftOver(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Mode&syscall.S_ISVTX != 0 }
 
-// clearLeftOver ends the migration of what q looks up. If that is a linkto file, its name is removed: the error is
-// ENOENT then, or ESTALE if q has no name.
+// clearLeftOver recovers any migration of the inode that q refers to. For a linkto file it removes the name and returns
+// ENOENT, or returns ESTALE if q has no name.
 func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error {
 	own := &fop.LookupReq{Req: subvols.OwnRequest(&q.Req), GFID: q.GFID, Parent: q.Parent, Name: q.Name,
 		Want: subvols.LookupWant}
@@ -58,9 +58,9 @@ func (d *distribute) clearLeftOver(ctx context.Context, q *fop.LookupReq) error 
 	return syscall.ENOENT
 }
 
-// clearArrival takes away the marks that a file has kept from its arrival. Bricks would refuse a symlink with them for
-// ever, and the sticky bit for a regular file. A mount that may only read would fail here. So a regular file keeps
-// layout.ArrivedXattr if it has no other mark: bricks do not mind that.
+// clearArrival removes the xattrs left from a file's arrival, which make bricks refuse all access to a symlink, and the
+// sticky bit on a regular file. layout.ArrivedXattr alone is harmless on a regular file. It is left in place, because
+// removing it would fail on a read-only mount.
 func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error {
 	_, leads := fop.XattrOf(r.Xattrs, layout.LinktoXattr)
 	_, arrived := fop.XattrOf(r.Xattrs, layout.ArrivedXattr)
@@ -72,7 +72,8 @@ func (d *distribute) clearArrival(ctx context.Context, r *fop.LookupReply) error
 	return err
 }
 
-// onSingle does a fop on what q looks up, with one subvolume. A file may refuse it before its mode shows the mark.
+// onSingle runs a fop on the only subvolume, and repairs the inode that q refers to if the fop is refused. A file can
+// be frozen before its mode shows it.
 func onSingle[R any](ctx context.Context, d *distribute, q fop.LookupReq, do func(i int) (R, error)) (R, error) {
 	r, err := do(0)
 	if !fop.IsMoved(err) {
@@ -106,7 +107,7 @@ func (x *singleDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Read
 		for i := range r.Entries {
 			if a := &r.Entries[i].Iatt; a.IsDir() && a.Nlink != 0 {
 				subvols.ShowDir(a)
-			} else if mayBeLeftOver(a) { // its mode may have been a mark: a client that needs it looks it up
+			} else if mayBeLeftOver(a) { // the mode may be the mover's, so make the client look it up
 				*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
 			}
 		}

@@ -14,9 +14,9 @@ type dir struct {
 	g fop.GFID
 }
 
-// Opendir counts how often directories are open (xlator.Brick.InUse).
+// Opendir counts the open handles of each directory, for xlator.Brick.InUse.
 func (x *Guard) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
-	x.count(q.GFID, 1) // before the child has it open, so that none is missed
+	x.count(q.GFID, 1) // first, so that InUse cannot miss an open in progress
 	r, err := x.Child.Opendir(ctx, q)
 	if err != nil {
 		x.count(q.GFID, -1)

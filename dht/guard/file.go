@@ -30,7 +30,8 @@ func (x *Guard) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 	return r, err
 }
 
-// Open lets translators open a file that has moved, on behalf of programs too: those are refused when they use it.
+// Open allows an internal request to open a file that has moved, even on behalf of an application. The application is
+// refused when it uses the handle.
 func (x *Guard) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	defer x.share(q.GFID, q.GFID)()
 	moved, err := x.hasMoved(ctx, q.GFID)
@@ -70,7 +71,7 @@ func (f *file) Close() error {
 	return f.Child.Close()
 }
 
-// check returns EREMCHG if a request is refused because the file has moved, and inode.replaced if it is another one.
+// check returns EREMCHG if an application uses a file that has moved, or inode.replaced if the handle is obsolete.
 func (f *file) check(ctx context.Context, q *fop.Req) error {
 	if why := f.in.replaced.Load(); why != 0 {
 		return syscall.Errno(why)
@@ -78,7 +79,7 @@ func (f *file) check(ctx context.Context, q *fop.Req) error {
 	if moved := f.in.moved.Load(); moved != nil {
 		return verdict(q, *moved)
 	}
-	defer f.x.share(f.g, f.g)() // no change makes a difference while it is found out
+	defer f.x.share(f.g, f.g)() // keeps the state from changing while we read it
 	return f.checkShared(ctx, q)
 }
 
@@ -106,7 +107,8 @@ func verdict(q *fop.Req, moved bool) error {
 	return nil
 }
 
-// reading does a fop that changes nothing. The file may migrate meanwhile, and be empty here. So it is checked again.
+// reading runs a read-only fop without locking the inode. It repeats the check afterwards, because a migration may have
+// emptied this copy in the meantime.
 func reading[Q, R any](ctx context.Context, f *file, h *fop.Req, do func(xlator.File, context.Context, Q) (R, error),
 	q Q) (R, error) {
 	if err := f.check(ctx, h); err != nil {
@@ -121,7 +123,7 @@ func reading[Q, R any](ctx context.Context, f *file, h *fop.Req, do func(xlator.
 	return r, err
 }
 
-// lockForChange keeps a migration from beginning until unlock is called. EREMCHG: it has begun.
+// lockForChange keeps the file from being frozen until unlock is called. It returns EREMCHG if it already is.
 func (f *file) lockForChange(ctx context.Context, q *fop.Req) (unlock func(), err error) {
 	unlock = f.x.share(f.g, f.g)
 	if err := f.checkShared(ctx, q); err != nil {
@@ -147,7 +149,7 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 	return reading(ctx, f, &q.Req, xlator.File.Fsync, q)
 }
 
-// Writev notes where data went. Of an append only the answer tells that.
+// Writev records the range that was written. For an append, that is known only from the reply.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	unlock, err := f.lockForChange(ctx, &q.Req)
 	if err != nil {
@@ -173,18 +175,18 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 	r, err := f.Child.Fallocate(ctx, q)
 	s := fop.Span{Off: q.Off, End: min(q.Off, math.MaxInt64-q.Len) + q.Len}
 	if q.Mode&(unix.FALLOC_FL_COLLAPSE_RANGE|unix.FALLOC_FL_INSERT_RANGE) != 0 {
-		s = fop.From(q.Off) // all that follows has moved
+		s = fop.From(q.Off) // the rest of the file has shifted
 	}
 	f.in.note(s)
 	return r, err
 }
 
-// Lk gives a lock back if the file began to migrate while the lock was waited for: its other clients lock it where it
-// is now.
+// Lk releases a newly granted lock if the file began to migrate during the wait, because other clients now take their
+// locks on the new subvolume.
 //
-// A client that may answer early about the file asks all bricks for locks at once (cluster/lease/program_locks.go).
-// Beside such a request both programs could be refused, so that client is called back first. A layer below would wait
-// for it under the inode's lock, which its requests may need.
+// A client with a write delegation requests locks from all bricks in parallel (cluster/lease/program_locks.go). If
+// another request raced with that, both could be refused, so the delegation is recalled first. A lower layer cannot do
+// this, because it would wait while we hold the inode lock, which the delegation's holder may need.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Cmd != fop.LkGet && q.Type != fop.LkUnlock {
 		if err := f.x.awaitEarly(ctx, &q.Req, f.g); err != nil {
@@ -215,7 +217,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	return r, nil
 }
 
-// Flush is refused if the file has moved: the locks that it drops have, too.
+// Flush is refused if the file has moved, because the locks that it should release have moved with it.
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	unlock, err := f.lockForChange(ctx, &q.Req)
 	if fop.IsMoved(err) {
@@ -226,7 +228,7 @@ func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	return f.Child.Flush(ctx, q)
 }
 
-// CopyFileRange hands the child its own file.
+// CopyFileRange checks both files, and unwraps dst for the child.
 func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
 	d, ok := dst.(*file)
 	if !ok {

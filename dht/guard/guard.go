@@ -1,28 +1,29 @@
-// Package guard is distribution's part in a brick. It refuses requests for what has moved to another subvolume.
+// Package guard is the brick's part of distribution. It refuses requests for files and names that have moved to another
+// subvolume.
 //
-// A client remembers which subvolume has a file, and which names belong on which. Both change while files migrate and
-// layouts are rewritten. A client that has not heard of it would write to a copy that is not read any more, or make a
-// name where others do not look for it. So the brick answers EREMCHG, and the client finds out anew.
+// Clients cache the locations of files and the layouts of directories, and a rebalance changes both. A client with a
+// stale cache would write to a copy that nobody reads any more, or create a name where nobody looks for it. The brick
+// therefore returns EREMCHG, which makes the client refresh its cache and retry.
 //
-// What is refused:
+// The guard refuses:
 //
-//   - To programs, all fops on a file that migrates or has migrated: here it has the sticky bit and
-//     layout.LinktoXattr. Translators are let through (fop.Role).
-//   - To programs, the sticky bit for a file that still has layout.LinktoXattr from its arrival.
-//   - To everybody, a name with a hash (fop.Req.Hash) that is not in the directory's range here, or whose layout has
-//     another version or commit hash. Nor is such a name said to be missing.
+//   - Any fop by an application on a file that is migrating or has migrated, which has the sticky bit and
+//     layout.LinktoXattr on this brick. Internal requests are allowed (fop.Role).
+//   - An application's attempt to set the sticky bit on a newly arrived file that still has layout.LinktoXattr.
+//   - Any request whose name hash (fop.Req.Hash) is outside this brick's range, or is based on another layout version
+//     or commit hash. A lookup of such a name returns EREMCHG instead of ENOENT.
 //
-// Besides, a program's lock waits here for other clients that answer early about the file (file.Lk).
+// It also recalls other clients' write delegations before an application locks a file (file.Lk).
 //
-// Invariant: when the change that begins a migration, or takes a range away, has been answered, no request that was let
-// through before it is still under way.
+// Invariant: by the time a request that freezes a file or shrinks a range returns, all requests that were admitted
+// before it have finished.
 //
-// Intercepts: the fops on inodes, on files, and those that make or look up names.
+// Intercepts: fops on inodes and open files, and those that create or look up names.
 //
-// Lock order: the locks of inodes by ascending GFID (locks.go), then Guard.mu or inode.mu. The first are held across
-// calls to the child, but never while a request waits for another client's lock.
+// Lock order: inode locks by ascending GFID (locks.go), then Guard.mu or inode.mu. Inode locks are held across calls to
+// the child, but never while a request waits for another client's lock.
 //
-// Volfile: none; the brick process puts it over its graph.
+// Volfile: none; the brick process adds the guard on top of its graph.
 package guard
 
 import (
@@ -46,35 +47,35 @@ type Guard struct {
 
 	mu   sync.Mutex
 	open map[fop.GFID]*inode // guarded by mu; files that are open
-	dirs map[fop.GFID]int    // guarded by mu; how often directories are open
-	// migrating are inodes that may have layout.MigratingXattr, and not the sticky bit yet. Guarded by mu; its length
-	// is in some.
+	dirs map[fop.GFID]int    // guarded by mu; the number of open handles of each directory
+	// migrating holds the inodes that may have layout.MigratingXattr without having the sticky bit yet. It is guarded
+	// by mu; the field some mirrors its length, so that the common case needs no lock.
 	migrating map[fop.GFID]struct{}
 	some      atomic.Int64
 }
 
-// inode is a file that is open.
+// inode is the state that all open handles of a file share.
 type inode struct {
 	opens int // guarded by Guard.mu
-	// moved: it migrates, or has migrated. It is found out again after each change that may make a difference.
+	// moved caches the result of hasMoved. Any change that could affect the result resets it to nil.
 	moved atomic.Pointer[bool]
-	// replaced is not 0 if another inode has the GFID now. It is the errno for what clients have open of this one:
-	// EREMCHG if the file has migrated and come back; EBADFD if healing has made it anew on this brick alone.
+	// replaced is the errno that the handles return once another inode has taken over the GFID, and 0 until then. It is
+	// EREMCHG if the file has migrated away and back, and EBADFD if healing has recreated it on this brick.
 	replaced atomic.Int32
 
 	mu      sync.Mutex
-	follows bool      // guarded by mu: what changes is noted
+	follows bool      // guarded by mu; whether writes are being tracked
 	changed fop.Spans // guarded by mu
 }
 
-// Over makes the translator over child.
+// Over returns a Guard on top of child.
 func Over(child xlator.Xlator) *Guard {
 	return &Guard{Pass: xlator.Pass{Child: child}, started: time.Now(), open: map[fop.GFID]*inode{},
 		dirs:      map[fop.GFID]int{},
 		migrating: map[fop.GFID]struct{}{}}
 }
 
-// own is the caller of the translator's own requests.
+// own is the header of the guard's internal requests.
 var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
 
 // openAgain is how long clients may take to reopen their files and directories after the brick has restarted. Until
@@ -103,7 +104,7 @@ func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
 			return true, nil
 		}
 	}
-	if begun && err == nil { // an inode that is missing may just be made, with the mark
+	if begun && err == nil { // a missing inode may be in the middle of being created with the xattr
 		x.noteMigrating(g, false)
 	}
 	if err != nil || !mayHaveMoved(&l.Iatt) {
@@ -141,7 +142,7 @@ func (x *Guard) noteMarks(g fop.GFID, xattrs []fop.Xattr) {
 	}
 }
 
-// noteMigrating notes that g has got layout.MigratingXattr, or lost it.
+// noteMigrating records that g has gained or lost layout.MigratingXattr.
 func (x *Guard) noteMigrating(g fop.GFID, begins bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -153,7 +154,7 @@ func (x *Guard) noteMigrating(g fop.GFID, begins bool) {
 	x.some.Store(int64(len(x.migrating)))
 }
 
-// onInode does a fop on inode g, unless a program asks for a file that has moved.
+// onInode runs a fop on inode g, unless it comes from an application and the file has moved.
 func onInode[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
 	if h.ByProgram() {
@@ -174,8 +175,8 @@ func refusal(err error) error {
 	return err
 }
 
-// change does a translator's change of attributes or xattrs of inode g. It may begin or end a migration, or change a
-// directory's range.
+// change runs a fop that modifies the attributes or xattrs of inode g. An internal one locks the inode exclusively,
+// because it may begin or end a migration, or change a directory's range.
 func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
 	if h.ByProgram() {
@@ -197,7 +198,7 @@ func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 	return r, err
 }
 
-// belongs returns EREMCHG if a request's name has a hash that is not in the range of directory dir here.
+// belongs returns EREMCHG unless this brick's layout entry for dir admits the hash h.
 func (x *Guard) belongs(ctx context.Context, h fop.NameHash, dir fop.GFID) error {
 	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: dir,
 		Want: []string{layout.Xattr, layout.VersionXattr}})
@@ -210,7 +211,7 @@ func (x *Guard) belongs(ctx context.Context, h fop.NameHash, dir fop.GFID) error
 	return nil
 }
 
-// makeName does a fop that makes a name in directory dir.
+// makeName runs a fop that creates a name in dir, provided that the name belongs on this brick.
 func makeName[Q, R any](ctx context.Context, x *Guard, h *fop.Req, dir fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
 	if h.Hash.Known {
@@ -223,8 +224,8 @@ func makeName[Q, R any](ctx context.Context, x *Guard, h *fop.Req, dir fop.GFID,
 	return do(x.Child, ctx, q)
 }
 
-// Lookup does not say that a name is missing if it may be on another subvolume. That a file has moved distribution sees
-// by its xattrs.
+// Lookup returns EREMCHG instead of ENOENT if the name may be on another subvolume. It does not refuse a file that has
+// moved, because the client can tell that from the xattrs.
 func (x *Guard) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	r, err := x.Child.Lookup(ctx, q)
 	if q.Hash.Known && fop.Errno(err) == syscall.ENOENT {
@@ -239,7 +240,7 @@ func (x *Guard) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, er
 	return makeName(ctx, x, &q.Req, q.Parent, xlator.Xlator.Mkdir, q)
 }
 
-// Mknod refuses to make a linkto file where the file itself is: that would get the name.
+// Mknod refuses to create a linkto file on the brick that has the real file, since it would become a hard link to it.
 func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
 	defer x.share(q.GFID, q.Parent)()
 	if err := x.checkLinkto(ctx, &q.Req, q.GFID, q.Xattrs); err != nil {
@@ -255,7 +256,7 @@ func (x *Guard) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	}
 	x.noteMarks(q.GFID, q.Xattrs)
 	r, err := x.Child.Mknod(ctx, q)
-	if err == nil && r.Iatt.Nlink <= 1 { // else the inode was there, and has got one more name
+	if err == nil && r.Iatt.Nlink <= 1 { // otherwise an existing inode has only gained a name
 		why := syscall.EREMCHG
 		if q.ByHealer() {
 			why = syscall.EBADFD
@@ -317,7 +318,7 @@ func (x *Guard) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	return makeName(ctx, x, &q.Req, q.NewParent, xlator.Xlator.Rename, q)
 }
 
-// Entrylk refuses to lock a name that does not belong here: its clients lock it elsewhere.
+// Entrylk refuses to lock a name that hashes to another subvolume, since other clients would lock it there.
 func (x *Guard) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	r, err := x.Child.Entrylk(ctx, q)
 	if err != nil || !q.Hash.Known || q.Cmd == fop.LockUnlock {
@@ -332,7 +333,7 @@ func (x *Guard) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply,
 	return r, nil
 }
 
-// Link makes a name of a file that has not moved.
+// Link creates a hard link, unless the file has moved.
 func (x *Guard) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	defer x.share(q.GFID, q.Parent)()
 	if q.ByProgram() {
@@ -348,7 +349,7 @@ func (x *Guard) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, erro
 	return x.Child.Link(ctx, q)
 }
 
-// Unlink removes a name of a file that has not moved. Distribution names the file.
+// Unlink removes a name, unless its file has moved. That check needs the file's GFID, which distribution supplies.
 func (x *Guard) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	if q.OnlyLinkto && q.Hash.Known {
 		defer x.share(q.Parent, q.Parent)()
@@ -454,7 +455,7 @@ func (x *Guard) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 	return onInode(ctx, x, &q.Req, q.GFID, xlator.Xlator.Getxattr, q)
 }
 
-// Truncate notes the change before others may ask for it: a mover would miss it.
+// Truncate records the truncated range before it unlocks the inode, so that a mover cannot miss it.
 func (x *Guard) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	defer x.share(q.GFID, q.GFID)()
 	if q.ByProgram() {
@@ -489,7 +490,7 @@ func (c control) InUse(_ context.Context, q *fop.InodeReq) (*fop.Answer, error) 
 }
 
 func (c control) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {
-	unlock, err := c.x.exclude(ctx, &q.Req, q.GFID) // no change is under way
+	unlock, err := c.x.exclude(ctx, &q.Req, q.GFID) // waits for the writes in flight
 	if err != nil {
 		return nil, err
 	}
@@ -517,7 +518,7 @@ func (c control) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackRe
 	return &fop.TrackReply{Spans: in.changed.Clone()}, nil
 }
 
-// note notes that data in s may have changed.
+// note records that the data in s may have changed, if writes are being tracked.
 func (in *inode) note(s fop.Span) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

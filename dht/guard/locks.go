@@ -8,12 +8,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A request may wait in the child for changes that another client has answered early (xlators/upcall). These come
-// through the guard, too. Behind a lock that waits for that request, they would stand still until the brick gives their
-// client up. So each inode has a lock of its own, and such changes arrive before it is taken for writing.
+// A request may block in the child until another client has flushed the changes that it buffered under a delegation
+// (xlators/upcall). Those changes also pass through the guard. If they queued behind a writer that is waiting for the
+// blocked request, nothing would progress until the brick gave up on their client. To avoid this, each inode has its
+// own lock, and delegations are recalled before it is taken exclusively.
 
-// inodeLocks has a lock for each inode that is in use. It is held for reading by what may be refused, and for writing
-// by what makes the difference. The zero value is ready for use.
+// inodeLocks has a lock for each inode in use. Requests that the guard checks hold it shared, and requests that can
+// change the result of a check hold it exclusively. The zero value is ready to use.
 type inodeLocks struct {
 	mu sync.Mutex
 	of map[fop.GFID]*inodeLock // guarded by mu
@@ -22,10 +23,10 @@ type inodeLocks struct {
 type inodeLock struct {
 	sync.RWMutex
 	gfid  fop.GFID
-	users int // that hold it or wait for it; guarded by inodeLocks.mu
+	users int // holders and waiters; guarded by inodeLocks.mu
 }
 
-// get returns the lock of g. put has to follow.
+// get returns a reference to the lock of g, which the caller must release with put.
 func (ls *inodeLocks) get(g fop.GFID) *inodeLock {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -41,7 +42,7 @@ func (ls *inodeLocks) get(g fop.GFID) *inodeLock {
 	return l
 }
 
-// put forgets a lock that has no more users. Else there would be one for each inode that was ever used.
+// put releases a reference, and frees the lock if it was the last one.
 func (ls *inodeLocks) put(l *inodeLock) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -50,8 +51,8 @@ func (ls *inodeLocks) put(l *inodeLock) {
 	}
 }
 
-// share locks inodes a and b for reading. If they are one, it is locked once: a second lock could wait for a writer
-// that waits for the first.
+// share takes shared locks on inodes a and b. If they are the same it locks only once, since a recursive read lock can
+// deadlock with a waiting writer.
 func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	if a.Compare(b) > 0 {
 		a, b = b, a
@@ -73,10 +74,10 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
-// awaitEarly returns when other clients answer early about g no more. A request that waited for them under the inode's
-// lock would keep their changes out, so this comes before the lock. EINTR: ctx has ended.
+// awaitEarly recalls other clients' write delegations on g, and waits for their buffered changes. Those need the inode
+// lock, so the caller must not hold it. The error is EINTR if ctx ends.
 func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
-	// Other errors say that no client can answer early here.
+	// Any other error means that no client can hold a delegation here.
 	if _, err := x.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *h, GFID: g,
 		Recall: true}); err == syscall.EINTR {
 		return err
@@ -84,8 +85,8 @@ func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
 	return nil
 }
 
-// exclude locks inode g for writing, for the request with header h. Under the lock, that request could wait for early
-// changes that need the lock. So these arrive first. EINTR: ctx has ended.
+// exclude recalls the write delegations on inode g, and then locks it exclusively for the request with header h. The
+// error is EINTR if ctx ends.
 func (x *Guard) exclude(ctx context.Context, h *fop.Req, g fop.GFID) (unlock func(), err error) {
 	if err := x.awaitEarly(ctx, h, g); err != nil {
 		return nil, err

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Fill closes the holes of a layout and takes nothing from any range: a client that still has the old layout must not
-// make a name where others do not look for it. A hole goes to entries without a range that are able, in equal parts; if
-// there is none, to the range beside it. What has got more gets the commit hash given: NoCommit if there may be names
-// already whose hashes are in the hole. ok is false if there is no range yet, or ranges overlap.
+// Fill closes the holes in a layout. It never shrinks a range, so a client with the old layout still creates names in
+// the right place. A hole is divided equally among the able subvolumes that have no range or, if there are none, added
+// to an adjacent range. Entries that grow get the given commit hash, which must be NoCommit if existing names may hash
+// into the hole. ok is false if there are no ranges, or if they overlap.
 func (l Layout) Fill(able []bool, commit uint32) (filled Layout, ok bool) {
 	var used, free []int
 	for i, e := range l {
@@ -44,7 +44,7 @@ func (l Layout) Fill(able []bool, commit uint32) (filled Layout, ok bool) {
 	}
 	out := slices.Clone(l)
 	for k, h := range holes {
-		n := (len(free) + len(holes) - k - 1) / (len(holes) - k) // what is left is shared among the holes that are left
+		n := (len(free) + len(holes) - k - 1) / (len(holes) - k) // divide the remaining entries among the holes
 		n = min(n, int(min(h.stop-h.start+1, math.MaxInt32)))
 		if n == 0 {
 			e := &out[h.beside]

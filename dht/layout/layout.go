@@ -140,11 +140,11 @@ func (l Layout) Commit() uint32 {
 	return c
 }
 
-// A Share is what a subvolume may get of a new layout.
+// A Share describes a subvolume for the purpose of computing a layout.
 type Share struct {
 	Name   string // of the subvolume; ranges are dealt in the order of names
 	Able   bool   // it is up and not being removed
-	Chunks uint32 // its size in MiB; 0: not known, and then all get the same
+	Chunks uint32 // its size in MiB; if any is 0 (unknown), all ranges are equal
 }
 
 // New deals ranges to shares for a directory whose path (or GFID) hashes to rotation. Larger subvolumes get larger
@@ -172,9 +172,9 @@ func turns(shares []Share, rotation uint32, spread int) []int {
 	return order
 }
 
-// deal gives the shares in order adjacent ranges, as large as their weights, and the last one what is left. (GlusterFS
-// adds up the weights of the first ones by name instead. With fewer ranges than subvolumes, and unequal sizes, its
-// ranges then overlap.)
+// deal assigns adjacent ranges in proportion to the shares' weights, and gives the remainder to the last one.
+// (GlusterFS instead sums the weights of the first subvolumes by name, so its ranges overlap if the sizes differ and
+// not every subvolume takes part.)
 func deal(shares []Share, order []int, commit uint32) Layout {
 	l := make(Layout, len(shares))
 	for i := range l {

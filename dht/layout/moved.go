@@ -10,12 +10,12 @@ func (l Layout) SameRanges(m Layout) bool {
 	return slices.EqualFunc(l, m, func(a, b Entry) bool { return a.Start == b.Start && a.Stop == b.Stop })
 }
 
-// Fixed reports whether a user has set the layout: it is not to be rewritten.
+// Fixed reports whether the layout was set by hand, and so must not be rewritten.
 func (l Layout) Fixed() bool {
 	return slices.ContainsFunc(l, func(e Entry) bool { return e.InUse() && e.Type == TypeDMUser })
 }
 
-// Common returns what each subvolume has in both layouts, without a commit hash.
+// Common returns the intersection of each subvolume's ranges in the two layouts, without a commit hash.
 func (l Layout) Common(m Layout) Layout {
 	out := make(Layout, len(l))
 	for i := range l {
@@ -44,9 +44,9 @@ func (l Layout) kept(m Layout) (sum uint64) {
 	return sum
 }
 
-// Moved returns the layout that a directory with layout l should get. The arguments are those of New, and the ranges
-// are as large as New makes them. But they are dealt in another order, so that more names stay where they are. If l is
-// right but for a few percent, it stays: sizes of disks differ a little, and may change.
+// Moved returns the balanced layout that should replace l. The arguments and the sizes of the ranges are those of New,
+// but the ranges are ordered so that fewer files have to move. A layout that is within a few percent of the ideal is
+// kept, because disk sizes vary slightly.
 func (l Layout) Moved(shares []Share, rotation uint32, spread int) Layout {
 	fresh := turns(shares, rotation, spread)
 	best := deal(shares, fresh, NoCommit)
@@ -54,7 +54,7 @@ func (l Layout) Moved(shares []Share, rotation uint32, spread int) Layout {
 		return slices.Clone(l)
 	}
 
-	// Subvolumes that have a range stay in their order. Others come in between, where that moves least.
+	// Subvolumes with a range keep their order. The others are inserted where they displace the fewest hashes.
 	order := slices.DeleteFunc(slices.Clone(fresh), func(i int) bool { return !l[i].InUse() })
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(l[a].Start, l[b].Start) })
 	others := slices.DeleteFunc(slices.Clone(fresh), func(i int) bool { return l[i].InUse() })
@@ -76,7 +76,7 @@ func (l Layout) Moved(shares []Share, rotation uint32, spread int) Layout {
 	return best
 }
 
-// alike is the part of its size by which a range may be too large or too small: 5 %.
+// alike is the tolerance for the size of a range: 5%.
 const alike = 20
 
 // near reports whether the same subvolumes have ranges in l and in m, and of almost the same sizes.

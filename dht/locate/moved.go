@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A migrating error says that a file is changing its subvolume, or that this was cut short. It is an EREMCHG.
+// Migrating is the EREMCHG for a file whose migration is running or was interrupted.
 type Migrating struct {
 	From int // the old subvolume
 	GFID fop.GFID
@@ -20,7 +20,7 @@ type Migrating struct {
 func (m *Migrating) Error() string { return fmt.Sprintf("%v migrates: %v", m.GFID, syscall.EREMCHG) }
 func (m *Migrating) Unwrap() error { return syscall.EREMCHG }
 
-// LookupAt looks up on subvolume i. The error is migrating if the file is leaving it, or coming there.
+// LookupAt sends a lookup to subvolume i. It returns a Migrating error if the file is migrating from or to i.
 func (f *Finder) LookupAt(ctx context.Context, i int, q *fop.LookupReq) (*fop.LookupReply, error) {
 	r, err := f.vol.Subs[i].Lookup(ctx, q)
 	if err == nil && r.Iatt.GFID != fop.RootGFID {
@@ -32,15 +32,15 @@ func (f *Finder) LookupAt(ctx context.Context, i int, q *fop.LookupReq) (*fop.Lo
 	if IsMigrating(&r.Iatt, r.Xattrs) {
 		return nil, &Migrating{i, r.Iatt.GFID}
 	}
-	// A subvolume that cannot be asked is passed over. Mostly the old one was removed, and the file has to stay in use.
+	// Unreachable subvolumes are ignored. Usually the source has been removed, and the file must remain usable.
 	if from, _ := f.findOldCopy(ctx, i, r); from >= 0 {
 		return nil, &Migrating{from, r.Iatt.GFID}
 	}
 	return r, nil
 }
 
-// ComesFrom returns the subvolume from which a file has just migrated to subvolume i; -1: none. Its old copy could be
-// taken for the file if this one were removed. GlusterFS has no layout.ArrivedXattr, and leaves LinktoXattr until then.
+// ComesFrom returns the subvolume from which a file has just migrated to subvolume i, or -1. If the file were deleted
+// now, the source's copy could bring it back. GlusterFS marks this state with LinktoXattr instead of ArrivedXattr.
 func (f *Finder) ComesFrom(i int, r *fop.LookupReply) int {
 	if _, link := f.vol.Linkto(r); link {
 		return -1
@@ -49,8 +49,8 @@ func (f *Finder) ComesFrom(i int, r *fop.LookupReply) int {
 	return from
 }
 
-// ArrivalMark reads the mark that a file on subvolume i has kept from its arrival. from is -1 if it has none, or if no
-// subvolume has the name in it. The file is no linkto file.
+// ArrivalMark reads the arrival record of a file on subvolume i, which must not be a linkto file. from is -1 if there
+// is no record, or if it names an unknown subvolume.
 func (f *Finder) ArrivalMark(i int, xs []fop.Xattr) (from int, marked bool) {
 	for _, name := range []string{layout.ArrivedXattr, layout.LinktoXattr} {
 		if v, ok := fop.XattrOf(xs, name); ok {
@@ -83,8 +83,8 @@ func IsMigrating(a *fop.Iatt, xs []fop.Xattr) bool {
 	return leads && a.Type == fop.TypeReg && a.Mode&both == both
 }
 
-// UntilSettled does an operation again as long as it meets something that has moved. dirs are the directories whose
-// layouts it relies on. do is told how often it was tried before.
+// UntilSettled retries an operation while it fails with EREMCHG. dirs are the directories whose layouts it relies on,
+// and do receives the number of earlier attempts.
 func UntilSettled[R any](ctx context.Context, f *Finder, q *fop.Req, dirs []fop.GFID,
 	do func(try int) (R, error)) (R, error) {
 	for try := 0; ; try++ {
@@ -106,11 +106,10 @@ func UntilSettled[R any](ctx context.Context, f *Finder, q *fop.Req, dirs []fop.
 	}
 }
 
-// ClearAfter is how often a file is looked up in vain, before it is taken for one that only some replicas call moved.
+// ClearAfter is the number of failed attempts after which we suspect migration records on only some of the replicas.
 const ClearAfter = 5
 
-// ClearLastingMarks is ClearMarks, now and then, for files that keep an operation from ending. try is how often that
-// was tried before.
+// ClearLastingMarks calls ClearMarks on every ClearAfter-th retry of an operation that these files keep from finishing.
 func (f *Finder) ClearLastingMarks(ctx context.Context, try int, files ...fop.GFID) {
 	for _, g := range files {
 		if try > 0 && try%ClearAfter == 0 {
@@ -119,12 +118,12 @@ func (f *Finder) ClearLastingMarks(ctx context.Context, try int, files ...fop.GF
 	}
 }
 
-// A dead mover's marks name the subvolume of the file's other copy. That name is gone if the subvolume was removed. But
-// it is also gone when a volume gets or loses its replicas: VOL-client-0 becomes VOL-replicate-0. Both copies would
-// pass for the file then. So the other copy of a file with such marks is looked for on all subvolumes.
+// A migration record names the subvolume with the file's other copy. That name is unknown if the subvolume was removed,
+// but also after a change of the replica count, when VOL-client-0 becomes VOL-replicate-0. Both copies would then look
+// like the real file, so we search all subvolumes for the other one.
 
-// findOldCopy returns the subvolume that may still have the old copy of file r, which subvolume i has; -1: none was
-// found. The error is of a subvolume that could not be asked.
+// findOldCopy returns the subvolume that may still have the source copy of file r on subvolume i, or -1. The error is
+// that of a subvolume which did not answer.
 func (f *Finder) findOldCopy(ctx context.Context, i int, r *fop.LookupReply) (from int, unasked error) {
 	if _, link := f.vol.Linkto(r); link {
 		return -1, nil

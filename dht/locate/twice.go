@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// FilesNamed implements Migrator. A file that is on the move does not count.
+// FilesNamed returns the subvolumes that have a file with this name. A migrating file does not count.
 func (f *Finder) FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string) {
 	q := &fop.LookupReq{Req: subvols.OwnRequest(&fop.Req{}), Parent: parent, Name: name,
 		Want: subvols.LookupWant}
@@ -31,18 +31,18 @@ func (f *Finder) FilesNamed(ctx context.Context, parent fop.GFID, name string) (
 	return subvolumes
 }
 
-// Files with one name may be on two subvolumes, if they were put on bricks past the volume. A listing meets that of the
-// earlier subvolume first, while a lookup prefers the hashed one. So a listing that meets a name again notes it, and
-// from then on the name is listed as it is looked up.
+// Two subvolumes can have different files with the same name if someone wrote to the bricks directly. A listing sees
+// the one on the earlier subvolume first, whereas a lookup prefers the hashed subvolume. So a listing records the
+// duplicates that it finds, and later listings show the same file as a lookup.
 //
-// The first listing of a large directory may have handed out the other file by then. To prevent that, each listing
-// would need a lookup for each file that was renamed.
+// The first listing of a large directory may already have returned the other file. Preventing that would cost every
+// listing a lookup for each renamed file.
 
-// ErrTwice says what to do about such a name. Only a person knows which of the files is wanted.
+// ErrTwice tells the administrator how to resolve a duplicate name. gofs cannot know which file to keep.
 var ErrTwice = errors.New("each of these bricks has a file with this name, but applications see only one; copy what " +
 	"you need from the others, then remove them from their bricks")
 
-// mostTwice bounds the memory for such names. Those beyond are listed once, but not logged or looked up.
+// mostTwice limits how many duplicates are recorded. Further ones are listed once, but not logged or looked up.
 const mostTwice = 4096
 
 // namesTwice are the names that are known to be on several subvolumes.
@@ -65,7 +65,7 @@ func (t *namesTwice) add(l fop.Link) bool {
 	return true
 }
 
-// among returns the places of such names among entries of directory dir.
+// among returns the indexes of the duplicate names among the entries of dir.
 func (t *namesTwice) among(dir fop.GFID, es []fop.Dirent) (places []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +77,7 @@ func (t *namesTwice) among(dir fop.GFID, es []fop.Dirent) (places []int) {
 	return places
 }
 
-// NamesTwice implements Migrator.
+// NamesTwice returns the duplicate names that have been recorded.
 func (f *Finder) NamesTwice(dir fop.GFID) (names []string) {
 	f.twice.mu.Lock()
 	defer f.twice.mu.Unlock()
@@ -90,7 +90,7 @@ func (f *Finder) NamesTwice(dir fop.GFID) (names []string) {
 	return names
 }
 
-// NoteTwice is told a name that a listing or lookup has met twice. Mostly its file has only migrated meanwhile.
+// NoteTwice checks a name that a listing or lookup has seen twice. Usually its file has merely migrated meanwhile.
 func (f *Finder) NoteTwice(ctx context.Context, dir fop.GFID, name string) {
 	if on := f.FilesNamed(ctx, dir, name); len(on) > 1 && f.twice.add(fop.Link{Parent: dir, Name: name}) {
 		f.vol.Log.Warn(ErrTwice.Error(), "parent", dir, "name", name, "subvols", on)

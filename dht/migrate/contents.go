@@ -24,10 +24,10 @@ type Contents struct {
 	Room, RoomToMove uint64
 	// Needless is how many linkto files are on another subvolume than their name's. Rearrange removes them.
 	Needless int
-	// Stuck says of each rename that was cut short why it cannot be ended now. Its file may be in none of the groups.
+	// Stuck has an error for each interrupted rename that cannot be recovered now. Misplaced may lack its file.
 	Stuck []error
 
-	waiting []locate.Leftover // data of renames that were cut short, or are under way
+	waiting []locate.Leftover // files parked by running or interrupted renames
 	// unsized are the misplaced files that were listed without their sizes, by subvolume. Bytes lacks them.
 	unsized map[int][]fop.GFID
 }

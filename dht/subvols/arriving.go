@@ -5,20 +5,21 @@ import (
 	"sync/atomic"
 )
 
-// After add-brick, clients with the old list of subvolumes work on for a while. Their rmdir would leave a directory's
-// copy on the new subvolume, and the directory would be back later. So a subvolume that arrives (option
+// After add-brick, some clients keep using the old list of subvolumes for a while. Their rmdir would leave a copy on
+// the new subvolume, from which the directory would later reappear. So an arriving subvolume (option
 // arriving-subvolumes) gets no copies of directories.
 //
-// When no such client is left, clients get a volfile without that option, not all at the same moment. The first of them
-// put things on the subvolume, and the others need its copies then. So what is found there ends its arrival, too.
+// Once all clients know the subvolume, they receive a volfile without that option, but not at the same moment. The
+// first ones start using the subvolume, and the others must then use it too. So a client also ends the arrival as soon
+// as it finds anything there.
 
-// arrivals has, by subvolume, whether it arrives. That only ever changes to false.
+// arrivals records which subvolumes are arriving. An entry only ever changes from true to false.
 type arrivals []atomic.Bool
 
-// Has reports whether subvolume i arrives.
+// Has reports whether subvolume i is arriving.
 func (a arrivals) Has(i int) bool { return a[i].Load() }
 
-// Any reports whether some subvolume arrives.
+// Any reports whether any subvolume is arriving.
 func (a arrivals) Any() bool {
 	for i := range a {
 		if a.Has(i) {
@@ -28,14 +29,14 @@ func (a arrivals) Any() bool {
 	return false
 }
 
-// End notes that subvolume i has an inode besides the root, or a range of the root.
+// End ends the arrival of subvolume i, because it has an inode other than the root, or a range in the root's layout.
 func (a arrivals) End(i int) {
-	if a.Has(i) { // each lookup comes by: most only read
+	if a.Has(i) { // every lookup calls End, so avoid a needless store
 		a[i].Store(false)
 	}
 }
 
-// WithCopies returns the subvolumes that are to have a copy of each directory, but for those given.
+// WithCopies returns the subvolumes that should have a copy of every directory, except those in skip.
 func (v *Volume) WithCopies(skip ...int) []int {
 	return slices.DeleteFunc(slices.Collect(v.Except(skip...)), v.Arriving.Has)
 }
