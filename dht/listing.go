@@ -400,14 +400,13 @@ func (x *dir) isLinkto(ctx context.Context, q *fop.Req, i int, e *fop.Dirent) bo
 	return subvols.IsLinkto(e)
 }
 
-// noteLinkto remembers a linkto file for findLate. One that points outside the volume is ignored, unless its mode is
-// unknown: it may then be a real file on which a crashed GlusterFS mover left the xattr.
+// noteLinkto remembers a linkto file for findLate. That includes one that points to a removed subvolume, because it may
+// be the intent of a rename that has parked a file elsewhere.
 func (x *dir) noteLinkto(e *fop.Dirent) {
-	to, _ := x.d.vol.LinktoTarget(e.Xattrs)
-	if to >= 0 {
+	if to, _ := x.d.vol.LinktoTarget(e.Xattrs); to >= 0 {
 		x.ledTo[to] = true
 	}
-	if (to >= 0 || e.Iatt.Nlink == 0) && !subvols.Hidden(e.Name) {
+	if !subvols.Hidden(e.Name) {
 		x.linktos[e.Name] = e.Iatt.GFID
 	}
 }

@@ -1,6 +1,7 @@
 package dht
 
 import (
+	"fmt"
 	"maps"
 	"sync"
 	"syscall"
@@ -37,41 +38,57 @@ func crashBeforeCommit(t *testing.T, subs []xlator.Xlator, dir fop.GFID, old, na
 	}
 }
 
-// The last subvolume is drained and removed while a file is parked on another one. The file gets its name back.
+// The last subvolume is drained and removed while a file is parked. The file gets its name back, wherever it and its
+// intent are.
 func TestParkedFileSurvivesRemoveBrick(t *testing.T) {
-	for _, c := range []struct {
-		name, old, new, optimize string
-		stay                     int
-	}{
-		{"the intent leaves", "00", "21", "on", 2},
-		{"the intent leaves, and nothing is arranged", "00", "21", "off", 2},
-		{"one subvolume remains", "11", "00", "on", 1},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			subs, root := newSubs(t, c.stay+1), fop.RootGFID
-			d := newDHT(t, subs)
-			old, _ := placeEntry(t, d, "old", c.old)
-			name, _ := placeEntry(t, d, "new", c.new)
-			before, leaving := list(t, d, root), d.vol.Names[c.stay]
-			crashBeforeCommit(t, subs, root, old, name)
-
-			x, err := New(xlator.Env{Name: "v-dht"},
-				xlator.Options{"decommissioned-bricks": leaving, "lookup-optimize": c.optimize}, subs)
-			must(t, err)
-			defer x.Close()
-			mover := x.(*distribute).mover()
-			must(t, mover.FixLayout(ctx, root))
-			_, err = mover.Contents(ctx, root, []string{leaving})
-			must(t, err)
-			_, _, err = mover.Migrate(ctx, root, old, nil)
-			must(t, err)
-			must(t, mover.Rearrange(ctx, root))
-
-			d = newDHT(t, subs[:c.stay])
-			if seen := look(t, d, root, old, name); !maps.Equal(seen, before) {
-				t.Errorf("found %v, want %v", seen, before)
+	for _, optimize := range []string{"on", "off"} {
+		for n := 2; n <= 3; n++ {
+			for k := range n * n * n {
+				source, intent, parked := k%n, k/n%n, k/n/n
+				if source == parked {
+					continue // an ordinary rename
+				}
+				old, name := fmt.Sprint(source, "", source), fmt.Sprint(intent, "", parked)
+				t.Run(fmt.Sprintf("%s over %s of %d, lookup-optimize %s", old, name, n, optimize), func(t *testing.T) {
+					removeWhileParked(t, n, old, name, optimize)
+				})
 			}
-		})
+		}
+	}
+}
+
+// removeWhileParked interrupts a rename between entries that are placed as in TestCost, and removes the last of n
+// subvolumes.
+func removeWhileParked(t *testing.T, n int, oldAt, newAt, optimize string) {
+	subs, root := newSubs(t, n), fop.RootGFID
+	d := newDHT(t, subs)
+	old, _ := placeEntry(t, d, "old", oldAt)
+	name, _ := placeEntry(t, d, "new", newAt)
+	before, leaving := list(t, d, root), d.vol.Names[n-1]
+	crashBeforeCommit(t, subs, root, old, name)
+
+	x, err := New(xlator.Env{Name: "v-dht"},
+		xlator.Options{"decommissioned-bricks": leaving, "lookup-optimize": optimize}, subs)
+	must(t, err)
+	defer x.Close()
+	mover := x.(*distribute).mover()
+	must(t, mover.FixLayout(ctx, root))
+	in, err := mover.Contents(ctx, root, []string{leaving})
+	must(t, err)
+	for _, group := range in.Misplaced {
+		for _, name := range group.Names {
+			_, _, err = mover.Migrate(ctx, root, name, nil)
+			must(t, err)
+		}
+	}
+	must(t, mover.Arrange(ctx, root))
+
+	d = newDHT(t, subs[:n-1])
+	if seen := list(t, d, root); !maps.Equal(seen, before) {
+		t.Errorf("listed %v, want %v", seen, before)
+	}
+	if seen := look(t, d, root, old, name); !maps.Equal(seen, before) {
+		t.Errorf("found %v, want %v", seen, before)
 	}
 }
 
