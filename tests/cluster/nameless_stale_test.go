@@ -70,7 +70,7 @@ func (e *endurance) leaveStaleCopy() *os.File {
 	if _, err := w.WriteString("new text"); err != nil || w.Sync() != nil || w.Close() != nil {
 		e.t.Fatalf("the file cannot be written: %v", err)
 	}
-	e.waitFor(20*time.Second, func() error { return e.othersLack(on[0], "unlink/*") })
+	e.waitFor(20*time.Second, func() error { return e.othersLack(on[0], "unlink/????????-*") })
 	release()
 	e.must("volume", "start", "v", "force")
 	e.waitOnline()
