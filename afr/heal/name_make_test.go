@@ -221,7 +221,7 @@ func TestNamelessCopy(t *testing.T) {
 			continue
 		}
 		ok[*fop.EntryReply](t)(b.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "f", GFID: g,
-			Type: fop.TypeReg, Mode: syscall.S_ISVTX}))
+			Type: fop.TypeReg, Mode: syscall.S_ISVTX, Xattrs: []fop.Xattr{fop.Generation(1).Xattr()}}))
 		r.mark(i, fop.RootGFID, "trusted.afr.v-client-1", changes.One(changes.Entry), "f")
 	}
 	r.healAll()

@@ -162,6 +162,14 @@ func (d *dirHealing) simple(n *missingFile) bool {
 		return false
 	}
 	a := &n.c.iatt[n.from]
+	// Copies without a generation can differ although neither is blamed. This path would clear the marks without
+	// reconciling them (TestMissingFileOfUnequalCopies).
+	for i := range has.Each {
+		b := &n.c.iatt[i]
+		if a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode || i != d.h.Arbiter && a.Mtime != b.Mtime {
+			return false
+		}
+	}
 	// Sparse files take the ordinary path, which preserves holes.
 	return n.sinks&d.h.stores() == 0 || a.Size <= smallFile && a.Blocks*512 >= a.Size
 }
