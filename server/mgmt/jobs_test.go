@@ -36,6 +36,8 @@ func (m *movers) move(n *testNode) {
 		switch method {
 		case mgmt.AskGraph.Name:
 			return json.Marshal(mgmt.GraphReport{Graph: 1000, Older: m.older})
+		case mgmt.AskUnlinked.Name:
+			return json.RawMessage("[]"), nil
 		case mgmt.AskThrottle.Name:
 			var t mgmt.Throttle
 			err := json.Unmarshal(args, &t)
