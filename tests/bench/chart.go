@@ -58,7 +58,7 @@ func (r report) chart() string {
 	c.column(margin, left, scale)
 	c.column(margin+columnWidth, right, scale)
 	c.text(margin, float64(height-34), "", r.caption())
-	c.text(margin, float64(height-16), "", "One replica set with bricks in RAM; one client unless noted. "+
+	c.text(margin, float64(height-16), "", "One client, one replica set and bricks in RAM unless noted. "+
 		"gofs acknowledges unsynced changes from the client's memory.")
 	return c.String() + "</svg>\n"
 }
@@ -85,7 +85,10 @@ func (r report) chartLines() (lines []chartLine, scale axis) {
 // heading spells out a group's name for readers who see only the chart.
 func heading(group string) string {
 	return cmp.Or(map[string]string{"small": "Small files", "tree": "Source tree", "everyday": "Everyday programs",
-		"fio": "Large files (fio)", "0.5 ms away": "Client 0.5 ms away"}[group], group)
+		"fio": "Large files (fio)", "0.5 ms away": "Client 0.5 ms away", "shared, 1 set": "8 mounts, 1 set",
+		"shared, 3 sets": "8 mounts, 3 sets", "mounts": "Mounts in one directory", "width 1": "1 replica set",
+		"width 4": "4 replica sets", "width 16": "16 replica sets", "brick offline": "One brick offline",
+		"real disk": "Bricks on a real disk", "slow link": "Client at 100 Mbit/s"}[group], group)
 }
 
 // splitAtHeading divides the lines into two columns as evenly as it can without breaking up a group.

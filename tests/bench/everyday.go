@@ -108,8 +108,9 @@ for i in $(seq %d); do echo "insert into t(b) values('$i');"; done; } | sqlite3 
 }
 
 // takeTurns has two clients make files in one directory, each of which the other one reads at once.
-func takeTurns(dir, second string) (float64, error) {
+func takeTurns(dirs []string) (float64, error) {
 	const n = 500
+	dir, second := dirs[0], dirs[1]
 	if err := os.Mkdir(filepath.Join(dir, "turns"), 0o755); err != nil {
 		return 0, err
 	}

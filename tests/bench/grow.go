@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -43,26 +44,51 @@ func growSteps(n sizes) []volumeStep {
 	}
 }
 
-// A grown is a volume of which bricks are added. They are directories on the system's disks.
+// A grown is a second volume, named g, with any number of subvolumes and mounts.
 type grown struct {
 	replicated
-	kind string // copies, or nothing
-	sets int    // subvolumes that it has had
+	kind    string   // copies, or nothing
+	disks   string   // the directory whose subdirectories b0 to b2 hold the bricks
+	sets    int      // subvolumes that it has had
+	mounted []string // its mount points, beginning with dir
 }
 
-// newGrown makes the volume with some subvolumes, and mounts it.
+// newGrown creates the volume on the system's disks, and mounts it.
 func newGrown(s replicated, kind string, sets int) (*grown, error) {
-	g := &grown{replicated: s, kind: kind}
+	g := &grown{replicated: s, kind: kind, disks: work}
+	return g, g.create(sets)
+}
+
+// create creates and starts the volume with so many subvolumes, and mounts it once.
+func (g *grown) create(sets int) error {
 	bricks := ""
 	for range sets {
 		bricks += g.nextSet()
 	}
-	if err := sh("mkdir -p %s && %s volume create g %s %s force && %[2]s volume start g", g.dir(), g.cli(), kind,
-		bricks); err != nil {
-		return nil, err
+	if err := cmp.Or(sh("mkdir -p %s/b{0,1,2} && %s volume create g %s %s force", g.disks, g.cli(), g.kind, bricks),
+		g.configure("g"), sh("%s volume start g", g.cli())); err != nil {
+		return err
 	}
-	return g, g.mount("g", g.dir())
+	_, err := g.mounts(1)
+	return err
 }
+
+// mounts returns n mount points of the volume, and mounts those that are missing.
+func (g *grown) mounts(n int) ([]string, error) {
+	for i := len(g.mounted); i < n; i++ {
+		dir := g.dir()
+		if i > 0 {
+			dir += strconv.Itoa(i)
+		}
+		if err := cmp.Or(os.MkdirAll(dir, 0o755), g.mount("g", dir)); err != nil {
+			return nil, err
+		}
+		g.mounted = append(g.mounted, dir)
+	}
+	return slices.Clone(g.mounted[:n]), nil
+}
+
+func (g *grown) brick(disk, set int) string { return fmt.Sprintf("%s/b%d/set%d", g.disks, disk, set) }
 
 func (g *grown) dir() string { return work + "/grown" }
 
@@ -73,7 +99,7 @@ func (g *grown) nextSet() (bricks string) {
 		disks = disks[g.sets%3:][:1]
 	}
 	for _, i := range disks {
-		bricks += fmt.Sprintf(" %s:%s/b%d/set%d", address, work, i, g.sets)
+		bricks += fmt.Sprintf(" %s:%s", address, g.brick(i, g.sets))
 	}
 	g.sets++
 	return bricks
@@ -81,7 +107,8 @@ func (g *grown) nextSet() (bricks string) {
 
 // remove removes the volume and all its files.
 func (g *grown) remove() {
-	sh("umount -l %s; %s volume stop g force; %[2]s volume delete g; rm -rf %s/b?/set*", g.dir(), g.cli(), work)
+	sh("umount -l %s; %s volume stop g force; %[2]s volume delete g; rm -rf %s/b?/set*",
+		strings.Join(g.mounted, " "), g.cli(), g.disks)
 }
 
 // A move is what a rebalance took.
@@ -96,8 +123,7 @@ type move struct {
 // rebalance adds a subvolume, and moves there what belongs there, for enoughMoving at most. With "force" GlusterFS
 // moves files between bricks on the same disk, too.
 func (g *grown) rebalance() (m move, err error) {
-	if err := sh("%s volume add-brick g %s force && %[1]s volume profile g start && %[1]s volume profile g info clear",
-		g.cli(), g.nextSet()); err != nil {
+	if err := cmp.Or(sh("%s volume add-brick g %s force", g.cli(), g.nextSet()), g.clearProfile()); err != nil {
 		return m, err
 	}
 	begin := time.Now()
@@ -119,7 +145,7 @@ func (g *grown) rebalance() (m move, err error) {
 	if m.cpu = after - busy; pidWith(g, g.mover()) == 0 { // GlusterFS's process ends when all is done
 		m.cpu += mover
 	}
-	if m.requests, err = g.requests(); err != nil {
+	if m.requests, _, err = g.requests(); err != nil {
 		return m, err
 	}
 	if !ended {
@@ -131,16 +157,23 @@ func (g *grown) rebalance() (m move, err error) {
 	return m, err
 }
 
+// clearProfile starts profiling, unless it is running, and clears the bricks' counters.
+func (g *grown) clearProfile() error {
+	return sh("%s volume profile g start; %[1]s volume profile g info clear", g.cli())
+}
+
 // requests counts those that bricks have had since the counters were cleared.
-func (g *grown) requests() (n float64, err error) {
+func (g *grown) requests() (n float64, byFop map[string]float64, err error) {
+	byFop = map[string]float64{}
 	text, err := exec.Command("bash", "-c", g.cli()+" volume profile g info cumulative").Output()
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) == 9 && f[2] == "ns" { // 1.5 20.0 ns 10.0 ns 30.0 ns 7 LOOKUP
 			calls, _ := strconv.ParseFloat(f[7], 64)
 			n += calls
+			byFop[f[8]] += calls
 		}
 	}
-	return n, err
+	return n, byFop, err
 }
 
 // arrived counts the files on the newest subvolume. If all is done, about half of them must be there: else something

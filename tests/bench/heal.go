@@ -26,6 +26,7 @@ type replicated interface {
 	healer() []string // pieces of its heal daemon's command line
 	mover() []string  // pieces of the command line of the process that rebalances
 	mount(volume, dir string) error
+	configure(volume string) error // sets the options with which the system is measured
 }
 
 const (
@@ -85,15 +86,24 @@ func brickDir(i int) string { return fmt.Sprintf("%s/b%d/brick", work, i) }
 
 // takeBrickAway kills the stale brick's process and unmounts its disk, so that it is not started again.
 func takeBrickAway(s replicated) error {
+	if err := killBrick(s, brickDir(staleBrick)); err != nil {
+		return err
+	}
+	return eventually("umount %s/b%d", work, staleBrick)
+}
+
+// killBrick kills the process that serves a directory.
+func killBrick(s replicated, dir string) error {
+	err := fmt.Errorf("no process serves the brick %s", dir)
 	for _, pid := range pidsOf(s.commands()) {
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-		if args := strings.ReplaceAll(string(line), "\x00", " "); strings.Contains(args, brickDir(staleBrick)+" ") &&
+		if args := strings.ReplaceAll(string(line), "\x00", " "); strings.Contains(args, dir+" ") &&
 			!strings.Contains(args, " mount ") {
-			syscall.Kill(pid, syscall.SIGKILL)
+			err = syscall.Kill(pid, syscall.SIGKILL)
 			syscall.Wait4(pid, nil, 0, nil) // this is its init: a zombie would look alive
 		}
 	}
-	return eventually("umount %s/b%d", work, staleBrick)
+	return err
 }
 
 // bringBrickBack mounts the stale brick's disk, starts its process and the healing.

@@ -34,6 +34,8 @@ type options struct {
 	rounds                  int
 	only, systems, gofs     string
 	jsonFile, docs, profile string
+	disk                    string
+	requests                bool
 	sizes                   sizes
 	plain                   bool // GOFS_PLAIN is set
 }
@@ -41,7 +43,8 @@ type options struct {
 // full reports whether the run is fit to publish: all standard workloads and systems, on this tree's binary, with
 // nothing that slows it down.
 func (o options) full() bool {
-	return o.only == "" && o.systems == defaultSystems && o.gofs == defaultBinary && o.profile == "" && !o.plain
+	return o.only == "" && o.systems == defaultSystems && o.gofs == defaultBinary && o.profile == "" && !o.plain &&
+		!o.requests
 }
 
 func main() {
@@ -53,7 +56,9 @@ func main() {
 	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
 	flag.StringVar(&o.docs, "docs", "docs", "the directory whose chart and table a full run replaces")
 	flag.StringVar(&o.gofs, "gofs", defaultBinary, "the gofs binary")
-	flag.StringVar(&o.profile, "profile", "", "a directory for perf recordings of small, tree, everyday, fio, 0.5 ms")
+	flag.StringVar(&o.profile, "profile", "", "a directory for perf recordings of the standard rows")
+	flag.StringVar(&o.disk, "disk", "/var/tmp", "a directory on a real disk, for the bricks of the real disk rows")
+	flag.BoolVar(&o.requests, "requests", false, "count the bricks' requests in rows that have a volume of their own")
 	flag.IntVar(&o.sizes.large, "large", 4096, "MiB of large files to rebalance; needs three times as much memory")
 	flag.IntVar(&o.sizes.names, "names", 100000, "how many names are listed on three subvolumes")
 	saved := flag.String("redraw", "", "measure nothing; regenerate the chart and table from this saved run")
@@ -132,7 +137,7 @@ func run(o options) error {
 	for r := range o.rounds {
 		for _, s := range all {
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", r+1, o.rounds, s.name())
-			if err := oneRound(s, re, o.profile, o.sizes, res); err != nil {
+			if err := oneRound(s, re, o, res); err != nil {
 				return fmt.Errorf("%s: %w", s.name(), err)
 			}
 		}
@@ -158,7 +163,7 @@ func (o options) finish(r report) error {
 }
 
 // oneRound sets a system up from nothing, runs all workloads, and takes it down.
-func oneRound(s system, re *regexp.Regexp, profile string, n sizes, res *results) (err error) {
+func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) {
 	disks, err := makeDisks()
 	if err != nil {
 		return err
@@ -170,23 +175,26 @@ func oneRound(s system, re *regexp.Regexp, profile string, n sizes, res *results
 	}
 	defer s.stop()
 	for _, g := range groups {
-		wanted := false
-		for _, w := range g.steps {
-			wanted = wanted || re.MatchString(w.name)
-		}
-		if !wanted {
+		if !anyWanted(g.steps, re.MatchString) {
 			continue
 		}
-		if err := runGroup(s, g, profile, res); err != nil {
+		if err := runGroup(s, g, o.profile, res); err != nil {
 			return err
 		}
 	}
 	if re.String() != "" { // this takes GlusterFS so long that it has to be asked for
-		if err := runReplicated(s, slices.Concat(growSteps(n), healSteps), re.MatchString, res); err != nil {
+		if err := runReplicated(s, slices.Concat(growSteps(o.sizes), healSteps), re.MatchString, res); err != nil {
 			return err
 		}
 	}
-	cpu, rss := usage(s.commands())
+	cpu, rss := usage(s.commands()) // before the time-boxed rows, in which a faster system does more work
+	if r, ok := s.(replicated); ok {
+		for _, u := range setups() {
+			if err := u.run(r, o, re.MatchString, res); err != nil {
+				return err
+			}
+		}
+	}
 	res.add(s, "cpu seconds, all processes", cpu, "s")
 	res.add(s, "resident memory, all processes", rss, "MiB")
 	return nil

@@ -133,6 +133,8 @@ func (r report) table() string {
 		unit, xfs := row.Unit, withCommas(row.Median["xfs"])
 		if !row.isRate() {
 			unit, xfs = unit+" (less is better)", ""
+		} else if row.Median["xfs"] == 0 { // the row needs a volume
+			xfs = ""
 		}
 		never := "not measured |"
 		if v := row.Median["never"]; v > 0 {

@@ -215,12 +215,17 @@ func (g *gluster) start(d *disks) (err error) {
 		"start v", bricks); err != nil {
 		return err
 	}
-	if g.tuned {
-		if err := sh("gluster --mode=script volume set v %s", tuning); err != nil {
-			return err
-		}
+	if err := g.configure("v"); err != nil {
+		return err
 	}
 	return g.mount("v", g.dir())
+}
+
+func (g *gluster) configure(volume string) error {
+	if !g.tuned {
+		return nil
+	}
+	return sh("%s volume set %s %s", g.cli(), volume, tuning)
 }
 
 func (g *gluster) mount(volume, dir string) error {
@@ -281,12 +286,17 @@ func (g *gofsSystem) start(d *disks) (err error) {
 	if err := sh("%s volume create v replica 2 arbiter 1 %s force && %[1]s volume start v", cli, bricks); err != nil {
 		return err
 	}
-	if g.options != "" {
-		if err := sh("%s volume set v %s", cli, g.options); err != nil {
-			return err
-		}
+	if err := g.configure("v"); err != nil {
+		return err
 	}
 	return g.mount("v", g.dir())
+}
+
+func (g *gofsSystem) configure(volume string) error {
+	if g.options == "" {
+		return nil
+	}
+	return sh("%s volume set %s %s", g.cli(), volume, g.options)
 }
 
 func (g *gofsSystem) mount(volume, dir string) error {

@@ -21,16 +21,14 @@ func (o *overTCP) name() string {
 func (o *overTCP) mountFrom(namespace string) { o.namespace = cmp.Or(namespace, clientNamespace) }
 
 func (o *overTCP) start(d *disks) error {
-	if err := sh(`ip netns add %[1]s && ip link add server0 type veth peer name client0 netns %[1]s &&
-ip addr add 10.99.2.1/24 dev server0 && ip link set server0 up && ip -n %[1]s addr add 10.99.2.2/24 dev client0 &&
-ip -n %[1]s link set client0 up && ip -n %[1]s route add default via 10.99.2.1`, clientNamespace); err != nil {
+	if err := plug(clientNamespace, 2); err != nil {
 		return err
 	}
 	o.mountFrom("")
 	if err := o.gofsSystem.start(d); err != nil {
 		return err
 	}
-	if err := sh("%s volume set v client.ssl %t", o.cli(), o.encrypted); err != nil {
+	if err := o.configure("v"); err != nil {
 		return err
 	}
 	return o.remount()
@@ -38,5 +36,19 @@ ip -n %[1]s link set client0 up && ip -n %[1]s route add default via 10.99.2.1`,
 
 func (o *overTCP) stop() {
 	o.gofsSystem.stop()
-	sh("ip link del server0; ip netns del " + clientNamespace)
+	unplug(clientNamespace)
 }
+
+func (o *overTCP) configure(volume string) error {
+	return sh("%s volume set %s %s client.ssl %t", o.cli(), volume, o.options, o.encrypted)
+}
+
+// plug creates a network namespace whose interface client0 is linked to this one, in the network 10.99.subnet.0/24.
+func plug(namespace string, subnet int) error {
+	return sh(`ip netns add %[1]s && ip link add to-%[1]s type veth peer name client0 netns %[1]s &&
+ip addr add 10.99.%[2]d.1/24 dev to-%[1]s && ip link set to-%[1]s up &&
+ip -n %[1]s addr add 10.99.%[2]d.2/24 dev client0 && ip -n %[1]s link set client0 up && ip -n %[1]s link set lo up &&
+ip -n %[1]s route add default via 10.99.%[2]d.1`, namespace, subnet)
+}
+
+func unplug(namespace string) { sh("ip link del to-%s; ip netns del %[1]s", namespace) }

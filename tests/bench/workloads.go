@@ -3,10 +3,12 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,8 +26,15 @@ type step struct {
 	// run returns how much it did. Its time is taken, unless rated is set: then it returns the rate.
 	run   func(dir string) (amount float64, err error)
 	rated bool
-	// both is run for two clients of the same files.
-	both func(dir, second string) (amount float64, err error)
+	// shared replaces run in a step for several clients. It gets the same directory on each of so many mounts.
+	shared func(dirs []string) (amount float64, err error)
+	mounts int
+	// prepare runs before the clock starts. Only the steps of a setup have it.
+	prepare func(dir string) error
+}
+
+func anyWanted(steps []step, wanted func(name string) bool) bool {
+	return slices.ContainsFunc(steps, func(w step) bool { return wanted(w.name) })
 }
 
 // A group is steps that build on each other.
@@ -54,7 +63,7 @@ var groups = []group{
 	}},
 	{prepare: makeTar(treeFiles), steps: treeSteps("tree: ", treeFiles)},
 	{steps: append(everydaySteps("everyday: ", 1000),
-		step{name: "everyday: two clients in turns", unit: "files/s", writes: true, both: takeTurns})},
+		step{name: "everyday: two clients in turns", unit: "files/s", writes: true, mounts: 2, shared: takeTurns})},
 	{steps: []step{
 		{name: "fio: 1 MiB sequential write", unit: "MiB/s", rated: true, run: fio("write", 1024, 1,
 			"--bs=1m --size=512m --end_fsync=1")},
@@ -110,47 +119,70 @@ func runGroup(s system, g group, profile string, res *results) error {
 		defer back()
 	}
 	for _, w := range g.steps {
-		run := w.run
-		if w.both != nil {
+		dirs := []string{s.dir()}
+		if w.mounts == 2 {
 			second, err := s.second()
 			if err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}
-			run = func(dir string) (float64, error) { return w.both(dir, second) }
+			dirs = append(dirs, second)
 		}
 		if w.cold {
 			if err := remountAndWait(s); err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}
 		}
-		recorder, err := record(profile, s.name()+" "+w.name)
-		if err != nil {
-			return err
-		}
-		before := costOf(s) // first, or reading /proc would count as the row's time
-		start := time.Now()
-		amount, err := run(s.dir())
-		if err == nil && w.writes {
-			err = syncFS(s.dir())
-		}
-		if err != nil {
+		if _, err := measure(s, w, dirs, profile, res); err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
-		rate := amount
-		if !w.rated {
-			rate = amount / time.Since(start).Seconds()
-		}
-		recorder.stop()
-		res.add(s, w.name, rate, w.unit)
-		fmt.Fprintf(os.Stderr, "  %-32s %12.0f %-8s", w.name, rate, w.unit)
-		if !w.rated {
-			each := costOf(s).since(before, amount)
-			res.addCost(s, w.name, each)
-			fmt.Fprintf(os.Stderr, " each: %v", each)
-		}
-		fmt.Fprintln(os.Stderr)
 	}
 	return nil
+}
+
+// measure times a step, adds its row to the results, and returns how much it did. dirs has a directory for each mount.
+func measure(s system, w step, dirs []string, profile string, res *results) (amount float64, err error) {
+	recorder, err := record(profile, s.name()+" "+w.name)
+	if err != nil {
+		return 0, err
+	}
+	before := costOf(s) // first, or reading /proc would count as the row's time
+	start := time.Now()
+	if w.shared != nil {
+		amount, err = w.shared(dirs)
+	} else {
+		amount, err = w.run(dirs[0])
+	}
+	if err == nil && w.writes {
+		err = syncAll(dirs)
+	}
+	rate := amount
+	if !w.rated {
+		rate = amount / time.Since(start).Seconds()
+	}
+	recorder.stop()
+	if err != nil {
+		return 0, err
+	}
+	res.add(s, w.name, rate, w.unit)
+	fmt.Fprintf(os.Stderr, "  %-34s %10.0f %-8s", w.name, rate, w.unit)
+	if !w.rated {
+		each := costOf(s).since(before, amount)
+		res.addCost(s, w.name, each)
+		fmt.Fprintf(os.Stderr, " each: %v", each)
+	}
+	fmt.Fprintln(os.Stderr)
+	return amount, nil
+}
+
+// syncAll syncs the mounts of all the directories at once.
+func syncAll(dirs []string) error {
+	var wg sync.WaitGroup
+	errs := make([]error, len(dirs))
+	for i, dir := range dirs {
+		wg.Go(func() { errs[i] = syncFS(dir) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }
 
 func syncFS(dir string) error {

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+)
+
+// A setup is a volume that differs from the standard one, with the workloads that run on it.
+type setup struct {
+	sets     int
+	realDisk bool // the bricks are in options.disk, not in memory
+	offline  bool // one data brick of the first set is offline
+	slowLink bool // the clients can send only slowRate
+	// runs are lists of steps that build on each other. Each list gets a directory, and -only selects it as a whole.
+	runs [][]step
+}
+
+const (
+	slowRate = "100mbit"
+	// settling is long enough for clients to release idle leases, so that one step's cleanup does not slow the next.
+	settling = 2 * time.Second
+)
+
+func setups() []setup {
+	create := func(name string, mounts int) []step { return []step{createTogether(name, mounts)} }
+	return []setup{
+		{sets: 1, runs: append(sharedRuns("shared, 1 set: "), create("mounts: 2 create", 2),
+			create("mounts: 8 create", 8), create("mounts: 32 create", 32))},
+		{sets: 3, runs: sharedRuns("shared, 3 sets: ")},
+		{sets: 1, runs: [][]step{widthSteps("width 1: "), gitSteps("width 1: ")}},
+		{sets: 4, runs: [][]step{widthSteps("width 4: "), gitSteps("width 4: ")}},
+		{sets: 16, runs: [][]step{widthSteps("width 16: ")}},
+		{sets: 1, offline: true, runs: basicRuns("brick offline: ")},
+		{sets: 1, realDisk: true, runs: append(basicRuns("real disk: "),
+			[]step{deliverMail("real disk: maildir, 8 mounts", sharers)})},
+		{sets: 1, slowLink: true, runs: [][]step{{syncedWrite("slow link: large synced write", 32)}}},
+	}
+}
+
+// basicRuns are a short sample of one client's work.
+func basicRuns(prefix string) [][]step {
+	return [][]step{{createTogether(prefix+"create", 1)}, {deliverMail(prefix+"maildir", 1)},
+		{syncedWrite(prefix+"large synced write", 128)}}
+}
+
+func syncedWrite(name string, mib int) step {
+	return step{name: name, unit: "KiB/s", run: func(dir string) (float64, error) {
+		return float64(mib << 10), shell(dir, fmt.Sprintf("dd if=/dev/zero of=large bs=1M count=%d conv=fsync", mib))
+	}}
+}
+
+// run creates the volume, measures the wanted workloads, and removes it. It does nothing if none is wanted.
+func (u setup) run(s replicated, o options, wanted func(string) bool, res *results) (err error) {
+	runs := slices.DeleteFunc(u.runs, func(steps []step) bool { return !anyWanted(steps, wanted) })
+	if len(runs) == 0 {
+		return nil
+	}
+	g := &grown{replicated: s, kind: copies, disks: work}
+	if u.realDisk {
+		if g.disks, err = os.MkdirTemp(o.disk, "gofs-bench"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(g.disks)
+	}
+	if u.slowLink {
+		const namespace = "slow"
+		defer unplug(namespace)
+		if err := cmp.Or(plug(namespace, 3), sh("tc -n %s qdisc add dev client0 root tbf rate %s burst 128k "+
+			"latency 50ms", namespace, slowRate)); err != nil {
+			return err
+		}
+		s.mountFrom(namespace)
+		defer s.mountFrom("")
+	}
+	defer g.remove()
+	if err := g.create(u.sets); err != nil {
+		return err
+	}
+	if u.offline {
+		brick := g.brick(staleBrick, 0)
+		if err := os.Rename(brick, brick+"-offline"); err != nil { // or the daemon would restart it
+			return err
+		}
+		if err := killBrick(s, brick); err != nil {
+			return err
+		}
+	}
+	for i, steps := range runs {
+		for _, w := range steps {
+			if err := g.runStep(w, fmt.Sprint("/run", i), o, res); err != nil {
+				return fmt.Errorf("%s: %w", w.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// runStep measures a step in a directory of the volume.
+func (g *grown) runStep(w step, dir string, o options, res *results) error {
+	dirs, err := g.mounts(max(1, w.mounts))
+	if err != nil {
+		return err
+	}
+	for i := range dirs {
+		dirs[i] += dir
+	}
+	if err := os.MkdirAll(dirs[0], 0o755); err != nil {
+		return err
+	}
+	if w.prepare != nil {
+		if err := w.prepare(dirs[0]); err != nil {
+			return err
+		}
+	}
+	time.Sleep(settling)
+	if o.requests {
+		if err := g.clearProfile(); err != nil {
+			return err
+		}
+	}
+	amount, err := measure(g, w, dirs, o.profile, res)
+	if err != nil || !o.requests {
+		return err
+	}
+	time.Sleep(settling)
+	total, byFop, err := g.requests()
+	res.add(g, w.name+", requests", total/amount, "each")
+	fmt.Fprintf(os.Stderr, "    %.1f requests each:", total/amount)
+	for _, name := range slices.Sorted(maps.Keys(byFop)) {
+		if each := byFop[name] / amount; each >= 0.05 {
+			fmt.Fprintf(os.Stderr, " %s %.1f", name, each)
+		}
+	}
+	fmt.Fprintln(os.Stderr)
+	return err
+}

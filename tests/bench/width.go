@@ -1,0 +1,65 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"syscall"
+)
+
+// widthSteps time each namespace operation by itself, in one program. The directories are small, because that is the
+// hard case: whatever a directory costs on every set is spread over only a few files.
+func widthSteps(prefix string) []step {
+	const dirs, filesPerDir = 120, 4
+	onDirs := func(name string, op func(dir string) error) step {
+		return repeated(prefix+name, "dirs/s", dirs, func(root string, n int) error {
+			return op(fmt.Sprintf("%s/d%d", root, n))
+		})
+	}
+	onFiles := func(name string, op func(file string) error) step {
+		return repeated(prefix+name, "files/s", dirs*filesPerDir, func(root string, n int) error {
+			return op(fmt.Sprintf("%s/d%d/f%d", root, n/filesPerDir, n))
+		})
+	}
+	rmdir := onDirs("rmdir", syscall.Rmdir)
+	rmdir.prepare = func(root string) error {
+		_, err := onFiles("", func(f string) error { return syscall.Unlink(f + ".link") }).run(root)
+		return err
+	}
+	return []step{
+		onDirs("mkdir", func(dir string) error { return os.Mkdir(dir, 0o755) }),
+		onFiles("create", func(f string) error { return os.WriteFile(f, block[:1000], 0o644) }),
+		onFiles("rename", func(f string) error { return syscall.Rename(f, f+".renamed") }),
+		onFiles("link", func(f string) error { return os.Link(f+".renamed", f+".link") }),
+		onFiles("unlink", func(f string) error { return syscall.Unlink(f + ".renamed") }),
+		rmdir,
+	}
+}
+
+// repeated returns a step that calls op with each n below count.
+func repeated(name, unit string, count int, op func(root string, n int) error) step {
+	return step{name: name, unit: unit, writes: true, run: func(root string) (float64, error) {
+		for n := range count {
+			if err := op(root, n); err != nil {
+				return 0, err
+			}
+		}
+		return float64(count), nil
+	}}
+}
+
+// gitSteps commit a small source tree, and then remove it with its repository.
+func gitSteps(prefix string) []step {
+	const files = 200
+	command := func(name, line string) step {
+		return step{name: prefix + name, unit: "files/s", writes: true,
+			run: func(dir string) (float64, error) { return files, shell(dir, line) }}
+	}
+	commit := command("git add, commit", "cd tree; git add -A; git -c user.name=b -c user.email=b@b commit -qm x")
+	commit.prepare = func(dir string) error {
+		if err := makeTar(files)(dir); err != nil {
+			return err
+		}
+		return shell(dir, "git init -q --template= tree; tar -C tree --exclude=.git -xf "+tarOf(files))
+	}
+	return []step{commit, command("rm -rf", "rm -rf tree")}
+}
