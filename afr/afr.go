@@ -30,7 +30,8 @@
 //	cluster/names    committing or aborting interrupted namespace operations
 //
 // As in GlusterFS, the lock domain is the translator's name. An inodelk on 0..inf covers an inode's data and metadata,
-// and an entrylk without a name covers a whole directory. Clients that share a directory lock single names instead.
+// and an entrylk without a name covers a whole directory. Clients that compete for an inode share that lock, and
+// take turns under it (cluster/lease/shared.go).
 //
 // Volfile:
 //

@@ -15,12 +15,9 @@ import (
 // although enough bricks are online; with three it could get EEXIST for a name that a listing lacks. So we heal first.
 
 // findDispute returns an Unhealed if the good copies of a held directory disagree about one of the names.
-//
-// In a shared directory, other clients' dirty marks look like an interrupted operation. Checking every time would slow
-// them all down, so there we check only if every good copy is needed for quorum.
 func (r *replicaSet) findDispute(ctx context.Context, held []heldPlace) error {
 	for _, h := range held {
-		if !h.lease.Undecided(changes.Entry) || h.lease.OnSingleNames() && r.hasSpare(r.goodCopies(h)) {
+		if !h.lease.Undecided(changes.Entry) {
 			continue
 		}
 		for _, name := range h.names {
@@ -31,9 +28,6 @@ func (r *replicaSet) findDispute(ctx context.Context, held []heldPlace) error {
 	}
 	return nil
 }
-
-// hasSpare reports whether the replicas in s are a quorum without any one of them.
-func (r *replicaSet) hasSpare(s set) bool { return r.group.Quorum.Met(s &^ s.First()) }
 
 // holdersOf groups the good copies of a leased directory by the inode that name refers to, with the zero GFID for those
 // that lack it. Copies whose lookup fails are omitted.

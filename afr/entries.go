@@ -83,11 +83,7 @@ func (r *replicaSet) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) erro
 		h.touches = lease.AllNames()
 	}
 	var err error
-	if len(h.names) > 0 && r.leases.Shared(in) {
-		h.lease, err = r.leases.LockNames(ctx, q, in, h.names)
-	} else {
-		h.lease, err = r.leases.Begin(ctx, q, in, changes.Entry, h.touches)
-	}
+	h.lease, err = r.leases.Begin(ctx, q, in, changes.Entry, h.touches)
 	if err == nil {
 		if err = r.reader.CheckLease(h.lease, changes.Entry); err == nil {
 			h.in = in
@@ -161,18 +157,12 @@ func missedByNew(t fop.FileType) changes.Counters {
 
 // Create creates a file and takes its lease in the same request.
 func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if err := checkAllowed(q.Name); err != nil {
-		return nil, err
-	}
 	version := r.group.View().Version
-	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	held, err := r.holdNew(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
 	}
 	defer r.letGo(held)
-	if err := r.checkNameFree(ctx, &q.Req, held[0]); err != nil {
-		return nil, err
-	}
 	wrong := r.inheritWrongly(ctx, held[0])
 	in := r.leases.Get(q.GFID)
 	l := r.leases.ForNewFile(in, held[0].lease, q.WantsDelegation())
@@ -212,6 +202,22 @@ func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
 	reply.File = f
 	return reply, nil
+}
+
+// holdNew is hold for a name that is about to be created. It fails if the name is reserved, or is known to exist.
+func (r *namespace) holdNew(ctx context.Context, q *fop.Req, p place) ([]heldPlace, error) {
+	if err := checkAllowed(p.names...); err != nil {
+		return nil, err
+	}
+	held, err := r.hold(ctx, q, p)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkNameFree(ctx, q, held[0]); err != nil {
+		r.letGo(held)
+		return nil, err
+	}
+	return held, nil
 }
 
 // checkNameFree returns EEXIST if a good copy has the new name. This is needed only where one brick is a quorum; a

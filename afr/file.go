@@ -314,9 +314,25 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	})
 }
 
+// Fsync syncs the file on all data bricks. If the file is shared, it waits for the disks first and takes its turn only
+// to judge their answers, so that other clients can go on writing, and their syncs can commit together with ours.
 func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
+	var ahead sync.Map // the error, or nil, of each child's File that has been synced
+	if g := f.r.group; f.in.Shared(changes.Data) {
+		onChildren(ctx, f, g.View().Up&g.Storing(), func(_ int, c xlator.File) (*fop.InodeReply, error) {
+			reply, err := c.Fsync(ctx, q)
+			if !fop.IsDown(err) { // a disk reports its failure only once
+				ahead.Store(c, err)
+			}
+			return reply, err
+		})
+	}
 	return changeData(ctx, f, &transaction{syncs: true}, q, lease.Nothing, func(c xlator.File,
 		q *fop.FsyncReq) (*fop.InodeReply, error) {
+		if result, ok := ahead.Load(c); ok {
+			err, _ := result.(error)
+			return &fop.InodeReply{}, err // the attributes would be out of date
+		}
 		return c.Fsync(ctx, q)
 	})
 }

@@ -44,17 +44,11 @@ func (r *namespace) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 
 // link creates the name. A brick that misses it is blamed in the directory only.
 func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	if err := checkAllowed(q.Name); err != nil {
-		return nil, err
-	}
-	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	held, err := r.holdNew(ctx, &q.Req, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
 	}
 	defer r.letGo(held)
-	if err := r.checkNameFree(ctx, &q.Req, held[0]); err != nil {
-		return nil, err
-	}
 	t := r.changeNames(held[0])
 	undo := func(ctx context.Context, _ fop.Req, i, _ int, _ *fop.EntryReply) error {
 		_, err := r.removeNew(ctx, i, held[0], fop.TypeReg)

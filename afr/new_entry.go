@@ -34,17 +34,11 @@ type newEntry struct {
 func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p place, g fop.GFID, made fop.FileType,
 	plan *reuse, f func(xlator.Xlator, context.Context, *Q) (*fop.EntryReply, error), mark func(q P,
 		marks []fop.Xattr)) (*fop.EntryReply, error) {
-	if err := checkAllowed(p.names...); err != nil {
-		return nil, err
-	}
-	held, err := r.hold(ctx, q.Header(), p)
+	held, err := r.holdNew(ctx, q.Header(), p)
 	if err != nil {
 		return nil, err
 	}
 	defer r.letGo(held)
-	if err := r.checkNameFree(ctx, q.Header(), held[0]); err != nil {
-		return nil, err
-	}
 	n := newEntry{r: r, t: r.changeNames(held[0]), req: q.Header(), at: held[0], gfid: g, made: made, plan: plan}
 	n.mknod, _ = any(q).(*fop.MknodReq)
 	if n.withContent() && !n.req.ByProgram() {

@@ -68,7 +68,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
 	for tries := 0; ; tries++ {
-		l, err := r.leases.Begin(ctx, &q.Req, in, class, lease.Attributes())
+		l, err := r.leases.Begin(ctx, &q.Req, in, class, lease.Attributes().Exclusive())
 		if err == nil {
 			err = r.reader.CheckLease(l, class)
 			// Size and times are attributes, and follow the data.
@@ -76,7 +76,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.
 				!r.agreeEnough(ctx, l, q) {
 				err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: members.ErrDown}
 			}
-			r.leases.End(l, lease.Attributes())
+			r.leases.End(l, lease.Attributes().Exclusive())
 		}
 		if err == nil {
 			return &fop.Answer{Yes: true}, nil
@@ -173,7 +173,7 @@ func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fo
 func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
-	if !r.group.Clean.Now() || r.leases.Shared(in) {
+	if !r.group.Clean.Now() || in.Shared(changes.Entry) {
 		return &fop.Answer{}, nil
 	}
 	l, err := r.leases.Begin(ctx, &q.Req, in, changes.Entry, lease.Attributes())

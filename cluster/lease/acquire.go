@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
@@ -14,35 +13,15 @@ import (
 )
 
 // acquire takes a new lease for class on all online children, which sets the dirty marks.
-func (t *Table) acquire(ctx context.Context, q *fop.Req, in *Inode, class changes.Class) (*Lease, error) {
-	l := &Lease{in: in, entry: class == changes.Entry, owner: t.NewOwner(), lastUse: time.Now()}
+func (t *Table) acquire(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, join bool) (*Lease, error) {
+	l := &Lease{in: in, entry: class == changes.Entry, owner: t.NewOwner(), lastUse: time.Now(), known: &knownNames{}}
 	l.regions.synced = l.lastUse
 	l.yields = in.yieldsNow()
 	l.dirty = changes.One(class)
 	if class == changes.Data {
 		l.dirty = changes.One(changes.Data, changes.Metadata)
 	}
-	return l, t.lock(ctx, q, l)
-}
-
-// LockNames leases single names of a shared directory for one operation. It fails like Begin, and on success the caller
-// must call End.
-func (t *Table) LockNames(ctx context.Context, q *fop.Req, in *Inode, names []string) (*Lease, error) {
-	l := &Lease{
-		in:    in,
-		entry: true,
-		names: slices.Sorted(slices.Values(names)),
-		owner: t.NewOwner(),
-		dirty: changes.One(changes.Entry),
-	}
-	return l, t.lock(ctx, q, l)
-}
-
-// Shared reports whether the names of in are to be locked one by one, because several clients want them.
-func (t *Table) Shared(in *Inode) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return time.Now().Before(in.sharedUntil) && in.names.state == free
+	return l, t.lock(ctx, q, l, join)
 }
 
 // Freeze keeps all clients from changing a name until thaw is called. Unless this client has leased the directory, it
@@ -59,20 +38,30 @@ func (t *Table) Freeze(ctx context.Context, q *fop.Req, dir fop.GFID, name strin
 		}
 		// Renewing the lease needs marks, which fails on a full disk.
 	}
-	l := &Lease{in: in, entry: true, names: []string{name}, owner: t.NewOwner()}
-	if err := t.lock(ctx, q, l); err != nil {
-		t.Put(in)
-		return nil, err
+	for join := true; ; join = false {
+		l := &Lease{in: in, entry: true, name: name, owner: t.NewOwner()}
+		if err := t.lock(ctx, q, l, join); err != nil {
+			t.Put(in)
+			return nil, err
+		}
+		unlock := func() { t.unlock([]*Lease{l}); t.Put(in) }
+		if !l.shared() {
+			return unlock, nil
+		}
+		n := &turn{owner: t.NewOwner(), names: []string{name}}
+		if _, err := t.askForTurn(ctx, l, n, l.sharing); err == nil {
+			return func() { t.returnTurn(l, n.owner, n.names, false); unlock() }, nil
+		}
+		t.drop(l)
 	}
-	return func() { t.unlock([]*Lease{l}); t.Put(in) }, nil
 }
 
-// lock has the children grant the lease. On error nothing is held.
-func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
+// lock has the children grant the lease, which may be a shared one if join is set. On error nothing is held.
+func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error {
 	if err := t.group.AwaitReports(ctx); err != nil {
 		return err
 	}
-	for waited := false; ; waited = true {
+	for waited := false; ; {
 		v := t.group.View()
 		if !t.group.Usable(v.Up) {
 			return members.ErrDown
@@ -80,7 +69,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		l.connections = v.Connections
 		take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
 			return names.Retry(ctx, t.group.Recovery, i, func() (*fop.LockReply, error) {
-				return t.lockOne(ctx, q, l, i, cmd)
+				return t.send(ctx, l, i, fop.Req{Caller: q.Caller, Recovers: true}, t.grantRequest(q, l, cmd, join))
 			})
 		}
 		release := func(answers lockAnswers) {
@@ -91,9 +80,16 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		if err != nil {
 			return err
 		}
-		l.noteGrants(answers)
+		if l.noteGrants(answers); !l.joined(answers) {
+			t.drop(l)
+			join = false
+			continue
+		}
 		found, removal := t.ledger.Assess(ctx, l.in.gfid, l.dirty, answers)
 		l.good, l.alike, l.undecided = found.Good, found.Alike, found.Interrupted
+		if l.shared() {
+			l.discountSharers(t.group.All())
+		}
 		gone := found.Gone
 		if removal != nil && !fop.IsGone(removal) {
 			t.drop(l)
@@ -129,6 +125,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease) error {
 		// Another client may be removing or creating the file right now.
 		t.drop(l)
 		t.ledger.AwaitRemovers(ctx, q, l.in.gfid, named)
+		waited = true
 	}
 }
 
@@ -150,7 +147,7 @@ func (t *Table) noteLost(l *Lease, answers lockAnswers, gone set) {
 	}
 	if l.lost = gone; t.group.Quorum.Met(gone) {
 		l.blamed[changes.Data], l.blamed[changes.Metadata] = gone, gone
-		l.contended = true
+		l.end(toRelease)
 	}
 }
 
@@ -173,62 +170,33 @@ func (l *Lease) noteGrants(answers lockAnswers) {
 	l.complete = l.granted
 }
 
-// lockOne takes the lease's lock (each of its names) on child i. Only the first name carries the mark.
-func (t *Table) lockOne(ctx context.Context, q *fop.Req, l *Lease, i int, cmd fop.LockCmd) (*fop.LockReply, error) {
-	req := fop.Req{Caller: q.Caller, Recovers: true}
-	var mark []fop.Xattr
+// A lockRequest is an Inodelk or an Entrylk, depending on the lease that it is sent for.
+type lockRequest struct {
+	cmd   fop.LockCmd
+	owner fop.LkOwner
+	name  string
+	share fop.Share
+	mark  []fop.Xattr
+	want  []string
+	early bool
+}
+
+// grantRequest asks for the lease's lock, its dirty mark and the counters.
+func (t *Table) grantRequest(q *fop.Req, l *Lease, cmd fop.LockCmd, join bool) lockRequest {
+	r := lockRequest{cmd: cmd, owner: l.owner, name: l.name, share: fop.Share{Join: join}, want: t.ledger.Xattrs()}
 	if !l.dirty.IsZero() {
-		mark = []fop.Xattr{t.ledger.Dirty(l.dirty)}
+		r.mark, r.early = []fop.Xattr{t.ledger.Dirty(l.dirty)}, q.WantsDelegation()
 	}
-	if !l.entry {
-		return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: req, GFID: l.in.gfid, Domain: t.group.Name,
-			Owner: l.owner, Cmd: cmd, Type: fop.LkWrite, Mark: mark, Want: t.ledger.Xattrs(),
-			Early: q.WantsDelegation()})
-	}
-	var first *fop.LockReply
-	for k, name := range l.lockNames() {
-		el := &fop.EntrylkReq{Req: req, GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Cmd: cmd, Name: name}
-		if k == 0 {
-			el.Mark, el.Want, el.Early = mark, t.ledger.Xattrs(), q.WantsDelegation() && l.names == nil
-		} else {
-			el.Session = first.Session
-		}
-		reply, err := t.group.Children[i].Entrylk(ctx, el)
-		if err != nil {
-			if k > 0 {
-				t.unlockNames(ctx, l, i, l.names[:k], first.Session)
-			}
-			return nil, err
-		}
-		if k == 0 {
-			first = reply
-		}
-	}
-	return first, nil
+	return r
 }
 
-// lockNames returns the names to lock, where "" stands for the whole directory or inode.
-func (l *Lease) lockNames() []string {
-	if l.names == nil {
-		return []string{""}
+func (t *Table) send(ctx context.Context, l *Lease, i int, h fop.Req, r lockRequest) (*fop.LockReply, error) {
+	if l.entry {
+		return t.group.Children[i].Entrylk(ctx, &fop.EntrylkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
+			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want, Early: r.early, Share: r.share})
 	}
-	return l.names
-}
-
-// unlockNames releases the names that child i granted before a later one failed.
-func (t *Table) unlockNames(ctx context.Context, l *Lease, i int, names []string, session uint64) {
-	q := &fop.ReleaseReq{Req: fop.Req{Caller: members.Internal, Session: session}}
-	for k, name := range names {
-		it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: true, Name: name}
-		if k == 0 {
-			it.Undo = []fop.Xattr{t.ledger.Dirty(l.dirty.Negated())}
-		}
-		q.Items = append(q.Items, it)
-	}
-	if _, err := t.group.Children[i].Release(context.WithoutCancel(ctx), q); err != nil && !fop.IsDown(err) {
-		t.group.Log.Warn("cannot release a lock", "child", t.group.Names[i], "gfid", l.in.gfid, "op_errno",
-			fop.Errno(err))
-	}
+	return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
+		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want, Early: r.early, Share: r.share})
 }
 
 // errorsOf returns the errors, by child.

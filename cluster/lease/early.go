@@ -17,8 +17,8 @@ import (
 // another client sees the inode.
 //
 // Invariant: once it has been granted, the lock is released only after yield has returned and unsent has drained. So no
-// other client gets the lock between an acknowledgement and its write-back. A contended lease allows no write-back,
-// since it is released as soon as its users finish.
+// other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no write-back,
+// since it is released or shared as soon as its users finish.
 type early struct {
 	state  atomic.Int32   // an earlyState
 	ends   sync.Once      // done by yield
@@ -81,7 +81,7 @@ func (in *Inode) yieldsNow() uint64 {
 // bricks again in the background.
 func (t *Table) MayAnswerEarly(l *Lease, wanted bool) bool {
 	e := l.early.Load()
-	if !l.Alike(t.group.View()) || l.isContended() {
+	if !l.Alike(t.group.View()) || !l.mayDelegate() {
 		return false
 	}
 	if wanted && !e.mayHaveUnsent() && (e == nil || time.Since(e.since) > earlyAgain) {
@@ -138,7 +138,7 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 // afterYield calls f, which ends the use of a held lease, once write-back has drained. The lease stays usable until
 // then, because write-back needs it. in.mu is held, also when f runs.
 func (t *Table) afterYield(l *Lease, f func()) {
-	if l.contended || !l.early.Load().mayHaveUnsent() {
+	if l.ending != toKeep || !l.early.Load().mayHaveUnsent() {
 		f()
 		return
 	}
@@ -146,7 +146,7 @@ func (t *Table) afterYield(l *Lease, f func()) {
 		t.settle(l)
 		l.in.mu.Lock()
 		defer l.in.mu.Unlock()
-		if s := l.slot; s == nil || s.state == held && s.lease == l {
+		if s := l.slot; s == nil || s.lease == l {
 			f()
 		}
 	})
@@ -157,6 +157,14 @@ func (t *Table) settle(l *Lease) {
 	t.yield(l).Wait()
 	if e := l.early.Load(); e != nil {
 		e.state.CompareAndSwap(earlyOver, earlyDone)
+	}
+}
+
+// settleRequest ends a delegation that was requested or granted too late to be used for write-back, so that it cannot
+// take effect under a shared lease.
+func (t *Table) settleRequest(l *Lease) {
+	if e := l.early.Load(); e != nil && !e.state.CompareAndSwap(earlyAsked, earlyDone) && e.holds() {
+		t.yield(l)
 	}
 }
 

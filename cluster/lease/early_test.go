@@ -64,12 +64,12 @@ func TestEarlyAnswersBeforeLock(t *testing.T) {
 			e.unsent.Add(1)
 			end(l)
 			synctest.Wait()
-			if l.isContended() {
+			if !l.mayDelegate() {
 				t.Errorf("%s: the lock goes before a change that a program was told of is made", name)
 			}
 			e.unsent.Done()
 			synctest.Wait()
-			if !l.isContended() {
+			if l.mayDelegate() {
 				t.Errorf("%s: the lock stays", name)
 			}
 		}

@@ -9,6 +9,7 @@ type Footprint struct {
 	attributes   bool
 	allNames     bool
 	name1, name2 string
+	exclusive    bool
 }
 
 // Nothing is the footprint of an operation that commutes with all others, such as fsync.
@@ -25,6 +26,17 @@ func Names(a, b string) Footprint { f := Nothing; f.name1, f.name2 = a, b; retur
 
 // AllNames is the footprint of an operation that excludes all namespace operations in a directory.
 func AllNames() Footprint { f := Nothing; f.allNames = true; return f }
+
+// Exclusive returns f for an operation that cannot be done under a shared lease.
+func (f Footprint) Exclusive() Footprint { f.exclusive = true; return f }
+
+// sortedNames returns the names of a namespace operation, and just "" for any other.
+func (f Footprint) sortedNames() []string {
+	if f.name2 == "" || f.name2 == f.name1 {
+		return []string{f.name1}
+	}
+	return []string{min(f.name1, f.name2), max(f.name1, f.name2)}
+}
 
 func (f Footprint) changesNames() bool { return f.allNames || f.name1 != "" || f.name2 != "" }
 

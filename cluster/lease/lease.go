@@ -29,9 +29,9 @@
 //	 │   changes durable, marks undone, unlocked                  ▼ delay, or it is outdated
 //	 └───────────────────────────────────────────────────── releasing
 //
-// A new file's lease comes with its creation, and goes straight from free to held. Clients that share a directory lock
-// single names for one operation at a time, and such leases have no slot. A lease can also carry a write delegation
-// (early.go).
+// A new file's lease comes with its creation, and goes straight from free to held. If the other client is content to
+// share the lease, it is converted and goes from releasing back to held (shared.go). An exclusive lease can also carry
+// a write delegation (early.go).
 //
 // Lock order: Inode.mu, then the reaper's or a shard's. No mutex is held during a call to a child.
 package lease
@@ -58,9 +58,9 @@ type Lease struct {
 	Compared atomic.Bool
 
 	in    *Inode
-	slot  *slot // nil for single names, and until the lease is held
-	entry bool  // covers entries rather than data and attributes
-	names []string
+	slot  *slot  // nil until the lease is held, and for a lock that serves a single purpose
+	entry bool   // covers entries rather than data and attributes
+	name  string // the only name that it covers, for Freeze
 	owner fop.LkOwner
 
 	// Set while the lease is acquired, and not changed after.
@@ -92,18 +92,53 @@ type Lease struct {
 	regions              regions
 	// keepDirty is set if a change failed to reach a quorum, so the marks must stay for the healer.
 	keepDirty bool
-	contended bool // another client wants the lock, or could have it without this one
-	known     knownNames
+	ending    ending
+	known     *knownNames
 	users     int    // operations that are using it
 	uses      uint64 // how many operations have begun to use it
 	lastUse   time.Time
+
+	sharing  fop.Sharing // zero while the lease is exclusive; changes only while it has no users
+	sharedAt time.Time
+	turns    map[Footprint]*turn // those that are granted, by turnKey
+	nextTurn *turn               // the one that has been requested for a file
+	owed     [3]set              // by class: children that blameAlone has to blame
+}
+
+// An ending says what happens to a lease once its present users have finished. A greater one overrides a lesser.
+type ending uint8
+
+const (
+	toKeep    ending = iota
+	toConvert        // it becomes shared if it is exclusive, and the reverse
+	toRelease        // another client needs the lock, or we need a fresh look at the inode
+)
+
+// end stops new operations from using the lease as it is. in.mu is held.
+func (l *Lease) end(e ending) { l.ending = max(l.ending, e) }
+
+// A demand is what bricks have said about other clients that wait for a lock of ours.
+type demand struct{ share, release bool }
+
+// meet ends the lease as far as d requires. Each brick sends its own notice, so one may ask for a sharing that has
+// already begun. in.mu is held.
+func (l *Lease) meet(d demand) {
+	if d.release {
+		l.end(toRelease)
+	} else if d.share && !l.shared() {
+		l.end(toConvert)
+	}
+}
+
+// mayDelegate reports whether the lease is exclusive and is going to stay so.
+func (l *Lease) mayDelegate() bool {
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	return l.ending == toKeep && !l.shared()
 }
 
 // GFID is the inode that the lease is on.
 func (l *Lease) GFID() fop.GFID { return l.in.gfid }
-
-// OnSingleNames reports whether the lease is from LockNames: other clients may change other names of the directory.
-func (l *Lease) OnSingleNames() bool { return l.names != nil }
 
 // Session is the number of the connection on which child i granted the lock: changes under the lease have to name it.
 func (l *Lease) Session(i int) uint64 { return l.session[i] }
@@ -163,25 +198,19 @@ func (l *Lease) Exclude(missed set) {
 	l.complete &^= missed
 }
 
-func (l *Lease) isContended() bool {
-	l.in.mu.Lock()
-	defer l.in.mu.Unlock()
-	return l.contended
-}
-
 // LeaveToHealer keeps the dirty marks and ends the lease after its present users: a change may have happened on some
 // copies only.
 func (t *Table) LeaveToHealer(l *Lease) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	l.keepDirty = true
-	t.afterYield(l, func() { l.contended = true })
+	t.afterYield(l, func() { l.end(toRelease) })
 }
 
 // mustRenew reports whether the lease must be reacquired before its next use, because another client wants it or a
 // brick has connected. in.mu is held.
 func (l *Lease) mustRenew(v *members.View) bool {
-	if l.contended {
+	if l.ending != toKeep {
 		return true
 	}
 	return l.misses(v) && !l.early.Load().mayHaveUnsent() // write-back has to drain first
@@ -208,22 +237,40 @@ func (t *Table) outdated(l *Lease, class changes.Class) bool {
 	return t.group.Usable(v.Up) && t.group.Enough(l.good[class]&members, members) != nil
 }
 
-// Begin starts an operation under the inode's lease for class, acquiring it if necessary, and waits for this client's
-// operations whose footprints conflict. The caller must hold a reference to in, and call End on success. Errors include
-// ENOTCONN without a quorum, EINTR if ctx ends, and Unhealed if too few bricks have the inode.
+// Begin starts an operation under the inode's lease for class, acquiring it if necessary, and waits for the operations
+// of this and other clients that conflict with it. The caller must hold a reference to in, and call End on success.
+// Errors include ENOTCONN without a quorum, EINTR if ctx ends, and Unhealed if too few bricks have the inode.
 func (t *Table) Begin(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, f Footprint) (*Lease, error) {
-	s := in.slotOf(class)
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	for attempt := 0; ; attempt++ {
+		l, err := t.enter(ctx, q, in, class, f, attempt < joinAttempts && mayShare(q, class, f))
+		if err != nil || !l.shared() || t.takeTurn(ctx, l, f) == nil {
+			return l, err
+		}
+		if t.leave(l, f); ctx.Err() != nil {
+			return nil, syscall.EINTR
+		}
+	}
+}
+
+// enter makes an operation a user of the lease, which may be a shared one if join is set. in.mu is held, and released
+// meanwhile.
+func (t *Table) enter(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, f Footprint,
+	join bool) (*Lease, error) {
+	s := in.slotOf(class)
 	// Use a lease that we have just acquired even if it is already contended, or two clients could livelock.
 	var own *Lease
 	for {
+		if s.state == held && s.lease.shared() && !join {
+			s.lease.end(toRelease)
+		}
 		usable := s.state == held && (s.lease == own || !t.outdated(s.lease, class))
 		switch {
 		case s.state == free:
 			s.acquire()
 			in.mu.Unlock()
-			l, err := t.acquire(ctx, q, in, class)
+			l, err := t.acquire(ctx, q, in, class, join)
 			in.mu.Lock()
 			if err != nil {
 				s.refuse()
@@ -250,29 +297,60 @@ func (t *Table) Begin(ctx context.Context, q *fop.Req, in *Inode, class changes.
 	}
 }
 
-// End ends what Begin or LockNames began.
+// End ends the operation that Begin started with the same footprint.
 func (t *Table) End(l *Lease, f Footprint) {
-	s := l.slot
-	if s == nil {
-		t.reaper.giveUpNames(t, l)
-		return
-	}
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
+	if l.shared() {
+		t.endTurn(l, f)
+	}
+	t.leave(l, f)
+}
+
+// leave undoes enter. in.mu is held.
+func (t *Table) leave(l *Lease, f Footprint) {
+	s := l.slot
 	l.users--
 	l.lastUse = time.Now()
 	if i := slices.Index(s.running, f); i >= 0 {
 		s.running = slices.Delete(s.running, i, i+1)
 	}
 	s.tell()
-	switch {
-	case l.users > 0:
-	case l.contended && s.state == held:
-		s.release()
-		t.group.Tasks.Go(func() { t.giveUp(s) })
-	default:
+	if t.giveUpIfDue(s); s.state == held && l.users == 0 {
 		t.syncRegions(l)
 	}
+}
+
+// giveUpIfDue starts converting or releasing a lease that is ending and has no users. in.mu is held.
+func (t *Table) giveUpIfDue(s *slot) {
+	if s.state == held && s.lease.ending != toKeep && s.lease.users == 0 {
+		s.release()
+		t.group.Tasks.Go(func() { t.giveUp(s) })
+	}
+}
+
+// Contended handles a brick's notice that another client wants one of our locks. It does not block.
+func (t *Table) Contended(e xlator.Event) {
+	in := t.peek(e.GFID)
+	if in == nil {
+		return
+	}
+	s := &in.contents
+	if e.Entry {
+		s = &in.names
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	d := demand{share: e.Join, release: !e.Join || e.Shared}
+	if s.state != held {
+		s.demand = demand{s.demand.share || d.share, s.demand.release || d.release}
+		return
+	}
+	l := s.lease
+	t.afterYield(l, func() {
+		l.meet(d)
+		t.giveUpIfDue(s)
+	})
 }
 
 // Retire releases this client's leases on g and waits for that, for example before a new generation is created, since
@@ -296,6 +374,7 @@ func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 				t.settle(l)
 				in.mu.Lock()
 			} else if s.state == held && s.lease.users == 0 {
+				s.lease.end(toRelease)
 				s.release()
 				in.mu.Unlock()
 				t.giveUp(s)
@@ -308,47 +387,14 @@ func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	return nil
 }
 
-// Contended handles a brick's notice that another client wants one of our locks. It does not block.
-func (t *Table) Contended(e xlator.Event) {
-	in := t.peek(e.GFID)
-	if in == nil {
-		return
-	}
-	s := &in.contents
-	if e.Entry {
-		s = &in.names
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if e.Entry && e.Name == "" {
-		in.sharedUntil = time.Now().Add(sharedFor)
-	}
-	s.contended = s.contended || s.state == acquiring
-	if s.state == held {
-		t.afterYield(s.lease, func() { t.contend(s) })
-	}
-}
-
-// contend releases a lease that another client wants, as soon as it has no users. in.mu is held.
-func (t *Table) contend(s *slot) {
-	s.lease.contended = true
-	if s.lease.users == 0 {
-		s.release()
-		t.group.Tasks.Go(func() { t.giveUp(s) })
-	}
-}
-
-// sharedFor is how long the names of a directory that several clients want are locked one by one.
-const sharedFor = 3 * time.Second
-
 // A slot is the place of one lease of an inode. Everything in it is guarded by in.mu.
 type slot struct {
-	in        *Inode
-	state     slotState
-	lease     *Lease // nil, unless the state is held or releasing
-	running   []Footprint
-	contended bool          // another client wanted the lease while it was being acquired
-	changed   chan struct{} // closed when anything changes; nil if no operation waits
+	in      *Inode
+	state   slotState
+	lease   *Lease // nil, unless the state is held or releasing
+	running []Footprint
+	demand  demand        // from notices that arrived while the lease was being acquired or converted
+	changed chan struct{} // closed when anything changes; nil if no operation waits
 }
 
 type slotState uint8
@@ -363,14 +409,14 @@ const (
 // The methods that change the state follow; in.mu is held.
 
 // acquire: free → acquiring.
-func (s *slot) acquire() { s.move(free, acquiring, nil); s.contended = false }
+func (s *slot) acquire() { s.move(free, acquiring, nil); s.demand = demand{} }
 
 // refuse: acquiring → free.
 func (s *slot) refuse() { s.move(acquiring, free, nil) }
 
 // grant: acquiring → held.
 func (s *slot) grant(l *Lease) {
-	l.contended = l.contended || s.contended
+	l.meet(s.demand)
 	s.hold(acquiring, l)
 }
 
@@ -384,7 +430,14 @@ func (s *slot) hold(from slotState, l *Lease) {
 }
 
 // release: held → releasing. No operation uses the lease.
-func (s *slot) release() { s.move(held, releasing, s.lease) }
+func (s *slot) release() { s.move(held, releasing, s.lease); s.demand = demand{} }
+
+// converted: releasing → held.
+func (s *slot) converted() {
+	s.lease.ending = toKeep
+	s.lease.meet(s.demand)
+	s.move(releasing, held, s.lease)
+}
 
 // released: releasing → free.
 func (s *slot) released() { s.move(releasing, free, nil) }

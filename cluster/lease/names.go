@@ -52,7 +52,7 @@ func (k *knownNames) touch(name string) {
 // sure reports whether all bricks have granted the lease, and keep it, as far as can be known without asking. in.mu is
 // held.
 func (l *Lease) sure(t *Table, v *members.View) bool {
-	return l != nil && l.slot != nil && l.slot.state == held && l.slot.lease == l && !l.mustRenew(v) &&
+	return l != nil && l.slot != nil && l.slot.state == held && l.slot.lease == l && !l.mustRenew(v) && !l.shared() &&
 		l.members(v) == t.group.All()
 }
 
@@ -70,9 +70,6 @@ func (t *Table) Lacks(dir fop.GFID, name string, v *members.View) bool {
 
 // Touch records that names are about to be created or removed under l, and returns those known not to exist yet.
 func (t *Table) Touch(l *Lease, names []string) (lacking []string) {
-	if l.slot == nil {
-		return nil
-	}
 	v, clean := t.group.View(), t.group.Clean.Now()
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
@@ -97,7 +94,7 @@ func (t *Table) LookedInVain(dir fop.GFID, v *members.View) {
 	if !l.sure(t, v) {
 		return
 	}
-	k := &l.known
+	k := l.known
 	// A running batch does not say which names it creates, and the listing could overtake it.
 	batch := slices.ContainsFunc(in.names.running, func(f Footprint) bool { return f.allNames })
 	if k.inVain++; k.inVain < listAfter || k.listing || batch {

@@ -14,8 +14,6 @@ type reaper struct {
 	mu      sync.Mutex
 	held    map[*slot]struct{} // guarded by mu; slots that hold a lease
 	stopped bool               // guarded by mu
-	ended   []*Lease           // guarded by mu; leases on single names that await release
-	ending  bool               // guarded by mu; a task is releasing them
 	wake    chan struct{}
 	done    chan struct{}
 	loop    sync.WaitGroup
@@ -76,15 +74,17 @@ func (k *reaper) slots(due func(*Lease) bool) []*slot {
 		defer s.in.mu.Unlock()
 		return s.state != held || !due(s.lease)
 	})
-	slices.SortFunc(all, func(a, b *slot) int {
-		if a.in != b.in || a == b {
-			return a.in.gfid.Compare(b.in.gfid)
-		} else if a == &a.in.names {
-			return 1
-		}
-		return -1
-	})
+	slices.SortFunc(all, (*slot).compare)
 	return all
+}
+
+func (s *slot) compare(o *slot) int {
+	if s.in != o.in || s == o {
+		return s.in.gfid.Compare(o.in.gfid)
+	} else if s == &s.in.names {
+		return 1
+	}
+	return -1
 }
 
 // RenewAll forces all leases to be reacquired before their next use, which reveals what has happened to their inodes.
@@ -92,7 +92,7 @@ func (t *Table) RenewAll() {
 	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
 		s.in.mu.Lock()
 		if l := s.lease; s.state == held {
-			t.afterYield(l, func() { l.contended = true })
+			t.afterYield(l, func() { l.end(toRelease) })
 		}
 		s.in.mu.Unlock()
 	}
@@ -192,33 +192,4 @@ func (k *reaper) idle(t *Table, limit time.Time) []idleLease {
 		s.in.mu.Unlock()
 	}
 	return out
-}
-
-// giveUpNames releases a lease on single names in the background. Leases that end during one sync share the next.
-func (k *reaper) giveUpNames(t *Table, l *Lease) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.ended = append(k.ended, l)
-	if k.ending {
-		return
-	}
-	k.ending = true
-	t.group.Tasks.Go(func() {
-		for ls := k.takeEnded(); len(ls) > 0; ls = k.takeEnded() {
-			durable := t.makeDurable(ls)
-			for _, l := range ls {
-				t.blameLost(l, durable)
-			}
-			t.unlock(ls)
-		}
-	})
-}
-
-// takeEnded takes the leases that await release. If there are none, the task must end.
-func (k *reaper) takeEnded() []*Lease {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	ls := k.ended
-	k.ended, k.ending = nil, len(ls) > 0
-	return ls
 }

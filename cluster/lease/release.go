@@ -13,20 +13,31 @@ import (
 // Releasing a lease takes three steps: sync its changes, blame the children that failed to, and then clear the marks
 // and unlock in one message per child.
 
-// giveUp releases the lease of a slot that is in state releasing.
+// giveUp converts or releases the lease of a slot that is in state releasing.
 func (t *Table) giveUp(s *slot) {
+	if t.convert(s) {
+		return
+	}
 	ls := []*Lease{s.lease}
 	t.blameLost(s.lease, t.makeDurable(ls))
 	t.unlock(ls)
 	t.vacate(s)
 }
 
-// vacate frees a slot after its lease is released.
+// vacate frees a slot after its lease is unlocked. Blame that is still owed is stored first, in the background, because
+// that waits for other clients, which may be waiting for the caller's other leases.
 func (t *Table) vacate(s *slot) {
-	s.in.mu.Lock()
-	defer s.in.mu.Unlock()
-	s.released()
-	t.reaper.remove(t, s)
+	free := func() {
+		s.in.mu.Lock()
+		defer s.in.mu.Unlock()
+		s.released()
+		t.reaper.remove(t, s)
+	}
+	if l := s.lease; l.owes() {
+		t.group.Tasks.Go(func() { t.blameAlone(l); free() })
+	} else {
+		free()
+	}
 }
 
 // makeDurable syncs the changes made under the leases, and returns the children that succeeded. It must precede
@@ -91,18 +102,26 @@ func (t *Table) blameLost(l *Lease, durable set) {
 		if !changed[c] || toBlame == 0 {
 			continue
 		}
-		// Only children that could have gone on without the lost ones may blame them: a quorum of good copies. Blame
-		// by a minority, or by a stale copy, would make a split-brain.
-		stored := set(0)
-		if !t.group.Quorum.Divides() && t.group.Enough(complete&l.good[c], complete) == nil {
-			stored, _ = t.Blame(context.Background(), l, class, toBlame, nil, complete)
+		if !l.Shared() && t.blameIfAble(l, class, toBlame, complete) {
+			continue
 		}
-		if !t.group.Quorum.Met(stored) {
-			l.in.mu.Lock()
-			l.keepDirty = true
-			l.in.mu.Unlock()
+		l.in.mu.Lock()
+		if l.keepDirty = true; l.shared() && !t.group.Quorum.Divides() {
+			l.owed[c] |= toBlame
+			l.end(toRelease)
 		}
+		l.in.mu.Unlock()
 	}
+}
+
+// blameIfAble has the children in by blame those in missed, and reports whether a quorum stored that. They may do so
+// only if they include a quorum of good copies, since blame by a minority or by a stale copy could cause a split-brain.
+func (t *Table) blameIfAble(l *Lease, class changes.Class, missed, by set) bool {
+	if missed == 0 || t.group.Quorum.Divides() || t.group.Enough(by&l.good[class], by) != nil {
+		return false
+	}
+	stored, _ := t.Blame(context.Background(), l, class, missed, nil, by)
+	return t.group.Quorum.Met(stored)
 }
 
 const (
@@ -162,20 +181,16 @@ func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
 		if !l.granted.Has(i) || l.session[i] != q.Session {
 			continue
 		}
-		for k, name := range l.lockNames() {
-			it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: l.entry, Name: name}
-			if k == 0 {
-				l.in.mu.Lock()
-				if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
-					it.Undo = []fop.Xattr{t.ledger.Dirty(l.dirty.Negated())}
-					l.regions.tell(i, t.ledger, &it)
-				} else {
-					it.MarksLeft = l.dirty.Total()
-				}
-				l.in.mu.Unlock()
-			}
-			q.Items = append(q.Items, it)
+		it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: l.entry, Name: l.name}
+		l.in.mu.Lock()
+		if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
+			it.Undo = []fop.Xattr{t.ledger.Dirty(l.dirty.Negated())}
+			l.regions.tell(i, t.ledger, &it)
+		} else {
+			it.MarksLeft = l.dirty.Total()
 		}
+		l.in.mu.Unlock()
+		q.Items = append(q.Items, it)
 	}
 	return q
 }

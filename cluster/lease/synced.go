@@ -2,7 +2,9 @@ package lease
 
 import (
 	"context"
+	"slices"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -42,13 +44,10 @@ func (t *Table) BlameUnsynced(ctx context.Context, g fop.GFID, durable set) erro
 		return nil
 	}
 	for _, s := range []*slot{&in.contents, &in.names} {
-		l := s.join()
-		if l == nil {
-			continue
+		l, err := t.blameNow(ctx, s, durable)
+		if l != nil && err == nil {
+			err = t.SyncBlame(ctx, l, durable)
 		}
-		t.blameLost(l, durable)
-		err := t.SyncBlame(ctx, l, durable)
-		t.End(l, Nothing)
 		if err != nil {
 			return err
 		}
@@ -62,14 +61,8 @@ func (t *Table) BlameAllUnsynced(ctx context.Context, durable set) error {
 	if durable == t.group.All() {
 		return nil
 	}
-	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
-		if l := s.join(); l != nil {
-			t.blameLost(l, durable)
-			t.End(l, Nothing)
-		}
-	}
-	for _, s := range t.reaper.all() { // a lease that is being released stores its own blame
-		if err := s.awaitRelease(ctx); err != nil {
+	for _, s := range slices.SortedFunc(slices.Values(t.reaper.all()), (*slot).compare) {
+		if _, err := t.blameNow(ctx, s, durable); err != nil {
 			return err
 		}
 	}
@@ -82,26 +75,29 @@ func (t *Table) BlameAllUnsynced(ctx context.Context, durable set) error {
 	return nil
 }
 
-// awaitRelease waits while the slot's lease is being released. It returns EINTR if ctx ends first.
-func (s *slot) awaitRelease(ctx context.Context) error {
+// blameNow returns once the slot's lease has blamed the children that are not in durable. It returns that lease, nil if
+// there is none, and EINTR if ctx ends first.
+func (t *Table) blameNow(ctx context.Context, s *slot, durable set) (*Lease, error) {
 	s.in.mu.Lock()
 	defer s.in.mu.Unlock()
-	for s.state == releasing {
-		if err := s.wait(ctx); err != nil {
-			return err
+	l := s.lease
+	for blamed := false; l != nil && s.lease == l; {
+		switch {
+		case s.state == releasing || l.owed != [changes.Classes]set{}: // the release stores the blame
+			if err := s.wait(ctx); err != nil {
+				return nil, err
+			}
+		case blamed:
+			return l, nil
+		default:
+			l.users++
+			s.running = append(s.running, Nothing)
+			s.in.mu.Unlock()
+			t.blameLost(l, durable)
+			s.in.mu.Lock()
+			t.leave(l, Nothing)
+			blamed = true
 		}
 	}
-	return nil
-}
-
-// join returns the slot's lease for an operation that changes nothing. Unless it is nil, the caller must call End.
-func (s *slot) join() *Lease {
-	s.in.mu.Lock()
-	defer s.in.mu.Unlock()
-	if s.state != held {
-		return nil
-	}
-	s.lease.users++
-	s.running = append(s.running, Nothing)
-	return s.lease
+	return l, nil
 }

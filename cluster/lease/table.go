@@ -33,8 +33,6 @@ type Inode struct {
 
 	mu   sync.Mutex
 	seen seen // guarded by mu
-	// sharedUntil is when we stop locking this directory name by name for other clients' sake. Guarded by mu.
-	sharedUntil time.Time
 	// opened is the last View.Version in which a quorum had this open inode, or 0 if no application here has opened it.
 	// See CleanFor. Guarded by mu.
 	opened uint64
@@ -206,7 +204,7 @@ func (t *Table) Good(g fop.GFID, class changes.Class, v *members.View) (good, me
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	s := in.slotOf(class)
-	if s.state != held || s.lease.mustRenew(v) {
+	if s.state != held || s.lease.mustRenew(v) || s.lease.shared() {
 		return 0, 0, false
 	}
 	members = s.lease.members(v)
@@ -222,7 +220,7 @@ func (t *Table) GoodForAll(g fop.GFID, v *members.View) (good set, ok bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	s := &in.contents
-	if s.state != held || s.lease.mustRenew(v) {
+	if s.state != held || s.lease.mustRenew(v) || s.lease.shared() {
 		return 0, false
 	}
 	return s.lease.GoodForAll() & s.lease.members(v) & t.group.Storing(), true

@@ -400,7 +400,7 @@ func (c *conn) bye(why string) {
 
 // upcall sends an event, without waiting.
 func (c *conn) upcall(e *xlator.Event) {
-	if e.Kind == xlator.Yield {
+	if e.Kind == xlator.Yield || e.Join {
 		c.called.Set(time.Now())
 	}
 	head := c.s.pool.Get(wire.HeaderSize)

@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -29,6 +31,7 @@ func inodelkReq(m *message, q *fop.InodelkReq) {
 	m.xattrs(9, &q.Mark)
 	m.texts(10, &q.Want)
 	m.flag(11, &q.Early)
+	m.share(12, &q.Share)
 }
 
 func entrylkReq(m *message, q *fop.EntrylkReq) {
@@ -40,12 +43,32 @@ func entrylkReq(m *message, q *fop.EntrylkReq) {
 	m.xattrs(7, &q.Mark)
 	m.texts(8, &q.Want)
 	m.flag(9, &q.Early)
+	m.share(10, &q.Share)
 }
 
 func lockReply(m *message, a *fop.LockReply) {
 	m.iatt(2, &a.Iatt)
 	m.xattrs(3, &a.Xattrs)
 	m.flag(4, &a.Early)
+	m.sharing(5, &a.Sharing)
+	m.flag(6, &a.Alone)
+}
+
+func (m *message) share(num protowire.Number, s *fop.Share) {
+	m.nested(num, *s != fop.Share{}, func() {
+		m.flag(1, &s.Join)
+		m.flag(2, &s.Turn)
+		m.sharing(3, &s.Sharing)
+	})
+}
+
+func (m *message) sharing(num protowire.Number, s *fop.Sharing) {
+	m.nested(num, *s != fop.Sharing{}, func() {
+		m.fixed64(1, &s.ID)
+		number(m, 2, &s.Members)
+		m.flag(3, &s.Alike)
+		m.flag(4, &s.Interrupted)
+	})
 }
 
 func releaseReq(m *message, q *fop.ReleaseReq) {
@@ -63,6 +86,7 @@ func releaseReq(m *message, q *fop.ReleaseReq) {
 		m.xattrs(9, &e.Covers)
 		m.spans(10, &e.Missed)
 		number(m, 11, &e.MarksLeft)
+		m.flag(12, &e.Break)
 	})
 	m.flag(4, &q.Alone)
 }

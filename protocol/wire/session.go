@@ -89,4 +89,6 @@ func event(m *message, e *xlator.Event) {
 	m.text(5, &e.Name)
 	m.text(6, &e.Reason)
 	number(m, 7, &e.Callback)
+	m.flag(8, &e.Join)
+	m.flag(9, &e.Shared)
 }

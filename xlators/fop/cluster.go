@@ -84,10 +84,15 @@ type XattropReply struct {
 type LockCmd uint8
 
 const (
-	LockTry    LockCmd = iota + 1 // EAGAIN on conflict
-	LockWait                      // queue until granted
-	LockUnlock                    // EINVAL if not held exactly so
+	LockTry     LockCmd = iota + 1 // EAGAIN on conflict
+	LockWait                       // queue until granted
+	LockUnlock                     // EINVAL if not held exactly so
+	LockShare                      // begin a Sharing of an exclusive lock on a whole inode or directory
+	LockUnshare                    // make a shared lock exclusive; EAGAIN if others take part, or it is broken
 )
+
+// Acquires reports whether the command asks for a new lock, as opposed to acting on one that the client holds.
+func (c LockCmd) Acquires() bool { return c == LockTry || c == LockWait }
 
 // InodelkReq locks a byte range of an inode in a domain: an internal lock between
 // clients, which programs never see. Len 0: to infinity.
@@ -107,6 +112,7 @@ type InodelkReq struct {
 	// Early: while it has the lock, the client may answer programs before the bricks have what they change. So before
 	// another client sees the inode, the brick calls this one back (xlator.Yield).
 	Early bool
+	Share
 }
 
 // EntrylkReq locks names in a directory in a domain. Name "": all names.
@@ -120,6 +126,7 @@ type EntrylkReq struct {
 	Mark   []Xattr
 	Want   []string
 	Early  bool // as in InodelkReq, about the names in the directory
+	Share
 }
 
 // LockReply answers a granted Inodelk or Entrylk.
@@ -133,6 +140,9 @@ type LockReply struct {
 	Early  bool
 	Iatt   Iatt
 	Xattrs []Xattr
+	// Sharing is the one that the lock or turn belongs to, and Alone says that nobody else takes part in it.
+	Sharing Sharing
+	Alone   bool
 }
 
 // ReleaseItem is one lock to give up, with the marks to undo first.
@@ -142,6 +152,7 @@ type ReleaseItem struct {
 	Owner  LkOwner
 	Entry  bool   // an entrylk on Name, else an inodelk 0..infinity
 	Name   string // "" all names
+	Break  bool   // the lock is a turn, and its Sharing is to be broken
 	// NoUnlock: only undo the marks, keep the lock.
 	NoUnlock bool
 	Undo     []Xattr // XattropAdd32 deltas, negative ones usually

@@ -76,7 +76,7 @@ func (j *Journal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opend
 
 // Inodelk implements xlator.Cluster.
 func (j *Journal) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
-	if q.Cmd != fop.LockUnlock {
+	if q.Cmd.Acquires() {
 		if err := j.admit(ctx, &q.Req, q.GFID); err != nil {
 			return nil, err
 		}
@@ -87,7 +87,7 @@ func (j *Journal) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockRepl
 // Entrylk implements xlator.Cluster. A request may be waiting for the very client whose death seals an epoch, so the
 // check is repeated after the grant.
 func (j *Journal) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
-	if q.Cmd == fop.LockUnlock {
+	if !q.Cmd.Acquires() {
 		return j.Child.Entrylk(ctx, q)
 	}
 	if err := j.admit(ctx, &q.Req, q.GFID); err != nil {

@@ -155,6 +155,7 @@ func (in *inode) clear(q *ClearReq, c *Cleared) {
 				return false
 			}
 			c.Granted++
+			k.interrupt()
 			c.Holders = append(c.Holders, k.owner.client)
 			return true
 		})

@@ -18,7 +18,7 @@ import (
 // acquireNames is acquire for a lock on names that comes without a mark. One with a mark calls other clients back.
 func (l *locks) acquireNames(ctx context.Context, q *fop.Req, g fop.GFID, k *lock, wait bool) error {
 	for {
-		if err := l.acquire(ctx, g, k, wait); err != nil {
+		if err := l.acquire(ctx, g, k, wait, 0); err != nil {
 			return err
 		}
 		r, err := l.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *q, GFID: g})

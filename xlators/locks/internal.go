@@ -27,11 +27,18 @@ type lock struct {
 	start, end int64  // not entry: inclusive
 	notified   time.Time
 	mark       []fop.Xattr // that is stored with the grant, or under the lock; guarded by shard.mu
+
+	joins   bool     // it was requested with fop.Share.Join
+	turn    bool     // it is a turn within sharing
+	sharing *sharing // guarded by shard.mu; for a waiter that joins, the one that it would join now
 }
 
 func (k *lock) conflicts(o *lock) bool {
-	if k.entry != o.entry || k.owner == o.owner || k.domain != o.domain {
+	if k.entry != o.entry || k.owner == o.owner || k.domain != o.domain || k.turn != o.turn {
 		return false
+	}
+	if together := k.sharing != nil && k.sharing == o.sharing; together != k.turn {
+		return false // sharers do not exclude each other, and turns exclude only those of the same sharing
 	}
 	if k.entry {
 		return k.name == "" || o.name == "" || k.name == o.name
@@ -56,6 +63,9 @@ type waiter struct {
 // an earlier waiter counts too. But it does not for an owner that holds a lock in the domain already: the waiter may
 // wait for that one.
 func (in *inode) mayGrant(k *lock, before []*waiter) bool {
+	if !k.turn {
+		k.sharing = in.joinable(k)
+	}
 	nested := false
 	for _, g := range in.granted {
 		if k.conflicts(g) {
@@ -78,7 +88,10 @@ func (in *inode) mayGrant(k *lock, before []*waiter) bool {
 func (in *inode) grant() {
 	kept := in.waiting[:0]
 	for _, w := range in.waiting {
-		if in.mayGrant(w.lock, kept) {
+		if w.lock.turn && w.lock.sharing.broken {
+			w.refused = fop.ErrBroken
+			close(w.granted)
+		} else if in.mayGrant(w.lock, kept) {
 			in.granted = append(in.granted, w.lock)
 			close(w.granted)
 		} else {
@@ -99,33 +112,58 @@ func (in *inode) holders(k *lock, now time.Time) []xlator.Event {
 		}
 		g.notified = now
 		es = append(es, xlator.Event{Kind: xlator.Contention, GFID: in.gfid, Domain: g.domain,
-			Entry: g.entry, Name: g.name, Client: g.owner.client})
+			Entry: g.entry, Name: g.name, Client: g.owner.client, Join: k.joins || k.turn,
+			Shared: g.sharing != nil && !g.turn})
 	}
 	return es
 }
 
-// request does one Inodelk or Entrylk.
-func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.LockCmd, k *lock, early bool,
-	mark []fop.Xattr, want []string) (*fop.LockReply, error) {
-	switch cmd {
-	case fop.LockUnlock:
-		return &fop.LockReply{}, l.unlock(g, k)
-	case fop.LockTry, fop.LockWait:
-	default:
-		return nil, syscall.EINVAL
+// contention returns the events for all holders that keep a request waiting. Turns are returned without being asked.
+func (in *inode) contention() (es []xlator.Event) {
+	for _, w := range in.waiting {
+		if !w.lock.turn {
+			es = append(es, in.holders(w.lock, time.Now())...)
+		}
 	}
+	return es
+}
+
+func (l *locks) tell(events []xlator.Event) {
+	for _, e := range events {
+		l.w.Tell(e)
+	}
+}
+
+// grantWith is what a request wants done along with the grant; see fop.InodelkReq.
+type grantWith struct {
+	early bool
+	mark  []fop.Xattr
+	want  []string
+}
+
+// request performs an Inodelk or Entrylk.
+func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.LockCmd, k *lock, share fop.Share,
+	with grantWith) (*fop.LockReply, error) {
+	r := &fop.LockReply{}
 	var err error
-	if k.entry && len(mark) == 0 {
+	switch k.joins, k.turn = share.Join, share.Turn; {
+	case cmd == fop.LockUnlock:
+		return r, l.unlock(g, k, false)
+	case cmd == fop.LockShare || cmd == fop.LockUnshare:
+		return r, l.convert(g, k, cmd, share.Sharing)
+	case !cmd.Acquires():
+		err = syscall.EINVAL
+	case k.entry && !k.turn && len(with.mark) == 0:
 		err = l.acquireNames(ctx, q, g, k, cmd == fop.LockWait)
-	} else {
-		err = l.acquire(ctx, g, k, cmd == fop.LockWait)
+	default:
+		err = l.acquire(ctx, g, k, cmd == fop.LockWait, share.Sharing.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	l.noteMark(g, k, mark)
-	r, err := l.markAndRead(context.WithoutCancel(ctx), q, g, early, mark, want)
-	if err != nil {
+	l.describe(g, k, r)
+	l.noteMark(g, k, with.mark)
+	if err := l.markAndRead(context.WithoutCancel(ctx), q, g, with, r); err != nil {
 		l.drop(g, k)
 		return nil, err
 	}
@@ -133,27 +171,25 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 }
 
 // markAndRead sets the marks and reads the xattrs that a lock request asks for with the grant.
-func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, early bool, mark []fop.Xattr,
-	want []string) (*fop.LockReply, error) {
-	out := &fop.LockReply{}
-	if len(mark) > 0 {
-		r, err := l.Child.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: mark,
-			Early: early})
+func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, with grantWith, out *fop.LockReply) error {
+	if len(with.mark) > 0 {
+		r, err := l.Child.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: with.mark,
+			Early: with.early && out.Sharing.ID == 0})
 		if err != nil {
-			return nil, err
+			return err
 		}
 		out.Early = r.Early && l.mayAnswerEarly(q, g)
 	}
-	if want == nil {
-		return out, nil
+	if with.want == nil {
+		return nil
 	}
-	r, err := l.Child.Lookup(ctx, &fop.LookupReq{Req: *q, GFID: g, Want: want})
+	r, err := l.Child.Lookup(ctx, &fop.LookupReq{Req: *q, GFID: g, Want: with.want})
 	if err != nil {
-		l.unmark(ctx, q, g, mark)
-		return nil, err
+		l.unmark(ctx, q, g, with.mark)
+		return err
 	}
 	out.Iatt, out.Xattrs = r.Iatt, r.Xattrs
-	return out, nil
+	return nil
 }
 
 // unmark undoes the marks of a lock that is not granted after all. No Release will come from the client, so the
@@ -169,26 +205,34 @@ func (l *locks) unmark(ctx context.Context, q *fop.Req, g fop.GFID, mark []fop.X
 	l.Child.Release(ctx, &fop.ReleaseReq{Req: *q, Items: []fop.ReleaseItem{it}})
 }
 
-// acquire grants k, at once or (wait) when it becomes free. EAGAIN: it is not free.
-func (l *locks) acquire(ctx context.Context, g fop.GFID, k *lock, wait bool) error {
+// acquire grants k. If it is not free, acquire either waits or returns EAGAIN. sharing is the ID that a turn names.
+func (l *locks) acquire(ctx context.Context, g fop.GFID, k *lock, wait bool, sharing uint64) error {
 	s := l.shard(g)
 	s.mu.Lock()
 	in := s.get(g)
+	if k.turn {
+		if k.sharing = in.sharingOf(k.owner.client, sharing); k.sharing == nil {
+			s.put(in)
+			s.mu.Unlock()
+			return fop.ErrBroken
+		}
+	}
 	if in.mayGrant(k, in.waiting) {
 		in.granted = append(in.granted, k)
 		s.mu.Unlock()
 		return nil
 	}
-	events := in.holders(k, time.Now())
+	var events []xlator.Event
+	if !k.turn {
+		events = in.holders(k, time.Now())
+	}
 	var w *waiter
 	if wait {
 		w = &waiter{lock: k, granted: make(chan struct{}), since: time.Now()}
 		in.waiting = append(in.waiting, w)
 	}
 	s.mu.Unlock()
-	for _, e := range events {
-		l.w.Tell(e)
-	}
+	l.tell(events)
 	if !wait {
 		return syscall.EAGAIN
 	}
@@ -209,9 +253,7 @@ func (l *locks) await(ctx context.Context, g fop.GFID, w *waiter) error {
 			events := s.get(g).holders(w.lock, time.Now())
 			s.put(s.get(g))
 			s.mu.Unlock()
-			for _, e := range events {
-				l.w.Tell(e)
-			}
+			l.tell(events)
 		case <-ctx.Done():
 			if l.withdraw(g, w) {
 				return syscall.EINTR
@@ -259,8 +301,8 @@ func (l *locks) drop(g fop.GFID, k *lock) {
 	s.put(in)
 }
 
-// unlock removes the lock that k describes; EINVAL if there is none.
-func (l *locks) unlock(g fop.GFID, k *lock) error {
+// unlock removes the lock that k describes, or returns EINVAL. breaks is fop.ReleaseItem.Break.
+func (l *locks) unlock(g fop.GFID, k *lock, breaks bool) error {
 	s := l.shard(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -268,6 +310,9 @@ func (l *locks) unlock(g fop.GFID, k *lock) error {
 	defer s.put(in)
 	for i := range in.granted {
 		if in.granted[i].same(k) {
+			if breaks {
+				in.granted[i].interrupt()
+			}
 			in.remove(i)
 			in.grant()
 			return nil

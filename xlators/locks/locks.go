@@ -9,7 +9,8 @@
 //
 //   - a lock request may carry a Mark, applied by Xattrop below before the grant is answered;
 //   - Create may carry a Lock;
-//   - Release undoes marks and unlocks many inodes in one message.
+//   - Release undoes marks and unlocks many inodes in one message;
+//   - clients can share a lock, and take turns under it (sharing.go).
 //
 // Intercepts: Create, Open, Brick.Locked, Brick.ProgramLocks,
 // Inodelk, Entrylk, Release, Disconnect; on files Lk, Flush, Close; Mknod, Mkdir and Symlink (marks.go).
@@ -191,13 +192,13 @@ func (l *locks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply,
 	if q.Len > 0 && q.Start+q.Len-1 >= q.Start {
 		k.end = q.Start + q.Len - 1
 	}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Early, q.Mark, q.Want)
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.Early, q.Mark, q.Want})
 }
 
 // Entrylk locks a name, or all names of a directory.
 func (l *locks) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: fop.LkWrite, entry: true, name: q.Name}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Early, q.Mark, q.Want)
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.Early, q.Mark, q.Want})
 }
 
 func ownerOf(q *fop.Req, lk fop.LkOwner) owner {
@@ -221,7 +222,7 @@ func (l *locks) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 			k.end = 0
 		}
 		// If the lock is not there, it went with an earlier connection.
-		_ = l.unlock(it.GFID, k)
+		_ = l.unlock(it.GFID, k, it.Break)
 	}
 	return r, err
 }
@@ -250,6 +251,8 @@ func (in *inode) dropClient(client uint64, programs fop.ProgramLocks) {
 	for _, k := range in.granted {
 		if k.owner.client != client {
 			kept = append(kept, k)
+		} else {
+			k.interrupt()
 		}
 	}
 	clear(in.granted[len(kept):])

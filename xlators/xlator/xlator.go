@@ -175,6 +175,9 @@ type Event struct {
 	Domain  string
 	Entry   bool // Contention about an entrylk
 	Name    string
+	// Join says that the waiter of a Contention would share the lock, and Shared that ours is shared already but is in
+	// its way all the same.
+	Join, Shared bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
 	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.
