@@ -295,8 +295,19 @@ func (c *cluster) status() []brick {
 func (c *cluster) kill(i int) int {
 	c.t.Helper()
 	pid := c.pid(i)
-	syscall.Kill(pid, syscall.SIGKILL)
+	c.killAll(pid)
 	return pid
+}
+
+// killAll kills processes and waits until they have ended. On a busy machine that takes long enough for waitOnline to
+// mistake them for their successors. One that is stuck in the kernel is not waited for indefinitely.
+func (c *cluster) killAll(pids ...int) {
+	for _, pid := range pids {
+		syscall.Kill(pid, syscall.SIGKILL)
+	}
+	for began := time.Now(); slices.ContainsFunc(pids, ours) && time.Since(began) < 10*time.Second; {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // pid returns the process of brick i, which must run.
@@ -319,9 +330,7 @@ func (c *cluster) hold(is ...int) (release func()) {
 	}
 	d := c.daemon.Process
 	d.Signal(syscall.SIGSTOP)
-	for _, pid := range pids {
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
+	c.killAll(pids...)
 	return func() { d.Signal(syscall.SIGCONT) }
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"syscall"
 	"testing"
@@ -42,10 +43,14 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	c.waitOnline()
 	c.sh("test -e %s/a/x && test -e %s/a/x", c.bricks[1], c.bricks[2])
 
-	if text, err := os.ReadFile(c.mount("").path("b/y")); string(text) != "text\n" {
+	m = c.mount("")
+	if text, err := os.ReadFile(m.path("b/y")); string(text) != "text\n" {
 		t.Errorf("the new name has %q, %v", text, err)
 	}
-	for _, b := range c.bricks {
+	for _, b := range c.bricks { // one that the mount has connected to late catches up when it is next asked
+		c.waitFor(time.Minute, func() error {
+			return errors.Join(os.Chmod(m.path("b"), 0o755), syscall.Access(b+"/b/y", 0))
+		})
 		c.sh("cd %s && test -e b/y && ! test -e a/x", b)
 	}
 }
