@@ -27,7 +27,8 @@ func Names(a, b string) Footprint { f := Nothing; f.name1, f.name2 = a, b; retur
 // AllNames is the footprint of an operation that excludes all namespace operations in a directory.
 func AllNames() Footprint { f := Nothing; f.allNames = true; return f }
 
-// Exclusive returns f for an operation that cannot be done under a shared lease.
+// Exclusive returns f for an operation that cannot be done under a shared lease, for example because it relies on a
+// size or version that was read when the lease was granted.
 func (f Footprint) Exclusive() Footprint { f.exclusive = true; return f }
 
 // sortedNames returns the names of a namespace operation, and just "" for any other.

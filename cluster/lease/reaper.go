@@ -44,6 +44,12 @@ func (k *reaper) stop(t *Table) {
 	t.group.Tasks.Wait()
 }
 
+func (k *reaper) isStopped() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.stopped
+}
+
 // add notes that s holds a lease, which keeps its inode in the table.
 func (k *reaper) add(t *Table, s *slot) {
 	t.Get(s.in.gfid)

@@ -105,7 +105,7 @@ func (t *Table) convert(s *slot) bool {
 	t.settleRequest(l)
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	if l.ending != toConvert || !l.intact(v) || l.misses(v) {
+	if l.ending != toConvert || !l.intact(v) || l.misses(v) || t.reaper.isStopped() {
 		return false
 	}
 	req := lockRequest{cmd: fop.LockUnshare, owner: l.owner}
