@@ -18,9 +18,10 @@ type cost struct {
 	sets   int // subvolumes that get a request
 }
 
-// TestCost pins the cost of namespace operations on eight subvolumes. A file is described by two digits: the subvolume
-// that its name hashes to, and the one with its data. "-" is a free name and "d" a directory.
+// TestCost pins the cost of namespace operations on 4 and 16 subvolumes. A file is described by two digits: the
+// subvolume that its name hashes to, and the one with its data. "-" is a free name and "d" a directory.
 func TestCost(t *testing.T) {
+	const all = 16
 	for _, c := range []struct {
 		op   string
 		want cost
@@ -28,6 +29,8 @@ func TestCost(t *testing.T) {
 		{"create 0-", cost{1, 0, 1}},
 		{"unlink 00", cost{2, 0, 1}},
 		{"unlink 01", cost{9, 1, 2}},
+		{"unlink-cached 00", cost{1, 0, 1}},
+		{"unlink-cached 01", cost{7, 1, 2}},
 		{"link 00 0-", cost{2, 0, 1}},
 		{"link 00 1-", cost{7, 1, 2}},
 		{"rename 00 0-", cost{6, 0, 1}},
@@ -39,16 +42,21 @@ func TestCost(t *testing.T) {
 		{"rename 00 01", cost{15, 3, 2}},
 		{"rename 00 12", cost{19, 4, 3}},
 		{"rename 01 23", cost{21, 4, 4}},
-		{"mkdir 0-", cost{5, 1, 8}},
-		{"chmod 0d", cost{3, 0, 8}},
-		{"rmdir 0d", cost{9, 1, 8}},
-		{"rename 0d 1-", cost{11, 2, 8}},
-		{"rename 0d 1d", cost{15, 3, 8}},
+		{"mkdir 0-", cost{5, 1, all}},
+		{"chmod 0d", cost{3, 0, all}},
+		{"list 0d", cost{3, 0, all}},
+		{"fsync 0d", cost{2, 0, all}},
+		{"rmdir 0d", cost{9, 1, all}},
+		{"rename 0d 1-", cost{11, 2, all}},
+		{"rename 0d 1d", cost{15, 3, all}},
 	} {
-		var got cost
-		synctest.Test(t, func(t *testing.T) { got = measure(t, strings.Fields(c.op)) })
-		if got != c.want {
-			t.Errorf("%s costs %v, want %v", c.op, got, c.want)
+		for _, width := range []int{4, all} {
+			got, want := cost{}, c.want
+			want.sets = min(want.sets, width)
+			synctest.Test(t, func(t *testing.T) { got = measure(t, width, strings.Fields(c.op)) })
+			if got != want {
+				t.Errorf("%s on %d subvolumes costs %v, want %v", c.op, width, got, want)
+			}
 		}
 	}
 }
@@ -68,8 +76,8 @@ func placeEntry(t *testing.T, d *distribute, prefix, where string) (name string,
 	return name, g
 }
 
-func measure(t *testing.T, op []string) cost {
-	c, root := connect(t, newSubs(t, 8), 1), fop.RootGFID
+func measure(t *testing.T, width int, op []string) cost {
+	c, root := connect(t, newSubs(t, width), 1), fop.RootGFID
 	name, g := placeEntry(t, c.distribute, "old", op[1])
 	to, _ := placeEntry(t, c.distribute, "new", op[len(op)-1])
 	var mu sync.Mutex
@@ -92,6 +100,17 @@ func measure(t *testing.T, op []string) cost {
 		make1(t, c, root, name, g, op[0] == "mkdir")
 	case "unlink":
 		_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: root, Name: name})
+	case "unlink-cached":
+		_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: root, Name: name, Was: fop.Iatt{GFID: g}})
+	case "list", "fsync":
+		o, opened := c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: g})
+		must(t, opened)
+		defer o.Dir.Close()
+		if op[0] == "list" {
+			_, err = o.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 128 << 10})
+		} else {
+			_, err = o.Dir.Fsync(ctx, &fop.FsyncReq{Req: req()})
+		}
 	case "link":
 		_, err = c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: root, Name: to})
 	case "chmod":
@@ -103,4 +122,23 @@ func measure(t *testing.T, op []string) cost {
 	}
 	must(t, err)
 	return cost{int(time.Since(start) / time.Millisecond), len(syncs), len(sets)}
+}
+
+// Another client has replaced the file that the caller's cache has under the name.
+func TestUnlinkWithStaleCache(t *testing.T) {
+	for _, places := range [][2]string{{"00", "00"}, {"00", "01"}, {"01", "00"}, {"01", "02"}} {
+		subs := newSubs(t, 3)
+		c, other := connect(t, subs, 1), connect(t, subs, 2)
+		name, old := placeEntry(t, c.distribute, "f", places[0])
+		_, g := placeEntry(t, other.distribute, "f", places[1])
+		r, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name, Was: fop.Iatt{GFID: old}})
+		if err != nil || r.Iatt.GFID != g {
+			t.Fatalf("%v: the unlink returns %+v, %v", places, r, err)
+		}
+		for i, a := range c.vol.LookupAll(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: name}) {
+			if !fop.IsGone(a.Err) {
+				t.Errorf("%v: subvolume %d still has the name: %v", places, i, a.Err)
+			}
+		}
+	}
 }

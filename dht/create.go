@@ -16,7 +16,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Create(ctx, q)
 		if err == nil {
-			d.showParent(&r.PreDir, &r.PostDir)
+			d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
 		}
 		return r, err
 	}
@@ -30,7 +30,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 		return nil, err
 	}
 	r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
-	d.showParent(&r.PreDir, &r.PostDir)
+	d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
 	return r, nil
 }
 
@@ -176,19 +176,25 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 // entryReply completes a subvolume's reply to a create.
 func (d *distribute) entryReply(r *fop.EntryReply, err error) (*fop.EntryReply, error) {
 	if err == nil {
-		d.showParent(&r.PreDir, &r.PostDir)
+		d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
 	}
 	return r, err
 }
 
-// showParent adjusts a directory's attributes in a reply. One copy of several does not know them, so they are cleared.
-func (d *distribute) showParent(as ...*fop.Iatt) {
-	for _, a := range as {
-		if d.vol.Single() {
-			subvols.ShowDir(a)
-		} else {
-			*a = fop.Iatt{}
-		}
+// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. One
+// copy of several has only partial attributes, and they are of no use if the link count may have changed.
+func (d *distribute) showParent(named, pre, post *fop.Iatt) {
+	if d.vol.Single() {
+		subvols.ShowDir(pre)
+		subvols.ShowDir(post)
+		return
+	}
+	if post.Known() {
+		d.streaks.update(post.GFID, func(s *streak) { s.refused = post.Flags&fop.IattEarly == 0 })
+	}
+	*pre, *post = fop.Iatt{}, post.Partial()
+	if !named.Known() || named.IsDir() {
+		*post = fop.Iatt{}
 	}
 }
 

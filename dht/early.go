@@ -22,8 +22,9 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer
 	if d.vol.Single() {
 		return d.vol.Subs[0].Delegate(ctx, q)
 	}
-	// A lease on each subvolume costs more than a few changes do.
-	if d.streaks.add(q.GFID, 1) < max(2, len(d.vol.Subs)/2) {
+	// A lease on every subvolume costs more than a few changes do, so each attempt has to be earned by a streak in
+	// proportion to their number. That keeps the cost per change the same on any volume.
+	if !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
 		return &fop.Answer{}, nil
 	}
 	if _, clean := d.Promised(); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
@@ -61,16 +62,33 @@ type streak struct {
 	dir   fop.GFID
 	count int
 	last  time.Time
+	// refused is set if the subvolume of the last change has granted no write delegation, usually because other clients
+	// use the directory. Asking the other subvolumes would then only take leases away from those clients.
+	refused bool
 }
 
-// add counts n operations, and returns the length of the streak.
-func (ss *streaks) add(dir fop.GFID, n int) int {
+// add counts n operations.
+func (ss *streaks) add(dir fop.GFID, n int) { ss.update(dir, func(s *streak) { s.count += n }) }
+
+// earn counts one operation, and reports whether to ask for a delegation now. If so, the count starts again.
+func (ss *streaks) earn(dir fop.GFID, needed int) (earned bool) {
+	ss.update(dir, func(s *streak) {
+		s.count++
+		if earned = s.count >= needed && !s.refused; earned {
+			s.count = 0
+		}
+	})
+	return earned
+}
+
+// update changes a directory's streak, and starts one if there is none.
+func (ss *streaks) update(dir fop.GFID, change func(*streak)) {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	s, now := &ss.of[int(dir[15])%len(ss.of)], time.Now()
 	if s.dir != dir || now.Sub(s.last) > streakPause {
 		*s = streak{dir: dir}
 	}
-	s.count, s.last = s.count+n, now
-	return s.count
+	s.last = now
+	change(s)
 }

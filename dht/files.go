@@ -35,7 +35,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	for k, sub := range b.subs {
 		if sub >= 0 && made[k].Err == nil {
 			d.vol.Inodes.Set(qs[k].GFID, &subvols.Inode{Cached: sub})
-			d.showParent(&made[k].Reply.PreDir, &made[k].Reply.PostDir)
+			d.showParent(&made[k].Reply.Iatt, &made[k].Reply.PreDir, &made[k].Reply.PostDir)
 		}
 	}
 	return b.finish(made, func(k int) (*fop.EntryReply, error) { return d.Mknod(ctx, qs[k]) })
@@ -52,10 +52,11 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	}
 	lay := d.tree.ArrangedLayout(qs[0].Parent)
 	var b batches[*fop.UnlinkReq, *fop.RemoveReply]
-	for _, q := range qs {
+	elsewhere := slices.Repeat([]int{-1}, len(qs)) // for unlinking.expected
+	for k, q := range qs {
 		sub, h := d.atHashed(lay, q.Req, q.Name)
-		if data, known := d.takePlace(q.GFID); !known || data != sub {
-			sub = -1
+		if data := d.takePlace(q.GFID); data < 0 || data != sub {
+			sub, elsewhere[k] = -1, data
 		} else {
 			d.keepOpen(ctx, sub, q.GFID)
 		}
@@ -64,21 +65,23 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	removed := b.send(ctx, d, xlator.FileMaker.RemoveFiles)
 	for k, sub := range b.subs {
 		if sub >= 0 && removed[k].Err == nil {
-			d.showParent(&removed[k].Reply.PreDir, &removed[k].Reply.PostDir)
+			d.showParent(&removed[k].Reply.Iatt, &removed[k].Reply.PreDir, &removed[k].Reply.PostDir)
 		}
 	}
 	return b.finish(removed, func(k int) (*fop.RemoveReply, error) {
-		u := &unlinking{d: d, q: *qs[k], begunOn: b.subs[k]}
+		u := &unlinking{d: d, q: *qs[k], begunOn: b.subs[k], expected: elsewhere[k]}
 		return u.run(ctx)
 	})
 }
 
-// takePlace returns the subvolume with the data of a file that is about to be removed, if that is known without asking.
-func (d *distribute) takePlace(g fop.GFID) (sub int, known bool) {
-	if c := d.vol.Inodes.Get(g); c != nil {
-		return c.Cached, !c.IsDir()
+// takePlace returns the subvolume with the data of a file that is about to be removed, or -1 if that is not cached.
+func (d *distribute) takePlace(g fop.GFID) int {
+	if c := d.vol.Inodes.Get(g); c != nil && !c.IsDir() {
+		return c.Cached
+	} else if sub, listed := d.finder.Listed.Take(g); listed {
+		return sub
 	}
-	return d.finder.Listed.Take(g)
+	return -1
 }
 
 // atHashed returns the subvolume that decides about a name by itself, or -1, and a header that it refuses if the layout

@@ -154,8 +154,13 @@ func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Ino
 
 // inodeReply completes a subvolume's reply to a change of an inode.
 func (d *distribute) inodeReply(r *fop.InodeReply, err error) (*fop.InodeReply, error) {
-	if err == nil && r.Post.IsDir() {
-		d.showParent(&r.Pre, &r.Post)
+	switch {
+	case err != nil || !r.Post.IsDir():
+	case d.vol.Single():
+		subvols.ShowDir(&r.Pre)
+		subvols.ShowDir(&r.Post)
+	default: // one copy does not know the directory's times
+		r.Pre, r.Post = fop.Iatt{}, fop.Iatt{}
 	}
 	return r, err
 }

@@ -178,6 +178,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	x.begun = true
 	out := &fop.ReaddirpReply{}
 	rest := *q
+	var ahead []firstPart // dropped after this call, because the next one must not return older attributes
 	for ; i < n; i, off = i+1, 0 {
 		if x.dirs[i] == nil {
 			continue
@@ -185,7 +186,14 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		if rest.Size = q.Size - replySize(out); rest.Size <= 0 {
 			return out, nil
 		}
-		done, err := x.list(ctx, &rest, i, off, out)
+		if q.Off == 0 && i > 0 && ahead == nil {
+			ahead = x.readAhead(ctx, &rest, i, replySize(out)/i)
+		}
+		var part firstPart
+		if ahead != nil {
+			part = ahead[i]
+		}
+		done, err := x.list(ctx, &rest, i, off, part, out)
 		if fop.IsDown(err) {
 			x.away[i] = true
 			continue
@@ -337,15 +345,44 @@ func replySize(r *fop.ReaddirpReply) int {
 	return n
 }
 
-// list appends the entries of subvolume i from offset off to out, and reports whether it reached the end.
-func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, out *fop.ReaddirpReply) (done bool,
-	err error) {
-	for {
-		qq := *q
-		qq.Off, qq.Plus = off, true // the attributes identify linkto files
-		qq.Want = append(slices.Clone(q.Want), layout.RenameXattr, layout.LinktoXattr, layout.MigratingXattr,
-			layout.ArrivedXattr)
-		r, err := x.dirs[i].Readdirp(ctx, &qq)
+// A firstPart is a subvolume's answer to a Readdirp from offset 0, or zero if it has not been asked.
+type firstPart = xlator.Result[*fop.ReaddirpReply]
+
+// readAhead starts listing the subvolumes from the given one in parallel, as many as are likely to fit into q.Size if
+// each has about usual bytes of entries. A small directory then takes two round trips on any volume. The result is
+// indexed by subvolume.
+func (x *dir) readAhead(ctx context.Context, q *fop.ReaddirpReq, from, usual int) []firstPart {
+	const slack = 1024 // a few entries
+	var subs []int
+	for i := from; i < len(x.dirs) && len(subs) < q.Size/(2*usual+slack); i++ {
+		if x.dirs[i] != nil {
+			subs = append(subs, i)
+		}
+	}
+	share := *q
+	share.Size /= max(len(subs), 1)
+	return xlator.EachOf(len(x.dirs), slices.Values(subs), func(i int) (*fop.ReaddirpReply, error) {
+		return x.read(ctx, share, i, 0)
+	})
+}
+
+// read sends one Readdirp to subvolume i.
+func (x *dir) read(ctx context.Context, q fop.ReaddirpReq, i int, off uint64) (*fop.ReaddirpReply, error) {
+	q.Off, q.Plus = off, true // the attributes identify linkto files
+	q.Want = append(slices.Clone(q.Want), layout.RenameXattr, layout.LinktoXattr, layout.MigratingXattr,
+		layout.ArrivedXattr)
+	return x.dirs[i].Readdirp(ctx, &q)
+}
+
+// list appends the entries of subvolume i from offset off to out, and reports whether it reached the end. It begins
+// with part, unless that is zero.
+func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, part firstPart,
+	out *fop.ReaddirpReply) (done bool, err error) {
+	for ; ; part = (firstPart{}) {
+		r, err := part.Reply, part.Err
+		if r == nil && err == nil {
+			r, err = x.read(ctx, *q, i, off)
+		}
 		if err != nil {
 			return false, err
 		}
@@ -442,13 +479,14 @@ func (x *dir) hashed(name string) int {
 func (x *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for _, o := range x.dirs {
-		if o == nil {
-			continue
+	err := subvols.OnEach(x.dirs, func(o xlator.Dir) (err error) {
+		if o != nil {
+			_, err = o.Fsync(ctx, q)
 		}
-		if _, err := o.Fsync(ctx, q); err != nil {
-			return nil, err
-		}
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return &fop.Empty{}, nil
 }

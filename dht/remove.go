@@ -15,7 +15,7 @@ func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveR
 		return d.removeReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
 			func(i int) (*fop.RemoveReply, error) { return d.vol.Subs[i].Unlink(ctx, q) }))
 	}
-	u := &unlinking{d: d, q: *q, begunOn: -1}
+	u := &unlinking{d: d, q: *q, begunOn: -1, expected: d.takePlace(q.Was.GFID)}
 	return u.run(ctx)
 }
 
@@ -54,6 +54,8 @@ type unlinking struct {
 	begunOn int
 	absent  bool       // the replicas of begunOn have agreed since
 	files   []fop.GFID // the file of the last attempt
+	// expected is the subvolume on which the caches place the file q.Was, or -1. Only the first attempt uses it.
+	expected int
 }
 
 // once is one attempt. It returns EAGAIN if the name changed between the lookup and the unlink.
@@ -64,9 +66,15 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 		return nil, err
 	}
 	op := subvols.Operation{Changing: true}
-	cached, g, err := d.fileToUnlink(ctx, q, op)
-	if err != nil {
-		return nil, err
+	// The caches save a lookup. If they are wrong, the brick refuses the GFID or the layout version.
+	cached, g := u.expected, q.Was.GFID
+	u.expected = -1
+	decides, header := d.atHashed(d.tree.ArrangedLayout(q.Parent), q.Req, q.Name)
+	if cached < 0 || decides != hashed || g.IsZero() || !q.GFID.IsZero() && q.GFID != g {
+		header.Hash = d.vol.HashOf(q.Name)
+		if cached, g, err = d.fileToUnlink(ctx, q, op); err != nil {
+			return nil, err
+		}
 	}
 	if hashed != cached {
 		lock, err := d.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
@@ -84,7 +92,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	qq := *q
 	qq.GFID = g
 	if hashed == cached { // without a lock, the layout may change
-		qq.Hash = d.vol.HashOf(q.Name)
+		qq.Hash = header.Hash
 	} else {
 		qq.Req = op.Locks.On(q.Req, cached)
 	}
@@ -125,7 +133,7 @@ func (d *distribute) fileToUnlink(ctx context.Context, q *fop.UnlinkReq, op subv
 // removeReply completes a subvolume's reply to an unlink or rmdir.
 func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveReply, error) {
 	if err == nil {
-		d.showParent(&r.PreDir, &r.PostDir)
+		d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
 	}
 	return r, err
 }

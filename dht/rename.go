@@ -25,7 +25,8 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.Renam
 		}
 	}
 	if err == nil {
-		d.showParent(&r.PreOldDir, &r.PostOldDir, &r.PreNewDir, &r.PostNewDir)
+		d.showParent(&r.Iatt, &r.PreOldDir, &r.PostOldDir)
+		d.showParent(&r.Iatt, &r.PreNewDir, &r.PostNewDir)
 	}
 	return r, err
 }

@@ -64,6 +64,7 @@ func (b *Bridge) attrOut(n *node, a *fop.Iatt, out *gofuse.AttrOut) {
 // entryOut answers with an inode as it was age ago: the kernel now knows it once more.
 func (b *Bridge) entryOut(a *fop.Iatt, age time.Duration, out *gofuse.EntryOut) *node {
 	n := b.nodes.look(a.GFID)
+	defer n.fetched(a, b.opts.AttrTimeout-age)
 	a = n.notOlder(a)
 	n.learn(a, age, b.opts.AttrTimeout)
 	out.NodeId = n.id
@@ -83,7 +84,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
-	if iatt, valid := b.latest(n); valid > 0 {
+	if iatt, valid, ok := b.latest(n); ok {
 		b.attrOut(n, &iatt, out)
 		out.SetTimeout(valid)
 		return gofuse.OK
@@ -105,6 +106,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	}
 	b.nodes.noticeRollback(&r.Iatt, asked)
 	b.attrOut(n, &r.Iatt, out)
+	n.fetched(&r.Iatt, b.opts.AttrTimeout)
 	return gofuse.OK
 }
 

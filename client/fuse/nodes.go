@@ -22,6 +22,9 @@ import (
 //	known     until is not over  end, if no other change was made meanwhile begin, stale, learn of another version,
 //	                                                                        a rename that may concern it, or time
 //
+// A directory is an exception in two ways, because fetching its attributes takes a request to every replica set. It
+// stays known while it is changing, and end can complete the reply of a single set from what is cached (see end).
+//
 // What is the data that the kernel has cached? (cachedIs)
 //
 //	state  fields              begins                                   ends
@@ -89,6 +92,9 @@ type node struct {
 	until   time.Time
 	renamed uint64
 	iattAt  time.Time // when iatt was set
+	// expires is when the attribute timeout of a directory's last complete attributes ends. It is zero if iatt is known
+	// to lack a change.
+	expires time.Time
 	// unlinked: this mount took its last name. What still has it open gets iatt once no brick has it any more.
 	unlinked bool
 }
@@ -122,7 +128,9 @@ func (b *Bridge) begin(n *node) change {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending++
-	n.until = time.Time{}
+	if !n.iatt.IsDir() {
+		n.until = time.Time{}
+	}
 	c.seq = n.touch()
 	return c
 }
@@ -136,38 +144,60 @@ func (n *node) touch() uint64 {
 
 // end is called after a change of n. post is what it left, if that is known. It is kept if no other change was made
 // since begin. Otherwise answers may have overtaken each other, and the kernel would be told of an older size.
+//
+// The kernel asks for a directory's attributes after each change of its names. If post is only partial, we add its
+// times to the cached attributes but do not extend their timeout, so other clients' changes show as soon as ever.
 func (b *Bridge) end(n *node, c change, post *fop.Iatt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending--
-	if n.pending == 0 && n.changes.Load() == c.seq && post != nil && post.Known() && post.GFID == n.gfid &&
-		post.Nlink > 0 {
-		n.iatt, n.until, n.renamed = *post, time.Now().Add(b.opts.AttrTimeout), c.files
-		n.iattAt = time.Now()
-		if post.IsDir() {
-			n.renamed = c.dirs
-		}
+	now, alone := time.Now(), n.pending == 0 && n.changes.Load() == c.seq && post != nil
+	switch {
+	case alone && post.Known() && post.GFID == n.gfid && post.Nlink > 0:
+		n.iatt, n.iattAt, n.expires = *post, now, now.Add(b.opts.AttrTimeout)
+	case alone && now.Before(n.expires) && n.iatt.Advance(post):
+		n.iattAt = now
+	default:
+		n.expires = time.Time{}
+	}
+	if n.until, n.renamed = n.expires, c.files; n.iatt.IsDir() {
+		n.renamed = c.dirs
 	}
 	n.touch() // for what was asked while it went on
+}
+
+// fetched notes that the translators have supplied a directory's attributes, which may be cached for so long.
+func (n *node) fetched(a *fop.Iatt, valid time.Duration) {
+	if a.IsDir() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.expires = (time.Time{}); !otherRights(&n.iatt, a) { // otherwise notOlder has overruled them
+			n.expires = time.Now().Add(valid)
+		}
+	}
 }
 
 // stale says that what is known of n no longer holds.
 func (n *node) stale() {
 	n.mu.Lock()
-	n.until = time.Time{}
+	n.until, n.expires = time.Time{}, time.Time{}
 	n.touch()
 	n.mu.Unlock()
 	n.forgetXattrs()
 }
 
-// latest returns what the last change left, and for how long that holds; 0: it does not.
-func (b *Bridge) latest(n *node) (fop.Iatt, time.Duration) {
+// latest returns what the last change left, if that still holds, and how long the kernel may cache it. It may not while
+// another change is under way, since our answer could arrive after that one's.
+func (b *Bridge) latest(n *node) (a fop.Iatt, valid time.Duration, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.until.IsZero() || n.renamed != b.renamed.of(&n.iatt).Load() {
-		return fop.Iatt{}, 0
+	if valid = time.Until(n.until); valid <= 0 || n.renamed != b.renamed.of(&n.iatt).Load() {
+		return a, 0, false
 	}
-	return n.iatt, time.Until(n.until)
+	if n.pending > 0 {
+		valid = 0
+	}
+	return n.iatt, valid, true
 }
 
 // renewed says that the kernel's cache holds nothing older than iatt from now on. What an older change left no longer

@@ -115,7 +115,7 @@ type LinkReq struct {
 type EntryReply struct {
 	Iatt    Iatt
 	PreDir  Iatt // the parent before
-	PostDir Iatt // the parent after
+	PostDir Iatt // the parent after; on a distributed volume it is Iatt.Partial, as in the other replies
 	Session uint64
 }
 

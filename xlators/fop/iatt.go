@@ -68,6 +68,8 @@ const (
 	// xlator.Yield is about it, or about everything. Other clients wait for that before they see the inode. For a
 	// directory that is about its names. Each brick grants it; a replica set passes it on if all its bricks do.
 	IattEarly
+	// IattPartial marks the result of Iatt.Partial. It is never sent.
+	IattPartial
 )
 
 // Iatt is what is known about an inode: stat(2) plus GFID.
@@ -97,6 +99,29 @@ func (a *Iatt) Known() bool { return a.Type != TypeUnknown }
 
 // IsDir reports whether a is a directory.
 func (a *Iatt) IsDir() bool { return a.Type == TypeDir }
+
+// Partial marks the attributes of one copy of a distributed directory, for the reply to a change that has involved only
+// that copy. The result is not Known, since other copies may have later times. Its only use is Advance.
+func (a *Iatt) Partial() Iatt {
+	if !a.Known() {
+		return Iatt{}
+	}
+	p := *a
+	p.Type, p.Flags = TypeUnknown, a.Flags&IattNoXattrs|IattPartial
+	return p
+}
+
+// Advance updates a directory's cached attributes with the Partial ones from a change, which saves asking every copy
+// again. It does nothing and returns false if post is not such a value, or differs in more than times and size.
+func (a *Iatt) Advance(post *Iatt) bool {
+	if post.Flags&IattPartial == 0 || !a.IsDir() || a.GFID != post.GFID || a.Nlink != post.Nlink ||
+		a.Mode != post.Mode || a.UID != post.UID || a.GID != post.GID {
+		return false
+	}
+	a.MergeTimes(post)
+	a.Flags &^= IattNoXattrs &^ post.Flags
+	return true
+}
 
 // MergeTimes moves a's times forward to those of b, another copy of the same inode. Each copy may have seen changes
 // that the other did not. An mtime later than the copy's ctime was set into the future by a program. The next change

@@ -368,6 +368,7 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 	}
 	for _, a := range posts {
 		if !a.Known() {
+			m.advance(ch, a)
 			continue
 		}
 		in := m.peek(a.GFID)
@@ -395,6 +396,15 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 		if ch.data || g == ch.made {
 			m.setContent(in, ch.contentAfter(in))
 		}
+	}
+}
+
+// advance keeps a distributed directory's attributes across a change that reports only one copy (fop.Iatt.Partial).
+// The read delegation covers all copies, so no other client has changed the rest. mu is held.
+func (m *memory) advance(ch change, post *fop.Iatt) {
+	dir := m.peek(post.GFID)
+	if dir.covers(ch.question) && dir.changing == 0 && dir.changed == ch.at && dir.iatt.Advance(post) {
+		dir.changed = m.clock
 	}
 }
 
