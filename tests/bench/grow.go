@@ -40,7 +40,6 @@ func growSteps(n sizes) []volumeStep {
 		{"throttle normal: beside large files", besideRebalance(fillLarge(n.large))},
 		{fmt.Sprintf("drain: %d files", 10*n.names), drainMany(n.names)},
 		{fmt.Sprintf("3 subvolumes: ls -l of %d", n.names), listMany(n.names)},
-		{fmt.Sprintf("memory: %d inodes", 10*n.names), knowMany(10 * n.names)},
 	}
 }
 
@@ -307,34 +306,6 @@ func listMany(names int) func(replicated, func(string, float64, string)) error {
 		}
 		row("", float64(names)/took, "files/s")
 		row("CPU per name", (after-busy)/float64(names)*1e6, "us")
-		return nil
-	}
-}
-
-// knowMany measures the memory of a mount that has made so many files, and looked at each.
-func knowMany(files int) func(replicated, func(string, float64, string)) error {
-	return func(s replicated, row func(string, float64, string)) error {
-		g, err := newGrown(s, "", 3)
-		if err != nil {
-			return err
-		}
-		defer g.remove()
-		for i := range files / 1000 {
-			dir := fmt.Sprint(g.dir(), "/", i)
-			if err := cmp.Or(os.Mkdir(dir, 0o755), makeNames(dir, 1000)); err != nil {
-				return err
-			}
-		}
-		if err := sh("du -s %s", g.dir()); err != nil {
-			return err
-		}
-		peak := 0.0
-		for _, pid := range pidsOf(g.commands()) {
-			if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(string(line), g.dir()) {
-				peak = max(peak, peakMemory(pid))
-			}
-		}
-		row("mount's peak memory", peak, "MiB")
 		return nil
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -124,7 +125,7 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 			return err
 		}
 		brick := work + "/b0/set0"
-		if err := fillBrick(brick, append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...)); err != nil {
+		if err := fillBricks(append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...), brick); err != nil {
 			return err
 		}
 		drain := fmt.Sprintf("remove-brick g %s:%s", address, brick)
@@ -159,16 +160,23 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 	}
 }
 
-// fillBrick makes directories with so many empty files each on a brick that does not run. Through a mount a million
-// would take much longer. A walk comes to the first directory first.
-func fillBrick(dir string, files []int) error {
-	disk, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
+// fillBricks distributes directories with so many empty files each over bricks that are not running. Through a mount a
+// million would take much longer. A walk comes to the first directory first.
+func fillBricks(files []int, dirs ...string) error {
+	var disks []xlator.Xlator
+	for _, dir := range dirs {
+		disk, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
+		if err == nil {
+			disk, err = locks.New(xlator.Env{}, nil, []xlator.Xlator{disk})
+		}
+		if err != nil {
+			return err
+		}
+		disks = append(disks, disk)
+	}
+	brick, err := dht.New(xlator.Env{Name: "g-dht"}, nil, disks)
 	if err != nil {
 		return err
-	}
-	brick, err := dht.New(xlator.Env{Name: "g-dht"}, nil, []xlator.Xlator{disk}) // directories get their hash ranges
-	if err != nil {
-		return errors.Join(err, disk.Close())
 	}
 	defer brick.Close()
 	ctx, req := context.Background(), fop.Req{Caller: &fop.Caller{}}

@@ -183,7 +183,8 @@ func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) 
 		}
 	}
 	if re.String() != "" { // this takes GlusterFS so long that it has to be asked for
-		if err := runReplicated(s, slices.Concat(growSteps(o.sizes), healSteps), re.MatchString, res); err != nil {
+		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps)
+		if err := runReplicated(s, steps, re.MatchString, res); err != nil {
 			return err
 		}
 	}
