@@ -39,6 +39,9 @@ type dir struct {
 
 func (r *replicate) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	d := &dir{r: r.replicaSet, gfid: q.GFID, given: map[string]uint64{}}
+	if q.SyncOnly {
+		return &xlator.OpendirReply{Dir: d}, nil
+	}
 	a, err := read.From(ctx, r.reader, &q.Req, q.GFID, changes.Entry, func(i int) (*xlator.OpendirReply, error) {
 		a, err := r.opendirOn(ctx, i, *q)
 		if err == nil {
@@ -238,13 +241,10 @@ func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 
 // Fsync makes the names durable on every live copy.
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
-	answers := members.Ask(d.r.group.View().Up, func(i int) (*fop.Empty, error) {
-		a, err := d.r.group.Children[i].Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: q.Caller}, GFID: d.gfid})
-		if err != nil {
-			return nil, err
-		}
-		defer a.Dir.Close()
-		return a.Dir.Fsync(ctx, q)
+	sync := fop.SyncOf(q.Req, d.gfid)
+	sync.Fsyncdir = true
+	answers := members.Ask(d.r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
+		return d.r.group.Children[i].Release(ctx, sync)
 	})
 	if !d.r.group.Quorum.Met(answers.OK()) {
 		return nil, answers.Worst()
@@ -285,5 +285,8 @@ func (d *dir) blameUnsynced(ctx context.Context, q *fop.Req, synced set) error {
 func (d *dir) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.d == nil {
+		return nil
+	}
 	return d.d.Close()
 }

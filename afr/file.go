@@ -32,6 +32,7 @@ type file struct {
 	// that hold them. Guarded by mu.
 	locks fop.LockTable
 
+	lockRequests atomic.Int64  // since the last attempt at a wide lock
 	lockLost     atomic.Bool   // one of locks has lost its quorum; written with mu held
 	locksChecked atomic.Uint64 // the View.Version at which that was last checked
 }
@@ -422,6 +423,9 @@ func copyAll(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlat
 
 // Close closes on all bricks.
 func (f *file) Close() error {
+	if w := f.r.wide.count(f.in.GFID(), 0); w != nil && w.f == f {
+		w.narrow()
+	}
 	f.r.single.forget(f)
 	f.r.locked.forget(f)
 	f.mu.Lock()

@@ -15,11 +15,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Lk takes an application's lock on the children in order, since two applications could otherwise deadlock or both be
+// lockOnBricks takes an application's lock on the children in order, since two applications could otherwise deadlock or both be
 // refused. The lock is held once a quorum grants it, and a failed request leaves existing locks as they were. Unlocks
 // and uncontended requests (cluster/lease/program_locks.go) go to all children in parallel. A request that blocks on a
 // later child does not hold the earlier ones for long (waitBriefly, awaitTurn).
-func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+func (f *file) lockOnBricks(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two applications that both upgrade a shared lock would wait for each other on different bricks.
 		qq := *q
@@ -40,7 +40,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 }
 
-// lk is one try of Lk.
+// lk is one attempt at lockOnBricks.
 func (f *file) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	switch {
 	case q.Cmd == fop.LkGet:
@@ -330,6 +330,8 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[quorum.MaxB
 // Flush drops an owner's locks on all bricks. They may have been taken through another file, so this one is first
 // opened wherever it is not yet (single_copy.go).
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	f.r.wide.count(f.in.GFID(), 1).narrow()
+	defer f.r.wide.count(f.in.GFID(), -1)
 	f.mu.Lock()
 	f.locks.Flush(f.in.GFID(), q.Owner)
 	f.countHolders()

@@ -20,10 +20,11 @@ import (
 // other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no write-back,
 // since it is released or shared as soon as its users finish.
 type early struct {
-	state  atomic.Int32   // an earlyState
-	ends   sync.Once      // done by yield
-	unsent sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
-	since  time.Time      // when it was asked for
+	state    atomic.Int32   // an earlyState
+	ends     sync.Once      // done by yield
+	unsent   sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
+	since    time.Time      // when it was asked for
+	onRecall func()         // guarded by Inode.mu; see Inode.OnRecall
 }
 
 // An earlyState goes from earlyAsked to earlyGranted, earlyOver and earlyDone, or from the first to the last.
@@ -124,6 +125,9 @@ func (t *Table) yield(l *Lease) *sync.WaitGroup {
 		if !e.state.CompareAndSwap(earlyAsked, earlyDone) {
 			l.in.mu.Lock() // or BeginLockAtOnce could add to unsent during a Wait
 			e.state.Store(earlyOver)
+			if e.onRecall != nil {
+				e.unsent.Go(e.onRecall)
+			}
 			l.in.mu.Unlock()
 			t.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: l.in.gfid, Before: &e.unsent})
 			t.group.Tasks.Go(func() {

@@ -53,3 +53,19 @@ func (in *Inode) BeginLockInOrder() (end func()) {
 		in.locking.inOrder--
 	}
 }
+
+// OnRecall has f called when the file's write delegation ends, in place of any earlier function. The delegation is
+// returned only after f has. If there is no delegation, OnRecall returns false.
+func (in *Inode) OnRecall(f func()) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.contents.state != held || in.contents.lease.ending != toKeep {
+		return false
+	}
+	e := in.contents.lease.early.Load()
+	if !e.holds() {
+		return false
+	}
+	e.onRecall = f
+	return true
+}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/cluster/members"
@@ -17,6 +18,8 @@ type reaper struct {
 	wake    chan struct{}
 	done    chan struct{}
 	loop    sync.WaitGroup
+
+	tookTurn atomic.Bool // since the last tick
 }
 
 func (k *reaper) start(t *Table) {
@@ -116,14 +119,19 @@ func (t *Table) Wake() {
 func (k *reaper) run(t *Table, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	for {
+	for swept := time.Now(); ; {
 		select {
 		case <-k.done:
 			return
 		case <-k.wake:
 		case <-tick.C:
+			// Each sweep syncs the bricks, which adds up if many clients work on them. So sharers sweep less often.
+			if k.tookTurn.Swap(false) && time.Since(swept) < t.postOpDelay {
+				continue
+			}
 		}
 		k.sweep(t, time.Now())
+		swept = time.Now()
 	}
 }
 

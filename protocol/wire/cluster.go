@@ -89,6 +89,7 @@ func releaseReq(m *message, q *fop.ReleaseReq) {
 		m.flag(12, &e.Break)
 	})
 	m.flag(4, &q.Alone)
+	m.flag(5, &q.Fsyncdir)
 }
 
 func releaseReply(m *message, a *fop.ReleaseReply) { numbers(m, 1, &a.Errnos) }

@@ -17,6 +17,7 @@ func lookupReply(m *message, a *fop.LookupReply) {
 	m.xattrs(3, &a.Xattrs)
 	m.flag(4, &a.HasContent)
 	m.bytes(5, &a.Content)
+	m.flag(6, &a.NameKept)
 }
 
 func createReq(m *message, q *fop.CreateReq) {

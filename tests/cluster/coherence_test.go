@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var (
@@ -33,7 +35,7 @@ const (
 	coherenceSize  = 300 << 10 // no file grows beyond it
 )
 
-// TestCoherence has processes on two mounts of one volume change a few files in every way that programs have. Each file
+// TestCoherence has processes on two or eight mounts of one volume change a few files in every way that programs have. Each file
 // has a twin on a local filesystem that gets the same changes, and is compared with it.
 //
 //   - "locked" files are used under a lock of the volume: a program sees what was last written under it.
@@ -41,8 +43,16 @@ const (
 //   - "appended" files are appended to by all at once, without any lock: no record is lost or torn.
 func TestCoherence(t *testing.T) {
 	t.Parallel()
+	t.Run("2 mounts", func(t *testing.T) { testCoherence(t, 2, 4, 300) })
+	t.Run("8 mounts", func(t *testing.T) { tier.All(t); testCoherence(t, 8, 12, 200) })
+}
+
+func testCoherence(t *testing.T, clients, processes, steps int) {
 	c := start(t, arbiter)
-	mounts := []*mounted{c.mount(""), c.mount("")}
+	var mounts []*mounted
+	for range clients {
+		mounts = append(mounts, c.mount(""))
+	}
 	twins := c.dir + "/twins"
 	if err := os.Mkdir(twins, 0o755); err != nil {
 		t.Fatal(err)
@@ -65,8 +75,8 @@ func TestCoherence(t *testing.T) {
 	}
 	t.Logf("seed %d", seed)
 	var wg sync.WaitGroup
-	for i := range 4 {
-		w := coherenceWorker{ID: i, Seed: seed, Mount: mounts[i%2].dir, Twins: twins, Steps: 300}
+	for i := range processes {
+		w := coherenceWorker{ID: i, Seed: seed, Mount: mounts[i%clients].dir, Twins: twins, Steps: steps}
 		if *coherenceTime > 0 {
 			w.Steps, w.Until = 1<<60, time.Now().Add(*coherenceTime)
 		}
@@ -110,7 +120,7 @@ func visitLocked(t *testing.T, mounts []*mounted, ended <-chan struct{}) {
 			return
 		case <-time.After(2 * time.Millisecond):
 		}
-		f, err := os.Open(mounts[i%2].path(fmt.Sprint("locked", i/2%coherenceFiles)))
+		f, err := os.Open(mounts[i%len(mounts)].path(fmt.Sprint("locked", i/len(mounts)%coherenceFiles)))
 		if err != nil {
 			t.Error(err)
 			return

@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -291,4 +293,84 @@ func TestSharersSyncTogether(t *testing.T) {
 			return err
 		})
 	})
+}
+
+// A reader keeps the other names of a directory while a writer changes some, and sees those changes at once, even if
+// the writer would like to buffer them.
+func TestReaderKeepsOtherNames(t *testing.T) {
+	for _, conf := range []string{"arbiter", "distributed replica 3"} {
+		script(t, kind(conf), func(s *sim) {
+			s.keeps, s.early = true, true
+			c := s.contend(2)
+			defer c.close()
+			writer, reader := c.clients[0], c.clients[1]
+			find := func(m *client, name string) error {
+				_, err := m.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: c.new, Name: name})
+				return err
+			}
+			s.do(writer, "touch new/kept")
+			for n := range 60 {
+				s.do(writer, fmt.Sprint("touch new/", n))
+			}
+			s.rest()
+			for range 2 { // the first look only finds that the set is clean
+				c.cost(func() { s.tree(reader); s.tree(writer) })
+			}
+			lookups := 0
+			for n := range 60 {
+				time.Sleep(400 * time.Millisecond)
+				q := &fop.UnlinkReq{Req: req(), Parent: c.new, Name: fmt.Sprint(n)}
+				q.Later = func(fop.GFID) func(error) { return func(error) {} }
+				if _, err := writer.Unlink(ctx, q); err != nil {
+					t.Fatal(err)
+				}
+				if n%12 == 11 && fop.Errno(find(reader, q.Name)) != syscall.ENOENT {
+					t.Errorf("%s: the reader still finds %s", conf, q.Name)
+				}
+				lookups += c.cost(func() { find(reader, "kept") })["LOOKUP"]
+			}
+			if lookups > 4 { // a binding lasts for 8 of these 30 seconds
+				t.Errorf("%s: 60 changes of other names cost the reader %d lookups", conf, lookups)
+			}
+		})
+	}
+}
+
+// An application that locks its file again and again does so without messages. Other owners, on that client or another,
+// run into exactly the locks that it holds.
+func TestWideLockIsInvisible(t *testing.T) {
+	for rival := range 2 {
+		script(t, kind("arbiter"), func(s *sim) {
+			c := s.contend(2)
+			defer c.close()
+			lock := func(k int, owner fop.LkOwner, typ fop.LkType, at uint64) error {
+				_, err := c.files[k].Lk(ctx, &fop.LkReq{Req: req(), Cmd: fop.LkSet, Type: typ, Owner: owner, Start: at,
+					End: at})
+				return err
+			}
+			commit := func() {
+				q := &fop.WritevReq{Req: req(), Data: []byte("x")}
+				q.Delegate = true
+				_, err := c.files[0].Writev(ctx, q)
+				if err = errors.Join(err, lock(0, 1, fop.LkWrite, 5), lock(0, 1, fop.LkUnlock, 5)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for range 50 {
+				commit()
+			}
+			if cost := c.cost(func() {
+				commit()
+				lock(0, 1, fop.LkRead, 1)
+				lock(0, 1, fop.LkWrite, 2)
+			}); cost["LK"] != 0 {
+				t.Errorf("locking costs %v", cost)
+			}
+			got := []error{lock(rival, 2, fop.LkWrite, 5), lock(rival, 2, fop.LkRead, 1),
+				lock(rival, 2, fop.LkWrite, 1), lock(rival, 2, fop.LkRead, 2), lock(0, 1, fop.LkRead, 5)}
+			if want := []error{nil, nil, syscall.EAGAIN, syscall.EAGAIN, syscall.EAGAIN}; !slices.Equal(got, want) {
+				t.Errorf("with a rival on client %d: %v, want %v", rival, got, want)
+			}
+		})
+	}
 }

@@ -176,7 +176,10 @@ type ReleaseReq struct {
 	// Alone: with Sync, only the items' inodes are made durable, each for itself. Else a brick may sync its whole
 	// filesystem, which takes long while programs write large files there.
 	Alone bool
-	Items []ReleaseItem
+	// Fsyncdir says that the request is an application's fsync of the directories in Items, which saves opening them.
+	// The brick first recalls other clients' write delegations, and fails if it lacks a directory. Nothing is unlocked.
+	Fsyncdir bool
+	Items    []ReleaseItem
 	// Delegations has this graph give up its write delegations for good, and wait until the bricks have everything that
 	// it buffered. It is not combined with the other fields, and not sent.
 	Delegations bool

@@ -1,5 +1,7 @@
 package fop
 
+import "time"
+
 // LookupReq resolves a name in a directory, or a GFID alone (Name == "").
 //
 // Errors: ENOENT no such name; ESTALE no such GFID (or parent GFID);
@@ -28,7 +30,13 @@ type LookupReply struct {
 	// no data.
 	Content    []byte
 	HasContent bool
+	// NameKept says that the name may be cached for NameTime, unless its inode is recalled sooner.
+	NameKept bool
 }
+
+// NameTime is how long a brick grants no write delegation on a directory after it has recalled a read delegation on it,
+// or has set LookupReply.NameKept. During that time no name disappears from it without a recall of that name's inode.
+const NameTime = 10 * time.Second
 
 // CreateReq makes a regular file and opens it (O_CREAT; with O_EXCL semantics
 // always: an existing name is EEXIST, and the layers above open that instead).

@@ -30,6 +30,8 @@ type OpenAnswer struct {
 type OpendirReq struct {
 	Req
 	GFID GFID
+	// SyncOnly says that the directory will not be listed, and that the reply needs no attributes. It is not sent.
+	SyncOnly bool
 }
 
 // ReadvReq reads into Buf at Off. The callee does not touch Buf after returning.

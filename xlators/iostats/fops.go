@@ -111,6 +111,9 @@ func (s *ioStats) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockRepl
 }
 
 func (s *ioStats) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if q.Fsyncdir {
+		return timed(s.Stats, fop.OpFsyncdir, s.Child.Release, ctx, q)
+	}
 	return timed(s.Stats, fop.OpRelease, s.Child.Release, ctx, q)
 }
 

@@ -207,13 +207,26 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if k.start > k.end {
 		return nil, syscall.EINVAL
 	}
+	// The holder of a write delegation may have locked more than its applications need, and gives that up at a recall.
+	recall := func() {
+		_, _ = f.l.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: q.Req, GFID: f.gfid, Recall: true})
+	}
 	if q.Cmd == fop.LkGet {
+		if r := f.test(&k); r.Type == fop.LkUnlock {
+			return r, nil
+		}
+		recall()
 		return f.test(&k), nil
 	}
 	if k.typ != fop.LkUnlock {
 		f.remember(lockedBy{k.owner, k.flock})
 	}
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
+	if (w != nil || err != nil) && !k.flock {
+		if recall(); err != nil {
+			_, was, err = f.tryOrQueue(k, false)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,10 @@ func (c *cache) opendir(ctx context.Context, q *fop.OpendirReq) (*dir, fop.Iatt,
 		if list, a := c.listing(t, q.GFID); list != nil {
 			return d, a, nil
 		}
+		// It may be opened only for fsync or openat. With Check, a brick has to say whether the caller may read it.
+		if a, ok := c.attributes(t, q.GFID); ok && a.IsDir() && !q.Caller.Check {
+			return d, a, nil
+		}
 	}
 	r, err := c.Child.Opendir(ctx, fop.With(q, t.keeping(q.Req)))
 	if err != nil {
@@ -115,6 +119,9 @@ func (d *dir) begin(ctx context.Context, t question, q *fop.ReaddirpReq) (xlator
 		return nil, d.fromMemory(t, q), nil
 	}
 	child, err := d.opened(ctx)
+	if fop.IsGone(err) { // it was removed after the application had opened it
+		return nil, &fop.ReaddirpReply{EOF: true}, nil
+	}
 	return child, nil, err
 }
 
@@ -218,10 +225,15 @@ func (m *memory) learnList(t question, g fop.GFID, list []entry) {
 
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	d.turn.take()
-	child, err := d.opened(ctx)
+	child := d.child
 	d.turn.giveUp()
-	if err != nil {
-		return nil, err
+	if child == nil {
+		r, err := d.c.Child.Opendir(ctx, &fop.OpendirReq{Req: fop.Req{Caller: &opener}, GFID: d.gfid, SyncOnly: true})
+		if err != nil {
+			return nil, err
+		}
+		child = r.Dir
+		defer child.Close()
 	}
 	return child.Fsync(ctx, q)
 }

@@ -36,6 +36,7 @@ import (
 	"fmt"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -82,7 +83,7 @@ func (c *cache) event(e xlator.Event) {
 	if e.Kind != xlator.Recall {
 		return
 	}
-	for _, f := range c.recall(e.GFID) {
+	for _, f := range c.recall(e.GFID, e.KeepNames) {
 		if e.Before != nil {
 			e.Before.Go(f.openSoon)
 		} else {
@@ -135,6 +136,7 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 	if !t.keeps {
 		return c.Child.Lookup(ctx, q)
 	}
+	began := time.Now()
 	r, err := c.Child.Lookup(ctx, fop.With(q, t.keeping(q.Req)))
 	switch {
 	case err == nil:
@@ -144,6 +146,9 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 			_, t.gains = c.now()
 		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
+		if r.NameKept && r.Iatt.Flags&fop.IattKept != 0 {
+			c.learnBinding(t, began, fop.Link{Parent: q.Parent, Name: q.Name}, r.Iatt.GFID)
+		}
 		if q.Name != "" && !r.Iatt.IsDir() {
 			c.run(fop.Req{Caller: q.Caller, Fence: q.Fence}, c.lookedUp(t, q.Parent))
 		}

@@ -61,10 +61,11 @@ type inode struct {
 
 	// Of a directory:
 
-	names map[string]fop.GFID // what names lead to; zero: they are missing
-	busy  map[string]int      // names that this client is changing
-	whole bool                // names that are not in names are missing
-	list  []entry             // all entries, in order; nil: they are not known
+	names    map[string]fop.GFID // what names lead to; zero: they are missing
+	bindings map[string]binding  // names that outlast a recall of the directory
+	busy     map[string]int      // names that this client is changing
+	whole    bool                // names that are not in names are missing
+	list     []entry             // all entries, in order; nil: they are not known
 
 	// See ahead.go:
 
@@ -98,7 +99,7 @@ func (m *memory) peek(g fop.GFID) *inode {
 	if in != nil {
 		delete(m.old, g)
 		m.young[g] = in
-		m.grow(inodeWeight + len(in.names) + len(in.list) + len(in.content)/weighed)
+		m.grow(inodeWeight + len(in.names) + len(in.bindings) + len(in.list) + len(in.content)/weighed)
 	}
 	return in
 }
@@ -145,8 +146,9 @@ func (in *inode) covers(t question) bool {
 // current is holds for the attributes.
 func (in *inode) current(t question) bool { return in.holds(t) && in.changing == 0 && in.iatt.Known() }
 
-// recall forgets an inode, or all if g is zero, and returns its files that the bricks do not know yet.
-func (m *memory) recall(g fop.GFID) (files []*file) {
+// recall forgets an inode, or all if g is zero, and returns its files that the bricks do not know yet. keepNames is
+// xlator.Event.KeepNames.
+func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clock++
@@ -164,6 +166,11 @@ func (m *memory) recall(g fop.GFID) (files []*file) {
 	if in == nil {
 		m.lost = m.clock
 		return nil
+	}
+	if keepNames {
+		m.keepNames(in)
+	} else {
+		in.bindings = nil
 	}
 	in.forget()
 	in.recalled = m.clock
@@ -245,12 +252,14 @@ func (m *memory) recollect(t question, q *fop.LookupReq) (*fop.LookupReply, erro
 	g := q.GFID
 	if q.Name != "" {
 		dir := m.peek(q.Parent)
-		if !dir.holds(t) || dir.busy[q.Name] > 0 || !isName(q.Name) {
+		if dir == nil || dir.busy[q.Name] > 0 || !isName(q.Name) {
 			return nil, nil
 		}
 		var known bool
-		if g, known = dir.names[q.Name]; !known && !dir.whole {
-			return nil, nil
+		if g, known = dir.names[q.Name]; !dir.holds(t) || !known && !dir.whole {
+			if g = m.bound(t, dir, q.Name); g.IsZero() {
+				return nil, nil
+			}
 		}
 		if g.IsZero() {
 			return nil, syscall.ENOENT
@@ -419,6 +428,7 @@ func (m *memory) beginNames(ch *change, names ...fop.Link) {
 			dir.busy = map[string]int{}
 		}
 		dir.busy[at.Name]++
+		delete(dir.bindings, at.Name)
 	}
 }
 

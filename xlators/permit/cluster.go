@@ -50,6 +50,11 @@ func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 	allowed.Items = slices.Clone(q.Items)
 	for i := range allowed.Items {
 		item, c := &allowed.Items[i], v.check(ctx, &q.Req)
+		if q.Fsyncdir {
+			if c.sees(item.GFID); c.err != nil {
+				return nil, c.err
+			}
+		}
 		c.counters(item.Undo)
 		if c.marks(item.GFID); c.err != nil && !fop.IsGone(c.err) {
 			item.MarksLeft += marksUndone(item.Undo)

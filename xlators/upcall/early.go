@@ -160,10 +160,20 @@ func (x *Upcall) warn() {
 // clients wanted to see g a moment ago: each look would call it back.
 func (x *Upcall) grantEarly(q *fop.Req, g fop.GFID) bool {
 	client := clientOf(q)
-	if client == 0 || time.Now().Before(x.early.held.Get()) || x.keepers.wasCalled(g) {
+	if client == 0 || time.Now().Before(x.early.held.Get()) || x.keepers.wasCalled(g) || x.namesCached(q, g) {
 		return false
 	}
-	return x.early.begin(g, client)
+	// A lookup makes its promise and then looks for delegations, so of the two at least one sees the other.
+	return x.early.begin(g, client) && !x.namesCached(q, g)
+}
+
+// namesCached reports whether g is a directory whose names clients may be caching without a delegation on it.
+func (x *Upcall) namesCached(q *fop.Req, g fop.GFID) bool {
+	if !x.keepers.namesPromised(g) {
+		return false
+	}
+	r, err := x.Child.Stat(context.Background(), &fop.StatReq{Req: *q, GFID: g})
+	return err != nil || r.Iatt.IsDir()
 }
 
 // HoldEarly has all clients wait for this brick for so long; 0: they may answer early again. It returns when the brick

@@ -271,6 +271,11 @@ func (x *Upcall) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.I
 
 // Release ends the changes that dirty marks announced, whether the marks are undone or stay.
 func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	for i := 0; q.Fsyncdir && i < len(q.Items); i++ {
+		if _, err := x.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.Items[i].GFID}); err != nil {
+			return nil, err
+		}
+	}
 	r, err := x.Child.Release(ctx, q)
 	for i := range q.Items {
 		if it := &q.Items[i]; !it.NoUnlock {

@@ -35,7 +35,9 @@ type keepers struct {
 	kept map[uint64]int
 	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
 	// would otherwise call each other back each time.
-	called    map[fop.GFID]time.Time
+	called map[fop.GFID]time.Time
+	// named has the time of the last promise about a directory's names (fop.NameTime). Guarded by mu.
+	named     map[fop.GFID]time.Time
 	clearedAt time.Time // guarded by mu; when old entries were last removed from called
 	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
 	// back, but nothing is flagged for them. Guarded by mu.
@@ -75,7 +77,7 @@ const (
 func (k *keepers) init() {
 	k.of, k.changing = map[fop.GFID][]keeper{}, map[fop.GFID][]uint64{}
 	k.kept, k.called = map[uint64]int{}, map[fop.GFID]time.Time{}
-	k.most = mostKept
+	k.named, k.most = map[fop.GFID]time.Time{}, mostKept
 }
 
 // makeRoom empties a table that is full, in two steps. Else one search of a large tree would end all keeping for good.
@@ -181,6 +183,7 @@ func (k *keepers) begin(g fop.GFID, client uint64) (callees []uint64) {
 		}
 	}
 	k.call(g)
+	k.named[g] = time.Now()
 	return callees
 }
 
@@ -194,14 +197,37 @@ func (k *keepers) dismiss(g fop.GFID, clients []uint64) {
 }
 
 // call notes that clients are called back about g now. mu is held.
-func (k *keepers) call(g fop.GFID) {
+func (k *keepers) call(g fop.GFID) { k.called[g] = k.expire() }
+
+// expire removes old entries from called and named, at most once in calledFor, and returns the time. mu is held.
+func (k *keepers) expire() time.Time {
 	now := time.Now()
-	// With more than mostCalled fresh ones, each call would go through them all. So that is done once in calledFor.
-	if len(k.called) >= mostCalled && now.Sub(k.clearedAt) >= calledFor {
+	if max(len(k.called), len(k.named)) >= mostCalled && now.Sub(k.clearedAt) >= calledFor {
 		maps.DeleteFunc(k.called, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= calledFor })
+		maps.DeleteFunc(k.named, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= fop.NameTime })
 		k.clearedAt = now
 	}
-	k.called[g] = now
+	return now
+}
+
+// promiseNames makes the promise of fop.NameTime for a lookup in dir. A client that has a read delegation on dir gets
+// it with the recall instead, so that its own lookups do not cost it a write delegation.
+func (k *keepers) promiseNames(dir fop.GFID, client uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if i := find(k.of[dir], client); i >= 0 && k.of[dir][i].since != recalled {
+		return k.emptyAt.IsZero()
+	}
+	k.named[dir] = k.expire()
+	return true
+}
+
+// namesPromised reports whether clients may be relying on that promise, if g is a directory.
+func (k *keepers) namesPromised(g fop.GFID) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	at, promised := k.named[g]
+	return promised && time.Since(at) < fop.NameTime
 }
 
 // end ends one change of client's that begin began.

@@ -94,6 +94,9 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	if err == nil {
 		x.keepFound(&q.Req, &r.Iatt, before)
 		x.toldSince(&q.Req, before, &r.Parent)
+		client := clientOf(&q.Req)
+		r.NameKept = q.Name != "" && r.Iatt.Flags&fop.IattKept != 0 && x.keepers.promiseNames(q.Parent, client) &&
+			len(x.early.others(q.Parent, client)) == 0
 	}
 	return r, err
 }

@@ -71,6 +71,9 @@ type change struct {
 	bytes  int
 	turn   int // see turnAfter; 0 for a change that waits for no other queue
 
+	// onlyCtime is set for a chown to the present owner, as sqlite does with each journal. A later write supersedes it.
+	onlyCtime bool
+
 	cost fop.Space // what it has taken from the grant
 }
 
@@ -268,6 +271,8 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			return pre, post, false
 		}
 		in.iatt = post
+		c.onlyCtime = c.attrs != nil && c.attrs.Valid&^(fop.SetUID|fop.SetGID) == 0 && pre.UID == post.UID &&
+			pre.GID == post.GID && pre.Flags&fop.IattNoXattrs != 0 // it would remove a capability
 		in.guessed = in.guessed || c.write != nil && (pre.HasHoles() || post.HasHoles())
 		in.bytes += bytes
 		if !b.join(in, c) {
@@ -316,6 +321,9 @@ func (b *writeBehind) makeAll(in *inode) {
 		in.begun = 1
 		if q, n := in.whole(); q != nil {
 			c.whole, in.begun = q, n
+		}
+		if c.onlyCtime && len(in.queue) > 1 && in.queue[1].write != nil {
+			c.make = func(context.Context) (*fop.Iatt, error) { return nil, nil }
 		}
 		made := slices.Clone(in.queue[:in.begun])
 		err := in.failed
@@ -472,6 +480,7 @@ func (last *change) joinAttrs(c *change) bool {
 			return false
 		}
 	}
+	last.onlyCtime = last.onlyCtime && c.onlyCtime
 	old, q := last.attrs, c.attrs
 	var both fop.Iatt
 	old.Apply(&both)
