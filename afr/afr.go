@@ -130,7 +130,8 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		before := append(r.leases.Yield(e.GFID), &sync.WaitGroup{}, &sync.WaitGroup{})
 		r.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: e.GFID, Before: before[len(before)-1]})
 		if e.Kind == xlator.Recall {
-			r.group.Tell(xlator.Event{Kind: xlator.Recall, GFID: e.GFID, KeepNames: true, Before: before[len(before)-2]})
+			r.group.Tell(xlator.Event{Kind: xlator.Recall, GFID: e.GFID, KeepNames: true,
+				Before: before[len(before)-2]})
 		}
 		r.acknowledge(i, e, before...)
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// lockOnBricks takes an application's lock on the children in order, since two applications could otherwise deadlock or both be
-// refused. The lock is held once a quorum grants it, and a failed request leaves existing locks as they were. Unlocks
-// and uncontended requests (cluster/lease/program_locks.go) go to all children in parallel. A request that blocks on a
-// later child does not hold the earlier ones for long (waitBriefly, awaitTurn).
+// lockOnBricks takes an application's lock on the children in order, since two applications could otherwise deadlock or
+// both be refused. The lock is held once a quorum grants it, and a failed request leaves existing locks as they were.
+// Unlocks and uncontended requests (cluster/lease/program_locks.go) go to all children in parallel. A request that
+// blocks on a later child does not hold the earlier ones for long (waitBriefly, awaitTurn).
 func (f *file) lockOnBricks(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Flock && q.Cmd == fop.LkWait && f.hasLock() {
 		// Two applications that both upgrade a shared lock would wait for each other on different bricks.

@@ -108,7 +108,7 @@ func (f *file) widen(ctx context.Context, q *fop.LkReq) *wideLock {
 	answers := members.Ask(f.r.group.All(), func(i int) (*fop.LkReply, error) { return f.lkOn(ctx, i, &w.request) })
 	var replies [quorum.MaxBricks]*fop.LkReply
 	usable := answers.OK() == f.r.group.All()
-	for i := range answers.OK().Each { // the owner may hold locks that came with a migration
+	for i := range answers.OK().Each { // the owner may hold locks that were not taken through us
 		replies[i] = answers.Of(i)
 		usable = usable && len(replies[i].Was) == 0
 	}

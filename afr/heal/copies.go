@@ -87,8 +87,8 @@ func (c *copies) waits() bool {
 	return true
 }
 
-// nameless returns the copies that are unlinked but open.
-func (c *copies) nameless() (s set) {
+// unlinked returns the copies that are unlinked but open.
+func (c *copies) unlinked() (s set) {
 	for i := range c.m.Replied.Each {
 		if a := &c.iatt[i]; a.Type != fop.TypeDir && a.Nlink == 0 {
 			s |= quorum.Of(i)
@@ -97,14 +97,14 @@ func (c *copies) nameless() (s set) {
 	return s
 }
 
-// isNameless reports whether all copies are unlinked but open. Such an inode cannot be recreated elsewhere.
-func (c *copies) isNameless() bool { return c.m.Replied != 0 && c.nameless() == c.m.Replied }
+// isUnlinked reports whether all copies are unlinked but open. Such an inode cannot be recreated elsewhere.
+func (c *copies) isUnlinked() bool { return c.m.Replied != 0 && c.unlinked() == c.m.Replied }
 
-// needsNameless reports whether a child is offline and the others are a quorum only with an unlinked copy. Healing must
+// needsUnlinked reports whether a child is offline and the others are a quorum only with an unlinked copy. Healing must
 // wait then: that copy's marks vanish when it is closed, and the healed copy and the offline one would blame each other
 // with nothing to break the tie.
-func (h *Healer) needsNameless(c *copies) bool {
-	named := c.m.Replied &^ c.nameless()
+func (h *Healer) needsUnlinked(c *copies) bool {
+	named := c.m.Replied &^ c.unlinked()
 	return h.unheard(c) != 0 && named != 0 && !h.Quorum.Met(named) && h.Quorum.Met(c.m.Replied)
 }
 

@@ -52,7 +52,7 @@ func (h *Healer) currentGeneration(ctx context.Context, g fop.GFID, c *copies) s
 		return 0
 	}
 	var live set
-	for i := range (c.m.Replied &^ c.nameless()).Each {
+	for i := range (c.m.Replied &^ c.unlinked()).Each {
 		links, err := xlator.AskLinks(ctx, h.children[i], healing.Caller(), g)
 		if err != nil || len(links) == 0 {
 			return 0

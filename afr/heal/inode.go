@@ -127,9 +127,9 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 	case !c.oneType():
 		j.out.Note(healing.SplitBrain, "copies are of different types")
 		return false, nil
-	case c.waits() && c.isNameless():
+	case c.waits() && c.isUnlinked():
 		return false, nil
-	case h.needsNameless(c):
+	case h.needsUnlinked(c):
 		j.out.Note(healing.Partly, "one copy has lost its directory entry and another is offline")
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():

@@ -48,7 +48,7 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	}
 	s := State{Type: c.typ(), Unheard: h.unheard(c)}
 	// The last copy of an unlinked file cannot be healed, and would be listed until it is closed.
-	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isNameless() && (last || c.waits()) {
+	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isUnlinked() && (last || c.waits()) {
 		return s, nil
 	}
 	s.Metadata = h.condition(c, changes.Metadata, active)

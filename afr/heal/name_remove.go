@@ -101,7 +101,7 @@ func (r *removal) leaveBlame(ctx context.Context, g fop.GFID, c *copies) error {
 	if !r.h.Quorum.Divides() || c.m.Blamed(changes.Data).Has(r.on) {
 		return nil
 	}
-	for i := range c.nameless().Each {
+	for i := range c.unlinked().Each {
 		if !c.blamedBy(i, only(r.on), changes.Data) || c.blamedBy(i, only(i), changes.Data) {
 			continue
 		}

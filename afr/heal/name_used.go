@@ -98,7 +98,7 @@ func (n *nameHealing) keepLastName(ctx context.Context) {
 		}
 		c, removes := n.copiesOf(ctx, s.GFID), n.removes
 		n.removes = true // so that this name does not count as valid
-		last := n.h.Quorum.Met(c.m.Replied&^c.nameless()) && n.livesOn(ctx, s.GFID) == 0 && !n.contentLost(ctx, s)
+		last := n.h.Quorum.Met(c.m.Replied&^c.unlinked()) && n.livesOn(ctx, s.GFID) == 0 && !n.contentLost(ctx, s)
 		if n.removes = removes; !last {
 			continue
 		}

@@ -33,7 +33,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		if fop.Errno(err) == syscall.ENOENT && q.Name != "" {
 			r.Leases.LookedInVain(q.Parent, v)
 		}
-		if err == nil && isNameless(&reply.Iatt) {
+		if err == nil && isUnlinked(&reply.Iatt) {
 			err = syscall.ESTALE
 		}
 		if began.Outdated() {
@@ -68,9 +68,9 @@ func (r *Reader) lookupOn(ctx context.Context, i int, q fop.LookupReq) (*fop.Loo
 	})
 }
 
-// isNameless reports whether an inode is unlinked but open. One brick alone cannot tell whether the set still has such
+// isUnlinked reports whether an inode is unlinked but open. One brick alone cannot tell whether the set still has such
 // an inode, even if the set is clean.
-func isNameless(a *fop.Iatt) bool { return a.Nlink == 0 }
+func isUnlinked(a *fop.Iatt) bool { return a.Nlink == 0 }
 
 // A Survey is what the replicas say about one inode.
 type Survey struct {
@@ -140,7 +140,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 		case at == moving && s.Present != 0 && missing != 0:
 			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
 			return r.survey(ctx, q, r.group.View(), frozen)
-		case r.group.Quorum.Met(missing|s.Present) && s.nameless():
+		case r.group.Quorum.Met(missing|s.Present) && s.unlinked():
 			return nil, syscall.ESTALE
 		}
 		return nil, members.LackedBy(q.GFID, s.Present, missing, why)
@@ -212,10 +212,10 @@ func (s *Survey) differ() bool {
 	return false
 }
 
-// nameless reports whether all copies are unlinked but open.
-func (s *Survey) nameless() bool {
+// unlinked reports whether all copies are unlinked but open.
+func (s *Survey) unlinked() bool {
 	for i := range s.Present.Each {
-		if !isNameless(&s.Replies[i].Iatt) {
+		if !isUnlinked(&s.Replies[i].Iatt) {
 			return false
 		}
 	}
@@ -226,19 +226,19 @@ func (s *Survey) nameless() bool {
 // any. The other bricks may have lost their blame of such a copy together with their own. If a quorum has no name for
 // the inode, it was removed, and all copies are equally good.
 func (s *Survey) preferNamed(q quorum.Rule) bool {
-	var named, nameless set
+	var named, unlinked set
 	for i := range s.Present.Each {
-		if isNameless(&s.Replies[i].Iatt) {
-			nameless |= quorum.Of(i)
+		if isUnlinked(&s.Replies[i].Iatt) {
+			unlinked |= quorum.Of(i)
 		} else {
 			named |= quorum.Of(i)
 		}
 	}
 	good := s.Marks.Readable(changes.Data) & s.Marks.Readable(changes.Metadata)
-	if nameless == 0 || q.Met(nameless) || named&good == 0 {
+	if unlinked == 0 || q.Met(unlinked) || named&good == 0 {
 		return false
 	}
-	for j := range nameless.Each {
+	for j := range unlinked.Each {
 		s.Marks.Pending[named.Lowest()][j] = changes.One(changes.Data, changes.Metadata, changes.Entry)
 	}
 	return true

@@ -144,7 +144,7 @@ func (r *Reader) namesOn(ctx context.Context, i int, g fop.GFID) ([]fop.Link, er
 	if err != nil || len(known.Links) == 0 {
 		return nil, nil
 	}
-	if a, err := x.Lookup(ctx, &fop.LookupReq{Req: own, GFID: g}); err == nil && isNameless(&a.Iatt) {
+	if a, err := x.Lookup(ctx, &fop.LookupReq{Req: own, GFID: g}); err == nil && isUnlinked(&a.Iatt) {
 		return nil, nil
 	}
 	return known.Links, nil

@@ -218,7 +218,7 @@ func (r *Reader) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	if i := r.knownGood(q.GFID); i >= 0 {
 		reply, certain, err := r.statOn(ctx, q, i)
 		certain = certain && r.knownGood(q.GFID) == i
-		if certain && !began.Outdated() && !members.TryAnother(err) && (err != nil || !isNameless(&reply.Iatt)) {
+		if certain && !began.Outdated() && !members.TryAnother(err) && (err != nil || !isUnlinked(&reply.Iatt)) {
 			return reply, err
 		}
 	}

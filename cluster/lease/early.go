@@ -17,8 +17,8 @@ import (
 // another client sees the inode.
 //
 // Invariant: once it has been granted, the lock is released only after yield has returned and unsent has drained. So no
-// other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no write-back,
-// since it is released or shared as soon as its users finish.
+// other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no
+// write-back, since it is released or shared as soon as its users finish.
 type early struct {
 	state    atomic.Int32   // an earlyState
 	ends     sync.Once      // done by yield

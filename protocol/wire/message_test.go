@@ -80,7 +80,8 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},
-	reflect.TypeFor[xlator.Event]():      {"Lost", "Session", "Client", "Local", "Refused", "Before"},
+	reflect.TypeFor[xlator.Event]():      {"Lost", "Session", "Client", "Local", "Refused", "Before", "KeepNames"},
+	reflect.TypeFor[fop.OpendirReq]():    {"SyncOnly"},
 }
 
 // fill sets v to random values, by its type.

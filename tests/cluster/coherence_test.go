@@ -35,8 +35,8 @@ const (
 	coherenceSize  = 300 << 10 // no file grows beyond it
 )
 
-// TestCoherence has processes on two or eight mounts of one volume change a few files in every way that programs have. Each file
-// has a twin on a local filesystem that gets the same changes, and is compared with it.
+// TestCoherence has processes on two or eight mounts of one volume change a few files in every way that programs have.
+// Each file has a twin on a local filesystem that gets the same changes, and is compared with it.
 //
 //   - "locked" files are used under a lock of the volume: a program sees what was last written under it.
 //   - "closed" files are used in turns, under a local lock. Each turn opens and closes them: close-to-open.

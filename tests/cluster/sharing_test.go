@@ -53,12 +53,24 @@ func TestSharersOutliveFailedMounts(t *testing.T) {
 		}
 		t.Logf("%d mounts advanced within %v", len(mounts)-from, time.Since(began))
 	}
+	stalled := func() bool {
+		time.Sleep(100 * time.Millisecond)
+		before, _ := os.ReadFile(c.bricks[0] + "/log")
+		time.Sleep(200 * time.Millisecond)
+		after, _ := os.ReadFile(c.bricks[0] + "/log")
+		return len(before) == len(after)
+	}
 	advance(0)
 	mounts[0].kill()
 	advance(1)
 	frozen := mounts[1].pid
 	syscall.Kill(frozen, syscall.SIGSTOP)
 	defer syscall.Kill(frozen, syscall.SIGCONT)
+	for attempt := 0; attempt < 50 && !stalled(); attempt++ { // try to catch it during its turn
+		syscall.Kill(frozen, syscall.SIGCONT)
+		time.Sleep(time.Duration(20+attempt) * time.Millisecond)
+		syscall.Kill(frozen, syscall.SIGSTOP)
+	}
 	advance(2)
 	c.sh("touch %s/stop", c.dir)
 	for k, cmd := range programs[2:] {
