@@ -25,7 +25,8 @@ func TestSharersOutliveFailedMounts(t *testing.T) {
 	var programs []*exec.Cmd
 	for k, m := range mounts {
 		cmd := exec.Command("sh", "-ec", `n=0; until test -e $1/stop; do n=$((n+1)); echo $2-$n >>$0/log
-			echo $2-$n >$0/tmp/$2; mv $0/tmp/$2 $0/new/$2-$n; echo $2-$n >>$1/done$2; done`, m.dir, c.dir, fmt.Sprint(k))
+			echo $2-$n >$0/tmp/$2; mv $0/tmp/$2 $0/new/$2-$n; echo $2-$n >>$1/done$2; done`,
+			m.dir, c.dir, fmt.Sprint(k))
 		if k >= 2 {
 			cmd.Stderr = os.Stderr
 		}
