@@ -116,7 +116,9 @@ func (g *grown) runStep(w step, dir string, o options, res *results) error {
 			return err
 		}
 	}
-	time.Sleep(settling)
+	if w.shared == nil || w.prepare != nil || o.requests { // a time-boxed step in a new directory hardly notices
+		time.Sleep(settling)
+	}
 	if o.requests {
 		if err := g.clearProfile(); err != nil {
 			return err

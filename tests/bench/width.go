@@ -9,7 +9,7 @@ import (
 // widthSteps time each namespace operation by itself, in one program. The directories are small, because that is the
 // hard case: whatever a directory costs on every set is spread over only a few files.
 func widthSteps(prefix string) []step {
-	const dirs, filesPerDir = 120, 4
+	const dirs, filesPerDir = 64, 4
 	onDirs := func(name string, op func(dir string) error) step {
 		return repeated(prefix+name, "dirs/s", dirs, func(root string, n int) error {
 			return op(fmt.Sprintf("%s/d%d", root, n))

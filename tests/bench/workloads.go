@@ -78,6 +78,7 @@ var groups = []group{
 	}},
 	{prepare: makeTar(farFiles), far: true, steps: treeSteps("0.5 ms away: ", farFiles)},
 	{far: true, steps: below("away", everydaySteps("0.5 ms away: ", 300))},
+	{far: true, steps: []step{syncedWrite("0.5 ms away: large synced write", 64)}},
 }
 
 // treeSteps are what people do with a tree of source files.
