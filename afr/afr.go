@@ -21,6 +21,7 @@
 // The work is divided as follows:
 //
 //	afr              the fops, and the transaction that changes all replicas (transaction.go)
+//	ec               the data path of a dispersed set, which is otherwise a replica set (dispersed.go)
 //	afr/read         finding a good copy and reading from it
 //	afr/heal         bringing stale copies up to date
 //	afr/changelog    deciding from the counters which copies are good; no I/O
@@ -56,6 +57,7 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -87,14 +89,24 @@ type replicaSet struct {
 
 // New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	postOpDelay, err := opts.Seconds("post-op-delay-secs", time.Second)
+	r, err := newSet(env, opts, subvols, nil)
 	if err != nil {
 		return nil, fmt.Errorf("cluster/replicate %s: %w", env.Name, err)
+	}
+	return r, nil
+}
+
+// newSet creates a replica set, or with a codec the replicated part of a dispersed set.
+func newSet(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, codec *ec.Codec) (*replicate, error) {
+	postOpDelay, err := opts.Seconds("post-op-delay-secs", time.Second)
+	if err != nil {
+		return nil, err
 	}
 	group, err := replicas.New(env, opts, subvols)
 	if err != nil {
-		return nil, fmt.Errorf("cluster/replicate %s: %w", env.Name, err)
+		return nil, err
 	}
+	group.Codec = codec
 	shared := &replicaSet{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
 	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases
@@ -113,7 +125,7 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		r.grants.review(r.group)
 		r.leases.Wake()
 	case xlator.Rollback: // a data brick that is online has kept the changes, or has already reported that it has not
-		if storing := r.group.Storing(); storing.Has(i) && r.group.View().Up&storing == 0 {
+		if storing := r.group.Storing(); storing.Has(i) && !r.group.HoldData(r.group.View().Up) {
 			r.group.Tell(e)
 		}
 	case xlator.ChildSlow:

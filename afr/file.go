@@ -63,7 +63,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	with := *q
 	with.Flags &^= syscall.O_TRUNC
 	clean := r.leases.CleanFor(q.GFID, v)
-	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean {
+	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean && g.Codec == nil {
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
 		if err == nil && look.Outdated() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
@@ -72,7 +72,9 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		}
 	}
 	with.Want, with.Promise = slices.Concat(q.Want, g.Marks), true
-	with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
+	if g.Codec == nil {
+		with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
+	}
 	answers := members.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
 		one := with
 		return g.Children[i].Open(ctx, &one)
@@ -90,7 +92,8 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 			continue
 		}
 		f.files[i] = a.Reply.File
-		s.Replies[i] = &fop.LookupReply{Iatt: a.Reply.Iatt, Xattrs: a.Reply.Xattrs}
+		s.Replies[i] = &fop.LookupReply{Iatt: a.Reply.Iatt, Xattrs: a.Reply.Xattrs, Content: a.Reply.Content,
+			HasContent: a.Reply.Content != nil}
 		s.Present |= quorum.Of(i)
 		s.Iatt = &s.Replies[i].Iatt
 		g.EnterMarks(&s.Marks, i, a.Reply.Xattrs)
@@ -131,6 +134,11 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	r.reader.Remember(q.GFID, &s.Marks, look)
 	out := &xlator.OpenReply{File: f}
 	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
+	if with.Content > 0 {
+		if content, agreeing := g.Codec.Whole(s.Replies[:]); agreeing == s.Present {
+			out.Content = content
+		}
+	}
 	return out, nil
 }
 

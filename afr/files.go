@@ -128,6 +128,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 	}
 	c := &together[*fop.EntryReply]{at: place{qs[0].Parent, names}}
 	files := make([]*wholeFile, len(qs))
+	shares := make([]func(int, *fop.MknodReq), len(qs))
 	defer func() {
 		for _, f := range files {
 			f.end()
@@ -135,7 +136,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 	}()
 	c.begin = func(t *transaction) {
 		for k, q := range qs {
-			files[k] = r.beginWhole(q, t.leases[0])
+			files[k], shares[k] = r.beginWhole(q, t.leases[0]), r.contentShares(q)
 		}
 	}
 	c.done = func(i, k int, reply *fop.EntryReply) { files[k].created(i, reply) }
@@ -143,10 +144,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 		q := *qs[k]
 		q.Session, q.Mark = h.Session, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
 		files[k].request(&q)
-		if i == r.group.Arbiter {
-			empty := *q.Copy
-			empty.Content, q.Copy = nil, &empty
-		}
+		shares[k](i, &q)
 		return &q
 	}
 	c.record = func(t *transaction, k int, reply *fop.EntryReply) {

@@ -20,7 +20,13 @@ import (
 // failure is turned into EREMCHG only if nothing was sent.
 func changeInode[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
 	send sender[R]) (R, error) {
-	reply, err := changeUnderLease(ctx, t, q, g, f, send)
+	return underLease(ctx, t, q, g, f, func() (R, error) { return run(ctx, t, q, send) })
+}
+
+// underLease is changeInode for a caller that runs the transaction itself, in do.
+func underLease[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
+	do func() (R, error)) (R, error) {
+	reply, err := changeUnderLease(ctx, t, q, g, f, do)
 	unsent, brickFailed := t.targets == 0, fop.MayHaveChanged(err)
 	if unsent && brickFailed && t.r.isFenced(ctx, q, g) {
 		err = syscall.EREMCHG
@@ -40,9 +46,9 @@ func (r *replicaSet) isFenced(ctx context.Context, q *fop.Req, g fop.GFID) bool 
 	return moved != 0 && r.group.Quorum.Met(moved|gone)
 }
 
-// changeUnderLease takes the lease, heals the inode if necessary, and runs the transaction.
+// changeUnderLease takes the lease, heals the inode if necessary, and calls do.
 func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g fop.GFID, f lease.Footprint,
-	send sender[R]) (R, error) {
+	do func() (R, error)) (R, error) {
 	var none R
 	r := t.r
 	in := r.leases.Get(g)
@@ -66,7 +72,7 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 				defer r.leases.End(l, f)
 				defer r.letGo(held)
 				t.leases = []*lease.Lease{l}
-				reply, err := run(ctx, t, q, send)
+				reply, err := do()
 				if err == nil {
 					r.allowEarly(l, q, left(reply))
 				}

@@ -53,10 +53,12 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p pl
 	}
 	whole := r.beginWhole(n.mknod, n.at.lease)
 	defer whole.end()
+	share := r.contentShares(n.mknod)
 	send := sending(r.group, q, f, func(i int, q P) {
 		mark(q, r.group.Blame(n.missed(), n.t.absent()))
 		if mknod, ok := any(q).(*fop.MknodReq); ok {
 			whole.request(mknod)
+			share(i, mknod)
 		}
 	})
 	create := func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[*fop.EntryReply] {

@@ -311,6 +311,9 @@ func (r *replicate) pathinfo(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 		return nil, answers.Worst()
 	}
 	text := "(<REPLICATE:" + r.group.Name + ">"
+	if r.group.Quorum.Dispersed {
+		text = "(<EC:" + r.group.Name + ">"
+	}
 	for _, a := range answers.Each {
 		if a.Err == nil {
 			text += " " + a.Reply.Text()

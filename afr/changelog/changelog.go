@@ -43,6 +43,7 @@ type Matrix struct {
 	// it for everything, and their own counters, which are about another inode, are ignored. Generation 0 supersedes
 	// nothing, because the copies that GlusterFS's healer creates start out with it.
 	Superseded quorum.Set
+	Versions   Versions
 }
 
 // NewMatrix returns the matrix of n children, of which none has replied yet. Copies of it share Pending.
@@ -82,6 +83,9 @@ func (m *Matrix) Enter(i int, pending []string, value func(key string) ([]byte, 
 		m.Pending[i] = [quorum.MaxBricks]changes.Counters{}
 		m.Pending[i][i] = changes.One(changes.Data, changes.Metadata, changes.Entry)
 	}
+	if m.Quorum.Dispersed {
+		m.enterVersions(i, value)
+	}
 	return err
 }
 
@@ -119,6 +123,9 @@ func (m *Matrix) holders(k changes.Class) quorum.Set {
 // the healer has completed it.
 func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 	bad := m.Superseded
+	for _, k := range classes {
+		bad |= m.Versions.Behind[k] & m.Replied
+	}
 	for i := range (m.Replied &^ m.Superseded).Each {
 		for j := range m.N {
 			for _, k := range classes {

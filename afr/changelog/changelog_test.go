@@ -136,7 +136,7 @@ func TestParseQuorum(t *testing.T) {
 		{"auto", "x", 3, `invalid number format "x" in option "quorum-count"`}, {"fast", "", 3, "'fast' is not valid"},
 	} {
 		q, err := quorum.Parse(c.typ, c.count, c.n)
-		if got := fmt.Sprint(q, err); !strings.Contains(got, c.want) {
+		if got := fmt.Sprintf("{%d %d %d} %v", q.N, q.Type, q.Count, err); !strings.Contains(got, c.want) {
 			t.Errorf("ParseQuorum(%q, %q, %d) = %s, want %s", c.typ, c.count, c.n, got, c.want)
 		}
 	}

@@ -153,7 +153,7 @@ func (m *Matrix) blamedInDoubt(k changes.Class) (s quorum.Set) {
 // blamers returns the children that blame child j.
 func (m *Matrix) blamers(j int, k changes.Class) (s quorum.Set) {
 	for i := range (m.Replied &^ m.Superseded).Each {
-		if m.Pending[i][j][k] != 0 || m.Superseded.Has(j) {
+		if m.Pending[i][j][k] != 0 || (m.Superseded | m.Versions.Behind[k]).Has(j) {
 			s |= quorum.Of(i)
 		}
 	}
@@ -163,7 +163,7 @@ func (m *Matrix) blamers(j int, k changes.Class) (s quorum.Set) {
 // Marked reports whether anything is counted in class k.
 func (m *Matrix) Marked(k changes.Class) bool {
 	for i := range m.Replied.Each {
-		if m.Dirty[i][k] != 0 {
+		if m.Dirty[i][k] != 0 || (m.Versions.Dirty | m.Versions.Behind[k]).Has(i) {
 			return true
 		}
 		for j := range m.N {

@@ -1,6 +1,7 @@
 package heal
 
 import (
+	"cmp"
 	"context"
 	"syscall"
 	"time"
@@ -27,6 +28,7 @@ type transfer struct {
 	to    set   // the sinks that have not failed; constant during copyRange
 	size  int64 // of the source
 	equal set   // copies that are right already, and the arbiter
+	peers set   // in a dispersed set, all sources that are open
 	// trusted are the copies whose blame the sinks inherit: the sources and the arbiter.
 	trusted set
 	old     [quorum.MaxBricks]int64 // the sinks' sizes before
@@ -253,15 +255,15 @@ func (j *job) askRegions(ctx context.Context, l *lock, i int) fop.Regions {
 
 // open opens the source and the sinks, and reports whether the source is open.
 func (t *transfer) open(ctx context.Context, l *lock) bool {
-	got := on(t.to|quorum.Of(t.from), func(i int) (*xlator.OpenReply, error) {
+	got := on(t.to|t.peers|quorum.Of(t.from), func(i int) (*xlator.OpenReply, error) {
 		flags := uint32(syscall.O_RDWR)
-		if i == t.from {
+		if !t.to.Has(i) {
 			flags = syscall.O_RDONLY
 		}
 		return t.j.h.children[i].Open(ctx, &fop.OpenReq{Req: l.Req(i), GFID: t.j.gfid, Flags: flags})
 	})
 	t.session = l.Session
-	for i := range (t.to | quorum.Of(t.from)).Each {
+	for i := range (t.to | t.peers | quorum.Of(t.from)).Each {
 		if got[i].Err != nil {
 			t.lose(i, "opening", got[i].Err)
 			continue
@@ -288,6 +290,7 @@ func (t *transfer) lose(i int, what string, err error) {
 		t.to, t.equal = 0, t.equal&t.j.h.stores()
 	}
 	t.to &^= quorum.Of(i)
+	t.peers &^= quorum.Of(i)
 	t.j.refused(i, what, err)
 }
 
@@ -327,7 +330,7 @@ func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 	if t.size-off <= afield {
 		return off
 	}
-	all := t.to | quorum.Of(t.from)
+	all := t.to | cmp.Or(t.peers, quorum.Of(t.from))
 	got := on(all, func(i int) (*fop.SeekReply, error) {
 		return t.files[i].Seek(ctx, &fop.SeekReq{Req: fop.Req{Caller: healing.Caller()}, Off: off, Whence: seekData})
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -21,6 +22,7 @@ type Config struct {
 	Keys    []string // trusted.afr.<brick-id> of each child
 	Arbiter int      // index of the child that stores no data, or -1
 	Quorum  quorum.Rule
+	Codec   *ec.Codec // nil unless the set is dispersed
 	// Policy resolves split-brains automatically.
 	Policy Policy
 	// Short is the size up to which a file is healed, or a directory listed, under a single lock. The default is 1 MiB.
@@ -58,6 +60,9 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
 	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey, fop.GenerationXattr)
+	if cfg.Codec != nil {
+		h.want = append(h.want, changelog.VersionKeys()...)
+	}
 	return h
 }
 

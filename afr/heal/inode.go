@@ -158,7 +158,7 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 
 // attributesAndData heals what the lock of a whole inode guards: its attributes, and the data of a file.
 func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
-	if j.full && typ == fop.TypeReg {
+	if j.full && typ == fop.TypeReg && j.h.Codec == nil {
 		if ok, err := j.verifyData(ctx); !ok {
 			return err
 		}
@@ -182,11 +182,17 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 		j.out.Note(healing.Partly, "a previous generation of the inode could not be marked as stale")
 		return nil
 	}
+	if c, err = j.adopt(ctx, l, c); err != nil {
+		l.Release(ctx)
+		return err
+	}
 	done, err := j.attributes(ctx, l, c)
 	switch {
 	case err != nil:
 		l.Release(ctx)
 		return err
+	case typ == fop.TypeReg && j.h.Codec != nil:
+		return j.fragments(ctx, l, c, done)
 	case typ == fop.TypeReg:
 		return j.data(ctx, l, c, done)
 	}

@@ -88,7 +88,7 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 		return Clean
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && !h.allEmpty(c, k):
+	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.Codec == nil):
 		return Split
 	}
 	return Needs

@@ -39,6 +39,7 @@ type missingFile struct {
 	again   bool // some copy has the inode by now, and needs only the name
 	xattrs  []fop.Xattr
 	content []byte
+	looks   [quorum.MaxBricks]*fop.LookupReply // in a dispersed set, they have the fragments
 }
 
 // makeMissingFiles creates the files that qualify as a missingFile, and returns the other names. After a failure the
@@ -149,7 +150,8 @@ func (n *missingFile) see(h *Healer, i int, got xlator.Result[any]) {
 // quorum, and agree on both the name and the file.
 func (d *dirHealing) simple(n *missingFile) bool {
 	has := n.c.m.Replied
-	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" || n.c.m.Mixed() {
+	if n.sinks == 0 || n.sinks&d.voters != 0 || !d.h.Quorum.Met(has) || n.c.broken != "" || n.c.m.Mixed() ||
+		n.c.m.Unadopted() {
 		return false
 	}
 	data := n.c.m.Direct(changes.Data)
@@ -221,10 +223,10 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		}
 		look := &fop.LookupReq{Req: d.held.Req(i), GFID: n.gfid, Want: d.h.want}
 		qs := []any{d.lockOf(i, n, fop.LockTry), look}
+		if i == n.from && n.sinks&d.h.stores() != 0 || d.h.Codec != nil {
+			look.Content = smallFile
+		}
 		if i == n.from {
-			if n.sinks&d.h.stores() != 0 {
-				look.Content = smallFile
-			}
 			qs = append(qs, &fop.GetxattrReq{Req: d.held.Req(i), GFID: n.gfid, Internal: true})
 		}
 		return qs
@@ -234,12 +236,13 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 			return
 		}
 		n.see(d.h, i, got[1])
+		n.looks[i], _ = got[1].Reply.(*fop.LookupReply)
 		if i != n.from || n.out {
 			return
 		}
 		r := got[1].Reply.(*fop.LookupReply)
 		n.content = r.Content
-		n.out = got[2].Err != nil || n.sinks&d.h.stores() != 0 &&
+		n.out = got[2].Err != nil || n.sinks&d.h.stores() != 0 && d.h.Codec == nil &&
 			(!r.HasContent || uint64(len(r.Content)) != r.Iatt.Size)
 		if !n.out {
 			n.xattrs = replicated(got[2].Reply.(*fop.GetxattrReply).Xattrs)
@@ -251,6 +254,9 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		n.out = n.out || n.c.m.Replied != seen[n].m.Replied || !d.simple(n)
 		n.from = was
 		n.out = n.out || n.c.m.Blamed(changes.Data).Has(was)
+		if !n.out && d.h.Codec != nil {
+			n.decode(d.h.Codec)
+		}
 		for _, x := range n.xattrs {
 			told += len(x.Name) + len(x.Value)
 		}
@@ -316,7 +322,9 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
 			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
 		q.Caller = maker(a)
-		if i != d.h.Arbiter {
+		if d.h.Codec != nil {
+			q.Copy.Content = d.h.Codec.Split(n.content, only(i))[i]
+		} else if i != d.h.Arbiter {
 			q.Copy.Content = n.content
 		}
 		return []any{q}

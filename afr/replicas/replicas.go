@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -21,6 +22,8 @@ type Group struct {
 	Keys []string
 	// Marks are the xattrs that tell whether a copy is good: Keys, the dirty mark and the generation.
 	Marks []string
+	// Codec is nil unless the set is dispersed.
+	Codec *ec.Codec
 }
 
 // New creates the group of subvols from the options of a cluster/replicate translator.
@@ -41,6 +44,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 		g.Keys = append(g.Keys, changelog.KeyPrefix+strings.TrimSpace(p))
 	}
 	g.Marks = append(slices.Clone(g.Keys), changelog.DirtyKey, fop.GenerationXattr)
+	if g.Quorum.Dispersed {
+		g.Marks = append(g.Marks, changelog.VersionKeys()...)
+	}
 	return g, nil
 }
 
@@ -69,4 +75,9 @@ func (g *Group) Blame(c changes.Counters, missed quorum.Set) []fop.Xattr {
 		xs = append(xs, fop.Xattr{Name: g.Keys[i], Value: c.Bytes()})
 	}
 	return xs
+}
+
+// HoldData reports whether good copies on the children in s are enough to read a file.
+func (g *Group) HoldData(s quorum.Set) bool {
+	return s&g.Storing() != 0 && (!g.Quorum.Dispersed || g.Quorum.Met(s))
 }

@@ -57,6 +57,7 @@ func (o *Options) types(conns *connections) map[string]xlator.New {
 			return toBrick(env, opts, subs)
 		},
 		"cluster/replicate":        afr.New,
+		"cluster/disperse":         afr.NewDisperse,
 		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,
 		"cluster/distribute":       dht.WithMover(o.askMover(&hosts)),

@@ -87,6 +87,7 @@ type Lease struct {
 	dirty    changes.Counters
 	changed  [3]bool // classes in which something was changed under the lease
 	blamed   [3]set  // by class: children that a quorum blames for what they missed under the lease
+	memo     any     // see SetMemo
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
 	regions              regions

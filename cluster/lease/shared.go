@@ -113,7 +113,7 @@ func (t *Table) convert(s *slot) bool {
 		id := fop.NewGFID()
 		l.sharing = fop.Sharing{ID: binary.BigEndian.Uint64(id[:]) | 1, Members: uint32(l.granted), Alike: l.alike,
 			Interrupted: l.undecided != [changes.Classes]bool{}}
-		l.sharedAt, l.known = time.Now(), &knownNames{}
+		l.sharedAt, l.known, l.memo = time.Now(), &knownNames{}, nil
 		req.cmd, req.share.Sharing = fop.LockShare, l.sharing
 	}
 	l.in.mu.Unlock()

@@ -89,6 +89,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	if g.Quorum, err = quorum.Parse(opts.Str("quorum-type", ""), opts.Str("quorum-count", ""), n); err != nil {
 		return nil, err
 	}
+	if redundancy, _ := opts.Int("redundancy", 0); redundancy > 0 {
+		g.Quorum = quorum.Dispersed(n, int(redundancy))
+	}
 	if err := g.reading.configure(opts, g.Names); err != nil {
 		return nil, err
 	}

@@ -28,7 +28,8 @@ import (
 // it did not answer. A quorum must have granted the ballot. The function is pure.
 //
 //  1. If verdicts were proposed before, the one with the highest ballot stands, since it may have been carried out.
-//  2. An operation is aborted if so many bricks refused it that it cannot have reached a quorum.
+//  2. An operation is aborted if so many bricks refused it that it cannot have reached a quorum. In a dispersed set,
+//     one that a brick has applied takes a quorum of refusals, or a file that it deletes could not be restored.
 //  3. It is committed if a brick has applied it: it may have been acknowledged, or seen by another client.
 //  4. It is committed if a brick has prepared it and another one may have applied it, and deleted the only good copy.
 //     So is one that may have taken effect on a failing brick, unless all targets have answered and one refused it.
@@ -65,8 +66,9 @@ func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 	for _, seq := range slices.Sorted(maps.Keys(ops)) {
 		op := ops[seq]
 		targets, doubtful := quorum.Set(op.Targets), op.on[fop.Started]|op.on[fop.Apparent]
+		irreversible := q.Dispersed && op.on[fop.Applied] != 0 && !q.Met(op.on[fop.Refused])
 		switch {
-		case seq <= v.Done, !q.Met(targets &^ op.on[fop.Refused]):
+		case seq <= v.Done, !q.Met(targets&^op.on[fop.Refused]) && !irreversible:
 			continue
 		case op.on[fop.Applied] != 0:
 			op.Progress = fop.Applied

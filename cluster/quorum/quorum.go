@@ -20,6 +20,8 @@ type Rule struct {
 	N     int
 	Type  Type
 	Count int
+	// Dispersed says that a file survives only if a quorum keeps it, because each child has just a fragment.
+	Dispersed bool
 }
 
 // Met reports whether s is a quorum.
@@ -73,4 +75,9 @@ func Parse(typ, count string, n int) (Rule, error) {
 		q.Type = Fixed
 	}
 	return q, nil
+}
+
+// Dispersed returns the rule for a dispersed set of n children: as many as it takes to decode a file.
+func Dispersed(n, redundancy int) Rule {
+	return Rule{N: n, Type: Fixed, Count: n - redundancy, Dispersed: true}
 }

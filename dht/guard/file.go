@@ -157,7 +157,13 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	}
 	defer unlock()
 	r, err := f.Child.Writev(ctx, q)
-	f.in.note(fop.Span{Off: q.Off, End: q.Off + int64(len(q.Data))})
+	if q.Change != nil {
+		for _, s := range append(q.Change.Spans(), q.Change.Allocate) {
+			f.in.note(s)
+		}
+	} else {
+		f.in.note(fop.Span{Off: q.Off, End: q.Off + int64(len(q.Data))})
+	}
 	if err != nil && f.appends {
 		f.in.note(fop.From(0)) // it may have failed half-way
 	} else if err == nil && r.Post.Size > r.Pre.Size {

@@ -68,3 +68,7 @@ func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
 	return call(ctx, c.to, &wire.Journal, q)
 }
+
+func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.FragmentState, error) {
+	return call(ctx, c.to, &wire.Fragment, q)
+}

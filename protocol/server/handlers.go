@@ -55,6 +55,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpAck:          plain(&wire.Ack, xlator.OfBrick(xlator.Brick.Ack)),
 	wire.OpLocked:       plain(&wire.Locked, xlator.OfBrick(xlator.Brick.Locked)),
 	wire.OpRegions:      plain(&wire.Regions, xlator.OfBrick(xlator.Brick.Regions)),
+	wire.OpFragment:     plain(&wire.Fragment, xlator.OfBrick(xlator.Brick.Fragment)),
 	wire.OpDelegated:    plain(&wire.Delegated, xlator.OfBrick(xlator.Brick.Delegated)),
 	wire.OpJournal:      plain(&wire.Journal, xlator.OfBrick(xlator.Brick.Journal)),
 
@@ -335,7 +336,7 @@ func readv(q *request) {
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)
-	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend})
+	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend, Version: m.Version})
 	if err != nil {
 		q.fail(err)
 		return

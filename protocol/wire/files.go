@@ -7,6 +7,7 @@ func readvReq(m *message, q *ReadvArgs) {
 	signed(m, 2, &q.Off)
 	number(m, 3, &q.Size)
 	m.flag(4, &q.Lend)
+	optional(m, 5, &q.Version, m.version)
 }
 
 // The payload is what was read.
@@ -15,6 +16,7 @@ func readvReply(m *message, a *fop.ReadvReply) {
 	signed(m, 2, &a.Lent.Number)
 	number(m, 3, &a.Lent.Dev)
 	number(m, 4, &a.Lent.Ino)
+	m.fixed64(5, &a.Version)
 }
 
 // The payload is what to write.
@@ -26,6 +28,7 @@ func writevReq(m *message, q *fop.WritevReq) {
 		signed(m, 1, &p.Off)
 		m.bytes(2, &p.Data)
 	})
+	optional(m, 5, &q.Change, m.change)
 }
 
 func writevReply(m *message, a *fop.WritevReply) {
@@ -33,6 +36,7 @@ func writevReply(m *message, a *fop.WritevReply) {
 	m.iatt(2, &a.Pre)
 	m.iatt(3, &a.Post)
 	signed(m, 4, &a.More)
+	m.flag(5, &a.Commit)
 }
 
 func fsyncReq(m *message, q *fop.FsyncReq) {

@@ -54,6 +54,7 @@ const (
 	OpRegions
 	OpDelegated
 	OpJournal
+	OpFragment
 )
 
 // Fops on a handle: from 64 on.
@@ -89,9 +90,10 @@ func (*Fop[Q, R]) Base(q *Q) *fop.Req { return any(q).(interface{ Header() *fop.
 // ReadvArgs is a ReadvReq on the wire: without the buffer.
 type ReadvArgs struct {
 	fop.Req
-	Off  int64
-	Size uint32
-	Lend bool
+	Off     int64
+	Size    uint32
+	Lend    bool
+	Version *fop.Version
 }
 
 // CopyRangeArgs is a CopyRangeReq on the wire: with the destination's handle.
@@ -154,6 +156,7 @@ var (
 	Regions      = fopOf(OpRegions, inodeReq, regionsReply)
 	Delegated    = fopOf(OpDelegated, delegatedReq, answer)
 	Journal      = fopOf(OpJournal, journalReq, journalReply)
+	Fragment     = fopOf(OpFragment, fragmentReq, fragmentState)
 
 	Readv         = fopOf(OpReadv, readvReq, readvReply)
 	Writev        = fopOf(OpWritev, writevReq, writevReply)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/barrier"
+	"github.com/gofs/gofs/xlators/fragment"
 	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/iostats"
@@ -65,6 +66,7 @@ func (t *translators) types() map[string]xlator.New {
 			}
 			return x, err
 		},
-		"debug/io-stats": iostats.Into(t.stats),
+		"features/fragment": fragment.New,
+		"debug/io-stats":    iostats.Into(t.stats),
 	}
 }

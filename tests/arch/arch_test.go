@@ -32,6 +32,8 @@ var laws = []law{
 		unless: "xlators/fop xlators/xlator", why: "replicated and dispersed sets share it"},
 	{of: "afr/changelog", not: "...", unless: "xlators/fop cluster/quorum cluster/changes",
 		why: "verdicts about copies are pure"},
+	{of: "ec/...", not: "...", unless: "ec/code xlators/fop xlators/xlator cluster/quorum",
+		why: "the data path of a dispersed set knows nothing of locks and blame"},
 	{of: "dht/layout", not: "...", unless: "xlators/fop", why: "where a name belongs is pure"},
 	{of: "dht/directory dht/intent", not: "dht/...", unless: "dht/layout dht/subvols",
 		why: "lookups start recovery, so recovery must not depend on them"},
@@ -47,7 +49,7 @@ var laws = []law{
 	{of: "...", not: "dht/migrate", unless: "server/rebalance", why: "only the server's mover copies files"},
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
-		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall " +
+		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
 		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},

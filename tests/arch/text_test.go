@@ -102,9 +102,9 @@ func expand(ref string) []string {
 }
 
 // TestNoWaitByTheCalendar: Unix nanoseconds jump when the machine's clock is set, and so would a wait or a promise that
-// is counted in them. xlator.Instant does not. The exceptions show dates to people.
+// is counted in them. xlator.Instant does not. The exceptions show dates to people, or only need a unique number.
 func TestNoWaitByTheCalendar(t *testing.T) {
-	dates := []string{"server/metrics/metrics.go", "xlators/iostats/top.go"}
+	dates := []string{"server/metrics/metrics.go", "xlators/iostats/top.go", "ec/versions.go"}
 	names, text := files(t, ".go")
 	for _, name := range names {
 		isTest := strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, "tests/")

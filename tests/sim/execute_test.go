@@ -69,7 +69,8 @@ func execute(t *testing.T, sc scenario.Scenario, d detail) verdict {
 // simFor creates the bricks of a scenario.
 func simFor(t *testing.T, sc scenario.Scenario) *sim {
 	v := sc.Volume
-	s := newSim(t, config{name: v.String(), bricks: v.Bricks(), sets: v.Sets, arbiter: v.Arbiter})
+	s := newSim(t, config{name: v.String(), bricks: v.Bricks(), sets: v.Sets, arbiter: v.Arbiter,
+		redundancy: v.Redundancy})
 	s.seed, s.latency, s.small = int64(sc.Seed), sc.Latency, sc.SmallBrick
 	s.keeps = sc.Cache != scenario.CacheNone
 	s.early = sc.Cache == scenario.CacheWriteBack

@@ -15,12 +15,13 @@ import (
 
 // A copy is what one brick has of an inode.
 type copied struct {
-	iatt    fop.Iatt
-	xattr   string
-	data    string
-	names   map[string]fop.GFID // directories
-	dirty   changes.Counters
-	pending []changes.Counters // against each brick
+	iatt     fop.Iatt
+	xattr    string
+	data     string
+	fragment string              // see describeFragment
+	names    map[string]fop.GFID // directories
+	dirty    changes.Counters
+	pending  []changes.Counters // against each brick
 }
 
 // finish ends the run: no client works any more, and all bricks are there. It checks what
@@ -120,7 +121,9 @@ func (s *sim) copyOf(i int, g fop.GFID) *copied {
 			s.t.Fatal(err)
 		}
 		f.File.Close()
-		c.data = string(buf[:r.N])
+		if c.data = string(buf[:r.N]); s.conf.redundancy > 0 {
+			c.describeFragment(x.Xattrs)
+		}
 	}
 	return c
 }
@@ -129,6 +132,10 @@ func (s *sim) copyOf(i int, g fop.GFID) *copied {
 func (s *sim) show(g fop.GFID) {
 	for i := range s.bricks {
 		s.logf("brick %d: %s = %v", i, short(g), s.copyOf(i, g))
+		if s.conf.redundancy > 0 {
+			state, err := s.bricks[i].Brick().Fragment(ctx, &fop.FragmentReq{GFID: g, Step: fop.FragmentQuery})
+			s.logf("brick %d: %+v, %v", i, state, err)
+		}
 	}
 }
 
@@ -186,6 +193,9 @@ func (s *sim) quorum() bool { return s.conf.replicas() > 2 }
 
 // quorumRule is that of a set of this kind.
 func (s *sim) quorumRule() quorum.Rule {
+	if s.conf.redundancy > 0 {
+		return quorum.Dispersed(s.conf.replicas(), s.conf.redundancy)
+	}
 	q := quorum.Rule{N: s.conf.replicas()}
 	if s.quorum() {
 		q.Type = quorum.Auto
@@ -273,7 +283,7 @@ func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop
 		}
 		sure := in != nil && certain(in, now()) // else the copies that knew who is bad may be gone
 		if sure && m.Readable(changes.Data)&stores&quorum.Of(i) != 0 && in.typ == fop.TypeReg &&
-			!slices.Contains(in.data.now(), c.data) {
+			s.conf.redundancy == 0 && !slices.Contains(in.data.now(), c.data) {
 			report("brick %d is not blamed and holds %q, want one of %q", i, c.data, in.data.now())
 		}
 		if sure && m.Readable(changes.Metadata).Has(i) && !slices.Contains(in.attrs.now(),

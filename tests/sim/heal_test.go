@@ -36,7 +36,7 @@ func (s *sim) healer(id uint64) *heal.Healer { return s.healerOf(0, id) }
 func (s *sim) healerOf(set int, id uint64) *heal.Healer {
 	n := s.conf.replicas()
 	cfg := heal.Config{Name: fmt.Sprint("v-replicate-", set), Arbiter: -1, Short: shortFile, Log: s.logger("healer"),
-		Quorum: s.quorumRule()}
+		Quorum: s.quorumRule(), Codec: s.conf.codec()}
 	if s.conf.arbiter {
 		cfg.Arbiter = n - 1
 	}
@@ -150,6 +150,9 @@ func (s *sim) checkEqual(set int) {
 				s.show(g)
 				s.fail("after healing, %s differs on brick %d: %s", short(g), i, why)
 			}
+		}
+		if s.conf.redundancy > 0 {
+			s.checkFragments(from, g)
 		}
 		for _, name := range sortedNames(first.names) {
 			todo = append(todo, first.names[name])

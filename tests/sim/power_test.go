@@ -22,6 +22,7 @@ import (
 type journal struct {
 	xlator.Pass
 	stored
+	logs *redoLogs
 
 	mu  sync.Mutex // held for the whole of each change: what is noted first happened first
 	log []noted    // guarded by mu
@@ -69,7 +70,7 @@ type noted struct {
 // newJournal makes an empty disk; opts are those of package mem.
 func newJournal(opts xlator.Options) (*journal, error) {
 	j := &journal{stored: stored{missed: map[fop.GFID]map[string]bool{}, open: map[fop.GFID]xlator.File{}}}
-	j.unsynced = map[fop.GFID][]int{}
+	j.unsynced, j.logs = map[fop.GFID][]int{}, newRedoLogs()
 	var err error
 	if j.inodes, err = mem.New(xlator.Env{}, opts, nil); err != nil {
 		return nil, err
@@ -90,6 +91,7 @@ func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.logs = j.logs.afterLoss(rng, keepAll)
 	kept := 0 // so much of the log is durable but for writes
 	for i := range j.log {
 		if j.log[i].durable && !j.log[i].data {

@@ -82,13 +82,14 @@ func (w *twins) reboot() {
 }
 
 // pickBricks returns the bricks that go away in turn, all of one set. Of each inode a good copy is always among the
-// others. So one data brick stays beside an arbiter, and one brick in a set of two.
+// others. So one data brick stays beside an arbiter, and one brick in a set of two. A dispersed set cannot have more
+// stale bricks than its redundancy.
 func (w *twins) pickBricks() []int {
 	conf := w.s.conf
 	first, among := w.rng.IntN(max(conf.sets, 1))*conf.replicas(), []int{w.rng.IntN(2)}
 	if conf.arbiter {
 		among = append(among, 2)
-	} else if conf.replicas() == 3 {
+	} else if conf.redundancy > 1 || conf.redundancy == 0 && conf.replicas() == 3 {
 		among = []int{0, 1, 2}
 	}
 	return []int{first + among[w.rng.IntN(len(among))], first + among[w.rng.IntN(len(among))]}

@@ -27,8 +27,10 @@ type config struct {
 	name    string
 	bricks  int
 	arbiter bool
-	sets    int  // 0: one
-	moves   bool // files migrate, and layouts change
+	// redundancy is 0 unless the sets are dispersed.
+	redundancy int
+	sets       int  // 0: one
+	moves      bool // files migrate, and layouts change
 }
 
 func (c *config) distributed() bool { return c.sets > 1 }
@@ -49,6 +51,8 @@ var configs = []config{
 	{name: "rebalanced replica 2", bricks: 4, sets: 2, moves: true},
 	{name: "rebalanced arbiter", bricks: 6, sets: 2, arbiter: true, moves: true},
 	{name: "rebalanced replica 3", bricks: 6, sets: 2, moves: true},
+	{name: "disperse 4+2", bricks: 6, redundancy: 2},
+	{name: "rebalanced disperse 2+1", bricks: 6, sets: 2, redundancy: 1, moves: true},
 }
 
 // kind returns the config of that name.
@@ -103,7 +107,13 @@ func newSim(t *testing.T, c config) *sim {
 	s := &sim{t: t, conf: c, seed: 1, start: time.Now(), byGFID: map[fop.GFID]*inode{}, record: newRecord(),
 		latency: 20 * time.Microsecond, detail: requestedDetail()}
 	for i := range c.bricks {
-		s.bricks = append(s.bricks, newBrick(t, c.isArbiter(i), nil))
+		b := newBrick(t, c.isArbiter(i), nil)
+		if b.codec = c.codec(); b.codec != nil {
+			if err := b.start(b.journal, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.bricks = append(s.bricks, b)
 	}
 	return s
 }

@@ -12,7 +12,8 @@ import (
 
 func TestSubvolumeConformance(t *testing.T) {
 	for _, conf := range []config{{name: "one brick", bricks: 1}, kind("replica 2"), kind("replica 3"),
-		kind("arbiter")} {
+		kind("arbiter"),
+		kind("disperse 4+2")} {
 		t.Run(conf.name, func(t *testing.T) {
 			xlatortest.RunSubvolume(t, func(t *testing.T, test func(t *testing.T, a, b xlatortest.Client)) {
 				script(t, conf, func(s *sim) { test(s.t, s.subvolume(0), s.subvolume(1)) })

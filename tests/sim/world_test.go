@@ -12,9 +12,11 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht/guard"
+	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/fragment"
 	namespace "github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
@@ -35,6 +37,7 @@ type brick struct {
 	index         *index
 	records       records
 	arbiter       bool
+	codec         *ec.Codec // nil unless it stores fragments
 	watchers      []func(xlator.Event)
 }
 
@@ -79,6 +82,11 @@ func (b *brick) start(j *journal, isSuspect bool) error {
 		b.records = nil
 	}
 	var x xlator.Xlator = b.index
+	if b.codec != nil {
+		if x, err = fragment.Over(x, b.codec.Geometry, j.logs, nil); err != nil {
+			return err
+		}
+	}
 	if b.arbiter {
 		if x, err = arbiter.New(xlator.Env{}, nil, []xlator.Xlator{x}); err != nil {
 			return err
@@ -310,7 +318,11 @@ func (s *sim) replicate(c *client, set int, subs []xlator.Xlator, keys []string)
 	if s.early { // programs here come back to a file seldom
 		opts["post-op-delay-secs"] = "5"
 	}
-	x, err := afr.New(xlator.Env{Name: fmt.Sprint("v-replicate-", set), Log: s.logger(fmt.Sprint("client ", c.id))},
+	create := afr.New
+	if s.conf.redundancy > 0 {
+		create, opts["redundancy"] = afr.NewDisperse, fmt.Sprint(s.conf.redundancy)
+	}
+	x, err := create(xlator.Env{Name: fmt.Sprint("v-replicate-", set), Log: s.logger(fmt.Sprint("client ", c.id))},
 		opts, subs)
 	if err != nil {
 		s.t.Fatal(err)

@@ -22,12 +22,12 @@ var absent = []struct{ keys, why string }{
 	{"cluster.self-heal-window-size cluster.self-heal-readdir-size cluster.heal-wait-queue-length " +
 		"cluster.background-self-heal-count cluster.data-self-heal-algorithm cluster.shd-wait-qlength",
 		"self-heal tunes this automatically"},
-	{"cluster.disperse-self-heal-daemon", "this version has no disperse volumes"},
 	{"cluster.rebalance-stats cluster.lock-migration cluster.force-migration rebalance.*",
 		"rebalance safely moves open files and skips locked ones"},
 	{"cluster.readdir-optimize cluster.dht-xattr-name cluster.local-volume-name cluster.switch-pattern " +
 		"cluster.use-compound-fops dht.force-readdirp", "directory reads and layout storage are not configurable"},
-	{"disperse.*", "this version has no disperse volumes"},
+	{"disperse.quorum-count", "a change always needs as many bricks as there are data fragments"},
+	{"disperse.*", "dispersed volumes tune their locking, caching and healing automatically"},
 	{"performance.nfs.* nfs.*", "there is no built-in NFS server"},
 	{"ganesha.* config.gfproxyd", "it does not control NFS servers or proxies"},
 	{"performance.*-threads performance.io-thread-count performance.iot-* performance.enable-least-priority " +

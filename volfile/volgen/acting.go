@@ -144,6 +144,8 @@ var acting = []spec{
 		"How aggressively a rebalance competes with applications for I/O."},
 	{"cluster.self-heal-daemon", daemon, "self-heal-daemon", boolean, 0, 0, none, onBoth,
 		"Heal out-of-date copies in the background."},
+	{"cluster.disperse-self-heal-daemon", daemon, "self-heal-daemon", boolean, 0, 0, none, onBoth,
+		"Whether the heal daemons rebuild stale fragments of a dispersed volume."},
 	{"cluster.heal-timeout", daemon, "heal-timeout", count, 5, inf, none, onBoth,
 		"Seconds between the heal daemon's periodic checks for pending heals."},
 	{"cluster.shd-max-threads", daemon, "shd-max-threads", number, 1, 64, none, onBoth,

@@ -45,7 +45,7 @@ func HealGraph(vols []HealVolume) *volfile.Graph {
 			n := g.Top()
 			n.Set("local", strings.Join(local, ","))
 			n.Set("volume", v.Name)
-			if off(v.Options["cluster.self-heal-daemon"]) {
+			if off(v.Options[HealSwitch(v.Redundancy)]) {
 				n.Set("self-heal-daemon", "off")
 			}
 			if len(v.Gone) > 0 {
@@ -68,3 +68,11 @@ func HealGraph(vols []HealVolume) *volfile.Graph {
 
 // off tells whether a switch is set to off.
 func off(value string) bool { return value != "" && !isOn(value) }
+
+// HealSwitch returns the option that turns the heal daemon on or off for a volume with this Redundancy.
+func HealSwitch(redundancy int) string {
+	if redundancy > 0 {
+		return "cluster.disperse-self-heal-daemon"
+	}
+	return "cluster.self-heal-daemon"
+}

@@ -29,7 +29,9 @@ var moot = strings.Fields(`
 	cluster.use-anonymous-inode cluster.consistent-metadata cluster.quorum-reads
 	cluster.halo-shd-max-latency cluster.halo-nfsd-max-latency cluster.halo-max-latency cluster.halo-max-replicas
 	cluster.halo-min-replicas cluster.rebalance-stats cluster.lock-migration cluster.force-migration rebalance.*
-	disperse.*
+	disperse.*-lock disperse.*-timeout disperse.*-qlength disperse.background-heals disperse.read-policy
+	disperse.shd-max-threads disperse.cpu-extensions disperse.self-heal-window-size disperse.optimistic-change-log
+	disperse.stripe-cache disperse.parallel-writes
 
 	network.remote-dio network.tcp-window-size network.compression.* transport.listen-backlog
 	server.outstanding-rpc-limit

@@ -118,7 +118,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
-	if full == "cluster.self-heal-daemon" && !v.replicated() {
+	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
 	for i := range acting {

@@ -25,6 +25,8 @@ type Volume struct {
 	Replica int               // bricks per replicate set; 0 or 1: plain distribute
 	Arbiter int               // how many of them, the last ones, are arbiters
 	Options map[string]string // by volume key, validated by Check
+	// Redundancy, if not 0, makes the sets dispersed: so many of their Replica bricks may be lost.
+	Redundancy int
 	// Graph numbers the bricks' list: bricks refuse clients whose graph has a lower one than
 	// their own volfile.
 	Graph uint64
@@ -95,10 +97,13 @@ func (v *Volume) setName(k int) string {
 	if k < len(v.Sets) {
 		k = v.Sets[k]
 	}
+	if v.Redundancy > 0 {
+		return fmt.Sprintf("%s-disperse-%d", v.Name, k)
+	}
 	return fmt.Sprintf("%s-replicate-%d", v.Name, k)
 }
 
-// replicated tells whether the volume keeps copies.
+// replicated tells whether the bricks form sets. Dispersed ones replicate names and attributes too.
 func (v *Volume) replicated() bool { return v.Replica > 1 }
 
 // BrickGraph returns the graph of the process of brick i.
@@ -133,6 +138,13 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		volfile.Option{Key: "index-base", Value: b.Path + "/.glusterfs/indices"},
 		volfile.Option{Key: "xattrop-dirty-watchlist", Value: "trusted.afr.dirty"},
 		volfile.Option{Key: "xattrop-pending-watchlist", Value: "trusted.afr." + v.Name + "-"}), side{brick: true})
+	if v.Redundancy > 0 {
+		posix.Set("fragments", "on")
+		add(v.Name+"-fragment", "features/fragment",
+			volfile.Option{Key: "bricks", Value: strconv.Itoa(v.Replica)},
+			volfile.Option{Key: "redundancy", Value: strconv.Itoa(v.Redundancy)},
+			volfile.Option{Key: "log-directory", Value: b.Path + "/.glusterfs/gofs-redo"})
+	}
 	apply(v, add(v.Name+"-upcall", "features/upcall",
 		volfile.Option{Key: "xattrop-pending-watchlist", Value: "trusted.afr." + v.Name + "-"}), side{brick: true})
 	apply(v, add(v.Name+"-locks", "features/locks"), side{brick: true})
@@ -252,6 +264,11 @@ func addReplicate(g *volfile.Graph, v *Volume, k int) string {
 	n := g.Add(&volfile.Node{Name: v.setName(k), Type: "cluster/replicate", Subvolumes: ids})
 	n.Set("afr-pending-xattr", strings.Join(ids, ","))
 	n.Set("volume-id", v.ID)
+	if v.Redundancy > 0 {
+		n.Type = "cluster/disperse"
+		n.Set("redundancy", strconv.Itoa(v.Redundancy))
+		return n.Name
+	}
 	if arbiter {
 		n.Set("arbiter-count", strconv.Itoa(v.Arbiter))
 	}

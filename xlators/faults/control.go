@@ -88,3 +88,7 @@ func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
 	return inject(c.x, fop.OpJournal, c.child.Journal, ctx, q)
 }
+
+func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.FragmentState, error) {
+	return inject(c.x, fop.OpFragment, c.child.Fragment, ctx, q)
+}

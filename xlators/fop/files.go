@@ -44,6 +44,8 @@ type ReadvReq struct {
 	Kept *Kept
 	// Lend asks the brick for ReadvReply.Lent.
 	Lend bool
+	// Version selects a version of a fragment other than the newest.
+	Version *Version
 }
 
 // Kept is a file about which the bricks call back before another client changes it. Two are equal only if nothing has
@@ -65,6 +67,8 @@ type ReadvReply struct {
 	Iatt Iatt
 	Lent Descriptor // it has the bytes that Readv gives
 	Past bool       // the read went past the brick; not on the wire
+	// Version is the number of the version that was read from a fragment.
+	Version uint64
 }
 
 // WritevReq writes Data at Off (O_APPEND: at the end, whatever Off says).
@@ -81,6 +85,8 @@ type WritevReq struct {
 	// More are further writes, in their order, to a file without O_APPEND. A file may stop before any of them:
 	// see xlator.WriteAll. The translators of a brick never get them.
 	More []Piece
+	// Change takes the place of Off and More on a brick of a dispersed set.
+	Change *Change
 }
 
 // A Piece is data for a place in a file.
@@ -99,6 +105,8 @@ type WritevReply struct {
 	More int // how many of WritevReq.More were written, wholly
 	Pre  Iatt
 	Post Iatt
+	// Commit asks for a FragmentCommit, because the log of a fragment has grown large.
+	Commit bool
 }
 
 // FsyncReq makes a file or directory durable.

@@ -40,6 +40,7 @@ const (
 	OpReaddirp
 	OpFsyncdir
 	OpJournal
+	OpFragment
 	// OpCount is the number of Fop values.
 	OpCount
 )
@@ -81,6 +82,7 @@ var fopNames = [OpCount]string{
 	OpReaddirp:      "READDIRP",
 	OpFsyncdir:      "FSYNCDIR",
 	OpJournal:       "JOURNAL",
+	OpFragment:      "FRAGMENT",
 }
 
 // String returns the name as GlusterFS's profile output writes it.

@@ -33,6 +33,8 @@ var internalXattrs = [...]struct {
 	{LayoutXattr + "*", "", XattrClientState | XattrCached},
 	{GenerationXattr, "", XattrClientState | XattrCached},
 	{AdoptedXattr, "", XattrClientState},
+	{FragmentXattr, "", XattrClientState | XattrCached | XattrPerBrick | XattrUnservable}, // outside a dispersed set
+	{"trusted.ec.*", "", XattrClientState | XattrCached | XattrPerBrick},
 
 	{GFIDXattr, "", XattrServersOnly | XattrPerBrick},
 	{PathXattrPrefix + "*", "", XattrServersOnly | XattrPerBrick},
@@ -44,8 +46,6 @@ var internalXattrs = [...]struct {
 	{"glusterfs.*", "", XattrPerBrick},
 
 	// Features of GlusterFS that gofs does not have.
-	{FragmentXattr, "", XattrCached | XattrUnservable},
-	{"trusted.ec.*", "", XattrCached},
 	{ShardXattr, "", XattrServersOnly | XattrCached | XattrUnservable},
 	{"trusted.glusterfs.shard.*", "", XattrServersOnly | XattrCached},
 	{BadFileXattr, "", XattrPerBrick | XattrUnservable},

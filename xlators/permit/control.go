@@ -94,6 +94,20 @@ func (b control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answe
 	return then(&c, b.child.Delegated, q)
 }
 
+func (b control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.FragmentState, error) {
+	c := b.v.check(ctx, &q.Req)
+	switch q.Step {
+	case fop.FragmentQuery, fop.FragmentNewest:
+		c.sees(q.GFID)
+	case fop.FragmentRewind, fop.FragmentCommit:
+		c.marks(q.GFID)
+	default:
+		c.require(q.ByHealer(), syscall.EPERM)
+		c.marks(q.GFID)
+	}
+	return then(&c, b.child.Fragment, q)
+}
+
 // maxRestrictedBallot ensures that other clients can always outbid a restricted one.
 const maxRestrictedBallot = 1024
 

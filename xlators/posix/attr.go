@@ -196,7 +196,7 @@ func (b *brick) load(in *inode) {
 	var buf [256]byte
 	in.bare, in.xs, in.hasMd, in.defACL = true, nil, false, nil
 	for _, n := range names {
-		if !in.unfit && fop.XattrIs(n, fop.XattrUnservable) {
+		if !in.unfit && fop.XattrIs(n, fop.XattrUnservable) && !(b.fragments && n == fop.FragmentXattr) {
 			in.unfit = true
 			b.log.Error("not serving a file that GlusterFS marked as corrupt, sharded or erasure-coded; restore it "+
 				"from a good copy", "handle", in.path, "xattr", n)

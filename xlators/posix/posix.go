@@ -27,6 +27,7 @@ type brick struct {
 	staging   int    // .glusterfs/staging, open
 	parkDir   int    // .glusterfs/unlink, open
 	gfid2path bool
+	fragments bool       // the brick belongs to a dispersed set
 	bigXattrs sync.Mutex // held while more than maxNamedXattrs of one inode are read, to bound their memory
 	syncs     syncs
 	reserve   reserve
@@ -101,6 +102,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	raiseFileLimit()
 	b := &brick{log: log, node: opts.Str("glusterd-uuid", ""), gfid2path: paths, dot: -1, staging: -1, parkDir: -1,
 		table: newTable(int(unused), defaultDirs), done: make(chan struct{})}
+	if b.fragments, err = opts.Bool("fragments", false); err != nil {
+		return nil, err
+	}
 	if b.fileModes, err = newModes(opts, "create-mask", "force-create-mode"); err != nil {
 		return nil, err
 	}

@@ -46,6 +46,8 @@ type Brick interface {
 	Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, error)
 	// Journal performs a step in opening or recovering an epoch of namespace operations.
 	Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, error)
+	// Fragment inspects or manages the versions of a file on a brick of a dispersed set.
+	Fragment(context.Context, *fop.FragmentReq) (*fop.FragmentState, error)
 }
 
 // OfBrick turns a method expression of Brick into one of a translator that leads to a brick, for use with Wind.
@@ -110,5 +112,9 @@ func (BareBrick) Delegated(context.Context, *fop.DelegatedReq) (*fop.Answer, err
 }
 
 func (BareBrick) Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Fragment(context.Context, *fop.FragmentReq) (*fop.FragmentState, error) {
 	return nil, syscall.ENODATA
 }

@@ -22,7 +22,7 @@ var fileTests = []test{
 	{"fallocate", []Feature{Fallocate}, (*fs).testFallocate},
 	{"seek", []Feature{Seek}, (*fs).testSeek},
 	{"copy range", []Feature{CopyRange}, (*fs).testCopy},
-	{"rchecksum", nil, (*fs).testRchecksum},
+	{"rchecksum", []Feature{Checksums}, (*fs).testRchecksum},
 	{"fsync and flush", nil, (*fs).testFsync},
 }
 

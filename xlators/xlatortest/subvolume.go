@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -204,8 +205,10 @@ func testTracking(a, b *user) {
 	a.ok(err, "StartTracking")
 	take := &fop.TrackReq{Req: own(), GFID: g, Do: fop.TakeWrites, Token: start.Token}
 	f := b.open(g, syscall.O_RDWR)
-	for off, disturbed := range []bool{false, false, true} {
-		if b.write(f, int64(off), "x"); disturbed {
+	const block = 4096 // a dispersed set tracks whole stripes
+	for i, disturbed := range []bool{false, false, true} {
+		off := int64(i) * block
+		if b.write(f, off, strings.Repeat("x", block)); disturbed {
 			a.bounce()
 		}
 		r, err := a.sub.TrackWrites(a.ctx(), take)
@@ -213,7 +216,7 @@ func testTracking(a, b *user) {
 			continue
 		}
 		a.ok(err, "TakeWrites")
-		if got := r.Spans.All(); !slices.Equal(got, []fop.Span{{Off: int64(off), End: int64(off) + 1}}) {
+		if got := r.Spans.All(); !slices.Equal(got, []fop.Span{{Off: off, End: off + block}}) {
 			a.Errorf("after a write at %d: %v", off, got)
 		}
 	}

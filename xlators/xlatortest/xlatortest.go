@@ -22,6 +22,7 @@ const (
 	Seek          Feature = "SEEK_DATA and SEEK_HOLE"
 	Fallocate     Feature = "fallocate"
 	CopyRange     Feature = "copy_file_range"
+	Checksums     Feature = "checksums of ranges" // only healers ask for them, and only of a replica
 	Exchange      Feature = "RENAME_EXCHANGE"
 	Xattrop       Feature = "xattrop from above" // layers that keep the counters to themselves
 	InternalXattr Feature = "internal xattrs from above"

@@ -97,11 +97,12 @@ const (
 
 var syntaxes = map[string]syntax{
 	"WORKLOAD": like(`concurrent|sequential`, "concurrent or sequential"),
-	"VOLUME":   like(`[23]x1|[1-3]x(2|3|2\+1)`, "up to 3 sets of up to 3 replicas, such as 2x3 or 1x2+1"),
-	"SEED":     like(`\d{1,19}`, "a number"),
-	"LATENCY":  like(`[1-9]\d{0,3}us|[1-9]ms`, "a latency below 10ms, such as 200us"),
-	"CACHE":    like(`none|read|write-back`, "none, read or write-back"),
-	"BOOL":     like(`yes|no`, "yes or no"),
+	"VOLUME": like(`[23]x1|[1-3]x(2|3|2\+1|3-1)|1x6-2`,
+		"up to 3 sets of up to 3 replicas, such as 2x3 or 1x2+1, or the dispersed 2x3-1 or 1x6-2"),
+	"SEED":    like(`\d{1,19}`, "a number"),
+	"LATENCY": like(`[1-9]\d{0,3}us|[1-9]ms`, "a latency below 10ms, such as 200us"),
+	"CACHE":   like(`none|read|write-back`, "none, read or write-back"),
+	"BOOL":    like(`yes|no`, "yes or no"),
 
 	"TIME": like(`\d{1,3}(\.\d{1,6})?`, "a setting, or a time in seconds such as 1.25"),
 	"ACTOR": like(`owner[0-5]|(sharer|client|healer)[0-2]|brick\d|mover`,

@@ -49,7 +49,10 @@ func (sc *Scenario) parseSetting(name, value string) error {
 	case "workload":
 		sc.Workload = value
 	case "volume":
-		sc.Volume = Volume{int(value[0] - '0'), int(value[2] - '0'), strings.HasSuffix(value, "+1")}
+		sc.Volume = Volume{int(value[0] - '0'), int(value[2] - '0'), strings.HasSuffix(value, "+1"), 0}
+		if _, redundancy, ok := strings.Cut(value, "-"); ok {
+			sc.Volume.Redundancy = int(redundancy[0] - '0')
+		}
 		if sc.Volume.Arbiter {
 			sc.Volume.Replicas++
 		}

@@ -38,12 +38,15 @@ type kind struct {
 // Profiles returns all profiles. docs/simulation.md describes them.
 func Profiles() []Profile {
 	distributed := func(sets int) []kind {
-		return []kind{{Volume{sets, 3, false}, false}, {Volume{sets, 2, false}, true}, {Volume{sets, 3, true}, true},
-			{Volume{sets, 3, false}, true}}
+		return []kind{{Volume{sets, 3, false, 0}, false}, {Volume{sets, 2, false, 0}, true},
+			{Volume{sets, 3, true, 0}, true},
+			{Volume{sets, 3, false, 0}, true}}
 	}
-	quorum := []kind{{Volume{1, 3, false}, false}, {Volume{1, 3, true}, false}}
-	replicated := slices.Concat(quorum, []kind{{Volume{1, 2, false}, false}}, distributed(2))
-	all := slices.Concat(replicated, []kind{{Volume{3, 1, false}, false}, {Volume{3, 1, false}, true}})
+	quorum := []kind{{Volume{1, 3, false, 0}, false}, {Volume{1, 3, true, 0}, false}}
+	replicated := slices.Concat(quorum, []kind{{Volume{1, 2, false, 0}, false}}, distributed(2))
+	all := slices.Concat(replicated, []kind{{Volume{3, 1, false, 0}, false}, {Volume{3, 1, false, 0}, true}})
+	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
+		{Volume{2, 3, false, 1}, true}}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
 		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
@@ -55,6 +58,8 @@ func Profiles() []Profile {
 		{Name: "brittle", Workload: Concurrent, kinds: all, caches: mixed, rough: true, moreFops: true},
 		{Name: "moving", Workload: Concurrent, caches: mixed, rough: true,
 			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return !k.rebalanced })},
+		{Name: "dispersed", Workload: Concurrent, kinds: dispersed, caches: mixed, crashes: true},
+		{Name: "dispersed-rough", Workload: Concurrent, kinds: dispersed, caches: mixed, rough: true},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},

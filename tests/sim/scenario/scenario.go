@@ -50,12 +50,17 @@ type Volume struct {
 	Sets     int
 	Replicas int // in each set, including the arbiter
 	Arbiter  bool
+	// Redundancy is 0 unless the sets are dispersed. One set of 4+2 bricks is written 1x6-2.
+	Redundancy int
 }
 
 // Bricks returns the number of bricks in the volume.
 func (v Volume) Bricks() int { return v.Sets * v.Replicas }
 
 func (v Volume) String() string {
+	if v.Redundancy > 0 {
+		return fmt.Sprintf("%dx%d-%d", v.Sets, v.Replicas, v.Redundancy)
+	}
 	if v.Arbiter {
 		return fmt.Sprintf("%dx%d+1", v.Sets, v.Replicas-1)
 	}
