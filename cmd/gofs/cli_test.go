@@ -37,7 +37,7 @@ func TestLookup(t *testing.T) {
 }
 
 func TestParseCreate(t *testing.T) {
-	got, err := parseCreate([]string{"v", "replica", "2", "arbiter", "1", "transport", "tcp", "h:/a", "h:/b", "h:/c",
+	got, _, err := parseCreate([]string{"v", "replica", "2", "arbiter", "1", "transport", "tcp", "h:/a", "h:/b", "h:/c",
 		"force"})
 	want := &mgmt.CreateReq{Name: "v", Replica: 3, Arbiter: 1, Transport: "tcp",
 		Bricks: []string{"h:/a", "h:/b", "h:/c"}, Force: true}
@@ -45,7 +45,7 @@ func TestParseCreate(t *testing.T) {
 		t.Errorf("parseCreate = %+v, %v, want %+v", got, err, want)
 	}
 	var u usage
-	if _, err := parseCreate([]string{"v", "replica", "3", "replica", "3", "h:/a"}); !errors.As(err, &u) ||
+	if _, _, err := parseCreate([]string{"v", "replica", "3", "replica", "3", "h:/a"}); !errors.As(err, &u) ||
 		u.reason != "replica option given twice" {
 		t.Errorf("two replica options: %v", err)
 	}

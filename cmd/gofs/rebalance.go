@@ -66,6 +66,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	cfg.Types = map[string]xlator.New{
 		"protocol/client":          serverClient(cfg.Daemon, *port),
 		"cluster/replicate":        afr.New,
+		"cluster/disperse":         afr.NewDisperse,
 		"performance/md-cache":     mdcache.New,
 		"performance/write-behind": writebehind.New,
 		"features/read-only":       readonly.New,

@@ -17,8 +17,9 @@ func volumeCommands() []command {
 				"volume add-brick data s4:/bricks/data s5:/bricks/data s6:/bricks/data",
 				"volume add-brick data replica 3 arbiter 1 s3:/bricks/data",
 			}},
-		{pattern: "volume create <NEW-VOLNAME> [replica <COUNT> [arbiter <COUNT>]] [transport <tcp>] <NEW-BRICK>... " +
-			"[force]",
+		{pattern: "volume create <NEW-VOLNAME> [replica <COUNT> [arbiter <COUNT>]] " +
+			"[disperse [<COUNT>]] [disperse-data <COUNT>] [redundancy <COUNT>] [transport <tcp>] " +
+			"<NEW-BRICK>... [force]",
 			help:  "create a new volume of specified type with mentioned bricks",
 			about: "create a volume from a list of bricks, or by size",
 			group: groupVolumes, featured: true, run: (*cli).volumeCreate,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -20,7 +21,7 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	if len(args) > 1 && slices.Contains(args[1:], "size") {
 		return c.volumeProvision(ctx, args)
 	}
-	q, err := parseCreate(args)
+	q, d, err := parseCreate(args)
 	if err != nil {
 		return err
 	}
@@ -30,6 +31,13 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	}
 	if err := checkBricks(q.Bricks, node.Host); err != nil {
 		return err
+	}
+	if d.wanted {
+		question, err := d.complete(len(q.Bricks), q.Replica)
+		if err != nil || question != "" && !c.ask(question) {
+			return cmp.Or(err, error(usage{}))
+		}
+		q.Replica, q.Redundancy = d.bricks, d.redundancy
 	}
 	if q.Replica == 2 && !q.Force && !c.ask(replica2Warning) {
 		return usage{}
@@ -48,13 +56,13 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 }
 
 // parseCreate reads the arguments of volume create.
-func parseCreate(args []string) (*mgmt.CreateReq, error) {
+func parseCreate(args []string) (q *mgmt.CreateReq, d dispersal, err error) {
 	if len(args) < 2 {
-		return nil, usage{}
+		return nil, d, usage{}
 	}
-	q := &mgmt.CreateReq{Name: args[0], Transport: "tcp"}
+	q = &mgmt.CreateReq{Name: args[0], Transport: "tcp"}
 	if err := checkName(q.Name); err != nil {
-		return nil, err
+		return nil, d, err
 	}
 	args = args[1:]
 	if args[len(args)-1] == "force" {
@@ -64,14 +72,22 @@ func parseCreate(args []string) (*mgmt.CreateReq, error) {
 	for len(args) > 0 && isCreateWord(args[0]) {
 		word := args[0]
 		if seen[word] {
-			return nil, usage{word + " option given twice"}
+			return nil, d, usage{word + " option given twice"}
 		}
 		seen[word] = true
 		if len(args) < 2 {
-			return nil, usage{}
+			return nil, d, usage{}
 		}
-		if err := createOption(q, word, args[1]); err != nil {
-			return nil, err
+		if _, err := strconv.Atoi(args[1]); word == "disperse" && err != nil { // its count is optional
+			d.wanted, args = true, args[1:]
+			continue
+		}
+		known, err := d.set(word, args[1])
+		if !known {
+			err = createOption(q, word, args[1])
+		}
+		if err != nil {
+			return nil, d, err
 		}
 		args = args[2:]
 	}
@@ -79,10 +95,10 @@ func parseCreate(args []string) (*mgmt.CreateReq, error) {
 		q.Replica = 3
 	}
 	if len(args) == 0 {
-		return nil, usage{}
+		return nil, d, usage{}
 	}
 	q.Bricks = args
-	return q, nil
+	return q, d, nil
 }
 
 func isCreateWord(w string) bool {
@@ -124,8 +140,6 @@ func createOption(q *mgmt.CreateReq, word, value string) error {
 		default:
 			return usage{}
 		}
-	default:
-		return usage{"this version of gofs does not support disperse volumes; use replica 3, or replica 2 arbiter 1"}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const healPattern = "volume heal <VOLNAME> [enable | disable | full |statistics [heal-count [replica " +
@@ -81,7 +82,9 @@ func (c *cli) healNow(ctx context.Context, vol, form string) error {
 // healSwitch sets an option in other words.
 func (c *cli) healSwitch(ctx context.Context, vol, what, key, verb string) error {
 	if vols, err := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: vol}); err == nil &&
-		key == "cluster.granular-entry-heal" && vols[0].Replica < 2 {
+		key == volgen.HealSwitch(0) {
+		key = volgen.HealSwitch(vols[0].Redundancy)
+	} else if err == nil && (vols[0].Replica < 2 || vols[0].Redundancy > 0) {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeNotReplicated,
 			Message: "This command is supported for only volumes of replicate type. Volume " + vol +
 				" is not of type replicate"})

@@ -75,6 +75,10 @@ func (c *cli) volumeInfo(ctx context.Context, args []string) error {
 // kind is a volume's type in words and as GlusterFS's number.
 func kind(v *mgmt.Volume) (string, int) {
 	switch {
+	case v.Redundancy > 0 && len(v.Bricks) == v.Replica:
+		return "Disperse", 4
+	case v.Redundancy > 0:
+		return "Distributed-Disperse", 9
 	case v.Replica < 2:
 		return "Distribute", 0
 	case len(v.Bricks) == v.Replica:
@@ -89,8 +93,9 @@ func brickCount(v *mgmt.Volume) string {
 	switch {
 	case v.Replica < 2:
 		return fmt.Sprint(n)
-	case v.Arbiter > 0:
-		return fmt.Sprintf("%d x (%d + %d) = %d", n/v.Replica, v.Replica-v.Arbiter, v.Arbiter, n)
+	case v.Arbiter > 0 || v.Redundancy > 0:
+		extra := v.Arbiter + v.Redundancy
+		return fmt.Sprintf("%d x (%d + %d) = %d", n/v.Replica, v.Replica-extra, extra, n)
 	}
 	return fmt.Sprintf("%d x %d = %d", n/v.Replica, v.Replica, n)
 }
@@ -138,15 +143,20 @@ func volInfoXML(x *xmlText, vols []mgmt.Volume) {
 func volumeXML(x *xmlText, v *mgmt.Volume) {
 	status := map[string]int{"Created": 0, "Started": 1, "Stopped": 2}[v.Status]
 	typ, number := kind(v)
-	replica := max(v.Replica, 1)
+	replica, disperse := max(v.Replica, 1), 0
+	sets := len(v.Bricks) / replica
+	if v.Redundancy > 0 {
+		replica, disperse = 1, v.Replica
+	}
 	x.open("volume")
 	for _, l := range []struct {
 		name  string
 		value any
 	}{{"name", v.Name}, {"id", v.ID}, {"status", status}, {"statusStr", v.Status}, {"snapshotCount", 0},
-		{"brickCount", len(v.Bricks)}, {"distCount", len(v.Bricks) / replica},
+		{"brickCount", len(v.Bricks)}, {"distCount", sets},
 		{"replicaCount", replica}, {"arbiterCount", v.Arbiter},
-		{"disperseCount", 0}, {"redundancyCount", 0}, {"type", number}, {"typeStr", typ}, {"transport", 0}} {
+		{"disperseCount", disperse}, {"redundancyCount", v.Redundancy},
+		{"type", number}, {"typeStr", typ}, {"transport", 0}} {
 		x.leaf(l.name, l.value)
 	}
 	if v.Size > 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-const sizedPattern = "volume create <NEW-VOLNAME> size <SIZE> [replica <COUNT> [arbiter 1] | none] [tag <TAG>]... " +
-	"[zone <ZONE>]... [strict-zones] [gid <GID>]"
+const sizedPattern = "volume create <NEW-VOLNAME> size <SIZE> [replica <COUNT> [arbiter 1] | " +
+	"disperse <COUNT> [redundancy <COUNT>] | none] [tag <TAG>]... [zone <ZONE>]... [strict-zones] [gid <GID>]"
 
 // volumeProvision is volume create with a size.
 func (c *cli) volumeProvision(ctx context.Context, args []string) error {
@@ -31,7 +31,8 @@ func (c *cli) volumeProvision(ctx context.Context, args []string) error {
 
 // parseProvision reads the arguments of volume create with a size. Its errors are of type usage.
 func parseProvision(args []string) (*mgmt.ProvisionReq, error) {
-	name, with, err := parseClauses(args, "size replica arbiter tag zone gid", "none strict-zones")
+	name, with, err := parseClauses(args, "size replica arbiter disperse disperse-data redundancy tag zone gid",
+		"none strict-zones")
 	size, bad := with.size("size")
 	if err := cmp.Or(err, bad, checkName(name)); err != nil {
 		return nil, err
@@ -42,6 +43,16 @@ func parseProvision(args []string) (*mgmt.ProvisionReq, error) {
 			err = cmp.Or(err, createOption(&copies, word, with.value(word)))
 		}
 	}
+	var d dispersal
+	for _, word := range []string{"disperse", "disperse-data", "redundancy"} {
+		if with.has(word) && err == nil {
+			_, err = d.set(word, with.value(word))
+		}
+	}
+	if d.wanted && err == nil {
+		_, err = d.complete(0, copies.Replica)
+		copies.Replica = d.bricks
+	}
 	gid, bad := strconv.ParseUint(cmp.Or(with.value("gid"), "0"), 10, 32)
 	switch {
 	case err != nil:
@@ -50,13 +61,16 @@ func parseProvision(args []string) (*mgmt.ProvisionReq, error) {
 		return nil, usage{"gid must be a number"}
 	case with.has("none") && with.has("replica"):
 		return nil, usage{"none means no replication and cannot be combined with replica"}
+	case with.has("none") && d.wanted:
+		return nil, usage{"none means no redundancy and cannot be combined with disperse"}
 	case with.has("none"):
 		copies.Replica = 1
 	case copies.Arbiter > 0:
 		copies.Replica = 3
 	}
 	return &mgmt.ProvisionReq{Name: name, Size: size, GID: uint32(gid), Placement: mgmt.Placement{
-		Replica: copies.Replica, Arbiter: copies.Arbiter, Tags: with["tag"], Zones: with["zone"],
+		Replica: copies.Replica, Arbiter: copies.Arbiter, Redundancy: d.redundancy,
+		Tags: with["tag"], Zones: with["zone"],
 		StrictZones: with.has("strict-zones")}}, nil
 }
 

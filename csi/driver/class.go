@@ -2,6 +2,7 @@ package driver
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -101,7 +102,12 @@ func (c *class) setType(value string) error {
 	case "arbiter":
 		c.Replica, c.Arbiter = 3, 1
 	default:
-		return errors.New("it must be replicate:3, replicate:2, arbiter or none")
+		var data int
+		_, err := fmt.Sscanf(value+"\n", "disperse:%d:%d\n", &data, &c.Redundancy)
+		if c.Replica = data + c.Redundancy; err != nil || c.Redundancy < 1 || data <= c.Redundancy {
+			return errors.New("it must be replicate:3, replicate:2, arbiter, none, or disperse:DATA:REDUNDANCY with " +
+				"more data than redundancy, such as disperse:4:2")
+		}
 	}
 	return nil
 }

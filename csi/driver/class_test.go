@@ -27,7 +27,7 @@ func TestFormerClass(t *testing.T) {
 }
 
 func TestBadClass(t *testing.T) {
-	for _, parameters := range []map[string]string{{"volumetype": "disperse:4:2"}, {"replicas": "3"}, {"gidMin": "-1"},
+	for _, parameters := range []map[string]string{{"volumetype": "disperse:2:2"}, {"replicas": "3"}, {"gidMin": "-1"},
 		{"volumeoptions": "alone"}, {"volumeoptions": "user.csi.snapshot x"}, {"volume": "../v"},
 		{"onDelete": "retain"}, {"volume": "v", "onDelete": "keep"}, {"volume": "v", "volumetype": "none"}} {
 
@@ -65,4 +65,11 @@ func FuzzHandle(f *testing.F) {
 			t.Errorf("%q is read as %#v", id, h)
 		}
 	})
+}
+
+func TestDispersedClass(t *testing.T) {
+	c, err := parseClass(map[string]string{"volumetype": "disperse:4:2"})
+	if err != nil || c.Replica != 6 || c.Redundancy != 2 {
+		t.Errorf("%+v, %v; want sets of 6 bricks with redundancy 2", c, err)
+	}
 }

@@ -104,7 +104,8 @@ func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest
 	if err != nil {
 		return nil, err
 	}
-	sameCopies := source != "" || v.Replica == cmp.Or(cl.Replica, 3) && v.Arbiter == cl.Arbiter
+	sameCopies := source != "" || v.Replica == cmp.Or(cl.Replica, 3) && v.Arbiter == cl.Arbiter &&
+		v.Redundancy == cl.Redundancy
 	if !c.is(v, claimed) || v.Source != source || !sameCopies || !fits(int64(v.Size), q.CapacityRange) {
 		return nil, status.Errorf(codes.AlreadyExists,
 			"volume %s already exists with a different size, source or replica count, or was not created "+
@@ -257,7 +258,8 @@ func (c *controller) GetCapacity(ctx context.Context, q *csi.GetCapacityRequest)
 	}
 	p := placed(class, q.AccessibleTopology)
 	query := url.Values{"replica": {fmt.Sprint(p.Replica)}, "arbiter": {fmt.Sprint(p.Arbiter)}, "tags": p.Tags,
-		"zones": p.Zones, "strictZones": {fmt.Sprint(p.StrictZones)}}
+		"redundancy": {fmt.Sprint(p.Redundancy)},
+		"zones":      p.Zones, "strictZones": {fmt.Sprint(p.StrictZones)}}
 	var r mgmt.CapacityReply
 	err = c.Pool.Do(ctx, http.MethodGet, "/v1/capacity?"+query.Encode(), nil, &r)
 	return &csi.GetCapacityResponse{AvailableCapacity: int64(r.Size),

@@ -100,19 +100,21 @@ type NodeHealth struct {
 
 // VolumeHealth is a volume.
 type VolumeHealth struct {
-	Name     string      `json:"name"`
-	Status   string      `json:"status"` // as in Volume
-	Replica  int         `json:"replica"`
-	Arbiter  int         `json:"arbiter"`
-	Size     uint64      `json:"size,omitempty"` // of a provisioned volume, in bytes
-	Total    uint64      `json:"total"`          // bytes: Size, or what its disks hold
-	Used     uint64      `json:"used"`           // bytes of Total
-	SelfHeal bool        `json:"selfHeal"`       // heal daemons work for it
-	Pending  int         `json:"pending"`        // entries to heal, not counting Split
-	Split    int         `json:"split"`          // entries in split-brain
-	Sets     []SetHealth `json:"sets"`
-	Mounts   []Mount     `json:"mounts,omitempty"`
-	Claim    string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
+	Name    string `json:"name"`
+	Status  string `json:"status"` // as in Volume
+	Replica int    `json:"replica"`
+	Arbiter int    `json:"arbiter"`
+	// Redundancy, if not 0, makes the sets dispersed: each has Replica bricks, of which so many may be lost.
+	Redundancy int         `json:"redundancy,omitempty"`
+	Size       uint64      `json:"size,omitempty"` // of a provisioned volume, in bytes
+	Total      uint64      `json:"total"`          // bytes: Size, or what its disks hold
+	Used       uint64      `json:"used"`           // bytes of Total
+	SelfHeal   bool        `json:"selfHeal"`       // heal daemons work for it
+	Pending    int         `json:"pending"`        // entries to heal, not counting Split
+	Split      int         `json:"split"`          // entries in split-brain
+	Sets       []SetHealth `json:"sets"`
+	Mounts     []Mount     `json:"mounts,omitempty"`
+	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
 
 	Conflicts Conflicts `json:"conflicts,omitzero"`
 

@@ -169,13 +169,26 @@ type CommitReply struct {
 
 // NewBricksReq names the prospective bricks of a new volume. Each node looks at its own.
 type NewBricksReq struct {
-	Bricks []Brick `json:"bricks"`
+	Dispersed bool    `json:"dispersed,omitempty"`
+	Bricks    []Brick `json:"bricks"`
 }
 
 // UsedBrick is a prospective brick that already holds something.
 type UsedBrick struct {
 	Brick
 	GlusterID string `json:"glusterID,omitempty"` // its volume ID, if it comes from GlusterFS
+	// For a dispersed volume: some of its fragments, and the path of a file that is not one.
+	Samples []FragmentSample `json:"samples,omitempty"`
+	Plain   string           `json:"plain,omitempty"`
+}
+
+// A FragmentSample is the trusted.ec xattrs of a fragment, and its last 512 bytes.
+type FragmentSample struct {
+	GFID    string `json:"gfid"`
+	Config  []byte `json:"config"`
+	Version uint64 `json:"version"`
+	Size    uint64 `json:"size"`
+	Last    []byte `json:"last"`
 }
 
 // PrepareReq asks to prepare bricks of a volume.

@@ -118,6 +118,8 @@ type PeerSetReq struct {
 type Placement struct {
 	Replica int `json:"replica,omitempty"` // bricks per set, the arbiter included; 0: three; 1: no replication
 	Arbiter int `json:"arbiter,omitempty"` // 0, or 1 with Replica 3
+	// Redundancy, if not 0, makes the sets dispersed: each has Replica bricks, of which so many may be lost.
+	Redundancy int `json:"redundancy,omitempty"`
 	// Tags are conditions that a device must meet, all of them: KEY=VALUE, KEY!=VALUE, or KEY for any value.
 	Tags []string `json:"tags,omitempty"`
 	// Zones are those that may be used; none: all.

@@ -78,12 +78,14 @@ type TextReply struct {
 
 // CreateReq asks for a new volume.
 type CreateReq struct {
-	Name      string   `json:"name"`
-	Replica   int      `json:"replica"` // bricks per set that hold data or stand in for it; 0 or 1: no replication
-	Arbiter   int      `json:"arbiter"` // how many of the Replica are arbiters: 0 or 1
-	Transport string   `json:"transport"`
-	Bricks    []string `json:"bricks"` // host:/path
-	Force     bool     `json:"force,omitempty"`
+	Name    string `json:"name"`
+	Replica int    `json:"replica"` // bricks per set that hold data or stand in for it; 0 or 1: no replication
+	Arbiter int    `json:"arbiter"` // how many of the Replica are arbiters: 0 or 1
+	// Redundancy, if not 0, makes the sets dispersed: each has Replica bricks, of which so many may be lost.
+	Redundancy int      `json:"redundancy,omitempty"`
+	Transport  string   `json:"transport"`
+	Bricks     []string `json:"bricks"` // host:/path
+	Force      bool     `json:"force,omitempty"`
 }
 
 // VolumeReq names a volume for start, stop, delete.
@@ -109,14 +111,16 @@ type Option struct {
 
 // Volume describes a volume.
 type Volume struct {
-	Name      string   `json:"name"`
-	ID        string   `json:"id"`
-	Status    string   `json:"status"`    // Created, Started, Stopped
-	Replica   int      `json:"replica"`   // bricks per set, 1 if not replicated
-	Arbiter   int      `json:"arbiter"`   // arbiters among them
-	Transport string   `json:"transport"` // tcp
-	Bricks    []Brick  `json:"bricks"`
-	Options   []Option `json:"options"` // newest first, then the cluster-wide ones
+	Name    string `json:"name"`
+	ID      string `json:"id"`
+	Status  string `json:"status"`  // Created, Started, Stopped
+	Replica int    `json:"replica"` // bricks per set, 1 if not replicated
+	Arbiter int    `json:"arbiter"` // arbiters among them
+	// Redundancy, if not 0, makes the sets dispersed: each has Replica bricks, of which so many may be lost.
+	Redundancy int      `json:"redundancy,omitempty"`
+	Transport  string   `json:"transport"` // tcp
+	Bricks     []Brick  `json:"bricks"`
+	Options    []Option `json:"options"` // newest first, then the cluster-wide ones
 	// Invited are the machines outside the pool that may mount it: NAME[:/DIR][ (ro)].
 	Invited []string `json:"invited,omitempty"`
 

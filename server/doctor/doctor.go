@@ -51,6 +51,10 @@ func Examine(h *mgmt.Health) {
 func sumUp(v *mgmt.VolumeHealth) {
 	v.Total = v.Size
 	counted := map[disk]bool{} // sets may share a disk
+	scale := uint64(1)         // bytes of files for each byte on a brick
+	if v.Redundancy > 0 {
+		scale = uint64(v.Replica - v.Redundancy)
+	}
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
@@ -66,10 +70,10 @@ func sumUp(v *mgmt.VolumeHealth) {
 		}
 		v.Pending, v.Split = v.Pending+pending, v.Split+split
 		if v.Size > 0 {
-			v.Used += used
+			v.Used += scale * used
 		} else if b := fullest(set); !counted[diskOf(&b)] {
 			counted[diskOf(&b)] = true
-			v.Used, v.Total = v.Used+b.Room.Total-b.Room.Free, v.Total+b.Room.Total
+			v.Used, v.Total = v.Used+scale*(b.Room.Total-b.Room.Free), v.Total+scale*b.Room.Total
 		}
 	}
 }
@@ -110,6 +114,9 @@ func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 
 // quorumOf is the rule for a set of n bricks.
 func quorumOf(v *mgmt.VolumeHealth, n int) quorum.Rule {
+	if v.Redundancy > 0 {
+		return quorum.Dispersed(v.Replica, v.Redundancy)
+	}
 	q, err := quorum.Parse(v.QuorumType, v.QuorumCount, n)
 	switch {
 	case err == nil:

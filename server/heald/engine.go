@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"strings"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -50,6 +52,13 @@ func NewEngine(n *volfile.Node, children []xlator.Xlator, log *slog.Logger) (Eng
 	var err error
 	if cfg.Quorum, err = quorum.Parse(typ, count, len(children)); err != nil {
 		return nil, fmt.Errorf("set %s: %w", n.Name, err)
+	}
+	if text, ok := n.Get("redundancy"); ok {
+		redundancy, _ := strconv.Atoi(text) // 0 is refused
+		if cfg.Codec, err = ec.NewCodec(len(children), redundancy); err != nil {
+			return nil, fmt.Errorf("set %s: %w", n.Name, err)
+		}
+		cfg.Quorum = quorum.Dispersed(len(children), redundancy)
 	}
 	if policy, ok := n.Get("favorite-child-policy"); ok {
 		if cfg.Policy, err = heal.ParsePolicy(policy); err != nil {

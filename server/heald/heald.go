@@ -105,7 +105,7 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 	byName := map[string]*volfile.Node{}
 	for _, n := range g.Nodes {
 		byName[n.Name] = n
-		if n.Type == "cluster/replicate" {
+		if n.Type == "cluster/replicate" || n.Type == "cluster/disperse" {
 			wanted[n.Name] = n
 		}
 	}

@@ -31,6 +31,10 @@ type volumeRequest struct {
 		Replicate struct {
 			Replica int `json:"replica,omitempty"`
 		} `json:"replicate"`
+		Disperse struct {
+			Data       int `json:"data,omitempty"`
+			Redundancy int `json:"redundancy,omitempty"`
+		} `json:"disperse,omitzero"`
 	} `json:"durability"`
 	GID     int64    `json:"gid,omitempty"`
 	Options []string `json:"glustervolumeoptions,omitempty"` // "key value"
@@ -92,7 +96,10 @@ func (s *Server) listVolumes(*http.Request) (any, error) {
 func (s *Server) volumeInfo(_ *http.Request, v *store.Volume) (any, error) {
 	info := &volumeInfo{ID: idOf(v.ID), Cluster: s.Pool.State().HeketiCluster.ID}
 	info.Name, info.Size, info.Snapshot.Factor = v.Name, int64((v.Size()+gib/2)/gib), 1
-	if info.Durability.Type = "none"; v.Replica > 1 {
+	if info.Durability.Type = "none"; v.Redundancy > 0 {
+		d := &info.Durability
+		d.Type, d.Disperse.Data, d.Disperse.Redundancy = "disperse", v.Replica-v.Redundancy, v.Redundancy
+	} else if v.Replica > 1 {
 		info.Durability.Type, info.Durability.Replicate.Replica = "replicate", v.Replica
 	}
 	if v.Provision != nil {
@@ -122,7 +129,7 @@ func identify(name string) (uuid, _ string, label mgmt.Option) {
 	return uuid, cmp.Or(name, "vol_"+idOf(uuid)), mgmt.Option{Key: "user.heketi.id", Value: idOf(uuid)}
 }
 
-// copies checks the request and returns its replica count.
+// copies checks the request and returns the number of bricks in a set.
 func (q *volumeRequest) copies() (int, error) {
 	switch kind, replica := q.Durability.Type, q.Durability.Replicate.Replica; {
 	case q.Size < 1 || q.Size > mostGiB:
@@ -135,13 +142,25 @@ func (q *volumeRequest) copies() (int, error) {
 		return 0, noBlockVolumes()
 	case kind == "" || kind == "none":
 		return 1, nil
+	case kind == "disperse" && min(q.Durability.Disperse.Data, q.Durability.Disperse.Redundancy) < 0:
+		return 0, invalid("durability: the disperse counts cannot be negative")
+	case kind == "disperse":
+		return cmp.Or(q.Durability.Disperse.Data, 4) + q.redundancy(), nil
 	case kind != "replicate":
-		return 0, invalid("durability: gofs supports replicate and none, but not disperse volumes")
+		return 0, invalid("durability: must be replicate, disperse or none")
 	case replica < 0 || replica > 3:
 		return 0, refuse(http.StatusBadRequest, "Invalid replica value")
 	default:
 		return cmp.Or(replica, 2), nil
 	}
+}
+
+// redundancy returns mgmt.Placement.Redundancy. heketi's client sends the counts whatever the type is.
+func (q *volumeRequest) redundancy() int {
+	if q.Durability.Type != "disperse" {
+		return 0
+	}
+	return cmp.Or(q.Durability.Disperse.Redundancy, 2)
 }
 
 // translate makes gofs's request of heketi's.
@@ -161,7 +180,8 @@ func (q *volumeRequest) translate(c *Config) (*mgmt.ProvisionReq, error) {
 		}
 	}
 	p.Options = append(p.Options, label)
-	p.Placement = mgmt.Placement{Replica: replica, Tags: strings.Fields(set["user.heketi.device-tag-match"]),
+	p.Placement = mgmt.Placement{Replica: replica, Redundancy: q.redundancy(),
+		Tags:        strings.Fields(set["user.heketi.device-tag-match"]),
 		StrictZones: cmp.Or(set["user.heketi.zone-checking"], c.GlusterFS.ZoneChecking) == "strict"}
 	if on, _ := strconv.ParseBool(set["user.heketi.arbiter"]); on {
 		p.Arbiter = 1

@@ -121,11 +121,11 @@ func (d *daemon) writeVolume(ctx context.Context, w *bufio.Writer, at string, v 
 	}
 	put("snap_count", 0)
 	put("stripe_count", 1)
-	put("replica_count", v.Replica)
+	put("replica_count", v.Copies())
 	put("subvol_count", len(v.Bricks)/v.Replica)
 	put("arbiter_count", v.Arbiter)
-	put("disperse_count", 0)
-	put("redundancy_count", 0)
+	put("disperse_count", v.Replica*min(v.Redundancy, 1))
+	put("redundancy_count", v.Redundancy)
 	put("quorum_status", "not_applicable")
 	put("snapd_svc.online_status", "Offline")
 	put("snapd_svc.inited", "False")
@@ -202,6 +202,10 @@ func (d *daemon) writeBrick(ctx context.Context, w *bufio.Writer, at string, v *
 // typeName is a volume's type in GlusterFS's words.
 func typeName(v *store.Volume) string {
 	switch {
+	case v.Redundancy > 0 && len(v.Bricks) == v.Replica:
+		return "Disperse"
+	case v.Redundancy > 0:
+		return "Distributed-Disperse"
 	case v.Replica < 2:
 		return "Distribute"
 	case len(v.Bricks) == v.Replica:

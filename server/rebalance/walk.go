@@ -116,7 +116,8 @@ func (w *walker) awaitAll(ctx context.Context) error {
 // notConnected advises on offline subvolumes; the daemon substitutes the names of their bricks. It does not suggest
 // removing a replica set, whose remaining bricks still hold files.
 func (w *walker) notConnected(subvolumes []string) string {
-	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") {
+	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") ||
+		strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-disperse-") {
 		return fmt.Sprintf("It will resume when these replica sets have a quorum: %s. For each brick that is "+
 			"permanently lost (which loses any changes that only it has), "+
 			"run: gofs volume replace-brick %s BRICK NEW-BRICK commit force",

@@ -17,7 +17,8 @@ func operations() []*operation {
 		op("GET /jobs", mgmt.JobList, "List jobs"),
 		op("GET /audit", mgmt.AuditList, "List audit trail"),
 		op("GET /logins", mgmt.LoginList, "List logins"),
-		op("GET /capacity?replica&arbiter&tags&zones&strictZones", mgmt.VolumeCapacity, "Show largest possible volume"),
+		op("GET /capacity?replica&arbiter&redundancy&tags&zones&strictZones", mgmt.VolumeCapacity,
+			"Show largest possible volume"),
 
 		op("GET /node", mgmt.NodeInfo, "Show this node"),
 		op("POST /cluster/rekey", mgmt.ClusterRekey, "Give pool new secret"),

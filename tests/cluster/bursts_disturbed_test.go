@@ -28,6 +28,7 @@ func TestDisturbedBursts(t *testing.T) {
 		all["one set grows"] = disturbance{layout: arbiter, moves: true}
 		all["two sets grow"] = disturbance{layout: twoArbiters, moves: true}
 		all["no copies"] = disturbance{layout: plain3, moves: true}
+		all["dispersed"] = disturbance{dispersed3, true, true, true}
 		all["kills"] = disturbance{layout: arbiter, kills: true}
 		all["options"] = disturbance{layout: twoArbiters, options: true}
 	}

@@ -68,6 +68,8 @@ type layout struct {
 	size   string           // of each disk
 	heals  bool             // the heal daemon runs
 	before func(c *cluster) // puts data on the bricks before there is a volume
+
+	redundancy int // of dispersed sets
 }
 
 var (
@@ -104,7 +106,9 @@ func start(t *testing.T, lay layout) *cluster {
 	c.startDaemon()
 	c.must(append(append([]string{"volume", "create", c.vol}, strings.Fields(lay.words)...),
 		append(c.brickNames(), "force")...)...)
-	if lay.set > 1 && !lay.heals {
+	if lay.redundancy > 0 && !lay.heals {
+		c.must("volume", "heal", c.vol, "disable")
+	} else if lay.set > 1 && !lay.heals {
 		c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
 	}
 	c.must("volume", "start", c.vol)

@@ -43,12 +43,13 @@ const (
 //   - "appended" files are appended to by all at once, without any lock: no record is lost or torn.
 func TestCoherence(t *testing.T) {
 	t.Parallel()
-	t.Run("2 mounts", func(t *testing.T) { testCoherence(t, 2, 4, 300) })
-	t.Run("8 mounts", func(t *testing.T) { tier.All(t); testCoherence(t, 8, 12, 200) })
+	t.Run("2 mounts", func(t *testing.T) { testCoherence(t, arbiter, 2, 4, 300) })
+	t.Run("8 mounts", func(t *testing.T) { tier.All(t); testCoherence(t, arbiter, 8, 12, 200) })
+	t.Run("dispersed", func(t *testing.T) { tier.All(t); testCoherence(t, dispersed3, 3, 6, 200) })
 }
 
-func testCoherence(t *testing.T, clients, processes, steps int) {
-	c := start(t, arbiter)
+func testCoherence(t *testing.T, lay layout, clients, processes, steps int) {
+	c := start(t, lay)
 	var mounts []*mounted
 	for range clients {
 		mounts = append(mounts, c.mount(""))

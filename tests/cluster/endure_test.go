@@ -28,10 +28,14 @@ var (
 // notice. Drained bricks are empty, all data is right, and names are where GlusterFS looks for them.
 //
 //	GOFS_TIER=all go test ./tests/cluster -run TestEndurance -v -timeout 60m -enduretime 30m
-func TestEndurance(t *testing.T) {
+func TestEndurance(t *testing.T) { testEndurance(t, twoArbiters, "v-replicate-") }
+
+func TestDispersedEndurance(t *testing.T) { testEndurance(t, dispersed6, "v-disperse-") }
+
+func testEndurance(t *testing.T, lay layout, setPrefix string) {
 	tier.All(t)
 	t.Parallel()
-	lay, amount := twoArbiters, small
+	amount := small
 	lay.size = "2G"
 	if *endureTime > 0 {
 		lay.size, amount = "8G", large
@@ -61,7 +65,7 @@ func TestEndurance(t *testing.T) {
 	c.waitFor(time.Minute, c.unclean)
 	var subs []placement.Subvolume
 	for i := 0; i < len(c.bricks); i += lay.set {
-		name := fmt.Sprint("v-replicate-", e.drained+i/lay.set)
+		name := fmt.Sprint(setPrefix, e.drained+i/lay.set)
 		subs = append(subs, placement.Subvolume{Name: name, Brick: c.bricks[i]})
 	}
 	if err := placement.Check(subs); err != nil {

@@ -40,6 +40,8 @@ func TestModel(t *testing.T) {
 		{"both, close waits", twoArbiters, []string{"write-back=never"}},
 		{"two mounts, replicated", arbiter, []string{quick, quick}},
 		{"two mounts, both", twoArbiters, []string{quick, quick}},
+		{"dispersed", dispersed3, []string{""}},
+		{"two mounts, dispersed", dispersed3, []string{quick, quick}},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
@@ -80,7 +82,7 @@ func TestModel(t *testing.T) {
 				}
 			}
 			c.checkClean()
-			if c.layout.set > 1 {
+			if c.layout.set > 1 && c.layout.redundancy == 0 {
 				brickdiff.Walk(local, func(rel string, d fs.DirEntry) {
 					if d.Type().IsRegular() && c.layout.bricks == c.layout.set {
 						c.sameData(rel)

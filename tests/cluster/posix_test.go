@@ -17,7 +17,7 @@ var notOurs = map[string]string{
 // TestPosix runs go-fuse's suite of what programs expect on whole volumes.
 func TestPosix(t *testing.T) {
 	t.Parallel()
-	for _, lay := range []layout{arbiter, plain3} {
+	for _, lay := range []layout{arbiter, plain3, dispersed3} {
 		c := start(t, lay)
 		m := c.mount("")
 		for name, f := range posixtest.All {
@@ -26,6 +26,12 @@ func TestPosix(t *testing.T) {
 					t.Skip(why)
 				}
 				dir := m.path(name)
+				if name == "FstatDeleted" && lay.redundancy > 0 {
+					// It wants st_blocks to stay the same, but write-back can only estimate what fragments will occupy.
+					plain := start(t, lay)
+					plain.must("volume", "set", "v", "performance.write-behind", "off")
+					dir = plain.mount("").path(name)
+				}
 				if err := os.Mkdir(dir, 0o755); err != nil {
 					t.Fatal(err)
 				}

@@ -38,8 +38,17 @@ var programs = []struct {
 
 // TestPrograms runs real programs on a replicated volume.
 func TestPrograms(t *testing.T) {
+	testPrograms(t, arbiter)
+}
+
+func TestDispersedPrograms(t *testing.T) {
+	tier.All(t)
+	testPrograms(t, dispersed3)
+}
+
+func testPrograms(t *testing.T, lay layout) {
 	t.Parallel()
-	c := start(t, arbiter)
+	c := start(t, lay)
 	m := c.mount("")
 	local := c.disks[0] + "/local"
 	src := c.disks[0] + "/src"

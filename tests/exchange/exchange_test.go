@@ -97,3 +97,13 @@ func TestRebalanced(t *testing.T) {
 		})
 	}
 }
+
+// TestDispersed: gofs reads, changes and heals a dispersed volume on which GlusterFS has left heals pending.
+func TestDispersed(t *testing.T) {
+	t.Parallel()
+	t.Run("2+1", func(t *testing.T) { run(t, "exchanged", "dispersed.sh", "3", "1") })
+	t.Run("4+2", func(t *testing.T) {
+		tier.All(t)
+		run(t, "exchanged", "dispersed.sh", "6", "2")
+	})
+}

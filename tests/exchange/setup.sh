@@ -1,4 +1,4 @@
-# setup.sh: sourced by the scripts beside it, which have set GOFS and TYPE: three bricks,
+# setup.sh: sourced by the scripts beside it, which have set GOFS and TYPE: three bricks or WIDTH,
 # and functions that serve them with GlusterFS or gofs, and show what users see.
 set -euo pipefail
 W=/run/exchange
@@ -15,7 +15,8 @@ ip addr add $A/32 dev lo
 
 mount -t tmpfs -o size=2G tmpfs $W
 BRICKS=""
-for i in 1 2 3; do
+WIDTH=${WIDTH:-3}
+for i in $(seq $WIDTH); do
 	truncate -s 512M $W/$i.img
 	mkfs.xfs -q -i size=512 $W/$i.img
 	mkdir $W/b$i
@@ -67,12 +68,16 @@ gluster_down() {
 	while pgrep -x glusterfsd >/dev/null; do sleep 0.05; done
 }
 
-gofs_up() { # gofs_up [OPTION VALUE]...
+gofs_daemon() {
 	rm -rf $W/state
 	$GOFS daemon --address $A --workdir $W/state --rundir $W/grun --logdir $W/glog >$W/gofsd.out 2>&1 &
 	DAEMON=$!
 	export GOFS_SOCK=$W/grun/gofsd.socket
 	eventually $GOFS --mode=script pool list
+}
+
+gofs_up() { # gofs_up [OPTION VALUE]...
+	gofs_daemon
 	$GOFS --mode=script volume create v $TYPE $BRICKS force
 	[ $# = 0 ] || $GOFS --mode=script volume set v "$@"
 	$GOFS --mode=script volume start v
@@ -108,7 +113,7 @@ marks() {
 unmarked() { [ $(marks) = 0 ]; }
 
 zero() { # zero COMMAND...: its heal info says 0 of each brick
-	"$@" volume heal v info | tee $W/info | grep -c '^Number of entries: 0$' | grep -qx 3
+	"$@" volume heal v info | tee $W/info | grep -c '^Number of entries: 0$' | grep -qx $WIDTH
 }
 
 # held BRICK: everything that must be the same on all bricks; an arbiter has no data.

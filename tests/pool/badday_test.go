@@ -17,6 +17,7 @@ import (
 
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var (
@@ -43,11 +44,23 @@ func TestBadDay(t *testing.T) {
 	}
 }
 
+func TestDispersedBadDay(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	seed := cmp.Or(*badDaySeed, rand.Uint64())
+	t.Logf("-baddayseed %d", seed)
+	d := &badDay{pool: newPool(t, 3), sets: []string{"vol"}, r: rand.New(rand.NewPCG(seed, 0)), dispersed: true}
+	d.setUp()
+	d.run()
+	d.check()
+}
+
 type badDay struct {
 	*pool
-	sets  []string // the brick directory of each replica set
-	r     *rand.Rand
-	other string // the mount point of another client
+	dispersed bool
+	sets      []string // the brick directory of each replica set
+	r         *rand.Rand
+	other     string // the mount point of another client
 	// mounted is held shared by each command, and exclusively while the client restarts.
 	mounted sync.RWMutex
 	// succeeded has, for each of badDayPrograms, the numbers of the files for which it exited 0.
@@ -66,7 +79,11 @@ func (d *badDay) setUp() {
 		n.ownDisk("2G")
 	}
 	d.probeAll()
-	d.create("vol")
+	if d.dispersed {
+		d.createAs("vol", "disperse 3 redundancy 1")
+	} else {
+		d.create("vol")
+	}
 	for _, dir := range d.sets[1:] {
 		d.nodes[0].addSet(dir, d.nodes...)
 	}
@@ -165,7 +182,9 @@ func (d *badDay) switchOffAfter(command string) {
 func (d *badDay) check() {
 	if err := gofsd.Eventually(3*time.Minute, func() (err error) {
 		for _, dir := range d.sets {
-			err = errors.Join(err, brickdiff.Differ(d.copies(dir), true))
+			copies := d.copies(dir)
+			copies[2].Arbiter = !d.dispersed
+			err = errors.Join(err, brickdiff.Differ(copies, !d.dispersed)) // fragments differ in content
 		}
 		return err
 	}); err != nil {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // heketiClient sends what heketi-cli 10 does with --server http://HOST:8080/, whose last slash doubles the first of
@@ -132,6 +133,19 @@ func loadTopology(t *testing.T, secret string, flags ...string) (c *heketiClient
 	}
 	c.ask(`POST /clusters {"block":true,"file":true}`, "201", append(nodes, cluster)...)
 	return c, nodes
+}
+
+func TestDispersedHeketi(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	c, _ := loadTopology(t, "My Secret")
+	const counts = `"disperse":{"data":2,"redundancy":1}`
+	v := c.ask(`POST /volumes {"size":2,"durability":{"type":"disperse",`+counts+"}}", fetched, `"size":2,`, counts)
+	c.p.mountWith(v.Mount.GlusterFS.Device, c.p.invite())
+	v = c.ask("POST /volumes/"+v.ID+`/expand {"expand_size":3}`, fetched, `"size":5,`) // more than one disk holds
+	if size, _ := c.p.df(); size != 5<<30 || len(v.Bricks) != 3 {
+		t.Errorf("%d bytes on %d bricks", size, len(v.Bricks))
+	}
 }
 
 // useVolume creates, lists, shows, mounts, expands and deletes a volume.

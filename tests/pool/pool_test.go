@@ -314,7 +314,13 @@ func (p *pool) connected() {
 // create makes and starts replica 2 arbiter 1 on the first three nodes.
 func (p *pool) create(vol string) {
 	p.t.Helper()
-	args := []string{"volume", "create", vol, "replica", "2", "arbiter", "1"}
+	p.createAs(vol, "replica 2 arbiter 1")
+}
+
+// createAs is create for any kind of volume with three bricks.
+func (p *pool) createAs(vol, kind string) {
+	p.t.Helper()
+	args := append([]string{"volume", "create", vol}, strings.Fields(kind)...)
 	for _, n := range p.nodes[:3] {
 		args = append(args, n.addr+":"+n.path("bricks/"+vol))
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pkg/xattr"
@@ -30,7 +31,7 @@ const shardDirHandle = fop.HiddenDir + "/be/31/be318638-e8a0-4c6d-977d-7a937aa84
 const copyInstead = "Create a new volume on empty bricks and copy the data from a GlusterFS mount"
 
 // survey answers mgmt.MemberUsedBricks.
-func (b *Bricks) survey(_ context.Context, q *mgmt.NewBricksReq) (used []mgmt.UsedBrick, err error) {
+func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.UsedBrick, err error) {
 	for _, brick := range q.Bricks {
 		if brick.NodeID != b.pool.Self() || b.pool.State().Overlap(brick.NodeID, brick.Path) != "" {
 			continue
@@ -39,6 +40,14 @@ func (b *Bricks) survey(_ context.Context, q *mgmt.NewBricksReq) (used []mgmt.Us
 			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path)})
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, ScanTime)
+	defer cancel()
+	var wg sync.WaitGroup
+	for i := 0; q.Dispersed && i < len(used); i++ {
+		u := &used[i]
+		wg.Go(func() { u.Samples, u.Plain = sampleFragments(ctx, u.Path), findPlainFile(ctx, u.Path) })
+	}
+	wg.Wait()
 	return used, nil
 }
 
@@ -56,6 +65,7 @@ func glusterID(dir string) string {
 func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, ScanTime)
 	defer cancel()
+	s := scanner{q.Dispersed}
 	warnings := make([]string, len(q.Bricks))
 	group, ctx := errgroup.WithContext(ctx)
 	for i, brick := range q.Bricks {
@@ -63,7 +73,7 @@ func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, erro
 			continue
 		}
 		group.Go(func() error {
-			switch err := scanBrick(ctx, brick.Path); {
+			switch err := s.scanBrick(ctx, brick.Path); {
 			case errors.Is(err, context.DeadlineExceeded):
 				warnings[i] = fmt.Sprintf("%s is too large to check every file; if it has WORM files, gofs will not "+
 					"protect them\n", brick.Name())
@@ -76,27 +86,30 @@ func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, erro
 	return warnings, group.Wait()
 }
 
+// A scanner looks for what a new volume could not serve.
+type scanner struct{ dispersed bool }
+
 // scanBrick returns an error that names the first unsupported feature found on the brick in dir.
-func scanBrick(ctx context.Context, dir string) error {
+func (s scanner) scanBrick(ctx context.Context, dir string) error {
 	if _, err := os.Lstat(filepath.Join(dir, shardDirHandle)); err == nil {
-		return checkXattr(dir, fop.ShardXattr)
+		return s.checkXattr(dir, fop.ShardXattr)
 	}
 	corrupt, _ := os.ReadDir(filepath.Join(dir, fop.HiddenDir, "quarantine")) // exists only with bitrot detection
 	for _, e := range corrupt {
 		if g, err := fop.ParseGFID(e.Name()); err == nil {
-			if err := scanInode(fop.HandlePath(dir, g)); err != nil {
+			if err := s.scanInode(fop.HandlePath(dir, g)); err != nil {
 				return err
 			}
 		}
 	}
-	if err := scanInode(dir); err != nil {
+	if err := s.scanInode(dir); err != nil {
 		return err
 	}
-	return scanTree(ctx, dir)
+	return s.scanTree(ctx, dir)
 }
 
 // scanTree checks everything below dir. It reads directories in batches, because they can have millions of entries.
-func scanTree(ctx context.Context, dir string) error {
+func (s scanner) scanTree(ctx context.Context, dir string) error {
 	f, err := os.OpenFile(dir, unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
@@ -115,9 +128,9 @@ func scanTree(ctx context.Context, dir string) error {
 				return err
 			}
 			path := filepath.Join(dir, e.Name())
-			err := scanInode(path)
+			err := s.scanInode(path)
 			if err == nil && e.IsDir() && e.Name() != fop.HiddenDir {
-				err = scanTree(ctx, path)
+				err = s.scanTree(ctx, path)
 			}
 			if err != nil && !errors.Is(err, unix.ENAMETOOLONG) { // a volume can be deeper than PATH_MAX
 				return err
@@ -126,13 +139,13 @@ func scanTree(ctx context.Context, dir string) error {
 	}
 }
 
-func scanInode(path string) error {
+func (s scanner) scanInode(path string) error {
 	names, err := xattr.LList(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTSUP) {
 		return err
 	}
 	for _, name := range names {
-		if err := checkXattr(path, name); err != nil {
+		if err := s.checkXattr(path, name); err != nil {
 			return err
 		}
 	}
@@ -140,10 +153,11 @@ func scanInode(path string) error {
 }
 
 // checkXattr returns an error if an xattr of path belongs to a GlusterFS feature that gofs lacks.
-func checkXattr(path, name string) error {
+func (s scanner) checkXattr(path, name string) error {
 	switch {
-	case strings.HasPrefix(name, "trusted.ec."):
-		return fmt.Errorf("%s belongs to a dispersed volume, whose fragments gofs cannot decode. %s", path, copyInstead)
+	case strings.HasPrefix(name, "trusted.ec.") && !s.dispersed:
+		return fmt.Errorf("%s belongs to a dispersed volume; create the new one with the same disperse count and "+
+			"redundancy", path)
 	case strings.HasPrefix(name, "trusted.glusterfs.shard."):
 		return fmt.Errorf("%s uses sharding, and gofs cannot reassemble sharded files. %s", path, copyInstead)
 	case name == "trusted.worm_file", name == "trusted.reten_state":

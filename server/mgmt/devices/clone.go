@@ -127,8 +127,9 @@ func (c *cloning) copyAny(ctx context.Context, from, to, rel string) error {
 	} else if err == nil {
 		err = c.copyName(ctx, from, to, &st)
 	}
-	if errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(rel, "/"+fop.HiddenDir+"/indices/") {
-		return nil // also a frozen brick drops entries whose marks are gone
+	if errors.Is(err, fs.ErrNotExist) && (strings.HasPrefix(rel, "/"+fop.HiddenDir+"/indices/") ||
+		strings.HasPrefix(rel, "/"+fop.HiddenDir+"/gofs-redo/")) {
+		return nil // also a frozen brick drops entries whose marks are gone, and logs that it has applied
 	}
 	return err
 }
@@ -271,7 +272,7 @@ func (c *cloning) renamed(name string, value []byte) (string, []byte) {
 	if number, ok := strings.CutPrefix(name, fop.MarkPrefix+c.source+"-client-"); ok {
 		return fop.MarkPrefix + c.name + "-client-" + number, value
 	}
-	for _, kind := range []string{"-client-", "-replicate-"} {
+	for _, kind := range []string{"-client-", "-replicate-", "-disperse-"} {
 		number, ok := strings.CutPrefix(string(value), c.source+kind)
 		if ok && strings.HasPrefix(name, "trusted.glusterfs.dht.") {
 			return name, []byte(c.name + kind + number)

@@ -132,7 +132,8 @@ func (g *gatherer) jobs(ctx context.Context, s *store.State) []mgmt.Job {
 // describe puts what the nodes have reported of a volume into the order of its bricks.
 func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeHealth {
 	h := mgmt.VolumeHealth{Name: v.Name, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
-		SelfHeal: volfiles.Healed(v)}
+		Redundancy: v.Redundancy,
+		SelfHeal:   volfiles.Healed(v)}
 	if v.Provision != nil {
 		h.Size = v.Size()
 	}

@@ -129,6 +129,9 @@ func (p *plan) isArbiter(i int) bool { return i >= p.Replica-p.Arbiter }
 
 // share is the size of brick i of a set that holds size bytes.
 func (p *plan) share(i int, size uint64) uint64 {
+	if data := uint64(p.Replica - p.Redundancy); p.Redundancy > 0 {
+		return (size + data - 1) / data
+	}
 	if p.isArbiter(i) {
 		return (size + arbiterShare - 1) / arbiterShare
 	}
@@ -194,7 +197,7 @@ func better(a, b []*mgmt.Device) bool {
 // withCopies puts the devices for the copies in front of set; nil: there are too few.
 func (p *plan) withCopies(set []*mgmt.Device, size uint64) []*mgmt.Device {
 	for i := range p.Replica - p.Arbiter {
-		d := p.next(set, i, size)
+		d := p.next(set, i, p.share(i, size))
 		if d == nil {
 			return nil
 		}

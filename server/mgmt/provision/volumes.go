@@ -20,13 +20,13 @@ const mostCopies = 8
 
 // checkRule returns the rule with its defaults.
 func checkRule(rule mgmt.Placement) (mgmt.Placement, error) {
-	if rule.Replica = cmp.Or(rule.Replica, 3); rule.Replica < 1 || rule.Replica > mostCopies {
+	if rule.Replica = cmp.Or(rule.Replica, 3); rule.Replica < 1 || rule.Replica > mostCopies && rule.Redundancy == 0 {
 		return rule, mgmt.BadRequest("a volume must have 1 to %d copies, not %d", mostCopies, rule.Replica)
 	}
 	if rule.Arbiter != 0 && (rule.Arbiter != 1 || rule.Replica != 3) {
 		return rule, mgmt.BadRequest("an arbiter is the third brick of a replica set; use replica 3 arbiter 1")
 	}
-	return rule, nil
+	return rule, volumes.CheckDispersal(rule.Replica, rule.Arbiter, rule.Redundancy)
 }
 
 func checkSize(size uint64) error {
@@ -39,7 +39,8 @@ func checkSize(size uint64) error {
 
 // ruleOf is where the bricks of a provisioned volume may be.
 func ruleOf(v *store.Volume) mgmt.Placement {
-	return mgmt.Placement{Replica: v.Replica, Arbiter: v.Arbiter, Tags: v.Provision.Tags, Zones: v.Provision.Zones,
+	return mgmt.Placement{Replica: v.Replica, Arbiter: v.Arbiter,
+		Redundancy: v.Redundancy, Tags: v.Provision.Tags, Zones: v.Provision.Zones,
 		StrictZones: v.Provision.StrictZones}
 }
 
@@ -74,7 +75,7 @@ func newVolume(name, id string, rule mgmt.Placement) (*store.Volume, error) {
 		return nil, mgmt.BadRequest("%q is not a lowercase UUID", id)
 	}
 	return &store.Volume{Name: name, ID: cmp.Or(id, fop.NewGFID().String()), Status: store.Started, Transport: "tcp",
-		Replica: rule.Replica, Arbiter: rule.Arbiter,
+		Replica: rule.Replica, Arbiter: rule.Arbiter, Redundancy: rule.Redundancy,
 		Provision: &store.Provision{Tags: rule.Tags, Zones: rule.Zones, StrictZones: rule.StrictZones,
 			Created: time.Now().UTC().Format(time.RFC3339)}}, nil
 }
@@ -92,7 +93,7 @@ func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.Provision.GID, v.Options = q.GID, volumes.FirstOptions(v.Replica)
+	v.Provision.GID, v.Options = q.GID, volumes.FirstOptions(v.Copies())
 	return v, setOptions(ctx, v, q.Options)
 }
 
@@ -142,13 +143,15 @@ func alike(a, b *store.Volume) bool {
 		return slices.Equal(slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y)))
 	}
 	p, q := a.Provision, b.Provision
-	return a.Replica == b.Replica && a.Arbiter == b.Arbiter && same(p.Tags, q.Tags) && same(p.Zones, q.Zones) &&
+	return a.Replica == b.Replica && a.Arbiter == b.Arbiter && a.Redundancy == b.Redundancy &&
+		same(p.Tags, q.Tags) && same(p.Zones, q.Zones) &&
 		p.StrictZones == q.StrictZones && p.GID == q.GID && p.Source == q.Source
 }
 
 // hasSize tells whether v is what a request for size makes. The last of several sets may have been rounded up.
 func hasSize(v *store.Volume, size uint64) bool {
-	return v.Size() == size || len(v.Bricks) > v.Replica && v.Size() > size && v.Size()-size < placement.LeastSize
+	excess := v.Size() - size // huge if the volume is smaller
+	return excess < uint64(v.DataBricks()) || len(v.Bricks) > v.Replica && excess < placement.LeastSize
 }
 
 // serving describes a new volume. If it is started, it first waits for its bricks.

@@ -27,7 +27,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 			"info and try again", v.Name)
 	}
 	if c.Replica < 1 || len(c.After) == 0 || len(c.After)%c.Replica != 0 || c.Arbiter < 0 || c.Arbiter > 0 &&
-		c.Arbiter >= c.Replica || c.Graph < v.Graph {
+		c.Arbiter >= c.Replica || c.Graph < v.Graph || v.Redundancy > 0 && (c.Replica != v.Replica || c.Arbiter > 0) {
 		return nil, refuse("number of bricks is not a multiple of replica count")
 	}
 	for _, b := range c.After {

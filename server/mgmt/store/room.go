@@ -28,7 +28,7 @@ type Provision struct {
 // Size is the limit of a provisioned volume in bytes, and 0 for others.
 func (v *Volume) Size() (size uint64) {
 	for i := 0; i < len(v.Bricks); i += v.Replica {
-		size += v.Bricks[i].Size
+		size += v.Bricks[i].Size * uint64(v.DataBricks())
 	}
 	return size
 }

@@ -21,7 +21,7 @@ type State struct {
 	Jobs    map[string]*Job    `json:"jobs"`              // by the name of their volume; each immutable too
 	Options []Option           `json:"options"`           // of the whole pool, newest first
 	Clients []Client           `json:"clients,omitempty"` // machines outside the pool that were invited, by name
-	Removed map[string]int     `json:"removed"`           // nodes that were taken out of the pool, by UUID, and their Life
+	Removed map[string]int     `json:"removed"`           // the Life of nodes taken out of the pool, by UUID
 	Recent  []string           `json:"recent"`            // IDs of the newest commands, to know one that comes again
 
 	Devices       map[string]*Device      `json:"devices,omitempty"`      // by ID; each immutable too
@@ -101,14 +101,16 @@ func newState() *State { return &State{Nodes: map[string]Node{}, Volumes: map[st
 
 // A Volume is a volume's definition.
 type Volume struct {
-	Name      string   `json:"name"`
-	ID        string   `json:"id"` // UUID
-	Status    Status   `json:"status"`
-	Replica   int      `json:"replica"` // bricks per set, 1 without replication
-	Arbiter   int      `json:"arbiter"` // arbiters among them: 0 or 1
-	Transport string   `json:"transport"`
-	Bricks    []Brick  `json:"bricks"`
-	Options   []Option `json:"options"` // newest first
+	Name    string `json:"name"`
+	ID      string `json:"id"` // UUID
+	Status  Status `json:"status"`
+	Replica int    `json:"replica"` // bricks per set, 1 without replication
+	Arbiter int    `json:"arbiter"` // arbiters among them: 0 or 1
+	// Redundancy, if not 0, makes the sets dispersed: each has Replica bricks, of which so many may be lost.
+	Redundancy int      `json:"redundancy,omitempty"`
+	Transport  string   `json:"transport"`
+	Bricks     []Brick  `json:"bricks"`
+	Options    []Option `json:"options"` // newest first
 	// Graph counts the changes of the bricks that all clients have to know of before they
 	// may use the volume: see Brick.Joins.
 	Graph uint64 `json:"graph,omitempty"`
@@ -268,6 +270,22 @@ func (v *Volume) Option(key string) (string, bool) {
 
 // SetOptions sets options of a volume that is not in a State yet.
 func (v *Volume) SetOptions(set []Option) { v.Options = setOptions(v.Options, set) }
+
+// DataBricks returns how many bricks of a set it takes to read a file. Each stores that fraction of it.
+func (v *Volume) DataBricks() int {
+	if v.Redundancy == 0 {
+		return 1
+	}
+	return v.Replica - v.Redundancy
+}
+
+// Copies returns GlusterFS's replica count, which is 1 for a dispersed volume.
+func (v *Volume) Copies() int {
+	if v.Redundancy > 0 {
+		return 1
+	}
+	return v.Replica
+}
 
 // IsArbiter tells whether brick i is an arbiter.
 func (v *Volume) IsArbiter(i int) bool {

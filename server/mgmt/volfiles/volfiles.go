@@ -21,7 +21,8 @@ func BrickID(v *store.Volume, b *store.Brick) string {
 // Definition is a volume as volgen wants it.
 func Definition(v *store.Volume) *volgen.Volume {
 	g := &volgen.Volume{Name: v.Name, ID: v.ID, Replica: v.Replica, Arbiter: v.Arbiter,
-		Graph: v.Graph, Gone: v.Gone, Sets: v.SetNumbers(), Options: map[string]string{}}
+		Redundancy: v.Redundancy,
+		Graph:      v.Graph, Gone: v.Gone, Sets: v.SetNumbers(), Options: map[string]string{}}
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))
 	}
@@ -117,7 +118,7 @@ func Heal(s *store.State, node string) *volfile.Graph {
 
 // Healed tells whether heal daemons work for a volume.
 func Healed(v *store.Volume) bool {
-	value, set := v.Option("cluster.self-heal-daemon")
+	value, set := v.Option(volgen.HealSwitch(v.Redundancy))
 	on, _ := volgen.Bool(value)
 	return v.Replica > 1 && (!set || on)
 }

@@ -29,6 +29,10 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 	if q.Arbiter != 0 && (q.Arbiter != 1 || q.Replica != 3) {
 		return nil, mgmt.BadRequest("an arbiter is the third brick of a replica set; use replica 3 arbiter 1")
 	}
+	if v.Redundancy > 0 && q.Replica != 0 {
+		return nil, mgmt.Errorf("Volume %s is dispersed and has no replica count; add whole sets of %d bricks", v.Name,
+			v.Replica)
+	}
 	more := q.Replica == 0 || q.Replica == v.Replica && q.Arbiter == v.Arbiter
 	check := checkRaise
 	if more {
@@ -77,7 +81,7 @@ func (vs *Volumes) addSubvolumes(
 	ctx context.Context, v *store.Volume, q *mgmt.AddReq, added []store.Brick) (*mgmt.VolumeReply, error) {
 
 	if !q.Force {
-		if err := checkSpread(&store.Volume{Replica: v.Replica, Bricks: added}); err != nil {
+		if err := checkSpread(&store.Volume{Replica: v.Replica, Redundancy: v.Redundancy, Bricks: added}); err != nil {
 			return nil, err
 		}
 	}

@@ -52,11 +52,15 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 		}
 	}
 	for k, good := range sets {
+		if v.Redundancy > 0 && len(good) < v.DataBricks() {
+			return mgmt.Errorf("Rebuilding a brick takes %d others of its set, and only %d are running; start them "+
+				"first: gofs volume start %s force", v.DataBricks(), len(good), v.Name)
+		}
 		if len(good) == 0 {
 			return mgmt.Errorf("No other data brick of the replica set is running, so the only copy would be lost; "+
 				"start them first: gofs volume start %s force", v.Name)
 		}
-		if n, more := onlyCopies(reports[k*v.Replica:(k+1)*v.Replica], good); n > 0 || more {
+		if n, more := onlyCopies(reports[k*v.Replica:(k+1)*v.Replica], good, v.DataBricks()); n > 0 || more {
 			return mgmt.Errorf("The only good copy of %d or more files would be lost, because the remaining bricks "+
 				"are out of date; wait until they are healed: gofs volume heal %s info", max(n, 1), v.Name)
 		}
@@ -64,8 +68,8 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 	return nil
 }
 
-// onlyCopies counts the inodes of which all bricks in stay have missed changes. more: there may be others.
-func onlyCopies(reports []*mgmt.BlameReport, stay []string) (n int, more bool) {
+// onlyCopies counts the inodes for which fewer than need bricks in stay are up to date. more: there may be others.
+func onlyCopies(reports []*mgmt.BlameReport, stay []string, need int) (n int, more bool) {
 	missed := blames{}
 	for _, r := range reports {
 		if r != nil {
@@ -74,7 +78,7 @@ func onlyCopies(reports []*mgmt.BlameReport, stay []string) (n int, more bool) {
 		}
 	}
 	for _, by := range missed {
-		if !slices.ContainsFunc(stay, func(id string) bool { return !by[id] }) {
+		if len(slices.DeleteFunc(slices.Clone(stay), func(id string) bool { return by[id] })) < need {
 			n++
 		}
 	}
@@ -100,7 +104,7 @@ func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, set []store.
 			}
 		}
 	}
-	if !data || 2*(marked+1) <= len(set)+1 {
+	if !data || marked < v.DataBricks() || 2*(marked+1) <= len(set)+1 {
 		return mgmt.Errorf("Too few of the other bricks of the replica set are running to mark the new brick for "+
 			"healing; start them first: gofs volume start %s force", v.Name)
 	}

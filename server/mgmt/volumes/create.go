@@ -72,7 +72,10 @@ func CheckName(name string) error {
 // define makes the definition that q asks for.
 func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume, error) {
 	v := &store.Volume{Name: q.Name, ID: fop.NewGFID().String(), Status: store.Created, Replica: max(q.Replica, 1),
-		Arbiter: q.Arbiter, Transport: "tcp"}
+		Arbiter: q.Arbiter, Redundancy: q.Redundancy, Transport: "tcp"}
+	if err := CheckDispersal(v.Replica, v.Arbiter, v.Redundancy); err != nil {
+		return nil, err
+	}
 	if q.Transport != "" && q.Transport != "tcp" {
 		return nil, mgmt.Errorf("transport %s is not supported; use tcp", q.Transport)
 	}
@@ -95,7 +98,7 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 		v.Bricks = append(v.Bricks, store.Brick{Node: node, Host: host, Path: dir,
 			ID: fmt.Sprintf("%s-client-%d", v.Name, i)})
 	}
-	v.Options = FirstOptions(v.Replica)
+	v.Options = FirstOptions(v.Copies())
 	return v, cmp.Or(vs.pool.SameVersions(), keepAccess(v))
 }
 
@@ -136,12 +139,16 @@ func checkSpread(v *store.Volume) error {
 	if v.Replica < 2 {
 		return nil
 	}
+	kind := "replicate"
+	if v.Redundancy > 0 {
+		kind = "disperse"
+	}
 	for i := range v.Bricks {
 		for j := i - i%v.Replica; j < i; j++ {
 			if v.Bricks[j].Node == v.Bricks[i].Node {
-				return mgmt.Errorf("Multiple bricks of a replicate volume are present on the same server. This setup " +
-					"is not optimal. Bricks should be on different nodes to have best fault tolerant configuration. " +
-					"Use 'force' at the end of the command if you want to override this behavior. ")
+				return mgmt.Errorf("Multiple bricks of a %s volume are present on the same server. This setup "+
+					"is not optimal. Bricks should be on different nodes to have best fault tolerant configuration. "+
+					"Use 'force' at the end of the command if you want to override this behavior. ", kind)
 			}
 		}
 	}

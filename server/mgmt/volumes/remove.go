@@ -74,11 +74,13 @@ func checkRemoval(v *store.Volume, q *mgmt.RemoveReq, leaving []int) error {
 		return mgmt.BadRequest("specify the bricks to remove; the replica count must be at least 1")
 	case len(leaving) == len(v.Bricks):
 		return mgmt.Errorf("Deleting all the bricks of the volume is not allowed")
-	case q.Replica > 0 && v.Replica == 1:
+	case q.Replica > 0 && v.Copies() == 1:
 		return mgmt.Errorf("replica count (%d) option given for non replicate volume %s", q.Replica, v.Name)
 	case q.Replica > v.Replica:
 		return mgmt.Errorf("given replica count (%d) option is more than volume %s's replica count (%d)", q.Replica,
 			v.Name, v.Replica)
+	case v.Redundancy > 0 && len(leaving)%v.Replica != 0:
+		return mgmt.Errorf("Remove brick incorrect brick count of %d for disperse %d", len(leaving), v.Replica)
 	case !lower && len(leaving)%v.Replica != 0:
 		return mgmt.Errorf("Remove brick incorrect brick count of %d for replica %d", len(leaving), v.Replica)
 	case !lower && slices.ContainsFunc(perSet, func(n int) bool { return n != 0 && n != v.Replica }):

@@ -17,11 +17,15 @@ import (
 
 // usedBricks returns the bricks of the new volume v that already hold something.
 func (vs *Volumes) usedBricks(ctx context.Context, v *store.Volume) (used []mgmt.UsedBrick, err error) {
-	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{}
+	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{Dispersed: v.Redundancy > 0}
 	for i := range v.Bricks {
 		q.Bricks = append(q.Bricks, bricks.Describe(v, i))
 	}
-	answers, errs := pool.Each(ctx, vs.pool, nodes, bricks.PrepareTime, mgmt.MemberUsedBricks, q)
+	limit := bricks.PrepareTime
+	if q.Dispersed {
+		limit = 2 * bricks.ScanTime // for the samples
+	}
+	answers, errs := pool.Each(ctx, vs.pool, nodes, limit, mgmt.MemberUsedBricks, q)
 	for _, node := range nodes {
 		used = append(used, answers[node]...)
 	}
@@ -38,10 +42,15 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 	if err := checkWORM(glusterVolumes, volfiles.Definition(v)); err != nil {
 		return "", err
 	}
+	if v.Redundancy > 0 {
+		if err := checkFragments(v, used); err != nil {
+			return "", err
+		}
+	}
 	if warning, err = keepVolumeID(vs.pool.State(), v, used); err != nil {
 		return "", err
 	}
-	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{}
+	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{Dispersed: v.Redundancy > 0}
 	for _, b := range used {
 		q.Bricks = append(q.Bricks, b.Brick)
 	}

@@ -154,7 +154,8 @@ func (vs *Volumes) info(_ context.Context, q *mgmt.NameReq) ([]mgmt.Volume, erro
 // describe is v as volume info shows it: the options of the whole pool stand behind its own.
 func describe(s *store.State, v *store.Volume) mgmt.Volume {
 	r := mgmt.Volume{Name: v.Name, ID: v.ID, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
-		Transport: v.Transport}
+		Redundancy: v.Redundancy,
+		Transport:  v.Transport}
 	if p := v.Provision; p != nil {
 		r.Size, r.Created, r.Source = v.Size(), p.Created, p.Source
 	}

@@ -103,11 +103,11 @@ const sizeIn = fields => ({size: Math.round(fields.size.value * GiB)});
 const bricksIn = fields => ({bricks: fields.bricks.value.trim().split(/\s+/), force: fields.force.checked});
 
 async function create(fields) {
-	const name = fields.volume.value, [replica, arbiter] = fields.copies.value.split(" ").map(Number);
+	const name = fields.volume.value, [replica, arbiter, redundancy] = fields.copies.value.split(" ").map(Number);
 	if (fields.byBricks.disabled) {
-		await api("POST", "/v1/volumes", {name, replica, arbiter, ...sizeIn(fields)});
+		await api("POST", "/v1/volumes", {name, replica, arbiter, redundancy, ...sizeIn(fields)});
 	} else {
-		await api("PUT", `/v1/volumes/${name}`, {replica, arbiter, ...bricksIn(fields)});
+		await api("PUT", `/v1/volumes/${name}`, {replica, arbiter, redundancy, ...bricksIn(fields)});
 		await api("POST", `/v1/volumes/${name}/start`);
 	}
 	await look(true);

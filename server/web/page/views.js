@@ -7,7 +7,8 @@ import {h} from "./dom.js";
 const sum = (list, of) => list.reduce((total, item) => total + of(item), 0);
 const count = (n, one, many = one + "s") => `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
 const bricksOf = volume => volume.sets.flatMap(set => set.bricks.map(b => ({...b, volume, set: set.number})));
-const copies = v => v.arbiter ? "2 copies + arbiter" : count(v.replica, "copy", "copies");
+const copies = v => v.redundancy ? `dispersed ${v.replica - v.redundancy} + ${v.redundancy}`
+	: v.arbiter ? "2 copies + arbiter" : count(v.replica, "copy", "copies");
 
 function bytes(n) {
 	const power = Math.floor(Math.log2(Math.max(n, 1)) / 10), value = n / 1024 ** power;

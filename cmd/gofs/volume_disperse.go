@@ -1,0 +1,71 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"math/bits"
+	"strconv"
+)
+
+// dispersal holds the words of volume create that describe a dispersed set. A count that was not given is 0.
+type dispersal struct {
+	wanted                   bool
+	bricks, data, redundancy int
+}
+
+// set reads the value of disperse, disperse-data or redundancy, and reports whether word is one of these.
+func (d *dispersal) set(word, value string) (known bool, err error) {
+	n, _ := strconv.Atoi(value)
+	least := 1
+	switch word {
+	case "disperse":
+		d.bricks, word, least = n, "disperse count", 3
+	case "disperse-data":
+		d.data, least = n, 2
+	case "redundancy":
+		d.redundancy = n
+	default:
+		return false, nil
+	}
+	if d.wanted = true; n < least {
+		return true, usage{fmt.Sprintf("%s must be greater than %d", word, least-1)}
+	}
+	return true, nil
+}
+
+// complete works out the missing counts as GlusterFS does, for a volume of total bricks, or 0 if that is not known. If
+// it has to choose the redundancy, it may return a question for the user. Errors are of type usage.
+func (d *dispersal) complete(total, replica int) (question string, err error) {
+	if d.data > 0 && d.redundancy > 0 {
+		d.bricks = cmp.Or(d.bricks, d.data+d.redundancy)
+	}
+	switch d.bricks = cmp.Or(d.bricks, total); {
+	case replica != 0:
+		return "", usage{"replicated-dispersed volume is not supported"}
+	case d.bricks < 3:
+		return "", usage{"disperse count must be greater than 2"}
+	case d.redundancy == 0 && d.data > 0:
+		d.redundancy = d.bricks - d.data
+	case d.redundancy == 0: // stripes whose size is a power of two suit most applications
+		if d.redundancy = d.bricks - 1<<(bits.Len(uint(d.bricks))-1); d.redundancy == 0 {
+			d.redundancy = 1
+			question = "There isn't an optimal redundancy value for this configuration. Do you want to create the " +
+				"volume with redundancy 1 ?"
+		} else if d.redundancy > 1 {
+			question = fmt.Sprintf("The optimal redundancy for this configuration is %d. Do you want to create the "+
+				"volume with this value ?", d.redundancy)
+		}
+	}
+	switch {
+	case d.data > 0 && d.data+d.redundancy != d.bricks:
+		err = usage{fmt.Sprintf("Disperse count(%d) should be equal to sum of disperse-data count(%d) and redundancy "+
+			"count(%d)", d.bricks, d.data, d.redundancy)}
+	case d.redundancy < 1 || d.redundancy >= (d.bricks+1)/2:
+		err = usage{fmt.Sprintf("redundancy must be greater than or equal to 1 and less than %d for a "+
+			"disperse %d volume",
+			(d.bricks+1)/2, d.bricks)}
+	case total%d.bricks != 0:
+		err = usage{"number of bricks is not a multiple of disperse count"}
+	}
+	return question, err
+}
