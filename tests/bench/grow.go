@@ -40,13 +40,14 @@ func growSteps(n sizes) []volumeStep {
 		{"throttle normal: beside large files", besideRebalance(fillLarge(n.large))},
 		{fmt.Sprintf("drain: %d files", 10*n.names), drainMany(n.names)},
 		{fmt.Sprintf("3 subvolumes: ls -l of %d", n.names), listMany(n.names)},
+		{"dispersed: rebuild", rebuildFragments},
 	}
 }
 
 // A grown is a second volume, named g, with any number of subvolumes and mounts.
 type grown struct {
 	replicated
-	kind    string   // copies, or nothing
+	kind    string   // copies, fragments, or nothing
 	disks   string   // the directory whose subdirectories b0 to b2 hold the bricks
 	sets    int      // subvolumes that it has had
 	mounted []string // its mount points, beginning with dir
@@ -91,7 +92,7 @@ func (g *grown) brick(disk, set int) string { return fmt.Sprintf("%s/b%d/set%d",
 
 func (g *grown) dir() string { return work + "/grown" }
 
-// nextSet names the bricks of another subvolume: one on each disk, or only one.
+// nextSet names the bricks of another subvolume: one or two on each disk, or only one.
 func (g *grown) nextSet() (bricks string) {
 	disks := []int{0, 1, 2}
 	if g.kind == "" {
@@ -99,6 +100,9 @@ func (g *grown) nextSet() (bricks string) {
 	}
 	for _, i := range disks {
 		bricks += fmt.Sprintf(" %s:%s", address, g.brick(i, g.sets))
+		if g.kind == fragments {
+			bricks += fmt.Sprintf(" %s:%s-second", address, g.brick(i, g.sets))
+		}
 	}
 	g.sets++
 	return bricks

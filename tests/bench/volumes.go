@@ -12,9 +12,10 @@ import (
 // A setup is a volume that differs from the standard one, with the workloads that run on it.
 type setup struct {
 	sets     int
-	realDisk bool // the bricks are in options.disk, not in memory
-	offline  bool // one data brick of the first set is offline
-	slowLink bool // the clients can send only slowRate
+	realDisk bool   // the bricks are in options.disk, not in memory
+	kind     string // copies by default
+	offline  int    // how many data bricks of the first set are offline
+	slowLink bool   // the clients can send only slowRate
 	// runs are lists of steps that build on each other. Each list gets a directory, and -only selects it as a whole.
 	runs [][]step
 }
@@ -34,9 +35,11 @@ func setups() []setup {
 		{sets: 1, runs: [][]step{widthSteps("width 1: "), gitSteps("width 1: ")}},
 		{sets: 4, runs: [][]step{widthSteps("width 4: "), gitSteps("width 4: ")}},
 		{sets: 16, runs: [][]step{widthSteps("width 16: ")}},
-		{sets: 1, offline: true, runs: basicRuns("brick offline: ")},
+		{sets: 1, offline: 1, runs: basicRuns("brick offline: ")},
 		{sets: 1, realDisk: true, runs: append(basicRuns("real disk: "),
 			[]step{deliverMail("real disk: maildir, 8 mounts", sharers)})},
+		{sets: 1, kind: fragments, runs: dispersedRuns("dispersed: ")},
+		{sets: 1, kind: fragments, offline: 2, runs: [][]step{sequentialSteps("dispersed, 2 offline: ")}},
 		{sets: 1, slowLink: true, runs: [][]step{{syncedWrite("slow link: large synced write", 32)}}},
 	}
 }
@@ -59,7 +62,7 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 	if len(runs) == 0 {
 		return nil
 	}
-	g := &grown{replicated: s, kind: copies, disks: work}
+	g := &grown{replicated: s, kind: cmp.Or(u.kind, copies), disks: work}
 	if u.realDisk {
 		if g.disks, err = os.MkdirTemp(o.disk, "gofs-bench"); err != nil {
 			return err
@@ -80,8 +83,8 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 	if err := g.create(u.sets); err != nil {
 		return err
 	}
-	if u.offline {
-		brick := g.brick(staleBrick, 0)
+	for i := range u.offline {
+		brick := g.brick(staleBrick+i, 0)
 		if err := os.Rename(brick, brick+"-offline"); err != nil { // or the daemon would restart it
 			return err
 		}
@@ -104,6 +107,11 @@ func (g *grown) runStep(w step, dir string, o options, res *results) error {
 	dirs, err := g.mounts(max(1, w.mounts))
 	if err != nil {
 		return err
+	}
+	if w.cold {
+		if err := cmp.Or(eventually("umount %s", g.dir()), g.mount("g", g.dir())); err != nil {
+			return err
+		}
 	}
 	for i := range dirs {
 		dirs[i] += dir
