@@ -256,6 +256,11 @@ func (f *dispersedFile) explain(ctx context.Context, err error) error {
 	case g.View().Up != g.All() || slices.ContainsFunc(short.Errs, fop.IsDown):
 		return members.ErrDown
 	}
+	for _, a := range f.r.reader.StatEach(ctx, g.All(), members.Internal, f.in.GFID()).Each {
+		if a.Err == nil && a.Reply.Iatt.Nlink == 0 {
+			return syscall.ESTALE // it was deleted, and the other bricks dropped it when we were disconnected
+		}
+	}
 	g.LogIOError(f.in.GFID(), "", "fragments", short.Error(), func(context.Context) []any {
 		return []any{"needed", f.codec.Data, "errors", fmt.Sprint(short.Errs),
 			"see", "the logs of the bricks; if their fragments are lost, restore the file from a backup"}

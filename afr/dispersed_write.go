@@ -128,6 +128,9 @@ func (e *editing) begin(ctx context.Context) error {
 	}
 	states := e.query(ctx, online, e.lease.Session)
 	v, holders := states.Choose(good)
+	if up := e.r.group.View().Up; holders == 0 && up != online { // a brick outside the lease may have what is missing
+		states = e.query(ctx, up, func(int) uint64 { return 0 })
+	}
 	switch {
 	case holders == 0 && !states.Healable():
 		return e.explain(ctx, &ec.Shortfall{Errs: states.Errs})

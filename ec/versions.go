@@ -14,6 +14,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
@@ -26,7 +27,7 @@ type set = quorum.Set
 // States is what the bricks have of one file.
 type States struct {
 	Of       []*fop.FragmentState // by brick; nil unless it is in Answered
-	Errs     []error              // by brick
+	Errs     []error              // by brick; ENOTCONN if it was not asked
 	Answered set
 	Missing  set // the bricks that say that they lack the file
 	need     int
@@ -44,6 +45,9 @@ func Query(g fop.Geometry, on set, ask func(i int, step fop.FragmentStep) (*fop.
 
 func query(g fop.Geometry, on set, ask func(i int) (*fop.FragmentState, error)) *States {
 	s := &States{Of: make([]*fop.FragmentState, g.Bricks), Errs: make([]error, g.Bricks), need: g.Data}
+	for i := range (quorum.All(g.Bricks) &^ on).Each {
+		s.Errs[i] = syscall.ENOTCONN
+	}
 	answers := xlator.EachOf(g.Bricks, on.Each, ask)
 	for i := range on.Each {
 		if s.Errs[i] = answers[i].Err; s.Errs[i] == nil {

@@ -61,7 +61,16 @@ func (r *rebuild) choose(ctx context.Context, l *lock) bool {
 		return r.step(ctx, l, i, step, fop.Version{})
 	})
 	good := r.c.m.Readable(changes.Data)
+	_, certain := r.states.Choose(good)
+	if certain == 0 && r.isUnlinked() {
+		// A brick drops such a file when its client disconnects. The program must get an error, not older data.
+		r.j.out.Note(healing.Partly, "too few fragments of a deleted file are left")
+		return false
+	}
 	r.version, r.sources = r.states.Salvage(good)
+	if certain == 0 && r.sources != 0 {
+		r.j.h.Log.Warn("too many fragments of a file were lost; it may go back to earlier contents", "gfid", r.j.gfid)
+	}
 	if r.sources == 0 && r.states.NeverWritten() && r.j.h.Quorum.Met(r.states.Answered) && l == r.l {
 		r.sources = r.makeEmpty(ctx)
 	}
@@ -88,6 +97,16 @@ func (r *rebuild) choose(ctx context.Context, l *lock) bool {
 		r.j.out.Note(healing.Failed, r.j.out.Finding)
 	default:
 		r.j.out.Note(healing.Partly, "the missing fragments may be on an offline brick")
+	}
+	return false
+}
+
+// isUnlinked reports whether some brick keeps the file only because it is open.
+func (r *rebuild) isUnlinked() bool {
+	for i := range r.c.m.Replied.Each {
+		if r.c.iatt[i].Nlink == 0 {
+			return true
+		}
 	}
 	return false
 }
