@@ -44,6 +44,9 @@ func TestModel(t *testing.T) {
 		{"two mounts, dispersed", dispersed3, []string{quick, quick}},
 	} {
 		t.Run(m.name, func(t *testing.T) {
+			if m.layout.redundancy > 0 {
+				tier.All(t)
+			}
 			t.Parallel()
 			s := *seed
 			if s == 0 {
