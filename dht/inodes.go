@@ -179,6 +179,9 @@ func (d *distribute) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.Xattr
 
 // Inodelk and Entrylk of the layers above go where the inode's state lives.
 func (d *distribute) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
+	if q.Everywhere {
+		return d.lockEverywhere(ctx, q)
+	}
 	return d.locked(ctx, &q.Req, q.GFID, func(i int) (*fop.LockReply, error) { return d.vol.Subs[i].Inodelk(ctx, q) })
 }
 

@@ -146,7 +146,7 @@ func (r *Reader) sameAttributes(q *fop.LookupReq, s *Survey, i, k int) bool {
 	a, b := &s.Replies[i].Iatt, &s.Replies[k].Iatt
 	alikeStoring := r.group.Storing().Has(i) == r.group.Storing().Has(k)
 	if a.Mode != b.Mode || a.UID != b.UID || a.GID != b.GID || (a.Flags^b.Flags)&fop.IattNoXattrs != 0 ||
-		a.Ctime != b.Ctime && alikeStoring {
+		a.Sharding != b.Sharding || a.Ctime != b.Ctime && alikeStoring {
 		return false
 	}
 	for _, name := range q.Want {

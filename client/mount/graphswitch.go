@@ -40,6 +40,8 @@ type graphSwitch struct {
 	log     *slog.Logger
 	dirs    map[*openDir]bool // guarded by filesMu; the open ones
 
+	saidSharded xlator.Instant // when checkAssembled last logged
+
 	replaced sync.Map // the set of *generation that are no longer the newest, and not yet closed
 
 	held        fop.LockTable             // the locks of programs, by the numbers of open files
@@ -223,6 +225,8 @@ func (s *graphSwitch) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.Lookup
 	r, err := through(ctx, s, xlator.Xlator.Lookup, q)
 	if err == nil && isLeftover(q.Parent, q.Name, r.Iatt.GFID) {
 		return nil, syscall.ENOENT
+	} else if err == nil {
+		err = s.checkAssembled(&r.Iatt)
 	}
 	return r, err
 }

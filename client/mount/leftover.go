@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -22,6 +23,12 @@ func isLeftover(dir fop.GFID, name string, g fop.GFID) bool {
 func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	for next := *q; ; {
 		r, err := d.list(ctx, &next)
+		for i := 0; err == nil && i < len(r.Entries); i++ {
+			if a := &r.Entries[i].Iatt; a.IsFirstShard() { // leave it to a lookup, and so to checkAssembled
+				r.Entries = slices.Clone(r.Entries)
+				r.Entries[i].Iatt = fop.Iatt{GFID: a.GFID, Type: a.Type}
+			}
+		}
 		if err != nil || d.gfid != fop.RootGFID || len(r.Entries) == 0 {
 			return r, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/readonly"
+	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -61,6 +62,7 @@ func (o *Options) types(conns *connections) map[string]xlator.New {
 		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,
 		"cluster/distribute":       dht.WithMover(o.askMover(&hosts)),
+		"features/shard":           shard.New,
 		"features/read-only":       readonly.New,
 		"debug/io-stats":           iostats.Into(&o.stats),
 		"debug/faults":             faults.New,

@@ -46,11 +46,12 @@ func runRebalance(ctx context.Context, args []string) int {
 	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
 	outgrown := f.String("outgrown", "", "move only the file with this `GFID`, to where it can grow")
 	need := f.Uint64("need", 0, "`bytes` by which that file is about to grow")
+	purge := f.Bool("purge-shards", false, "only delete the shards of removed files")
 	if status := parseFlags("rebalance", f, args); status >= 0 {
 		return status
 	}
 	noJob := cfg.PidFile == "" || cfg.Socket == "" || cfg.StateFile == "" || cfg.Job == "" || *subvolumes == ""
-	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" {
+	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" && !*purge {
 		return fail("rebalance",
 			errors.New("need --daemon, --volfile-id, --pid-file, --socket, --state-file, --job and "+
 				"--subvolumes: the daemon starts it; see gofs volume rebalance"))
@@ -74,7 +75,9 @@ func runRebalance(ctx context.Context, args []string) int {
 	}
 	tuning.Data()
 	var g fop.GFID
-	if *outgrown == "" {
+	if *purge {
+		err = rebalance.PurgeShards(ctx, cfg)
+	} else if *outgrown == "" {
 		err = rebalance.Run(ctx, cfg)
 	} else if g, err = fop.ParseGFID(*outgrown); err == nil {
 		err = rebalance.MakeRoom(ctx, cfg, g, *need)

@@ -49,6 +49,10 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	if c.xml && refused(err) {
 		return newXMLCode(-1, 0, err.Error()).print(c.stdout) // no errno, unlike everywhere else
 	}
+	if err == nil && q.Sharded {
+		fmt.Fprintln(c.stderr, "Sharding has replaced striping, so the volume has features.shard on: files are cut "+
+			"into 64 MiB shards, which are spread over all bricks whatever the stripe count.")
+	}
 	if err == nil && r.Note != "" {
 		fmt.Fprintf(c.stderr, "The volume keeps the auth.allow that it had in GlusterFS; %s\n", r.Note)
 	}
@@ -103,7 +107,7 @@ func parseCreate(args []string) (q *mgmt.CreateReq, d dispersal, err error) {
 
 func isCreateWord(w string) bool {
 	switch w {
-	case "replica", "arbiter", "thin-arbiter", "transport", "disperse", "disperse-data", "redundancy":
+	case "stripe", "replica", "arbiter", "thin-arbiter", "transport", "disperse", "disperse-data", "redundancy":
 		return true
 	}
 	return false
@@ -118,6 +122,11 @@ func createOption(q *mgmt.CreateReq, word, value string) error {
 			return usage{"replica count should be greater than 1"}
 		}
 		q.Replica = n
+	case "stripe":
+		if n, err := strconv.Atoi(value); err != nil || n < 2 {
+			return usage{"stripe count should be greater than 1"}
+		}
+		q.Sharded = true
 	case "arbiter":
 		if q.Replica == 0 {
 			return usage{"arbiter option must be preceded by replica option."}

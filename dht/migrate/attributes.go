@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/handover"
@@ -75,7 +76,8 @@ func migratingXattrs(stored []fop.Xattr) (out []fop.Xattr) {
 			x.Value = withoutMode(x.Value)
 		}
 		// Applications' SELinux labels are stored under another name. fop.Label itself is from the brick's kernel.
-		if x.Name == fop.StoredLabel || directory.IsProgramXattr(x.Name) && x.Name != fop.Label {
+		if x.Name == fop.StoredLabel || directory.IsProgramXattr(x.Name) && x.Name != fop.Label ||
+			strings.HasPrefix(x.Name, fop.ShardPrefix) {
 			out = append(out, x)
 		}
 	}

@@ -194,7 +194,7 @@ func (j *job) createNode(ctx context.Context, f *handover.File) (err error) {
 func (j *job) createSmall(ctx context.Context) {
 	xattrs, taken := map[*handover.File][]fop.Xattr{}, map[*handover.File]bool{}
 	j.Send(ctx, handover.Frozen, j.From, func(f *handover.File) []any {
-		if f.Flags&fop.IattNoXattrs != 0 {
+		if f.Flags&fop.IattNoXattrs != 0 && f.Sharding == "" {
 			return nil
 		}
 		return []any{&fop.GetxattrReq{Req: j.own, GFID: f.GFID, Internal: true}}

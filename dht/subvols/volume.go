@@ -50,6 +50,7 @@ type Volume struct {
 	mu      sync.Mutex
 	up      []bool       // guarded by mu
 	offline []*fop.Fence // guarded by mu; raised and replaced when a subvolume goes offline, which releases its locks
+	changed *fop.Fence   // guarded by mu; raised and replaced when any subvolume goes offline or comes online
 }
 
 // New reads the options that concern subvolumes. Call Start before using the result.
@@ -59,7 +60,7 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		return nil, errors.New("needs at least one subvolume")
 	}
 	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Arriving: make(arrivals, n),
-		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n)}
+		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), changed: &fop.Fence{}}
 	for _, x := range subs {
 		sub, err := xlator.As[xlator.Subvolume](x)
 		if err != nil {
@@ -111,6 +112,10 @@ func (v *Volume) setUp(i int, up bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	before := slices.Contains(v.up, true)
+	if v.up[i] != up {
+		v.changed.Raise()
+		v.changed = &fop.Fence{}
+	}
 	if v.up[i] = up; up {
 		v.Ups.Add(1)
 	} else {
@@ -201,6 +206,13 @@ func (v *Volume) IsUp(i int) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.up[i]
+}
+
+// Online lists the online subvolumes in lock order, with a fence that is raised as soon as that list changes.
+func (v *Volume) Online() ([]int, *fop.Fence) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.DeleteFunc(v.InLockOrder(), func(i int) bool { return !v.up[i] }), v.changed
 }
 
 // AllUp reports whether all subvolumes are online.

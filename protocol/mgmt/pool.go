@@ -177,6 +177,7 @@ type NewBricksReq struct {
 type UsedBrick struct {
 	Brick
 	GlusterID string `json:"glusterID,omitempty"` // its volume ID, if it comes from GlusterFS
+	Sharded   bool   `json:"sharded,omitempty"`   // it has sharded files
 	// For a dispersed volume: some of its fragments, and the path of a file that is not one.
 	Samples []FragmentSample `json:"samples,omitempty"`
 	Plain   string           `json:"plain,omitempty"`

@@ -86,6 +86,7 @@ type CreateReq struct {
 	Transport  string   `json:"transport"`
 	Bricks     []string `json:"bricks"` // host:/path
 	Force      bool     `json:"force,omitempty"`
+	Sharded    bool     `json:"sharded,omitempty"` // turns features.shard on
 }
 
 // VolumeReq names a volume for start, stop, delete.

@@ -64,6 +64,7 @@ func setxattrReq(m *message, q *fop.SetxattrReq) {
 	m.xattrs(3, &q.Xattrs)
 	number(m, 4, &q.Flags)
 	m.flag(5, &q.Internal)
+	m.flag(6, &q.Modifies)
 }
 
 func removexattrReq(m *message, q *fop.RemovexattrReq) {

@@ -484,6 +484,7 @@ func (m *message) iatt(num protowire.Number, a *fop.Iatt) {
 			signed(m, protowire.Number(12+2*i), &t.Sec)
 			m.fixed32(protowire.Number(13+2*i), &t.Nsec)
 		}
+		m.text(18, &a.Sharding)
 	})
 	if a.Type > 15 {
 		m.fail("iatt of type %d", a.Type)

@@ -184,6 +184,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 		wg.Go(func() { lost <- d.accept(ctx, l) })
 	}
 	wg.Go(func() { d.bricks.Run(ctx, d.notify) })
+	wg.Go(func() { d.bricks.PurgeShards(ctx) })
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })

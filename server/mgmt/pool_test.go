@@ -852,4 +852,6 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 	wantPool(t, n[0], "1 voter")
 }
 
+func (b *memBricks) PurgeShards(context.Context, string) error { return nil }
+
 func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }

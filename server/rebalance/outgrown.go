@@ -11,12 +11,7 @@ import (
 // MakeRoom moves a single file that has outgrown its subvolume to one where it can grow by need bytes. It uses only
 // Daemon, VolfileID, Types and Log of cfg, and may run alongside a rebalance.
 func MakeRoom(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
-	c, err := mgmt.Dial(ctx, cfg.Daemon)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	text, err := c.Volfile(ctx, cfg.VolfileID)
+	text, err := cfg.volfile(ctx)
 	if err != nil {
 		return err
 	}
@@ -35,4 +30,14 @@ func MakeRoom(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
 			return err
 		}
 	}
+}
+
+// volfile fetches the volume's current volfile from the daemon.
+func (cfg *Config) volfile(ctx context.Context) (string, error) {
+	c, err := mgmt.Dial(ctx, cfg.Daemon)
+	if err != nil {
+		return "", err
+	}
+	defer c.Close()
+	return c.Volfile(ctx, cfg.VolfileID)
 }

@@ -1,5 +1,5 @@
 // Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
-// that has outgrown its brick.
+// that has outgrown its brick. It also deletes the shards of removed files.
 //
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
 // files up to date (walk.go). The processes of different nodes walk the volume concurrently.
@@ -42,7 +42,7 @@ type Config struct {
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it changes nothing, and counts what would move
 	Log        *slog.Logger
-	// Types are the translators of a client's graph, without cluster/distribute.
+	// Types are the translators of a client's graph, without cluster/distribute and features/shard.
 	Types map[string]xlator.New
 }
 
@@ -176,6 +176,9 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 			m, _ = migrate.Over(x)
 		}
 		return x, err
+	}
+	types["features/shard"] = func(_ xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+		return subvols[0], nil // a mover sees /.shard, and moves each shard as a file of its own
 	}
 	top, err := graph.Build(text, types, cfg.Log)
 	if err == nil && m == nil {

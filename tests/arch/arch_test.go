@@ -50,7 +50,7 @@ var laws = []law{
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
-		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind",
+		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator",
 		why: "translators are siblings: they meet in a volfile only"},
 

@@ -69,7 +69,8 @@ type layout struct {
 	heals  bool             // the heal daemon runs
 	before func(c *cluster) // puts data on the bricks before there is a volume
 
-	redundancy int // of dispersed sets
+	redundancy int      // of dispersed sets
+	options    []string // keys and values for volume set
 }
 
 var (
@@ -110,6 +111,9 @@ func start(t *testing.T, lay layout) *cluster {
 		c.must("volume", "heal", c.vol, "disable")
 	} else if lay.set > 1 && !lay.heals {
 		c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
+	}
+	if lay.options != nil {
+		c.must(append([]string{"volume", "set", c.vol}, lay.options...)...)
 	}
 	c.must("volume", "start", c.vol)
 	return c

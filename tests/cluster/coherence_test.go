@@ -43,13 +43,36 @@ const (
 //   - "appended" files are appended to by all at once, without any lock: no record is lost or torn.
 func TestCoherence(t *testing.T) {
 	t.Parallel()
-	t.Run("2 mounts", func(t *testing.T) { testCoherence(t, arbiter, 2, 4, 300) })
-	t.Run("8 mounts", func(t *testing.T) { tier.All(t); testCoherence(t, arbiter, 8, 12, 200) })
-	t.Run("dispersed", func(t *testing.T) { tier.All(t); testCoherence(t, dispersed3, 3, 6, 200) })
+	t.Run("2 mounts", func(t *testing.T) { testCoherence(t, start(t, arbiter), 2, 4, 300) })
+	t.Run("8 mounts", func(t *testing.T) { tier.All(t); testCoherence(t, start(t, arbiter), 8, 12, 200) })
+	t.Run("dispersed", func(t *testing.T) { tier.All(t); testCoherence(t, start(t, dispersed3), 3, 6, 200) })
 }
 
-func testCoherence(t *testing.T, lay layout, clients, processes, steps int) {
-	c := start(t, lay)
+// TestShardedCoherence gives the files shards of 20,000 bytes, so that many operations cross a boundary. No option
+// allows that size, but a file's own xattr decides.
+func TestShardedCoherence(t *testing.T) {
+	t.Parallel()
+	t.Run("replicated", func(t *testing.T) { testShardedCoherence(t, arbiter) })
+	t.Run("dispersed", func(t *testing.T) { tier.All(t); testShardedCoherence(t, dispersed3) })
+}
+
+func testShardedCoherence(t *testing.T, lay layout) {
+	c := start(t, sharded(lay))
+	m := c.mount("")
+	for i := range coherenceFiles {
+		c.sh("cd %s && touch locked%d closed%[2]d appended%[2]d", m.dir, i)
+	}
+	m.umount()
+	c.checkClean()
+	c.must("volume", "stop", "v")
+	for _, b := range c.bricks {
+		c.sh("setfattr -n trusted.glusterfs.shard.block-size -v 0x%016x %s/*", 20000, b)
+	}
+	c.must("volume", "start", "v")
+	testCoherence(t, c, 2, 4, tier.Size(100, 300))
+}
+
+func testCoherence(t *testing.T, c *cluster, clients, processes, steps int) {
 	var mounts []*mounted
 	for range clients {
 		mounts = append(mounts, c.mount(""))

@@ -17,7 +17,7 @@ var notOurs = map[string]string{
 // TestPosix runs go-fuse's suite of what programs expect on whole volumes.
 func TestPosix(t *testing.T) {
 	t.Parallel()
-	for _, lay := range []layout{arbiter, plain3, dispersed3} {
+	for _, lay := range []layout{arbiter, plain3, dispersed3, sharded(arbiter)} {
 		c := start(t, lay)
 		m := c.mount("")
 		for name, f := range posixtest.All {

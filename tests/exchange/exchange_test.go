@@ -107,3 +107,5 @@ func TestDispersed(t *testing.T) {
 		run(t, "exchanged", "dispersed.sh", "6", "2")
 	})
 }
+
+func TestSharded(t *testing.T) { run(t, "exchanged", "sharded.sh", "replica", "3") }

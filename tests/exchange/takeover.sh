@@ -36,7 +36,7 @@ TYPE="" BRICKS=$A:$W/b1/v
 gofs_up
 grep -q text $M/file
 refused dispersed e replica 3 $A:$W/b{1,2,3}/e
-refused sharding s $A:$W/b1/s
+new create s $A:$W/b1/s force 2>&1 | grep "features.shard has been turned on"
 refused WORM renamed $A:$W/b1/w
 echo more >>$M/file
 gofs_down

@@ -31,6 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -67,7 +68,6 @@ func TestMain(m *testing.M) {
 func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
 	t.Helper()
 	v.Name, v.ID = "v", fop.NewGFID().String()
-	v.Options = map[string]string{}
 	ports := map[string]int{}
 	root, err := os.MkdirTemp(disk, "volume")
 	if err != nil {
@@ -86,7 +86,7 @@ func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
 	}
 	types := map[string]xlator.New{"protocol/client": client.New(resolve, nil), "cluster/replicate": afr.New,
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New}
+		"performance/write-behind": writebehind.New, "features/shard": shard.New}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +193,10 @@ func TestConformance(t *testing.T) {
 		"distribute 3": {3, volgen.Volume{}, []xlatortest.Feature{xlatortest.Exchange,
 			xlatortest.ParentIatts}},
 		"replica 3": {3, volgen.Volume{Replica: 3}, nil},
-		"arbiter":   {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
+		"sharded": {4, volgen.Volume{Replica: 2, Sharded: true, Options: map[string]string{"features.shard": "on",
+			"features.shard-block-size": "64KB"}}, []xlatortest.Feature{xlatortest.Exchange, xlatortest.ParentIatts,
+			xlatortest.CopyRange, xlatortest.Checksums}},
+		"arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
 		"distributed replica 2": {4, volgen.Volume{Replica: 2}, []xlatortest.Feature{xlatortest.Exchange,
 			xlatortest.ParentIatts}},
 	} {

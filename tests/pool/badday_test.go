@@ -33,10 +33,15 @@ var (
 func TestBadDay(t *testing.T) {
 	seed := cmp.Or(*badDaySeed, rand.Uint64())
 	t.Logf("-baddayseed %d", seed)
-	for name, sets := range map[string][]string{"one set": {"vol"}, "two sets": {"vol", "second"}} {
+	for name, sets := range map[string][]string{"one set": {"vol"}, "two sets": {"vol", "second"},
+		"sharded": {"vol", "second"}} {
 		t.Run(name, func(t *testing.T) {
+			if name == "sharded" {
+				tier.All(t)
+			}
 			t.Parallel()
 			d := &badDay{pool: newPool(t, 3), sets: sets, r: rand.New(rand.NewPCG(seed, uint64(len(sets))))}
+			d.sharded = name == "sharded"
 			d.setUp()
 			d.run()
 			d.check()
@@ -58,6 +63,7 @@ func TestDispersedBadDay(t *testing.T) {
 type badDay struct {
 	*pool
 	dispersed bool
+	sharded   bool
 	sets      []string // the brick directory of each replica set
 	r         *rand.Rand
 	other     string // the mount point of another client
@@ -69,8 +75,11 @@ type badDay struct {
 
 var badDayPrograms = [...]string{"cp", "mv"}
 
-// badDayFile returns the content of file number i. Most are small.
-func badDayFile(i int) []byte {
+// file returns the content of file number i. Most are small.
+func (d *badDay) file(i int) []byte {
+	if d.sharded && i%7 == 1 {
+		return bytes.Repeat(fmt.Appendf(nil, "%9d\n", i), 480000) // two shards
+	}
 	return bytes.Repeat(fmt.Appendf(nil, "%9d\n", i), []int{1, 400, 400, 400, 9000, 400, 50000}[i%7])
 }
 
@@ -86,6 +95,9 @@ func (d *badDay) setUp() {
 	}
 	for _, dir := range d.sets[1:] {
 		d.nodes[0].addSet(dir, d.nodes...)
+	}
+	if d.sharded {
+		d.nodes[0].must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
 	}
 	d.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", d.name)
 	d.mountAsUnderSystemd()
@@ -117,7 +129,7 @@ func (d *badDay) repeat(ctx context.Context, program string) (succeeded []int) {
 	source, i := filepath.Join(d.dir, program), 0
 	failures := map[string]int{}
 	for ; ctx.Err() == nil; i++ {
-		if err := os.WriteFile(source, badDayFile(i), 0o644); err != nil {
+		if err := os.WriteFile(source, d.file(i), 0o644); err != nil {
 			d.t.Error(err)
 		}
 		d.mounted.RLock()
@@ -197,7 +209,7 @@ func (d *badDay) check() {
 		}
 		for _, i := range d.succeeded[k] {
 			got, err := os.ReadFile(fmt.Sprint(d.mnt, "/", program, "/", i))
-			if want := badDayFile(i); !bytes.Equal(got, want) {
+			if want := d.file(i); !bytes.Equal(got, want) {
 				d.t.Errorf("%s exited 0, but %d is wrong: %d of %d bytes, %v", program, i, len(got), len(want), err)
 			}
 		}

@@ -109,7 +109,11 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 // runConcurrent lets all actors follow their timetables, waits for the faults to end, and checks the volume.
 func (s *sim) runConcurrent(sc scenario.Scenario) {
 	s.expectFaults(sc.Steps)
-	s.prepare(sc.Clients())
+	if s.sharded = sc.Sharded(); s.sharded {
+		s.prepareWriters(sc.Clients())
+	} else {
+		s.prepare(sc.Clients())
+	}
 	n := &nemesis{s: s}
 	timetables := map[scenario.Word][]scenario.Step{}
 	for _, st := range sc.Steps {
@@ -139,6 +143,8 @@ func (s *sim) runConcurrent(sc scenario.Scenario) {
 			actors.Go(func() { follow(s.owners[i].perform); s.owners[i].closeAll() })
 		case "sharer":
 			actors.Go(func() { follow(s.sharers[i].perform); s.sharers[i].closeAll() })
+		case "writer":
+			actors.Go(func() { follow(s.writers[i].perform); s.writers[i].closeAll() })
 		case "healer":
 			actors.Go(func() { follow(func(scenario.Step) { s.healPending(healers[i]) }) })
 		default:

@@ -37,6 +37,10 @@ func (s *sim) finish() {
 		return
 	}
 	s.checkLocks()
+	if s.sharded {
+		s.finishWriters()
+		return
+	}
 	if s.conf.distributed() {
 		s.finishDistributed()
 		return

@@ -72,6 +72,8 @@ type sim struct {
 	confirmer       *heal.Healer   // confirms bricks that lost power
 	clinks          []*link        // of the confirmers, by brick
 	laterConfirmers []*heal.Healer // those of the sets after the first
+	writers         []*writer
+	sharded         bool // clients create sharded files
 	sharers         []*sharer
 	files           []fop.GFID // that all clients change; the last is the log
 	record          *record

@@ -236,9 +236,10 @@ func (l *link) release() {
 // A client is one mount: a replicate, or distribute, translator over its own links.
 type client struct {
 	xlator.Xlator
-	volume xlator.Xlator // the same without its memory
-	id     int
-	links  []*link
+	volume  xlator.Xlator // the same without its memory
+	sharder xlator.Xlator // its shard translator, if it has one
+	id      int
+	links   []*link
 
 	mu   sync.Mutex
 	dead bool // guarded by mu
@@ -289,7 +290,10 @@ func (s *sim) connectWith(id int, opts xlator.Options) *client {
 	if s.conf.distributed() {
 		c.Xlator = s.distribute(c, sets, opts)
 	}
-	if c.volume = c.Xlator; s.early {
+	if c.volume = c.Xlator; s.sharded && id < firstMover {
+		s.shardOver(c)
+	}
+	if s.early {
 		x, err := writebehind.New(xlator.Env{}, nil, []xlator.Xlator{c.Xlator})
 		if err != nil {
 			s.t.Fatal(err)

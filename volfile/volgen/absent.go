@@ -53,7 +53,6 @@ var absent = []struct{ keys, why string }{
 	{"features.trash*", "it has no trash directory"},
 	{"features.worm* features.default-retention-period features.retention-mode features.auto-commit-period",
 		"it has no write-once files"},
-	{"features.shard*", "it does not split files into shards"},
 	{"features.cloudsync* features.tag-namespaces features.sdfs features.failover-hosts features.selinux ctime.noatime",
 		"there is no such feature to configure"},
 	{"features.locks-* features.enforce-mandatory-lock locks.*",

@@ -115,6 +115,10 @@ var acting = []spec{
 			"do if sync, umount and shutdown wait for the mount. With never, closed files survive a client crash."},
 	{"performance.strict-write-ordering", "debug/io-stats", "strict-write-ordering", boolean, 0, 0, none, onClient,
 		"Close and namespace operations wait for the bricks on every mount, whatever its write-back setting."},
+	{"features.shard", "features/shard", "shard", boolean, 0, 0, none, onBoth,
+		"Cut new files into shards, which are spread over the volume. Existing files stay as they are."},
+	{"features.shard-block-size", "features/shard", "shard-block-size", byteSize, 4 << 20, 4 << 40, none, onBoth,
+		"Size of the shards of new files, from 4MB to 4TB."},
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
 		"Make the volume read-only, on both clients and bricks."},
 

@@ -21,6 +21,7 @@ const (
 	duration      // seconds, or with a unit
 	percent       // 0 to 100, perhaps with %
 	percentOrSize // a percentage with %, or bytes, perhaps with KB, MB, ...
+	byteSize      // bytes, perhaps with KB, MB, ...
 	enum
 	regex     // a POSIX regular expression, or none
 	addresses // comma-separated addresses and patterns
@@ -34,6 +35,9 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 	case boolean:
 		if !isBool(value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not a valid boolean value", a.opt, value, value)
+		}
+		if a.key == "features.shard" && isOn(value) {
+			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
 	case number, count:
 		base := 0
@@ -63,6 +67,12 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if _, ok := size(value); !ok {
 			return "", fmt.Errorf("invalid number format %q in option %q", value, a.opt)
 		}
+	case byteSize:
+		n, ok := size(value)
+		if !ok {
+			return "", fmt.Errorf("invalid number format %q in option %q", value, a.opt)
+		}
+		return value, a.inRange(value, n, "%.0f")
 	case enum:
 		if !slices.Contains(a.list, value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not valid (possible options are %s.)", a.opt, value, value,

@@ -28,7 +28,6 @@ var fixed = []struct {
 	{"cluster.use-anonymous-inode", alwaysOn},
 	{"features.acl", alwaysOn},
 	{"features.ctime", alwaysOn},
-	{"features.shard", alwaysOff},
 	{"network.remote-dio", alwaysOff},
 	{"nfs.disable", alwaysOn},
 	{"performance.client-io-threads", alwaysOff},

@@ -89,7 +89,7 @@ func TestHabits(t *testing.T) {
 		}
 	}
 	// Who set these would rely on what is not there.
-	for o := range strings.FieldsSeq(`features.shard=on features.worm=on features.trash=on features.uss=on
+	for o := range strings.FieldsSeq(`features.worm=on features.trash=on features.uss=on
 		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off nfs.disable=off features.acl=off
 		storage.max-hardlinks=5
 		features.leases=on features.read-only=maybe locks.mandatory-locking=forced diagnostics.brick-logger=syslog
@@ -116,13 +116,13 @@ func TestGroups(t *testing.T) {
 	}
 	set, skipped := Group("virt")
 	for _, want := range [][2]string{{"cluster.quorum-type", "auto"}, {"cluster.server-quorum-type", "server"},
-		{"network.ping-timeout", "20"}, {"user.cifs", "off"}} {
+		{"network.ping-timeout", "20"}, {"user.cifs", "off"}, {"features.shard", "on"}} {
 		if !slices.Contains(set, want) {
 			t.Errorf("group virt does not set %v", want)
 		}
 	}
-	if !slices.Equal(skipped, []string{"features.shard"}) {
-		t.Errorf("group virt skips %v, want features.shard", skipped)
+	if len(skipped) > 0 {
+		t.Errorf("group virt skips %v", skipped)
 	}
 	if set, skipped := Group("nosuch"); set != nil || skipped != nil {
 		t.Errorf("Group(nosuch) = %v, %v", set, skipped)

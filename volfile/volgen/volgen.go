@@ -32,6 +32,8 @@ type Volume struct {
 	Graph uint64
 	Gone  []string // IDs of bricks that the volume has no more
 	Sets  []int    // the numbers of the replicate sets in their names; nil: 0, 1, 2 and so on
+	// Sharded says that the volume may have sharded files, even if features.shard is off now.
+	Sharded bool
 	// Invited are the machines outside the pool that may connect.
 	Invited []Invited
 	// Detached are the UUIDs of nodes that were taken out of the pool. Their processes are cut off.
@@ -206,6 +208,10 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	}
 	if len(arriving) > 0 {
 		last.Set("arriving-subvolumes", strings.Join(arriving, " "))
+	}
+	if v.Sharded {
+		last = g.Add(&volfile.Node{Name: v.Name + "-shard", Type: "features/shard", Subvolumes: []string{last.Name}})
+		apply(v, last, side{})
 	}
 	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
 	if !v.squashes() {

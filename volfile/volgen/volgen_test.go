@@ -118,8 +118,9 @@ func TestCheck(t *testing.T) {
 		{"storage.owner-uid", "-5", "", "'-5' in 'option brick-uid -5' is smaller than minimum value '-1'"},
 		{"storage.owner-uid", "4294967295", "",
 			"'4294967295' in 'option brick-uid 4294967295' is out of range [-1 - 4294967294]"},
-		{"features.shard", "on", "", "option features.shard can only be off in gofs: it does not split files into " +
-			"shards"},
+		{"features.shard", "enable", "on", ""},
+		{"features.shard-block-size", "1MB", "",
+			"'1048576' in 'option shard-block-size 1MB' is smaller than minimum value '4194304'"},
 		{"storage.owner-uid", "abc", "", `invalid number format "abc" in option "brick-uid"`},
 		{"network.inode-lru-limit", "99999999", "",
 			"'99999999' in 'option inode-lru-limit 99999999' is out of range [0 - 1048576]"},

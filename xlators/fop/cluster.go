@@ -112,6 +112,9 @@ type InodelkReq struct {
 	// Early: while it has the lock, the client may answer programs before the bricks have what they change. So before
 	// another client sees the inode, the brick calls this one back (xlator.Yield).
 	Early bool
+	// Everywhere asks distribution for a lock that stays exclusive while the file migrates. It cannot be combined with
+	// the three fields above, and is not sent.
+	Everywhere bool
 	Share
 }
 
@@ -136,6 +139,8 @@ type LockReply struct {
 	// Lost takes the place of Session when a set of bricks grants the lock. The set raises it once it knows that fewer
 	// than a quorum still hold the lock.
 	Lost *Fence
+	// Guards take the place of both for InodelkReq.Everywhere. They fail with ENOTCONN once the lock is lost.
+	Guards Guards
 	// Early: what InodelkReq.Early asked for is granted.
 	Early  bool
 	Iatt   Iatt

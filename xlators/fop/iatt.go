@@ -70,6 +70,8 @@ const (
 	IattEarly
 	// IattPartial marks the result of Iatt.Partial. It is never sent.
 	IattPartial
+	// IattAssembled says that Size and Blocks of a sharded file cover all its shards. Bricks never set it.
+	IattAssembled
 )
 
 // Iatt is what is known about an inode: stat(2) plus GFID.
@@ -89,6 +91,8 @@ type Iatt struct {
 	Atime   Time
 	Mtime   Time
 	Ctime   Time
+	// Sharding is empty unless the file is sharded (ShardingOf). Replica sets treat it as metadata, like the mode.
+	Sharding string
 }
 
 // HasHoles reports whether a file has fewer blocks than its size takes: a write within it may then need room.

@@ -154,6 +154,8 @@ type SetxattrReq struct {
 	Xattrs   []Xattr
 	Flags    uint32
 	Internal bool
+	// Modifies says that the xattrs describe the file's content, so the mtime advances as it does with a write.
+	Modifies bool
 	// Frozen are names that bricks refuse to make or remove before or after the change; without Name: all of a
 	// directory. No client changes them meanwhile. Else replicas that have the change already would refuse what the
 	// others do, and be blamed. It is for the replica set, and not sent to bricks.

@@ -33,6 +33,7 @@ var internalXattrs = [...]struct {
 	{LayoutXattr + "*", "", XattrClientState | XattrCached},
 	{GenerationXattr, "", XattrClientState | XattrCached},
 	{AdoptedXattr, "", XattrClientState},
+	{ShardPrefix + "*", "", XattrCached},
 	{FragmentXattr, "", XattrClientState | XattrCached | XattrPerBrick | XattrUnservable}, // outside a dispersed set
 	{"trusted.ec.*", "", XattrClientState | XattrCached | XattrPerBrick},
 
@@ -46,8 +47,6 @@ var internalXattrs = [...]struct {
 	{"glusterfs.*", "", XattrPerBrick},
 
 	// Features of GlusterFS that gofs does not have.
-	{ShardXattr, "", XattrServersOnly | XattrCached | XattrUnservable},
-	{"trusted.glusterfs.shard.*", "", XattrServersOnly | XattrCached},
 	{BadFileXattr, "", XattrPerBrick | XattrUnservable},
 	{"trusted.bit-rot.*", "", XattrPerBrick},
 	{"trusted.pgfid.*", "", XattrPerBrick},

@@ -215,7 +215,7 @@ func (b *brick) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRep
 		for _, x := range q.Xattrs {
 			in.xattrs.set(x.Name, x.Value)
 		}
-		in.touch(&q.Req, false)
+		in.touch(&q.Req, q.Modifies)
 		return nil
 	})
 }

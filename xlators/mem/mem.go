@@ -93,7 +93,7 @@ func (in *inode) stat() fop.Iatt {
 		a.Flags |= fop.IattNoXattrs
 	}
 	if a.Type == fop.TypeReg {
-		a.Size = uint64(in.data.size)
+		a.Size, a.Sharding = uint64(in.data.size), fop.ShardingOf(in.xattrs.list)
 		a.Blocks = uint64(len(in.data.chunks)) * chunkSize / 512
 	}
 	return a

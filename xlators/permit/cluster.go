@@ -21,8 +21,8 @@ func lock[Q any](c *check, g fop.GFID, cmd fop.LockCmd, mark []fop.Xattr,
 	do func(context.Context, *Q) (*fop.LockReply, error), q *Q) (*fop.LockReply, error) {
 	if cmd == fop.LockUnlock {
 		c.err = nil // a client can give up its own locks only, and has to if its rights have changed
-	} else {
-		c.sees(g)
+	} else if c.sees(g); fop.IsGone(c.err) {
+		c.err = nil // fop.InodelkReq.Everywhere also locks an inode where it does not exist
 	}
 	c.counts(g, mark)
 	r, err := then(c, do, q)

@@ -3,6 +3,7 @@ package permit
 import (
 	"context"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -27,6 +28,7 @@ func (c *check) removes(dir fop.GFID, name string) *inode {
 	}
 	in, err := c.read(dir, name)
 	if err == nil {
+		c.require(!isShardDir(in.GFID), syscall.EACCES)
 		c.require(c.user.mayUnname(parent, in), syscall.EPERM)
 	} else if !fop.IsGone(err) {
 		c.err = err
@@ -58,8 +60,13 @@ func (c *check) links(g fop.GFID) {
 // makes: the request makes the inode g in dir. If the brick has g already, that may become another name of it.
 func (c *check) makes(dir, g fop.GFID, xattrs, mark []fop.Xattr) {
 	c.changesNames(dir)
+	c.require(!isShardDir(g) || c.usesShards(), syscall.EACCES)
 	for _, x := range xattrs {
-		c.gives(x.Name)
+		if strings.HasPrefix(x.Name, fop.ShardPrefix) {
+			c.require(c.usesShards(), syscall.EOPNOTSUPP)
+		} else {
+			c.gives(x.Name)
+		}
 	}
 	if c.counters(mark); c.decided() {
 		return

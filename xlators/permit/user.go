@@ -122,6 +122,9 @@ func (c *check) inode(g fop.GFID) (in *inode) {
 	if !c.decided() && !c.user.root {
 		in, c.err = c.read(g, "")
 		c.moved = in != nil && in.linkto && !c.user.reach
+		if in != nil {
+			c.notShard(in)
+		}
 	}
 	return in
 }

@@ -55,6 +55,11 @@ func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
 
 // setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
 func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
+	if name == fop.ShardSizeXattr || name == fop.ShardStampXattr { // no more than a truncation could do
+		c.writes(g)
+		return
+	}
+	c.require(name != fop.ShardXattr || c.usesShards(), syscall.EPERM)
 	if internal || !fop.XattrIs(name, fop.XattrServersOnly) {
 		c.gives(name)
 	}
@@ -126,6 +131,9 @@ func (v *View) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRepl
 		if in := c.inode(q.GFID); in != nil && !in.IsDir() && in.Mode&syscall.S_ISGID != 0 {
 			c.require(c.user.in(in.GID), syscall.EPERM)
 		}
+	}
+	if q.Modifies {
+		c.writes(q.GFID)
 	}
 	c.marks(q.GFID) // also without an xattr its times change
 	return then(&c, v.child.Setxattr, q)

@@ -83,6 +83,7 @@ func (b *brick) iatt(in *inode, st *unix.Statx_t) fop.Iatt {
 	if in.loaded && in.bare {
 		a.Flags |= fop.IattNoXattrs
 	}
+	a.Sharding = fop.ShardingOf(in.xs)
 	return a
 }
 
@@ -198,7 +199,7 @@ func (b *brick) load(in *inode) {
 	for _, n := range names {
 		if !in.unfit && fop.XattrIs(n, fop.XattrUnservable) && !(b.fragments && n == fop.FragmentXattr) {
 			in.unfit = true
-			b.log.Error("not serving a file that GlusterFS marked as corrupt, sharded or erasure-coded; restore it "+
+			b.log.Error("not serving a file that GlusterFS marked as corrupt or erasure-coded; restore it "+
 				"from a good copy", "handle", in.path, "xattr", n)
 		}
 		if forClients(n) {
@@ -234,7 +235,7 @@ func (b *brick) unfitToServe(in *inode) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	b.load(in)
-	return in.unfit
+	return in.unfit || !in.loaded && b.whyNotLoaded(in) == syscall.EIO // it might be sharded, too
 }
 
 // cache remembers the value of a cachedName. in.mu is held.

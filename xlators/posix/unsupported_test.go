@@ -14,7 +14,7 @@ import (
 func TestFragmentsAndBadCopiesAreNotRead(t *testing.T) {
 	tier.Root(t)
 	dir := t.TempDir()
-	for _, name := range []string{fop.FragmentXattr, fop.ShardXattr, fop.BadFileXattr} {
+	for _, name := range []string{fop.FragmentXattr, fop.BadFileXattr} {
 		b, g := sure(start(dir)), fop.NewGFID()
 		sure(b.Mknod(t.Context(), &fop.MknodReq{Parent: fop.RootGFID, Name: name, GFID: g, Type: fop.TypeReg}))
 		b.Close()

@@ -164,7 +164,11 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 			return nil, err
 		}
 	}
-	return b.changeXattrs(q.GFID, q.Caller, func(in *inode) error {
+	which := timeC
+	if q.Modifies {
+		which |= timeM
+	}
+	return b.changeXattrs(q.GFID, q.Caller, which, func(in *inode) error {
 		for _, x := range q.Xattrs {
 			x.Name = onDisk(x.Name, q.Internal)
 			if !q.Internal && q.ByProgram() && b.crowdsOutCounters(in, x) {
@@ -247,7 +251,7 @@ func (b *brick) Removexattr(_ context.Context, q *fop.RemovexattrReq) (*fop.Inod
 			return nil, err
 		}
 	}
-	return b.changeXattrs(q.GFID, q.Caller, func(in *inode) error {
+	return b.changeXattrs(q.GFID, q.Caller, timeC, func(in *inode) error {
 		in.loaded = in.loaded && len(q.Names) == 0 // whether it is bare now must be read anew
 		for _, n := range q.Names {
 			n = onDisk(n, q.Internal)
@@ -262,8 +266,8 @@ func (b *brick) Removexattr(_ context.Context, q *fop.RemovexattrReq) (*fop.Inod
 	})
 }
 
-// changeXattrs calls f, with in.mu held, to change xattrs of g.
-func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, f func(in *inode) error) (*fop.InodeReply, error) {
+// changeXattrs calls f, with in.mu held, to change xattrs of g, and advances the given times.
+func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*inode) error) (*fop.InodeReply, error) {
 	in, err := b.get(g)
 	if err != nil {
 		return nil, err
@@ -285,7 +289,7 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, f func(in *inode) error)
 		in.changed()
 		return nil, err
 	}
-	return &fop.InodeReply{Pre: pre, Post: b.after(in, timeC, now(c))}, nil
+	return &fop.InodeReply{Pre: pre, Post: b.after(in, which, now(c))}, nil
 }
 
 // hasFreeBlocks reports whether the disk is clearly not full. ext4 and btrfs also return ENOSPC for an xattr that they

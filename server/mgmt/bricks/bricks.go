@@ -41,6 +41,7 @@ type Processes interface {
 	State(ctx context.Context, path string) brickproc.State
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
 	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
+	PurgeShards(ctx context.Context, volume string) error
 	Close()
 }
 

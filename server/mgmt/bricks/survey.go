@@ -21,11 +21,8 @@ import (
 )
 
 // ScanTime limits the search for GlusterFS features that gofs lacks, since a large brick would take hours. Erasure
-// coding shows on every file, and shards, quota and corrupt copies in fixed places, so only WORM files can be missed.
+// coding shows on every file, and quota and corrupt copies in fixed places, so only WORM files can be missed.
 const ScanTime = 10 * time.Second
-
-// shardDirHandle is the handle of /.shard, to which GlusterFS gives a fixed GFID.
-const shardDirHandle = fop.HiddenDir + "/be/31/be318638-e8a0-4c6d-977d-7a937aa84806"
 
 // copyInstead is the advice for a GlusterFS volume that cannot be taken over.
 const copyInstead = "Create a new volume on empty bricks and copy the data from a GlusterFS mount"
@@ -37,7 +34,8 @@ func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.
 			continue
 		}
 		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
-			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path)})
+			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path),
+				Sharded: hasShardedFiles(brick.Path)})
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, ScanTime)
@@ -91,9 +89,6 @@ type scanner struct{ dispersed bool }
 
 // scanBrick returns an error that names the first unsupported feature found on the brick in dir.
 func (s scanner) scanBrick(ctx context.Context, dir string) error {
-	if _, err := os.Lstat(filepath.Join(dir, shardDirHandle)); err == nil {
-		return s.checkXattr(dir, fop.ShardXattr)
-	}
 	corrupt, _ := os.ReadDir(filepath.Join(dir, fop.HiddenDir, "quarantine")) // exists only with bitrot detection
 	for _, e := range corrupt {
 		if g, err := fop.ParseGFID(e.Name()); err == nil {
@@ -158,8 +153,6 @@ func (s scanner) checkXattr(path, name string) error {
 	case strings.HasPrefix(name, "trusted.ec.") && !s.dispersed:
 		return fmt.Errorf("%s belongs to a dispersed volume; create the new one with the same disperse count and "+
 			"redundancy", path)
-	case strings.HasPrefix(name, "trusted.glusterfs.shard."):
-		return fmt.Errorf("%s uses sharding, and gofs cannot reassemble sharded files. %s", path, copyInstead)
 	case name == "trusted.worm_file", name == "trusted.reten_state":
 		return fmt.Errorf("%s is a WORM file, which gofs would not protect from changes. %s", path, copyInstead)
 	case strings.HasPrefix(name, "trusted.glusterfs.quota.limit-"),

@@ -236,7 +236,7 @@ func (s *State) setOptions(c *SetOptions) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.with(v, func(v *Volume) { v.Options = setOptions(v.Options, c.Options) }), nil
+	return s.with(v, func(v *Volume) { v.SetOptions(c.Options) }), nil
 }
 
 func (s *State) resetOptions(c *ResetOptions) (*State, error) {

@@ -122,6 +122,8 @@ type Volume struct {
 	Sets []int `json:"sets,omitempty"`
 	// LastSet is the highest number that a replica set ever had, if Sets is set. None is given twice.
 	LastSet int `json:"lastSet,omitempty"`
+	// Sharded says that the volume may have sharded files, because features.shard is on or once was.
+	Sharded bool `json:"sharded,omitempty"`
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
 }
@@ -269,7 +271,13 @@ func (v *Volume) Option(key string) (string, bool) {
 }
 
 // SetOptions sets options of a volume that is not in a State yet.
-func (v *Volume) SetOptions(set []Option) { v.Options = setOptions(v.Options, set) }
+func (v *Volume) SetOptions(set []Option) {
+	v.Options = setOptions(v.Options, set)
+	v.Sharded = v.Sharded || slices.Contains(set, ShardingOn())
+}
+
+// ShardingOn returns the option that makes new files sharded, in the one spelling in which it is stored.
+func ShardingOn() Option { return Option{Key: "features.shard", Value: "on"} }
 
 // DataBricks returns how many bricks of a set it takes to read a file. Each stores that fraction of it.
 func (v *Volume) DataBricks() int {

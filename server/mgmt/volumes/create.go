@@ -99,6 +99,9 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 			ID: fmt.Sprintf("%s-client-%d", v.Name, i)})
 	}
 	v.Options = FirstOptions(v.Copies())
+	if q.Sharded {
+		v.SetOptions([]store.Option{store.ShardingOn()})
+	}
 	return v, cmp.Or(vs.pool.SameVersions(), keepAccess(v))
 }
 

@@ -63,7 +63,14 @@ func (vs *Volumes) removeSubvolumes(
 		}
 		r.Warning, err = vs.letGo(ctx, v, j, false)
 	case "force":
+		loseShards := store.Option{Key: "user.lose-shards", Value: "yes"}
 		known := func(i int) bool { return v.Bricks[i].Stage != store.Starting }
+		if v.Sharded && slices.ContainsFunc(leaving, known) && !slices.Contains(v.Options, loseShards) {
+			return nil, mgmt.Errorf("Volume %s has sharded files. Their shards on these bricks would turn into zeros, "+
+				"without any error. Drain the bricks with remove-brick start instead. If they are lost for good, run "+
+				"'gofs volume set %[1]s %s %s' first, and then restore all large files from a backup", v.Name,
+				loseShards.Key, loseShards.Value)
+		}
 		if j == nil && (v.Status != store.Started || !slices.ContainsFunc(leaving, known)) {
 			return r, vs.dropUnused(ctx, v, ids)
 		}

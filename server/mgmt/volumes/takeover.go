@@ -50,6 +50,10 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 	if warning, err = keepVolumeID(vs.pool.State(), v, used); err != nil {
 		return "", err
 	}
+	if slices.ContainsFunc(used, func(b mgmt.UsedBrick) bool { return b.Sharded }) {
+		v.SetOptions([]store.Option{store.ShardingOn()})
+		warning += "The bricks hold sharded files, so features.shard has been turned on\n"
+	}
 	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{Dispersed: v.Redundancy > 0}
 	for _, b := range used {
 		q.Bricks = append(q.Bricks, b.Brick)

@@ -25,8 +25,13 @@ func (g *generator) concurrent(rebalanced bool) {
 		g.end = g.begin + 4*time.Second
 	}
 	g.chooseVictims()
-	g.owners(rebalanced)
-	g.sharers()
+	if g.profile.sharded {
+		g.sc.SmallBrick = false
+		g.writers()
+	} else {
+		g.owners(rebalanced)
+		g.sharers()
+	}
 	if !g.profile.calm {
 		g.faults()
 	}

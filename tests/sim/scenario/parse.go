@@ -166,6 +166,9 @@ func (sc *Scenario) checkWord(kind, word string) error {
 // checkActor checks that the actor is able to perform the step.
 func (sc *Scenario) checkActor(s Step) error {
 	switch kind := s.Actor.Kind(); {
+	case kind == "writer" && (sc.Volume.Sets == 1 || sc.has("owner") || sc.has("sharer")),
+		(kind == "owner" || kind == "sharer") && sc.Sharded():
+		return errors.New("writers need a volume with more than one set, and without owners or sharers")
 	case kind == "mover" && sc.Volume.Sets == 1:
 		return errors.New("a mover needs a volume with more than one set")
 	case (kind == "healer" || kind == "brick" && s.Verb == "crash") && sc.Volume.Replicas == 1:

@@ -22,6 +22,7 @@ type Profile struct {
 	calm     bool     // no faults, except that movers crash
 	crashes  bool     // bricks of distributed volumes crash too, which is expensive to simulate
 	rough    bool     // faults are shorter and more frequent, and movers lose their connections
+	sharded  bool     // writers use sharded files, instead of owners and sharers
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -60,6 +61,12 @@ func Profiles() []Profile {
 			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return !k.rebalanced })},
 		{Name: "dispersed", Workload: Concurrent, kinds: dispersed, caches: mixed, crashes: true},
 		{Name: "dispersed-rough", Workload: Concurrent, kinds: dispersed, caches: mixed, rough: true},
+		{Name: "sharded", Workload: Concurrent, kinds: distributed(2), caches: mixed, sharded: true, rough: true,
+			crashes: true},
+		{Name: "sharded-calm", Workload: Concurrent, caches: mixed, sharded: true, calm: true,
+			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return k.Sets == 1 })},
+		{Name: "sharded-dispersed", Workload: Concurrent, caches: mixed, sharded: true, rough: true,
+			kinds: []kind{{Volume{2, 3, false, 1}, false}, {Volume{2, 3, false, 1}, true}}},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},

@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/tests/tier"
+)
+
+// sharded returns the layout with sharding, and the smallest shards that can be configured.
+func sharded(lay layout) layout {
+	lay.words, lay.options = "stripe 2 "+lay.words, []string{"features.shard-block-size", "4MB"}
+	return lay
+}
+
+// awaitNoShards waits until the servers have deleted all shards, and emptied the queue.
+func (c *cluster) awaitNoShards() {
+	c.t.Helper()
+	c.waitFor(3*time.Minute, func() error {
+		for _, b := range c.bricks {
+			for _, pattern := range []string{"/.shard/*-*", "/.shard/.remove_me/*"} {
+				if left, _ := filepath.Glob(b + pattern); len(left) > 0 {
+					return fmt.Errorf("%v are left", left)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// TestShardedFiles follows sharded files through turning the option on and off, a full volume, and their deletion.
+func TestShardedFiles(t *testing.T) {
+	t.Parallel()
+	lay := plain3
+	lay.size = "320M"
+	c := start(t, lay)
+	a, want := c.mount(""), c.dir+"/want"
+	c.sh("head -c 18M /dev/urandom >%s && cp %[1]s %s/plain", want, a.dir)
+	c.must("volume", "set", "v", "features.shard", "enable", "features.shard-block-size", "4MB")
+	b := c.mount("")
+	c.sh("touch %s/f", b.dir)
+	c.waitFor(time.Minute, func() error { _, err := os.Stat(a.path("f")); return err }) // a has the new graph
+	c.sh("dd if=%s of=%s/f bs=1M conv=notrunc & dd if=%[1]s of=%[3]s/f bs=1M conv=notrunc && wait $!", want, a.dir, b.dir)
+	c.sh("cd %s && cmp %s f && cmp f plain && test $(du -m f | cut -f1) = 18 && test $(ls -A | wc -l) = 2", b.dir, want)
+	c.sh("cd %s && ! mkdir .shard && ! ls .shard", b.dir)
+
+	c.sh("cd %s && fallocate -l 400M larger-than-a-brick && ! fallocate -l 1T larger-than-the-volume", b.dir)
+	c.sh("cd %s && rm larger-* && truncate -s 100T sparse", b.dir)
+	c.waitFor(3*time.Minute, func() error { _, err := shell(time.Minute, "echo end >>%s/sparse", b.dir); return err })
+	c.sh("cd %s && tail -c 4 sparse | grep -qx end && truncate -s 50T sparse", b.dir)
+
+	if _, err := c.try("volume", "remove-brick", "v", c.brickNames()[0], "force"); err == nil ||
+		!strings.Contains(err.Error(), "zeros") {
+		t.Fatalf("removing a brick with shards: %v", err)
+	}
+	c.must("volume", "reset", "v", "features.shard")
+	a.remount()
+	c.sh("exec 3<%s/f && rm %s/f %[2]s/sparse && cmp %s - <&3", a.dir, b.dir, want)
+	c.awaitNoShards()
+}
+
+// A squashed client is refused the shards of other clients' files, and its own large files are not sharded.
+func TestShardsAndSquashing(t *testing.T) {
+	t.Parallel()
+	c := start(t, sharded(plain3))
+	m := c.mount("")
+	c.sh("cd %s && head -c 5M /dev/urandom >large && echo a >small && chmod 777 . large small", m.dir)
+	m.umount()
+	c.must("volume", "stop", "v")
+	c.must("volume", "set", "v", "server.root-squash", "on")
+	c.must("volume", "start", "v")
+	m = c.mount("")
+	c.sh("cd %s && ! cat large >/dev/null && echo b >>small && test $(wc -c <small) = 4 && rm small", m.dir)
+	c.sh("cd %s && head -c 5M /dev/zero >own && cmp -n 5M own /dev/zero && rm own", m.dir)
+}
+
+// TestShardedImage has fio write and verify an image while a replica set is added and rebalanced, and another is
+// drained. Meanwhile bricks, the mover and the daemon are killed.
+func TestShardedImage(t *testing.T) {
+	tier.All(t)
+	tier.Needs(t, "fio")
+	t.Parallel()
+	lay := sharded(arbiter)
+	lay.heals, lay.size = true, "2G"
+	lay.options = append(lay.options, "cluster.rebal-throttle", "aggressive", "cluster.heal-timeout", "5")
+	c := start(t, lay)
+	m := c.mount("outage-timeout=120")
+	fio := func(m *mounted, pass int, more string) error {
+		out, err := shell(10*time.Minute, "fio --name=image --filename=%s/image --size=48M --bs=48k --rw=randwrite "+
+			"--ioengine=libaio --iodepth=4 --direct=%d --fallocate=none --fsync=200 --verify=pattern "+
+			"--verify_pattern=0x%04x%%o --verify_fatal=1 --verify_state_save=0 %s", m.dir, pass%2, pass, more)
+		if err != nil {
+			t.Errorf("pass %d: %v\n%s", pass, err, out)
+		}
+		return err
+	}
+	var stop atomic.Bool
+	var running sync.WaitGroup
+	end := func() { stop.Store(true); running.Wait() }
+	defer end()
+	pass := 1
+	fio(m, pass, "")
+	running.Go(func() {
+		for pass++; fio(m, pass, "--rate=,6m") == nil && !stop.Load(); {
+			pass++
+		}
+	})
+	e := &endurance{cluster: c, faults: rand.New(rand.NewPCG(rand.Uint64(), 1))}
+	e.grow(e.hurtUntilEnded)
+	e.shrink(e.hurtUntilEnded)
+	end()
+	e.whole()
+	fio(c.mount(""), pass, "--verify_only")
+	c.waitFor(time.Minute, c.unclean)
+	c.sh("rm %s/image", m.dir)
+	c.awaitNoShards()
+}

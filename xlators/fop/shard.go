@@ -1,0 +1,44 @@
+package fop
+
+// The on-disk names of sharding. Package xlators/shard gives them their meaning, and docs/disk-format.md their layouts.
+const (
+	// ShardXattr is the size of a file's shards. A file is sharded if and only if it has this xattr.
+	ShardXattr = ShardPrefix + "block-size"
+	// ShardSizeXattr holds the size and block count of the whole file.
+	ShardSizeXattr = ShardPrefix + "file-size"
+	// ShardStampXattr changes when the file gets another writer or loses shards. GlusterFS ignores it.
+	ShardStampXattr = ShardPrefix + "gofs-stamp"
+	// ShardPrefix begins the names of these xattrs.
+	ShardPrefix = "trusted.glusterfs.shard."
+
+	// ShardDirName is the directory in the volume's root that holds every shard but the first of each file.
+	ShardDirName = ".shard"
+	// ShardQueueName is its subdirectory that lists the files whose shards may have to be deleted.
+	ShardQueueName = ".remove_me"
+)
+
+// GlusterFS gives the two directories fixed GFIDs.
+var (
+	ShardDir   = GFID([]byte("\xbe\x31\x86\x38\xe8\xa0\x4c\x6d\x97\x7d\x7a\x93\x7a\xa8\x48\x06"))
+	ShardQueue = GFID([]byte("\x77\xdd\x5a\x45\xdb\xf5\x45\x92\xb3\x1b\xb4\x40\x38\x23\x02\xe9"))
+)
+
+// ShardingOf returns the Iatt.Sharding of a file with these xattrs: the values of ShardXattr (8 bytes), ShardSizeXattr
+// (32 bytes) and, if it exists, ShardStampXattr (8 bytes), one after the other. If they have other lengths, so does the
+// result.
+func ShardingOf(xs []Xattr) string {
+	block, sharded := XattrOf(xs, ShardXattr)
+	if !sharded {
+		return ""
+	}
+	size, _ := XattrOf(xs, ShardSizeXattr)
+	stamp, _ := XattrOf(xs, ShardStampXattr)
+	if len(block) != 8 || len(size) != 32 {
+		return "malformed"
+	}
+	return string(block) + string(size) + string(stamp)
+}
+
+// IsFirstShard reports whether the attributes are those of a sharded file's first shard, rather than of the whole file.
+// Applications must never see these.
+func (a *Iatt) IsFirstShard() bool { return a.Sharding != "" && a.Flags&IattAssembled == 0 }

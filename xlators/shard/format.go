@@ -1,0 +1,119 @@
+package shard
+
+import (
+	"encoding/binary"
+	"iter"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+const (
+	// minBlockSize and maxBlockSize are the bounds of features.shard-block-size. Tests use smaller shards.
+	minBlockSize = 4 << 20
+	maxBlockSize = 4 << 40
+	// maxSize is the largest size of a file, with which the end of its last shard is still an int64.
+	maxSize = math.MaxInt64 - maxBlockSize
+)
+
+// A record is what the xattrs of a base file say.
+type record struct {
+	blockSize int64  // bytes per shard
+	size      int64  // of the whole file, in bytes
+	blocks    int64  // allocated by all shards, in units of 512 bytes; only an estimate after a crash
+	stamp     uint64 // random; 0 if only GlusterFS has written the file
+}
+
+// parseRecord decodes fop.Iatt.Sharding.
+func parseRecord(sharding string) (r record, ok bool) {
+	word := func(i int) uint64 { return binary.BigEndian.Uint64([]byte(sharding[8*i : 8*i+8])) }
+	switch len(sharding) {
+	case 48:
+		r.stamp = word(5)
+	case 40:
+	default:
+		return r, false
+	}
+	r.blockSize, r.size, r.blocks = int64(word(0)), int64(word(1)), int64(word(3))
+	if r.blocks < 0 { // GlusterFS's count can underflow, and 0 would make tar take the whole file for a hole
+		r.blocks = 1
+	}
+	return r, r.blockSize > 0 && r.blockSize <= maxBlockSize && r.size >= 0 && r.size <= maxSize
+}
+
+func words(name string, values ...int64) fop.Xattr {
+	x := fop.Xattr{Name: name}
+	for _, v := range values {
+		x.Value = binary.BigEndian.AppendUint64(x.Value, uint64(v))
+	}
+	return x
+}
+
+func (r record) sizeXattr() fop.Xattr  { return words(fop.ShardSizeXattr, r.size, 0, r.blocks, 0) }
+func (r record) stampXattr() fop.Xattr { return words(fop.ShardStampXattr, int64(r.stamp)) }
+
+// xattrs returns the xattrs of a new file.
+func (r record) xattrs() []fop.Xattr {
+	xs := []fop.Xattr{words(fop.ShardXattr, r.blockSize), r.sizeXattr()}
+	if r.stamp != 0 {
+		xs = append(xs, r.stampXattr())
+	}
+	return xs
+}
+
+// assemble turns the attributes of a base file into those of the whole file.
+func (r record) assemble(a *fop.Iatt) {
+	a.Size, a.Flags = uint64(r.size), a.Flags|fop.IattAssembled
+	if r.size > r.blockSize {
+		a.Blocks = uint64(r.blocks)
+	}
+}
+
+// shardsUpTo returns how many shards it takes to hold the bytes before end.
+func (r record) shardsUpTo(end int64) int64 { return (end + r.blockSize - 1) / r.blockSize }
+
+// within returns the part of a range of the file that lies in shard n, as offsets in that shard.
+func (r record) within(n int64, s fop.Span) fop.Span {
+	return fop.Span{Off: max(s.Off-n*r.blockSize, 0), End: min(s.End-n*r.blockSize, r.blockSize)}
+}
+
+// split cuts a buffer at the boundaries of shards. It yields each shard's number, and a piece with an offset in it.
+func (r record) split(p fop.Piece) iter.Seq2[int64, fop.Piece] {
+	return func(yield func(int64, fop.Piece) bool) {
+		for len(p.Data) > 0 {
+			off := p.Off % r.blockSize
+			n := min(int64(len(p.Data)), r.blockSize-off)
+			if !yield(p.Off/r.blockSize, fop.Piece{Off: off, Data: p.Data[:n]}) {
+				return
+			}
+			p.Off, p.Data = p.Off+n, p.Data[n:]
+		}
+	}
+}
+
+// newStamp returns a random number other than 0.
+func newStamp() uint64 { return fop.NewGFID().Ino() }
+
+func shardName(file fop.GFID, n int64) string { return file.String() + "." + strconv.FormatInt(n, 10) }
+
+// parseName is the inverse of shardName.
+func parseName(name string) (file fop.GFID, n int64, ok bool) {
+	id, number, _ := strings.Cut(name, ".")
+	file, _ = fop.ParseGFID(id)
+	n, _ = strconv.ParseInt(number, 10, 64)
+	return file, n, n > 0 && name == shardName(file, n)
+}
+
+// blocksOf is what a shard contributes to the file's block count. XFS preallocates beyond the end of a growing file and
+// later frees those blocks without telling anyone, so they do not count.
+func blocksOf(a *fop.Iatt) int64 { return int64(min(a.Blocks, (a.Size+4095)/4096*8)) }
+
+// numbers returns from, from+1 and so on, up to but not including to.
+func numbers(from, to int64) (all []int64) {
+	for n := from; n < to; n++ {
+		all = append(all, n)
+	}
+	return all
+}
