@@ -5,12 +5,13 @@ GOFS=$1; shift
 TYPE="$*"
 GROUP_VIRT=$(cat /var/lib/glusterd/groups/virt) # setup.sh hides it
 . "$(dirname "$0")/setup.sh"
+set -E; trap 'echo "line $LINENO failed: $BASH_COMMAND" >&2' ERR
 mkdir $W/twin
 head -c 14M /dev/urandom >$W/data
 
 both() { for d in $M $W/twin; do (cd $d; "$@"); done; }
 put() { dd if=$W/data of=$1 bs=1M seek=$2 count=$3 oflag=seek_bytes iflag=count_bytes conv=notrunc,fsync status=none; }
-matches() { diff -r $W/twin $M; }
+matches() { diff -r $W/twin $M || { ls -l $W/twin $M; false; }; }
 shards() { [ "$(find $W/b1/v/.shard -type f -name "$1*" | wc -l)" = $2 ]; } # shards GFID COUNT, with the queue
 gfid() { getfattr --absolute-names --only-values -n glusterfs.gfid.string $M/$1 | tr -d '\0'; }
 
@@ -41,7 +42,7 @@ kill_brick() { kill -9 $(pgrep -f "(glusterfsd|brick) .*$W/b2/v" | head -1); }
 
 gluster_virt
 both create 1; both create 2; GONE=$(gfid gone1)
-kill_brick; both change 1
+kill_brick; both change 1; gluster_again; matches
 [ $(marks) -gt 3 ]
 gluster_down
 

@@ -6,8 +6,6 @@ const (
 	ShardXattr = ShardPrefix + "block-size"
 	// ShardSizeXattr holds the size and block count of the whole file.
 	ShardSizeXattr = ShardPrefix + "file-size"
-	// ShardStampXattr changes when the file gets another writer or loses shards. GlusterFS ignores it.
-	ShardStampXattr = ShardPrefix + "gofs-stamp"
 	// ShardPrefix begins the names of these xattrs.
 	ShardPrefix = "trusted.glusterfs.shard."
 
@@ -23,20 +21,18 @@ var (
 	ShardQueue = GFID([]byte("\x77\xdd\x5a\x45\xdb\xf5\x45\x92\xb3\x1b\xb4\x40\x38\x23\x02\xe9"))
 )
 
-// ShardingOf returns the Iatt.Sharding of a file with these xattrs: the values of ShardXattr (8 bytes), ShardSizeXattr
-// (32 bytes) and, if it exists, ShardStampXattr (8 bytes), one after the other. If they have other lengths, so does the
-// result.
+// ShardingOf returns the Iatt.Sharding of a file with these xattrs: the values of ShardXattr (8 bytes) and
+// ShardSizeXattr (32 bytes), one after the other. If either has another length, so does the result.
 func ShardingOf(xs []Xattr) string {
 	block, sharded := XattrOf(xs, ShardXattr)
 	if !sharded {
 		return ""
 	}
 	size, _ := XattrOf(xs, ShardSizeXattr)
-	stamp, _ := XattrOf(xs, ShardStampXattr)
 	if len(block) != 8 || len(size) != 32 {
 		return "malformed"
 	}
-	return string(block) + string(size) + string(stamp)
+	return string(block) + string(size)
 }
 
 // IsFirstShard reports whether the attributes are those of a sharded file's first shard, rather than of the whole file.

@@ -55,7 +55,7 @@ func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
 
 // setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
 func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
-	if name == fop.ShardSizeXattr || name == fop.ShardStampXattr { // no more than a truncation could do
+	if name == fop.ShardSizeXattr { // no more than a truncation could do
 		c.writes(g)
 		return
 	}

@@ -138,14 +138,8 @@ func (in *inode) send(ctx context.Context, next record) error {
 // store writes a record to the base file, with the time of h as the mtime. committing is held.
 func (in *inode) store(ctx context.Context, h fop.Req, next record) error {
 	h.Delegate = true
-	q := &fop.SetxattrReq{Req: h, GFID: in.gfid, Internal: true, Modifies: true}
-	in.mu.Lock()
-	if next.stamp != in.record.stamp {
-		q.Xattrs = append(q.Xattrs, next.stampXattr())
-	}
-	in.mu.Unlock()
-	q.Xattrs = append(q.Xattrs, next.sizeXattr())
-	r, err := in.s.Child.Setxattr(ctx, q)
+	r, err := in.s.Child.Setxattr(ctx, &fop.SetxattrReq{Req: h, GFID: in.gfid, Internal: true, Modifies: true,
+		Xattrs: []fop.Xattr{next.sizeXattr()}})
 
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -23,20 +23,16 @@ type record struct {
 	blockSize int64  // bytes per shard
 	size      int64  // of the whole file, in bytes
 	blocks    int64  // allocated by all shards, in units of 512 bytes; only an estimate after a crash
-	stamp     uint64 // random; 0 if only GlusterFS has written the file
+	stamp     uint64 // random; 0 until gofs first locks the file
 }
 
 // parseRecord decodes fop.Iatt.Sharding.
 func parseRecord(sharding string) (r record, ok bool) {
 	word := func(i int) uint64 { return binary.BigEndian.Uint64([]byte(sharding[8*i : 8*i+8])) }
-	switch len(sharding) {
-	case 48:
-		r.stamp = word(5)
-	case 40:
-	default:
+	if len(sharding) != 40 {
 		return r, false
 	}
-	r.blockSize, r.size, r.blocks = int64(word(0)), int64(word(1)), int64(word(3))
+	r.blockSize, r.size, r.stamp, r.blocks = int64(word(0)), int64(word(1)), word(2), int64(word(3))
 	if r.blocks < 0 { // GlusterFS's count can underflow, and 0 would make tar take the whole file for a hole
 		r.blocks = 1
 	}
@@ -51,24 +47,24 @@ func words(name string, values ...int64) fop.Xattr {
 	return x
 }
 
-func (r record) sizeXattr() fop.Xattr  { return words(fop.ShardSizeXattr, r.size, 0, r.blocks, 0) }
-func (r record) stampXattr() fop.Xattr { return words(fop.ShardStampXattr, int64(r.stamp)) }
+// sizeXattr puts the stamp into a word that GlusterFS preserves and never reads, so that size and stamp change together.
+func (r record) sizeXattr() fop.Xattr {
+	return words(fop.ShardSizeXattr, r.size, int64(r.stamp), r.blocks, 0)
+}
 
 // xattrs returns the xattrs of a new file.
 func (r record) xattrs() []fop.Xattr {
-	xs := []fop.Xattr{words(fop.ShardXattr, r.blockSize), r.sizeXattr()}
-	if r.stamp != 0 {
-		xs = append(xs, r.stampXattr())
-	}
-	return xs
+	return []fop.Xattr{words(fop.ShardXattr, r.blockSize), r.sizeXattr()}
 }
 
 // assemble turns the attributes of a base file into those of the whole file.
 func (r record) assemble(a *fop.Iatt) {
-	a.Size, a.Flags = uint64(r.size), a.Flags|fop.IattAssembled
 	if r.size > r.blockSize {
 		a.Blocks = uint64(r.blocks)
+	} else if data := uint64(blocksOf(a)); a.Blocks <= data+8 { // the xattrs have spilled into a block of their own
+		a.Blocks = data
 	}
+	a.Size, a.Flags = uint64(r.size), a.Flags|fop.IattAssembled
 }
 
 // shardsUpTo returns how many shards it takes to hold the bytes before end.

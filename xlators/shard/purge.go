@@ -59,7 +59,7 @@ type purge struct {
 // Purge may be interrupted at any point, and several servers may run it at once. An error about one file does not keep
 // it from the others.
 func Purge(ctx context.Context, x xlator.Xlator) (files int, err error) {
-	p := &purge{sharder: x.(*sharder), req: internal(&fop.Req{}), dead: map[fop.GFID]bool{},
+	p := &purge{sharder: x.(*sharder), req: unnoticed(&fop.Req{}), dead: map[fop.GFID]bool{},
 		alive: map[fop.GFID]int64{}}
 	p.inUse = p.Child.(interface {
 		InUse(context.Context, *fop.InodeReq) (*fop.Answer, error)
@@ -166,7 +166,7 @@ func (p *purge) unlink(ctx context.Context, dir fop.GFID, name string) error {
 func (p *purge) finishAlive(ctx context.Context, g fop.GFID) error {
 	in := p.get(g)
 	defer in.put()
-	c, err := in.begin(ctx, new(unnoticed(&p.req)), anywhere)
+	c, err := in.begin(ctx, &p.req, anywhere)
 	if err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func (f *file) sync(ctx context.Context, q *fop.FsyncReq, u unsynced) error {
 	if err != nil || !u.names {
 		return err
 	}
-	r, err := s.Child.Opendir(ctx, &fop.OpendirReq{Req: h, GFID: fop.ShardDir})
+	r, err := s.Child.Opendir(ctx, &fop.OpendirReq{Req: h, GFID: fop.ShardDir, SyncOnly: true})
 	if err != nil {
 		return unlessGone(err)
 	}

@@ -25,7 +25,7 @@ func (c *change) edit(ctx context.Context, base xlator.File, n int64, how access
 		}
 		c.addBlocks(blocksOf(post) - *counted)
 		if *counted = blocksOf(post); n == 0 && c.base.Known() {
-			c.base.Blocks = post.Blocks
+			c.base.Size, c.base.Blocks = post.Size, post.Blocks
 		}
 		return nil
 	}
