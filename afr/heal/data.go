@@ -133,8 +133,12 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 		j.doubt(d, changes.Data)
 		return nil
 	default:
-		if clean := d.Sources & c.m.NotDirty(changes.Data); d.Differ && clean != 0 {
-			d.Sources, d.Differ = clean, false // the dirty ones may have more, which was never acknowledged
+		switch dirty := c.m.Replied &^ c.m.NotDirty(changes.Data); {
+		case d.Differ && 2*dirty.Len() > c.m.N:
+			// GlusterFS acknowledges a write on a majority before it blames the rest, so a clean copy may be stale.
+			d.Sources &= dirty
+		case d.Differ && d.Sources&^dirty != 0:
+			d.Sources, d.Differ = d.Sources&^dirty, false // the dirty ones may have more, which was never acknowledged
 		}
 		t.from = largest(c, d.Sources)
 		if d.Differ {
