@@ -51,6 +51,7 @@ type grown struct {
 	disks   string   // the directory whose subdirectories b0 to b2 hold the bricks
 	sets    int      // subvolumes that it has had
 	mounted []string // its mount points, beginning with dir
+	sharded bool
 }
 
 // newGrown creates the volume on the system's disks, and mounts it.
@@ -68,6 +69,11 @@ func (g *grown) create(sets int) error {
 	if err := cmp.Or(sh("mkdir -p %s/b{0,1,2} && %s volume create g %s %s force", g.disks, g.cli(), g.kind, bricks),
 		g.configure("g"), sh("%s volume start g", g.cli())); err != nil {
 		return err
+	}
+	if g.sharded {
+		if err := sh("%s volume set g features.shard on", g.cli()); err != nil {
+			return err
+		}
 	}
 	_, err := g.mounts(1)
 	return err

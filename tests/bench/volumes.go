@@ -15,6 +15,7 @@ type setup struct {
 	realDisk bool   // the bricks are in options.disk, not in memory
 	kind     string // copies by default
 	offline  int    // how many data bricks of the first set are offline
+	sharded  bool   // features.shard is on
 	slowLink bool   // the clients can send only slowRate
 	// runs are lists of steps that build on each other. Each list gets a directory, and -only selects it as a whole.
 	runs [][]step
@@ -40,6 +41,8 @@ func setups() []setup {
 			[]step{deliverMail("real disk: maildir, 8 mounts", sharers)})},
 		{sets: 1, kind: fragments, runs: dispersedRuns("dispersed: ")},
 		{sets: 1, kind: fragments, offline: 2, runs: [][]step{sequentialSteps("dispersed, 2 offline: ")}},
+		{sets: 2, runs: [][]step{imageSteps("image, whole: ")}},
+		{sets: 2, sharded: true, runs: [][]step{imageSteps("image, sharded: ")}},
 		{sets: 1, slowLink: true, runs: [][]step{{syncedWrite("slow link: large synced write", 32)}}},
 	}
 }
@@ -48,6 +51,20 @@ func setups() []setup {
 func basicRuns(prefix string) [][]step {
 	return [][]step{{createTogether(prefix+"create", 1)}, {deliverMail(prefix+"maildir", 1)},
 		{syncedWrite(prefix+"large synced write", 128)}}
+}
+
+// imageSteps use one large file. Their random I/O bypasses the page cache, as that of a virtual machine does.
+func imageSteps(prefix string) []step {
+	const random = "--bs=4k --direct=1 --runtime=4 --time_based"
+	job := func(name, unit string, div float64, rw, args string) step {
+		return step{name: prefix + name, unit: unit, rated: true, run: fio(rw, div, 1, "--size=384m "+args)}
+	}
+	return []step{
+		job("sequential write", "MiB/s", 1024, "write", "--bs=1m --end_fsync=1"),
+		job("sequential read", "MiB/s", 1024, "read", "--bs=1m"),
+		job("4 KiB random write", "KiB/s", 1, "randwrite", random+" --end_fsync=1"),
+		job("4 KiB random read", "KiB/s", 1, "randread", random),
+	}
 }
 
 func syncedWrite(name string, mib int) step {
@@ -62,7 +79,7 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 	if len(runs) == 0 {
 		return nil
 	}
-	g := &grown{replicated: s, kind: cmp.Or(u.kind, copies), disks: work}
+	g := &grown{replicated: s, kind: cmp.Or(u.kind, copies), disks: work, sharded: u.sharded}
 	if u.realDisk {
 		if g.disks, err = os.MkdirTemp(o.disk, "gofs-bench"); err != nil {
 			return err

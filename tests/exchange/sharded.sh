@@ -38,11 +38,15 @@ gluster_virt() {
 	gluster_again
 }
 
+# GlusterFS turns its dirty marks into blame a second after the last write.
+blamed() { [ -z "$(find $W/b[13]/v/.glusterfs/indices/dirty -type f ! -name 'dirty-*')" ]; }
+
 kill_brick() { kill -9 $(pgrep -f "(glusterfsd|brick) .*$W/b2/v" | head -1); }
 
 gluster_virt
 both create 1; both create 2; GONE=$(gfid gone1)
-kill_brick; both change 1; gluster_again; matches
+kill_brick; both change 1
+eventually blamed
 [ $(marks) -gt 3 ]
 gluster_down
 

@@ -11,7 +11,7 @@ import (
 // The client's translators need more of their child than Xlator offers, each a little more than the one above it:
 //
 //	md-cache      Delegator  implemented by write-behind
-//	write-behind  Volume     implemented by dht
+//	write-behind  Volume     implemented by dht, and by shard on top of it
 //	dht           Subvolume  implemented by afr, and by As for a single brick
 //
 // Pass implements none of these, so a new translator in between has to take a position on every method.
