@@ -56,6 +56,7 @@ eventually zero $GOFS
 eventually shards $GONE 0
 both create 3; GONE=$(gfid gone2)
 shards $(gfid grows3) 2
+eventually unmarked # GlusterFS would merge a directory that is dirty on the killed brick, and bring deleted files back
 kill_brick; eventually umount $W/b2
 both change 2; matches
 shards $GONE 3 # the offline brick could have it open
@@ -74,12 +75,13 @@ gluster volume heal v
 eventually zero gluster
 both change 3
 eventually shards $GONE 0
-eventually shards $LIVE 2
 gluster_again; matches
 setpriv --reuid 7 --regid 7 --clear-groups cmp $M/new2 $W/twin/new2 # although gofs's shards have mode 600
 gluster_down
 
-gofs_up; matches
+gofs_up
+eventually shards $LIVE 2
+matches
 eventually zero $GOFS
 gofs_down
 echo exchanged
