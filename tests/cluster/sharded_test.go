@@ -47,7 +47,8 @@ func TestShardedFiles(t *testing.T) {
 	b := c.mount("")
 	c.sh("touch %s/f", b.dir)
 	c.waitFor(time.Minute, func() error { _, err := os.Stat(a.path("f")); return err }) // a has the new graph
-	c.sh("dd if=%s of=%s/f bs=1M conv=notrunc & dd if=%[1]s of=%[3]s/f bs=1M conv=notrunc && wait $!", want, a.dir, b.dir)
+	c.sh("dd if=%s of=%s/f bs=1M conv=notrunc & dd if=%[1]s of=%[3]s/f bs=1M conv=notrunc && wait $!",
+		want, a.dir, b.dir)
 	c.sh("cd %s && cmp %s f && cmp f plain && test $(du -m f | cut -f1) = 18 && test $(ls -A | wc -l) = 2", b.dir, want)
 	c.sh("cd %s && ! mkdir .shard && ! ls .shard", b.dir)
 

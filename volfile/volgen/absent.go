@@ -50,6 +50,7 @@ var absent = []struct{ keys, why string }{
 		"features.alert-time", "this version has no quota"},
 	{"features.bitrot features.scrub* features.expiry-time features.signer-threads",
 		"this version has no bit rot detection"},
+	{"features.shard-lru-limit features.shard-deletion-rate", "it has fixed limits for open and deleted shards"},
 	{"features.trash*", "it has no trash directory"},
 	{"features.worm* features.default-retention-period features.retention-mode features.auto-commit-period",
 		"it has no write-once files"},

@@ -47,7 +47,7 @@ func words(name string, values ...int64) fop.Xattr {
 	return x
 }
 
-// sizeXattr puts the stamp into a word that GlusterFS preserves and never reads, so that size and stamp change together.
+// sizeXattr puts the stamp into a word that GlusterFS preserves and never reads, so that both change together.
 func (r record) sizeXattr() fop.Xattr {
 	return words(fop.ShardSizeXattr, r.size, int64(r.stamp), r.blocks, 0)
 }
