@@ -108,4 +108,7 @@ func TestDispersed(t *testing.T) {
 	})
 }
 
-func TestSharded(t *testing.T) { run(t, "exchanged", "sharded.sh", "replica", "3") }
+func TestSharded(t *testing.T) {
+	tier.All(t)
+	run(t, "exchanged", "sharded.sh", "replica", "3")
+}

@@ -33,15 +33,10 @@ var (
 func TestBadDay(t *testing.T) {
 	seed := cmp.Or(*badDaySeed, rand.Uint64())
 	t.Logf("-baddayseed %d", seed)
-	for name, sets := range map[string][]string{"one set": {"vol"}, "two sets": {"vol", "second"},
-		"sharded": {"vol", "second"}} {
+	for name, sets := range map[string][]string{"one set": {"vol"}, "two sets": {"vol", "second"}} {
 		t.Run(name, func(t *testing.T) {
-			if name == "sharded" {
-				tier.All(t)
-			}
 			t.Parallel()
 			d := &badDay{pool: newPool(t, 3), sets: sets, r: rand.New(rand.NewPCG(seed, uint64(len(sets))))}
-			d.sharded = name == "sharded"
 			d.setUp()
 			d.run()
 			d.check()
@@ -50,11 +45,19 @@ func TestBadDay(t *testing.T) {
 }
 
 func TestDispersedBadDay(t *testing.T) {
+	testBadDayOf(t, &badDay{sets: []string{"vol"}, dispersed: true})
+}
+
+func TestShardedBadDay(t *testing.T) {
+	testBadDayOf(t, &badDay{sets: []string{"vol", "second"}, sharded: true})
+}
+
+func testBadDayOf(t *testing.T, d *badDay) {
 	tier.All(t)
 	t.Parallel()
 	seed := cmp.Or(*badDaySeed, rand.Uint64())
 	t.Logf("-baddayseed %d", seed)
-	d := &badDay{pool: newPool(t, 3), sets: []string{"vol"}, r: rand.New(rand.NewPCG(seed, 0)), dispersed: true}
+	d.pool, d.r = newPool(t, 3), rand.New(rand.NewPCG(seed, 0))
 	d.setUp()
 	d.run()
 	d.check()
