@@ -134,7 +134,7 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 		return nil
 	default:
 		switch dirty := c.m.Replied &^ c.m.NotDirty(changes.Data); {
-		case d.Differ && 2*dirty.Len() > c.m.N:
+		case d.Differ && 2*dirty.Len() > c.m.N && d.Sources&dirty != 0:
 			// GlusterFS acknowledges a write on a majority before it blames the rest, so a clean copy may be stale.
 			d.Sources &= dirty
 		case d.Differ && d.Sources&^dirty != 0:
