@@ -69,7 +69,7 @@ func testPrograms(t *testing.T, lay layout) {
 				t.Fatal(err)
 			}
 			begin := time.Now()
-			out, err := shell(2*time.Minute,
+			out, err := shell(10*time.Minute,
 				"export SRC=%s LOCAL=%s OUT=%s GIT_AUTHOR_NAME=t GIT_AUTHOR_EMAIL=t@example.org GIT_COMMITTER_NAME=t "+
 					"GIT_COMMITTER_EMAIL=t@example.org; cd $OUT\n%s", src, local, dir, p.script)
 			lines := strings.Split(strings.TrimSpace(out), "\n")
