@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -77,6 +78,10 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	if err != nil {
 		return status(err)
 	}
+	if r.Iatt.Known() && r.Iatt.Nlink == 0 && n.needsNewLookup(in.Pid) {
+		r.File.Close()
+		return gofuse.Status(syscall.ESTALE)
+	}
 	h.file = r.File
 	if r.Content != nil && r.Iatt.Known() && uint64(len(r.Content)) == r.Iatt.Size {
 		h.content, h.version, h.contentUntil = r.Content, versionOf(&r.Iatt), time.Now().Add(b.opts.AttrTimeout)
@@ -89,6 +94,24 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 		b.accessed(n, in.Flags)
 	}
 	return gofuse.OK
+}
+
+// needsNewLookup reports whether to refuse a thread's open of a file that has no name any more. If another client has
+// deleted or replaced the file, the kernel has probably followed an outdated name, and the application would read old
+// contents or write to a file that is about to vanish. After ESTALE the kernel looks the path up again and retries. If
+// that leads here once more, as /proc/self/fd does, the application really means this file.
+func (n *node) needsNewLookup(pid uint32) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.unlinked {
+		return false
+	}
+	if i := slices.Index(n.sentBack, pid); i >= 0 {
+		n.sentBack = slices.Delete(n.sentBack, i, i+1)
+		return false
+	}
+	n.sentBack = append(n.sentBack, pid)
+	return true
 }
 
 // flagMade is among a fileHandle's flags if the file was made with it. open(2) has no such flag.

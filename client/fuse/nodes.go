@@ -97,6 +97,7 @@ type node struct {
 	expires time.Time
 	// unlinked: this mount took its last name. What still has it open gets iatt once no brick has it any more.
 	unlinked bool
+	sentBack []uint32 // the threads that needsNewLookup has refused
 }
 
 // renames counts fops that may have changed the links of inodes which they do not name. Example: unlink names a

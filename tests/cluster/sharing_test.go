@@ -110,3 +110,15 @@ func TestRoundTripsOfSqlite(t *testing.T) {
 		return nil
 	})
 }
+
+// A file that another client has replaced is not opened by its old name, even if it lives on because it is still open.
+func TestOpenAfterReplacement(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	m, other := c.mount("entry-timeout=600"), c.mount("")
+	got := c.sh(`cd %s && echo old >f && exec 3>>f && echo new >%s/t && mv %[2]s/t %[2]s/f && echo more >>f &&
+		cat %[2]s/f /proc/self/fd/3`, m.dir, other.dir)
+	if got != "new\nmore\nold\n" {
+		t.Errorf("the new and the old file have %q", got)
+	}
+}
