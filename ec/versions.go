@@ -101,6 +101,8 @@ func (s *States) Choose(good set) (fop.Version, set) {
 	for _, v := range slices.SortedFunc(maps.Keys(holders), newestFirst) {
 		if h := holders[v]; (h&good).Len() >= s.need || h.Len() >= s.need && len(s.Of)-s.NotBeyond(v).Len() < s.need {
 			return v, h
+		} else if h.Len() >= s.need && s.Complete() {
+			break // the healer is going to salvage v, so an older version must not be served meanwhile
 		}
 	}
 	return fop.Version{}, 0
