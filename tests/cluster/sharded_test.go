@@ -24,13 +24,20 @@ func sharded(lay layout) layout {
 func (c *cluster) awaitNoShards() {
 	c.t.Helper()
 	c.waitFor(3*time.Minute, func() error {
+		orphans := 0
 		for _, b := range c.bricks {
 			for _, pattern := range []string{"/.shard/*-*", "/.shard/.remove_me/*"} {
-				if left, _ := filepath.Glob(b + pattern); len(left) > 0 {
-					return fmt.Errorf("%v are left", left)
+				left, _ := filepath.Glob(b + pattern)
+				for _, name := range left {
+					// A shard that could not be moved off a full brick leaves an empty linkto file on the target.
+					if st, err := os.Stat(name); err == nil && (st.Mode() != os.ModeSticky || st.Size() > 0) {
+						return fmt.Errorf("%s is left, with mode %v and %d bytes", name, st.Mode(), st.Size())
+					}
+					orphans++
 				}
 			}
 		}
+		c.t.Log(orphans, "orphaned linkto files are left")
 		return nil
 	})
 }
