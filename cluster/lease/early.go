@@ -103,7 +103,7 @@ func (t *Table) askEarly(l *Lease, old, again *early) {
 	q := &fop.XattropReq{GFID: l.in.gfid, Op: fop.XattropAdd32, Deltas: []fop.Xattr{none}, Early: true}
 	answers := members.Ask(t.group.All(), func(i int) (*fop.XattropReply, error) {
 		one := *q
-		one.Req = fop.Req{Caller: members.Internal, Session: l.session[i]}
+		one.Req = l.header(i)
 		return t.group.Children[i].Xattrop(context.Background(), &one)
 	})
 	for _, a := range answers.Each {

@@ -93,7 +93,7 @@ func (t *Table) count(ctx context.Context, l *Lease, on set, q *fop.XattropReq) 
 	q.GFID, q.Op = l.in.gfid, fop.XattropAdd32
 	answers := members.Ask(on, func(i int) (*fop.XattropReply, error) {
 		one := *q
-		one.Req = fop.Req{Caller: members.Internal, Session: l.session[i]}
+		one.Req = l.header(i)
 		return t.group.Children[i].Xattrop(ctx, &one)
 	})
 	ok := answers.OK()

@@ -47,6 +47,8 @@ func (k *reaper) stop(t *Table) {
 	t.group.Tasks.Wait()
 }
 
+// isStopped reports whether the table is being closed. A lease that was converted then would escape the last sweep, and
+// stay locked.
 func (k *reaper) isStopped() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
