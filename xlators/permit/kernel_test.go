@@ -46,6 +46,10 @@ func (x *twin) Lookup(_ context.Context, q *fop.LookupReq) (*fop.LookupReply, er
 	return r, nil
 }
 
+func (*twin) Links(context.Context, *fop.LinksReq) (*fop.LinksReply, error) {
+	return &fop.LinksReply{Links: []fop.Link{{Parent: dirGFID, Name: "f"}}}, nil
+}
+
 func (*twin) Open(context.Context, *fop.OpenReq) (*xlator.OpenReply, error) { return nil, errAllowed }
 func (*twin) Mkdir(context.Context, *fop.MkdirReq) (*fop.EntryReply, error) { return nil, errAllowed }
 func (*twin) Unlink(context.Context, *fop.UnlinkReq) (*fop.RemoveReply, error) {

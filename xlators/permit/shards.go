@@ -24,7 +24,8 @@ func isShardDir(g fop.GFID) bool { return g == fop.ShardDir || g == fop.ShardQue
 func (c *check) notShard(in *inode) {
 	c.require(!isShardDir(in.GFID), syscall.EACCES)
 	if in.UID == 0 && in.Type == fop.TypeReg {
-		links := xlator.LinksOn(c.ctx, c.disk, own.Caller, in.GFID)
+		links, err := xlator.AskLinks(c.ctx, c.disk, own.Caller, in.GFID)
+		c.require(err == nil, fop.Errno(err))
 		c.require(!slices.ContainsFunc(links, func(l fop.Link) bool { return isShardDir(l.Parent) }), syscall.EACCES)
 	}
 }
