@@ -15,7 +15,7 @@ const (
 	window = 4 << 20
 	// longest is how many changes of an inode they may lack.
 	longest = 64
-	// lullTime is how long a change of attributes waits for others. A small write waits for gatherTime.
+	// lullTime is how long a change of attributes waits for others.
 	lullTime = time.Millisecond
 	// smallWrite is up to how many bytes count as one.
 	smallWrite = 64 << 10
@@ -190,17 +190,33 @@ func (in *inode) hurry() {
 	}
 }
 
-// lull waits before a change is made, since others mostly follow: see joinAttrs and whole. It ends when the change is
-// waited for, or the file closed.
-func (in *inode) lull(d time.Duration) {
+// lull delays a change for d, since others usually follow that can be sent with it (joinAttrs, whole). It returns early
+// with false when someone waits for the change or closes the file.
+func (in *inode) lull(d time.Duration) bool {
 	if in.waiters.Load() > 0 {
-		return
+		return false
 	}
 	late := time.NewTimer(d)
 	defer late.Stop()
 	select {
 	case <-in.wanted:
+		return false
 	case <-late.C:
+		return true
+	}
+}
+
+// coalesce delays a small write for as long as further writes keep joining it, up to gatherLongest.
+func (b *writeBehind) coalesce(c *change) {
+	joined := func() int {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return len(c.dones)
+	}
+	for began := time.Now(); time.Since(began) < gatherLongest; {
+		if before := joined(); !c.in.lull(gatherTime) || joined() == before {
+			return
+		}
 	}
 }
 
@@ -314,8 +330,10 @@ func (b *writeBehind) makeAll(in *inode) {
 		b.mu.Unlock()
 		if c.attrs != nil {
 			in.lull(lullTime)
-		} else if c.create != nil || lastWrite {
+		} else if c.create != nil {
 			in.lull(gatherTime)
+		} else if lastWrite {
+			b.coalesce(c)
 		}
 		b.mu.Lock()
 		in.begun = 1

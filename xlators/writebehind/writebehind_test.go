@@ -247,6 +247,24 @@ func TestWritesTogether(t *testing.T) {
 	})
 }
 
+// A steady stream of small writes costs one request per gatherLongest, and is not held back for longer than that.
+func TestStreamOfSmallWrites(t *testing.T) {
+	brick := newBrick(t)
+	synctest.Test(t, func(t *testing.T) {
+		b, r := over(t, brick)
+		u := &user{t: t, b: b}
+		_, f := u.create(syscall.O_APPEND)
+		for range 10 * gatherLongest / time.Millisecond {
+			u.write(f, 0, "line\n")
+			time.Sleep(time.Millisecond)
+		}
+		f.Close()
+		if b.finish(); len(r.writes) < 10 || len(r.writes) > 12 {
+			t.Errorf("the brick got %d writes, want about 10", len(r.writes))
+		}
+	})
+}
+
 // A program that writes faster than the bricks waits for them. One whose data never gets there is told.
 func TestSlowAndBroken(t *testing.T) {
 	brick := newBrick(t)
