@@ -483,6 +483,9 @@ func (x *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 		if o != nil {
 			_, err = o.Fsync(ctx, q)
 		}
+		if fop.IsGone(err) { // a new subvolume lacks the directory, and so has no names to sync
+			return nil
+		}
 		return err
 	})
 	if err != nil {

@@ -314,3 +314,19 @@ func TestShardedAppendsDuringMigration(t *testing.T) {
 		}
 	})
 }
+
+// Until the rebalance, a new set lacks /.shard, like any other directory.
+func TestFsyncOfDirectoryThatASetLacks(t *testing.T) {
+	script(t, kind("distributed replica 3"), func(base *sim) {
+		s, c, g := &shardScene{sim: base}, base.connect(0), fop.NewGFID()
+		defer c.Close()
+		s.ok(c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: g, Mode: 0o755}))
+		o, err := c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: g, SyncOnly: true})
+		s.ok(o, err)
+		defer o.Dir.Close()
+		for _, b := range s.bricks[:3] {
+			s.ok(b.journal.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"}))
+		}
+		s.ok(o.Dir.Fsync(ctx, &fop.FsyncReq{Req: req()}))
+	})
+}
