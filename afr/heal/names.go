@@ -334,6 +334,7 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	} else if d.conflict {
 		d.job.out.Note(healing.SplitBrain, "the replicas have different inodes under the same name, with no majority")
 	}
+	d.job.out.Unrecorded = d.later && d.unmarked()
 	if d.later || d.conflict {
 		return nil
 	}

@@ -35,6 +35,8 @@ type Outcome struct {
 	Why string
 	// Finding describes, for the operator, a difference that Compare found and that no mark explained.
 	Finding string
+	// Unrecorded says that work is left for which there is no mark, so that only another full heal will find it.
+	Unrecorded bool
 }
 
 // Add joins another outcome of the same inode.

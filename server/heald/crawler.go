@@ -219,6 +219,7 @@ type tally struct {
 	healed, split, failed, left int
 	others                      int // that another crawler was at
 	splits                      map[fop.GFID]bool
+	revisit                     []fop.GFID // directories in which a full heal has left work that no mark records
 }
 
 // each heals the inodes that list yields, several at once, and what is in directories that
@@ -319,6 +320,8 @@ func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	case r.Kind == healing.Healed:
 		t.healed++
 		c.healed.Add(1)
+	case r.Unrecorded:
+		t.revisit = append(t.revisit, g)
 	case r.Kind == healing.Partly || r.Kind == healing.Busy:
 		t.left++
 	}
@@ -354,6 +357,32 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 			return err
 		}
 		level = next
+	}
+	return c.revisit(ctx, t)
+}
+
+// revisits is how often a full heal returns to a directory. The pauses before that double, starting with a second.
+const revisits = 6
+
+// revisit compares the directories again in which the walk could not heal every entry. Typically a client, or the full
+// heal of another brick, had locked a file that one brick lacks.
+func (c *crawler) revisit(ctx context.Context, t *tally) error {
+	for n := 0; n < revisits && len(t.revisit) > 0; n++ {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second << n):
+		}
+		dirs := t.revisit
+		t.revisit = nil
+		for _, g := range dirs {
+			c.heal(ctx, t, g, true)
+		}
+	}
+	for _, g := range t.revisit {
+		t.failed++
+		c.s.log.Warn("some entries of a directory could not be healed yet; run the full heal again",
+			"path", c.s.path(ctx, c.child, g), "gfid", g)
 	}
 	return nil
 }

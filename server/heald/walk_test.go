@@ -97,6 +97,32 @@ func TestFullHealOutlivesConnection(t *testing.T) {
 	})
 }
 
+// busyTree is a tree in which one directory can be healed only at the third attempt.
+type busyTree struct {
+	*tree
+	attempts int
+}
+
+func (x *busyTree) Compare(_ context.Context, g fop.GFID) (healing.Outcome, error) {
+	if g != goodDir {
+		return healing.Outcome{}, nil
+	} else if x.attempts++; x.attempts < 3 {
+		return healing.Outcome{Kind: healing.Busy, Unrecorded: true}, nil
+	}
+	return healing.Outcome{Kind: healing.Healed}, nil
+}
+
+func TestFullHealReturnsToBusyDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, x := newTree(t, nil)
+		s.engine = &busyTree{tree: x}
+		s.crawlers[0].wake(true)
+		if r, left := s.crawlers[0].crawl(t.Context()); r.Healed != 1 || r.Failed+left != 0 {
+			t.Errorf("%+v, with %d left; want the directory healed", r, left)
+		}
+	})
+}
+
 // slowTree is a tree whose first comparison lasts until its set is closed.
 type slowTree struct {
 	*tree
