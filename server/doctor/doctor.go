@@ -19,7 +19,7 @@ import (
 var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
 	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
 	"state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays", "same-node", "two-copies",
-	"versions", "conflict-files"}
+	"versions", "conflict-files", "no-redundancy"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.

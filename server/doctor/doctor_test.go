@@ -67,6 +67,11 @@ func TestExamine(t *testing.T) {
 		{"size", "critical volume-full", func(s scene) { s.v.Size, s.b[1].Used = 10, 10 }},
 		{"two copies", "notice two-copies", func(s scene) { s.v.Replica, s.v.Sets[0].Bricks = 2, s.b[:2] }},
 		{"one node", "notice same-node", func(s scene) { s.b[2].NodeID = "a" }},
+		{"2+1 without a brick", "warning brick-down, warning no-redundancy",
+			func(s scene) { s.v.Redundancy, s.b[0].State = 1, mgmt.BrickOffline }},
+		{"2+1 without two", "critical set-quorum, " + twoDown, func(s scene) { s.twoDown(); s.v.Redundancy = 1 }},
+		{"4+2 on three nodes", "",
+			func(s scene) { s.v.Replica, s.v.Redundancy, s.v.Sets[0].Bricks = 6, 2, append(s.b, s.b...) }},
 		{"versions", "notice versions", func(s scene) { s.Nodes[2].Version = "2" }},
 		{"certificates", "critical certificate, warning certificate", func(s scene) {
 			for i, days := range []int{30, 3, -1} {

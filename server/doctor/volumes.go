@@ -14,6 +14,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		e.setQuorum(v, set)
+		e.redundancy(v, set)
 		e.sameNode(v, set)
 		for k := range set.Bricks {
 			e.brick(v, &set.Bricks[k])
@@ -65,9 +66,21 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 			some(missing)), remedies...)
 }
 
+// redundancy reports a dispersed set with as many bricks offline as it can lose. Unlike a replica set, it then cannot
+// serve a file that one of the remaining bricks has not caught up with.
+func (e *exam) redundancy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	if v.Redundancy > 0 && set.Missing == v.Redundancy {
+		e.find(mgmt.Warning, "no-redundancy", about{volume: v.Name},
+			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an online brick "+
+				"are unavailable until an offline brick returns.", set.Number, v.Name),
+			remedy("Bring the offline bricks back before you stop another; to list them", "gofs volume status %s", v.Name))
+	}
+}
+
 func (e *exam) sameNode(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
-	for i, b := range set.Bricks {
-		if slices.ContainsFunc(set.Bricks[:i], func(a mgmt.BrickHealth) bool { return a.NodeID == b.NodeID }) {
+	onNode := map[string]int{}
+	for _, b := range set.Bricks {
+		if onNode[b.NodeID]++; onNode[b.NodeID] > max(v.Redundancy, 1) {
 			e.find(mgmt.Notice, "same-node", about{v.Name, b.Host},
 				fmt.Sprintf("Set %d of volume %s has several copies on %s, which is a single point of failure.",
 					set.Number, v.Name,
