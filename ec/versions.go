@@ -91,12 +91,7 @@ func (s *States) NotBeyond(v fop.Version) set {
 // if K of them are good, since a good brick has every acknowledged version. It is also certain if too few bricks can
 // have had a later one, whatever blame failed writes have left.
 func (s *States) Choose(good set) (fop.Version, set) {
-	holders := map[fop.Version]set{}
-	for i := range s.Answered.Each {
-		for _, v := range s.Of[i].Versions {
-			holders[v] |= quorum.Of(i)
-		}
-	}
+	holders := s.holders()
 	newestFirst := func(a, b fop.Version) int { return cmp.Compare(b.Number, a.Number) }
 	for _, v := range slices.SortedFunc(maps.Keys(holders), newestFirst) {
 		if h := holders[v]; (h&good).Len() >= s.need || h.Len() >= s.need && len(s.Of)-s.NotBeyond(v).Len() < s.need {
@@ -108,13 +103,41 @@ func (s *States) Choose(good set) (fop.Version, set) {
 	return fop.Version{}, 0
 }
 
-// Salvage is Choose for a healer, which holds the lock. Once all bricks have answered, blame does not matter: the
-// newest version that can be decoded is the best there will ever be.
+// Salvage is Choose for a healer, which holds the lock. Once all bricks have answered, blame does not matter, and the
+// newest version that can be decoded is the current one. The exception is when bricks have lost their fragments, and a
+// later version may have been acknowledged with their help. Going back is then the administrator's decision.
 func (s *States) Salvage(good set) (fop.Version, set) {
-	if s.Complete() {
-		good = s.Answered
+	v, holders := s.Choose(good)
+	if holders != 0 {
+		return v, holders
 	}
-	return s.Choose(good)
+	v, holders = s.Decodable()
+	lost := s.Missing | s.Where(func(f *fop.FragmentState) bool { return len(f.Versions) == 0 && f.Following == nil })
+	for later, left := range s.holders() {
+		if later.Number > v.Number && (left|lost).Len() >= s.need {
+			return fop.Version{}, 0
+		}
+	}
+	return v, holders
+}
+
+// Decodable returns the newest version that K bricks have, with those bricks. It returns none unless all have answered.
+func (s *States) Decodable() (fop.Version, set) {
+	if !s.Complete() {
+		return fop.Version{}, 0
+	}
+	return s.Choose(s.Answered)
+}
+
+// holders returns the bricks that have each version.
+func (s *States) holders() map[fop.Version]set {
+	holders := map[fop.Version]set{}
+	for i := range s.Answered.Each {
+		for _, v := range s.Of[i].Versions {
+			holders[v] |= quorum.Of(i)
+		}
+	}
+	return holders
 }
 
 // Healable reports whether a healer can make a file readable for which Choose finds nothing.

@@ -68,8 +68,9 @@ func (r *rebuild) choose(ctx context.Context, l *lock) bool {
 		return false
 	}
 	r.version, r.sources = r.states.Salvage(good)
-	if certain == 0 && r.sources != 0 {
-		r.j.h.Log.Warn("too many fragments of a file were lost; it may go back to earlier contents", "gfid", r.j.gfid)
+	earlier, decodable := r.states.Decodable()
+	if r.sources == 0 && r.j.source >= 0 {
+		r.version, r.sources = earlier, decodable
 	}
 	if r.sources == 0 && r.states.NeverWritten() && r.j.h.Quorum.Met(r.states.Answered) && l == r.l {
 		r.sources = r.makeEmpty(ctx)
@@ -91,6 +92,10 @@ func (r *rebuild) choose(ctx context.Context, l *lock) bool {
 			}
 		}
 		return true
+	case r.sources == 0 && decodable != 0:
+		r.j.out.Finding = "too many fragments of the latest changes are lost; bring back the lost bricks, or accept " +
+			"earlier contents with gofs volume heal VOL split-brain latest-mtime FILE"
+		r.j.out.Note(healing.Failed, r.j.out.Finding)
 	case r.states.Complete():
 		r.j.out.Finding = fmt.Sprintf("fewer than %d bricks have matching fragments, so the file cannot be read; "+
 			"bring back the lost bricks or restore it from a backup", r.codec.Data)

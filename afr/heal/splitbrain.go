@@ -34,12 +34,14 @@ var (
 	ErrNoLatest     = errors.New("No difference in mtime")
 	ErrUseSource    = errors.New("Use source-brick option to heal metadata split-brain")
 	ErrNoSuchSource = errors.New("the source brick does not have the file")
+	ErrNoWholeCopy  = errors.New("no brick of a dispersed volume has a whole copy; use latest-mtime")
 	// ErrAway means that a brick, which may have the good copy, is unreachable.
 	ErrAway = errors.New("all bricks of the replica set must be up")
 )
 
 // Resolve ends the split-brain of an inode, or of names in a directory (SourceChild), in
-// favour of one copy, and heals it. The others' data is lost.
+// favour of one copy, and heals it. The others' data is lost. In a dispersed set no brick has a whole copy, and the
+// only choice is LatestMtime, which accepts the newest version of a file that can still be decoded.
 func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error {
 	c := h.lookUnlocked(ctx, g)
 	if c.m.Replied != h.all() {
@@ -50,6 +52,10 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
 	source, err := h.chosen(c, how)
 	switch {
+	case h.Codec != nil && how.How != LatestMtime:
+		return ErrNoWholeCopy
+	case h.Codec != nil && c.typ() == fop.TypeReg && c.m.Marked(changes.Data) && !meta:
+		source = c.m.Replied.Lowest() // any will do, since versions decide
 	case !data && !meta && !entry:
 		return ErrNotSplit
 	case !data && how.How != SourceChild:

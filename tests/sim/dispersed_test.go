@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/faults"
@@ -323,6 +324,31 @@ func TestTooManyFragmentsLost(t *testing.T) {
 		if o, _ := m.confirmer.Inode(ctx, m.g); o.Kind != healing.Failed || m.copyOf(5, m.g).fragment != kept {
 			m.t.Errorf("healing: %+v; want a failure that leaves the fragments alone", o)
 		}
+	})
+}
+
+// Four bricks sync a write, and one of them loses its fragment before the commit. The other five could still decode the
+// earlier version, but nobody may be given that without asking for it.
+func TestLostVersionIsNotReplacedSilently(t *testing.T) {
+	withImage(t, 0, 20000, func(m *image) {
+		before := m.want
+		m.without(0b110000, func() {
+			m.must(m.put(100, 10))
+			_, err := m.f.Fsync(ctx, &fop.FsyncReq{Req: req()})
+			m.must(err)
+			m.c.crash()
+		})
+		m.cut(0b000001)
+		m.remount()
+		if o, _ := m.confirmer.Inode(ctx, m.g); o.Kind != healing.Failed {
+			m.t.Errorf("healing: %+v; want a failure", o)
+		}
+		if _, err := m.contents(20000); fop.Errno(err) != syscall.EIO {
+			m.t.Errorf("reading: %v, want EIO", err)
+		}
+		m.must(m.confirmer.Resolve(ctx, m.g, heal.Resolution{How: heal.LatestMtime}))
+		m.want = before
+		m.checkHealed()
 	})
 }
 

@@ -29,7 +29,7 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 		return nil, &mgmt.Error{Code: mgmt.CodeNotReplicated,
 			Message: "This command is supported for only volumes of replicate/disperse type. Volume " + v.Name +
 				" is not of type replicate/disperse"}
-	case v.Redundancy > 0 && q.What == "resolve":
+	case v.Redundancy > 0 && q.What == "resolve" && q.Brick != "":
 		return nil, mgmt.Errorf("Volume %s is dispersed, so no brick has a whole copy that could be chosen", v.Name)
 	case !withoutHealing && !volfiles.Healed(v):
 		return nil, mgmt.Errorf("Self-heal-daemon is disabled. Heal will not be triggered on volume %s", v.Name)
