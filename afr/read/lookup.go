@@ -24,7 +24,7 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	if q.Name != "" {
 		where = q.Parent
 	}
-	if began := r.group.Clean.Moment(); r.Leases.CleanFor(where, v) {
+	if began := r.group.Clean.Moment(); !q.Thorough && r.Leases.CleanFor(where, v) {
 		// Internal requests see more names than applications do.
 		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT

@@ -68,6 +68,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
+	reflect.TypeFor[fop.LookupReq]():     {"Thorough"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
 	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree"},

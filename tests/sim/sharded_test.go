@@ -263,6 +263,23 @@ func TestOfflineShardsAreNotHoles(t *testing.T) {
 	}
 }
 
+// xfs_repair or an administrator can remove a file from one brick without leaving a mark.
+func TestShardThatOneBrickLostIsNoHole(t *testing.T) {
+	for lost := range 6 {
+		shardScript(t, func(s *shardScene) {
+			s.ok(s.put(s.f, 0, tenShards))
+			time.Sleep(5 * time.Second)
+			for n := range 10 {
+				s.bricks[lost].journal.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir,
+					Name: fmt.Sprint(s.g, ".", n)})
+			}
+			if got := s.read(s.open(s.b, syscall.O_RDONLY)); got != tenShards {
+				s.t.Errorf("without the shards of brick %d the file reads %q", lost, got)
+			}
+		})
+	}
+}
+
 // Overwrites leave the base file alone, yet another client sees their mtime. An fsync covers only what has changed.
 func TestShardedOverwriteCost(t *testing.T) {
 	shardScript(t, func(s *shardScene) {

@@ -19,6 +19,9 @@ type LookupReq struct {
 	Promise bool
 	// Content asks for all content of a regular file of at most so many bytes.
 	Content uint32
+	// Thorough asks a set not to take one brick's word that the name does not exist, since a disk can lose a file
+	// without leaving a mark. It is not sent to the bricks.
+	Thorough bool
 }
 
 // LookupReply answers Lookup.
