@@ -122,7 +122,7 @@ func (l *locks) lockNew(q *fop.Req, g fop.GFID, want *fop.Lock, marks []fop.Xatt
 		return nil
 	}
 	held := &lock{domain: want.Domain, owner: owner{q.Caller.Client, want.Owner}, typ: fop.LkWrite, end: infinity,
-		mark: dirtyOf(marks)}
+		mark: countersOf(marks)}
 	s := l.shard(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -3,14 +3,16 @@ package locks
 import (
 	"context"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Locks belong to a GFID, so they can outlast one generation of an inode and apply to the next. The holder would then
-// change the new inode without a dirty mark, and later subtract one that is not there. A new inode therefore starts
-// with the marks of the locks on its GFID.
+// change the new inode without a dirty mark, and later subtract one that is not there. It would also keep leaving out
+// a brick that only the previous generation blames. A new inode therefore starts with the marks that were stored under
+// the locks on its GFID.
 //
 // Requests can block below this translator, so no mutex keeps locking and creation apart. An extra mark only costs a
 // heal, while a missing one hides a change. So we remember a mark before storing it, and check the locks again after
@@ -27,10 +29,10 @@ func (l *locks) noteMark(g fop.GFID, k *lock, mark []fop.Xattr) {
 	k.mark = mark
 }
 
-// noteLaterMark remembers a dirty mark that a client adds under a lock it already holds.
+// noteLaterMark remembers the dirty mark or blame that a client adds under a lock it already holds.
 func (l *locks) noteLaterMark(q *fop.XattropReq) {
-	dirty := dirtyOf(q.Deltas)
-	if dirty == nil || q.ByHealer() {
+	added := countersOf(q.Deltas)
+	if added == nil || q.ByHealer() {
 		return
 	}
 	s := l.shard(q.GFID)
@@ -42,19 +44,20 @@ func (l *locks) noteLaterMark(q *fop.XattropReq) {
 	}
 	for _, k := range in.granted {
 		if !k.entry && len(k.mark) > 0 && k.owner.client == ownerOf(&q.Req, 0).client {
-			k.mark = sumOfMarks(k.mark, dirty)
+			k.mark = sumOfMarks(k.mark, added)
 			return
 		}
 	}
 }
 
-// dirtyOf returns a copy of the dirty mark among marks, nil if there is none. The others are blame, which no unlock
-// undoes.
-func dirtyOf(marks []fop.Xattr) []fop.Xattr {
-	if x, ok := fop.DirtyMark(marks); ok {
-		return []fop.Xattr{{Name: x.Name, Value: slices.Clone(x.Value)}}
+// countersOf returns copies of the dirty marks and pending counters among xs.
+func countersOf(xs []fop.Xattr) (counters []fop.Xattr) {
+	for _, x := range xs {
+		if strings.HasPrefix(x.Name, fop.MarkPrefix) {
+			counters = append(counters, fop.Xattr{Name: x.Name, Value: slices.Clone(x.Value)})
+		}
 	}
-	return nil
+	return counters
 }
 
 // sumOfMarks returns marks with more added. It changes neither.

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"testing"
@@ -108,5 +109,23 @@ func TestInodeIsMadeAgainWhileMarked(t *testing.T) {
 				t.Errorf("its dirty mark is %v, want %d", v, c.want)
 			}
 		})
+	}
+}
+
+// The holder blames a brick only once, and then leaves it out of all changes, also of the next generation.
+func TestBlameOutlivesGeneration(t *testing.T) {
+	l, _ := newTable(t)
+	x := &remade{t: t, l: l, g: fop.NewGFID()}
+	blame := fop.Xattr{Name: fop.MarkPrefix + "v-client-0", Value: []byte{3: 1, 11: 0}}
+	x.mknod("old")
+	x.lock()
+	x.must(l.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: x.g, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{blame}}))
+	x.unlink()
+	x.mknod("new")
+	r, err := l.Lookup(t.Context(), &fop.LookupReq{Req: by(2), GFID: x.g, Want: []string{blame.Name}})
+	x.must(r, err)
+	if v, _ := fop.XattrOf(r.Xattrs, blame.Name); !bytes.Equal(v, blame.Value) {
+		t.Errorf("the new generation has the blame %v, want %v", v, blame.Value)
 	}
 }
