@@ -1,7 +1,6 @@
 package ec
 
 import (
-	"bytes"
 	"slices"
 	"sort"
 	"syscall"
@@ -133,7 +132,8 @@ func (w *Writer) Plan(e Edit, read func(stripe []byte, off int64) error) (*Updat
 		data = buf.B
 	}
 	u.tail = slices.Clone(data[len(data)-int(w.Stripe()):])
-	w.encode(u, w.Holders|w.Followers, data)
+	w.allocate(u, w.Holders|w.Followers, len(data)/w.Data)
+	w.Encode(&u.Fragments, w.Holders|w.Followers, data)
 	return u, nil
 }
 
@@ -203,12 +203,12 @@ func (w *Writer) assemble(spans []fop.Span, pieces []fop.Piece, partial []int64,
 	return buf, nil
 }
 
-func (c *Codec) encode(u *Update, to set, stripes []byte) {
+// allocate gives u a buffer of n bytes for each brick in to.
+func (c *Codec) allocate(u *Update, to set, n int) {
 	for i := range to.Each {
-		buf := c.buffers.Get(len(stripes) / c.Data)
+		buf := c.buffers.Get(n)
 		u.held, u.Fragments[i] = append(u.held, buf), buf.B
 	}
-	c.Encode(&u.Fragments, to, stripes)
 }
 
 // Advance records that the bricks in done have applied u.
@@ -230,32 +230,4 @@ func (c *Codec) Split(content []byte, to set) *code.Fragments {
 	}
 	c.Encode(fragments, to, stripes)
 	return fragments
-}
-
-// Rebuild returns the update that gives the bricks in to their share of a span of version v. Blocks of zeros become
-// holes. read is as for Plan, but is called once for the whole span.
-func (c *Codec) Rebuild(v fop.Version, s fop.Span, to set, read func([]byte, int64) error) (*Update, error) {
-	s = fop.Span{Off: c.Down(s.Off), End: c.Up(min(s.End, v.Size))}
-	buf := c.buffers.Get(int(max(s.End-s.Off, 0)))
-	defer buf.Free()
-	clear(buf.B)
-	if err := read(buf.B, s.Off); err != nil {
-		return nil, err
-	}
-	u := &Update{Change: fop.Change{Prev: v.Number, Next: v}}
-	var writes fop.Spans
-	block := 4096 * int64(c.Data) // one block of a brick's filesystem
-	data, zeros := buf.B[:0], make([]byte, block)
-	for off, end := s.Off, int64(0); off < s.End; off = end {
-		end = off + min(block-off%block, s.End-off)
-		if part := buf.B[off-s.Off : end-s.Off]; bytes.Equal(part, zeros[:len(part)]) {
-			u.Zero = s
-		} else {
-			data = append(data, part...)
-			writes.Add(fop.Span{Off: off, End: end})
-		}
-	}
-	u.Writes = writes.All()
-	c.encode(u, to, data)
-	return u, nil
 }

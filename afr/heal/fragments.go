@@ -272,10 +272,7 @@ func (r *rebuild) fill(ctx context.Context, l *lock, s fop.Span) bool {
 
 func (r *rebuild) fillWindow(ctx context.Context, l *lock, from *ec.Reader,
 	s fop.Span) ([]xlator.Result[*fop.WritevReply], error) {
-	u, err := r.codec.Rebuild(r.version, s, r.to, func(buf []byte, off int64) error {
-		_, err := from.Read(ctx, buf, off)
-		return err
-	})
+	u, err := from.Rebuild(ctx, s, r.to)
 	if err != nil {
 		return nil, err
 	}

@@ -37,11 +37,8 @@ type Code struct {
 	matrices map[purpose]reedsolomon.Encoder // guarded by mu
 }
 
-// A purpose is encoding for some bricks, or decoding from them.
-type purpose struct {
-	bricks quorum.Set
-	decode bool
-}
+// A purpose says whose fragments a matrix takes, and whose it produces. No bricks stand for the plain data.
+type purpose struct{ from, to quorum.Set }
 
 // New returns the code for a set of bricks, of which redundancy may be lost.
 func New(bricks, redundancy int) (*Code, error) {
@@ -61,30 +58,43 @@ type Fragments [quorum.MaxBricks][]byte
 // Encode encodes whole stripes for the bricks in to. Their buffers in out must hold Length(len(data)) bytes.
 func (c *Code) Encode(out *Fragments, to quorum.Set, data []byte) {
 	if to != 0 {
-		c.multiply(purpose{to, false}, out.rows(to), c.rows(data), len(data)/int(c.Stripe()))
+		c.multiply(purpose{to: to}, out.rows(to), c.rows(data), len(data)/int(c.Stripe()))
 	}
 }
 
 // Decode fills data, which is whole stripes, from the first Data bricks in from. There must be that many.
 func (c *Code) Decode(data []byte, in *Fragments, from quorum.Set) {
-	var first quorum.Set
+	from = c.first(from)
+	c.multiply(purpose{from: from}, c.rows(data), in.rows(from), len(data)/int(c.Stripe()))
+}
+
+// Recode is Decode and then Encode in one step, which is less than half the work. to must not be empty, and its buffers
+// in out, all of one length, determine how much is read from in.
+func (c *Code) Recode(out *Fragments, to quorum.Set, in *Fragments, from quorum.Set) {
+	from = c.first(from)
+	c.multiply(purpose{from, to}, out.rows(to), in.rows(from), len(out[to.Lowest()])/chunk)
+}
+
+// first returns the first Data bricks of s.
+func (c *Code) first(s quorum.Set) (first quorum.Set) {
 	for range c.Data {
-		first |= (from &^ first).First()
+		first |= (s &^ first).First()
 	}
-	c.multiply(purpose{first, true}, c.rows(data), in.rows(first), len(data)/int(c.Stripe()))
+	return first
 }
 
 // Consistent reports whether the fragments in among, which have the same length, can stem from the same data. Any Data
 // fragments can.
 func (c *Code) Consistent(in *Fragments, among quorum.Set) bool {
-	length := len(in[among.Lowest()])
-	data, again := make([]byte, length*c.Data), Fragments{}
-	for i := range among.Each {
-		again[i] = make([]byte, length)
+	var again Fragments
+	redundant := among &^ c.first(among)
+	for i := range redundant.Each {
+		again[i] = make([]byte, len(in[i]))
 	}
-	c.Decode(data, in, among)
-	c.Encode(&again, among, data)
-	for i := range among.Each {
+	if redundant != 0 {
+		c.Recode(&again, redundant, in, among)
+	}
+	for i := range redundant.Each {
 		if !bytes.Equal(again[i], in[i]) {
 			return false
 		}
@@ -158,16 +168,11 @@ func (c *Code) matrix(p purpose) reedsolomon.Encoder {
 	if m := c.matrices[p]; m != nil {
 		return m
 	}
-	var rows [][]byte
-	for i := range p.bricks.Each {
-		r := make([]byte, c.Data)
-		for j, power := c.Data-1, byte(1); j >= 0; j, power = j-1, times(power, byte(i+1)) {
-			r[j] = power
-		}
-		rows = append(rows, r)
-	}
-	if p.decode {
-		rows = invert(rows)
+	rows := c.vandermonde(p.to)
+	if p.to == 0 {
+		rows = invert(c.vandermonde(p.from))
+	} else if p.from != 0 {
+		rows = product(rows, invert(c.vandermonde(p.from)))
 	}
 	m, err := reedsolomon.New(c.Data, len(rows), reedsolomon.WithCustomMatrix(rows), reedsolomon.WithMaxGoroutines(1),
 		reedsolomon.WithInversionCache(false))
@@ -179,6 +184,32 @@ func (c *Code) matrix(p purpose) reedsolomon.Encoder {
 	}
 	c.matrices[p] = m
 	return m
+}
+
+// vandermonde returns the matrix that encodes for some bricks.
+func (c *Code) vandermonde(bricks quorum.Set) (rows [][]byte) {
+	for i := range bricks.Each {
+		r := make([]byte, c.Data)
+		for j, power := c.Data-1, byte(1); j >= 0; j, power = j-1, times(power, byte(i+1)) {
+			r[j] = power
+		}
+		rows = append(rows, r)
+	}
+	return rows
+}
+
+// product multiplies a by the square matrix b.
+func product(a, b [][]byte) [][]byte {
+	rows := make([][]byte, len(a))
+	for i := range a {
+		rows[i] = make([]byte, len(b))
+		for j := range b {
+			for k := range b {
+				rows[i][j] ^= times(a[i][k], b[k][j])
+			}
+		}
+	}
+	return rows
 }
 
 // times multiplies in the field.

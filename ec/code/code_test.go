@@ -65,6 +65,11 @@ func TestEverySubsetDecodes(t *testing.T) {
 			if c.Decode(got, f, from); !bytes.Equal(got, data) {
 				t.Fatalf("bricks %v of %d decode to other data", from, bricks)
 			}
+			lost, rebuilt := (quorum.All(bricks) &^ from).Lowest(), &Fragments{}
+			rebuilt[lost] = got[:len(f[lost])]
+			if c.Recode(rebuilt, quorum.Of(lost), f, from); !bytes.Equal(rebuilt[lost], f[lost]) {
+				t.Fatalf("bricks %v of %d rebuild another fragment %d", from, bricks, lost)
+			}
 		}
 	}
 }
