@@ -18,6 +18,8 @@ const (
 	lockDomain = "gofs.shard"
 	// idleTime is how long an unused lock is kept.
 	idleTime = time.Second
+	// bufferedWait is how long a buffered write waits for a lock, as when another client is creating /.shard.
+	bufferedWait = 250 * time.Millisecond
 	// shared and exclusive are the weights with which inode.gate is entered.
 	shared, exclusive = 1, 1 << 30
 )
@@ -78,14 +80,16 @@ func (in *inode) sendLock(ctx context.Context, cmd fop.LockCmd) (*fop.LockReply,
 		GFID: in.gfid, Domain: lockDomain, Owner: 1, Cmd: cmd, Type: fop.LkWrite, Everywhere: true})
 }
 
-// acquire requests the lock from the bricks.
+// acquire requests the lock from the bricks. A buffered write waits only briefly, since the holder may be waiting for
+// that very write. It then fails with ENOTCONN, which makes the mount retain and replay it.
 func (in *inode) acquire(ctx context.Context) (*fop.LockReply, error) {
-	cmd := fop.LockWait
-	if xlator.IsAnswered(ctx) { // a holder may be waiting for this write, so the mount has to retain and replay it
-		cmd = fop.LockTry
+	if !xlator.IsAnswered(ctx) {
+		return in.sendLock(ctx, fop.LockWait)
 	}
-	r, err := in.sendLock(ctx, cmd)
-	if fop.Errno(err) == syscall.EAGAIN {
+	ctx, cancel := context.WithTimeout(ctx, bufferedWait)
+	defer cancel()
+	r, err := in.sendLock(ctx, fop.LockWait)
+	if err != nil && ctx.Err() != nil {
 		return nil, syscall.ENOTCONN
 	}
 	return r, err
