@@ -71,9 +71,10 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 func (e *exam) redundancy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if v.Redundancy > 0 && set.Missing == v.Redundancy {
 		e.find(mgmt.Warning, "no-redundancy", about{volume: v.Name},
-			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an online brick "+
-				"are unavailable until an offline brick returns.", set.Number, v.Name),
-			remedy("Bring the offline bricks back before you stop another; to list them", "gofs volume status %s", v.Name))
+			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an "+
+				"online brick are unavailable until an offline brick returns.", set.Number, v.Name),
+			remedy("Bring the offline bricks back before you stop another; to list them",
+				"gofs volume status %s", v.Name))
 	}
 }
 
