@@ -256,7 +256,7 @@ func TestStreamOfSmallWrites(t *testing.T) {
 		_, f := u.create(syscall.O_APPEND)
 		for range 10 * gatherLongest / time.Millisecond {
 			u.write(f, 0, "line\n")
-			time.Sleep(time.Millisecond)
+			time.Sleep(997 * time.Microsecond) // never at the same instant as a timer, where the order is random
 		}
 		f.Close()
 		if b.finish(); len(r.writes) < 10 || len(r.writes) > 12 {
