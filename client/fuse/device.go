@@ -23,9 +23,6 @@ const (
 	frame = 8 << 10
 	// smallMessage is up to which size requests and answers are in their worker's own memory.
 	smallMessage = 16 << 10
-	// mostFollowed bounds the bytes of a request and its answer for tuning.Follower. A stream's copies would else all
-	// be made on one processor.
-	mostFollowed = 32 << 10
 	// maxIdle is how many workers wait for requests at most.
 	maxIdle = 8
 )
@@ -64,13 +61,12 @@ const notifyInvalInode = 2
 // So one thread does everything as long as there is work for one only. For a small file a thread goes to sleep less
 // often than with go-fuse's Server (BenchmarkDevice). All methods are safe for concurrent use.
 type device struct {
-	file     *os.File
-	raw      syscall.RawConn
-	in       *tuning.Reader
-	eager    *tuning.EagerReader
-	follower *tuning.Follower
-	ps       *gofuse.ProtocolServer
-	bridge   *Bridge
+	file   *os.File
+	raw    syscall.RawConn
+	in     *tuning.Reader
+	eager  *tuning.EagerReader
+	ps     *gofuse.ProtocolServer
+	bridge *Bridge
 
 	left atomic.Bool // another process goes on
 
@@ -111,7 +107,7 @@ func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, er
 		return nil, err
 	}
 	d := &device{file: file, raw: raw, in: in, eager: tuning.NewEagerReader(raw),
-		follower: tuning.NewFollower(raw), ps: gofuse.NewProtocolServer(b, opts), bridge: b}
+		ps: gofuse.NewProtocolServer(b, opts), bridge: b}
 	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
 	b.device.Store(d)
 	return d, nil
@@ -278,11 +274,6 @@ func (d *device) answer(q, out []byte) error {
 	n, err := d.execute(q, out)
 	if n == 0 {
 		return err
-	}
-	if len(q)+n < mostFollowed {
-		if followed, err := d.follower.Answer(out[:n], h.Pid); followed {
-			return err
-		}
 	}
 	return d.write(out[:n])
 }

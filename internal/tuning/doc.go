@@ -18,7 +18,7 @@
 //	device     263 281   BenchmarkStat and BenchmarkSmallFiles in client/fuse, all their processor time
 //
 // docs/benchmarks.md tells of eager: it saves programs time, and may cost the mount more processor time.
-// It tells of follow, too. The row of device is from before both.
+// The row of device is from before that.
 //
 // Without all of them, small files take 30 % more processor time of all processes, and 27 MiB less memory. That was
 // measured with the first line below, in turns with and without GOFS_PLAIN=1. Measure again with a new version of Go. A
@@ -44,7 +44,6 @@ const (
 	Sockets    Workaround = "sockets"    // connections wake fewer threads than package net's
 	Device     Workaround = "device"     // the runtime is not told of a Reader's reads from /dev/fuse
 	Eager      Workaround = "eager"      // a mount waits a moment for the next request without sleeping
-	Follow     Workaround = "follow"     // a mount that serves one busy program runs on that program's processor
 	Gather     Workaround = "gather"     // messages to a brick that come at the same time go out in one write
 	Probe      Workaround = "probe"      // a mount tests its kernel for the fault of client/fuse/lastpage.go
 )

@@ -82,11 +82,7 @@ func (r *EagerReader) await(fd uintptr) bool {
 	return came
 }
 
-// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader. A stack that grew in
-// writeAsIdle would end the process, so it is nosplit.
-//
-//go:nosplit
-//go:norace
+// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader.
 func readable(fd uintptr) bool {
 	asked, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
 	syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&asked)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
