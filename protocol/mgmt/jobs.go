@@ -6,8 +6,15 @@ import "time"
 var (
 	// VolumeRebalance begins, changes or shows the rebalance of a volume.
 	VolumeRebalance = Method[RebalanceReq, *Job]{"volume rebalance", Root}
-	// JobList lists the long work of a volume, or of all: clones, rebalances, bricks that are drained, and healing.
+	// JobList lists the latest job of each kind, for one volume or for all. Healing is listed like a job.
 	JobList = Method[NameReq, []Job]{"job list", Root}
+	// JobHistory lists the jobs that have ended, for one volume or for all, newest first.
+	JobHistory = Method[NameReq, []Job]{"job history", Root}
+	// JobControl pauses, resumes or stops a job of any kind.
+	JobControl = Method[JobReq, *Job]{"job control", Root}
+	// AskWork has a brick start or continue its part of a job, and returns its progress. The daemon repeats it every
+	// second. A brick that is no longer asked suspends the work, so a stopped job needs no message.
+	AskWork = Method[Work, *RebalanceProgress]{"work", Root}
 	// MemberParts asks a node how far its parts of a job are, by their numbers.
 	MemberParts = Method[PartsReq, map[int]*RebalanceProgress]{"peer parts", Members}
 	// MemberLeft asks a node for names of files that its bricks still hold, and of directories that get new ones there.
@@ -17,6 +24,23 @@ var (
 	// MemberSize asks a node how many bytes its bricks hold.
 	MemberSize = Method[LeftReq, map[string]uint64]{"peer size", Members}
 )
+
+// JobReq is the request of JobControl.
+type JobReq struct {
+	Name string `json:"name"` // of the volume
+	Job  string `json:"job"`  // its ID or its Title
+	What string `json:"what"` // OrderPause, OrderResume or OrderStop
+}
+
+// Work is a brick's part of a job.
+type Work struct {
+	Job      string   `json:"job"` // UUID
+	Kind     string   `json:"kind"`
+	Subject  string   `json:"subject,omitempty"`
+	Throttle Throttle `json:"throttle"`
+	// From is the progress that the pool has recorded. A brick that does not know the job continues from there.
+	From RebalanceProgress `json:"from"`
+}
 
 // RebalanceReq is volume rebalance.
 type RebalanceReq struct {
@@ -54,6 +78,9 @@ type Job struct {
 	ID     string    `json:"id,omitempty"` // UUID; healing has none
 	Kind   string    `json:"kind"`
 	Began  time.Time `json:"began,omitzero"`
+	Ended  time.Time `json:"ended,omitzero"`
+	// Subject tells apart jobs of one kind that run side by side.
+	Subject string `json:"subject,omitempty"`
 	// State is one of RebalanceState, or JobStopped.
 	State RebalanceState `json:"state"`
 	// Waiting says what the job waits for.
@@ -69,6 +96,20 @@ type Job struct {
 	Estimate time.Duration `json:"estimate,omitempty"`
 	// Measured: the estimate is from the rates of an earlier rebalance of the volume.
 	Measured bool `json:"measured,omitempty"`
+}
+
+// Title is what listings and commands call the job within its volume.
+func (j *Job) Title() string {
+	if j.Subject == "" {
+		return j.Kind
+	}
+	return j.Kind + ":" + j.Subject
+}
+
+// Moves reports whether the job is a fix-layout, a rebalance or a drain.
+func (j *Job) Moves() bool {
+	kind := RebalanceKind(j.Kind)
+	return kind == FixLayout || kind == Rebalance || kind == Drain
 }
 
 // JobStopped is the state of a job that was stopped before its end.

@@ -39,7 +39,8 @@ const (
 	RebalanceFailed    RebalanceState = "failed" // for the reason in Error
 )
 
-// RebalanceProgress is what one node's process has done of a job, also before it was last started.
+// RebalanceProgress is what one node's process has done of a job, also before it was last started. Jobs of
+// other kinds report in the same terms, with Files and Bytes counting what they have processed.
 type RebalanceProgress struct {
 	Job     string         `json:"job"` // its UUID
 	State   RebalanceState `json:"state"`
@@ -58,6 +59,8 @@ type RebalanceProgress struct {
 	Error   string `json:"error"`
 	// Problems are the last files that could not be moved, each with the reason.
 	Problems []string `json:"problems"`
+	// Cursor is where a brick resumes its part of a job. Only the code for that kind of job interprets it.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // TimeLeft is RebalanceProgress.Left for work that goes on at its pace so far: done of all has taken so long. Both are

@@ -228,6 +228,7 @@ type process struct {
 	hosts      hosts
 	identity   *identity.Source
 	visits     *visits
+	jobs       *jobs
 	quarantine *quarantine.Quarantine // the top of what is served
 	srv        *server.Server
 
@@ -241,6 +242,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	b.down = "starting"
+	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash})
@@ -295,6 +297,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	posix.BeginStop(b.xlators.posix)
 	b.srv.Close()
 	wg.Wait()
+	b.jobs.wait()
 	err = top.Close()
 	if err == nil {
 		if err := stopInOrder(b.marker, b.quarantine); err != nil {

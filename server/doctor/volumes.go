@@ -150,9 +150,27 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	}
 }
 
+// otherJob examines a job that moves no files. called is how a sentence about it begins.
+func (e *exam) otherJob(j *mgmt.Job, called string) {
+	at, status := about{volume: j.Volume}, remedy("See the details", "gofs job list %s", j.Volume)
+	switch {
+	case j.State == mgmt.RebalanceFailed:
+		e.find(mgmt.Warning, "job-failed", at, called+" did not complete: "+j.Total.Error+".", status)
+	case j.State == mgmt.RebalanceWaits && j.Waiting != "":
+		e.find(mgmt.Notice, "job-waits", at, called+" is waiting: "+j.Waiting+".", status)
+	case j.State == mgmt.RebalancePaused:
+		e.find(mgmt.Notice, "job-waits", at, called+" is paused.",
+			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()))
+	}
+}
+
 func (e *exam) jobs() {
 	for _, j := range e.Jobs {
-		at, job := about{volume: j.Volume}, fmt.Sprintf("The %s of volume %s", j.Kind, j.Volume)
+		at, job := about{volume: j.Volume}, fmt.Sprintf("The %s of volume %s", j.Title(), j.Volume)
+		if !j.Moves() {
+			e.otherJob(&j, job)
+			continue
+		}
 		command, words := "gofs volume rebalance %s", []string{j.Volume}
 		if j.Kind == string(mgmt.Drain) {
 			command = "gofs volume remove-brick %s" + strings.Repeat(" %s", len(j.Bricks))

@@ -27,7 +27,7 @@ var (
 	setMissing = desc("set_copies_missing", "Bricks of a replica set that are offline or in an unknown state.",
 		"volume", "set")
 
-	jobState    = desc("job_state", "1 for the current state of a rebalance, drain or heal.", "volume", "kind", "state")
+	jobState    = desc("job_state", "1 for the current state of a job or of healing.", "volume", "kind", "state")
 	jobTimeLeft = desc("job_left_seconds", "Estimated time remaining for a job, if known.", "volume", "kind")
 )
 
@@ -62,9 +62,9 @@ func (s sink) health(h *mgmt.Health, self string) {
 		}
 	}
 	for _, j := range h.Jobs {
-		s.gauge(jobState, 1, j.Volume, j.Kind, string(j.State))
+		s.gauge(jobState, 1, j.Volume, j.Title(), string(j.State))
 		if j.Total.Left > 0 {
-			s.gauge(jobTimeLeft, j.Total.Left.Seconds(), j.Volume, j.Kind)
+			s.gauge(jobTimeLeft, j.Total.Left.Seconds(), j.Volume, j.Title())
 		}
 	}
 }

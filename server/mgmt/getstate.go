@@ -145,7 +145,7 @@ func (d *daemon) writeVolume(ctx context.Context, w *bufio.Writer, at string, v 
 
 // writeJob writes the rebalance of v, or the draining of its bricks.
 func (d *daemon) writeJob(ctx context.Context, put func(key string, value any), v *store.Volume) {
-	j, status := d.volumes.Job(ctx, v), "started"
+	j, status := d.volumes.Rebalance(ctx, v), "started"
 	switch {
 	case j == nil || j.DryRun:
 		j, status = &mgmt.Job{ID: fop.GFID{}.String()}, "not_started"

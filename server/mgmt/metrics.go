@@ -109,7 +109,7 @@ func (d *daemon) gatherVolume(ctx context.Context, v *store.Volume) metrics.Volu
 
 // ownPart is what this node has done of the job of v; nil: nothing. The other nodes show theirs.
 func (d *daemon) ownPart(ctx context.Context, v *store.Volume) *metrics.Job {
-	j := d.volumes.Job(ctx, v)
+	j := d.volumes.Rebalance(ctx, v)
 	if j == nil || j.DryRun {
 		return nil
 	}

@@ -15,6 +15,8 @@ func operations() []*operation {
 	return []*operation{
 		op("GET /health?fresh", mgmt.PoolHealth, "Show health"),
 		op("GET /jobs", mgmt.JobList, "List jobs"),
+		op("GET /jobs/history?name", mgmt.JobHistory, "List finished jobs"),
+		op("POST /volumes/{name}/jobs/{job}", mgmt.JobControl, "Control job").choose("what", "pause", "resume", "stop"),
 		op("GET /audit", mgmt.AuditList, "List audit trail"),
 		op("GET /logins", mgmt.LoginList, "List logins"),
 		op("GET /capacity?replica&arbiter&redundancy&tags&zones&strictZones", mgmt.VolumeCapacity,

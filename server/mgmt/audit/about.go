@@ -20,6 +20,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		Op      string        `json:"op"`
 		Path    string        `json:"path"`
 		Kind    string        `json:"kind"`
+		Job     string        `json:"job"`
 		Brick   string        `json:"brick"`
 		New     string        `json:"new"`
 		Bricks  []string      `json:"bricks"`
@@ -38,7 +39,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name, mgmt.PeerRename.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
-		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name,
+		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -49,7 +50,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if isQuery(method, q.What, q.Op) {
 		return "", false
 	}
-	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind,
+	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind, q.Job,
 		q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)

@@ -33,7 +33,7 @@ func jobIDs(s *store.State) (out []string) {
 
 // parts are the processes that do this node's parts of the volume's job.
 func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
-	j := s.Jobs[v.Name]
+	j := s.Rebalance(v.Name)
 	if j == nil || v.Status != store.Started {
 		return nil
 	}

@@ -53,7 +53,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	var reports map[string]*mgmt.NodeReport
 	var wg sync.WaitGroup
 	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })
-	wg.Go(func() { h.Jobs = g.jobs(ctx, s) })
+	wg.Go(func() { h.Jobs = g.jobs(ctx) })
 	surveying, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
@@ -117,13 +117,13 @@ func (g *gatherer) behind(ctx context.Context, reports map[string]*mgmt.NodeRepo
 	return g.Pool.Confirm(ctx, suspects, latest)
 }
 
-// jobs lists the clones, rebalances and drains.
-func (g *gatherer) jobs(ctx context.Context, s *store.State) []mgmt.Job {
+// jobs lists the latest jobs of all kinds.
+func (g *gatherer) jobs(ctx context.Context) []mgmt.Job {
 	out := g.Volumes.Clones(ctx)
-	for _, name := range s.Names() {
-		if j := g.Volumes.Job(ctx, s.Volumes[name]); j != nil && !j.DryRun {
+	for _, j := range g.Volumes.Jobs(ctx, "") {
+		if !j.DryRun {
 			j.Nodes = nil
-			out = append(out, *j)
+			out = append(out, j)
 		}
 	}
 	return out

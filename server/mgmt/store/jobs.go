@@ -1,13 +1,18 @@
 package store
 
 import (
+	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
-// A Job moves files of a volume to where they belong. A volume has one job at a time. It is kept when it has ended, for
-// the status, until the next one begins.
+// A Job is long-running work on a volume, which survives restarts of the nodes that do it.
+//
+// A volume has one slot for each kind and subject, and jobs in different slots run side by side. The kinds that move
+// files share a single slot. A finished job stays in its slot, for status commands, until the next one takes its place
+// and it goes to State.History. A job whose parts never end runs until it is stopped.
 //
 // These are its states, and the orders (ChangeJob.Do) that change them:
 //
@@ -22,7 +27,10 @@ type Job struct {
 	ID    string    `json:"id"` // UUID
 	Kind  string    `json:"kind"`
 	Began time.Time `json:"began"`
+	Ended time.Time `json:"ended,omitzero"`
 	State JobState  `json:"state"`
+	// Subject tells apart jobs of one kind that may run side by side. Its meaning depends on the kind.
+	Subject string `json:"subject,omitempty"`
 	// Paused: programs are not to be disturbed now.
 	Paused bool `json:"paused,omitempty"`
 	// Limit is how many bytes a second each node may move; 0: no limit.
@@ -59,12 +67,55 @@ func (j *Job) Measured() (r Rate) {
 	return r
 }
 
-// Kinds of jobs.
+// The kinds of jobs that move files or hash ranges. The store treats all other kinds alike.
 const (
 	JobFixLayout = "fix-layout"
 	JobRebalance = "rebalance"
 	JobDrain     = "drain"
 )
+
+// Moves reports whether the job is a fix-layout, a rebalance or a drain.
+func (j *Job) Moves() bool {
+	return j.Kind == JobFixLayout || j.Kind == JobRebalance || j.Kind == JobDrain
+}
+
+// slot returns the job's key in State.Jobs. Names of volumes contain no slash.
+func (j *Job) slot(volume string) string {
+	if j.Moves() {
+		return volume
+	}
+	return volume + "/" + j.Kind + "/" + j.Subject
+}
+
+// Job returns the latest job in the slot for a kind and subject, or nil.
+func (s *State) Job(volume, kind, subject string) *Job {
+	return s.Jobs[(&Job{Kind: kind, Subject: subject}).slot(volume)]
+}
+
+// Rebalance returns the latest fix-layout, rebalance or drain of a volume, or nil.
+func (s *State) Rebalance(volume string) *Job { return s.Job(volume, JobRebalance, "") }
+
+// AllJobs yields the latest job of every slot together with its volume, in a stable order.
+func (s *State) AllJobs() iter.Seq2[*Volume, *Job] {
+	return func(yield func(*Volume, *Job) bool) {
+		for _, slot := range slices.Sorted(maps.Keys(s.Jobs)) {
+			name, _, _ := strings.Cut(slot, "/")
+			if v := s.Volumes[name]; v != nil && !yield(v, s.Jobs[slot]) {
+				return
+			}
+		}
+	}
+}
+
+// JobWithID returns a job of a volume if it is still in its slot, or nil.
+func (s *State) JobWithID(volume, id string) *Job {
+	for slot, j := range s.Jobs {
+		if j.ID == id && slot == j.slot(volume) {
+			return j
+		}
+	}
+	return nil
+}
 
 // JobState is how far a job is.
 type JobState string
@@ -93,7 +144,9 @@ func (j *Job) Failure() string {
 type Part struct {
 	Node       string   `json:"node"`       // UUID
 	Subvolumes []string `json:"subvolumes"` // whose files the node moves
-	// Passed: the node was lost, and another one has a part with these subvolumes.
+	// Brick is the path of the node's brick that does the part, for jobs that have one part per brick.
+	Brick string `json:"brick,omitempty"`
+	// Passed says that the node was lost and others have taken over its subvolumes, or that Brick has left the volume.
 	Passed   bool     `json:"passed,omitempty"`
 	Progress Progress `json:"progress"`
 }
@@ -129,6 +182,8 @@ type Progress struct {
 	Layouts uint64 `json:"layouts,omitempty"`
 	// Problems are some files that were not moved, each with the reason.
 	Problems []string `json:"problems,omitempty"`
+	// Cursor is where a brick resumes its part after a restart.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // Runs tells whether part i is to be worked on.
@@ -136,12 +191,14 @@ func (j *Job) Runs(i int) bool {
 	return j.State == JobRuns && !j.Parts[i].Passed && !j.Parts[i].Progress.Ended
 }
 
-// ChangeJob begins or changes the job of a volume.
+// ChangeJob begins or changes a job of a volume.
 type ChangeJob struct {
 	Volume string `json:"volume"`
 	// Job is the ID of the job that is meant. So an order that comes late does not meet the next one.
 	Job string `json:"job"`
 	Do  string `json:"do"`
+	// At is when the order was given. It becomes Job.Ended if the order ends the job.
+	At time.Time `json:"at,omitzero"`
 
 	New      *Job      `json:"new,omitempty"`      // of start
 	Parts    []Part    `json:"parts,omitempty"`    // of begin and pass; of stop: all, with what they have done
@@ -172,8 +229,8 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 	if c.Do == StartJob {
 		return s.startJob(v, c.New)
 	}
-	old := s.Jobs[v.Name]
-	if old == nil || old.ID != c.Job {
+	old := s.JobWithID(v.Name, c.Job)
+	if old == nil {
 		return nil, refuse("Task %s of volume %s is no longer active", c.Job, v.Name)
 	}
 	j := *old
@@ -199,9 +256,6 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 			return nil, refuse("This part of task %s is no longer running", j.ID)
 		}
 		j.Parts[c.Part].Progress = *c.Progress
-		if !slices.ContainsFunc(j.Parts, func(p Part) bool { return !p.Passed && !p.Progress.Ended }) {
-			j.State = JobEnded
-		}
 	case StopJob:
 		if j.State == JobStopped {
 			return nil, refuse("Task %s of volume %s is already stopped", j.ID, v.Name)
@@ -211,22 +265,36 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 				j.Parts[i].Progress = c.Parts[i].Progress
 			}
 		}
-		j.State, j.Paused = JobStopped, false
+		j.end(JobStopped, c.At)
 		return s.withStage(v, j.Leaving, Settled).withJob(v, &j), nil
 	case CommitJob:
 		if !c.Force && j.State != JobEnded {
 			return nil, refuse(StillMigrating)
 		}
-		return s.withStage(v, j.Leaving, Going).withJob(v, nil), nil
+		if j.Active() {
+			j.end(JobStopped, c.At)
+		}
+		return s.withStage(v, j.Leaving, Going).archived(v, &j), nil
 	default:
 		return nil, refuse("unknown task operation %s; it may require a newer version of gofs", c.Do)
+	}
+	unfinished := func(p Part) bool { return !p.Passed && !p.Progress.Ended }
+	if (c.Do == ReportJob || c.Do == PassPart) && !slices.ContainsFunc(j.Parts, unfinished) {
+		j.end(JobEnded, c.At)
 	}
 	return s.withJob(v, &j), nil
 }
 
+func (j *Job) end(state JobState, at time.Time) {
+	if j.Active() {
+		j.Ended = at
+	}
+	j.State, j.Paused = state, false
+}
+
 // startJob begins a job, if the one before is over.
 func (s *State) startJob(v *Volume, j *Job) (*State, error) {
-	if err := s.mayStart(v, j.Kind); err != nil {
+	if err := s.mayStart(v, j); err != nil {
 		return nil, err
 	}
 	for _, id := range j.Leaving {
@@ -244,6 +312,9 @@ func (s *State) startJob(v *Volume, j *Job) (*State, error) {
 			return nil, err
 		}
 	}
+	if previous := s.Jobs[j.slot(v.Name)]; previous != nil {
+		s = s.archived(v, previous)
+	}
 	return s.withStage(v, j.Leaving, Leaving).withJob(v, j), nil
 }
 
@@ -258,11 +329,15 @@ func (v *Volume) CheckSomeStay(leaving []string) error {
 		"files; wait for that to finish", v.Name)
 }
 
-// mayStart refuses a job of this kind for as long as another one has something to do, or to be committed.
-func (s *State) mayStart(v *Volume, kind string) error {
-	j := s.Jobs[v.Name]
+// mayStart refuses a job while the one in its slot is active, or is a drain that awaits its commit.
+func (s *State) mayStart(v *Volume, next *Job) error {
+	j, kind := s.Jobs[next.slot(v.Name)], next.Kind
 	drained := j != nil && j.Kind == JobDrain && j.State != JobStopped
 	switch {
+	case !next.Moves() && v.Status != Started:
+		return refuse("Volume %s needs to be started for a %s", v.Name, kind)
+	case !next.Moves() && j != nil && j.Active():
+		return refuse("A %s of volume %s is already in progress; see gofs job list", kind, v.Name)
 	case v.Status != Started:
 		return refuse("Volume %s needs to be started to perform rebalance", v.Name)
 	case drained && kind == JobDrain:
@@ -292,7 +367,7 @@ func (s *State) keepsSubvolumes(v *Volume, c *ChangeBricks) error {
 
 // CheckNoJob refuses while a job relies on the subvolumes of v as they are.
 func (s *State) CheckNoJob(v *Volume) error {
-	j := s.Jobs[v.Name]
+	j := s.Rebalance(v.Name)
 	if j == nil {
 		return nil
 	}
@@ -322,18 +397,38 @@ func (s *State) withStage(v *Volume, ids []string, stage Stage) *State {
 	})
 }
 
-// withJob returns a copy of s in which j is the job of v; nil: it has none.
+// withJob returns a copy of s with j in its slot.
 func (s *State) withJob(v *Volume, j *Job) *State {
 	next := s.clone()
-	next.Jobs = maps.Clone(s.Jobs)
-	if next.Jobs == nil {
-		next.Jobs = map[string]*Job{}
+	next.Jobs = put(s.Jobs, j.slot(v.Name), j)
+	return next
+}
+
+// historyPerKind bounds a volume's history for each kind, so that hourly jobs do not displace rare ones.
+const historyPerKind = 10
+
+// archived returns a copy of s in which j has left its slot for the history. Dry runs are not worth remembering.
+func (s *State) archived(v *Volume, j *Job) *State {
+	next := s.clone()
+	next.Jobs = drop(s.Jobs, j.slot(v.Name))
+	if j.DryRun {
+		return next
 	}
-	if j == nil {
-		delete(next.Jobs, v.Name)
-	} else {
-		next.Jobs[v.Name] = j
+	history, count := []*Job{j}, map[string]int{j.Kind: 1}
+	for _, old := range s.History[v.Name] {
+		if count[old.Kind]++; count[old.Kind] <= historyPerKind {
+			history = append(history, old)
+		}
 	}
+	next.History = put(s.History, v.Name, history)
+	return next
+}
+
+// withoutJobs returns a copy of s in which v has neither jobs nor a history.
+func (s *State) withoutJobs(v *Volume) *State {
+	next := s.clone()
+	next.Jobs, next.History = maps.Clone(s.Jobs), drop(s.History, v.Name)
+	maps.DeleteFunc(next.Jobs, func(slot string, j *Job) bool { return slot == j.slot(v.Name) })
 	return next
 }
 

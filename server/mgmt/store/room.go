@@ -189,7 +189,7 @@ func (s *State) without(v *Volume) *State {
 	if v == nil {
 		return s.clone()
 	}
-	next := s.withJob(v, nil)
+	next := s.withoutJobs(v)
 	delete(next.Volumes, v.Name)
 	next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks...)
 	return next

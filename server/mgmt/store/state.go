@@ -18,7 +18,8 @@ import (
 type State struct {
 	Nodes   map[string]Node    `json:"nodes"`             // by UUID
 	Volumes map[string]*Volume `json:"volumes"`           // by name; each immutable too
-	Jobs    map[string]*Job    `json:"jobs"`              // by the name of their volume; each immutable too
+	Jobs    map[string]*Job    `json:"jobs"`              // by slot (see Job); each immutable too
+	History map[string][]*Job  `json:"history,omitempty"` // earlier jobs by volume name, newest first
 	Options []Option           `json:"options"`           // of the whole pool, newest first
 	Clients []Client           `json:"clients,omitempty"` // machines outside the pool that were invited, by name
 	Removed map[string]int     `json:"removed"`           // the Life of nodes taken out of the pool, by UUID

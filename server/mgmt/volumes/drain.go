@@ -26,7 +26,7 @@ func (vs *Volumes) removeSubvolumes(
 	for _, i := range leaving {
 		ids = append(ids, v.Bricks[i].ID)
 	}
-	j := vs.pool.State().Jobs[v.Name]
+	j := vs.pool.State().Rebalance(v.Name)
 	if j != nil && (j.Kind != store.JobDrain || j.State == store.JobStopped || !slices.Equal(j.Leaving, ids)) {
 		j = nil // it is about other bricks
 	}
@@ -91,8 +91,7 @@ func (vs *Volumes) removeSubvolumes(
 
 // letGo removes the bricks of a drain. First clients are told to forget them, so that no program meets their end.
 func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, j *store.Job, force bool) (warning string, err error) {
-	index, err := vs.pool.Commit(ctx, &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID,
-		Do: store.CommitJob, Force: force}})
+	index, err := vs.orderJob(ctx, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.CommitJob, Force: force})
 	if err != nil {
 		return "", err
 	}

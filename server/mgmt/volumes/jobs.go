@@ -41,7 +41,7 @@ func (vs *Volumes) rebalance(ctx context.Context, q *mgmt.RebalanceReq) (*mgmt.J
 		}
 		return vs.startJob(ctx, v, j)
 	}
-	j := vs.pool.State().Jobs[v.Name]
+	j := vs.pool.State().Rebalance(v.Name)
 	drain := j != nil && j.Kind == store.JobDrain
 	if j == nil || drain && (q.What == mgmt.OrderStatus || q.What == mgmt.OrderStop) {
 		return nil, mgmt.Errorf("Rebalance not started for volume %s.", v.Name)
@@ -89,16 +89,24 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 	return "", mgmt.Errorf("%s is not a directory in volume %s", clean, v.Name)
 }
 
-// startJob gives a job its ID and begins it. It moves nothing before all clients know what it is about.
+// startJob gives a job its ID and records it. The pool's leader then divides it among the nodes.
 func (vs *Volumes) startJob(ctx context.Context, v *store.Volume, j *store.Job) (*mgmt.Job, error) {
 	j.ID, j.Began, j.State = fop.NewGFID().String(), time.Now().UTC().Truncate(time.Second), store.JobWaits
-	j.Rate = vs.pool.State().Jobs[v.Name].Measured()
+	if j.Moves() {
+		j.Rate = vs.pool.State().Rebalance(v.Name).Measured()
+	}
 	return vs.changeJob(ctx, v, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j})
+}
+
+// orderJob commits a change of a job, and returns its index in the log.
+func (vs *Volumes) orderJob(ctx context.Context, c *store.ChangeJob) (uint64, error) {
+	c.At = time.Now().UTC().Truncate(time.Second)
+	return vs.pool.Commit(ctx, &store.Command{ChangeJob: c})
 }
 
 // changeJob changes a job, and describes it as it is then.
 func (vs *Volumes) changeJob(ctx context.Context, v *store.Volume, c *store.ChangeJob) (*mgmt.Job, error) {
-	index, err := vs.pool.Commit(ctx, &store.Command{ChangeJob: c})
+	index, err := vs.orderJob(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +114,7 @@ func (vs *Volumes) changeJob(ctx context.Context, v *store.Volume, c *store.Chan
 		return nil, err
 	}
 	s := vs.pool.State()
-	j, now := s.Jobs[v.Name], s.Volumes[v.Name]
+	j, now := s.JobWithID(v.Name, c.Job), s.Volumes[v.Name]
 	if j == nil || now == nil {
 		return nil, mgmt.Errorf("Task %s of volume %s is no longer active", c.Job, v.Name)
 	}
@@ -149,7 +157,7 @@ func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Jo
 	}
 	waiting := ""
 	if j.State == store.JobWaits {
-		waiting = vs.whyNotBegun(ctx, v, j)
+		waiting = vs.workersOf(j).whyNotBegun(ctx, v, j)
 	} else if j.Kind == store.JobDrain && j.State == store.JobEnded && j.Failure() == "" {
 		waiting = vs.whyInUse(ctx, v, j.Leaving)
 	}
@@ -161,7 +169,7 @@ func (vs *Volumes) summary(
 	v *store.Volume, j *store.Job, live map[int]*mgmt.RebalanceProgress, waiting string) *mgmt.Job {
 
 	out := &mgmt.Job{Volume: v.Name, ID: j.ID, Kind: j.Kind, Began: j.Began, Waiting: waiting, Directory: j.Directory,
-		DryRun: j.DryRun}
+		DryRun: j.DryRun, Subject: j.Subject, Ended: j.Ended}
 	for _, b := range v.Bricks {
 		leaves := slices.Contains(j.Leaving, b.ID)
 		if leaves {
@@ -177,6 +185,9 @@ func (vs *Volumes) summary(
 			progress = lastKnown(j, i)
 			if j.Runs(i) && !vs.here(p.Node) {
 				progress.Waiting = "Node " + vs.pool.NameOf(p.Node) + " is not connected"
+				if p.Brick != "" { // no other node can take over
+					progress.State = mgmt.RebalanceWaits
+				}
 			}
 		}
 		add(&vs.nodeOf(out, p.Node).RebalanceProgress, progress)
@@ -288,7 +299,7 @@ func lastKnown(j *store.Job, i int) *mgmt.RebalanceProgress {
 	}
 	r := &mgmt.RebalanceProgress{Job: j.ID, State: mgmt.RebalanceRuns, Files: p.Files, Bytes: p.Bytes,
 		Scanned: p.Scanned, Failed: p.Failed, Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Error: p.Error,
-		Problems: p.Problems}
+		Problems: p.Problems, Cursor: p.Cursor}
 	switch {
 	case p.Error != "":
 		r.State = mgmt.RebalanceFailed
@@ -350,9 +361,9 @@ func hasEnded(p *mgmt.RebalanceProgress) bool {
 	return p.State == mgmt.RebalanceCompleted || p.State == mgmt.RebalanceFailed
 }
 
-// Job is the job of a volume; nil: it has none.
-func (vs *Volumes) Job(ctx context.Context, v *store.Volume) *mgmt.Job {
-	if j := vs.pool.State().Jobs[v.Name]; j != nil {
+// Rebalance describes the latest fix-layout, rebalance or drain of a volume. It returns nil if there is none.
+func (vs *Volumes) Rebalance(ctx context.Context, v *store.Volume) *mgmt.Job {
+	if j := vs.pool.State().Rebalance(v.Name); j != nil {
 		return vs.describeJob(ctx, v, j)
 	}
 	return nil
@@ -361,7 +372,7 @@ func (vs *Volumes) Job(ctx context.Context, v *store.Volume) *mgmt.Job {
 // tasks are what volume status shows of a volume's job, as it was last reported: a status is shown at once. A job that
 // was stopped is no task any more.
 func (vs *Volumes) tasks(v *store.Volume) []mgmt.Job {
-	j := vs.pool.State().Jobs[v.Name]
+	j := vs.pool.State().Rebalance(v.Name)
 	if j == nil || j.State == store.JobStopped || j.DryRun {
 		return nil
 	}
@@ -372,13 +383,13 @@ func (vs *Volumes) tasks(v *store.Volume) []mgmt.Job {
 func (vs *Volumes) jobs(ctx context.Context, q *mgmt.NameReq) ([]mgmt.Job, error) {
 	other := func(name string) bool { return q.Name != "" && name != q.Name }
 	out := slices.DeleteFunc(vs.Clones(ctx), func(j mgmt.Job) bool { return other(j.Volume) })
+	out = append(out, vs.Jobs(ctx, q.Name)...)
 	s := vs.pool.State()
+	if q.Name != "" && s.Volumes[q.Name] == nil && len(out) == 0 {
+		return nil, store.NoVolume(q.Name)
+	}
 	for _, name := range slices.DeleteFunc(s.Names(), other) {
-		v := s.Volumes[name]
-		if j := vs.Job(ctx, v); j != nil {
-			out = append(out, *j)
-		}
-		if h := vs.healing(ctx, v); h != nil {
+		if h := vs.healing(ctx, s.Volumes[name]); h != nil {
 			out = append(out, *h)
 		}
 	}

@@ -208,3 +208,48 @@ func TestCommitWithoutNode(t *testing.T) {
 		t.Errorf("with a file on the brick that answers: %v", err)
 	}
 }
+
+func TestJobsSideBySide(t *testing.T) {
+	s, ctx := newStand(t), t.Context()
+	start := func(subject string) error {
+		_, err := s.startJob(ctx, s.volume(), &store.Job{Kind: "session", Subject: subject})
+		return err
+	}
+	s.drain()
+	if err := start("a"); err != nil {
+		t.Fatal(err)
+	}
+	if err := start("a"); err == nil {
+		t.Error("two jobs have started in one slot")
+	}
+	s.order(store.ChangeJob{Do: store.CommitJob, Force: true})
+	for range 15 {
+		if err := start("b"); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.controlJob(ctx, &mgmt.JobReq{Name: "v", Job: "session:b", What: mgmt.OrderStop}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	past, _ := s.history(ctx, &mgmt.NameReq{})
+	if len(past) != 12 || past[0].Ended.IsZero() || past[11].Kind != store.JobDrain {
+		t.Errorf("want eleven sessions and the drain in the history: %+v", past)
+	}
+	if j := s.pool.State().Job("v", "session", "a"); !j.Active() {
+		t.Errorf("the other session is %s", j.State)
+	}
+	s.must(&store.Command{DestroyVolume: "id"})
+	if left := s.pool.State(); len(left.Jobs)+len(left.History) > 0 {
+		t.Errorf("a deleted volume has left %v and %v", left.Jobs, left.History)
+	}
+}
+
+func TestJobEndsWithoutRemovedBrick(t *testing.T) {
+	s := newStand(t)
+	s.order(store.ChangeJob{Do: store.StartJob, New: &store.Job{ID: "j", Kind: "count", State: store.JobRuns,
+		Parts: []store.Part{{Node: s.pool.Self(), Brick: "/removed"}}}})
+	s.lead(t.Context(), s.volume(), s.pool.State().JobWithID("v", "j"))
+	if j := s.pool.State().JobWithID("v", "j"); j.State != store.JobEnded {
+		t.Errorf("the job is %+v", j)
+	}
+}

@@ -4,19 +4,39 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
+	"reflect"
 	"strings"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
 
-// A job's subvolumes are divided among nodes: each has a part, with a process that does it. A subvolume belongs to the
-// node of its first brick whose node is alive. The pool's leader gives parts to nodes (lead). Each node tells its
-// processes what the job's throttle is, and reports how far they are (report).
+// A job is divided into parts, each of which belongs to one node. The pool's leader assigns them (lead), and each node
+// drives its own and records their progress (report). Everything that depends on the kind of job is behind workers.
+
+// workers carry out the parts of some kinds of jobs.
+type workers interface {
+	// whyNotBegun says what a new job is waiting for, or returns "".
+	whyNotBegun(ctx context.Context, v *store.Volume, j *store.Job) string
+	// divide returns the parts of a new job.
+	divide(v *store.Volume, j *store.Job) []store.Part
+	// reassign reports whether a running part has to be given up, and returns the parts that replace it.
+	reassign(v *store.Volume, j *store.Job, p *store.Part) ([]store.Part, bool)
+	// drive passes the job's throttle on to part i, which is this node's, and returns its progress. If the part cannot
+	// be reached, it returns the last recorded progress with the reason in Waiting, and false.
+	drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool)
+}
+
+// workersOf returns who does the work of a job. A new kind that runs in the bricks needs no code here, only an entry in
+// the table of server/brick/work.go.
+func (vs *Volumes) workersOf(j *store.Job) workers {
+	if j.Moves() {
+		return movers{vs}
+	}
+	return brickWorkers{vs}
+}
 
 const (
 	// lostFor is how long a node may be away before other copies' nodes get its part. A daemon that is restarted is
@@ -26,29 +46,20 @@ const (
 	reportEvery = 10 * time.Second
 )
 
-// A report is what was last told a part's process, and when its progress was recorded.
-type report struct {
-	pid  int
-	told mgmt.Throttle
-	at   time.Time
-}
-
 // driveJobs is one look at all jobs.
 func (vs *Volumes) driveJobs(ctx context.Context) {
 	maps.DeleteFunc(vs.missed, func(node string, _ time.Time) bool { return vs.here(node) })
-	s := vs.pool.State()
+	maps.DeleteFunc(vs.reported, func(_ string, at time.Time) bool { return time.Since(at) >= reportEvery })
+	s, leads := vs.pool.State(), vs.pool.Leads()
 	for name, v := range s.Volumes {
-		if v.Status != store.Started {
-			continue
-		}
-		leads := vs.pool.Leads()
-		if leads && nextStage(v) != store.Settled {
+		if leads && v.Status == store.Started && nextStage(v) != store.Settled {
 			if why := vs.settle(ctx, v); why != "" {
 				vs.log.Debug("adding or removing bricks is delayed", "volume", name, "reason", why)
 			}
 		}
-		j := s.Jobs[name]
-		if j == nil || !j.Active() {
+	}
+	for v, j := range s.AllJobs() {
+		if v.Status != store.Started || !j.Active() {
 			continue
 		}
 		if leads {
@@ -67,25 +78,23 @@ func (vs *Volumes) lead(ctx context.Context, v *store.Volume, j *store.Job) {
 	if j.Paused { // a new process would move files until it is told of the pause
 		return
 	}
-	c := &store.ChangeJob{Volume: v.Name, Job: j.ID}
+	c, w := &store.ChangeJob{Volume: v.Name, Job: j.ID}, vs.workersOf(j)
 	if j.State == store.JobWaits {
-		if vs.whyNotBegun(ctx, v, j) != "" {
+		if w.whyNotBegun(ctx, v, j) != "" {
 			return
 		}
-		c.Do, c.Parts = store.BeginJob, divide(v, j, subvolumesOf(v, j), vs.here)
+		c.Do, c.Parts = store.BeginJob, w.divide(v, j)
 		vs.commitJob(ctx, c)
 		return
 	}
 	for i, p := range j.Parts {
-		if !j.Runs(i) || !vs.isLost(p.Node) {
+		if !j.Runs(i) {
 			continue
 		}
-		parts := divide(v, j, p.Subvolumes, vs.here)
-		if slices.ContainsFunc(parts, func(q store.Part) bool { return q.Node == p.Node }) {
-			continue // some of its bricks have no copy elsewhere: it goes on when it is back
+		parts, lost := w.reassign(v, j, &p)
+		if !lost {
+			continue
 		}
-		vs.log.Warn("reassigning a lost node's share of a rebalance to another node", "volume", v.Name, "lost",
-			vs.pool.NameOf(p.Node))
 		c.Do, c.Part, c.Parts = store.PassPart, i, parts
 		vs.commitJob(ctx, c)
 		return // what else there is to do follows from the new state
@@ -110,82 +119,20 @@ func (vs *Volumes) here(node string) bool {
 }
 
 func (vs *Volumes) commitJob(ctx context.Context, c *store.ChangeJob) {
-	if _, err := vs.pool.Commit(ctx, &store.Command{ChangeJob: c}); err != nil {
-		vs.log.Info("a rebalance could not be changed", "volume", c.Volume, "order", c.Do, "reason", err)
+	if _, err := vs.orderJob(ctx, c); err != nil {
+		vs.log.Info("a job could not be changed", "volume", c.Volume, "order", c.Do, "reason", err)
 	}
 }
 
-// whyNotBegun says what a job waits for before anything moves; "": nothing. A client that does not know all bricks
-// would not find what has moved. A dry run moves nothing.
-func (vs *Volumes) whyNotBegun(ctx context.Context, v *store.Volume, j *store.Job) string {
-	settled := nextStage(v) == store.Settled
-	if j.DryRun && settled {
-		return ""
-	}
-	clients, why := vs.oldClients(ctx, v)
-	if len(clients) > 0 {
-		why = "It will start " + whenClients(clients)
-	}
-	if why == "" && !settled {
-		why = cmp.Or(vs.notServing(ctx, v), "Bricks of the volume are still being added or removed")
-	}
-	return why
-}
-
-// subvolumesOf lists the names of the subvolumes whose files a job moves.
-func subvolumesOf(v *store.Volume, j *store.Job) (out []string) {
-	for _, s := range volfiles.Definition(v).Subvolumes() {
-		if len(j.Leaving) == 0 || slices.Contains(j.Leaving, v.Bricks[s.First].ID) {
-			out = append(out, s.Name)
-		}
-	}
-	return out
-}
-
-// divide gives subvolumes to nodes.
-func divide(v *store.Volume, j *store.Job, subvolumes []string, alive func(node string) bool) (out []store.Part) {
-	for _, s := range volfiles.Definition(v).Subvolumes() {
-		if !slices.Contains(subvolumes, s.Name) {
-			continue
-		}
-		set := v.Bricks[s.First : s.First+s.Count]
-		node := set[0].Node // if none is alive
-		if i := slices.IndexFunc(set, func(b store.Brick) bool { return alive(b.Node) }); i >= 0 {
-			node = set[i].Node
-		}
-		i := slices.IndexFunc(out, func(p store.Part) bool { return p.Node == node })
-		if i < 0 {
-			out = append(out, store.Part{Node: node})
-			i = len(out) - 1
-		}
-		out[i].Subvolumes = append(out[i].Subvolumes, s.Name)
-	}
-	return out
-}
-
-// report tells the process of part i its throttle, and records how far it is.
+// report drives part i, and records its progress now and then.
 func (vs *Volumes) report(ctx context.Context, v *store.Volume, j *store.Job, i int) {
-	path := bricks.PartPath(j, i)
-	pid := vs.bricks.State(ctx, path).PID
-	last := vs.reports[path]
-	if last == nil {
-		last = &report{}
-		vs.reports[path] = last
-	}
-	if want := bricks.Throttle(v, j); last.pid != pid || last.told != want {
-		if _, err := bricks.AskPart(ctx, vs.bricks, j, i, mgmt.AskThrottle, &want); err == nil {
-			last.pid, last.told = pid, want
-		}
-	}
-	p, err := bricks.AskPart(ctx, vs.bricks, j, i, mgmt.AskRebalance, &mgmt.None{})
-	if err != nil || p.Job != j.ID {
+	p, live := vs.workersOf(j).drive(ctx, v, j, i)
+	key := bricks.PartPath(j, i)
+	_, recently := vs.reported[key]
+	if !live || recently && !hasEnded(p) || reflect.DeepEqual(recorded(p), &j.Parts[i].Progress) {
 		return
 	}
-	ended := hasEnded(p)
-	if !ended && time.Since(last.at) < reportEvery {
-		return
-	}
-	last.at = time.Now()
+	vs.reported[key] = time.Now()
 	vs.commitJob(ctx, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.ReportJob, Part: i, Progress: recorded(p)})
 }
 
@@ -195,7 +142,7 @@ const fewProblems = 3
 // recorded is what the configuration keeps of the progress of a part.
 func recorded(p *mgmt.RebalanceProgress) *store.Progress {
 	now := &store.Progress{Ended: hasEnded(p), Files: p.Files, Bytes: p.Bytes, Scanned: p.Scanned, Failed: p.Failed,
-		Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts}
+		Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Cursor: p.Cursor}
 	now.Problems = p.Problems[max(0, len(p.Problems)-fewProblems):]
 	if p.State == mgmt.RebalanceFailed {
 		now.Error = cmp.Or(p.Error, "it failed")
@@ -206,23 +153,16 @@ func recorded(p *mgmt.RebalanceProgress) *store.Progress {
 // partsHere answers mgmt.MemberParts.
 func (vs *Volumes) partsHere(ctx context.Context, q *mgmt.PartsReq) (map[int]*mgmt.RebalanceProgress, error) {
 	out := map[int]*mgmt.RebalanceProgress{}
-	j := vs.pool.State().Jobs[q.Volume]
-	if j == nil || j.ID != q.Job {
+	s := vs.pool.State()
+	j := s.JobWithID(q.Volume, q.Job)
+	if j == nil {
 		return out, nil
 	}
 	for i := range j.Parts {
 		if j.Parts[i].Node != vs.pool.Self() || !j.Runs(i) {
 			continue
 		}
-		p, err := bricks.AskPart(ctx, vs.bricks, j, i, mgmt.AskRebalance, &mgmt.None{})
-		if err != nil {
-			p = lastKnown(j, i)
-			p.Waiting = "Its process is starting"
-			if st := vs.bricks.State(ctx, bricks.PartPath(j, i)); st.PID == 0 && st.Reason != "" {
-				p.Waiting = "Its process is not running: " + st.Reason
-			}
-		}
-		out[i] = p
+		out[i], _ = vs.workersOf(j).drive(ctx, s.Volumes[q.Volume], j, i)
 	}
 	return out, nil
 }

@@ -17,7 +17,7 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 	if err != nil {
 		return nil, err
 	}
-	if j := vs.pool.State().Jobs[v.Name]; (q.What == "status" || q.What == "stop") && (j == nil ||
+	if j := vs.pool.State().Rebalance(v.Name); (q.What == "status" || q.What == "stop") && (j == nil ||
 		j.Kind != store.JobDrain || j.State == store.JobStopped) {
 		return nil, mgmt.Errorf("remove-brick not started for volume %s.", v.Name)
 	}

@@ -189,7 +189,7 @@ func (vs *Volumes) serving(ctx context.Context, v *store.Volume) map[string]bool
 func (vs *Volumes) notServing(ctx context.Context, v *store.Volume) string {
 	serving := vs.serving(ctx, v)
 	advice := "remove it with 'force'"
-	if j := vs.pool.State().Jobs[v.Name]; j != nil && j.Active() {
+	if j := vs.pool.State().Rebalance(v.Name); j != nil && j.Active() {
 		advice = "stop the task that is waiting for it, and " + advice
 	}
 	for _, b := range v.Bricks {

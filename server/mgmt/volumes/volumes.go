@@ -11,7 +11,7 @@
 //   - replace.go, add.go, remove.go: commands that change the bricks of a volume; brickchange.go has their steps.
 //     copies.go keeps them from giving away the only good copy of a file. hidden.go and admit.go say when a new brick
 //     is shown to clients, and when it starts. settle.go does so for whole subvolumes.
-//   - jobs.go: rebalances, and the draining of bricks; parts.go divides them among nodes.
+//   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
 //   - status.go, inspect.go, heal.go: commands that ask bricks and heal daemons.
 package volumes
 
@@ -36,15 +36,15 @@ type Volumes struct {
 	changes changesHere
 	looks   looks
 	goings  goings
-	// Only Run uses these two: reports of this node's parts of jobs, by bricks.PartPath, and since when nodes are
-	// missed.
-	reports map[string]*report
-	missed  map[string]time.Time
+	// Only Run uses these two: when this node's parts of jobs were last recorded, by bricks.PartPath, and since when
+	// nodes have been missing.
+	reported map[string]time.Time
+	missed   map[string]time.Time
 }
 
 // New makes the Volumes of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log *slog.Logger) *Volumes {
-	vs := &Volumes{pool: p, bricks: b, runDir: runDir, log: log, reports: map[string]*report{},
+	vs := &Volumes{pool: p, bricks: b, runDir: runDir, log: log, reported: map[string]time.Time{},
 		missed: map[string]time.Time{}}
 	mgmt.VolumeCreate.Handle(routes, vs.create)
 	mgmt.VolumeStart.Handle(routes, vs.start)
@@ -59,6 +59,8 @@ func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log 
 	mgmt.VolumeRemoveBrick.Handle(routes, vs.removeBricks)
 	mgmt.VolumeRebalance.Handle(routes, vs.rebalance)
 	mgmt.JobList.Handle(routes, vs.jobs)
+	mgmt.JobHistory.Handle(routes, vs.history)
+	mgmt.JobControl.Handle(routes, vs.controlJob)
 	mgmt.MemberParts.Handle(routes, vs.partsHere)
 	mgmt.VolumeStatus.Handle(routes, vs.status)
 	mgmt.VolumeHeal.Handle(routes, vs.heal)

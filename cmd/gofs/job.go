@@ -1,0 +1,122 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// fetchJobs lists the jobs of the volume in args, or of all. If done is true, nothing is left to print.
+func (c *cli) fetchJobs(
+	ctx context.Context, m mgmt.Method[mgmt.NameReq, []mgmt.Job], args []string) (_ []mgmt.Job, done bool, _ error) {
+
+	if len(args) > 1 {
+		return nil, true, usage{}
+	}
+	jobs, err := m.Call(ctx, c.conn, &mgmt.NameReq{Name: strings.Join(args, "")})
+	if done, err := c.report(jobs, err, func() error { return jobsXML(jobs...).print(c.stdout) }); done {
+		return nil, true, err
+	}
+	if err == nil && len(jobs) == 0 {
+		fmt.Fprintln(c.stdout, "No jobs present")
+	}
+	return jobs, len(jobs) == 0, err
+}
+
+func jobsXML(jobs ...mgmt.Job) *xmlText {
+	x := newXML(nil)
+	x.open("jobs")
+	for _, j := range jobs {
+		x.open("job")
+		x.leaf("volume", j.Volume)
+		x.leaf("type", j.Title())
+		x.leaf("id", j.ID)
+		x.leaf("pending", j.Total.Total)
+		progressXML(x, &j, &j.Total)
+		if !j.Ended.IsZero() {
+			x.leaf("began", j.Began.Format(time.RFC3339))
+			x.leaf("ended", j.Ended.Format(time.RFC3339))
+		}
+		x.close("job")
+	}
+	x.close("jobs")
+	return x
+}
+
+// jobList prints the latest job of each kind.
+func (c *cli) jobList(ctx context.Context, args []string) error {
+	jobs, done, err := c.fetchJobs(ctx, mgmt.JobList, args)
+	if done {
+		return err
+	}
+	const row = "%-20s %-12s %-24s %10s %10s %s\n"
+	fmt.Fprintf(c.stdout, row, "Volume", "Job", "Status", "Files", "Size", "Time left")
+	for i := range jobs {
+		j := &jobs[i]
+		_, status := jobStatus("", j.State)
+		kind := j.Title()
+		if j.DryRun {
+			kind = "dry run"
+		}
+		files, size, left := strconv.FormatUint(j.Total.Files, 10), human(j.Total.Bytes), "-"
+		if j.Kind == mgmt.JobHeal {
+			files, size = strconv.FormatUint(j.Total.Total, 10)+" left", "-"
+		}
+		if j.Total.Left > 0 {
+			left = strings.TrimSpace(clock(j.Total.Left))
+		}
+		fmt.Fprintf(c.stdout, row, j.Volume, kind, status, files, size, left)
+	}
+	c.printJobReasons(jobs)
+	return nil
+}
+
+// printJobReasons prints on standard error why jobs are waiting or have failed.
+func (c *cli) printJobReasons(jobs []mgmt.Job) {
+	for _, j := range jobs {
+		if why := cmp.Or(j.Waiting, j.Total.Error); why != "" {
+			fmt.Fprintf(c.stderr, "%s of %s: %s\n", j.Title(), j.Volume, why)
+		}
+	}
+}
+
+// jobHistory prints the jobs that have ended.
+func (c *cli) jobHistory(ctx context.Context, args []string) error {
+	jobs, done, err := c.fetchJobs(ctx, mgmt.JobHistory, args)
+	if done {
+		return err
+	}
+	const row = "%-20s %-12s %-10s %-19s %10s %10v %10s %8v\n"
+	fmt.Fprintf(c.stdout, row, "Volume", "Job", "Status", "Started (UTC)", "Run time", "Files", "Size", "Failures")
+	for _, j := range jobs {
+		_, status := jobStatus("", j.State)
+		failed, _ := failures(&j, &j.Total)
+		fmt.Fprintf(c.stdout, row, j.Volume, j.Title(), status, j.Began.UTC().Format(time.DateTime),
+			strings.TrimSpace(clock(j.Total.Took)), j.Total.Files, human(j.Total.Bytes), failed)
+	}
+	c.printJobReasons(jobs)
+	return nil
+}
+
+// jobControl returns the command that gives a job this order.
+func jobControl(order string) func(*cli, context.Context, []string) error {
+	return func(c *cli, ctx context.Context, args []string) error {
+		if len(args) != 2 {
+			return usage{}
+		}
+		j, err := mgmt.JobControl.Call(ctx, c.conn, &mgmt.JobReq{Name: args[0], Job: args[1], What: order})
+		if done, err := c.report(j, err, func() error { return jobsXML(*j).print(c.stdout) }); done {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("job %s: failed: %w", order, err)
+		}
+		fmt.Fprintf(c.stdout, "job %s: success\n", order)
+		return nil
+	}
+}

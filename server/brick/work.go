@@ -1,0 +1,128 @@
+package brick
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// A jobFunc does the brick's part of a job. It returns soon after ctx ends, which is also how a job is paused. It may
+// then be called again, in this process or the next, and should continue from the Cursor of the part's progress.
+type jobFunc func(ctx context.Context, p *part) error
+
+// jobKinds returns the jobs that a brick does in its own process, by kind.
+func (b *process) jobKinds() map[string]jobFunc {
+	return map[string]jobFunc{}
+}
+
+// workLease is how long a part keeps running after the daemon last asked for it.
+const workLease = 10 * time.Second
+
+// jobs runs the brick's parts of jobs. They keep no state on the brick, because the pool records their progress.
+type jobs struct {
+	ctx   context.Context // ends when the brick stops
+	kinds map[string]jobFunc
+	wg    sync.WaitGroup
+
+	mu    sync.Mutex          // guards parts; taken before part.mu
+	parts map[[2]string]*part // the latest, by kind and subject
+}
+
+// A part is the brick's share of one job.
+type part struct {
+	subject string
+
+	mu       sync.Mutex // guards what follows
+	progress mgmt.RebalanceProgress
+	throttle mgmt.Throttle
+	lease    *time.Timer // cancels the jobFunc when it fires; nil while that is not running
+	counted  time.Time   // how far progress.Took has been counted
+}
+
+func newJobs(ctx context.Context, kinds map[string]jobFunc) *jobs {
+	return &jobs{ctx: ctx, kinds: kinds, parts: map[[2]string]*part{}}
+}
+
+// wait returns when all parts have stopped. The context of newJobs must have ended.
+func (js *jobs) wait() {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	js.wg.Wait()
+}
+
+// work answers mgmt.AskWork.
+func (js *jobs) work(_ context.Context, q *mgmt.Work) (*mgmt.RebalanceProgress, error) {
+	do := js.kinds[q.Kind]
+	if do == nil {
+		return nil, mgmt.Errorf("it does not know jobs of kind %s; restart it with a newer version of gofs", q.Kind)
+	}
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	slot := [2]string{q.Kind, q.Subject}
+	p := js.parts[slot]
+	if p == nil {
+		p = &part{subject: q.Subject}
+		js.parts[slot] = p
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.progress.Job != q.Job {
+		if p.lease != nil { // the previous job has to stop first
+			p.lease.Reset(0)
+			return &q.From, nil
+		}
+		p.progress = q.From
+		p.progress.Job, p.progress.State = q.Job, mgmt.RebalanceRuns
+	}
+	p.throttle = q.Throttle
+	switch {
+	case p.lease != nil && q.Throttle.Paused:
+		p.lease.Reset(0)
+	case p.lease != nil:
+		p.lease.Reset(workLease)
+	case p.progress.State == mgmt.RebalanceRuns && !q.Throttle.Paused && js.ctx.Err() == nil:
+		js.start(p, do)
+	}
+	p.countTime()
+	now := p.progress
+	now.Problems = slices.Clone(now.Problems)
+	return &now, nil
+}
+
+// start runs a part until it is done or its lease ends. p.mu is held.
+func (js *jobs) start(p *part, do jobFunc) {
+	ctx, cancel := context.WithCancel(js.ctx)
+	p.lease, p.counted = time.AfterFunc(workLease, cancel), time.Now()
+	js.wg.Go(func() {
+		defer cancel()
+		err := do(ctx, p)
+		p.update(func(progress *mgmt.RebalanceProgress) {
+			p.lease.Stop()
+			p.lease, progress.Left = nil, 0
+			if err == nil {
+				progress.State = mgmt.RebalanceCompleted
+			} else if ctx.Err() == nil {
+				progress.State, progress.Error = mgmt.RebalanceFailed, err.Error()
+			}
+		})
+	})
+}
+
+// update lets a jobFunc read or change its progress, and returns the throttle that applies now.
+func (p *part) update(change func(*mgmt.RebalanceProgress)) mgmt.Throttle {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.countTime()
+	change(&p.progress)
+	return p.throttle
+}
+
+func (p *part) countTime() {
+	if now := time.Now(); p.lease != nil {
+		p.progress.Took += now.Sub(p.counted)
+		p.counted = now
+	}
+}
