@@ -243,8 +243,21 @@ func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	return reply, err
 }
 
+// Readv pieces the range together if no copy has all of it intact (docs/bitrot.md).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	return readFile(ctx, f, q, xlator.File.Readv)
+	g := f.r.group
+	online := g.View().Up
+	reply, err := readFile(ctx, f, q, xlator.File.Readv)
+	if !fop.IsRotten(err) {
+		return reply, err
+	}
+	if g.Storing()&^(online&g.View().Up) != 0 {
+		err = members.ErrDown // the offline copy is probably intact
+	}
+	return xlator.ReadHalves(q.Buf, q.Off, fop.ChecksumBlock, err,
+		func(buf []byte, off int64) (*fop.ReadvReply, error) {
+			return f.Readv(ctx, &fop.ReadvReq{Req: q.Req, Off: off, Buf: buf})
+		})
 }
 
 func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
@@ -390,6 +403,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	if !from.lease.Alike(r.group.View()) {
 		return nil, syscall.EXDEV
 	}
+	var rotten atomic.Bool
 	t := &transaction{
 		r:        r,
 		class:    changes.Data,
@@ -397,16 +411,22 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 		leases:   []*lease.Lease{to.lease},
 		span:     writes.Span(),
 	}
-	return run(ctx, t, &q.Req, func(ctx context.Context, on set,
+	reply, err := run(ctx, t, &q.Req, func(ctx context.Context, on set,
 		header func(i int) fop.Req) members.Answers[*fop.CopyRangeReply] {
 		return onChildren(ctx, d, on, func(i int, dst xlator.File) (*fop.CopyRangeReply, error) {
 			src, err := f.on(ctx, i)
 			if err != nil {
 				return nil, err
 			}
-			return copyAll(ctx, src, fop.With(q, header(i)), dst)
+			a, err := copyAll(ctx, src, fop.With(q, header(i)), dst)
+			rotten.CompareAndSwap(false, fop.IsRotten(err))
+			return a, err
 		})
 	})
+	if err != nil && rotten.Load() { // reads can piece the source together, and the writes replace what was copied
+		return nil, syscall.EXDEV
+	}
+	return reply, err
 }
 
 // copyAll copies until q.Len bytes are copied or the source ends, so that all bricks copy the same.

@@ -3,6 +3,7 @@ package ec
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -71,7 +72,12 @@ func (r *Reader) Read(ctx context.Context, buf []byte, off int64) (*fop.ReadvRep
 	defer g.free()
 	agreeing := g.run(ctx)
 	if agreeing.Len() < r.Data {
-		return nil, &Shortfall{g.errs[:r.Bricks]}
+		err := &Shortfall{g.errs[:r.Bricks]}
+		if r.Version == nil || !slices.ContainsFunc(err.Errs, fop.IsRotten) {
+			return nil, err
+		}
+		return xlator.ReadHalves(buf, off, fop.ChecksumBlock*int64(r.Data), err,
+			func(buf []byte, off int64) (*fop.ReadvReply, error) { return r.Read(ctx, buf, off) })
 	}
 	reply := &fop.ReadvReply{Iatt: g.replies[agreeing.Lowest()].Iatt}
 	end = min(end, int64(reply.Iatt.Size))

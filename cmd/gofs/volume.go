@@ -17,6 +17,15 @@ func volumeCommands() []command {
 				"volume add-brick data s4:/bricks/data s5:/bricks/data s6:/bricks/data",
 				"volume add-brick data replica 3 arbiter 1 s3:/bricks/data",
 			}},
+		{pattern: bitrotPattern,
+			help:  "detect and repair corrupt data with block checksums and scrubs",
+			group: groupBricks, run: (*cli).volumeBitrot,
+			examples: []string{
+				"volume bitrot data enable",
+				"volume bitrot data scrub ondemand",
+				"volume bitrot data scrub status",
+				"volume bitrot data scrub-frequency weekly",
+			}},
 		{pattern: "volume create <NEW-VOLNAME> [replica <COUNT> [arbiter <COUNT>]] " +
 			"[disperse [<COUNT>]] [disperse-data <COUNT>] [redundancy <COUNT>] [transport <tcp>] " +
 			"<NEW-BRICK>... [force]",

@@ -122,6 +122,9 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 		if err != nil {
 			return nil, err
 		}
+		if (word == "bitd" || word == "scrub") && len(vols) > 0 && slices.ContainsFunc(vols[0].Options, enablesBitrot) {
+			return r, nil // the bricks do the work of both
+		}
 		reason := service(q.Name, word, len(vols) > 0 && vols[0].Replica > 1)
 		return nil, &mgmt.Error{Code: mgmt.CodeInternal, Message: reason.Error()}
 	}

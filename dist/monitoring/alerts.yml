@@ -21,6 +21,14 @@ groups:
           summary: "Volume {{ $labels.volume }} has {{ $value }} entries in split-brain."
           description: "gofs volume heal {{ $labels.volume }} info split-brain"
 
+      - alert: GofsCorruptFiles
+        expr: max by (job, volume) (gofs_brick_corrupt_files{state="lost"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Volume {{ $labels.volume }} has corrupt files that no brick can repair."
+          description: "gofs volume bitrot {{ $labels.volume }} scrub status"
+
       - alert: GofsPoolWithoutQuorum
         expr: max by (job) (gofs_pool_quorum) == 0
         for: 2m
@@ -128,7 +136,7 @@ groups:
           description: "gofs job list"
 
       - alert: GofsNeedsAPerson
-        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files"}) > 0
+        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files|rot-pending|rot-repaired|rot-unchecked"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -11,6 +11,7 @@ tests:
       - {series: 'gofs_set_quorum{job="gofs", volume="v"}', values: 1+0x60 0+0x60}
       - {series: 'gofs_set_copies_missing{job="gofs", volume="v"}', values: 0+0x60 2+0x60}
       - {series: 'gofs_volume_split_brain_entries{job="gofs", volume="v"}', values: 0+0x60 1+0x60}
+      - {series: 'gofs_brick_corrupt_files{job="gofs", volume="v", state="lost"}', values: 0+0x60 1+0x60}
       - {series: 'gofs_volume_heal_entries{job="gofs", volume="v"}', values: 0+0x60 9+0x60}
       - {series: 'gofs_certificate_end_time_seconds{job="gofs"}', values: 9000000+0x60 90000+0x60}
       - {series: 'gofs_job_state{job="gofs", kind="drain", state="waits"}', values: 0+0x60 1+0x60}
@@ -32,6 +33,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="GofsSetWithoutQuorum"}', value: 1}
           - {labels: '{alertname="GofsSplitBrain"}', value: 1}
+          - {labels: '{alertname="GofsCorruptFiles"}', value: 1}
           - {labels: '{alertname="GofsPoolWithoutQuorum"}', value: 1}
           - {labels: '{alertname="GofsPoolSilent"}', value: 1}
           - {labels: '{alertname="GofsDiskFull"}', value: 1}

@@ -6,22 +6,24 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/blocksum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A read from a brick on this machine would wake two threads and copy the data three times. So a file that is read much
 // borrows the brick's descriptor (pidfd_getfd(2), which takes root), and reads from the page cache itself.
 //
-// The brick's process does not see such reads. Four rules stand in for it:
+// The brick's process does not see such reads. Five rules stand in for it:
 //
 //   - Only reads with fop.ReadvReq.Kept go past it: no other client changes or moves the file meanwhile.
 //   - The brick may have made the file anew, or narrowed the client's rights. So it answers the first read after
 //     anything has happened to the file, and one in each second (approval).
 //   - A disk that hangs would hold the mount for ever. So what is not in the page cache is asked of the brick.
 //   - A descriptor keeps the disk from being unmounted. So it is closed when the connection ends.
+//   - A brick that keeps checksums lends their table too, and whatever that does not confirm is asked of the brick.
 
 const (
-	// borrowAfter is with which read of an open file its descriptor is asked for.
+	// borrowAfter is from which read of an open file on its descriptor is asked for.
 	borrowAfter = 8
 	// mostBorrowed bounds the descriptors of one connection.
 	mostBorrowed = 256
@@ -42,45 +44,81 @@ func (a *approval) covers(q *fop.ReadvReq) bool {
 type borrowed struct {
 	lender int // the brick's process; 0: it cannot be reached
 
-	mu  sync.RWMutex   // held for reading while a descriptor is used
-	fds map[uint64]int // guarded by mu; by handle; nil: the session is over
+	mu  sync.RWMutex    // held for reading while a descriptor is used
+	fds map[uint64]loan // guarded by mu; by handle; nil: the session is over
 }
 
-// add borrows d for a handle. If that fails, the brick goes on reading.
-func (b *borrowed) add(handle uint64, d fop.Descriptor) {
+// A loan is what was borrowed for one open file.
+type loan struct {
+	offer      [2]fop.Descriptor // as the brick described data and sums
+	data, sums cachedFile
+}
+
+// A cachedFile is a descriptor that reads only from the page cache, or -1.
+type cachedFile int
+
+func (fd cachedFile) ReadAt(buf []byte, off int64) (int, error) {
+	return unix.Preadv2(int(fd), [][]byte{buf}, off, unix.RWF_NOWAIT)
+}
+
+func (l loan) close() {
+	for _, fd := range []cachedFile{l.data, l.sums} {
+		if fd >= 0 {
+			unix.Close(int(fd))
+		}
+	}
+}
+
+// update borrows what a reply offers for a handle, unless that is the same as before. The offer changes when checksums
+// are turned on. If borrowing fails, the brick goes on reading.
+func (b *borrowed) update(handle uint64, r *fop.ReadvReply) {
+	offer := [2]fop.Descriptor{r.Lent, r.LentSums}
+	b.mu.RLock()
+	same := b.fds[handle].offer == offer
+	b.mu.RUnlock()
+	if same {
+		return
+	}
+	b.drop(handle)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, has := b.fds[handle]; has || b.fds == nil || len(b.fds) >= mostBorrowed || d.Ino == 0 {
-		return
+	if _, has := b.fds[handle]; !has && b.fds != nil && len(b.fds) < mostBorrowed {
+		b.fds[handle] = loan{offer, b.borrow(r.Lent), b.borrow(r.LentSums)}
+	}
+}
+
+func (b *borrowed) borrow(d fop.Descriptor) cachedFile {
+	if d.Ino == 0 {
+		return -1
 	}
 	process, err := unix.PidfdOpen(b.lender, 0)
 	if err != nil {
-		return
+		return -1
 	}
 	defer unix.Close(process)
 	fd, err := unix.PidfdGetfd(process, d.Number, 0)
 	if err != nil {
-		return
+		return -1
 	}
 	var st unix.Stat_t
 	if unix.Fstat(fd, &st) != nil || st.Dev != d.Dev || st.Ino != d.Ino { // both numbers may be in use again
 		unix.Close(fd)
-		return
+		return -1
 	}
-	b.fds[handle] = fd
+	return cachedFile(fd)
 }
 
 // read answers q, which has Kept; nil: the brick has to.
 func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	fd, has := b.fds[handle]
+	l, has := b.fds[handle]
 	want := min(int64(len(q.Buf)), int64(q.Kept.Iatt.Size)-q.Off)
-	if !has || q.Off < 0 || want <= 0 {
+	if !has || l.data < 0 || q.Off < 0 || want <= 0 {
 		return nil
 	}
-	n, err := unix.Preadv2(fd, [][]byte{q.Buf}, q.Off, unix.RWF_NOWAIT)
-	if err != nil || int64(n) != want {
+	n, err := l.data.ReadAt(q.Buf, q.Off)
+	if err != nil || int64(n) != want || l.offer[1].Ino != 0 && !blocksum.Proves(l.sums, q.Off, q.Buf[:n]) {
 		return nil
 	}
 	return &fop.ReadvReply{N: n, Iatt: q.Kept.Iatt, Past: true}
@@ -90,8 +128,8 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 func (b *borrowed) drop(handle uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if fd, has := b.fds[handle]; has {
-		unix.Close(fd)
+	if l, has := b.fds[handle]; has {
+		l.close()
 		delete(b.fds, handle)
 	}
 }
@@ -100,8 +138,8 @@ func (b *borrowed) drop(handle uint64) {
 func (b *borrowed) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, fd := range b.fds {
-		unix.Close(fd)
+	for _, l := range b.fds {
+		l.close()
 	}
 	b.fds = nil
 }

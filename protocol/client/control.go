@@ -72,3 +72,7 @@ func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.FragmentState, error) {
 	return call(ctx, c.to, &wire.Fragment, q)
 }
+
+func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	return call(ctx, c.to, &wire.Rot, q)
+}

@@ -138,14 +138,14 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 			return r, nil
 		}
 	}
-	lend, asked := f.reads.Add(1) == borrowAfter, time.Now()
+	lend, asked := f.reads.Add(1) >= borrowAfter, time.Now()
 	r, err := f.read(ctx, s, q, lend)
 	if err != nil {
 		f.approval.Store(nil)
 		return nil, err
 	}
 	if f.approval.Store(&approval{*q.Kept, asked}); lend {
-		s.borrowed.add(f.id, r.Lent)
+		s.borrowed.update(f.id, r)
 	}
 	return r, nil
 }

@@ -86,7 +86,7 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	conn.SetDeadline(deadline)
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
-	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]int{}
+	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]loan{}
 	s.clock.Set(time.Now())
 	if err := s.handshake(); err != nil {
 		s.w.Close()

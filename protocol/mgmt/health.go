@@ -118,6 +118,9 @@ type VolumeHealth struct {
 
 	Conflicts Conflicts `json:"conflicts,omitzero"`
 
+	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
+	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended
+
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`
 }
@@ -164,6 +167,7 @@ type BrickHealth struct {
 	Room   Room      `json:"room,omitzero"`  // zero: not known
 	Used   uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
 	Heal   *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
+	Rot    *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.

@@ -41,6 +41,9 @@ func (p *programs) atWork() bool {
 	return p.calls.Load() > 0 || time.Since(p.last.Get()) < lately
 }
 
+// Busy reports whether applications are using the brick, or were a moment ago.
+func (s *Server) Busy() bool { return s.programs.atWork() }
+
 // busy answers xlator.Brick.Busy, which only the server can know.
 func busy(q *request) {
 	if parse(q, &wire.Busy) != nil {

@@ -29,7 +29,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 		{"tcp", "tcp", "127.0.0.1:0", true, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			l, f, a := servedFile(t, c.network, c.address, "0123456789")
+			l, f, a := servedFile(t, realBrick(t), c.network, c.address, "0123456789")
 			q := &fop.ReadvReq{Req: lookup("").Req, Off: 7, Buf: make([]byte, 5)}
 			if c.kept {
 				q.Kept = &fop.Kept{Iatt: a}
@@ -55,7 +55,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 			} else {
 				f.Close()
 			}
-			for end := time.Now().Add(time.Minute); isOpen(a.GFID); time.Sleep(10 * time.Millisecond) {
+			for end := time.Now().Add(time.Minute); descriptorOf(a.GFID) != ""; time.Sleep(10 * time.Millisecond) {
 				if time.Now().After(end) {
 					t.Fatal("the file is still open on the disk")
 				}
@@ -64,8 +64,36 @@ func TestBorrowedDescriptor(t *testing.T) {
 	}
 }
 
-// servedFile makes a file on a real brick, through a connection. /tmp may be a tmpfs, which has no RWF_NOWAIT.
-func servedFile(t *testing.T, network, address, content string) (*link, xlator.File, fop.Iatt) {
+// Checksums are turned on while a descriptor is borrowed.
+func TestBorrowedReadsAreVerified(t *testing.T) {
+	brick, ctx := realBrick(t), t.Context()
+	_, f, a := servedFile(t, brick, "unix", "@"+fop.NewGFID().String(), strings.Repeat("x", 1<<20))
+	defer f.Close()
+	q := &fop.ReadvReq{Req: lookup("").Req, Off: 1 << 19, Buf: make([]byte, 8192)}
+	for clock, on := range []bool{false, true} {
+		if err := posix.SetChecksums(brick, on); err != nil {
+			t.Fatal(err)
+		}
+		posix.ScrubberOf(brick).File(a.GFID, 0, func(int64, int) error { return nil })
+		q.Kept = &fop.Kept{Iatt: a, Clock: uint64(clock)} // stands in for the approval's timeout
+		for try := 0; ; try++ {
+			if r, err := f.Readv(ctx, q); err != nil || try == 100 {
+				t.Fatalf("no read has gone past the brick: %v", err)
+			} else if r.Past {
+				break
+			}
+		}
+	}
+	rot, _ := os.OpenFile(descriptorOf(a.GFID), os.O_WRONLY, 0)
+	defer rot.Close()
+	rot.WriteAt([]byte("y"), q.Off+5000)
+	if _, err := f.Readv(ctx, q); !fop.IsRotten(err) {
+		t.Errorf("reading a corrupt block: %v", err)
+	}
+}
+
+// realBrick avoids /tmp, which may be a tmpfs and then has no RWF_NOWAIT.
+func realBrick(t *testing.T) xlator.Xlator {
 	tier.Root(t)
 	t.Setenv("TMPDIR", "/var/tmp")
 	brick, err := posix.New(xlator.Env{}, xlator.Options{"directory": t.TempDir()}, nil)
@@ -73,6 +101,11 @@ func servedFile(t *testing.T, network, address, content string) (*link, xlator.F
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { brick.Close() })
+	return brick
+}
+
+// servedFile creates a file through a connection.
+func servedFile(t *testing.T, brick xlator.Xlator, network, address, content string) (*link, xlator.File, fop.Iatt) {
 	ln, err := net.Listen(network, address)
 	if err != nil {
 		t.Fatal(err)
@@ -92,13 +125,13 @@ func servedFile(t *testing.T, network, address, content string) (*link, xlator.F
 	return l, made.File, w.Post
 }
 
-// isOpen reports whether this process has a descriptor of a file's handle.
-func isOpen(g fop.GFID) bool {
+// descriptorOf returns the path of a descriptor that this process has of a file's handle, or "".
+func descriptorOf(g fop.GFID) string {
 	fds, _ := filepath.Glob("/proc/self/fd/*")
 	for _, fd := range fds {
 		if to, _ := os.Readlink(fd); strings.HasSuffix(to, g.String()) {
-			return true
+			return fd
 		}
 	}
-	return false
+	return ""
 }

@@ -56,6 +56,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpLocked:       plain(&wire.Locked, xlator.OfBrick(xlator.Brick.Locked)),
 	wire.OpRegions:      plain(&wire.Regions, xlator.OfBrick(xlator.Brick.Regions)),
 	wire.OpFragment:     plain(&wire.Fragment, xlator.OfBrick(xlator.Brick.Fragment)),
+	wire.OpRot:          plain(&wire.Rot, xlator.OfBrick(xlator.Brick.Rot)),
 	wire.OpDelegated:    plain(&wire.Delegated, xlator.OfBrick(xlator.Brick.Delegated)),
 	wire.OpJournal:      plain(&wire.Journal, xlator.OfBrick(xlator.Brick.Journal)),
 

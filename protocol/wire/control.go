@@ -122,3 +122,15 @@ func (m *message) spanSet(num protowire.Number, set *fop.Spans) {
 		}
 	}
 }
+
+func rotReq(m *message, q *fop.RotReq) {
+	m.inode(&q.Req, &q.GFID)
+	number(m, 3, &q.Step)
+	signed(m, 4, &q.Span.Off)
+	signed(m, 5, &q.Span.End)
+	m.bytes(6, &q.Data)
+	m.flag(7, &q.Current)
+	m.fixed64(8, &q.Version)
+}
+
+func rotReply(m *message, a *fop.RotReply) { m.spanSet(1, &a.Rotten) }

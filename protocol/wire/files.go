@@ -17,6 +17,9 @@ func readvReply(m *message, a *fop.ReadvReply) {
 	number(m, 3, &a.Lent.Dev)
 	number(m, 4, &a.Lent.Ino)
 	m.fixed64(5, &a.Version)
+	signed(m, 6, &a.LentSums.Number)
+	number(m, 7, &a.LentSums.Dev)
+	number(m, 8, &a.LentSums.Ino)
 }
 
 // The payload is what to write.

@@ -55,6 +55,7 @@ const (
 	OpDelegated
 	OpJournal
 	OpFragment
+	OpRot
 )
 
 // Fops on a handle: from 64 on.
@@ -157,6 +158,7 @@ var (
 	Delegated    = fopOf(OpDelegated, delegatedReq, answer)
 	Journal      = fopOf(OpJournal, journalReq, journalReply)
 	Fragment     = fopOf(OpFragment, fragmentReq, fragmentState)
+	Rot          = fopOf(OpRot, rotReq, rotReply)
 
 	Readv         = fopOf(OpReadv, readvReq, readvReply)
 	Writev        = fopOf(OpWritev, writevReq, writevReply)

@@ -196,6 +196,11 @@ func split(text string) (inner string, opts options, err error) {
 			return "", options{}, fmt.Errorf("option size-limit %q of the volfile is not a number", text)
 		}
 	}
+	if text, ok := g.Nodes[0].Get("bitrot"); ok {
+		if opts.checksums, err = (xlator.Options{"bitrot": text}).Bool("bitrot", false); err != nil {
+			return "", options{}, err
+		}
+	}
 	_, opts.copies = top.Get("replica")
 	opts.level, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil
@@ -283,6 +288,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 			wg.Go(func() { b.watch(ctx) })
 		}
 		wg.Go(func() { b.obeySignals(ctx) })
+		wg.Go(func() { b.scrubUrgent(ctx) })
 		wg.Go(func() { b.visits.run(ctx) })
 		wg.Go(func() { b.endNamelessGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })

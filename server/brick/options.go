@@ -25,10 +25,15 @@ type options struct {
 	limit  int64  // bytes that the brick may store; 0: no limit
 	graph  uint64 // a client with an older graph lacks bricks, and is refused
 	copies bool   // the volume is replicated; read at the start only
+
+	checksums bool
 }
 
 func (b *process) setOptions(opts options) {
 	posix.SetLimit(b.xlators.posix, opts.limit)
+	if err := posix.SetChecksums(b.xlators.posix, opts.checksums); err != nil {
+		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)
+	}
 	b.mu.Lock()
 	changed := b.opts.access != opts.access
 	b.opts = opts

@@ -40,6 +40,7 @@ func (b *process) routes() mgmt.Routes {
 	}))
 	mgmt.AskConflicts.Handle(r, b.conflicts)
 	mgmt.AskUnlinked.Handle(r, b.unlinked)
+	mgmt.AskRot.Handle(r, b.rot)
 	mgmt.AskWork.Handle(r, b.jobs.work)
 	mgmt.AskGraph.Handle(r, b.graph)
 	return r

@@ -15,7 +15,9 @@ type jobFunc func(ctx context.Context, p *part) error
 
 // jobKinds returns the jobs that a brick does in its own process, by kind.
 func (b *process) jobKinds() map[string]jobFunc {
-	return map[string]jobFunc{}
+	return map[string]jobFunc{
+		mgmt.JobScrub: b.scrub,
+	}
 }
 
 // workLease is how long a part keeps running after the daemon last asked for it.

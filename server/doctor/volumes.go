@@ -22,6 +22,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	}
 	e.healing(v)
 	e.conflicts(v)
+	e.rot(v)
 	at := about{volume: v.Name}
 	if percent, severity := fullness(v.Used, v.Size); severity != "" {
 		e.find(severity, "volume-full", at, fmt.Sprintf("Volume %s has used %d%% of its size.", v.Name, percent),

@@ -372,6 +372,10 @@ func TestInfoOfFailingDisk(t *testing.T) {
 
 func (x *index) Recover(context.Context, int) error { return nil }
 
+func (x *index) Repair(context.Context, int, fop.GFID) (healing.Outcome, error) {
+	return healing.Outcome{}, nil
+}
+
 func (x *index) Sweep(context.Context, int) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

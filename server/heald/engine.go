@@ -21,6 +21,7 @@ import (
 type Engine interface {
 	Inode(ctx context.Context, g fop.GFID) (healing.Outcome, error)
 	Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error)
+	Repair(ctx context.Context, child int, g fop.GFID) (healing.Outcome, error)
 	Inspect(ctx context.Context, g fop.GFID) (heal.State, error)
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	Confirm(ctx context.Context, child int) (was bool, err error)

@@ -210,6 +210,7 @@ func (s *set) start(ctx context.Context) {
 		if !s.passive {
 			s.running.Go(func() { c.run(ctx) })
 			s.running.Go(func() { c.watchAbandoned(ctx) })
+			s.running.Go(func() { c.repairRot(ctx) })
 		}
 		s.running.Go(func() { c.recoverEpochs(ctx) })
 		s.running.Go(func() { c.watchBrick(ctx) })

@@ -27,6 +27,12 @@ var (
 	setMissing = desc("set_copies_missing", "Bricks of a replica set that are offline or in an unknown state.",
 		"volume", "set")
 
+	rotFiles = desc("brick_corrupt_files", "Files with corrupt blocks that await repair (pending) or have none (lost).",
+		"volume", "brick", "state")
+	rotFound    = desc("brick_corrupt_blocks_total", "Blocks that failed their checksum.", "volume", "brick")
+	rotRepaired = desc("brick_repaired_blocks_total", "Corrupt blocks that were repaired.", "volume", "brick")
+	scrubbed    = desc("volume_scrub_time_seconds", "End of the last complete scrub, as Unix time.", "volume")
+
 	jobState    = desc("job_state", "1 for the current state of a job or of healing.", "volume", "kind", "state")
 	jobTimeLeft = desc("job_left_seconds", "Estimated time remaining for a job, if known.", "volume", "kind")
 )
@@ -77,6 +83,11 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 		here := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.NodeID == self })
 		concerned = concerned || here
 		counted = counted || slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Heal != nil })
+		for _, b := range set.Bricks {
+			if b.NodeID == self && b.Rot != nil {
+				s.rot(v.Name, b.Path, b.Rot)
+			}
+		}
 		if here || !set.Quorum {
 			s.gauge(setQuorum, truth(set.Quorum), v.Name, strconv.Itoa(set.Number))
 			s.gauge(setMissing, float64(set.Missing), v.Name, strconv.Itoa(set.Number))
@@ -86,8 +97,18 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 		s.gauge(healPending, float64(v.Pending), v.Name)
 		s.gauge(splitBrain, float64(v.Split), v.Name)
 	}
+	if concerned && v.Bitrot.Enabled && !v.Scrubbed.IsZero() {
+		s.gauge(scrubbed, float64(v.Scrubbed.Unix()), v.Name)
+	}
 	if concerned {
 		s.gauge(volumeBytes, float64(v.Total), v.Name, "total")
 		s.gauge(volumeBytes, float64(v.Total-min(v.Used, v.Total)), v.Name, "free")
 	}
+}
+
+func (s sink) rot(volume, brick string, r *mgmt.Rot) {
+	s.gauge(rotFiles, float64(r.Corrupt-r.Lost), volume, brick, "pending")
+	s.gauge(rotFiles, float64(r.Lost), volume, brick, "lost")
+	s.counter(rotFound, float64(r.FoundBlocks), volume, brick)
+	s.counter(rotRepaired, float64(r.RepairedBlocks), volume, brick)
 }

@@ -76,6 +76,10 @@ func operations() []*operation {
 		op("POST /volumes/{name}/split-brain?what=resolve", mgmt.VolumeHeal, "Resolve split brain").
 			choose("resolve.how", "bigger-file", "latest-mtime", "source-brick"),
 
+		op("GET /volumes/{name}/bitrot?what=status", mgmt.VolumeBitrot, "Show scrub status"),
+		op("POST /volumes/{name}/bitrot", mgmt.VolumeBitrot, "Control checksums and scrubs").
+			choose("what", "enable", "disable", "ondemand", "pause", "resume", "scrub-throttle", "scrub-frequency"),
+
 		op("GET /volumes/{name}/profile?op=info&peek=true", mgmt.VolumeProfile, "Show profile"),
 		op("POST /volumes/{name}/profile", mgmt.VolumeProfile, "Control profile").choose("op", "start", "stop", "info"),
 		op("POST /volumes/{name}/top", mgmt.VolumeTop, "Rank files").

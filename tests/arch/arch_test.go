@@ -51,7 +51,7 @@ var laws = []law{
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
 		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard",
-		not: "xlators/...", unless: "xlators/fop xlators/xlator",
+		not: "xlators/...", unless: "xlators/fop xlators/xlator xlators/posix/checksum",
 		why: "translators are siblings: they meet in a volfile only"},
 
 	{of: "protocol/client protocol/server protocol/wire",
@@ -62,6 +62,9 @@ var laws = []law{
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},
 	{of: "internal/brickid", not: "...", unless: "internal/durable",
 		why: "the daemon and the brick's process both read it"},
+	{of: "internal/blocksum", not: "...", unless: "xlators/fop", why: "bricks and mounts both verify blocks"},
+	{of: "...", not: "xlators/posix/checksum", unless: "xlators/posix server/brick",
+		why: "only posix sees every change of a file"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab", not: "...", why: "they speak to the operating system only"},

@@ -21,7 +21,7 @@ import (
 
 // These steps are about gofs's jobs. GlusterFS has nothing to compare: it starts an interrupted job from the beginning.
 
-// job returns the volume's rebalance or drain.
+// job returns the volume's rebalance or drain, or else its scrub.
 func (g *grown) job() (mgmt.Job, error) {
 	var reply struct{ Result []mgmt.Job }
 	text, err := exec.Command("bash", "-c", g.cli()+" --json job list").Output()

@@ -96,6 +96,8 @@ func newSystem(name, bin string) (system, error) {
 		return &gofsSystem{bin: bin, options: writeBack}, nil
 	case "never":
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
+	case "checksums":
+		return &gofsSystem{bin: bin, variant: name, options: writeBack + " features.bitrot on"}, nil
 	case "plain", "tls":
 		return &overTCP{gofsSystem: gofsSystem{bin: bin, options: writeBack}, encrypted: name == "tls"}, nil
 	}

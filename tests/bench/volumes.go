@@ -16,6 +16,7 @@ type setup struct {
 	kind     string // copies by default
 	offline  int    // how many data bricks of the first set are offline
 	sharded  bool   // features.shard is on
+	bitrot   bool   // volume bitrot is enabled
 	slowLink bool   // the clients can send only slowRate
 	// runs are lists of steps that build on each other. Each list gets a directory, and -only selects it as a whole.
 	runs [][]step
@@ -43,6 +44,7 @@ func setups() []setup {
 		{sets: 1, kind: fragments, offline: 2, runs: [][]step{sequentialSteps("dispersed, 2 offline: ")}},
 		{sets: 2, runs: [][]step{imageSteps("image, whole: ")}},
 		{sets: 2, sharded: true, runs: [][]step{imageSteps("image, sharded: ")}},
+		{sets: 2, bitrot: true, runs: [][]step{imageSteps("image, checksums: ")}},
 		{sets: 1, slowLink: true, runs: [][]step{{syncedWrite("slow link: large synced write", 32)}}},
 	}
 }
@@ -99,6 +101,11 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 	defer g.remove()
 	if err := g.create(u.sets); err != nil {
 		return err
+	}
+	if u.bitrot {
+		if err := g.enableChecksums(); err != nil {
+			return err
+		}
 	}
 	for i := range u.offline {
 		brick := g.brick(staleBrick+i, 0)

@@ -112,3 +112,9 @@ func TestSharded(t *testing.T) {
 	tier.All(t)
 	run(t, "exchanged", "sharded.sh", "replica", "3")
 }
+
+// TestChecksums uses a dispersed volume, where GlusterFS insists that the xattrs it does not know are equal.
+func TestChecksums(t *testing.T) {
+	tier.All(t)
+	run(t, "exchanged", "checksums.sh", "disperse", "3", "redundancy", "1")
+}

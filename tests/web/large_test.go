@@ -36,7 +36,8 @@ func largePool() *mgmt.Health {
 			SelfHeal: true, Sets: make([]mgmt.SetHealth, 1), Mounts: []mgmt.Mount{{Process: markup, Address: "::1"}}}
 		for k := range 3 {
 			n := h.Nodes[(3*i+k)%100]
-			b := mgmt.BrickHealth{State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{}, Used: uint64(i%80) << 30,
+			b := mgmt.BrickHealth{Rot: &mgmt.Rot{},
+				State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{}, Used: uint64(i%80) << 30,
 				Room: mgmt.Room{Total: 4 << 40, Free: 3 << 40}}
 			if !n.Answers {
 				b = mgmt.BrickHealth{State: mgmt.BrickUnknown}

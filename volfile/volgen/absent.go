@@ -48,8 +48,7 @@ var absent = []struct{ keys, why string }{
 	{"features.uss features.snapshot-directory features.show-snapshot-directory", "this version has no snapshots"},
 	{"features.quota* features.inode-quota features.default-soft-limit features.soft-timeout features.hard-timeout " +
 		"features.alert-time", "this version has no quota"},
-	{"features.bitrot features.scrub* features.expiry-time features.signer-threads",
-		"this version has no bit rot detection"},
+	{"features.expiry-time features.signer-threads", "checksums are computed as data is written"},
 	{"features.shard-lru-limit features.shard-deletion-rate", "it has fixed limits for open and deleted shards"},
 	{"features.trash*", "it has no trash directory"},
 	{"features.worm* features.default-retention-period features.retention-mode features.auto-commit-period",

@@ -33,6 +33,16 @@ var (
 	none      []string
 )
 
+// The options of bit rot detection.
+const (
+	Bitrot         = "features.bitrot"
+	Scrub          = "features.scrub"
+	ScrubThrottle  = "features.scrub-throttle"
+	ScrubFrequency = "features.scrub-freq"
+	// ScrubPaused is the value of Scrub that suspends the schedule.
+	ScrubPaused = "pause"
+)
+
 // acting holds the options that have a meaning in gofs. Those of clients hold from the
 // next mount, those of a brick's disk from its next start, the other ones of bricks at
 // once.
@@ -100,6 +110,15 @@ var acting = []spec{
 		"Maximum number of unused inodes that a brick caches; 0 for no limit."},
 	{"storage.gfid2path", "storage/posix", "gfid2path", boolean, 0, 0, none, onBoth,
 		"Record each file's parent directory and name in an extended attribute."},
+
+	{Bitrot, "storage/posix", "bitrot", boolean, 0, 0, none, onBoth,
+		"Keep a checksum for every block and verify all reads. Turning it off discards the checksums."},
+	{Scrub, daemon, "scrub", enum, 0, 0, []string{"Active", "Inactive", ScrubPaused, "false"}, onBoth,
+		"With the value pause, no scrub is started. Set by volume bitrot."},
+	{ScrubThrottle, daemon, "scrub-throttle", enum, 0, 0, []string{"lazy", "normal", "aggressive"}, onBoth,
+		"How aggressively a scrub competes with applications for I/O."},
+	{ScrubFrequency, daemon, "scrub-freq", enum, 0, 0, []string{"hourly", "daily", "weekly", "biweekly", "monthly"},
+		onBoth, "Time from the end of one scrub to the start of the next."},
 
 	{"diagnostics.brick-log-level", "debug/io-stats", "log-level", enum, 0, 0, logLevels, onBrick,
 		"Log level of the bricks."},

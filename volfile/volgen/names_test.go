@@ -93,7 +93,7 @@ func TestHabits(t *testing.T) {
 		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off nfs.disable=off features.acl=off
 		storage.max-hardlinks=5
 		features.leases=on features.read-only=maybe locks.mandatory-locking=forced diagnostics.brick-logger=syslog
-		network.compression=on changelog.changelog=on cluster.halo-enabled=on features.bitrot=on features.quota=on
+		network.compression=on changelog.changelog=on cluster.halo-enabled=on features.quota=on
 		performance.readdir-ahead=maybe performance.io-thread-count=abc cluster.data-self-heal-algorithm=best`) {
 		key, value, _ := strings.Cut(o, "=")
 		if _, _, err := Check(v, key, value); err == nil {

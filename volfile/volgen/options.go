@@ -212,9 +212,9 @@ func Helps() []Help {
 }
 
 // Lasting tells whether an option survives a reset of all options: those that volume
-// create sets for every volume.
+// create sets for every volume, and Bitrot, whose checksums would be lost.
 func Lasting(key string) bool {
-	return slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
+	return key == Bitrot || slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
 }
 
 // Keys returns the names of all options, in the table's order, once each.

@@ -92,3 +92,7 @@ func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.FragmentState, error) {
 	return inject(c.x, fop.OpFragment, c.child.Fragment, ctx, q)
 }
+
+func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	return connected(ctx, c.x, c.child.Rot, q)
+}

@@ -66,7 +66,9 @@ type ReadvReply struct {
 	N    int
 	Iatt Iatt
 	Lent Descriptor // it has the bytes that Readv gives
-	Past bool       // the read went past the brick; not on the wire
+	// LentSums, if there is one, is the table of checksums against which reads from Lent have to be verified.
+	LentSums Descriptor
+	Past     bool // the read went past the brick; not on the wire
 	// Version is the number of the version that was read from a fragment.
 	Version uint64
 }

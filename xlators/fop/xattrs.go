@@ -40,6 +40,7 @@ var internalXattrs = [...]struct {
 	{GFIDXattr, "", XattrServersOnly | XattrPerBrick},
 	{PathXattrPrefix + "*", "", XattrServersOnly | XattrPerBrick},
 	{VolumeIDXattr, "", XattrServersOnly | XattrPerBrick},
+	{ChecksumXattr, "", XattrServersOnly | XattrPerBrick},
 	{TimesXattr, "", XattrPerBrick},          // healed as times
 	{StoredLabel, "", 0},                     // applications see it as Label
 	{Label, "", XattrPerBrick},               // the one that the brick's own kernel has set

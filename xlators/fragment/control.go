@@ -45,6 +45,18 @@ func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.Fragmen
 	})
 }
 
+// Rot lets data overrule the checksums only if it is of the version that the file on the disk holds.
+func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	if q.Step != fop.RotRepair {
+		return c.Brick.Rot(ctx, q)
+	}
+	return with(ctx, c.x, q.GFID, exclusive, func(in *inode) (*fop.RotReply, error) {
+		offer := *q
+		offer.Current = q.Current && len(in.records) == 0 && in.oldest() == 0 && in.base.Number == q.Version
+		return c.Brick.Rot(ctx, &offer)
+	})
+}
+
 func (in *inode) query(step fop.FragmentStep) *fop.FragmentState {
 	s := &fop.FragmentState{Damaged: in.damaged, Suspect: in.x.suspect.Load()}
 	n := in.oldest()

@@ -92,6 +92,8 @@ search:
 			clear(part)
 		} else if err := in.x.logs.ReadAt(in.gfid, part, e.at+from-e.Off); err != nil {
 			return err
+		} else if !e.intact(part, from) {
+			return fop.ErrRotten
 		}
 	}
 	return nil

@@ -188,10 +188,10 @@ func (in *inode) verify(ctx context.Context, f xlator.File) error {
 			}
 			buf = slices.Grow(buf[:0], int(e.End-e.Off))[:e.End-e.Off]
 			got, err := f.Readv(ctx, &fop.ReadvReq{Req: own(), Off: e.Off, Buf: buf})
-			if err != nil {
+			if err != nil && !fop.IsRotten(err) {
 				return err
 			}
-			if got.N < len(buf) || checksum(buf) != e.sum {
+			if err != nil || got.N < len(buf) || checksum(buf) != e.sum {
 				in.keep(n)
 				return nil
 			}

@@ -31,6 +31,9 @@ type extent struct {
 	kind kind
 	sum  uint32 // inPlace: the checksum
 	at   int64  // logged: where the data is in the log
+	// chunks has the checksum of each chunk of logged data, so that reading a part needs no more of the record. It is
+	// only in memory.
+	chunks []uint32
 }
 
 type kind uint8
@@ -77,6 +80,7 @@ func (r *record) encode(b, data []byte) {
 		put(int64(e.kind), e.Off, e.End, int64(e.sum))
 	}
 	copy(rest, data)
+	r.sumChunks(b)
 	binary.BigEndian.PutUint64(b, uint64(checksum(b[8:])))
 }
 
@@ -102,7 +106,31 @@ func decode(b []byte, maxSize int64) *record {
 	if r.place(0, 0); !valid || r.end != int64(len(b)) {
 		return nil
 	}
+	r.sumChunks(b)
 	return r
+}
+
+// sumChunks fills in the chunks of the extents from the bytes of the record, which has been placed.
+func (r *record) sumChunks(b []byte) {
+	for k := range r.extents {
+		if e := &r.extents[k]; e.kind == logged {
+			e.chunks = make([]uint32, (e.End-e.Off)/fop.ChunkSize)
+			for n := range e.chunks {
+				e.chunks[n] = checksum(b[e.at-r.start:][n*fop.ChunkSize:][:fop.ChunkSize])
+			}
+		}
+	}
+}
+
+// intact verifies the whole chunks in logged data that was read for an offset of the fragment.
+func (e *extent) intact(data []byte, off int64) bool {
+	off -= e.Off
+	for n := (off + fop.ChunkSize - 1) / fop.ChunkSize; (n+1)*fop.ChunkSize <= off+int64(len(data)); n++ {
+		if checksum(data[n*fop.ChunkSize-off:][:fop.ChunkSize]) != e.chunks[n] {
+			return false
+		}
+	}
+	return true
 }
 
 // readRecord reads the record at off into buf, which it grows as needed. It returns nil at the end of the valid log.

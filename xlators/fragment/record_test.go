@@ -36,6 +36,21 @@ func TestTornRecords(t *testing.T) {
 	}
 }
 
+func TestCorruptLogIsNotServed(t *testing.T) {
+	logs, buf := directory(t.TempDir()), make([]byte, 1024)
+	in := &inode{x: &store{logs: logs}}
+	r := &record{extents: []extent{{Span: fop.Span{Off: 512, End: 2048}, kind: logged}}}
+	r.place(0, 0)
+	b := make([]byte, r.end)
+	r.encode(b, bytes.Repeat([]byte("abc"), 512))
+	in.push(r)
+	b[len(b)-1]++
+	logs.WriteAt(in.gfid, b, 0)
+	if good, bad := in.overlay(buf, 512, 1), in.overlay(buf, 1024, 1); good != nil || !fop.IsRotten(bad) {
+		t.Errorf("the intact chunks: %v; the corrupt one: %v", good, bad)
+	}
+}
+
 func FuzzRecord(f *testing.F) {
 	_, b := sampleRecord()
 	f.Add(b[8:])

@@ -108,6 +108,13 @@ func (b control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.Fragmen
 	return then(&c, b.child.Fragment, q)
 }
 
+func (b control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(q.ByHealer(), syscall.EPERM)
+	c.marks(q.GFID)
+	return then(&c, b.child.Rot, q)
+}
+
 // maxRestrictedBallot ensures that other clients can always outbid a restricted one.
 const maxRestrictedBallot = 1024
 

@@ -221,6 +221,7 @@ func (b *brick) makeAtHandle(n *newNode) (_ *inode, err error) {
 	st.Nlink = 2
 	n.made = b.iatt(in, &st)
 	in.setLast(n.made, 0)
+	b.sumNew(in, n.copy)
 	b.table.add(in)
 	return in, nil
 }

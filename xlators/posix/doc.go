@@ -52,9 +52,10 @@
 //
 // # Locks
 //
-//	name stripe(s), ascending
+//	name stripe(s), ascending | checksums.gate, then a range of a checksum.File
 //	  gfid stripe(s), ascending
-//	    inode.mu | table.mu | dirty.mu
+//	    inode.mu | dirty.mu | the mutex of a checksum.File
+//	      table.mu
 //
 // A holder of a gfid stripe never resolves another GFID.
 //

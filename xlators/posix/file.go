@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix/checksum"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -44,12 +45,24 @@ func (b *brick) Open(_ context.Context, q *fop.OpenReq) (*xlator.OpenReply, erro
 	if err != nil {
 		return nil, err
 	}
-	f, err := b.openFile(in, int(q.Flags))
-	if err != nil {
+	var f *file
+	var r *xlator.OpenReply
+	open := func() (err error) {
+		f, err = b.openFile(in, int(q.Flags))
+		return err
+	}
+	if q.Flags&unix.O_TRUNC != 0 {
+		err = b.changeData(in, checksum.Truncate(0), open)
+	} else {
+		err = open()
+	}
+	if f == nil {
 		b.put(in)
 		return nil, err
 	}
-	r, err := f.opened(q)
+	if err == nil {
+		r, err = f.opened(q)
+	}
 	if err != nil {
 		_ = f.Close()
 		return nil, err
@@ -114,12 +127,12 @@ func (f *file) opened(q *fop.OpenReq) (*xlator.OpenReply, error) {
 		return nil, err
 	}
 	if n := min(uint64(q.Content), a.Size); q.Content > 0 && q.Flags&unix.O_ACCMODE != unix.O_WRONLY {
-		r.Content = make([]byte, n)
-		k, err := f.pread(r.Content, 0)
-		if err != nil {
+		content := make([]byte, n)
+		if k, err := f.pread(content, 0); err == nil {
+			r.Content = content[:k]
+		} else if !fop.IsRotten(err) {
 			return nil, err
 		}
-		r.Content = r.Content[:k]
 	}
 	return r, nil
 }
@@ -169,15 +182,18 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 		return nil, err
 	}
 	r := &fop.ReadvReply{N: n, Iatt: a}
-	var st unix.Stat_t
-	if q.Lend && !f.direct && unix.Fstat(f.fd, &st) == nil {
-		r.Lent = fop.Descriptor{Number: f.fd, Dev: st.Dev, Ino: st.Ino}
+	if q.Lend && !f.direct {
+		r.Lent, r.LentSums = f.lend()
 	}
 	return r, nil
 }
 
-// pread reads until buf is full or the file ends.
-func (f *file) pread(buf []byte, off int64) (n int, err error) {
+// pread reads until buf is full or the file ends, and verifies the data if the brick keeps checksums.
+func (f *file) pread(buf []byte, off int64) (int, error) {
+	return f.b.readData(f.in, buf, off, f.preadRaw)
+}
+
+func (f *file) preadRaw(buf []byte, off int64) (n int, err error) {
 	for n < len(buf) {
 		k, err := f.preadSome(buf[n:], off+int64(n))
 		if err == syscall.EINTR {
@@ -224,7 +240,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 		return nil, err
 	}
 	defer f.written(claimed)
-	n, err := f.pwrite(q.Data, q.Off, q.Flags)
+	n, err := f.write(q)
 	if err != nil && (f.dsync || q.Flags&unix.O_DSYNC != 0) {
 		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
 	}
@@ -237,6 +253,21 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 		return nil, err
 	}
 	return &fop.WritevReply{N: n, Pre: pre, Post: post}, nil
+}
+
+// write is pwrite with the upkeep of checksums. If that fails, nothing counts as written.
+func (f *file) write(q *fop.WritevReq) (n int, err error) {
+	change := checksum.Write(q.Off, q.Data)
+	if f.append && q.Flags&fop.WriteInPlace == 0 {
+		change = checksum.Append(q.Data)
+	}
+	if failed := f.b.changeData(f.in, change, func() error {
+		n, err = f.pwrite(q.Data, q.Off, q.Flags)
+		return partly(n, err)
+	}); err == nil && failed != nil {
+		return 0, partly(n, failed)
+	}
+	return n, err
 }
 
 // pwrite writes all of data, unless an error, which it then returns, stops it.
@@ -318,9 +349,13 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 		return nil, err
 	}
 	defer f.written(claimed)
-	for err = syscall.EINTR; err == syscall.EINTR; {
-		err = unix.Fallocate(f.fd, q.Mode, q.Off, q.Len)
-	}
+	change := checksum.Fallocate(q.Off, q.Len, q.Mode&(punch|zeros) != 0, q.Mode&keep == 0)
+	err = f.b.changeData(f.in, change, func() (err error) {
+		for err = syscall.EINTR; err == syscall.EINTR; {
+			err = unix.Fallocate(f.fd, q.Mode, q.Off, q.Len)
+		}
+		return err
+	})
 	if err != nil {
 		f.in.changed()
 		return nil, err
@@ -378,9 +413,9 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 		return nil, err
 	}
 	defer to.written(claimed)
-	src, dstOff, done := q.Off, q.DstOff, int64(0)
+	done := int64(0)
 	for done < q.Len {
-		n, err := unix.CopyFileRange(f.fd, &src, to.fd, &dstOff, int(min(q.Len-done, 1<<30)), 0)
+		n, err := f.copySome(to, q.Off+done, q.DstOff+done, q.Len-done)
 		if err == syscall.EINTR {
 			continue
 		}
@@ -412,7 +447,7 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	if block == 0 {
 		block = q.Len
 	}
-	c := &checksum{f: f, sum: sha256.New(), buf: make([]byte, min(block, 128<<10)), zero: true}
+	c := &digest{f: f, sum: sha256.New(), buf: make([]byte, min(block, 128<<10)), zero: true}
 	r := &fop.RchecksumReply{}
 	for r.N < q.Len {
 		n, err := c.of(ctx, q.Off+r.N, min(block, q.Len-r.N))
@@ -434,8 +469,8 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	return r, nil
 }
 
-// A checksum is computed block by block.
-type checksum struct {
+// A digest is computed block by block.
+type digest struct {
 	f    *file
 	sum  hash.Hash // of the last block
 	buf  []byte
@@ -443,7 +478,7 @@ type checksum struct {
 }
 
 // of computes the checksum of n bytes from off on, and returns how many there are.
-func (c *checksum) of(ctx context.Context, off, n int64) (had int64, err error) {
+func (c *digest) of(ctx context.Context, off, n int64) (had int64, err error) {
 	c.sum.Reset()
 	for had < n {
 		if ctx.Err() != nil {

@@ -93,25 +93,14 @@ func (b *brick) content(in *inode, limit uint32, r *fop.LookupReply) error {
 		}
 		defer unix.Close(fd)
 		buf := make([]byte, r.Iatt.Size)
-		n, err := readFull(fd, buf)
+		n, err := (&file{b: b, in: in, fd: fd}).pread(buf, 0)
+		if fop.IsRotten(err) { // the client reads it from wherever it is intact
+			r.HasContent = false
+			return nil
+		}
 		r.Content = buf[:n]
 		return err
 	})
-}
-
-// readFull reads from the beginning until buf is full or the file ends.
-func readFull(fd int, buf []byte) (n int, err error) {
-	for n < len(buf) {
-		k, err := unix.Pread(fd, buf[n:], int64(n))
-		if err == syscall.EINTR {
-			continue
-		}
-		if err != nil || k == 0 {
-			return n, err
-		}
-		n += k
-	}
-	return n, nil
 }
 
 // want returns the named xattrs that in has. Names that cannot be read are left out like those that do not exist. If a

@@ -53,7 +53,7 @@ func ReleaseNameless(x xlator.Xlator) (gone []fop.GFID) {
 // were open, or else removes them. One that still has a name gets its handle back.
 func (b *brick) inheritParked() error {
 	return eachName(b.parkDir, func(name string) error {
-		if b.restoreParked(name) || b.keepNameless && b.holdParked(name) {
+		if "unlink/"+name == fop.ChecksumEpochFile || b.restoreParked(name) || b.keepNameless && b.holdParked(name) {
 			return nil
 		}
 		if err := unix.Unlinkat(b.parkDir, name, 0); err != syscall.EISDIR {

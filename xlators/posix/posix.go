@@ -30,6 +30,7 @@ type brick struct {
 	fragments bool       // the brick belongs to a dispersed set
 	bigXattrs sync.Mutex // held while more than maxNamedXattrs of one inode are read, to bound their memory
 	syncs     syncs
+	sums      checksums
 	reserve   reserve
 	grants    grants
 	full      atomic.Int64   // when the disk last had no space for clients, in Unix seconds
@@ -122,7 +123,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
-	if err := b.chownRoot(opts); err != nil {
+	if err = b.chownRoot(opts); err == nil {
+		err = b.startChecksums(opts)
+	}
+	if err != nil {
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
@@ -168,6 +172,9 @@ func (b *brick) Close() error {
 		b.wg.Wait()
 		b.ended.Store(true)
 		b.flush()
+		if s := b.sums.store.Load(); s != nil {
+			s.Close()
+		}
 		b.down.Store(true)
 		b.grants.close()
 		b.closeFds()

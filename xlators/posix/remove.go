@@ -98,6 +98,7 @@ func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) 
 	in.gone.Store(true)
 	b.charge(in, 0)
 	b.table.drop(in)
+	b.dropSums(in)
 	b.removed.Set(time.Now())
 	st.Nlink = 1 // as if the handle were left
 	in.changed()
@@ -165,6 +166,9 @@ func (b *brick) closed(in *inode) {
 	if in.opens.Add(-1) == 0 && in.parked.Load() && !in.gone.Load() {
 		b.discardParked(in)
 	}
+	if sums := in.sums.Load(); sums != nil && in.opens.Load() == 0 {
+		sums.Idle()
+	}
 }
 
 // discardParked removes a parked inode for good. in's stripe is held.
@@ -175,6 +179,7 @@ func (b *brick) discardParked(in *inode) {
 	if b.ended.Load() {
 		return // the next start decides: see nameless.go
 	}
+	b.dropSums(in)
 	b.removed.Set(time.Now())
 	// A file that migrated away and back is another inode with the same GFID, and may be parked there by now.
 	var st unix.Statx_t

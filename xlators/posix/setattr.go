@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix/checksum"
 )
 
 // Setattr implements xlator.Inodes. The mode of a symlink is not changed.
@@ -143,7 +144,9 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 	if err != nil {
 		return nil, err
 	}
-	if err := b.atPath(in, func(path string) error { return unix.Truncate(path, int64(q.Size)) }); err != nil {
+	if err := b.changeData(in, checksum.Truncate(int64(q.Size)), func() error {
+		return b.atPath(in, func(path string) error { return unix.Truncate(path, int64(q.Size)) })
+	}); err != nil {
 		return nil, err
 	}
 	b.recount(in, -1)

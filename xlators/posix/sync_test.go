@@ -53,7 +53,7 @@ func loopDisk(t *testing.T, fs string) (img, mnt string) {
 }
 
 // powerLoss stops the filesystem without writing its log, and mounts it again.
-func powerLoss(t *testing.T, b *brick, img, mnt string) *brick {
+func powerLoss(t *testing.T, b *brick, img, mnt string, opts ...string) *brick {
 	const shutdown, noLogFlush = 0x8004587d, 2
 	if err := unix.IoctlSetPointerInt(b.dot, shutdown, noLogFlush); err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func powerLoss(t *testing.T, b *brick, img, mnt string) *brick {
 	b.Close()
 	command(t, "umount", mnt)
 	command(t, "mount", "-o", "loop", img, mnt)
-	return serve(t, b.dir)
+	return serve(t, b.dir, opts...)
 }
 
 func syncOf(t *testing.T, b *brick, gs ...fop.GFID) error {

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix/checksum"
 )
 
 const (
@@ -39,6 +40,7 @@ type inode struct {
 	gen  atomic.Uint32 // counts changes; see setLast
 	// markUnsynced: its data was marked dirty, and the disk may not have that mark yet; see syncMark.
 	markUnsynced atomic.Bool
+	sums         atomic.Pointer[checksum.File] // see sumsOf
 
 	cost int64 // guarded by the GFID's stripe; what it counts for in brick.usage
 
@@ -128,12 +130,12 @@ func (t *table) idleOf(in *inode) *idle {
 	return &t.files
 }
 
-// add puts in, pinned once, into the table. An older inode with the same GFID or ident is forgotten: it no longer
+// add pins in and puts it into the table. An older inode with the same GFID or ident is forgotten: it no longer
 // exists on the disk.
 func (t *table) add(in *inode) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	in.refs = 1
+	in.refs++
 	for _, old := range []*inode{t.byGFID[in.gfid], t.byIdent[in.id]} {
 		if old != nil {
 			t.forget(old)

@@ -48,6 +48,8 @@ type Brick interface {
 	Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, error)
 	// Fragment inspects or manages the versions of a file on a brick of a dispersed set.
 	Fragment(context.Context, *fop.FragmentReq) (*fop.FragmentState, error)
+	// Rot lists or repairs the corrupt blocks of a file. It returns ENODATA if the brick keeps no checksums.
+	Rot(context.Context, *fop.RotReq) (*fop.RotReply, error)
 }
 
 // OfBrick turns a method expression of Brick into one of a translator that leads to a brick, for use with Wind.
@@ -116,5 +118,9 @@ func (BareBrick) Journal(context.Context, *fop.JournalReq) (*fop.JournalReply, e
 }
 
 func (BareBrick) Fragment(context.Context, *fop.FragmentReq) (*fop.FragmentState, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Rot(context.Context, *fop.RotReq) (*fop.RotReply, error) {
 	return nil, syscall.ENODATA
 }

@@ -21,6 +21,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		Path    string        `json:"path"`
 		Kind    string        `json:"kind"`
 		Job     string        `json:"job"`
+		Value   string        `json:"value"`
 		Brick   string        `json:"brick"`
 		New     string        `json:"new"`
 		Bricks  []string      `json:"bricks"`
@@ -39,7 +40,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name, mgmt.PeerRename.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
-		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name,
+		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name, mgmt.VolumeBitrot.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -50,7 +51,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if isQuery(method, q.What, q.Op) {
 		return "", false
 	}
-	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind, q.Job,
+	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind, q.Job, q.Value,
 		q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
@@ -76,7 +77,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 // isQuery recognizes the subcommands that change nothing.
 func isQuery(method, what, op string) bool {
 	switch method {
-	case mgmt.VolumeRemoveBrick.Name, mgmt.VolumeRebalance.Name:
+	case mgmt.VolumeRemoveBrick.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeBitrot.Name:
 		return what == mgmt.OrderStatus || what == mgmt.OrderWatch
 	case mgmt.VolumeHeal.Name:
 		return what == "info" || what == "stats"

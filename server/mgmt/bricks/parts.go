@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // throttleOption says how much a rebalance may disturb programs.
@@ -16,10 +17,30 @@ const throttleOption = "cluster.rebal-throttle"
 // Throttle is how much the job j of v may disturb programs.
 func Throttle(v *store.Volume, j *store.Job) mgmt.Throttle {
 	t := mgmt.Throttle{Mode: "normal", BytesPerSecond: j.Limit, Paused: j.Paused}
-	if mode, ok := v.Option(throttleOption); ok {
+	if j.Kind == mgmt.JobScrub {
+		t.Mode = Bitrot(v).Throttle
+	} else if mode, ok := v.Option(throttleOption); ok {
 		t.Mode = mode
 	}
 	return t
+}
+
+// Bitrot returns a volume's settings for checksums and scrubs.
+func Bitrot(v *store.Volume) (is mgmt.BitrotSettings) {
+	option := func(key string) string {
+		value, set := v.Option(key)
+		if !set {
+			unset, _ := volgen.Get(&volgen.Volume{}, key)
+			value = unset.Value
+		}
+		return strings.ToLower(value)
+	}
+	on, _ := v.Option(volgen.Bitrot)
+	if is.Enabled, _ = volgen.Bool(on); is.Enabled {
+		is.Paused = option(volgen.Scrub) == volgen.ScrubPaused
+		is.Throttle, is.Frequency = option(volgen.ScrubThrottle), option(volgen.ScrubFrequency)
+	}
+	return is
 }
 
 // jobIDs lists the IDs of all volumes' jobs, sorted.

@@ -68,7 +68,11 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		Single:   placement.Capacity(devices, mgmt.Placement{Replica: 1}),
 	}
 	for _, name := range s.Names() {
-		h.Volumes = append(h.Volumes, describe(s.Volumes[name], reports))
+		v := describe(s.Volumes[name], reports)
+		if j := volumes.LastScrub(s, name); j != nil {
+			v.Scrubbed = j.Ended
+		}
+		h.Volumes = append(h.Volumes, v)
 	}
 	doctor.Examine(h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
@@ -132,8 +136,8 @@ func (g *gatherer) jobs(ctx context.Context) []mgmt.Job {
 // describe puts what the nodes have reported of a volume into the order of its bricks.
 func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeHealth {
 	h := mgmt.VolumeHealth{Name: v.Name, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
-		Redundancy: v.Redundancy,
-		SelfHeal:   volfiles.Healed(v)}
+		Redundancy: v.Redundancy, Bitrot: bricks.Bitrot(v),
+		SelfHeal: volfiles.Healed(v)}
 	if v.Provision != nil {
 		h.Size = v.Size()
 	}

@@ -71,10 +71,21 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 	r := &mgmt.NodeReport{Certificate: g.Certificate(), Bricks: map[string]mgmt.BrickHealth{},
 		Mounts: map[string][]mgmt.Mount{}}
 	var pending map[string]*mgmt.HealInfo
-	var conflicts map[string]mgmt.Conflicts
+	var conflicts map[string]*mgmt.Conflicts
+	var rot map[string]*mgmt.Rot
 	var wg sync.WaitGroup
-	wg.Go(func() { r.Healer, pending = g.Bricks.Healer(ctx).Online, g.pending(ctx, s) })
-	wg.Go(func() { conflicts = g.conflicts(ctx, s) })
+	wg.Go(func() {
+		r.Healer = g.Bricks.Healer(ctx).Online
+		pending = askAll(ctx, g, s, mgmt.AskHealInfo, &mgmt.HealInfoAsk{},
+			func(v *store.Volume) bool { return v.Replica > 1 })
+	})
+	wg.Go(func() {
+		conflicts = askAll(ctx, g, s, mgmt.AskConflicts, &mgmt.None{}, func(*store.Volume) bool { return true })
+	})
+	wg.Go(func() {
+		rot = askAll(ctx, g, s, mgmt.AskRot, &mgmt.RotAsk{Files: mgmt.MaxConflicts},
+			func(v *store.Volume) bool { return bricks.Bitrot(v).Enabled })
+	})
 	var mu sync.Mutex // guards the maps of r
 	eachStarted(s, func(v *store.Volume) {
 		found, mounts := g.Bricks.Health(ctx, v)
@@ -89,40 +100,29 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 	})
 	wg.Wait()
 	for path, b := range r.Bricks {
-		b.Heal, b.Conflicts = pending[path], conflicts[path]
+		b.Heal, b.Rot = pending[path], rot[path]
+		if found := conflicts[path]; found != nil {
+			b.Conflicts = *found
+		}
 		r.Bricks[path] = b
 	}
 	return r
 }
 
-// pending counts what is to be healed, by the paths of this node's bricks.
-func (g *gatherer) pending(ctx context.Context, s *store.State) map[string]*mgmt.HealInfo {
+// askAll puts a question to this node's bricks of the volumes that it concerns, and returns the answers by path.
+func askAll[Q, R any](ctx context.Context, g *gatherer, s *store.State, m mgmt.Method[Q, R], q *Q,
+	concerns func(*store.Volume) bool) map[string]R {
+
 	var mu sync.Mutex // guards out
-	out := map[string]*mgmt.HealInfo{}
+	out := map[string]R{}
 	eachStarted(s, func(v *store.Volume) {
-		if v.Replica < 2 || ctx.Err() != nil {
+		if !concerns(v) || ctx.Err() != nil {
 			return
 		}
-		for _, a := range g.Bricks.Ask(ctx, v, mgmt.AskHealInfo.Question(v.Name, "", &mgmt.HealInfoAsk{})) {
-			if info, err := mgmt.AskHealInfo.Read(&a); err == nil {
+		for _, a := range g.Bricks.Ask(ctx, v, m.Question(v.Name, "", q)) {
+			if reply, err := m.Read(&a); err == nil {
 				mu.Lock()
-				out[a.Path] = info
-				mu.Unlock()
-			}
-		}
-	})
-	return out
-}
-
-// conflicts lists the conflict files, by the paths of this node's bricks.
-func (g *gatherer) conflicts(ctx context.Context, s *store.State) map[string]mgmt.Conflicts {
-	var mu sync.Mutex // guards out
-	out := map[string]mgmt.Conflicts{}
-	eachStarted(s, func(v *store.Volume) {
-		for _, a := range g.Bricks.Ask(ctx, v, mgmt.AskConflicts.Question(v.Name, "", &mgmt.None{})) {
-			if found, err := mgmt.AskConflicts.Read(&a); err == nil {
-				mu.Lock()
-				out[a.Path] = *found
+				out[a.Path] = reply
 				mu.Unlock()
 			}
 		}

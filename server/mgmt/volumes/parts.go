@@ -58,7 +58,10 @@ func (vs *Volumes) driveJobs(ctx context.Context) {
 			}
 		}
 	}
-	for v, j := range s.AllJobs() {
+	if leads {
+		vs.scheduleScrubs(ctx, time.Now())
+	}
+	for v, j := range vs.pool.State().AllJobs() {
 		if v.Status != store.Started || !j.Active() {
 			continue
 		}

@@ -12,6 +12,7 @@
 //     copies.go keeps them from giving away the only good copy of a file. hidden.go and admit.go say when a new brick
 //     is shown to clients, and when it starts. settle.go does so for whole subvolumes.
 //   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
+//   - bitrot.go: volume bitrot, and the schedule of scrubs.
 //   - status.go, inspect.go, heal.go: commands that ask bricks and heal daemons.
 package volumes
 
@@ -58,6 +59,7 @@ func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log 
 	mgmt.VolumeAddBrick.Handle(routes, vs.addBricks)
 	mgmt.VolumeRemoveBrick.Handle(routes, vs.removeBricks)
 	mgmt.VolumeRebalance.Handle(routes, vs.rebalance)
+	mgmt.VolumeBitrot.Handle(routes, vs.bitrot)
 	mgmt.JobList.Handle(routes, vs.jobs)
 	mgmt.JobHistory.Handle(routes, vs.history)
 	mgmt.JobControl.Handle(routes, vs.controlJob)

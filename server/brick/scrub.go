@@ -1,0 +1,205 @@
+package brick
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/posix/checksum"
+)
+
+const (
+	// fileCost is how many bytes could be read in the time that it takes to get to a file.
+	fileCost = 128 << 10
+	// sampleFiles is how many files are enough to estimate the rest, since GFIDs are random.
+	sampleFiles = 20000
+)
+
+// A scrub reads all files of the brick in the order of their GFIDs. The heal daemon repairs what it finds.
+type scrub struct {
+	b     *process
+	files posix.Scrubber
+	part  *part
+	pace  pace
+
+	from    fop.GFID // where this run resumes
+	fromOff int64    // -1 if that file is done
+
+	began       time.Time
+	done, total uint64 // of this run: bytes, plus fileCost for each file
+}
+
+// scrub is the jobFunc of mgmt.JobScrub. Its progress counts the files with corrupt blocks as Failed, and those that
+// could not be checked as Skipped. Its cursor is GFID/OFFSET.
+func (b *process) scrub(ctx context.Context, p *part) error {
+	if b.xlators.arbiter {
+		return nil
+	}
+	s := &scrub{b: b, files: posix.ScrubberOf(b.xlators.posix), part: p}
+	p.update(func(p *mgmt.RebalanceProgress) {
+		g, off, _ := strings.Cut(p.Cursor, "/")
+		s.from, _ = fop.ParseGFID(g) // zero at first
+		s.fromOff, _ = strconv.ParseInt(off, 10, 64)
+	})
+	// The job can arrive before the volfile that turns the checksums on.
+	for asked := time.Now(); s.files.Report() == nil; {
+		if sleep(ctx, 100*time.Millisecond) != nil || time.Since(asked) > fetchTimeout {
+			return fmt.Errorf("brick %s keeps no checksums; see its log", b.cfg.Path)
+		}
+	}
+	err := s.estimate(ctx)
+	s.began, s.pace = time.Now(), pace{busy: b.srv.Busy, since: time.Now()}
+	for first := int(s.from[0]); first < 256 && err == nil; first++ {
+		s.files.Sweep(byte(first))
+		err = s.remaining(byte(first), func(g fop.GFID, off int64, _ uint64) error { return s.file(ctx, g, off) })
+	}
+	return err
+}
+
+// remaining is posix.Scrubber.Files without what earlier runs have done.
+func (s *scrub) remaining(first byte, visit func(g fop.GFID, off int64, bytes uint64) error) error {
+	return s.files.Files(first, func(g fop.GFID, bytes uint64) error {
+		switch {
+		case g.Compare(s.from) > 0:
+			return visit(g, 0, bytes)
+		case g == s.from && s.fromOff >= 0:
+			return visit(g, s.fromOff, bytes-min(bytes, uint64(s.fromOff)))
+		}
+		return nil
+	})
+}
+
+// estimate works out how much is left to do.
+func (s *scrub) estimate(ctx context.Context) (err error) {
+	start := uint64(s.from[0])
+	first, files := start, uint64(0)
+	for ; first < 256 && files < sampleFiles && err == nil; first++ {
+		err = s.remaining(byte(first), func(_ fop.GFID, _ int64, bytes uint64) error {
+			files, s.total = files+1, s.total+fileCost+bytes
+			return ctx.Err()
+		})
+	}
+	s.total = s.total * (256 - start) / (first - start)
+	s.part.update(func(p *mgmt.RebalanceProgress) { p.Total = p.Scanned + files*(256-start)/(first-start) })
+	return err
+}
+
+// file scrubs one file. Its error ends the run.
+func (s *scrub) file(ctx context.Context, g fop.GFID, off int64) error {
+	rotten, err := s.files.File(g, off, func(off int64, n int) error {
+		return s.advance(ctx, g, off, uint64(n), func(p *mgmt.RebalanceProgress) { p.Bytes += uint64(n) })
+	})
+	if err != nil && (ctx.Err() != nil || errors.Is(err, posix.ErrNoChecksums) || fop.IsDown(err)) {
+		return err
+	}
+	skipped := err != nil && !fop.IsGone(err)
+	if skipped {
+		s.b.cfg.Log.Warn("cannot scrub a file", "path", s.b.shownPathOf(g), "gfid", g, "error", err)
+	}
+	return s.advance(ctx, g, -1, fileCost, func(p *mgmt.RebalanceProgress) {
+		if p.Scanned++; skipped {
+			p.Skipped++
+		} else if err == nil {
+			p.Files++
+		}
+		if rotten {
+			p.Failed++
+		}
+	})
+}
+
+// advance records a step, and rests as the throttle requires.
+func (s *scrub) advance(ctx context.Context, g fop.GFID, off int64, cost uint64,
+	count func(*mgmt.RebalanceProgress)) error {
+
+	s.done += cost
+	throttle := s.part.update(func(p *mgmt.RebalanceProgress) {
+		count(p)
+		p.Cursor, p.Left = fmt.Sprintf("%v/%d", g, off), mgmt.TimeLeft(time.Since(s.began), s.done, s.total)
+	})
+	return s.pace.rest(ctx, throttle.Mode)
+}
+
+// A pace makes a scrub yield to applications. An idle brick is scrubbed at full speed.
+type pace struct {
+	busy  func() bool
+	since time.Time // the end of the last rest
+}
+
+// rest leaves applications nine tenths of the time (lazy), half of it (normal), or none in particular (aggressive).
+func (p *pace) rest(ctx context.Context, mode string) error {
+	worked := min(time.Since(p.since), time.Second)
+	if worked < 10*time.Millisecond {
+		return ctx.Err()
+	}
+	defer func() { p.since = time.Now() }()
+	switch {
+	case mode == "aggressive" || !p.busy():
+		return ctx.Err()
+	case mode == "normal":
+		return sleep(ctx, worked)
+	}
+	return sleep(ctx, 9*worked)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err()
+}
+
+// scrubUrgent scrubs the files that should not wait for the next job, until ctx ends.
+func (b *process) scrubUrgent(ctx context.Context) {
+	files, pace := posix.ScrubberOf(b.xlators.posix), pace{busy: b.srv.Busy, since: time.Now()}
+	for {
+		idle := time.Now()
+		select {
+		case <-ctx.Done():
+			return
+		case g := <-files.Urgent():
+			pace.since = pace.since.Add(time.Since(idle))
+			// The next job reports a file that cannot be read.
+			_, _ = files.File(g, 0, func(int64, int) error { return pace.rest(ctx, "lazy") })
+		}
+	}
+}
+
+func (b *process) shownPathOf(g fop.GFID) string { return shownPath(path.Split(pathOf(b.cfg.Path, g))) }
+
+// rot answers mgmt.AskRot.
+func (b *process) rot(_ context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
+	found := posix.ScrubberOf(b.xlators.posix).Report()
+	if found == nil {
+		return &mgmt.Rot{Off: true}, nil
+	}
+	r := &mgmt.Rot{Corrupt: len(found.Files), FoundBlocks: found.Found, RepairedBlocks: found.Repaired,
+		Evidence: found.Evidence, EvidenceDir: path.Join(b.cfg.Path, fop.HiddenDir, fop.EvidenceDir),
+		Log: b.cfg.LogFile}
+	b.mu.Lock()
+	alone := !b.opts.copies
+	b.mu.Unlock()
+	var lost, waiting []checksum.RottenFile
+	for _, f := range found.Files {
+		if f.Lost = f.Lost || alone; f.Lost {
+			lost = append(lost, f)
+		} else {
+			waiting = append(waiting, f)
+		}
+	}
+	r.Lost = len(lost)
+	for _, f := range slices.Concat(lost, waiting)[:min(r.Corrupt, max(q.Files, 0))] {
+		r.Files = append(r.Files,
+			mgmt.CorruptFile{GFID: f.GFID.String(), Path: b.shownPathOf(f.GFID), Blocks: f.Blocks, Lost: f.Lost})
+	}
+	return r, nil
+}

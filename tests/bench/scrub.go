@@ -1,0 +1,80 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// scrubSteps compare a scrub with reading the same files directly from both data bricks at once.
+func scrubSteps() []volumeStep {
+	return []volumeStep{{"scrub: large files", scrub(fillLarge(1024))}, {"scrub: small files", scrub(fillSmall)}}
+}
+
+func scrub(fill func(dir string) error) func(replicated, func(string, float64, string)) error {
+	return func(s replicated, row func(string, float64, string)) error {
+		if _, ours := s.(*gofsSystem); !ours {
+			return nil // GlusterFS takes minutes to sign the files first
+		}
+		g, err := newGrown(s, copies, 1)
+		if err != nil {
+			return err
+		}
+		defer g.remove()
+		if err := cmp.Or(g.enableChecksums(), fill(g.dir()+"/files"), syncFS(g.dir()),
+			sh("%s volume bitrot g scrub ondemand", g.cli())); err != nil {
+			return err
+		}
+		var j mgmt.Job
+		for begin := time.Now(); j.State != mgmt.RebalanceCompleted; time.Sleep(time.Second) {
+			if j, err = g.job(); err != nil || time.Since(begin) > enoughHealing {
+				return cmp.Or(err, fmt.Errorf("the scrub has not completed: %+v", j))
+			}
+		}
+		mib, begin := float64(j.Total.Bytes)/(1<<20), time.Now()
+		if err := readDisks(g.brick(0, 0), g.brick(1, 0)); err != nil {
+			return err
+		}
+		row("", mib/j.Total.Took.Seconds(), "MiB/s")
+		row("the disks alone", mib/time.Since(begin).Seconds(), "MiB/s")
+		return nil
+	}
+}
+
+// readDisks reads the files of some bricks with O_DIRECT.
+func readDisks(bricks ...string) error {
+	var group errgroup.Group
+	for _, brick := range bricks {
+		buf := make([]byte, 4<<20) // large allocations are aligned
+		group.Go(func() error {
+			return filepath.WalkDir(brick, func(path string, e fs.DirEntry, err error) error {
+				if err == nil && e.Name() == ".glusterfs" {
+					return fs.SkipDir
+				} else if err != nil || e.IsDir() {
+					return err
+				}
+				fd, err := syscall.Open(path, syscall.O_DIRECT, 0)
+				defer syscall.Close(fd)
+				for n := len(buf); err == nil && n == len(buf); {
+					n, err = syscall.Read(fd, buf)
+				}
+				return err
+			})
+		})
+	}
+	return group.Wait()
+}
+
+func (g *grown) enableChecksums() error {
+	if g.name() == "checksums" { // all its volumes have them
+		return nil
+	}
+	return sh("%s volume bitrot g enable", g.cli())
+}

@@ -1,0 +1,289 @@
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/tier"
+)
+
+// A rotting is a volume with checksums, whose bricks a test corrupts. The heal daemon is off at first.
+type rotting struct{ *twinned }
+
+func startRotting(t *testing.T, lay layout, script string) rotting {
+	c := rotting{startTwinned(t, lay)}
+	c.waitOnline()
+	c.both("cp $R older") // it gets its checksums from the first scrub
+	c.must("volume", "bitrot", "v", "enable")
+	c.both(script)
+	c.awaitScrub()
+	c.waitFor(2*time.Minute, c.unclean)
+	if lay.set > 1 {
+		c.must("volume", "heal", "v", "disable")
+	}
+	return c
+}
+
+// rot returns the status, and the sum of what the bricks report.
+func (c rotting) rot() (status mgmt.BitrotStatus, sum mgmt.Rot) {
+	text := c.must("volume", "bitrot", "v", "scrub", "status", "--json")
+	if err := json.Unmarshal([]byte(text), &struct{ Result any }{&status}); err != nil {
+		c.t.Fatal(err)
+	}
+	for _, b := range status.Nodes[0].Bricks {
+		sum.Off = sum.Off || b.Error != ""
+		sum.Corrupt, sum.Lost, sum.FoundBlocks = sum.Corrupt+b.Corrupt, sum.Lost+b.Lost, sum.FoundBlocks+b.FoundBlocks
+	}
+	return status, sum
+}
+
+func (c rotting) awaitScrub() {
+	c.t.Helper()
+	c.waitFor(3*time.Minute, func() error {
+		time.Sleep(300 * time.Millisecond)
+		if s, _ := c.rot(); s.Scrub == nil || s.Scrub.State != mgmt.RebalanceCompleted || s.Scrub.Total.Skipped > 0 {
+			return fmt.Errorf("the scrub is %+v", s.Scrub)
+		}
+		return nil
+	})
+}
+
+func (c rotting) scrub() {
+	c.t.Helper()
+	c.must("volume", "bitrot", "v", "scrub", "ondemand")
+	c.awaitScrub()
+}
+
+// awaitRepairs waits until nothing is corrupt but so many copies that are lost.
+func (c rotting) awaitRepairs(lost int) {
+	c.t.Helper()
+	c.waitFor(3*time.Minute, func() error {
+		time.Sleep(300 * time.Millisecond)
+		if s, sum := c.rot(); sum.Off || sum.Corrupt != lost || sum.Lost != lost {
+			return fmt.Errorf("the bricks report %+v", s.Nodes)
+		}
+		return nil
+	})
+}
+
+// flip inverts a byte of a file on a brick.
+func (c rotting) flip(brick int, name string, off int) {
+	c.t.Helper()
+	f, err := os.OpenFile(filepath.Join(c.bricks[brick], name), os.O_RDWR, 0)
+	b := []byte{0}
+	_, unread := f.ReadAt(b, int64(off))
+	_, unwritten := f.WriteAt([]byte{^b[0]}, int64(off))
+	if err := errors.Join(err, unread, unwritten, f.Close()); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// flipMany corrupts so many bytes at random, and each block on at most spare of the first copies bricks. It returns a
+// check that the bricks have their old bytes again.
+func (c rotting) flipMany(flips, copies, spare int, names ...string) (restored func()) {
+	type place struct {
+		name  string
+		block int
+	}
+	before, r := map[string][]byte{}, rand.New(rand.NewPCG(59, 3))
+	var places []place
+	for _, name := range names {
+		for _, brick := range c.bricks[:copies] {
+			before[brick+"/"+name], _ = os.ReadFile(brick + "/" + name)
+		}
+		for block := range (len(before[c.bricks[0]+"/"+name]) + 4095) / 4096 {
+			places = append(places, place{name, block})
+		}
+	}
+	for _, k := range append([]int{-1}, r.Perm(len(places)-1)...) { // always the first
+		p := places[k+1]
+		for _, brick := range r.Perm(copies)[:min(1+r.IntN(spare), flips)] {
+			c.flip(brick, p.name, p.block*4096+r.IntN(min(4096, len(before[c.bricks[0]+"/"+p.name])-p.block*4096)))
+			flips--
+		}
+	}
+	if flips > 0 {
+		c.t.Fatalf("the files are too small for %d more flips", flips)
+	}
+	return func() {
+		for path, want := range before {
+			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
+				c.t.Errorf("%s has not been repaired: %v", path, err)
+			}
+		}
+	}
+}
+
+func (c rotting) compare() {
+	c.t.Helper()
+	c.m.remount()
+	c.sh("diff -r %s/twin %s", c.dir, c.m.dir)
+}
+
+// No wrong byte reaches a program even though every copy is corrupt in many places, and one scrub repairs them all.
+func TestThousandFlippedBytes(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, lay layout, copies, spare int) {
+		c := startRotting(t, lay, "echo small >small; head -c 50000 $R >medium; cat $R $R $R >large")
+		restored := c.flipMany(1000, copies, spare, "small", "medium", "large", "older")
+		c.compare()
+		c.both("cp older copied") // by copy_file_range
+		c.must("volume", "heal", "v", "enable")
+		c.scrub()
+		c.awaitRepairs(0)
+		restored()
+		if _, sum := c.rot(); sum.FoundBlocks != 1000 {
+			t.Errorf("%d blocks were reported as corrupt", sum.FoundBlocks)
+		}
+		c.waitFor(2*time.Minute, c.unclean)
+		c.compare()
+	}
+	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2, 1) })
+	t.Run("replica 3", func(t *testing.T) { test(t, replica3, 3, 2) })
+	t.Run("4+2", func(t *testing.T) { test(t, dispersed6, 6, 2) })
+}
+
+// Writes into corrupt blocks are kept. Where the redundancy is exceeded, only that block fails, and doctor names it.
+func TestRotBeyondRedundancy(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, lay layout, copies int) {
+		c := startRotting(t, lay, "mkdir d; cp $R d/lost")
+		for brick := range copies {
+			c.flip(brick, "d/lost", brick)
+		}
+		if copies > 1 {
+			c.flip(0, "older", 3000)
+			c.flip(1, "older", 700000)
+			c.both("echo new | dd of=older conv=notrunc")
+			c.compareFile("older", 0)
+			c.must("volume", "heal", "v", "enable")
+		}
+		c.scrub()
+		c.awaitRepairs(copies)
+		c.compareFile("older", 0)
+		c.compareFile("d/lost", 8192)
+		if _, err := readAll(c.m.path("d/lost")); !errors.Is(err, syscall.EIO) {
+			t.Errorf("reading the lost block: %v", err)
+		}
+		c.waitFor(time.Minute, func() error {
+			if out, _ := c.try("doctor"); !strings.Contains(out, `"/d/lost"`) {
+				return errors.New(out)
+			}
+			return nil
+		})
+		c.both("cat $R >d/lost")
+		c.awaitRepairs(0)
+		c.waitFor(2*time.Minute, c.unclean)
+		if c.compare(); copies > 1 {
+			c.compareWithout(1)
+		}
+	}
+	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, 2) })
+	t.Run("arbiter", func(t *testing.T) { tier.All(t); test(t, arbiter, 2) })
+	t.Run("one copy", func(t *testing.T) { tier.All(t); test(t, layout{bricks: 1, set: 1}, 1) })
+}
+
+func (c rotting) compareFile(name string, from int) {
+	c.t.Helper()
+	c.m.remount()
+	c.sh("cmp -i %d %s/twin/%s %s", from, c.dir, name, c.m.path(name))
+}
+
+// A read waits for the brick that has the block intact, as it would for a quorum.
+func TestIntactCopyIsOffline(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	c := startRotting(t, arbiter, "true")
+	c.m.remount()
+	release, done := c.hold(1), make(chan error, 1)
+	c.flip(0, "older", 500000)
+	go func() { _, err := shell(3*time.Minute, "cmp %s/twin/older %s", c.dir, c.m.path("older")); done <- err }()
+	c.waitFor(time.Minute, func() error {
+		_, err := shell(time.Minute, "ls %s/.glusterfs/gofs-rotten/*", c.bricks[0])
+		return err
+	})
+	release()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+// The only up-to-date copy is corrupt where the stale one is still right, and each has to supply the other.
+func TestHealingSpreadsNoRot(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	c := startRotting(t, arbiter, "head -c 900000 $R >f")
+	release := c.hold(1)
+	c.both("echo new | dd of=f conv=notrunc")
+	c.flip(0, "f", 500000)
+	release()
+	c.waitOnline()
+	c.must("volume", "heal", "v", "enable")
+	c.waitFor(3*time.Minute, c.unclean)
+	c.sh("cmp %s/twin/f %s/f", c.dir, c.bricks[1])
+}
+
+// Shards are drained from a set whose copies are both corrupt, while a scrub runs beside the drain.
+func TestRebalanceSpreadsNoRot(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	lay := twoArbiters
+	lay.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
+	c := startRotting(t, lay, "for i in $(seq 12); do cat $R $R >f$i; head -c 20000 $R >s$i; done")
+	c.flipMany(300, 2, 1, strings.Fields(c.sh("cd %s; find * .shard -type f -size +1", c.bricks[0]))...)
+	remove := append([]string{"--mode=script", "volume", "remove-brick", "v"}, c.brickNames()[:3]...)
+	c.must(append(remove, "start")...)
+	c.scrub()
+	c.must("volume", "rebalance", "v", "watch")
+	c.waitFor(time.Minute, func() error { _, err := c.try(append(remove, "commit")...); return err })
+	c.compare()
+}
+
+// An image that is never closed is protected, and neither a power failure nor a killed brick is taken for rot.
+func TestOpenImageAndCrashes(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	c := startRotting(t, replica3, "cat $R $R $R $R >image")
+	c.must("volume", "heal", "v", "enable")
+	f, err := os.OpenFile(c.m.path("image"), os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for round, crash := range []func(){func() { c.cutPower(nil, 0)() }, func() { c.kill(1) }} {
+		c.waitFor(time.Minute, func() error {
+			_, err := shell(time.Minute, "getfattr -n trusted.glusterfs.gofs-crc.stime %s/image", c.bricks[round])
+			return err
+		})
+		for i := range int64(200) {
+			if _, err := f.WriteAt(rubbish(i+1000*int64(round), 5000), i*50001); err != nil {
+				t.Fatal(err)
+			}
+			if i == 100 {
+				f.Sync()
+				crash()
+			}
+		}
+		c.waitOnline()
+		f.Sync()
+		c.waitFor(3*time.Minute, c.unclean)
+		c.scrub()
+		if s, sum := c.rot(); sum.FoundBlocks > 0 {
+			t.Fatalf("a crash was taken for rot: %+v", s.Nodes)
+		}
+	}
+	restored := c.flipMany(50, 3, 2, "image")
+	c.scrub()
+	c.awaitRepairs(0)
+	restored()
+}
