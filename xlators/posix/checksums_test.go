@@ -251,6 +251,23 @@ func TestForeignChangesAreNotRot(t *testing.T) {
 	}
 }
 
+// Restoring a snapshot empties a file, fills it directly, and puts back the xattrs that it once listed.
+func TestRefilledFileIsNotRot(t *testing.T) {
+	s, ctx := newSummed(t, xfs(t), 1<<20), t.Context()
+	listed := sure(s.Getxattr(ctx, &fop.GetxattrReq{Req: asRoot(), GFID: s.g, Internal: true})).Xattrs
+	if _, has := fop.XattrOf(listed, fop.ChecksumXattr); has {
+		t.Error("the record is listed")
+	}
+	s.want = noise(500000)
+	sure(s.Truncate(ctx, &fop.TruncateReq{Req: asRoot(), GFID: s.g}))
+	must(t, os.WriteFile(s.dir+"/f", s.want, 0))
+	sure(s.Truncate(ctx, &fop.TruncateReq{Req: asRoot(), GFID: s.g, Size: 500000}))
+	s.restart("on")
+	if s.intact(); len(s.sums.check) != 1 {
+		t.Error("the file is not queued for new checksums")
+	}
+}
+
 func TestDamagedChecksumsSpareData(t *testing.T) {
 	s := newSummed(t, xfs(t), 2<<20)
 	for _, damage := range []func(){

@@ -124,7 +124,7 @@ func (b *brick) allXattrs(in *inode, internal bool) (*fop.GetxattrReply, error) 
 	r := &fop.GetxattrReply{}
 	size, big := 0, false
 	for _, n := range names {
-		if !internal && !forClients(n) {
+		if !internal && !forClients(n) || n == fop.ChecksumXattr { // a copy of that would soon be wrong
 			continue
 		}
 		v, err := b.getx(in, n, nil)
@@ -236,7 +236,7 @@ func maySet(name string, internal bool) error {
 		return syscall.EINVAL
 	case len(name) > 255:
 		return syscall.ERANGE
-	case name == fop.GFIDXattr:
+	case name == fop.GFIDXattr, name == fop.ChecksumXattr:
 		return syscall.EPERM
 	case !internal && fop.XattrIs(name, fop.XattrInternal) && name != fop.Label:
 		return setErr(name)

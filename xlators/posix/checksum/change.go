@@ -223,6 +223,7 @@ func (p *plan) sums() []uint32 {
 func (f *File) commit(p *plan, sums []uint32) error {
 	switch {
 	case p.empties(): // like a new file, it can now be written without syncs
+		f.incomplete = false
 		return f.reset()
 	case sums != nil:
 		return f.set(p.blocks.Off, sums)

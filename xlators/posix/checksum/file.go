@@ -165,7 +165,8 @@ func (f *File) load() error {
 		f.unsynced = true
 		f.store.enqueue(f)
 	}
-	if size > 0 && (!f.stored || f.unsynced) {
+	if size > 0 && (!f.stored || f.unsynced) || f.incomplete {
+		f.incomplete = true
 		f.wantCheck()
 	}
 	err = f.checkLength(size)
@@ -175,8 +176,11 @@ func (f *File) load() error {
 
 // checkLength lists the difference as corrupt if the file has been cut or extended behind our back. f.mu is held, and
 // no change is in progress.
+//
+// An empty file has no record, so it may be filled directly, as restoring a snapshot does.
 func (f *File) checkLength(actual int64) error {
-	if actual == f.size {
+	if actual == f.size || f.size == 0 && !f.stored {
+		f.size, f.incomplete = actual, f.incomplete || actual != f.size
 		return nil
 	}
 	err := f.condemn(true, blocksOf(min(actual, f.size), max(actual, f.size)))
@@ -195,6 +199,12 @@ func (f *File) wantCheck() {
 		default:
 		}
 	}
+}
+
+func (f *File) setReported(reported bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.reported = reported
 }
 
 // descriptor returns the file, open for reading and writing. A range is locked.

@@ -50,6 +50,7 @@ func (f *File) abandon(why error) error {
 			"gfid", f.inode.GFID(), "error", why)
 	}
 	stored := f.stored
+	f.incomplete = true
 	if err := f.reset(); err != nil || !stored {
 		return err
 	}

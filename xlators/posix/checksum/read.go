@@ -91,8 +91,9 @@ func (f *File) verify(s fop.Span, data []byte) (sums []uint32, bad []fop.Span, e
 // without a checksum one. After each piece it calls step, without any lock, with the offset reached and the number of
 // bytes read; an error from that ends the scrub. buf must be aligned for O_DIRECT.
 func (f *File) Scrub(off int64, buf []byte, step func(off int64, n int) error) (rotten bool, _ error) {
+	f.setReported(true) // or loading it could ask for another scrub
 	l, size, err := f.lockAll()
-	if err != nil {
+	if f.setReported(false); err != nil {
 		return false, err
 	}
 	f.unlock(l)
@@ -123,7 +124,10 @@ func (f *File) Scrub(off int64, buf []byte, step func(off int64, n int) error) (
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.reported = false
+	if f.reported = false; f.incomplete && off == 0 {
+		f.incomplete = false
+		f.store.enqueue(f)
+	}
 	return rotten, nil
 }
 

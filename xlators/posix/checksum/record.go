@@ -24,20 +24,24 @@ const (
 // A record is the value of fop.ChecksumXattr. It is kept short so that a small file's fits into the inode:
 //
 //	4 bytes   the CRC-32C of the rest, with the epoch as its initial value
-//	uvarints  the format (1), whether there is a table (0 or 1), and the file's size in bytes
+//	uvarints  the format (1), flags (1: hasTable, 2: incomplete), and the file's size in bytes
 //	uvarints  the number of ranges in the intent, and the first block and the end of each
 //	4 bytes   for each of the first blocks: its checksum
 type record struct {
-	size     int64 // may be out of date if the intent is endless
-	hasTable bool
-	intent   fop.Spans
-	head     []uint32
+	size       int64 // may be out of date if the intent is endless
+	hasTable   bool
+	incomplete bool // some data lacks checksums, until the whole file has been scrubbed
+	intent     fop.Spans
+	head       []uint32
 }
 
 func (r *record) encode(epoch uint32) []byte {
 	b := append(make([]byte, 4, 32+4*len(r.head)), 1, 0)
 	if r.hasTable {
-		b[5] = 1
+		b[5] |= 1
+	}
+	if r.incomplete {
+		b[5] |= 2
 	}
 	b = appendSpans(binary.AppendUvarint(b, uint64(r.size)), &r.intent)
 	for _, sum := range r.head {
@@ -49,8 +53,9 @@ func (r *record) encode(epoch uint32) []byte {
 // decodeRecord reports false if b is damaged or belongs to another epoch.
 func decodeRecord(b []byte, epoch uint32) (r record, ok bool) {
 	d := unseal(b, epoch)
-	format := d.number(1)
-	r.hasTable, r.size, r.intent = d.number(1) == 1, d.number(math.MaxInt64), d.spans(maxIntents)
+	format, flags := d.number(1), d.number(3)
+	r.hasTable, r.incomplete = flags&1 != 0, flags&2 != 0
+	r.size, r.intent = d.number(math.MaxInt64), d.spans(maxIntents)
 	if !d.ok || format != 1 || len(d.rest)%4 != 0 || len(d.rest) > 4*headBlocks {
 		return record{}, false
 	}
