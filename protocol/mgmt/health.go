@@ -162,18 +162,27 @@ const (
 // BrickHealth is a brick.
 type BrickHealth struct {
 	Brick
-	State  string    `json:"state"`
-	Reason string    `json:"reason,omitempty"`
-	Room   Room      `json:"room,omitzero"`  // zero: not known
-	Used   uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
-	Heal   *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
-	Rot    *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
+	State   string    `json:"state"`
+	Reason  string    `json:"reason,omitempty"`
+	Room    Room      `json:"room,omitzero"`  // zero: not known
+	Used    uint64    `json:"used,omitempty"` // bytes that count towards a provisioned volume's size
+	Heal    *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
+	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
+	Traffic Traffic   `json:"traffic,omitzero"`
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
 	Exposed bool `json:"exposed,omitempty"`
 	// Conflicts is set only in a NodeReport. A Health has them by volume.
 	Conflicts Conflicts `json:"conflicts,omitzero"`
+}
+
+// Traffic counts what a brick has served since it started. Two of them give a rate.
+type Traffic struct {
+	Uptime     time.Duration `json:"uptime"`
+	Read       uint64        `json:"read"`    // bytes
+	Written    uint64        `json:"written"` // bytes
+	Operations uint64        `json:"operations"`
 }
 
 // Room is what the filesystem below a brick holds.

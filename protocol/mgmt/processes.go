@@ -40,6 +40,7 @@ type BrickStatus struct {
 	Serving  bool         `json:"serving"`
 	Reason   string       `json:"reason,omitempty"` // why it does not serve, or lets no clients in
 	Clients  []ClientInfo `json:"clients,omitempty"`
+	Traffic  Traffic      `json:"traffic,omitzero"`
 }
 
 // ClientInfo is one client connected to a brick.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/posix"
@@ -37,6 +38,11 @@ func (b *process) status() *mgmt.BrickStatus {
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
 	r.Used, r.Limit = posix.Usage(b.xlators.posix)
+	r.Traffic.Uptime = time.Since(b.started)
+	r.Traffic.Read, r.Traffic.Written = b.xlators.stats.Bytes()
+	for _, s := range b.xlators.stats.Samples() {
+		r.Traffic.Operations += s.Count
+	}
 	if r.Serving {
 		r.Reason = b.whyQuarantined()
 	}

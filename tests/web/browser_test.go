@@ -162,6 +162,7 @@ func (b *browser) counts(selector string, n int) {
 func (b *browser) picture(name string, width, height int) {
 	b.t.Helper()
 	b.resize(width, height)
+	b.value("scrollTo(0, 0)")
 	const tooWide = `[...document.querySelectorAll("body *")]
 		.filter(e => e.getBoundingClientRect().right > innerWidth).slice(0, 3).map(e => e.outerHTML.slice(0, 99))`
 	if got := b.value(tooWide); got != "" {

@@ -26,6 +26,7 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 	c := client(t, p.Run(t, "login", "create", "reader", "read-only"), p.Hosts[0])
 	must(t, c.Do(t.Context(), "GET", "/v1/openapi.json", nil, &description))
 	p.Run(t, "volume", "profile", "demo", "start")
+	p.Run(t, "volume", "bitrot", "demo", "enable")
 	checked := 0
 	for path, item := range description.Paths {
 		if item.Get == nil || strings.HasPrefix(path, "/v1/changes/") {

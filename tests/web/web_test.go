@@ -121,7 +121,7 @@ func TestPage(t *testing.T) {
 	b.click("[data-action=logout]")
 	b.logIn(p.Run(t, "login", "create", "guest", "read-only"))
 	b.sees("guest (read-only)", "Bricks")
-	b.counts("main .primary", 0)
+	b.counts("main .primary, main .tool", 0)
 	p.Run(t, "login", "revoke", "guest")
 	b.sees("it was revoked")
 	b.counts("main *", 0)

@@ -23,7 +23,7 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		end, limited := ctx.Deadline()
 		switch status, err := mgmt.AskStatus.Read(&a); {
 		case err == nil:
-			online, h.Reason, h.Used = status.Serving, status.Reason, status.Used
+			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
 			mounts = append(mounts, mountsAmong(status.Clients, v.Name)...)
 		case a.Silent && ctx.Err() == nil && (!limited || time.Now().Before(end)): // Err may come a little late
 			h.Reason = a.Error

@@ -3,8 +3,9 @@
 // h makes an element: h("a.big.red", {href}, children...). Children that are false or undefined are left out.
 export function h(kind, ...children) {
 	const [tag, ...classes] = kind.split(".");
-	const element = document.createElement(tag);
-	if (classes.length) element.className = classes.join(" ");
+	const element = ["svg", "polyline"].includes(tag)
+		? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
+	element.classList.add(...classes);
 	if (children[0]?.constructor === Object) {
 		for (const [name, value] of Object.entries(children.shift())) element.setAttribute(name, value);
 	}

@@ -1,6 +1,7 @@
-// What the page does: logging in, asking the node again and again, and the two forms. views.js says how it looks.
+// What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
 
 import {update} from "./dom.js";
+import {record} from "./traffic.js";
 import {header, main, title} from "./views.js";
 
 const $ = selector => document.querySelector(selector);
@@ -8,7 +9,10 @@ const GiB = 2 ** 30;
 const pause = 2000; // milliseconds between two looks
 
 // All that the views show. trouble says why health is old; opened are the long lists that are shown in full.
-const state = {login: null, health: null, trouble: "", filter: "", opened: new Set()};
+// details are the answers that only the present page needs.
+const state = {login: null, health: null, traffic: null, details: {}, trouble: "", filter: "", opened: new Set()};
+const place = () => location.hash.slice(1).split("/");
+const volumeCalled = name => state.health.volumes.find(v => v.name === name);
 
 // api sends a request, waits for its outcome, and throws the sentence of a refusal.
 async function api(method, path, body) {
@@ -34,16 +38,29 @@ function draw() {
 	$("#pool").hidden = !state.login;
 	document.title = title(state);
 	if (!state.login) return $("main").replaceChildren();
-	const place = location.hash.slice(1).split("/");
-	update($("header"), header(state, place));
-	update($("main"), main(state, place));
+	update($("header"), header(state, place()));
+	update($("main"), main(state, place()));
+}
+
+// lookCloser fetches the details. The audit trail is collected from all nodes, so they are refreshed less often.
+async function lookCloser(fresh) {
+	const [kind, name] = place(), {details} = state;
+	if (!fresh && performance.now() - details.time < 5 * pause) return;
+	if (kind === "events") {
+		[details.audit, details.history] = await Promise.all([api("GET", "/v1/audit"), api("GET", "/v1/jobs/history")]);
+	} else if (kind === "volumes" && volumeCalled(name)) {
+		details.volume = await api("GET", "/v1/volumes/" + name);
+	}
+	details.time = performance.now();
 }
 
 async function look(fresh = false) {
 	try {
 		const health = await api("GET", "/v1/health?fresh=" + fresh);
 		health.nodes.sort((a, b) => a.hostname.localeCompare(b.hostname, "en", {numeric: true}));
-		if (state.login) Object.assign(state, {health, trouble: ""});
+		if (!state.login) return;
+		Object.assign(state, {health, traffic: record(state.traffic, health), trouble: ""});
+		await lookCloser(fresh);
 	} catch (error) {
 		state.trouble = error.message;
 	}
@@ -61,7 +78,7 @@ async function logIn(token) {
 
 function logOut(why) {
 	delete sessionStorage.token;
-	Object.assign(state, {login: null, health: null});
+	Object.assign(state, {login: null, health: null, traffic: null, details: {}});
 	document.querySelectorAll("dialog").forEach(dialog => dialog.close());
 	$("#login .error").textContent = why;
 	draw();
@@ -125,6 +142,38 @@ async function grow(fields) {
 	await look(true);
 }
 
+// tell shows an error or a warning until it is dismissed.
+function tell(text) {
+	if (text && state.login) open($("#notice")).text.value = text;
+}
+
+// change sends a request about a volume, and shows the result.
+async function change(method, volume, path, body) {
+	const answer = await api(method, `/v1/volumes/${volume}${path}`, body);
+	await look(true);
+	tell(answer?.warning ?? answer?.notes?.join("\n"));
+}
+
+let confirmed; // what the open question does if the answer is yes
+
+// ask asks before doing something that is hard to undo. If name is given, the user has to type it.
+function ask(question, consequence, act, name) {
+	const fields = open($("#ask"));
+	fields.question.value = question;
+	fields.consequence.value = consequence;
+	fields.typing.disabled = !name;
+	confirmed = () => {
+		if (name && fields.typed.value !== name) throw new Error(`Type ${name} to confirm.`);
+		return act();
+	};
+}
+
+const setOptions = (fields, options) => change("PATCH", fields.volume.value, "/options",
+	{options: Object.entries(options).map(([key, value]) => ({key, value}))});
+
+// volumeAndKey splits a button's value at its first space. The keys of user options may contain more.
+const volumeAndKey = value => value.match(/^(\S+) ?(.*)$/s).slice(1);
+
 // What the buttons of the views do, by their data-action. Each gets the button's value.
 const actions = {
 	logout: () => logOut(""),
@@ -143,27 +192,75 @@ const actions = {
 		fields.by.onchange();
 	},
 	grow(name) {
-		const fields = open($("#grow")), size = state.health.volumes.find(v => v.name === name).size ?? 0;
+		const fields = open($("#grow")), size = volumeCalled(name).size ?? 0;
 		fields.volume.value = name;
 		fields.size.min = size / GiB;
 		fields.size.value = 2 * size / GiB;
 		askForSize(fields, size > 0);
+	},
+	start: name => change("POST", name, "/start"),
+	stop: name => ask(`Stop ${name}?`, "Its files will be inaccessible on every mount until it is started again.",
+		() => change("POST", name, "/stop")),
+	delete: name => ask(`Delete ${name}?`,
+		volumeCalled(name).size ? "All its files will be destroyed." : "Its bricks will keep their files.", async () => {
+			await change("DELETE", name, "");
+			location.hash = "volumes";
+		}, name),
+	async option(value) {
+		const [name, key] = volumeAndKey(value), all = await api("GET", `/v1/volumes/${name}/options`);
+		const fields = open($("#option")), present = () => all.find(o => o.key === fields.key.value)?.value ?? "";
+		$("#keys").replaceChildren(...all.map(o => new Option(o.key)));
+		fields.volume.value = name;
+		fields.key.value = key;
+		fields.setting.value = fields.setting.placeholder = present();
+		fields.key.oninput = () => fields.setting.placeholder = present();
+	},
+	reset(value) {
+		const [name, key] = volumeAndKey(value);
+		ask(`Reset ${key}?`, "It will go back to its default.",
+			() => change("DELETE", name, "/options/" + encodeURIComponent(key)));
+	},
+	job(value) {
+		const [name, id, what] = value.split(" "), act = () => change("POST", name, "/jobs/" + id, {what});
+		return what === "stop" ? ask("Stop this job?", "Unlike a paused job, it cannot be resumed.", act) : act();
+	},
+	bitrot(value) {
+		const [name, what] = value.split(" "), act = () => change("POST", name, "/bitrot", {what});
+		return what === "disable" ? ask("Disable bit rot detection?", "All checksums will be discarded.", act) : act();
+	},
+	schedule(name) {
+		const fields = open($("#schedule")), {frequency, throttle} = volumeCalled(name).bitrot;
+		fields.volume.value = name;
+		fields.frequency.value = frequency;
+		fields.throttle.value = throttle;
 	},
 };
 
 onSubmit($("#login"), fields => logIn(fields.token.value.trim()));
 onSubmit($("#create form"), create);
 onSubmit($("#grow form"), grow);
-$("#pool").addEventListener("click", ({target}) => actions[target.dataset.action]?.(target.value, target));
+onSubmit($("#notice form"), () => {});
+onSubmit($("#ask form"), () => confirmed());
+onSubmit($("#option form"), fields => setOptions(fields, {[fields.key.value.trim()]: fields.setting.value}));
+onSubmit($("#schedule form"), fields => setOptions(fields,
+	{"features.scrub-freq": fields.frequency.value, "features.scrub-throttle": fields.throttle.value}));
+$("#pool").addEventListener("click", async ({target}) => {
+	const pending = actions[target.dataset.action]?.(target.value, target);
+	if (!pending) return;
+	target.disabled = true;
+	await pending.catch(error => tell(error.message));
+	target.disabled = false;
+});
 $("#pool").addEventListener("input", ({target}) => {
 	state.filter = target.value.toLowerCase();
 	draw();
 });
 addEventListener("hashchange", () => {
-	Object.assign(state, {filter: "", opened: new Set()});
+	Object.assign(state, {details: {}, filter: "", opened: new Set()});
 	$("main").replaceChildren();
 	draw();
 	scrollTo(0, 0);
+	if (state.health) lookCloser(true).then(draw, () => {}); // the next look reports an error
 });
 
 if (sessionStorage.token) await logIn(sessionStorage.token).catch(error => logOut(error.message));

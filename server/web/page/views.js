@@ -1,6 +1,7 @@
 // How the page looks: functions from the answer of /v1/health to elements. They judge nothing: server/doctor has.
 
 import {h} from "./dom.js";
+import {span} from "./traffic.js";
 
 // Words and numbers.
 
@@ -21,6 +22,8 @@ function duration(nanoseconds) {
 	return minutes < 90 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
+const when = time => new Date(time).toLocaleString([], {dateStyle: "medium", timeStyle: "medium"});
+
 // States are [tone, word]; the tones are the severities, good and idle.
 
 const tones = ["critical", "warning", "notice", "good", "idle"];
@@ -30,6 +33,7 @@ function volumeState(v) {
 	if (v.status !== "Started") return ["idle", v.status.toLowerCase()];
 	if (v.sets.some(set => !set.quorum)) return ["critical", "no quorum"];
 	if (v.split) return ["critical", "split-brain"];
+	if (v.sets.some(set => set.bricks.some(b => b.rot?.lost))) return ["critical", "corrupt files"];
 	if (v.sets.some(set => set.missing)) return ["warning", "degraded"];
 	return v.pending ? ["notice", "healing"] : ["good", "healthy"];
 }
@@ -47,6 +51,7 @@ const worstFirst = (list, of) => list.toSorted((a, b) => tones.indexOf(of(a)[0])
 const pill = ([tone, word]) => h("span.pill." + tone, word);
 const link = (kind, name, id = name) => h("a", {href: `#${kind}/${id}`}, name);
 const button = (kind, action, value, text) => h("button" + kind, {"data-action": action, value}, text);
+const tool = (state, ...args) => !state.login.readOnly && button(".small.tool", ...args);
 const command = text => h("div.command", h("code", text), button(".small", "copy", text, "Copy"));
 const none = text => h("p.none", text);
 const card = (name, tools, ...content) => h("section.card", h("div.head", h("h2", name), tools), content);
@@ -82,16 +87,25 @@ function findings(state, list) {
 		card("What needs attention", false, limited(state, "findings", list, 4, shown => shown.map(finding))));
 }
 
+const jobTones = {runs: "notice", completed: "good", failed: "critical", stopped: "idle"};
+const jobTitle = j => j.subject ? `${j.kind}:${j.subject}` : j.kind;
+
 function jobs(state, list) {
-	const tone = {runs: "notice", completed: "good", failed: "critical", stopped: "idle"};
+	const done = {rebalance: " moved", drain: " moved", scrub: " verified"};
+	const order = (j, what, text) => tool(state, "job", `${j.volume} ${j.id} ${what}`, text);
+	const controls = j => !["heal", "clone"].includes(j.kind) && ["runs", "waits", "paused"].includes(j.state) &&
+		h("div.tools", j.state === "paused" ? order(j, "resume", "Resume") : order(j, "pause", "Pause"),
+			order(j, "stop", "Stop"));
 	const progress = ({kind, total: {scanned = 0, total = 0, files = 0} = {}}) => h("div.room",
-		kind === "heal" ? count(total - scanned, "entry", "entries") + " to heal" : count(files, "file") + " moved",
+		kind === "heal" ? count(total - scanned, "entry", "entries") + " to heal"
+			: count(files, "file") + (done[kind] ?? ""),
 		total > 0 && h("progress", {value: scanned, max: total}));
 	return h("div", list.length > 0 && card("Healing and jobs", false, table(state, list, {
-		Job: j => [j.kind, " of ", link("volumes", j.volume)],
-		State: j => [pill([tone[j.state] ?? "warning", j.state]), j.waiting && h("div.dim", j.waiting)],
+		Job: j => [jobTitle(j), " of ", link("volumes", j.volume)],
+		State: j => [pill([jobTones[j.state] ?? "warning", j.state]), j.waiting && h("div.dim", j.waiting)],
 		Progress: progress,
 		"Time left": j => j.total?.left ? "about " + duration(j.total.left) : "–",
+		"": controls,
 	}, 10)));
 }
 
@@ -146,7 +160,77 @@ function space({devices, provisionable: {replica3, arbiter, single}}, bricks) {
 	return figure("Free disk space", bytes(total - used), `of ${bytes(total)}, before replication`);
 }
 
+// graph draws some rates of a volume, or of the pool if its name is empty. The time axis grows to span.
+function graph({traffic: {samples}}, volume, name, counters, format) {
+	const rate = (sample, counter) => sample?.rates.get(volume)?.[counter] ?? 0, last = samples.at(-1);
+	const peak = Math.max(0, ...samples.flatMap(s => counters.map(counter => rate(s, counter))));
+	const width = Math.min(span, Math.max(30000, last ? last.time - samples[0].time : 0));
+	const points = counter => samples.map(s =>
+		[100 - 100 * (last.time - s.time) / width, 98 - 96 * rate(s, counter) / (peak || 1)]).join(" ");
+	return card(name, counters.map(counter => h("span.pill." + counter, `${counter} ${format(rate(last, counter))}/s`)),
+		h("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": name},
+			counters.map(counter => h("polyline." + counter, {points: points(counter)}))),
+		h("p.none.axis", h("span", duration(width * 1e6) + " ago"), h("span", `peak ${format(peak)}/s`), h("span", "now")));
+}
+
+const graphs = (state, volume) => h("div.graphs",
+	graph(state, volume, "Brick throughput", ["read", "written"], bytes),
+	graph(state, volume, "Brick operations", ["operations"], n => Math.round(n).toLocaleString("en")));
+
+function bitrot(state, v) {
+	const order = (what, text) => v.status === "Started" && tool(state, "bitrot", `${v.name} ${what}`, text);
+	if (!v.bitrot?.enabled) {
+		return card("Bit rot", order("enable", "Enable"), none("Checksums are off, so corrupt data would go unnoticed."));
+	}
+	const {paused, frequency, throttle} = v.bitrot, all = bricksOf(v).filter(b => b.rot);
+	const files = all.flatMap(brick => (brick.rot.files ?? []).map(file => ({...file, brick})));
+	return card("Bit rot",
+		[paused ? order("resume", "Resume scrubs") : [order("ondemand", "Scrub now"), order("pause", "Pause scrubs")],
+			tool(state, "schedule", v.name, "Schedule"), order("disable", "Disable")],
+		none(`Every read is verified. Scrubs are ${paused ? "paused" : `${frequency} and ${throttle}`}; ` +
+			`${v.scrubbed ? "the last completed on " + when(v.scrubbed) : "none has completed yet"}. ` +
+			`${count(sum(all, b => b.rot.repairedBlocks), "block")} repaired since the bricks started.`),
+		files.length > 0 && table(state, files, {
+			"Corrupt file": f => f.path,
+			State: f => pill(f.lost ? ["critical", "beyond repair"] : ["warning", "awaits repair"]),
+			Brick: f => `${f.brick.host}:${f.brick.path}`,
+			Blocks: f => f.blocks,
+		}, 10));
+}
+
+function options(state, v) {
+	const info = state.details.volume;
+	return card("Options", tool(state, "option", v.name, "Set option"),
+		!info ? none("Loading…") : table(state, info.options ?? [], {
+			Option: o => o.key,
+			Value: o => h("code", o.value),
+			"": o => h("div.tools", tool(state, "option", `${v.name} ${o.key}`, "Change"),
+				tool(state, "reset", `${v.name} ${o.key}`, "Reset")),
+		}, 10));
+}
+
 // Pages.
+
+// eventsPage merges the audit trail with the jobs that have ended.
+function eventsPage(state) {
+	const {audit, history} = state.details;
+	if (!audit || !history) return card("Recent events", search(), none("Loading…"));
+	const events = [
+		...audit.entries.toReversed().map(e => ({time: e.time, what: `${e.event} ${e.about ?? ""}`,
+			by: `${e.from} on ${e.node}`, outcome: e.refused ? ["warning", "refused"] : ["good", "done"], why: e.refused})),
+		...history.map(j => ({time: j.ended ?? j.began, what: `${jobTitle(j)} of ${j.volume}`, by: "–",
+			outcome: [jobTones[j.state] ?? "warning", j.state],
+			why: j.total?.error || j.total?.failed > 0 && count(j.total.failed, "file") + " with problems"})),
+	].sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
+	return card("Recent events", search(),
+		audit.missing && none(`Without the events of ${audit.missing.join(", ")}, which did not respond.`),
+		table(state, matching(state, events, e => `${e.what} ${e.by} ${e.outcome[1]}`), {
+			Event: e => [e.what, e.why && h("div.dim", e.why)],
+			Outcome: e => pill(e.outcome),
+			By: e => e.by,
+			Time: e => when(e.time),
+		}, 50));
+}
 
 function overview(state) {
 	const {health} = state, started = health.volumes.filter(v => v.status === "Started");
@@ -166,6 +250,7 @@ function overview(state) {
 			space(health, all)),
 		findings(state, health.findings),
 		jobs(state, health.jobs.filter(j => j.state !== "completed" && j.state !== "stopped")),
+		graphs(state, ""),
 		card("Nodes", false, h("div.tiles", health.nodes.map(tile))),
 		volumes(state, health.volumes, false, 10),
 	];
@@ -177,6 +262,8 @@ function volumePage(state, name) {
 	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
 	return [
 		h("div.title", h("h1", v.name), pill(volumeState(v)), v.claim && h("span.dim", "claim " + v.claim),
+			!state.login.readOnly && (v.status === "Started" ? button(".tool", "stop", name, "Stop")
+				: [button(".tool", "start", name, "Start"), button(".tool", "delete", name, "Delete")]),
 			!state.login.readOnly && button(".primary", "grow", v.name, "Grow")),
 		h("div.figures",
 			figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
@@ -185,8 +272,11 @@ function volumePage(state, name) {
 			figure("To heal", v.pending, `${v.split} in split-brain`)),
 		findings(state, health.findings.filter(f => f.volume === name)),
 		jobs(state, health.jobs.filter(j => j.volume === name)),
+		graphs(state, name),
 		bricks(state, bricksOf(v), {Set: b => b.set}),
+		bitrot(state, v),
 		mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
+		options(state, v),
 	];
 }
 
@@ -230,6 +320,8 @@ function page(state, [kind, name]) {
 			volumes(state, matching(state, state.health.volumes, v => `${v.name} ${v.claim ?? ""}`), search());
 	case "nodes":
 		return name ? nodePage(state, name) : nodesPage(state);
+	case "events":
+		return eventsPage(state);
 	case "mounts":
 		return mounts(state, matching(state, state.health.volumes.flatMap(mountsOf), m => Object.values(m).join(" ")),
 			search());
@@ -251,7 +343,8 @@ export function header(state, [kind]) {
 	return h("header",
 		h("a.brand", {href: "#"}, h("img", {src: "icon.svg", alt: ""}), "gofs"),
 		h("span", {role: "status"}, pill(poolState(state))),
-		h("nav", tab("", "Overview"), tab("volumes", "Volumes"), tab("nodes", "Nodes"), tab("mounts", "Mounts")),
+		h("nav", tab("", "Overview"), tab("volumes", "Volumes"), tab("nodes", "Nodes"), tab("mounts", "Mounts"),
+			tab("events", "Events")),
 		h("span.dim.user", state.login.name, state.login.readOnly && " (read-only)"),
 		button(".small", "logout", "", "Log out"));
 }
