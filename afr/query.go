@@ -207,6 +207,21 @@ func (r *replicate) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, err
 	return &least, nil
 }
 
+// Quota needs a quorum, so that any two clients see each other's reservations on some brick.
+func (r *replicate) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	answers := members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.Quota, q)
+	if !r.group.Usable(answers.OK()) {
+		return nil, answers.Worst()
+	}
+	var replies []*fop.QuotaReply
+	for i := range answers.OK().Each {
+		reply := answers.Of(i)
+		reply.Estimated = reply.Estimated || i == r.group.Arbiter // it does not know sizes
+		replies = append(replies, reply)
+	}
+	return fop.QuotaOfReplicas(replies), nil
+}
+
 var _ xlator.Subvolume = (*replicate)(nil)
 
 func (*replicate) Brick() xlator.Brick { return nil }

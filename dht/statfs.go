@@ -32,6 +32,23 @@ func (d *distribute) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsR
 	return sumStatfs(stats), nil
 }
 
+// Quota adds up the usage of the subvolumes that answer, so that one outage does not stop writes to the others.
+func (d *distribute) Quota(ctx context.Context, q *fop.QuotaReq) (_ *fop.QuotaReply, err error) {
+	var replies []*fop.QuotaReply
+	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Quota, q) {
+		if a.Err != nil {
+			err = a.Err
+		} else {
+			replies = append(replies, a.Reply)
+		}
+	}
+	sum := fop.QuotaOfSubvolumes(replies)
+	if sum.Partial = err != nil; sum.Partial && (len(replies) == 0 || !q.Of.IsZero() && !sum.Found) {
+		return nil, err
+	}
+	return sum, nil
+}
+
 // sumStatfs adds up the space of subvolumes. Bricks that share a disk each count an equal part of it, and a replica set
 // counts its smallest brick.
 func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {

@@ -188,7 +188,9 @@ func (r *replay) isWorthWaiting(p *pending, err error) bool {
 
 // req returns the header for a change's requests. They are made as root, since the kernel has already checked the
 // program's permissions, but not as an internal caller, whom the bricks would not tell that a file has migrated.
-func (p *pending) req() fop.Req { return fop.Req{Caller: &fop.Caller{Time: p.Time}} }
+func (p *pending) req() fop.Req {
+	return fop.Req{Caller: &fop.Caller{Time: p.Time}, Acknowledged: true}
+}
 
 func (r *replay) send(batch []*pending) error {
 	p := batch[0]

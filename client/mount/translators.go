@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/writebehind"
@@ -62,6 +63,7 @@ func (o *Options) types(conns *connections) map[string]xlator.New {
 		"performance/md-cache":     o.newCache,
 		"performance/write-behind": writebehind.New,
 		"cluster/distribute":       dht.WithMover(o.askMover(&hosts)),
+		"features/quota":           quota.New,
 		"features/shard":           shard.New,
 		"features/read-only":       readonly.New,
 		"debug/io-stats":           iostats.Into(&o.stats),

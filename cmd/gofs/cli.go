@@ -49,13 +49,15 @@ type command struct {
 	words    []string // its name: the keywords that pattern begins with
 	help     string   // what it does, in listings such as "volume help"
 	about    string   // replaces help in --help, where help has to keep GlusterFS's wording
-	more     []form   // other forms, which appear in help but not in usage errors
+	more     []form   // other forms, which appear in help
 	group    group    // where gofs --help lists it
 	examples []string // command lines, without the leading "gofs"
 	featured bool     // lists of commands show its first example
 	local    bool     // needs no daemon
 	long     bool     // is exempt from --timeout
 	run      func(c *cli, ctx context.Context, args []string) error
+
+	moreInUsage bool // usage errors show the other forms too
 
 	// A command that starts a process, such as the daemon, has these instead of run.
 	process func(ctx context.Context, args []string) (status int)
@@ -89,6 +91,7 @@ func commands() []command {
 		clientCommands(),
 		deviceCommands(),
 		volumeCommands(),
+		quotaCommands(),
 		brickCommands(),
 	))
 }
@@ -311,7 +314,11 @@ func (c *cli) finish(cmd *command, err error) int {
 		if u.reason != "" {
 			fmt.Fprintln(c.stderr, u.reason)
 		}
-		fmt.Fprintf(c.stderr, "\nUsage:\n%s\n\n", cmd.pattern)
+		fmt.Fprintf(c.stderr, "\nUsage:\n%s\n", cmd.pattern)
+		for i := 0; cmd.moreInUsage && i < len(cmd.more); i++ {
+			fmt.Fprintln(c.stderr, cmd.more[i].pattern)
+		}
+		fmt.Fprintln(c.stderr)
 		return 1
 	case errors.Is(err, context.DeadlineExceeded):
 		fmt.Fprintln(c.stdout, "Error : Request timed out")

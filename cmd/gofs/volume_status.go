@@ -126,6 +126,10 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 			return r, nil // the bricks do the work of both
 		}
 		reason := service(q.Name, word, len(vols) > 0 && vols[0].Replica > 1)
+		if word == "quotad" && len(vols) > 0 &&
+			slices.Contains(vols[0].Options, mgmt.Option{Key: "features.quota", Value: "on"}) {
+			return r, nil // the bricks do its work
+		}
 		return nil, &mgmt.Error{Code: mgmt.CodeInternal, Message: reason.Error()}
 	}
 	return mgmt.VolumeStatus.Call(ctx, c.conn, q)

@@ -21,6 +21,10 @@ func (c control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 	return call(ctx, c.to, &wire.Grant, q)
 }
 
+func (c control) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	return call(ctx, c.to, &wire.Quota, q)
+}
+
 func (c control) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	return call(ctx, c.to, &wire.InUse, q)
 }

@@ -120,6 +120,8 @@ type VolumeHealth struct {
 
 	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
 	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended
+	// Quotas is nil unless the volume is started and has quotas enabled.
+	Quotas *Quotas `json:"quotas,omitempty"`
 
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`
@@ -169,6 +171,8 @@ type BrickHealth struct {
 	Heal    *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
+	// Quota is set only in a NodeReport.
+	Quota *BrickQuota `json:"quota,omitempty"`
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.

@@ -178,6 +178,7 @@ type UsedBrick struct {
 	Brick
 	GlusterID string `json:"glusterID,omitempty"` // its volume ID, if it comes from GlusterFS
 	Sharded   bool   `json:"sharded,omitempty"`   // it has sharded files
+	Quota     string `json:"quota,omitempty"`     // GlusterFS's quota version, if it had quota enabled
 	// For a dispersed volume: some of its fragments, and the path of a file that is not one.
 	Samples []FragmentSample `json:"samples,omitempty"`
 	Plain   string           `json:"plain,omitempty"`

@@ -44,6 +44,7 @@ var handlers = [wire.OpEnd]handler{
 		func(q *fop.EntrylkReq) bool { return q.Cmd == fop.LockWait }),
 
 	wire.OpBusy:         busy,
+	wire.OpQuota:        plain(&wire.Quota, xlator.OfBrick(xlator.Brick.Quota)),
 	wire.OpGrant:        plain(&wire.Grant, xlator.OfBrick(xlator.Brick.Grant)),
 	wire.OpInUse:        plain(&wire.InUse, xlator.OfBrick(xlator.Brick.InUse)),
 	wire.OpProgramLocks: plain(&wire.ProgramLocks, xlator.OfBrick(xlator.Brick.ProgramLocks)),

@@ -45,6 +45,7 @@ func halves() (out []half) {
 		pair("Getxattr", Getxattr), pair("Setxattr", Setxattr), pair("Removexattr", Removexattr), pair("Open", Open),
 		pair("Opendir", Opendir), pair("Xattrop", Xattrop), pair("Inodelk", Inodelk), pair("Entrylk", Entrylk),
 		pair("Release", Release), pair("Forget", Forget), pair("Find", Find), pair("Links", Links),
+		pair("Quota", Quota),
 		pair("Busy", Busy), pair("Grant", Grant), pair("InUse", InUse), pair("ProgramLocks", ProgramLocks),
 		pair("TrackWrites", TrackWrites), pair("Pending", Pending), pair("Blamed", Blamed), pair("ProbeDisk",
 			ProbeDisk), pair("Quarantine", Quarantine), pair("Ack", Ack), pair("Locked", Locked), pair("Regions",
@@ -64,7 +65,9 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Req]():           {"Session", "Guards", "Delegate", "Later", "Fence", "Binding"},
+	reflect.TypeFor[fop.QuotaReq]():      {"Flush"},
+	reflect.TypeFor[fop.QuotaReply]():    {"Partial"},
+	reflect.TypeFor[fop.Req]():           {"Session", "Guards", "Delegate", "Later", "Fence", "Binding", "Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},

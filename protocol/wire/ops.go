@@ -56,6 +56,7 @@ const (
 	OpJournal
 	OpFragment
 	OpRot
+	OpQuota
 )
 
 // Fops on a handle: from 64 on.
@@ -144,6 +145,7 @@ var (
 	Links       = fopOf(OpLinks, linksReq, linksReply)
 
 	Busy         = fopOf(OpBusy, plainReq, answer)
+	Quota        = fopOf(OpQuota, quotaReq, quotaReply)
 	Grant        = fopOf(OpGrant, grantReq, grantReply)
 	InUse        = fopOf(OpInUse, inodeReq, answer)
 	ProgramLocks = fopOf(OpProgramLocks, programLocksReq, programLocksReply)

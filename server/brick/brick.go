@@ -201,6 +201,10 @@ func split(text string) (inner string, opts options, err error) {
 			return "", options{}, err
 		}
 	}
+	opts.posix = xlator.Options{}
+	for _, o := range g.Nodes[0].Options {
+		opts.posix[o.Key] = o.Value
+	}
 	_, opts.copies = top.Get("replica")
 	opts.level, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // options are the part of the volfile that a running brick takes over when it changes. The options of the translators
@@ -27,12 +28,16 @@ type options struct {
 	copies bool   // the volume is replicated; read at the start only
 
 	checksums bool
+	posix     xlator.Options // those about quotas apply at once
 }
 
 func (b *process) setOptions(opts options) {
 	posix.SetLimit(b.xlators.posix, opts.limit)
 	if err := posix.SetChecksums(b.xlators.posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)
+	}
+	if err := posix.SetQuota(b.xlators.posix, opts.posix); err != nil {
+		b.cfg.Log.Error("cannot apply the new quotas", "error", err)
 	}
 	b.mu.Lock()
 	changed := b.opts.access != opts.access

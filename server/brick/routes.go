@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/xlators/barrier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // routes are the daemon's requests that the brick answers.
@@ -34,6 +35,8 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskBarrier.Handle(r, mgmt.Done(b.setBarrier))
 	mgmt.AskFreeze.Handle(r, mgmt.Done(b.freeze))
 	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.rotate(true) }))
+	mgmt.AskQuota.Handle(r, b.quota)
+	mgmt.AskDirectory.Handle(r, b.directory)
 	mgmt.AskBlame.Handle(r, b.blame)
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {
 		return b.blameForAll(ctx, q.Brick)
@@ -98,14 +101,14 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	if kind == 0 || b.xlators.locks == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("unknown lock kind %q", q.Kind)}
 	}
-	g, err := b.resolve(ctx, q.Path)
+	a, err := resolve(ctx, b.xlators.posix, q.Path)
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
 	}
 	if err != nil {
 		return nil, err
 	}
-	which := &locks.ClearReq{GFID: g, Kind: kind, Granted: q.Granted, Blocked: q.Blocked,
+	which := &locks.ClearReq{GFID: a.GFID, Kind: kind, Granted: q.Granted, Blocked: q.Blocked,
 		Ranged: q.Ranged, Start: q.Start, Len: q.Len, Named: q.Named, Name: q.Name}
 	count, left := b.xlators.locks.Recall(which)
 	for end := time.Now().Add(recallTimeout); left() > 0 && time.Now().Before(end) && ctx.Err() == nil; {
@@ -115,7 +118,7 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	c := b.xlators.locks.Clear(which)
 	c.Granted += given
 	if c.Granted+c.Blocked > 0 {
-		b.cfg.Log.Warn("locks were cleared", "vol", b.cfg.Volume, "brick", b.cfg.Path, "gfid", g, "kind", q.Kind,
+		b.cfg.Log.Warn("locks were cleared", "vol", b.cfg.Volume, "brick", b.cfg.Path, "gfid", a.GFID, "kind", q.Kind,
 			"granted", c.Granted, "blocked", c.Blocked)
 	}
 	b.srv.Disconnect(c.Holders, "its locks were cleared")
@@ -123,23 +126,23 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 }
 
 // resolve returns the inode at a path from the volume's root.
-func (b *process) resolve(ctx context.Context, path string) (fop.GFID, error) {
-	g := fop.RootGFID
+func resolve(ctx context.Context, x xlator.Xlator, path string) (fop.Iatt, error) {
+	a := fop.Iatt{GFID: fop.RootGFID, Type: fop.TypeDir}
 	for name := range strings.SplitSeq(path, "/") {
 		switch name {
 		case "", ".":
 			continue
 		case "..":
-			return g, syscall.ENOENT
+			return a, syscall.ENOENT
 		}
-		r, err := b.xlators.posix.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
-			Parent: g, Name: name})
+		r, err := x.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			Parent: a.GFID, Name: name})
 		if err != nil {
-			return g, err
+			return a, err
 		}
-		g = r.Iatt.GFID
+		a = r.Iatt
 	}
-	return g, nil
+	return a, nil
 }
 
 // metrics are the counters of this process.

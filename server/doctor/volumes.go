@@ -21,6 +21,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 		}
 	}
 	e.healing(v)
+	e.quotas(v)
 	e.conflicts(v)
 	e.rot(v)
 	at := about{volume: v.Name}

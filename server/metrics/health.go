@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -32,6 +34,9 @@ var (
 	rotFound    = desc("brick_corrupt_blocks_total", "Blocks that failed their checksum.", "volume", "brick")
 	rotRepaired = desc("brick_repaired_blocks_total", "Corrupt blocks that were repaired.", "volume", "brick")
 	scrubbed    = desc("volume_scrub_time_seconds", "End of the last complete scrub, as Unix time.", "volume")
+
+	quotaBytes  = desc("quota_bytes", "Limits and usage of a directory, in bytes.", "volume", "path", "state")
+	quotaInodes = desc("quota_inodes", "Limits and usage of a directory, in inodes.", "volume", "path", "state")
 
 	jobState    = desc("job_state", "1 for the current state of a job or of healing.", "volume", "kind", "state")
 	jobTimeLeft = desc("job_left_seconds", "Estimated time remaining for a job, if known.", "volume", "kind")
@@ -93,6 +98,9 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 			s.gauge(setMissing, float64(set.Missing), v.Name, strconv.Itoa(set.Number))
 		}
 	}
+	if concerned && v.Quotas != nil {
+		s.quotas(v)
+	}
 	if concerned && counted { // a count that is not known is not 0
 		s.gauge(healPending, float64(v.Pending), v.Name)
 		s.gauge(splitBrain, float64(v.Split), v.Name)
@@ -111,4 +119,21 @@ func (s sink) rot(volume, brick string, r *mgmt.Rot) {
 	s.gauge(rotFiles, float64(r.Lost), volume, brick, "lost")
 	s.counter(rotFound, float64(r.FoundBlocks), volume, brick)
 	s.counter(rotRepaired, float64(r.RepairedBlocks), volume, brick)
+}
+
+// quotas shows the limits of a volume's directories.
+func (s sink) quotas(v *mgmt.VolumeHealth) {
+	seen := map[string]bool{} // stale bricks can report one path for two directories
+	for _, q := range v.Quotas.Limits {
+		if q.Missing || seen[q.Path] {
+			continue
+		}
+		seen[q.Path] = true
+		for d, l := range map[*prometheus.Desc]mgmt.QuotaLimit{quotaBytes: q.Bytes, quotaInodes: q.Inodes} {
+			if s.gauge(d, float64(l.Used), v.Name, q.Path, "used"); l.Hard > 0 {
+				s.gauge(d, float64(l.Soft), v.Name, q.Path, "soft")
+				s.gauge(d, float64(l.Hard), v.Name, q.Path, "hard")
+			}
+		}
+	}
 }

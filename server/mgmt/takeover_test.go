@@ -37,8 +37,6 @@ func TestTakeoverRefusesMissingFeatures(t *testing.T) {
 	const listed = "70ed72b3-d982-404b-a7ba-d7262fff2c92" // in the index of corrupt files, where it may be stale
 	for i, c := range []struct{ file, on, attr, refusal string }{
 		{"d/f", "d/f", "trusted.ec.config", "dispersed"},
-		{"f", "", "trusted.glusterfs.quota.size.1", "quota"},
-		{"d/f", "d", "trusted.glusterfs.quota.limit-set.1", "quota"},
 		{"f", "f", "trusted.worm_file", "WORM"},
 		{"f", "f", "trusted.reten_state", "WORM"},
 		{"f", "f", "trusted.bit-rot.bad-file", "bitrot"},

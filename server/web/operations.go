@@ -60,6 +60,11 @@ func operations() []*operation {
 		op("DELETE /volumes/{name}/options?force", mgmt.VolumeReset, "Reset all options"),
 		op("DELETE /volumes/{name}/options/{key}?force", mgmt.VolumeReset, "Reset option"),
 
+		op("GET /volumes/{name}/quota?paths", mgmt.QuotaList, "List quotas"),
+		op("POST /volumes/{name}/quota", mgmt.VolumeQuota, "Change quotas").choose("op", mgmt.QuotaEnable,
+			mgmt.QuotaDisable, mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects, mgmt.QuotaRemove, mgmt.QuotaRemoveObjects,
+			mgmt.QuotaRecount),
+
 		op("POST /volumes/{name}/add-brick", mgmt.VolumeAddBrick, "Add bricks"),
 		op("POST /volumes/{name}/remove-brick", mgmt.VolumeRemoveBrick, "Remove bricks").
 			choose("what", "start", "stop", "status", "commit", "force"),

@@ -49,6 +49,7 @@ var laws = []law{
 	{of: "...", not: "dht/migrate", unless: "server/rebalance", why: "only the server's mover copies files"},
 	{of: "xlators/...", not: "afr/... dht/...", why: "translators are siblings: they meet in a volfile only"},
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
+		"xlators/quota " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
 		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator xlators/posix/checksum",
@@ -65,6 +66,7 @@ var laws = []law{
 	{of: "internal/blocksum", not: "...", unless: "xlators/fop", why: "bricks and mounts both verify blocks"},
 	{of: "...", not: "xlators/posix/checksum", unless: "xlators/posix server/brick",
 		why: "only posix sees every change of a file"},
+	{of: "internal/tally", not: "...", unless: "xlators/fop", why: "the books of quotas are pure"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab", not: "...", why: "they speak to the operating system only"},

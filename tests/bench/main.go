@@ -190,7 +190,7 @@ func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) 
 	}
 	cpu, rss := usage(s.commands()) // before the time-boxed rows, in which a faster system does more work
 	if r, ok := s.(replicated); ok {
-		for _, u := range setups() {
+		for _, u := range slices.Concat(setups(), quotaSetups()) {
 			if err := u.run(r, o, re.MatchString, res); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 // A setup is a volume that differs from the standard one, with the workloads that run on it.
 type setup struct {
 	sets     int
+	quota    string // the limit on its root, if any
 	realDisk bool   // the bricks are in options.disk, not in memory
 	kind     string // copies by default
 	offline  int    // how many data bricks of the first set are offline
@@ -113,6 +114,11 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 			return err
 		}
 		if err := killBrick(s, brick); err != nil {
+			return err
+		}
+	}
+	if u.quota != "" {
+		if err := g.limitRoot(u.quota); err != nil {
 			return err
 		}
 	}

@@ -46,9 +46,9 @@ var absent = []struct{ keys, why string }{
 	{"network.compression*", "network compression is not supported"},
 	{"client.strict-locks", "a lock that was lost with a connection is never treated as held"},
 	{"features.uss features.snapshot-directory features.show-snapshot-directory", "this version has no snapshots"},
-	{"features.quota* features.inode-quota features.default-soft-limit features.soft-timeout features.hard-timeout " +
-		"features.alert-time", "this version has no quota"},
 	{"features.expiry-time features.signer-threads", "checksums are computed as data is written"},
+	{"features.soft-timeout features.hard-timeout", "limits are enforced without a delay"},
+	{"features.alert-time", "gofs doctor and the metrics report a soft limit for as long as it is exceeded"},
 	{"features.shard-lru-limit features.shard-deletion-rate", "it has fixed limits for open and deleted shards"},
 	{"features.trash*", "it has no trash directory"},
 	{"features.worm* features.default-retention-period features.retention-mode features.auto-commit-period",

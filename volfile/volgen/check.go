@@ -199,6 +199,9 @@ func CheckTogether(v *Volume) error {
 	if err := checkAccess(v); err != nil {
 		return err
 	}
+	if err := checkQuota(v); err != nil {
+		return err
+	}
 	text := v.Options["cluster.quorum-count"]
 	if v.Options["cluster.quorum-type"] != "fixed" || text == "" {
 		return nil

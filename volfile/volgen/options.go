@@ -118,6 +118,9 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
+	if isQuotaSwitch(full) && !usual(full, value) {
+		return "", "", fmt.Errorf("%s cannot be set directly; run gofs volume quota %s enable", full, v.Name)
+	}
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
@@ -212,9 +215,10 @@ func Helps() []Help {
 }
 
 // Lasting tells whether an option survives a reset of all options: those that volume
-// create sets for every volume, and Bitrot, whose checksums would be lost.
+// create sets for every volume, those that only volume quota changes, and Bitrot, whose checksums would be lost.
 func Lasting(key string) bool {
-	return key == Bitrot || slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
+	return key == Bitrot || isQuotaSwitch(key) ||
+		slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
 }
 
 // Keys returns the names of all options, in the table's order, once each.

@@ -34,6 +34,7 @@ type Volume struct {
 	Sets  []int    // the numbers of the replicate sets in their names; nil: 0, 1, 2 and so on
 	// Sharded says that the volume may have sharded files, even if features.shard is off now.
 	Sharded bool
+	Quota   Quota
 	// Invited are the machines outside the pool that may connect.
 	Invited []Invited
 	// Detached are the UUIDs of nodes that were taken out of the pool. Their processes are cut off.
@@ -127,6 +128,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		posix.Set("glusterd-uuid", b.Node)
 	}
 	apply(v, posix, side{brick: true})
+	setQuota(v, posix)
 	if b.Size > 0 && !v.IsArbiter(i) {
 		posix.Set("size-limit", strconv.FormatUint(b.Size, 10))
 	}
@@ -222,6 +224,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 			Subvolumes: []string{last.Name}})
 		apply(v, last, side{})
 	}
+	last = addQuota(g, v, last)
 	if isOn(v.Options["features.read-only"]) {
 		last = g.Add(&volfile.Node{Name: v.Name + "-read-only", Type: "features/read-only",
 			Subvolumes: []string{last.Name}})

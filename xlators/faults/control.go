@@ -41,6 +41,10 @@ func (c control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 	return connected(ctx, c.x, c.child.Grant, q)
 }
 
+func (c control) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	return connected(ctx, c.x, c.child.Quota, q)
+}
+
 func (c control) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	return connected(ctx, c.x, c.child.InUse, q)
 }

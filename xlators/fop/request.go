@@ -43,6 +43,9 @@ type Req struct {
 	Later Later
 	// Delegate asks for a write delegation although this change itself may not be buffered. It is not sent.
 	Delegate bool
+	// Acknowledged marks the replay of a change that an application was told has succeeded, so that no quota may refuse
+	// it any more. It is not sent.
+	Acknowledged bool
 	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Fence *Fence
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees

@@ -51,9 +51,7 @@ var internalXattrs = [...]struct {
 	{BadFileXattr, "", XattrPerBrick | XattrUnservable},
 	{"trusted.bit-rot.*", "", XattrPerBrick},
 	{"trusted.pgfid.*", "", XattrPerBrick},
-	{"trusted.glusterfs.quota.size*", "", XattrServersOnly | XattrPerBrick},
-	{"trusted.glusterfs.quota.dirty*", "", XattrServersOnly | XattrPerBrick},
-	{"trusted.glusterfs.quota.*", ".contri", XattrServersOnly | XattrPerBrick},
+	{QuotaPrefix + "*", "", XattrServersOnly | XattrPerBrick}, // only read when a volume is taken over
 	{"trusted.glusterfs.volume-mark*", "", XattrServersOnly | XattrPerBrick},
 	{"trusted.glusterfs.*", ".xtime", XattrServersOnly | XattrPerBrick},
 	{"trusted.glusterfs.*", ".stime", XattrServersOnly | XattrPerBrick},

@@ -77,6 +77,11 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	return c, nil
 }
 
+// Quota implements xlator.Quotas.
+func (c *cache) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	return c.source.Quota(ctx, q)
+}
+
 // event forgets what another client is about to change. Files that are not open on the bricks yet are opened before the
 // bricks hear that.
 func (c *cache) event(e xlator.Event) {

@@ -29,6 +29,10 @@ type link struct {
 
 func (l *link) Promised() (uint64, bool) { return 1, true }
 
+func (*link) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
+	return &fop.QuotaReply{}, nil
+}
+
 func (*link) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil
 }

@@ -28,6 +28,34 @@ func (b control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 	return then(&c, b.child.Grant, q)
 }
 
+// Quota blanks out the reservations that the client may not make, rather than refusing them all: a directory may have
+// been removed or renamed since the client learned of its limit.
+func (b control) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(len(q.Reservations) <= fop.MaxQuotas, syscall.E2BIG)
+	if c.decided() {
+		return then(&c, b.child.Quota, q)
+	}
+	if !q.Of.IsZero() {
+		if c.sees(q.Of); fop.IsGone(c.err) { // it is on another subvolume
+			c.err = nil
+		}
+		return then(&c, b.child.Quota, q)
+	}
+	allowed := *q
+	allowed.Reservations = make([]fop.Reservation, len(q.Reservations))
+	for i, r := range q.Reservations {
+		if c.terms.ReadOnly {
+			r.Space = fop.Space{}
+		}
+		if c.sees(r.Dir); c.err == nil {
+			allowed.Reservations[i] = r
+		}
+		c.err = nil
+	}
+	return then(&c, b.child.Quota, &allowed)
+}
+
 func (b control) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	c := b.v.check(ctx, &q.Req)
 	c.sees(q.GFID)

@@ -79,12 +79,15 @@ func (b *brick) adopt(p *inode, name string, st *unix.Statx_t) (fop.GFID, error)
 
 // recordName records another name of a file that was on the brick before the volume. It was adopted under one of its
 // names.
-func (b *brick) recordName(p *inode, name string) error {
+func (b *brick) recordName(in, p *inode, name string) error {
 	path := procPath(p.fd) + "/" + name
 	k, v := gfid2path(p.gfid, name)
 	if _, err := unix.Lgetxattr(path, k, nil); err != syscall.ENODATA {
 		return err
 	}
+	defer b.gfids.lock(b.gfids.of(in.gfid))()
+	b.quota.track(in)
+	defer b.quota.relinked(in)
 	return unix.Lsetxattr(path, k, v, 0)
 }
 
@@ -126,6 +129,7 @@ func (b *brick) nameGFID(parent fop.GFID, name, path string, st *unix.Statx_t) (
 func (b *brick) completeFile(p *inode, name string, g fop.GFID, st *unix.Statx_t) error {
 	unlock := b.gfids.lock(b.gfids.of(g))
 	defer unlock()
+	defer b.quota.repairing(g)()
 	rel := string(appendRel(nil, g))
 	for range 2 {
 		err := b.inHandleDir(g, func() error { return unix.Linkat(p.fd, name, b.dot, rel, 0) })
@@ -170,6 +174,7 @@ func (b *brick) completeDir(p *inode, name string, g fop.GFID, st *unix.Statx_t)
 	}
 	unlock := b.gfids.lock(b.gfids.of(g))
 	defer unlock()
+	defer b.quota.repairing(g)()
 	return b.setDirHandle(g, p.gfid, name)
 }
 

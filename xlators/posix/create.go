@@ -218,6 +218,7 @@ func (b *brick) makeAtHandle(n *newNode) (_ *inode, err error) {
 		in.opens.Store(1)
 	}
 	b.charge(in, costOf(&st))
+	b.quota.created(in, n.p.gfid, n.name, &st)
 	st.Nlink = 2
 	n.made = b.iatt(in, &st)
 	in.setLast(n.made, 0)

@@ -54,7 +54,7 @@
 //
 //	name stripe(s), ascending | checksums.gate, then a range of a checksum.File
 //	  gfid stripe(s), ascending
-//	    inode.mu | dirty.mu | the mutex of a checksum.File
+//	    inode.mu | dirty.mu | the quota book | the mutex of a checksum.File
 //	      table.mu
 //
 // A holder of a gfid stripe never resolves another GFID.

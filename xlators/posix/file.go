@@ -93,6 +93,9 @@ func (b *brick) openFile(in *inode, flags int) (*file, error) {
 	if in.gone.Load() { // the handle may be that of another inode with its GFID by now
 		return nil, syscall.ESTALE
 	}
+	if flags&(unix.O_ACCMODE|unix.O_TRUNC) != unix.O_RDONLY {
+		b.quota.track(in)
+	}
 	fd, err := unix.Openat(b.dot, in.rel(), flags, 0)
 	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 {
 		flags &^= unix.O_DIRECT

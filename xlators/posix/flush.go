@@ -69,6 +69,9 @@ func (b *brick) writeMdata(in *inode) {
 func (b *brick) flush() {
 	b.dirty.all()
 	b.saveUsage()
+	if a := b.quota.on.Load(); a != nil {
+		a.saveTotals()
+	}
 }
 
 // flusher flushes once in a while until done is closed.

@@ -148,6 +148,7 @@ func exempt(c *fop.Caller) bool { return c != nil && c.Role != fop.Program }
 // written counts the file anew after a change of its data.
 func (f *file) written(claimed int64) {
 	f.b.recount(f.in, f.fd)
+	f.b.quota.end(f.in, f.fd)
 	f.b.unclaim(claimed)
 }
 

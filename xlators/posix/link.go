@@ -50,6 +50,8 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	defer unlockName()
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
+	b.quota.track(in)
+	defer b.quota.relinked(in)
 	if in.gone.Load() { // as in openFile
 		return syscall.ESTALE
 	}

@@ -74,6 +74,7 @@ func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.T
 	handle := false
 	defer func() {
 		if err == nil {
+			b.quota.created(in, p.gfid, q.Name, nil)
 			return
 		}
 		if handle {

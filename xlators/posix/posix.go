@@ -33,6 +33,7 @@ type brick struct {
 	sums      checksums
 	reserve   reserve
 	grants    grants
+	quota     quotas
 	full      atomic.Int64   // when the disk last had no space for clients, in Unix seconds
 	removed   xlator.Instant // when a file went with its data
 	usage     *usage         // nil: the brick has no limit
@@ -130,6 +131,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
+	if err := SetQuota(b, opts); err != nil {
+		b.closeFds()
+		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
+	}
 	b.disk = diskOf(b.dir)
 	if limit > 0 {
 		b.beginCounting(limit)
@@ -170,6 +175,9 @@ func (b *brick) Close() error {
 	b.close.Do(func() {
 		close(b.done)
 		b.wg.Wait()
+		if a := b.quota.on.Load(); a != nil {
+			a.stop()
+		}
 		b.ended.Store(true)
 		b.flush()
 		if s := b.sums.store.Load(); s != nil {
@@ -203,9 +211,12 @@ func (b *brick) Forget(_ context.Context, q *fop.ForgetReq) (*fop.Empty, error) 
 	return &fop.Empty{}, nil
 }
 
-// Disconnect ends the client's grant. All its other state is kept above this translator.
+// Disconnect ends the client's grant and reservations. All its other state is kept above this translator.
 func (b *brick) Disconnect(_ context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
 	b.grants.end(q.Client)
+	if a := b.quota.on.Load(); a != nil {
+		a.book.Release(q.Client)
+	}
 	return &fop.Empty{}, nil
 }
 

@@ -71,6 +71,8 @@ func (b *brick) isLinkto(in *inode, st *unix.Statx_t) bool {
 func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) (fop.Iatt, error) {
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
+	b.quota.track(in)
+	defer b.quota.relinked(in)
 	var st unix.Statx_t
 	if err := statAt(p.fd, name, &st); err != nil {
 		return fop.Iatt{}, err
@@ -225,6 +227,8 @@ func (b *brick) Rmdir(_ context.Context, q *fop.RmdirReq) (*fop.RemoveReply, err
 func (b *brick) rmdirName(in, p *inode, name string) error {
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
+	b.quota.track(in)
+	defer b.quota.relinked(in)
 	if err := unix.Unlinkat(p.fd, name, unix.AT_REMOVEDIR); err != nil {
 		return err
 	}

@@ -105,6 +105,12 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 	} else {
 		unlock := b.gfids.lock(b.gfids.of(m.in.gfid), b.gfids.of(m.target.gfid))
 		defer unlock()
+		b.quota.track(m.target)
+		defer b.quota.relinked(m.target)
+	}
+	if m.from != m.to {
+		b.quota.track(m.in)
+		defer b.quota.relinked(m.in)
 	}
 	if m.flags == fop.RenameExchange {
 		return fop.Iatt{}, b.exchange(m)

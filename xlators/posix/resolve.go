@@ -265,7 +265,7 @@ func (b *brick) child(p *inode, name string, st *unix.Statx_t) (*inode, error) {
 		in, err = b.childLocked(p, name, st)
 	}
 	if err == nil && b.foreign && b.gfid2path && st.Nlink > 1 && in.typ != fop.TypeDir {
-		if err := b.recordName(p, name); err != nil {
+		if err := b.recordName(in, p, name); err != nil {
 			b.log.Info("a name of a file is not recorded", "parent", p.gfid, "name", name, "error", err)
 		}
 	}

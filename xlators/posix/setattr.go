@@ -67,6 +67,8 @@ func (b *brick) chown(in *inode, q *fop.SetattrReq) error {
 }
 
 func (b *brick) chmod(in *inode, mode uint32) error {
+	b.quota.begin(in) // the mode tells a linkto file from a real one
+	defer b.quota.end(in, -1)
 	if in.fd >= 0 {
 		return unix.Fchmod(in.fd, mode)
 	}
@@ -134,6 +136,8 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 		return nil, err
 	}
 	defer b.put(in)
+	b.quota.begin(in)
+	defer b.quota.end(in, -1)
 	if in.typ == fop.TypeDir {
 		return nil, syscall.EISDIR
 	}

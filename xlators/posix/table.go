@@ -42,7 +42,8 @@ type inode struct {
 	markUnsynced atomic.Bool
 	sums         atomic.Pointer[checksum.File] // see sumsOf
 
-	cost int64 // guarded by the GFID's stripe; what it counts for in brick.usage
+	cost  int64    // guarded by the GFID's stripe; what it counts for in brick.usage
+	quota *tracked // guarded by the GFID's stripe; nil until quotas need it
 
 	refs       int    // guarded by table.mu
 	prev, next *inode // guarded by table.mu; in an idle list while refs is 0

@@ -273,6 +273,8 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 		return nil, err
 	}
 	defer b.put(in)
+	b.quota.begin(in)
+	defer b.quota.end(in, -1)
 	pre, err := b.before(in)
 	if err != nil {
 		return nil, err

@@ -24,6 +24,10 @@ func (b *brick) Xattrop(_ context.Context, q *fop.XattropReq) (*fop.XattropReply
 		return nil, err
 	}
 	defer b.put(in)
+	if q.Op == fop.XattropSet {
+		b.quota.begin(in)
+		defer b.quota.end(in, -1)
+	}
 	r := &fop.XattropReply{Values: make([]fop.Xattr, 0, len(q.Deltas))}
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -160,6 +160,11 @@ func (s *sharder) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, e
 	return s.volume.Delegate(ctx, q)
 }
 
+// Quota implements xlator.Quotas. Bricks count a sharded file by the size in its base file.
+func (s *sharder) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	return s.volume.Quota(ctx, q)
+}
+
 // Grant implements xlator.Volume. Every subvolume grants the same space, so it covers a write to any shard.
 func (s *sharder) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	return s.volume.Grant(ctx, q)

@@ -150,3 +150,14 @@ func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) 
 	r.low = fop.Space{Bytes: r.left.Bytes / 2, Inodes: r.left.Inodes / 2}
 	return true
 }
+
+// Quota implements xlator.Quotas.
+func (b *writeBehind) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
+	if q.Flush {
+		if err := b.drain(ctx); err != nil {
+			return nil, err
+		}
+	}
+	b.await(q.Of)
+	return b.volume.Quota(ctx, q)
+}

@@ -7,8 +7,15 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
+// Quotas leads to the bricks' accounts of directory quotas.
+type Quotas interface {
+	// Quota describes an inode or renews the client's reservations. Several bricks answer as one.
+	Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error)
+}
+
 // Storage is what can be asked of a single brick and of a set of bricks alike.
 type Storage interface {
+	Quotas
 	// Busy reports whether applications are using the bricks, or were a moment ago. Background work yields to them.
 	Busy(context.Context, *fop.Req) (*fop.Answer, error)
 	// Grant replaces the space that is set aside for this client's buffered changes, and returns the new amount.
@@ -66,6 +73,10 @@ func (BareBrick) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
 }
 
 func (BareBrick) Grant(context.Context, *fop.GrantReq) (*fop.Space, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return nil, syscall.ENODATA
 }
 

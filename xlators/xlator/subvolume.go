@@ -10,6 +10,7 @@ import (
 
 // The client's translators need more of their child than Xlator offers, each a little more than the one above it:
 //
+//	quota         Quotas     implemented by md-cache
 //	md-cache      Delegator  implemented by write-behind
 //	write-behind  Volume     implemented by dht, and by shard on top of it
 //	dht           Subvolume  implemented by afr, and by As for a single brick
@@ -22,6 +23,7 @@ import (
 // bricks have granted that. Before another client sees such an inode it sends Yield, and waits for Event.Before.
 type Delegator interface {
 	Xlator
+	Quotas
 	// Promised reports whether recalls are being delivered now. The epoch changes whenever one may have been missed,
 	// which voids everything cached before; a Recall without a GFID announces that. It sends no message.
 	Promised() (epoch uint64, now bool)
@@ -52,9 +54,9 @@ type Subvolume interface {
 	Storage
 }
 
-// As returns child as a Delegator, Volume or Subvolume. A single brick can serve as any of them. Any other translator
+// As returns child as one of these interfaces. A single brick can serve as any of them. Any other translator
 // has to implement the interface itself, or the graph is refused.
-func As[T Delegator](child Xlator) (T, error) {
+func As[T Quotas](child Xlator) (T, error) {
 	if t, ok := child.(T); ok {
 		return t, nil
 	}

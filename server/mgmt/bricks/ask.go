@@ -24,6 +24,8 @@ func Limit(q *mgmt.BrickAsk) time.Duration {
 		return 10 * time.Minute // they read or write files
 	case mgmt.AskFreeze.Name:
 		return mgmt.FreezeTime // clients send what they have first
+	case mgmt.AskDirectory.Name:
+		return 10 * time.Second // a client may have to be recalled first
 	case mgmt.AskClear.Name:
 		return 5 * time.Second // clients are asked first to give their locks up
 	}

@@ -3,6 +3,7 @@ package bricks
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,6 +47,11 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 			h.State = mgmt.BrickOnline
 		}
 		out = append(out, h)
+	}
+	if v.Quota.On && slices.ContainsFunc(out, func(h mgmt.BrickHealth) bool { return h.State == mgmt.BrickOnline }) {
+		for i, a := range b.Ask(ctx, v, mgmt.AskQuota.Question(v.Name, "", &mgmt.QuotaAsk{})) {
+			out[i].Quota, _ = mgmt.AskQuota.Read(&a)
+		}
 	}
 	return out, mounts
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -21,7 +22,7 @@ import (
 )
 
 // ScanTime limits the search for GlusterFS features that gofs lacks, since a large brick would take hours. Erasure
-// coding shows on every file, and quota and corrupt copies in fixed places, so only WORM files can be missed.
+// coding shows on every file, and corrupt copies in a fixed place, so only WORM files can be missed.
 const ScanTime = 10 * time.Second
 
 // copyInstead is the advice for a GlusterFS volume that cannot be taken over.
@@ -35,7 +36,7 @@ func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.
 		}
 		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
 			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path),
-				Sharded: hasShardedFiles(brick.Path)})
+				Sharded: hasShardedFiles(brick.Path), Quota: quotaVersion(brick.Path)})
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, ScanTime)
@@ -57,6 +58,23 @@ func glusterID(dir string) string {
 		return ""
 	}
 	return fop.GFID(id).String()
+}
+
+// quotaVersion returns the number at the end of the names of GlusterFS's quota xattrs, or "" if it had no quota. The
+// number rises each time that quota is enabled; the earliest releases had none, which counts as 0.
+func quotaVersion(dir string) string {
+	names, _ := xattr.LList(dir)
+	latest := -1
+	for _, name := range names {
+		if suffix, ok := strings.CutPrefix(name, fop.QuotaPrefix+"size"); ok {
+			n, _ := strconv.Atoi(strings.TrimPrefix(suffix, "."))
+			latest = max(latest, n)
+		}
+	}
+	if latest < 0 {
+		return ""
+	}
+	return strconv.Itoa(latest)
 }
 
 // scan answers mgmt.MemberScanBricks.
@@ -155,10 +173,6 @@ func (s scanner) checkXattr(path, name string) error {
 			"redundancy", path)
 	case name == "trusted.worm_file", name == "trusted.reten_state":
 		return fmt.Errorf("%s is a WORM file, which gofs would not protect from changes. %s", path, copyInstead)
-	case strings.HasPrefix(name, "trusted.glusterfs.quota.limit-"),
-		strings.HasPrefix(name, "trusted.glusterfs.quota.size"):
-		return fmt.Errorf("%s uses quota, which gofs would not enforce. Run gluster volume quota VOL disable, and "+
-			"wait until GlusterFS has removed the xattr %s", path, name)
 	case name == fop.BadFileXattr:
 		return fmt.Errorf("bitrot detection has marked %s as corrupt. Restore the files listed by gluster volume "+
 			"bitrot VOL scrub status first", path)

@@ -144,6 +144,7 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	h.Claim, _ = v.Option("user.csi.claim")
 	h.QuorumType, _ = v.Option("cluster.quorum-type")
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")
+	quotas := make([]*mgmt.BrickQuota, len(v.Bricks))
 	numbers := v.SetNumbers()
 	for i, b := range v.Bricks {
 		if i%v.Replica == 0 {
@@ -153,10 +154,15 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 		if v.Replica > 1 {
 			set.Number = numbers[i/v.Replica]
 		}
-		set.Bricks = append(set.Bricks, describeBrick(v, i, reports[b.Node]))
+		brick := describeBrick(v, i, reports[b.Node])
+		quotas[i], brick.Quota = brick.Quota, nil
+		set.Bricks = append(set.Bricks, brick)
 		if r := reports[b.Node]; r != nil {
 			h.Mounts = append(h.Mounts, r.Mounts[v.Name]...)
 		}
+	}
+	if v.Quota.On && v.Status == store.Started {
+		h.Quotas = volumes.SumQuotas(v, quotas)
 	}
 	h.Mounts = distinct(h.Mounts)
 	return h

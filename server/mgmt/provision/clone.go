@@ -102,7 +102,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 	for _, id := range source.Gone {
 		v.Gone = append(v.Gone, v.Name+strings.TrimPrefix(id, source.Name))
 	}
-	v.Sharded = source.Sharded
+	v.Sharded, v.Quota = source.Sharded, source.Quota
 	v.Options = slices.DeleteFunc(slices.Clone(source.Options),
 		func(o store.Option) bool { return strings.HasPrefix(o.Key, "user.") })
 	return v, setOptions(ctx, v, q.Options)

@@ -29,6 +29,7 @@ type Command struct {
 	SetOptions   *SetOptions   `json:"setOptions,omitempty"`
 	ResetOptions *ResetOptions `json:"resetOptions,omitempty"`
 	ChangeBricks *ChangeBricks `json:"changeBricks,omitempty"`
+	ChangeQuota  *ChangeQuota  `json:"changeQuota,omitempty"`
 	ChangeJob    *ChangeJob    `json:"changeJob,omitempty"`
 
 	RestrictClient *RestrictClient `json:"restrictClient,omitempty"`
@@ -118,6 +119,8 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.setOptions(c.SetOptions)
 	case c.ResetOptions != nil:
 		return s.resetOptions(c.ResetOptions)
+	case c.ChangeQuota != nil:
+		return s.changeQuota(c.ChangeQuota)
 	case c.ChangeBricks != nil:
 		return s.changeBricks(c.ChangeBricks)
 	case c.ChangeJob != nil:

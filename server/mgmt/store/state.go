@@ -123,6 +123,8 @@ type Volume struct {
 	Sets []int `json:"sets,omitempty"`
 	// LastSet is the highest number that a replica set ever had, if Sets is set. None is given twice.
 	LastSet int `json:"lastSet,omitempty"`
+	// Quota has the limits of directories.
+	Quota Quota `json:"quota,omitzero"`
 	// Sharded says that the volume may have sharded files, because features.shard is on or once was.
 	Sharded bool `json:"sharded,omitempty"`
 	// Provision is nil if the bricks were named by hand.

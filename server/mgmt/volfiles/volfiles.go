@@ -29,6 +29,13 @@ func Definition(v *store.Volume) *volgen.Volume {
 	for _, o := range v.Options {
 		g.Options[o.Key] = o.Value
 	}
+	if v.Quota.On {
+		g.Quota = volgen.Quota{Version: v.Quota.Version, Inherit: v.Quota.Inherit}
+		for _, dir := range v.Quota.GFIDs() {
+			d := v.Quota.Dirs[dir]
+			g.Quota.Limits = append(g.Quota.Limits, volgen.Limit{Dir: dir, Bytes: d.Bytes.Hard, Inodes: d.Inodes.Hard})
+		}
+	}
 	return g
 }
 

@@ -173,6 +173,7 @@ func (vs *Volumes) Run(ctx context.Context) {
 	for {
 		if vs.pool.Led() {
 			vs.finishChanges(ctx)
+			quotas{vs}.inherit(ctx)
 			vs.driveJobs(ctx)
 		}
 		select {

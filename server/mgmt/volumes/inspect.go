@@ -106,6 +106,8 @@ func (vs *Volumes) statedump(ctx context.Context, q *mgmt.StatedumpReq) (*mgmt.F
 		return nil, err
 	case q.Client != "":
 		return vs.dumpClient(ctx, v, q)
+	case q.Daemon == "quotad" && v.Quota.On:
+		return nil, mgmt.Errorf("gofs enforces quotas without a quota daemon")
 	case q.Daemon == "quotad":
 		return nil, mgmt.Errorf("Quota is not enabled on volume %s", v.Name)
 	case q.Daemon != "":

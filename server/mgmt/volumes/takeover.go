@@ -54,6 +54,12 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 		v.SetOptions([]store.Option{store.ShardingOn()})
 		warning += "The bricks hold sharded files, so features.shard has been turned on\n"
 	}
+	if i := slices.IndexFunc(used, func(b mgmt.UsedBrick) bool { return b.Quota != "" }); i >= 0 {
+		v.EnableQuota()
+		v.Quota.Inherit = used[i].Quota
+		warning += "GlusterFS had quota enabled, so it is enabled here too. Its limits will apply once the volume " +
+			"has been started and counted\n"
+	}
 	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{Dispersed: v.Redundancy > 0}
 	for _, b := range used {
 		q.Bricks = append(q.Bricks, b.Brick)

@@ -8,6 +8,7 @@
 //
 //   - create.go, volumes.go: volume create, start, stop, delete, info.
 //   - options.go: volume set, get, reset.
+//   - quota.go: volume quota.
 //   - replace.go, add.go, remove.go: commands that change the bricks of a volume; brickchange.go has their steps.
 //     copies.go keeps them from giving away the only good copy of a file. hidden.go and admit.go say when a new brick
 //     is shown to clients, and when it starts. settle.go does so for whole subvolumes.
@@ -66,6 +67,8 @@ func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log 
 	mgmt.MemberParts.Handle(routes, vs.partsHere)
 	mgmt.VolumeStatus.Handle(routes, vs.status)
 	mgmt.VolumeHeal.Handle(routes, vs.heal)
+	mgmt.VolumeQuota.Handle(routes, quotas{vs}.change)
+	mgmt.QuotaList.Handle(routes, quotas{vs}.list)
 	mgmt.VolumeProfile.Handle(routes, vs.profile)
 	mgmt.VolumeTop.Handle(routes, vs.top)
 	mgmt.VolumeStatedump.Handle(routes, vs.statedump)

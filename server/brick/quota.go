@@ -1,0 +1,41 @@
+package brick
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
+)
+
+// quota answers mgmt.AskQuota.
+func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, error) {
+	s := posix.Quota(b.xlators.posix, q.Recount)
+	r := &mgmt.BrickQuota{Version: s.Version, Obeyed: s.Obeyed, Estimated: s.Estimated, Scanning: s.Scanning,
+		Progress: s.Progress, Dirs: map[string]mgmt.DirUsage{}}
+	if s.Failure != nil {
+		r.Failure = s.Failure.Error()
+	}
+	for dir, path := range s.Paths {
+		u := s.Totals[dir]
+		r.Dirs[dir.String()] = mgmt.DirUsage{Path: shownPath(path, ""), Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs}
+	}
+	for _, l := range s.Inherited {
+		r.Inherited = append(r.Inherited, mgmt.InheritedLimit{Dir: l.Dir.String(), Path: shownPath(l.Path, ""),
+			Objects: l.Objects, Hard: l.Hard, Soft: l.Soft})
+	}
+	return r, nil
+}
+
+// directory answers mgmt.AskDirectory. It looks through the whole graph, which recalls a mkdir that is still buffered.
+func (b *process) directory(ctx context.Context, q *mgmt.NameReq) (string, error) {
+	a, err := resolve(ctx, b.below, q.Name)
+	switch {
+	case fop.IsGone(err) || a.GFID == fop.ShardDir:
+		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
+	case fop.Errno(err) == syscall.ENOTDIR || err == nil && !a.IsDir():
+		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "Not a directory"}
+	}
+	return a.GFID.String(), err
+}

@@ -1,0 +1,339 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// quotaWait is how long a command waits for the bricks to take new limits and to finish counting.
+const quotaWait = 10 * time.Second
+
+// quotas carries out the commands about directory quotas.
+type quotas struct{ vs *Volumes }
+
+// usable refuses quota commands for a volume that is not started or, unless enabling, has no quotas.
+func usable(v *store.Volume, enabling bool) error {
+	if v.Status != store.Started {
+		return mgmt.Errorf("Volume is stopped, start volume before executing quota command.")
+	} else if !v.Quota.On && !enabling {
+		return mgmt.Errorf("%v", store.QuotaDisabled())
+	}
+	return nil
+}
+
+// change answers mgmt.VolumeQuota.
+func (qs quotas) change(ctx context.Context, q *mgmt.QuotaReq) (*mgmt.QuotaReply, error) {
+	v, err := qs.vs.current(ctx, q.Name)
+	if err == nil {
+		err = usable(v, q.Op == mgmt.QuotaEnable)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := &store.ChangeQuota{Name: v.Name}
+	switch q.Op {
+	case mgmt.QuotaEnable:
+		after := *v
+		after.EnableQuota()
+		if err := volgen.CheckTogether(volfiles.Definition(&after)); err != nil {
+			return nil, mgmt.Errorf("%v", err)
+		}
+		c.Enable, err = true, qs.vs.pool.SameVersions()
+	case mgmt.QuotaDisable:
+		c.Disable = true
+		return &mgmt.QuotaReply{}, qs.vs.pool.Spread(ctx, &store.Command{ChangeQuota: c})
+	case mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects:
+		c.Set, err = qs.toSet(ctx, v, q)
+	case mgmt.QuotaRemove, mgmt.QuotaRemoveObjects:
+		c.Set, err = qs.toRemove(ctx, v, q)
+	case mgmt.QuotaRecount:
+		qs.ask(ctx, v, true)
+		return qs.await(ctx, q.Name, nil)
+	default:
+		err = mgmt.BadRequest("%q is not a quota command", q.Op)
+	}
+	if err == nil {
+		err = qs.vs.pool.Spread(ctx, &store.Command{ChangeQuota: c})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return qs.await(ctx, q.Name, c.Set)
+}
+
+// toSet returns the changes that give a directory its limit.
+func (qs quotas) toSet(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) ([]store.SetLimit, error) {
+	if q.Hard <= 0 || q.Soft < 0 || q.Soft > 100 {
+		return nil, mgmt.BadRequest("the hard limit must be positive, and the soft limit a percentage up to 100")
+	}
+	dir, err := qs.resolve(ctx, v, q.Path)
+	if err != nil {
+		return nil, err
+	}
+	old, known := v.Quota.Dirs[dir]
+	if !known && len(v.Quota.Dirs) >= fop.MaxQuotas {
+		return nil, mgmt.Errorf("Volume %s already has limits on %d directories, which is the maximum; remove some",
+			v.Name, len(v.Quota.Dirs))
+	}
+	set := store.SetLimit{Dir: dir, Path: path.Clean(q.Path), Objects: q.Op == mgmt.QuotaLimitObjects}
+	set.Limit = store.Limit{Hard: q.Hard, Soft: cmp.Or(q.Soft, old.Limit(set.Objects).Soft)}
+	return append(qs.orphans(ctx, v, set.Path, set.Objects), set), nil
+}
+
+// toRemove returns the changes that remove the limit of a path, even if its directory has been deleted.
+func (qs quotas) toRemove(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) ([]store.SetLimit, error) {
+	objects := q.Op == mgmt.QuotaRemoveObjects
+	set := qs.orphans(ctx, v, path.Clean(q.Path), objects)
+	dir, err := qs.resolve(ctx, v, q.Path)
+	if old := v.Quota.Dirs[dir]; old.Limit(objects).Hard > 0 {
+		set = append(set, store.SetLimit{Dir: dir, Path: path.Clean(q.Path), Objects: objects})
+	}
+	if len(set) > 0 {
+		return set, nil
+	}
+	return nil, cmp.Or(err, error(&mgmt.Error{Code: mgmt.CodeNoFile, Message: "Limit not set on " + q.Path}))
+}
+
+// orphans returns the changes that remove the limits of deleted directories which had this path.
+func (qs quotas) orphans(ctx context.Context, v *store.Volume, at string, objects bool) (set []store.SetLimit) {
+	for dir, d := range v.Quota.Dirs {
+		if d.Path == at && d.Limit(objects).Hard > 0 && qs.ask(ctx, v, false).describe(dir).Missing {
+			set = append(set, store.SetLimit{Dir: dir, Path: at, Objects: objects})
+		}
+	}
+	return set
+}
+
+// resolve returns the GFID of the directory at a path. A brick may have missed a mkdir or rename, and a new set may
+// lack the directory altogether, so it goes by what at least half of the answers from some set say.
+func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (string, error) {
+	if !path.IsAbs(at) {
+		return "", mgmt.BadRequest("Please enter absolute path")
+	}
+	found, why := map[string]bool{}, ""
+	for set := range slices.Chunk(ask(ctx, qs.vs, v, "", mgmt.AskDirectory, &mgmt.NameReq{Name: path.Clean(at)}),
+		v.Replica) {
+		votes, voters := map[string]int{}, 0
+		for _, a := range set {
+			if a.Err == nil {
+				votes[a.Reply]++
+				voters++
+			} else if a.Code == mgmt.CodeNoFile {
+				why = max(why, a.Error) // "Not a directory" from the file's set says more than the others' "No such…"
+				voters++
+			}
+		}
+		for dir, n := range votes {
+			if 2*n >= voters {
+				found[dir] = true
+			}
+		}
+	}
+	switch {
+	case len(found) == 1:
+		return slices.Collect(maps.Keys(found))[0], nil
+	case len(found) > 1:
+		return "", mgmt.Errorf("The bricks disagree about which directory %s is; wait until gofs volume heal %s info "+
+			"lists nothing", at, v.Name)
+	case why == "":
+		return "", mgmt.Errorf("No brick of volume %s could look up %s; check gofs volume status", v.Name, at)
+	}
+	return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: fmt.Sprintf("Failed to get trusted.gfid attribute on path "+
+		"%s. Reason : %s\nplease enter the path relative to the volume", at, why)}
+}
+
+// await waits until the limits that have been set are in force or, if there are none, until the bricks have counted.
+func (qs quotas) await(ctx context.Context, name string, set []store.SetLimit) (*mgmt.QuotaReply, error) {
+	v, err := qs.vs.current(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	busy := func(b *mgmt.BrickQuota) bool {
+		return b != nil && (b.Version < v.Quota.Version || set == nil && b.Scanning || set != nil && !b.Obeyed)
+	}
+	c := qs.ask(ctx, v, false)
+	for end := time.Now().Add(quotaWait); slices.ContainsFunc(c.bricks, busy) && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		c = qs.ask(ctx, v, false) // has no answers once ctx has ended
+	}
+	notes := c.notes()
+	r := &mgmt.QuotaReply{Warnings: append(notes.Warnings, notes.Failures...)}
+	for _, s := range set {
+		d := c.describe(s.Dir)
+		used, unit := d.Bytes.Used, "bytes"
+		if s.Objects {
+			used, unit = d.Inodes.Used, "inodes"
+		}
+		if s.Hard > 0 && used > s.Hard {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s already uses %d %s, which is more than its limit. Nothing "+
+				"is deleted, but no %[3]s can be added until it is below the limit", s.Path, used, unit))
+		}
+	}
+	return r, nil
+}
+
+// list answers mgmt.QuotaList.
+func (qs quotas) list(ctx context.Context, q *mgmt.QuotaListReq) (*mgmt.Quotas, error) {
+	v, err := qs.vs.pool.Volume(q.Name)
+	if err == nil {
+		err = usable(v, false)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := qs.ask(ctx, v, false)
+	if len(q.Paths) == 0 {
+		return SumQuotas(v, c.bricks), nil
+	}
+	r := c.notes()
+	for _, at := range q.Paths {
+		dir, err := qs.resolve(ctx, v, at)
+		if err != nil && mgmt.ErrorCode(err) != mgmt.CodeNoFile {
+			return nil, err
+		}
+		d := c.describe(dir)
+		d.Path, d.Missing = at, err != nil
+		r.Limits = append(r.Limits, d)
+	}
+	return r, nil
+}
+
+// inherit moves GlusterFS's limits into the configuration, once enough bricks of every set have collected them.
+func (qs quotas) inherit(ctx context.Context) {
+	for _, v := range qs.vs.pool.State().Volumes {
+		if v.Quota.Inherit == "" || v.Status != store.Started {
+			continue
+		}
+		c, complete := &store.ChangeQuota{Name: v.Name, Inherited: true}, true
+		seen := map[mgmt.InheritedLimit]bool{}
+		for set := range slices.Chunk(qs.ask(ctx, v, false).bricks, v.Replica) {
+			set = slices.DeleteFunc(set, func(b *mgmt.BrickQuota) bool { return b == nil })
+			complete = complete && 2*len(set) >= v.Replica
+			for _, b := range set {
+				complete = complete && !b.Estimated
+				for _, l := range b.Inherited {
+					if !seen[l] {
+						seen[l] = true
+						c.Set = append(c.Set, store.SetLimit{Dir: l.Dir, Path: l.Path, Objects: l.Objects,
+							Limit: store.Limit{Hard: l.Hard, Soft: l.Soft}})
+					}
+				}
+			}
+		}
+		if !complete {
+			continue
+		}
+		if _, err := qs.vs.pool.Commit(ctx, &store.Command{ChangeQuota: c}); err == nil { // otherwise next time
+			qs.vs.log.Info("took over GlusterFS's quota limits", "vol", v.Name, "limits", len(c.Set))
+		}
+	}
+}
+
+// counts are the bricks' answers about quotas.
+type counts struct {
+	v           *store.Volume
+	bricks      []*mgmt.BrickQuota // in the volume's order; nil for a brick that has not answered
+	softPercent float64
+}
+
+func newCounts(v *store.Volume, bricks []*mgmt.BrickQuota) counts {
+	return counts{v, bricks, volgen.SoftPercent(volfiles.Definition(v))}
+}
+
+func (qs quotas) ask(ctx context.Context, v *store.Volume, recount bool) counts {
+	var bricks []*mgmt.BrickQuota
+	for _, a := range ask(ctx, qs.vs, v, "", mgmt.AskQuota, &mgmt.QuotaAsk{Recount: recount}) {
+		bricks = append(bricks, a.Reply)
+	}
+	return newCounts(v, bricks)
+}
+
+// SumQuotas lists all limits of a volume, given the answer of each of its bricks or nil.
+func SumQuotas(v *store.Volume, bricks []*mgmt.BrickQuota) *mgmt.Quotas {
+	c := newCounts(v, bricks)
+	r := c.notes()
+	for _, dir := range v.Quota.GFIDs() {
+		r.Limits = append(r.Limits, c.describe(dir))
+	}
+	slices.SortStableFunc(r.Limits, func(a, b mgmt.Quota) int { return strings.Compare(a.Path, b.Path) })
+	return r
+}
+
+// notes returns a list without limits, which says what is wrong with the counts.
+func (c counts) notes() *mgmt.Quotas {
+	r, heard := &mgmt.Quotas{Limits: []mgmt.Quota{}}, make([]bool, len(c.bricks)/c.v.Replica)
+	if c.v.Quota.Inherit != "" {
+		r.Warnings = append(r.Warnings, "GlusterFS's limits will apply as soon as the bricks have been counted")
+	}
+	for i, b := range c.bricks {
+		name := c.v.Bricks[i].Name()
+		switch {
+		case b == nil:
+			continue
+		case b.Version < c.v.Quota.Version:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("Brick %s does not have the latest limits yet", name))
+		case b.Failure != "":
+			r.Failures = append(r.Failures, fmt.Sprintf("Brick %s cannot count its files: %s", name, b.Failure))
+		case b.Scanning:
+			r.Warnings = append(r.Warnings, fmt.Sprintf("Brick %s is still counting (%.0f%% done)", name,
+				100*b.Progress))
+		}
+		heard[i/c.v.Replica] = heard[i/c.v.Replica] || !c.v.IsArbiter(i)
+	}
+	for set, ok := range heard {
+		if !ok {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("The usage leaves out the files on %s, because no brick "+
+				"with their data is online", c.v.Bricks[set*c.v.Replica].Name()))
+		}
+	}
+	return r
+}
+
+// describe combines the bricks' counts for one directory in the same way as a client.
+func (c counts) describe(dir string) mgmt.Quota {
+	d := c.v.Quota.Dirs[dir]
+	q, paths := mgmt.Quota{Path: d.Path, Missing: true}, map[string]int{}
+	var sets []*fop.QuotaReply
+	for first := 0; first < len(c.bricks); first += c.v.Replica {
+		var replicas []*fop.QuotaReply
+		current := 0
+		for i, b := range c.bricks[first : first+c.v.Replica] {
+			if b == nil {
+				continue
+			} else if b.Version >= c.v.Quota.Version {
+				current++
+			}
+			u, exists := b.Dirs[dir]
+			if paths[u.Path]++; exists && paths[u.Path] > paths[q.Path] {
+				q.Path = u.Path
+			}
+			q.Missing = q.Missing && !exists
+			replicas = append(replicas, &fop.QuotaReply{Estimated: b.Estimated || c.v.IsArbiter(first+i),
+				Usage: fop.Usage{Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs}})
+		}
+		q.Missing = q.Missing && 2*current >= c.v.Replica
+		sets = append(sets, fop.QuotaOfReplicas(replicas))
+	}
+	u := fop.QuotaOfSubvolumes(sets).Usage
+	q.Bytes, q.Inodes, q.Dirs = c.limit(d.Bytes, u.Bytes, fop.QuotaBytes(1)), c.limit(d.Inodes, u.Files+u.Dirs, 1), u.Dirs
+	return q
+}
+
+// limit describes the limit on a resource that is used in multiples of unit.
+func (c counts) limit(l store.Limit, used, unit int64) mgmt.QuotaLimit {
+	percent := cmp.Or(float64(l.Soft), c.softPercent)
+	return mgmt.QuotaLimit{Hard: l.Hard, Soft: int64(min(uint64(float64(l.Hard)*percent/100), uint64(l.Hard))),
+		SoftPercent: percent, Used: used, Reached: l.Hard > 0 && used+unit > l.Hard}
+}

@@ -1,0 +1,147 @@
+package fop
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// QuotaTime is how long a client may rely on the limits in a QuotaReply, counted from its request.
+	QuotaTime = 2 * time.Second
+	// MaxQuotas is how many directories of a volume can have limits.
+	MaxQuotas = 10000
+	// QuotaPrefix begins the names of the xattrs in which GlusterFS stores limits and counts.
+	QuotaPrefix = "trusted.glusterfs.quota."
+)
+
+// QuotaBytes returns what a regular file of this size counts for: whole blocks of 4 KiB, holes included. No file counts
+// for more than 1 PiB, which keeps sums from overflowing.
+func QuotaBytes(size uint64) int64 { return int64(min(size, 1<<50)+4095) &^ 4095 }
+
+// Usage is what an inode, or a directory with everything below it, counts for.
+type Usage struct {
+	Bytes int64 // the sum of QuotaBytes
+	Files int64 // inodes other than directories
+	Dirs  int64
+	// Migrating is how many of the files are being handed over to another subvolume, which may count them as well.
+	Migrating int64
+}
+
+// Plus returns the sum of two usages.
+func (u Usage) Plus(v Usage) Usage {
+	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Migrating + v.Migrating}
+}
+
+// Negated returns the usage that cancels u.
+func (u Usage) Negated() Usage { return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating} }
+
+// Max returns the larger value of each field.
+func (u Usage) Max(v Usage) Usage {
+	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Migrating, v.Migrating)}
+}
+
+// Space returns the usage in the terms of a limit.
+func (u Usage) Space() Space { return Space{Bytes: u.Bytes, Inodes: u.Files + u.Dirs} }
+
+// QuotaReq either asks about one inode, or renews the client's reservations. docs/quota.md describes the protocol.
+type QuotaReq struct {
+	Req
+	// Of is the inode to ask about. If it is zero, the request is a renewal.
+	Of GFID
+	// Measure also asks for the usage of Of.
+	Measure bool
+	// Reservations replace all that the connection had before. They end with it. There are at most MaxQuotas.
+	Reservations []Reservation
+	// Flush has write-behind send all buffered changes first. It is not sent.
+	Flush bool
+}
+
+// A Reservation announces how much a client may add to a directory beyond what the bricks have counted.
+type Reservation struct {
+	Dir GFID
+	Space
+}
+
+// QuotaReply answers a QuotaReq.
+type QuotaReply struct {
+	// Version rises with every change of the volume's limits. It is 0 if quota is off.
+	Version uint64
+	// Epoch changes whenever the Scope of some inode may have changed.
+	Epoch uint64
+	// Estimated says that the usages are not exact, because a brick has not finished counting.
+	Estimated bool
+	// Partial says that a subvolume is offline and missing from the usages. It is not sent.
+	Partial bool
+
+	// Found says that QuotaReq.Of exists.
+	Found bool
+	// Scope lists the directories with limits that contain that inode, or are that inode, in ascending order.
+	Scope []GFID
+	// Usage is that of the inode, if QuotaReq.Measure was set.
+	Usage Usage
+
+	// Accounts correspond to QuotaReq.Reservations. Any that are missing at the end are zero.
+	Accounts []QuotaAccount
+}
+
+// A QuotaAccount is the state of a directory's quota.
+type QuotaAccount struct {
+	Limit  Space // 0 means no limit
+	Used   Usage
+	Others Space // reserved by other clients
+}
+
+// QuotaOfReplicas combines the replies of a set's bricks. Their counts differ while a change is in flight or a heal is
+// pending, and then the largest applies. Estimates are used only if there is nothing better.
+func QuotaOfReplicas(replies []*QuotaReply) *QuotaReply {
+	exact := slices.DeleteFunc(slices.Clone(replies), func(r *QuotaReply) bool { return r.Estimated })
+	if len(exact) == 0 {
+		exact = replies
+	}
+	return combineQuota(replies, exact, Usage.Max)
+}
+
+// QuotaOfSubvolumes combines the replies of a volume's subvolumes. Each has its own files, and all the directories.
+func QuotaOfSubvolumes(replies []*QuotaReply) *QuotaReply {
+	return combineQuota(replies, replies, func(u, v Usage) Usage {
+		sum := u.Plus(v)
+		sum.Dirs = max(u.Dirs, v.Dirs)
+		return sum
+	})
+}
+
+// combineQuota takes limits from the replies with the latest version, and usages from those that are counted.
+func combineQuota(replies, counted []*QuotaReply, combine func(u, v Usage) Usage) *QuotaReply {
+	all, accounts := &QuotaReply{}, 0
+	for _, r := range replies {
+		all.Version, accounts = max(all.Version, r.Version), max(accounts, len(r.Accounts))
+		all.Epoch += r.Epoch
+		all.Found = all.Found || r.Found
+	}
+	all.Accounts = make([]QuotaAccount, accounts)
+	for _, r := range replies {
+		if r.Version == all.Version {
+			all.Scope = append(all.Scope, r.Scope...)
+		}
+		for i, a := range r.Accounts {
+			sum := &all.Accounts[i]
+			if sum.Others = sum.Others.Max(a.Others); r.Version == all.Version {
+				sum.Limit = sum.Limit.Max(a.Limit)
+			}
+		}
+	}
+	all.Scope = SortedSet(all.Scope)
+	for _, r := range counted {
+		all.Estimated, all.Usage = all.Estimated || r.Estimated, combine(all.Usage, r.Usage)
+		for i, a := range r.Accounts {
+			all.Accounts[i].Used = combine(all.Accounts[i].Used, a.Used)
+		}
+	}
+	return all
+}
+
+// SortedSet sorts GFIDs in place and removes duplicates.
+func SortedSet(gs []GFID) []GFID {
+	slices.SortFunc(gs, GFID.Compare)
+	return slices.Compact(gs)
+}

@@ -1,0 +1,115 @@
+package quota
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// maxCached bounds each map of scopes. A full one is emptied.
+const maxCached = 1 << 17
+
+// A scope is the set of limits that cover an inode.
+type scope struct {
+	limits     []fop.GFID // the directories that have them, in ascending order; never modified
+	generation uint64     // of the cache in which this is valid, or 0 if the bricks do not have the inode
+}
+
+// scopes caches the scopes of inodes. Everything in it belongs to one fop.QuotaReply.Epoch.
+type scopes struct {
+	bricks     xlator.Quotas
+	generation atomic.Uint64 // rises when the cache is reset; written with mu held
+
+	mu     sync.Mutex // guards the fields below
+	epoch  uint64
+	limits map[fop.GFID][]fop.GFID
+	like   map[fop.GFID]fop.GFID // for a file, a directory with the same scope
+}
+
+func newScopes(bricks xlator.Quotas) *scopes {
+	s := &scopes{bricks: bricks}
+	s.reset()
+	return s
+}
+
+// of returns the scope of an inode.
+func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
+	s.mu.Lock()
+	limits, cached := s.limits[g]
+	dir, generation := s.like[g], s.generation.Load()
+	s.mu.Unlock()
+	if cached {
+		return scope{limits, generation}, nil
+	}
+	if !dir.IsZero() {
+		if same, err := s.of(ctx, dir); err != nil || same.generation == generation {
+			return same, err
+		}
+	}
+	r, err := s.bricks.Quota(ctx, &fop.QuotaReq{Req: own(), Of: g})
+	if err != nil || !r.Found { // the fop will fail as well
+		return scope{}, err
+	}
+	s.observe(r.Epoch)
+	found := scope{r.Scope, generation}
+	s.inherit(g, found)
+	return found, nil
+}
+
+// inherit records an inode's scope, unless that is out of date.
+func (s *scopes) inherit(g fop.GFID, from scope) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if from.generation == s.generation.Load() {
+		remember(s.limits, g, from.limits)
+	}
+}
+
+// foundIn records that a file had its only name in dir during the given generation.
+func (s *scopes) foundIn(file, dir fop.GFID, generation uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if generation == s.generation.Load() {
+		remember(s.like, file, dir)
+	}
+}
+
+func remember[V any](m map[fop.GFID]V, g fop.GFID, value V) {
+	if len(m) >= maxCached {
+		clear(m)
+	}
+	m[g] = value
+}
+
+func (s *scopes) forget(gs []fop.GFID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range gs {
+		delete(s.limits, g)
+		delete(s.like, g)
+	}
+}
+
+// observe resets the cache if a reply belongs to another epoch.
+func (s *scopes) observe(epoch uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if epoch != s.epoch {
+		s.epoch = epoch
+		s.resetLocked()
+	}
+}
+
+func (s *scopes) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.resetLocked()
+}
+
+func (s *scopes) resetLocked() {
+	s.generation.Add(1)
+	s.limits, s.like = map[fop.GFID][]fop.GFID{}, map[fop.GFID]fop.GFID{}
+}
