@@ -131,7 +131,7 @@ func TestSuggestions(t *testing.T) {
 		"device help":              "'device --help'",
 		"volume list --jsno":       "'--json'",
 		"volume --timout=3 list":   "'--timeout'",
-		"volume quota v enable":    "",
+		"volume ganesha v on":      "",
 		"volume list --unheard-of": "",
 	} {
 		_, errs, status := runOffline(t, line)

@@ -84,7 +84,7 @@ func (c *cli) help(_ context.Context, args []string) error {
 }
 
 func (c *cli) volumeHelp(context.Context, []string) error {
-	c.helpOf("gofs volume commands", slices.Concat(volumeCommands(), brickCommands()))
+	c.helpOf("gofs volume commands", slices.Concat(volumeCommands(), quotaCommands(), brickCommands()))
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/mdcache"
+	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -70,6 +71,7 @@ func runRebalance(ctx context.Context, args []string) int {
 		"cluster/disperse":         afr.NewDisperse,
 		"performance/md-cache":     mdcache.New,
 		"performance/write-behind": writebehind.New,
+		"features/quota":           quota.New,
 		"features/read-only":       readonly.New,
 		"debug/io-stats":           iostats.Into(iostats.NewStats()),
 	}

@@ -74,21 +74,6 @@ func (c *controller) CreateVolume(ctx context.Context, q *csi.CreateVolumeReques
 	return &csi.CreateVolumeResponse{Volume: v}, nil
 }
 
-// createDirectory reports no size: a directory has no limit of its own.
-func (c *controller) createDirectory(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
-	if q.VolumeContentSource != nil || cl.options != nil {
-		return nil, invalid("a subdirectory of volume %s cannot be a clone or have options; use another StorageClass",
-			cl.parent)
-	}
-	if _, err := c.get(ctx, cl.parent); err != nil {
-		return nil, err
-	}
-	h := handle{cl.parent, cl.name(q.Name), cl.onDelete}
-	_, err := askMounter(ctx, c.Config, mounter.MakeDirectory,
-		&mounter.DirectoryReq{Volume: h.volume, Name: h.directory, GID: cl.gid})
-	return &csi.Volume{VolumeId: h.String()}, err
-}
-
 // createWhole makes the volume unless it exists, and checks that it is what was asked for.
 func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
 	name, required := cl.name(q.Name), q.CapacityRange.GetRequiredBytes()
@@ -192,18 +177,6 @@ func (c *controller) DeleteVolume(ctx context.Context, q *csi.DeleteVolumeReques
 	return &csi.DeleteVolumeResponse{}, err
 }
 
-func (c *controller) deleteDirectory(ctx context.Context, h handle) error {
-	if _, err := c.get(ctx, h.volume); err != nil {
-		return err
-	}
-	method := mounter.RemoveDirectory
-	if h.onDelete == "archive" {
-		method = mounter.ArchiveDirectory
-	}
-	_, err := askMounter(ctx, c.Config, method, &mounter.DirectoryReq{Volume: h.volume, Name: h.directory})
-	return err
-}
-
 func (c *controller) ValidateVolumeCapabilities(
 	ctx context.Context, q *csi.ValidateVolumeCapabilitiesRequest) (*csi.ValidateVolumeCapabilitiesResponse, error) {
 
@@ -284,6 +257,10 @@ func (c *controller) ControllerExpandVolume(
 
 	if q.CapacityRange == nil {
 		return nil, invalid("the size is missing")
+	}
+	if h, err := parseHandle(q.VolumeId); err == nil && h.directory != "" {
+		size, err := c.expandDirectory(ctx, h, q.CapacityRange)
+		return &csi.ControllerExpandVolumeResponse{CapacityBytes: size}, err
 	}
 	v, err := c.whole(ctx, q.VolumeId, claimed)
 	if err != nil {

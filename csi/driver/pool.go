@@ -53,7 +53,7 @@ func (c *controller) whole(ctx context.Context, id string, k kind) (*mgmt.Volume
 	case c.is(v, snapshot) != (k == snapshot):
 		return nil, notFound("%s is not a %s", id, k)
 	case h.directory != "":
-		return nil, invalid("%s is a directory: only whole volumes have a size, options, snapshots and clones",
+		return nil, invalid("%s is a directory: only whole volumes have options, snapshots and clones",
 			h.source())
 	}
 	return v, nil

@@ -28,13 +28,27 @@ old create e disperse 3 $A:$W/b{1,2,3}/e force
 for v in s w v; do old create $v $A:$W/b1/$v force; done
 old set s features.shard on
 old set w features.worm on
-for v in e s w v; do populate $v; done
+for v in e s w; do populate $v; done
+old start v
+old quota v enable
+eventually mount -t glusterfs $A:/v $M
+mkdir $M/limited
+echo text | tee $M/file >$M/limited/file
+eventually old quota v limit-usage /limited 10MB 70
+old quota v limit-objects /limited 5
+eventually umount $M
+old stop v
 kill $GLUSTERD
 wait $GLUSTERD || true
 
 TYPE="" BRICKS=$A:$W/b1/v
 gofs_up
 grep -q text $M/file
+inherited() { new quota v list | grep -E '^/limited +10.0MB +70%.* 4.0KB'; }
+enforced() { ! truncate -s +11M $M/limited/file 2>$W/out && grep 'quota exceeded' $W/out; }
+eventually inherited
+new quota v list-objects | grep -E '^/limited +5 +80%\(4\) +1 +1 +3 '
+eventually enforced
 refused dispersed e replica 3 $A:$W/b{1,2,3}/e
 new create s $A:$W/b1/s force 2>&1 | grep "features.shard has been turned on"
 refused WORM renamed $A:$W/b1/w

@@ -31,6 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
@@ -86,7 +87,7 @@ func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
 	}
 	types := map[string]xlator.New{"protocol/client": client.New(resolve, nil), "cluster/replicate": afr.New,
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New, "features/shard": shard.New}
+		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -196,6 +197,8 @@ func TestConformance(t *testing.T) {
 		"sharded": {4, volgen.Volume{Replica: 2, Sharded: true, Options: map[string]string{"features.shard": "on",
 			"features.shard-block-size": "64KB"}}, []xlatortest.Feature{xlatortest.Exchange, xlatortest.ParentIatts,
 			xlatortest.CopyRange, xlatortest.Checksums}},
+		"quota": {1, volgen.Volume{Quota: volgen.Quota{Version: 1,
+			Limits: []volgen.Limit{{Dir: fop.RootGFID.String(), Inodes: 1 << 30}}}}, nil},
 		"arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
 		"distributed replica 2": {4, volgen.Volume{Replica: 2}, []xlatortest.Feature{xlatortest.Exchange,
 			xlatortest.ParentIatts}},

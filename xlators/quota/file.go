@@ -58,11 +58,11 @@ func (e *enforcer) stat(ctx context.Context, q *fop.Req, in *openInode) error {
 
 // grow charges a change that makes a file at least end bytes long, or appends so many bytes.
 func (e *enforcer) grow(ctx context.Context, q *fop.Req, in *openInode, end, appended uint64) (*charge, error) {
-	growth := func() fop.Space {
+	cost := func() fop.Space {
 		size := in.size.Load()
 		return fop.Space{Bytes: fop.QuotaBytes(max(end, size+appended)) - fop.QuotaBytes(size)}
 	}
-	need := growth()
+	need := cost()
 	if need.Bytes == 0 || exempt(q) {
 		return nil, nil
 	}
@@ -71,8 +71,8 @@ func (e *enforcer) grow(ctx context.Context, q *fop.Req, in *openInode, end, app
 		return nil, err
 	}
 	c, err := e.reservations.charge(ctx, s.limits, need)
-	if err == syscall.EDQUOT && e.stat(ctx, q, in) == nil && growth() != need {
-		return e.reservations.charge(ctx, s.limits, growth())
+	if err == syscall.EDQUOT && e.stat(ctx, q, in) == nil && cost() != need {
+		return e.reservations.charge(ctx, s.limits, cost())
 	}
 	return c, err
 }
@@ -173,7 +173,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 		return nil, err
 	}
 	defer c.release()
-	if c != nil && q.Mode&unix.FALLOC_FL_KEEP_SIZE != 0 {
+	if q.Mode&unix.FALLOC_FL_KEEP_SIZE != 0 && c.limitsBytes() {
 		return nil, syscall.EOPNOTSUPP
 	}
 	r, err := f.Child.Fallocate(ctx, holding(c, q))

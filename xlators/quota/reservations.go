@@ -30,11 +30,13 @@ const (
 	idleTime = 5 * time.Second
 	// patience is how long a change waits for space that is reserved but not used.
 	patience = 10 * time.Second
-	// minBytes and minInodes are what a client reserves ahead, or four times what it has spent since the last renewal
-	// if that is more. It never takes more than 1/share of what is left.
-	minBytes  = 16 << 20
-	minInodes = 1024
-	share     = 4
+	// A client reserves growth times what it has spent since the last renewal, but at most 1/share of what is left. To
+	// get started it takes minBytes and minInodes, but at most 1/startShare.
+	growth     = 4
+	share      = 4
+	minBytes   = 16 << 20
+	minInodes  = 1024
+	startShare = 64
 	// unlimited stands for a limit that is not set.
 	unlimited = 1 << 62
 )
@@ -72,8 +74,8 @@ func (a *account) propose(need fop.Space) fop.Space {
 	if !room.Covers(need) {
 		need = fop.Space{}
 	} else if room = room.Minus(need); time.Since(a.lastUse) < renewEvery {
-		ahead.Bytes = min(max(minBytes, 4*a.spent.Bytes), room.Bytes/share)
-		ahead.Inodes = min(max(minInodes, 4*a.spent.Inodes), room.Inodes/share)
+		ahead.Bytes = min(max(min(minBytes, room.Bytes/startShare), growth*a.spent.Bytes), room.Bytes/share)
+		ahead.Inodes = min(max(min(minInodes, room.Inodes/startShare), growth*a.spent.Inodes), room.Inodes/share)
 	}
 	a.left, a.low, a.spent = a.left.Min(ahead), fop.Space{}, fop.Space{}
 	return a.pending.Plus(need).Plus(ahead)
@@ -348,6 +350,16 @@ func (c *charge) release() {
 		a := c.r.accounts[dir]
 		a.pending = a.pending.Minus(c.amount)
 	}
+}
+
+// limitsBytes reports whether any of the limits bounds bytes rather than only inodes. It is false for a nil charge.
+func (c *charge) limitsBytes() bool {
+	if c == nil {
+		return false
+	}
+	c.r.mu.Lock()
+	defer c.r.mu.Unlock()
+	return slices.ContainsFunc(c.limits, func(dir fop.GFID) bool { return c.r.accounts[dir].limit.Bytes != unlimited })
 }
 
 // holding returns the request in a form that holds the charge for as long as the change is buffered.

@@ -178,7 +178,16 @@ func (c *cluster) directories(t *testing.T) {
 	for _, onDelete := range []string{"delete", "archive", "retain"} {
 		t.Run(onDelete, func(t *testing.T) {
 			id := c.create(t, claim(onDelete, map[string]string{"volume": "demo", "onDelete": onDelete}))
-			must(t, write(c.stage(t, id, manyWriters)(false)+"/file", onDelete))
+			dir := c.stage(t, id, manyWriters)(false)
+			must(t, write(dir+"/file", onDelete))
+			if err := os.Truncate(dir+"/file", claimSize+1); !errors.Is(err, syscall.EDQUOT) {
+				t.Errorf("growing beyond the claim's size: %v", err)
+			}
+			if onDelete == "delete" {
+				_, err := c.ControllerExpandVolume(t.Context(), &csi.ControllerExpandVolumeRequest{VolumeId: id,
+					CapacityRange: &csi.CapacityRange{RequiredBytes: 2 * claimSize}})
+				must(t, errors.Join(err, os.Truncate(dir+"/file", claimSize+1)))
+			}
 			_, err := c.CreateSnapshot(t.Context(), &csi.CreateSnapshotRequest{Name: "no", SourceVolumeId: id})
 			refused(t, err, codes.InvalidArgument)
 		})

@@ -3,4 +3,5 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: gofs-directories}
 provisioner: gofs.csi
+allowVolumeExpansion: true
 parameters: {volume: shared, onDelete: archive}
