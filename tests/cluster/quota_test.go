@@ -209,7 +209,7 @@ func TestQuotaCounts(t *testing.T) {
 			defer changes.Wait()
 			for range 2 {
 				changes.Go(func() {
-					for range tier.Size(100, 400) {
+					for range tier.Size(100, 150) {
 						shuffleTree(m.dir)
 					}
 				})

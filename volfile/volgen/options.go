@@ -122,7 +122,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 		return "", "", fmt.Errorf("%s cannot be set directly; run gofs volume quota %s enable", full, v.Name)
 	}
 	if full == "features.quota-deem-statfs" && isOn(value) && v.Quota.Version == 0 {
-		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", full)
+		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
