@@ -41,8 +41,8 @@ func (c *controller) enableQuota(ctx context.Context, h handle) error {
 // sizeOf returns the limit of a claim's directory in bytes, or 0 if it has none.
 func (c *controller) sizeOf(ctx context.Context, h handle) (int64, error) {
 	var r mgmt.Quotas
-	err := c.Pool.Do(ctx, http.MethodGet, "/v1/volumes/"+h.volume+"/quota?paths=/"+url.QueryEscape(h.directory), nil, &r)
-	if err != nil {
+	query := url.Values{"paths": {"/" + h.directory}}.Encode()
+	if err := c.Pool.Do(ctx, http.MethodGet, "/v1/volumes/"+h.volume+"/quota?"+query, nil, &r); err != nil {
 		return 0, err
 	} else if len(r.Limits) == 0 || r.Limits[0].Missing {
 		return 0, notFound("volume %s has no directory %s", h.volume, h.directory)

@@ -65,9 +65,10 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.QuotaReq]():      {"Flush"},
-	reflect.TypeFor[fop.QuotaReply]():    {"Partial"},
-	reflect.TypeFor[fop.Req]():           {"Session", "Guards", "Delegate", "Later", "Fence", "Binding", "Acknowledged"},
+	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
+	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
+	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Fence", "Binding",
+		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},

@@ -35,7 +35,8 @@ func (c *cluster) awaitQuotaCounts(m *mounted, limits int) {
 			return errors.New(out)
 		}
 		for _, q := range answer.Result.Limits {
-			if want, err := walkUsage(m.path(q.Path)); err != nil || want != [3]int64{q.Bytes.Used, q.Inodes.Used, q.Dirs} {
+			want, err := walkUsage(m.path(q.Path))
+			if err != nil || want != [3]int64{q.Bytes.Used, q.Inodes.Used, q.Dirs} {
 				time.Sleep(500 * time.Millisecond)
 				return fmt.Errorf("listed %+v, but a walk finds %v, %v", q, want, err)
 			}
@@ -164,7 +165,8 @@ func TestQuotaIsShared(t *testing.T) {
 // shuffleTree makes a random change below top. Many fail, for lack of a name or of quota.
 func shuffleTree(top string) {
 	dir := func() string {
-		return filepath.Join(top, []string{"a", "a/inner", "b", "free"}[rand.N(4)], []string{"", "", "x", "x/x"}[rand.N(4)])
+		return filepath.Join(top, []string{"a", "a/inner", "b", "free"}[rand.N(4)],
+			[]string{"", "", "x", "x/x"}[rand.N(4)])
 	}
 	file := func() string { return fmt.Sprint(dir(), "/f", rand.N(5)) }
 	switch rand.N(12) {
@@ -227,7 +229,10 @@ func TestQuotaCounts(t *testing.T) {
 			c.addDisk(lay.bricks+i, "2G")
 		}
 		c.must(slices.Concat([]string{"volume", "add-brick", "v"}, c.brickNames()[lay.bricks:], []string{"force"})...)
-		c.waitFor(time.Minute, func() error { _, err := c.try("volume", "rebalance", "v", "start", "force"); return err })
+		c.waitFor(time.Minute, func() error {
+			_, err := c.try("volume", "rebalance", "v", "start", "force")
+			return err
+		})
 		during(func() {})
 		c.waitFor(3*time.Minute, func() error { return ended(c.must("volume", "rebalance", "v", "status")) })
 		c.awaitQuotaCounts(m, 4)

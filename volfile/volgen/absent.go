@@ -47,6 +47,7 @@ var absent = []struct{ keys, why string }{
 	{"client.strict-locks", "a lock that was lost with a connection is never treated as held"},
 	{"features.uss features.snapshot-directory features.show-snapshot-directory", "this version has no snapshots"},
 	{"features.expiry-time features.signer-threads", "checksums are computed as data is written"},
+	{"features.quota features.inode-quota", "use the volume quota command instead"},
 	{"features.soft-timeout features.hard-timeout", "limits are enforced without a delay"},
 	{"features.alert-time", "gofs doctor and the metrics report a soft limit for as long as it is exceeded"},
 	{"features.shard-lru-limit features.shard-deletion-rate", "it has fixed limits for open and deleted shards"},

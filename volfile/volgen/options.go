@@ -118,9 +118,6 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
-	if isQuotaSwitch(full) && !usual(full, value) {
-		return "", "", fmt.Errorf("%s cannot be set directly; run gofs volume quota %s enable", full, v.Name)
-	}
 	if full == "features.quota-deem-statfs" && isOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}

@@ -327,7 +327,8 @@ func (c counts) describe(dir string) mgmt.Quota {
 		sets = append(sets, fop.QuotaOfReplicas(replicas))
 	}
 	u := fop.QuotaOfSubvolumes(sets).Usage
-	q.Bytes, q.Inodes, q.Dirs = c.limit(d.Bytes, u.Bytes, fop.QuotaBytes(1)), c.limit(d.Inodes, u.Files+u.Dirs, 1), u.Dirs
+	q.Bytes = c.limit(d.Bytes, u.Bytes, fop.QuotaBytes(1))
+	q.Inodes, q.Dirs = c.limit(d.Inodes, u.Files+u.Dirs, 1), u.Dirs
 	return q
 }
 
