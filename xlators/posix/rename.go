@@ -108,10 +108,8 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 		b.quota.track(m.target)
 		defer b.quota.relinked(m.target)
 	}
-	if m.from != m.to {
-		b.quota.track(m.in)
-		defer b.quota.relinked(m.in)
-	}
+	b.quota.track(m.in)
+	defer b.quota.relinked(m.in) // even within a directory, since the old name may not have been recorded
 	if m.flags == fop.RenameExchange {
 		return fop.Iatt{}, b.exchange(m)
 	}

@@ -66,11 +66,7 @@ func (e *enforcer) grow(ctx context.Context, q *fop.Req, in *openInode, end, app
 	if need.Bytes == 0 || exempt(q) {
 		return nil, nil
 	}
-	s, err := e.scopeOf(ctx, in.gfid)
-	if err != nil {
-		return nil, err
-	}
-	c, err := e.reservations.charge(ctx, s.limits, need)
+	c, s, err := e.charge(ctx, in.gfid, need)
 	if err == syscall.EDQUOT && e.stat(ctx, q, in) == nil && cost() != need {
 		return e.reservations.charge(ctx, s.limits, cost())
 	}

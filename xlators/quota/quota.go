@@ -23,6 +23,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -76,6 +77,21 @@ func (e *enforcer) scopeOf(ctx context.Context, g fop.GFID) (scope, error) {
 	return e.scopes.of(ctx, g)
 }
 
+// charge takes need out of the limits that cover an inode. A refusal stands only if its scope is still current, since
+// another client may just have moved the inode out of a full directory.
+func (e *enforcer) charge(ctx context.Context, g fop.GFID, need fop.Space) (c *charge, s scope, err error) {
+	for range 2 {
+		if s, err = e.scopeOf(ctx, g); err != nil {
+			break
+		}
+		c, err = e.reservations.charge(ctx, s.limits, need)
+		if err != syscall.EDQUOT || s.generation == e.scopes.generation.Load() {
+			break
+		}
+	}
+	return c, s, err
+}
+
 // request is a pointer to a fop's request.
 type request[Q any] interface {
 	*Q
@@ -88,11 +104,7 @@ func create[Q, R any, P request[Q]](ctx context.Context, e *enforcer, q P, dir, 
 	if exempt(q.Header()) {
 		return do(ctx, q)
 	}
-	s, err := e.scopeOf(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	c, err := e.reservations.charge(ctx, s.limits, fop.Space{Bytes: fop.QuotaBytes(uint64(size)), Inodes: 1})
+	c, s, err := e.charge(ctx, dir, fop.Space{Bytes: fop.QuotaBytes(uint64(size)), Inodes: 1})
 	if err != nil {
 		return nil, err
 	}
@@ -138,11 +150,11 @@ func (e *enforcer) crossing(ctx context.Context, a, b fop.GFID) (ofA, ofB []fop.
 	return from.limits, to.limits, !slices.Equal(from.limits, to.limits), err
 }
 
-// admit charges an existing inode, with everything below it, to those of the limits that do not cover it yet. freed is
+// admit charges a measured inode, with everything below it, to those of the limits that do not cover it yet. freed is
 // what the same change takes out of them.
-func (e *enforcer) admit(ctx context.Context, g *fop.QuotaReply, limits []fop.GFID, freed fop.Space) (*charge, error) {
-	entered := slices.DeleteFunc(slices.Clone(limits), func(dir fop.GFID) bool { return slices.Contains(g.Scope, dir) })
-	return e.reservations.charge(ctx, entered, g.Usage.Space().Minus(freed))
+func (e *enforcer) admit(ctx context.Context, m *fop.QuotaReply, limits []fop.GFID, freed fop.Space) (*charge, error) {
+	entered := slices.DeleteFunc(slices.Clone(limits), func(dir fop.GFID) bool { return slices.Contains(m.Scope, dir) })
+	return e.reservations.charge(ctx, entered, m.Usage.Space().Minus(freed))
 }
 
 // measure returns the scope and usage of an inode, including this client's buffered changes.
