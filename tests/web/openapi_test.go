@@ -25,6 +25,8 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 	}
 	c := client(t, p.Run(t, "login", "create", "reader", "read-only"), p.Hosts[0])
 	must(t, c.Do(t.Context(), "GET", "/v1/openapi.json", nil, &description))
+	p.Run(t, "volume", "quota", "demo", "enable")
+	p.Run(t, "volume", "quota", "demo", "limit-usage", "/", "1TB")
 	p.Run(t, "volume", "profile", "demo", "start")
 	p.Run(t, "volume", "bitrot", "demo", "enable")
 	checked := 0

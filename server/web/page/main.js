@@ -151,7 +151,7 @@ function tell(text) {
 async function change(method, volume, path, body) {
 	const answer = await api(method, `/v1/volumes/${volume}${path}`, body);
 	await look(true);
-	tell(answer?.warning ?? answer?.notes?.join("\n"));
+	tell(answer?.warning ?? (answer?.warnings ?? answer?.notes)?.join("\n"));
 }
 
 let confirmed; // what the open question does if the answer is yes
@@ -170,6 +170,15 @@ function ask(question, consequence, act, name) {
 
 const setOptions = (fields, options) => change("PATCH", fields.volume.value, "/options",
 	{options: Object.entries(options).map(([key, value]) => ({key, value}))});
+
+const quotaOf = (name, path) => volumeCalled(name).quotas?.limits.find(q => q.path === path);
+
+// setLimits gives a directory these limits. 0 removes one.
+async function setLimits(name, path, bytes, inodes) {
+	const old = quotaOf(name, path), send = (op, hard) => change("POST", name, "/quota", {op, path, hard});
+	if (bytes || old?.bytes.hard) await send(bytes ? "limit-usage" : "remove", bytes);
+	if (inodes || old?.inodes.hard) await send(inodes ? "limit-objects" : "remove-objects", inodes);
+}
 
 // volumeAndKey splits a button's value at its first space. The keys of user options may contain more.
 const volumeAndKey = value => value.match(/^(\S+) ?(.*)$/s).slice(1);
@@ -220,6 +229,20 @@ const actions = {
 		ask(`Reset ${key}?`, "It will go back to its default.",
 			() => change("DELETE", name, "/options/" + encodeURIComponent(key)));
 	},
+	enableQuota: name => change("POST", name, "/quota", {op: "enable"}),
+	disableQuota: name => ask("Disable quotas?", "All limits will be deleted.",
+		() => change("POST", name, "/quota", {op: "disable"})),
+	limit(value) {
+		const [name, path] = volumeAndKey(value), fields = open($("#limit")), old = quotaOf(name, path);
+		fields.volume.value = name;
+		fields.path.value = path;
+		fields.size.value = old?.bytes.hard / GiB || "";
+		fields.inodes.value = old?.inodes.hard || "";
+	},
+	unlimit(value) {
+		const [name, path] = volumeAndKey(value);
+		ask(`Remove the limits of ${path}?`, "Its files will stay.", () => setLimits(name, path, 0, 0));
+	},
 	job(value) {
 		const [name, id, what] = value.split(" "), act = () => change("POST", name, "/jobs/" + id, {what});
 		return what === "stop" ? ask("Stop this job?", "Unlike a paused job, it cannot be resumed.", act) : act();
@@ -239,6 +262,8 @@ const actions = {
 onSubmit($("#login"), fields => logIn(fields.token.value.trim()));
 onSubmit($("#create form"), create);
 onSubmit($("#grow form"), grow);
+onSubmit($("#limit form"), fields =>
+	setLimits(fields.volume.value, fields.path.value, Math.round(fields.size.value * GiB), Number(fields.inodes.value)));
 onSubmit($("#notice form"), () => {});
 onSubmit($("#ask form"), () => confirmed());
 onSubmit($("#option form"), fields => setOptions(fields, {[fields.key.value.trim()]: fields.setting.value}));

@@ -198,6 +198,26 @@ function bitrot(state, v) {
 		}, 10));
 }
 
+function quotas(state, v) {
+	if (v.status !== "Started") return h("div");
+	if (!v.quotas) return card("Quotas", tool(state, "enableQuota", v.name, "Enable"), none("Quotas are disabled."));
+	const {limits, warnings = []} = v.quotas, number = n => n.toLocaleString("en");
+	const stateOf = q => q.missing ? ["idle", "deleted"]
+		: q.bytes.reached || q.inodes.reached ? ["warning", "full"]
+		: [q.bytes, q.inodes].some(l => l.hard && l.used >= l.soft) ? ["notice", "over soft limit"]
+		: ["good", "within limits"];
+	return card("Quotas", [tool(state, "limit", v.name, "Add limit"), tool(state, "disableQuota", v.name, "Disable")],
+		warnings.map(text => none(text + ".")),
+		limits.length === 0 ? none("No directory has a limit.") : table(state, worstFirst(limits, stateOf), {
+			Directory: q => q.path,
+			State: q => pill(stateOf(q)),
+			Used: q => q.bytes.hard ? room(q.bytes.used, q.bytes.hard) : bytes(q.bytes.used),
+			Inodes: q => number(q.inodes.used) + (q.inodes.hard ? " of " + number(q.inodes.hard) : ""),
+			"": q => h("div.tools", tool(state, "limit", `${v.name} ${q.path}`, "Change"),
+				tool(state, "unlimit", `${v.name} ${q.path}`, "Remove")),
+		}, 10));
+}
+
 function options(state, v) {
 	const info = state.details.volume;
 	return card("Options", tool(state, "option", v.name, "Set option"),
@@ -275,6 +295,7 @@ function volumePage(state, name) {
 		graphs(state, name),
 		bricks(state, bricksOf(v), {Set: b => b.set}),
 		bitrot(state, v),
+		quotas(state, v),
 		mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
 		options(state, v),
 	];
