@@ -8,12 +8,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
+
+// noQuota, as a setup's quota, sets a limit and disables quotas again. The rows to compare then both follow the same
+// pause and a change of the mount's graph.
+const noQuota = "off"
 
 // quotaSetups measure the same work without quotas and under a limit, and then how well a limit holds.
 func quotaSetups() []setup {
 	return []setup{
-		{sets: 1, runs: basicRuns("quota off: ")},
+		{sets: 1, quota: noQuota, runs: basicRuns("quota off: ")},
 		{sets: 1, quota: "1TB", runs: basicRuns("quota on: ")},
 		{sets: 3, quota: "100MB", runs: [][]step{{
 			{name: "quota of 100 MiB: 8 writers get", unit: "MiB", rated: true, mounts: sharers, shared: fillQuota}}}},
@@ -22,6 +27,10 @@ func quotaSetups() []setup {
 
 // limitRoot gives the whole volume a quota.
 func (g *grown) limitRoot(size string) error {
+	if size == noQuota {
+		defer time.Sleep(settling) // until the mount has dropped the translator
+		return cmp.Or(g.limitRoot("1TB"), sh("%s volume quota g disable", g.cli()))
+	}
 	return cmp.Or(sh("%s volume quota g enable", g.cli()),
 		eventually("%s volume quota g limit-usage / %s", g.cli(), size))
 }
