@@ -62,8 +62,10 @@ func readDisks(bricks ...string) error {
 				}
 				fd, err := syscall.Open(path, syscall.O_DIRECT, 0)
 				defer syscall.Close(fd)
-				for n := len(buf); err == nil && n == len(buf); {
-					n, err = syscall.Read(fd, buf)
+				var st syscall.Stat_t
+				err = cmp.Or(err, syscall.Fstat(fd, &st))
+				for left := (st.Size + 4095) &^ 4095; err == nil && left > 0; left -= int64(len(buf)) {
+					_, err = syscall.Read(fd, buf[:min(left, int64(len(buf)))])
 				}
 				return err
 			})
