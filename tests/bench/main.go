@@ -183,7 +183,7 @@ func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) 
 		}
 	}
 	if re.String() != "" { // this takes GlusterFS so long that it has to be asked for
-		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps, scrubSteps())
+		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps, scrubSteps(o.disk))
 		if err := runReplicated(s, steps, re.MatchString, res); err != nil {
 			return err
 		}

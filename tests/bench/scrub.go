@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -14,17 +15,28 @@ import (
 )
 
 // scrubSteps compare a scrub with reading the same files directly from both data bricks at once.
-func scrubSteps() []volumeStep {
-	return []volumeStep{{"scrub: large files", scrub(fillLarge(1024))}, {"scrub: small files", scrub(fillSmall)}}
+// A disk in memory is limited by the processors alone, so one row uses a real one.
+func scrubSteps(realDisk string) []volumeStep {
+	return []volumeStep{
+		{"scrub: large files", scrub(fillLarge(1024), "")},
+		{"scrub: small files", scrub(fillSmall, "")},
+		{"scrub: real disk", scrub(fillLarge(1024), realDisk)},
+	}
 }
 
-func scrub(fill func(dir string) error) func(replicated, func(string, float64, string)) error {
-	return func(s replicated, row func(string, float64, string)) error {
+func scrub(fill func(dir string) error, realDisk string) func(replicated, func(string, float64, string)) error {
+	return func(s replicated, row func(string, float64, string)) (err error) {
 		if _, ours := s.(*gofsSystem); !ours {
 			return nil // GlusterFS takes minutes to sign the files first
 		}
-		g, err := newGrown(s, copies, 1)
-		if err != nil {
+		g := &grown{replicated: s, kind: copies, disks: work}
+		if realDisk != "" {
+			if g.disks, err = os.MkdirTemp(realDisk, "gofs-bench"); err != nil {
+				return err
+			}
+			defer os.RemoveAll(g.disks)
+		}
+		if err := g.create(1); err != nil {
 			return err
 		}
 		defer g.remove()

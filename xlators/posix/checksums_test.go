@@ -106,7 +106,9 @@ func (s *summed) protected(off int) {
 	s.t.Helper()
 	flip(s.dir+"/f", off)
 	s.rotten(off)
-	if flip(s.dir+"/f", off); s.scrub() && s.scrub() {
+	flip(s.dir+"/f", off)
+	s.scrub() // takes it off the list
+	if s.scrub() {
 		s.t.Fatal("the block stays listed although it is intact again")
 	}
 }
@@ -205,8 +207,10 @@ func TestCrashIsNotRot(t *testing.T) {
 		t.Run(fs, func(t *testing.T) {
 			img, mnt := loopDisk(t, fs)
 			s, r := newSummed(t, mnt, 9<<20), rand.New(rand.NewPCG(3, 3))
+			must(t, s.syncAll())
 			s.write(syscall.O_DIRECT, 0, 4096)
 			s.brick = powerLoss(t, s.brick, img, mnt, "bitrot", "on")
+			s.intact()
 			s.protected(8 << 20) // far from the change
 			for round := range tier.Size(12, 200) {
 				for range r.IntN(4) {
