@@ -155,7 +155,7 @@ func (d *openDirectory) fill() (eof bool, err error) {
 
 // entry completes e. Not ok: it is not for clients, or is gone.
 func (d *openDirectory) entry(q *fop.ReaddirpReq, e dirent) (fop.Dirent, bool, error) {
-	if e.name == "." || e.name == ".." || hidden(d.in.gfid, e.name, q.Caller) {
+	if e.name == "." || e.name == ".." || fop.IsBricksOwn(d.in.gfid, e.name, q.Caller) {
 		return fop.Dirent{}, false, nil
 	}
 	b := d.b

@@ -49,7 +49,7 @@ func parseTarget(t string) (parent fop.GFID, name string, err error) {
 		return fop.GFID{}, "", errBadHandle
 	}
 	name = t[targetHead:]
-	if checkName(name) != nil || handleTarget(parent, name) != t {
+	if fop.CheckName(name) != nil || handleTarget(parent, name) != t {
 		return fop.GFID{}, "", errBadHandle
 	}
 	return parent, name, nil
@@ -81,7 +81,7 @@ func parsePath(v []byte) (parent fop.GFID, name string, ok bool) {
 	}
 	parent, err := fop.ParseGFID(string(v[:36]))
 	name = string(v[37:])
-	if err != nil || checkName(name) != nil {
+	if err != nil || fop.CheckName(name) != nil {
 		return fop.GFID{}, "", false
 	}
 	return parent, name, true

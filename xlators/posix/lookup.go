@@ -20,10 +20,10 @@ func (b *brick) Lookup(_ context.Context, q *fop.LookupReq) (*fop.LookupReply, e
 		return nil, err
 	}
 	defer b.put(p)
-	if err := checkName(q.Name); err != nil {
+	if err := fop.CheckName(q.Name); err != nil {
 		return nil, err
 	}
-	if hidden(q.Parent, q.Name, q.Caller) {
+	if fop.IsBricksOwn(q.Parent, q.Name, q.Caller) {
 		return nil, syscall.ENOENT
 	}
 	var st unix.Statx_t

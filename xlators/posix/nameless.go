@@ -88,3 +88,13 @@ func (b *brick) holdParked(name string) bool {
 	b.inherited = append(b.inherited, in)
 	return true
 }
+
+// Opens returns how many times a file is open, and so whether it would outlive its last name.
+func (b *brick) Opens(g fop.GFID) int {
+	in := b.table.pin(g)
+	if in == nil {
+		return 0
+	}
+	defer b.put(in)
+	return int(in.opens.Load())
+}

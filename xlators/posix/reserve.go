@@ -134,3 +134,6 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 		return syscall.ENOSPC
 	}
 }
+
+// Room is room for a translator that stores files of its own on the brick's disk.
+func (b *brick) Room(c *fop.Caller, need fop.Space) error { return b.room(c, need) }

@@ -49,7 +49,7 @@ func (b *brick) realName(in *inode, xattr string) (*fop.GetxattrReply, error) {
 		return nil, syscall.ENOTDIR
 	}
 	want := strings.TrimPrefix(xattr, fop.RealNamePrefix)
-	if err := checkName(want); err != nil {
+	if err := fop.CheckName(want); err != nil {
 		return nil, err
 	}
 	fd, err := unix.Openat(in.fd, ".", dirFlags, 0)
@@ -62,7 +62,7 @@ func (b *brick) realName(in *inode, xattr string) (*fop.GetxattrReply, error) {
 	for {
 		names, err := dir.Readdirnames(1024)
 		for _, n := range names {
-			if strings.EqualFold(n, want) && !hidden(in.gfid, n, nil) &&
+			if strings.EqualFold(n, want) && !fop.IsBricksOwn(in.gfid, n, nil) &&
 				(found == "" || n == want || n < found && found != want) {
 				found = n
 			}
