@@ -47,6 +47,11 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if d.vol, err = subvols.New(env, opts, subs); err != nil {
 		return err
 	}
+	if immutable, err := opts.Bool("immutable", false); err != nil {
+		return err
+	} else if immutable {
+		handover.Settle(d.vol)
+	}
 	if d.tree, err = directory.New(d.vol, opts); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
 		return string(text), err
 	}
 	for round := 1; ; round++ {
-		text, err := o.askEach(ctx)
+		text, err := o.askEach(ctx, strings.TrimPrefix(o.Volume, "/"))
 		var answer *mgmt.Error
 		if err == nil || errors.As(err, &answer) { // one that answers knows as much as the others
 			return text, err
@@ -52,15 +52,15 @@ func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
 	}
 }
 
-// askEach asks the servers in their order, and returns the first answer, or the last error
+// askEach asks the servers in their order for a volfile, and returns the first answer, or the last error
 // if there is none.
-func (o *Options) askEach(ctx context.Context) (string, error) {
+func (o *Options) askEach(ctx context.Context, id string) (string, error) {
 	return staggered(ctx, o.Servers, func(ctx context.Context, server string) (string, error) {
-		text, err := o.ask(ctx, server)
+		text, err := o.ask(ctx, server, id)
 		if mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
 			shown, why := o.showCertificate(ctx, server)
 			if err = cmp.Or(why, err); shown {
-				text, err = o.ask(ctx, server)
+				text, err = o.ask(ctx, server, id)
 			}
 		}
 		var said *mgmt.Error
@@ -118,7 +118,7 @@ func (o *Options) address(host string) string {
 }
 
 // ask asks one server, at each of its addresses.
-func (o *Options) ask(ctx context.Context, server string) (string, error) {
+func (o *Options) ask(ctx context.Context, server, id string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	return staggered(ctx, mgmt.Endpoints(ctx, o.address(server)),
@@ -128,7 +128,7 @@ func (o *Options) ask(ctx context.Context, server string) (string, error) {
 				return "", err
 			}
 			defer c.Close()
-			q := &mgmt.VolfileReq{Name: strings.TrimPrefix(o.Volume, "/"), Dir: path.Join("/", o.Subdir)}
+			q := &mgmt.VolfileReq{Name: id, Dir: path.Join("/", o.Subdir)}
 			r, err := mgmt.Volfile.Call(ctx, c, q)
 			if err != nil {
 				return "", err

@@ -29,6 +29,7 @@ import (
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -53,8 +54,9 @@ func realVolume(t *testing.T, n int) func() xlator.Xlator {
 			return strings.HasPrefix(n.Type, "protocol/")
 		})
 		top, err := graph.Build(g.String(), map[string]xlator.New{"storage/posix": posix.New,
-			"features/index":  index.New,
-			"features/upcall": upcall.New, "features/locks": locks.New, "debug/io-stats": iostats.New}, quiet())
+			"features/snapshot": snapshot.New,
+			"features/index":    index.New,
+			"features/upcall":   upcall.New, "features/locks": locks.New, "debug/io-stats": iostats.New}, quiet())
 		must(t, err)
 		l := listen(t)
 		s := server.New(top, server.Config{VolumeID: v.ID, Volume: v.Name, Brick: b.Path})

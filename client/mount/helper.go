@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/internal/utab"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -136,6 +137,9 @@ func (o *Options) spec(s string) error {
 	volume, subdir, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if volume == "" {
 		return noVolume()
+	}
+	if parts := strings.SplitN(subdir, "/", 3); volume == "snaps" && len(parts) > 1 && parts[1] != "" {
+		volume, subdir = mgmt.SnapshotVolfile(parts[0], parts[1]), strings.Join(parts[2:], "")
 	}
 	o.Volume = volume
 	o.setSubdir(subdir)

@@ -17,7 +17,9 @@ import (
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -88,6 +90,8 @@ type Options struct {
 	name       string        // by which bricks know all connections of the mount
 	level      slog.LevelVar // of the log
 	stats      iostats.Stats
+	gate       freeze.Gate // closed while a snapshot is taken
+	snapdir    atomic.Pointer[snapdir.Settings]
 }
 
 // bootRetry is how long a mount with _netdev is tried unless retry says otherwise. With the

@@ -18,7 +18,9 @@ import (
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/graph"
+	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -119,7 +121,11 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 		return o.failed(err)
 	}
 	o.takeOptions(text, log)
-	top := newGraphSwitch(first, log)
+	graphs := newGraphSwitch(first, log)
+	top := snapdir.Over(freeze.Over(graphs, &o.gate), catalog{o, o.name, log}, &o.snapdir)
+	if snapshotIn(text) != "" {
+		o.Flags |= syscall.MS_RDONLY
+	}
 	defer top.Close()
 	root, err := o.reach(wanted, top, o.conns, text)
 	stopWatching()
@@ -134,7 +140,7 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 	defer stop()
 	wg.Go(func() { (&admin{o: o, log: log, file: file, started: time.Now()}).run(watching) })
 	if o.Volfile == "" {
-		wg.Go(func() { o.follow(watching, top, text, log) })
+		wg.Go(func() { o.follow(watching, graphs, text, log) })
 	}
 	return o.attach(ctx, top, root, log, ready)
 }
@@ -307,6 +313,7 @@ func (o *Options) takeOptions(text string, log *slog.Logger) {
 	}
 	_, squashes := g.Top().Get("squashes")
 	o.squashes.Store(squashes)
+	o.snapdir.Store(snapdirSettings(g.Top()))
 	if o.LogLevel == "" {
 		name, _ := g.Top().Get("log-level")
 		level, _ := logfile.Level(name)

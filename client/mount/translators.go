@@ -9,6 +9,7 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/quota"
@@ -49,7 +50,11 @@ func (o *Options) named(make xlator.New) xlator.New {
 // time count into its statistics; conns follows this one's connections.
 func (o *Options) types(conns *connections) map[string]xlator.New {
 	toBrick := client.Reporting(client.New(o.resolve, o.toBricks), &o.closeWaits)
-	toBrick = conns.watch(o.named(toBrick))
+	return o.typesWith(conns.watch(o.named(client.Pausing(toBrick, &o.gate, snap.HoldTime))))
+}
+
+// typesWith is types with a given protocol/client.
+func (o *Options) typesWith(toBrick xlator.New) map[string]xlator.New {
 	var hosts []string // complete once the graph is built
 	return map[string]xlator.New{
 		"protocol/client": func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {

@@ -2,15 +2,19 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/brick"
 )
 
@@ -20,8 +24,12 @@ func runBrick(ctx context.Context, args []string) int {
 	signal.Ignore(syscall.SIGHUP) // as in runDaemon
 	var cfg brick.Config
 	f := brickFlags(&cfg)
+	task := f.Bool("task", false, "clone or restore a brick, as the daemon describes on standard input")
 	if status := parseFlags("brick", f, args); status >= 0 {
 		return status
+	}
+	if *task {
+		return runBrickTask(ctx)
 	}
 	if f.NArg() > 0 || cfg.VolfilePath == "" && (cfg.Daemon == "" || cfg.VolfileID == "" && !cfg.Shared) {
 		return fail("brick", errors.New("need --volfile, or --daemon and --volfile-id"))
@@ -81,4 +89,24 @@ func configureBrick(args []string) (cfg brick.Config, log io.Closer, err error) 
 		log, err = openBrickLog(&cfg)
 	}
 	return cfg, log, err
+}
+
+// runBrickTask carries out a snap.Task. It leaves the goroutine that watches standard input to end with the process.
+func runBrickTask(ctx context.Context) int {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var task snap.Task
+	err := json.NewDecoder(os.Stdin).Decode(&task)
+	if err == nil {
+		go func() {
+			io.Copy(io.Discard, os.Stdin)
+			cancel()
+		}()
+		err = brick.RunTask(ctx, &task, func(p snap.Progress) { json.NewEncoder(os.Stdout).Encode(p) })
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
 }

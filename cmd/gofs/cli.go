@@ -93,6 +93,7 @@ func commands() []command {
 		volumeCommands(),
 		quotaCommands(),
 		brickCommands(),
+		snapshotCommands(),
 	))
 }
 

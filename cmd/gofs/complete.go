@@ -18,8 +18,9 @@ const completing = time.Second
 
 // cluster is what a completion needs to know of the present configuration.
 type cluster struct {
-	volumes []mgmt.Volume
-	peers   []string // host names, without this node
+	volumes   []mgmt.Volume
+	snapshots []mgmt.Snapshot
+	peers     []string // host names, without this node
 }
 
 // runComplete prints, one per line, what the last of words can become: gofs __complete
@@ -55,6 +56,7 @@ func (c *cli) cluster(ctx context.Context) func() *cluster {
 		}
 		defer asked.conn.Close()
 		k.volumes, _ = mgmt.VolumeInfo.Call(ctx, asked.conn, &mgmt.NameReq{Name: "all"})
+		k.snapshots, _ = mgmt.SnapshotList.Call(ctx, asked.conn, nil)
 		peers, _ := mgmt.PoolList.Call(ctx, asked.conn, nil)
 		for _, p := range peers {
 			if !p.Self {
@@ -141,6 +143,10 @@ func names(placeholder string, args []string, known *cluster) (out []string) {
 	case "VOLNAME":
 		for _, v := range known.volumes {
 			out = append(out, v.Name)
+		}
+	case "SNAPNAME":
+		for _, s := range known.snapshots {
+			out = append(out, s.Name)
 		}
 	case "HOSTNAME", "IP-address":
 		out = known.peers

@@ -11,21 +11,22 @@ import (
 type group string
 
 const (
-	groupRun      group = "Running and mounting"
-	groupPool     group = "Servers"
-	groupVolumes  group = "Volumes"
-	groupBricks   group = "Bricks, healing and rebalancing"
-	groupDevices  group = "Devices, for volumes created by size"
-	groupMonitor  group = "Monitoring and troubleshooting"
-	groupAccess   group = "Access control"
-	groupShell    group = "Help and shell integration"
-	groupInternal group = "Internal processes, started by the daemon"
+	groupRun       group = "Running and mounting"
+	groupPool      group = "Servers"
+	groupVolumes   group = "Volumes"
+	groupBricks    group = "Bricks, healing and rebalancing"
+	groupSnapshots group = "Snapshots"
+	groupDevices   group = "Devices, for volumes created by size"
+	groupMonitor   group = "Monitoring and troubleshooting"
+	groupAccess    group = "Access control"
+	groupShell     group = "Help and shell integration"
+	groupInternal  group = "Internal processes, started by the daemon"
 )
 
 // groups returns the groups in the order in which they are listed.
 func groups() []group {
-	return []group{groupRun, groupPool, groupVolumes, groupBricks, groupDevices, groupMonitor, groupAccess, groupShell,
-		groupInternal}
+	return []group{groupRun, groupPool, groupVolumes, groupBricks, groupSnapshots, groupDevices, groupMonitor,
+		groupAccess, groupShell, groupInternal}
 }
 
 // filter returns the commands that belong to the group, sorted by name.

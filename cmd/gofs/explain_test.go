@@ -36,7 +36,8 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		}
 		for _, line := range []string{"--help", "-h", cmd.words[0] + " --help"} {
 			out, _, status := runOffline(t, line)
-			if status != 0 || !strings.Contains(out, " "+name+" ") || !strings.Contains(out, cmd.summary()) ||
+			listed := strings.Contains(out, " "+name+" ") || strings.Contains(out, "\n  "+name+"\n") // if it is long
+			if status != 0 || !listed || !strings.Contains(out, cmd.summary()) ||
 				!strings.Contains(out, "Examples:") {
 				t.Errorf("gofs %s: status %d, want %s and examples in:\n%s", line, status, name, out)
 			}

@@ -74,6 +74,7 @@ func (c *cli) help(_ context.Context, args []string) error {
 	for _, l := range [][2]string{
 		{"peer help", "display help for peer commands"},
 		{"volume help", "display help for volume commands"},
+		{"snapshot help", "display help for snapshot commands"},
 		{"global help", "list global commands"},
 	} {
 		fmt.Fprintf(c.stdout, " %-25s- %s\n", l[0], l[1])
@@ -93,7 +94,7 @@ func (c *cli) globalHelp(context.Context, []string) error {
 	var rest []command
 	for _, cmd := range commands() {
 		switch cmd.words[0] {
-		case "help", "peer", "pool", "volume": // have lists of their own
+		case "help", "peer", "pool", "snapshot", "volume": // have lists of their own
 		default:
 			rest = append(rest, cmd)
 		}

@@ -38,7 +38,7 @@ func volumeCommands() []command {
 				"volume create data size 100G replica 3",
 			}},
 		{pattern: "volume clone <VOLNAME> <NEW-VOLNAME> [size <SIZE>] [unstarted]",
-			help:  "create a point-in-time copy of a volume that was created by size",
+			help:  "create a point-in-time copy of a volume",
 			group: groupVolumes, long: true, run: (*cli).volumeClone,
 			examples: []string{"volume clone data data-copy"}},
 		{pattern: "volume expand <VOLNAME> {size <SIZE> | by <SIZE>}",

@@ -103,9 +103,9 @@ func brickCount(v *mgmt.Volume) string {
 func (c *cli) printInfo(v *mgmt.Volume) {
 	var b strings.Builder
 	typ, _ := kind(v)
-	fmt.Fprintf(&b, " \nVolume Name: %s\nType: %s\nVolume ID: %s\nStatus: %s\nSnapshot Count: 0\nNumber of Bricks: "+
+	fmt.Fprintf(&b, " \nVolume Name: %s\nType: %s\nVolume ID: %s\nStatus: %s\nSnapshot Count: %d\nNumber of Bricks: "+
 		"%s\nTransport-type: %s\n",
-		v.Name, typ, v.ID, v.Status, brickCount(v), v.Transport)
+		v.Name, typ, v.ID, v.Status, v.Snapshots, brickCount(v), v.Transport)
 	if v.Size > 0 {
 		fmt.Fprintf(&b, "Size: %s\n", mgmt.FormatSize(v.Size))
 	}
@@ -152,7 +152,8 @@ func volumeXML(x *xmlText, v *mgmt.Volume) {
 	for _, l := range []struct {
 		name  string
 		value any
-	}{{"name", v.Name}, {"id", v.ID}, {"status", status}, {"statusStr", v.Status}, {"snapshotCount", 0},
+	}{{"name", v.Name}, {"id", v.ID}, {"status", status}, {"statusStr", v.Status},
+		{"snapshotCount", v.Snapshots},
 		{"brickCount", len(v.Bricks)}, {"distCount", sets},
 		{"replicaCount", replica}, {"arbiterCount", v.Arbiter},
 		{"disperseCount", disperse}, {"redundancyCount", v.Redundancy},

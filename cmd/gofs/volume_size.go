@@ -107,13 +107,19 @@ func (c *cli) volumeClone(ctx context.Context, args []string) error {
 		return err
 	}
 	q := &mgmt.CloneReq{Name: name, Source: args[0], Size: size, Unstarted: with.has("unstarted")}
-	cloning, ended := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { c.watchClone(cloning, name) })
-	v, err := mgmt.VolumeClone.Call(ctx, c.conn, q)
-	ended()
-	wg.Wait()
+	v, err := c.clone(ctx, mgmt.VolumeClone, q)
 	return c.sized("clone", "volClone", name, v, err)
+}
+
+// clone calls m, and shows the progress meanwhile.
+func (c *cli) clone(ctx context.Context, m mgmt.Method[mgmt.CloneReq, *mgmt.Volume], q *mgmt.CloneReq) (*mgmt.Volume,
+	error) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	cloning, ended := context.WithCancel(ctx)
+	defer ended()
+	wg.Go(func() { c.watchClone(cloning, q.Name) })
+	return m.Call(ctx, c.conn, q)
 }
 
 // watchClone says on standard error how far a clone is, until ctx ends. A quick one shows nothing.
@@ -132,7 +138,7 @@ func (c *cli) watchClone(ctx context.Context, name string) {
 		if n.Left > 0 {
 			left = ", time left " + strings.TrimSpace(clock(n.Left))
 		}
-		fmt.Fprintf(c.stderr, "in progress: %d of about %d files copied, %s, %s/s%s\n", n.Files, max(n.Files, n.Total),
+		fmt.Fprintf(c.stderr, "in progress: %d files copied, %s, %s/s%s\n", n.Files,
 			human(n.Bytes), human(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
 	}
 }

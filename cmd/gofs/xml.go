@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -58,6 +59,24 @@ func (x *xmlText) leaf(name string, value any) {
 		return
 	}
 	x.line("<" + name + ">" + text + "</" + name + ">")
+}
+
+// within adds what body does inside the nested elements of a path such as "a/b".
+func (x *xmlText) within(path string, body func()) {
+	for name := range strings.SplitSeq(path, "/") {
+		x.open(name)
+		defer x.close(name)
+	}
+	body()
+}
+
+// record adds an element with leaves, given as alternating names and values.
+func (x *xmlText) record(path string, fields ...any) { x.within(path, func() { x.leaves(fields...) }) }
+
+func (x *xmlText) leaves(fields ...any) {
+	for pair := range slices.Chunk(fields, 2) {
+		x.leaf(fmt.Sprint(pair[0]), pair[1])
+	}
 }
 
 // print ends the answer and writes it.

@@ -41,7 +41,7 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 		t.vol.Log.Error("a name is a file on one subvolume and a directory on another", "parent", q.Parent, "name",
 			q.Name)
 		return nil, syscall.EIO
-	case why != nil && !forbidden(why) && !fop.IsDown(why):
+	case why != nil && !forbidden(why) && !fop.IsDown(why) && fop.Errno(why) != syscall.EROFS:
 		t.vol.Log.Warn("a directory could not be healed", "gfid", g, "op_errno", fop.Errno(why))
 	}
 	c.Layout, c.MDS, c.PrimaryOffline = m.Layout, m.primary, m.primaryOffline

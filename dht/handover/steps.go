@@ -53,9 +53,7 @@ func (b *Batch) Claim(ctx context.Context, cmd fop.LockCmd) {
 
 // AtRest reports whether a lookup has found a file that is neither a linkto file nor part of a migration.
 func AtRest(r *fop.LookupReply) bool {
-	return !slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool {
-		return x.Name == layout.LinktoXattr || x.Name == layout.MigratingXattr || x.Name == layout.ArrivedXattr
-	})
+	return !slices.ContainsFunc(r.Xattrs, isRecord)
 }
 
 // Freeze stops applications from using the files, and reads their final attributes. A file fails with EAGAIN if its

@@ -183,6 +183,14 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		snapshot, err := opts.Int("snapshot", 0)
+		if err != nil {
+			return nil, err
+		}
+		timeline, err := opts.Int("timeline", 0)
+		if err != nil {
+			return nil, err
+		}
 		host, _ := os.Hostname()
 		c := &client{
 			env: env, dial: dial, pingTimeout: timeout, frameTimeout: frames,
@@ -193,6 +201,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Volume:     opts.Str("volume", opts.Str("volume-id", "")),
 				Brick:      opts.Str("remote-subvolume", ""),
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
+				Snapshot: uint64(snapshot), Timeline: uint64(timeline),
 			},
 			handles: map[uint64]handle{},
 			stopped: make(chan struct{}),
@@ -242,6 +251,7 @@ type client struct {
 	watchers     xlator.Watchers
 
 	closeWaits atomic.Pointer[atomic.Bool] // see Reporting; nil unless the process is a mount
+	gate       atomic.Pointer[timedGate]   // see Pausing; likewise
 
 	eventMu sync.Mutex
 	up      uint64 // the session that ChildUp was told of; 0: ChildDown

@@ -164,6 +164,7 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	c.mu.Unlock()
 	c.cur.Store(nil)
 	s.fail()
+	s.resume()
 	if unfit != nil {
 		return unfit
 	}

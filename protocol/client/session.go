@@ -261,6 +261,10 @@ func (s *session) event(msg *xlator.Buf) error {
 	switch e.Kind {
 	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.Yield:
 		s.c.watchers.Tell(*e)
+	case xlator.Pause:
+		s.pause(e.Callback)
+	case xlator.Resume:
+		s.resume()
 	}
 	return nil
 }
@@ -318,9 +322,7 @@ func (s *session) reportMode(told wire.Mode) wire.Mode {
 		mode = wire.CloseWaits
 	}
 	if mode != told {
-		head := s.c.pool.Get(wire.HeaderSize)
-		head.B = wire.Statuses.Append(head.B, &wire.Status{Mode: mode})
-		s.w.Post(wire.Header{Kind: wire.KindPing}, head)
+		s.postStatus(&wire.Status{Mode: mode})
 	}
 	return mode
 }

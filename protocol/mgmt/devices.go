@@ -1,9 +1,9 @@
 package mgmt
 
 import (
+	"encoding/json"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // Calls between daemons about devices. Index in a request is the entry of the log that the node must have first.
@@ -19,9 +19,6 @@ var (
 	// MemberClone tells how far a node is with the clone whose reservation has this order. No State: it makes none.
 	MemberClone = Method[NameReq, RebalanceProgress]{"peer clone", Members}
 )
-
-// AskFreeze keeps the directory of a provisioned brick from changing, while it is cloned.
-var AskFreeze = Method[FreezeAsk, None]{"freeze", Root}
 
 // ClaimReq is DeviceAddReq for the device's node.
 type ClaimReq struct {
@@ -63,10 +60,9 @@ type Survey struct {
 
 // Steps of MakeReq, in their order. Only clones need more than the first.
 const (
-	MakeRoot    = "root"    // the empty directory
-	MakeDraft   = "draft"   // copy what rests, while the source is in use
-	MakeCopy    = "copy"    // copy the remainder, while the source is frozen
-	MakeDurable = "durable" // put the copy on the disk
+	MakeRoot = "root" // the empty directory
+	MakeCopy = "copy" // fill it from the source
+	MakeUndo = "undo" // after a failure, remove it if it is on no device
 )
 
 // MakeReq names a reservation, and a step for its bricks.
@@ -77,23 +73,9 @@ type MakeReq struct {
 	Step   string `json:"step"`
 	GID    uint32 `json:"gid,omitempty"`
 	Source string `json:"source,omitempty"` // the volume that is cloned
-}
-
-// Steps of FreezeAsk, in their order. The last two fail if the brick has thawed in between.
-const (
-	FreezeGather = "gather" // clients send what they have answered early
-	FreezeBegin  = "begin"
-	FreezeRenew  = "renew"
-	FreezeEnd    = "end"
-)
-
-// FreezeTime is how long a brick stays frozen without news.
-const FreezeTime = 10 * time.Second
-
-// FreezeAsk is one step of a freeze. Several may overlap.
-type FreezeAsk struct {
-	Order string `json:"order"` // names the freeze
-	Step  string `json:"step"`
+	// Snapshot is its state that is cloned. All nodes must use the same list of holders, so it is sent along.
+	Snapshot json.RawMessage `json:"snapshot,omitempty"`
+	Clone    json.RawMessage `json:"clone,omitempty"` // the definition of the new volume
 }
 
 // FormatSize writes bytes for a person: 512B, 10GiB, 1.5TiB.

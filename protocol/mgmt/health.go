@@ -116,7 +116,8 @@ type VolumeHealth struct {
 	Mounts     []Mount     `json:"mounts,omitempty"`
 	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
 
-	Conflicts Conflicts `json:"conflicts,omitzero"`
+	Conflicts Conflicts      `json:"conflicts,omitzero"`
+	Snapshots SnapshotHealth `json:"snapshots"`
 
 	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
 	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended

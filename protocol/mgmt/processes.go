@@ -69,6 +69,7 @@ type BrickAsk struct {
 	Brick  string          `json:"brick,omitempty"` // host:path: only this one
 	Method string          `json:"method"`          // one of the Ask constants
 	Args   json.RawMessage `json:"args,omitempty"`
+	Limit  time.Duration   `json:"limit,omitempty"` // for the answer, if not the usual one
 }
 
 // BrickAnswer is what one brick answered.

@@ -152,7 +152,7 @@ type DestroyReq struct {
 	Force bool   `json:"force,omitempty"` // also while it is mounted
 }
 
-// CloneReq asks for a copy of a provisioned volume, which may be started or not.
+// CloneReq asks for a copy of a volume, which may be started or not.
 type CloneReq struct {
 	Name   string `json:"name"`
 	ID     string `json:"id,omitempty"` // as in ProvisionReq
@@ -160,7 +160,7 @@ type CloneReq struct {
 	Size   uint64 `json:"size,omitempty"` // bytes, the source's at least; 0: the source's
 	// Options are set on top of the source's. The source's labels, keys that begin with "user.", are not copied.
 	Options []Option `json:"options,omitempty"`
-	// Unstarted leaves the clone in status Created: a snapshot.
+	// Unstarted leaves the clone in status Created.
 	Unstarted bool `json:"unstarted,omitempty"`
 }
 

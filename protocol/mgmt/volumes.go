@@ -129,6 +129,8 @@ type Volume struct {
 	Size    uint64 `json:"size,omitempty"`    // the limit in bytes
 	Created string `json:"created,omitempty"` // RFC 3339
 	Source  string `json:"source,omitempty"`  // the name of the volume that it is a clone of
+
+	Snapshots int `json:"snapshots,omitempty"` // how many it has
 }
 
 // Brick describes one brick of a volume.

@@ -69,12 +69,23 @@ func (s *Server) judge(c *conn) error {
 		return fmt.Errorf("this brick speaks version %d of the protocol, not %d; install the same gofs on servers "+
 			"and clients, then restart the bricks and mounts: %w", wire.Version, h.Version, syscall.EACCES)
 	}
+	rights, disk, err := permit.Rights{}, cmp.Or(s.cfg.Disk, s.top), error(nil)
 	if s.cfg.Auth != nil {
-		rights, err := s.cfg.Auth(c.from, h)
-		if err != nil {
+		if rights, err = s.cfg.Auth(c.from, h); err != nil {
 			return err
 		}
-		c.top = permit.Over(s.top, cmp.Or(s.cfg.Disk, s.top), rights)
+	}
+	if h.Snapshot != 0 {
+		if s.cfg.Snapshot == nil {
+			return fmt.Errorf("this brick has no snapshots: %w", syscall.ENOENT)
+		}
+		if disk, err = s.cfg.Snapshot(h.Snapshot); err != nil {
+			return err
+		}
+		c.graph, c.top = disk, disk
+	}
+	if s.cfg.Auth != nil {
+		c.top = permit.Over(c.graph, disk, rights)
 	}
 	switch {
 	case h.Brick != "" && h.Brick != s.cfg.Brick:

@@ -36,6 +36,10 @@ type conn struct {
 	final atomic.Bool   // the client is not expected to come again, or may not
 	mode  atomic.Uint32 // the wire.Mode that it last reported
 
+	graph    xlator.Xlator // what top is a view of: the live brick, or a snapshot
+	paused   atomic.Uint64 // the last round of Server.Pause that it has obeyed
+	reported chan struct{} // signals a change of paused
+
 	ctx    context.Context // of its calls
 	cancel context.CancelFunc
 	calls  sync.WaitGroup
@@ -90,6 +94,7 @@ func newConn(s *Server, nc net.Conn, from Origin) *conn {
 		w:     wire.NewWriter(nc),
 		hello: &wire.Hello{}, work: make(chan *request), since: time.Now(), gone: make(chan struct{}),
 		cancels: map[uint64]context.CancelFunc{}, handles: map[uint64]*handle{}}
+	c.graph, c.reported = s.top, make(chan struct{}, 1)
 	c.room.L = &c.mu
 	c.reads = semaphore.NewWeighted(int64(s.cfg.MaxBytes))
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
@@ -184,7 +189,13 @@ func (c *conn) noteStatus(msg *xlator.Buf) error {
 		return nil
 	}
 	s, err := wire.Statuses.Parse(msg.B)
-	if err == nil {
+	if err == nil && s.Paused != 0 {
+		c.paused.Store(s.Paused)
+		select {
+		case c.reported <- struct{}{}:
+		default:
+		}
+	} else if err == nil {
 		c.mode.Store(uint32(s.Mode))
 	}
 	return err
@@ -448,13 +459,13 @@ func (c *conn) cleanup() {
 	c.handles = nil
 	c.mu.Unlock()
 	if c.s.startGrace(c, handles) {
-		c.s.disconnect(c.id, fop.KeepProgramLocks)
+		c.s.disconnect(c.graph, c.id, fop.KeepProgramLocks)
 		return
 	}
 	for _, h := range handles {
 		h.close()
 	}
-	c.s.disconnect(c.id, fop.DropProgramLocks)
+	c.s.disconnect(c.graph, c.id, fop.DropProgramLocks)
 }
 
 func (c *conn) info() ClientInfo {
@@ -462,6 +473,6 @@ func (c *conn) info() ClientInfo {
 	defer c.mu.Unlock()
 	return ClientInfo{Client: c.id, Name: c.hello.ClientName, Addr: c.from.Addr.String(), Since: c.since,
 		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), OpVersion: c.hello.OpVersion, Mount: c.hello.Mount != 0,
-		Graph: c.hello.Graph, Mode: wire.Mode(c.mode.Load()).String(),
+		Graph: c.hello.Graph, Snapshot: c.hello.Snapshot, Mode: wire.Mode(c.mode.Load()).String(),
 		Handles: len(c.handles), InFlight: c.inFlight + c.waiting}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // When a connection is lost, its open files would close and its programs' locks go to other clients. A program does not
@@ -27,7 +28,7 @@ type reclaimable struct {
 
 // graceOf returns the grace period that a connection asked for; 0: none.
 func graceOf(c *conn) time.Duration {
-	if len(c.hello.ClientID) == 0 {
+	if len(c.hello.ClientID) == 0 || c.hello.Snapshot != 0 {
 		return 0
 	}
 	return min(time.Duration(c.hello.Grace)*time.Second, maxGrace)
@@ -92,7 +93,7 @@ func (s *Server) endGrace(key string, r *reclaimable) {
 			h.close()
 		}
 	}
-	s.disconnect(r.id, fop.DropLostLocks)
+	s.disconnect(s.top, r.id, fop.DropLostLocks)
 	if hasOrphans {
 		select {
 		case <-time.After(orphanTime):
@@ -129,11 +130,11 @@ func (s *Server) endAllGrace() {
 }
 
 // disconnect tells the translators that a connection is gone.
-func (s *Server) disconnect(id uint64, programs fop.ProgramLocks) {
+func (s *Server) disconnect(graph xlator.Xlator, id uint64, programs fop.ProgramLocks) {
 	q := &fop.DisconnectReq{Client: id, Programs: programs}
 	q.Caller = &fop.Caller{Role: fop.Translator, Client: id}
 	// Locks must be dropped even when the server stops.
-	if _, err := s.top.Disconnect(context.WithoutCancel(s.ctx), q); err != nil {
+	if _, err := graph.Disconnect(context.WithoutCancel(s.ctx), q); err != nil {
 		s.cfg.Log.Error("cannot clean up after a client", "brick", s.cfg.Brick, "client", id, "reason", err)
 	}
 }

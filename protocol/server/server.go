@@ -40,6 +40,7 @@ import (
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -58,6 +59,8 @@ type Config struct {
 	Auth func(from Origin, hello *wire.Hello) (permit.Rights, error)
 	// Disk is the lowest translator, for permit.Over; nil: the top one is asked.
 	Disk xlator.Xlator
+	// Snapshot returns the read-only graph of a snapshot, or why clients cannot have it. It may be nil.
+	Snapshot func(fop.SnapshotID) (xlator.Xlator, error)
 	// Identity is what the brick shows to clients that encrypt; nil: it refuses them.
 	Identity func(ctx context.Context) (*identity.Self, error)
 	// Memory is shared with the other servers of the process; nil means DefaultMemory for this one alone.
@@ -100,6 +103,7 @@ type Server struct {
 	pool xlator.Pool
 
 	lastConn  atomic.Uint64
+	pauses    atomic.Uint64 // counts the calls of Pause
 	programs  programs
 	strangers strangers.Limit
 
@@ -209,6 +213,7 @@ type ClientInfo struct {
 	BytesOut  uint64
 	OpVersion uint32
 	Graph     uint64 // wire.Hello's
+	Snapshot  uint64 // likewise
 	Mount     bool   // the client is a mount
 	Mode      string // of a mount: see wire.Mode
 	Handles   int    // open files and directories

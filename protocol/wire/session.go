@@ -16,6 +16,9 @@ type Hello struct {
 	// connection with this ClientID can reclaim them.
 	Grace uint32
 	Mount uint64 // see fop.Caller.Mount
+	// Snapshot, if not 0, asks for that snapshot instead of the live brick.
+	Snapshot uint64
+	Timeline uint64 // how often the volume has been restored to a snapshot
 }
 
 // HelloReply is the answer; the frame's errno says whether the client was let in.
@@ -30,6 +33,8 @@ type HelloReply struct {
 // Status is what a mount reports about itself, in a Ping frame, when it connects and whenever that changes.
 type Status struct {
 	Mode Mode
+	// Paused is the Callback of the xlator.Pause event that the mount has obeyed. The report then has no Mode.
+	Paused uint64
 }
 
 // Mode says whether a mount's close and namespace operations wait for the bricks. Zero means that it is not known.
@@ -71,6 +76,8 @@ func hello(m *message, h *Hello) {
 	m.flag(11, &h.Confirms)
 	number(m, 12, &h.Grace)
 	number(m, 13, &h.Mount)
+	number(m, 14, &h.Snapshot)
+	number(m, 15, &h.Timeline)
 }
 
 func helloReply(m *message, h *HelloReply) {
@@ -79,7 +86,10 @@ func helloReply(m *message, h *HelloReply) {
 	number(m, 10, &h.Crash)
 }
 
-func status(m *message, s *Status) { number(m, 1, &s.Mode) }
+func status(m *message, s *Status) {
+	number(m, 1, &s.Mode)
+	number(m, 2, &s.Paused)
+}
 
 func event(m *message, e *xlator.Event) {
 	number(m, 1, &e.Kind)

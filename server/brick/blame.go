@@ -115,7 +115,7 @@ func (b *process) graph(_ context.Context, q *mgmt.GraphAsk) (*mgmt.GraphReport,
 	r := &mgmt.GraphReport{Graph: b.opts.graph}
 	b.mu.Unlock()
 	for _, c := range b.srv.Clients() {
-		if c.Graph < q.Graph {
+		if c.Graph < q.Graph && c.Snapshot == 0 {
 			r.Older = append(r.Older, c.Name)
 		}
 	}

@@ -125,7 +125,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if b.xlators.arbiter {
 		least = 0
 	}
-	b.xlators.barrier = barrier.Over(regions.Over(journal.Over(guard.Over(top), store, records), least))
+	b.xlators.journal = journal.Over(guard.Over(top), store, records)
+	b.xlators.barrier = barrier.Over(regions.Over(b.xlators.journal, least))
+	b.snapshots, b.timeline = newSnapshots(b), opts.snapshots.timeline
 	b.setOptions(opts)
 	b.inheritNameless(ctx, opts.copies, brickID(inner))
 	b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
@@ -182,6 +184,9 @@ func split(text string) (inner string, opts options, err error) {
 	if opts.access, err = admission.Parse(top); err != nil {
 		return "", options{}, err
 	}
+	if opts.snapshots, err = parseSnapshotOptions(top); err != nil {
+		return "", options{}, err
+	}
 	if text, ok := top.Get("graph"); ok {
 		if opts.graph, err = strconv.ParseUint(text, 10, 64); err != nil {
 			return "", options{}, fmt.Errorf("option graph %q of the volfile is not a number", text)
@@ -226,20 +231,23 @@ func withoutDisk(id string) string {
 
 // process is a brick that serves.
 type process struct {
-	cfg        Config
-	port       int
-	socket     string // for clients on this machine; "": none
-	started    time.Time
-	xlators    translators
-	below      xlator.Xlator // the barrier
-	rollback   rollbackCheck
-	marker     *crashMarker
-	hosts      hosts
-	identity   *identity.Source
-	visits     *visits
-	jobs       *jobs
-	quarantine *quarantine.Quarantine // the top of what is served
-	srv        *server.Server
+	cfg         Config
+	port        int
+	socket      string // for clients on this machine; "": none
+	started     time.Time
+	xlators     translators
+	below       xlator.Xlator // the barrier
+	rollback    rollbackCheck
+	marker      *crashMarker
+	hosts       hosts
+	identity    *identity.Source
+	visits      *visits
+	jobs        *jobs
+	quarantine  *quarantine.Quarantine // the top of what is served
+	srv         *server.Server
+	snapshots   *snapshots
+	timeline    uint64         // as of the start, since a brick is restored only while it does not run
+	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
 	mu   sync.Mutex
 	opts options // guarded by mu
@@ -254,7 +262,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
-		Crash: b.marker.crash})
+		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
 	top.Watch(b.event)
 	var wg sync.WaitGroup
 	fail := make(chan error, 1)
@@ -293,6 +301,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		}
 		wg.Go(func() { b.obeySignals(ctx) })
 		wg.Go(func() { b.scrubUrgent(ctx) })
+		wg.Go(func() { b.snapshots.run(ctx) })
 		wg.Go(func() { b.visits.run(ctx) })
 		wg.Go(func() { b.endNamelessGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })

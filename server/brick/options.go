@@ -29,6 +29,7 @@ type options struct {
 
 	checksums bool
 	posix     xlator.Options // those about quotas apply at once
+	snapshots snapshotOptions
 }
 
 func (b *process) setOptions(opts options) {
@@ -39,6 +40,7 @@ func (b *process) setOptions(opts options) {
 	if err := posix.SetQuota(b.xlators.posix, opts.posix); err != nil {
 		b.cfg.Log.Error("cannot apply the new quotas", "error", err)
 	}
+	b.snapshots.setOptions(opts.snapshots)
 	b.mu.Lock()
 	changed := b.opts.access != opts.access
 	b.opts = opts
@@ -73,8 +75,12 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	opts := b.opts
 	b.mu.Unlock()
 	rights, err := b.judge(from)
-	if err == nil && hello.Graph < opts.graph {
+	if err == nil && hello.Graph < opts.graph && hello.Snapshot == 0 {
 		return rights, fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
+	}
+	if err == nil && hello.Timeline != b.timeline && hello.Snapshot == 0 {
+		return rights, fmt.Errorf("the volume was restored to a snapshot, and the client or this brick has not "+
+			"followed yet: %w", syscall.EAGAIN)
 	}
 	if why := b.whyQuarantined(); err == nil && why != "" && !(hello.Confirms && rights.Server) {
 		return rights, fmt.Errorf("%s: %w", why, syscall.EAGAIN)

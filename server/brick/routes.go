@@ -33,7 +33,7 @@ func (b *process) routes() mgmt.Routes {
 	})
 	mgmt.AskClear.Handle(r, b.clear)
 	mgmt.AskBarrier.Handle(r, mgmt.Done(b.setBarrier))
-	mgmt.AskFreeze.Handle(r, mgmt.Done(b.freeze))
+	b.snapshots.addRoutes(r)
 	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.rotate(true) }))
 	mgmt.AskQuota.Handle(r, b.quota)
 	mgmt.AskDirectory.Handle(r, b.directory)
@@ -63,6 +63,7 @@ const barrierTime = 120 * time.Second
 // setBarrier raises or lowers the barrier. While it is up, programs wait for the brick's answers.
 func (b *process) setBarrier(ctx context.Context, q *mgmt.BarrierAsk) error {
 	hold := func(d time.Duration) {
+		b.barrierEnds.Set(time.Now().Add(d))
 		if b.xlators.upcall != nil {
 			b.xlators.upcall.HoldEarly(ctx, d)
 		}

@@ -5,12 +5,15 @@ import (
 
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/barrier"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/fragment"
 	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -20,7 +23,10 @@ import (
 type translators struct {
 	stats     *iostats.Stats
 	barrier   *barrier.Barrier
-	freeze    *freeze.Freeze
+	gate      freeze.Gate
+	snapshots *snapshot.Store
+	journal   *journal.Journal
+	geometry  fop.Geometry // zero unless the brick is in a dispersed set
 	index     *index.Index
 	locks     locks.Table
 	locksName string // its name in the volfile
@@ -44,10 +50,10 @@ func (t *translators) types() map[string]xlator.New {
 			t.arbiter = true
 			return arbiter.New(env, opts, subvols)
 		},
-		"features/freeze": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-			x, err := freeze.New(env, opts, subvols)
-			t.freeze, _ = x.(*freeze.Freeze)
-			return x, err
+		"features/snapshot": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+			x, err := snapshot.New(env, opts, subvols)
+			t.snapshots, _ = x.(*snapshot.Store)
+			return freeze.Over(x, &t.gate), err
 		},
 		"features/index": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 			x, err := index.New(env, opts, subvols)
@@ -66,7 +72,14 @@ func (t *translators) types() map[string]xlator.New {
 			}
 			return x, err
 		},
-		"features/fragment": fragment.New,
-		"debug/io-stats":    iostats.Into(t.stats),
+		"features/fragment": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+			return fragment.NewWrapped(env, opts, subvols, func(logs fragment.Logs, g fop.Geometry) fragment.Logs {
+				if t.geometry = g; t.snapshots == nil {
+					return logs
+				}
+				return savedLogs{logs, &t.gate, t.snapshots}
+			})
+		},
+		"debug/io-stats": iostats.Into(t.stats),
 	}
 }

@@ -32,6 +32,7 @@ func Examine(h *mgmt.Health) {
 			mergeConflicts(v)
 			e.volume(v)
 		}
+		e.snapshots(&h.Volumes[i])
 	}
 	e.quorum()
 	e.nodes()

@@ -22,6 +22,9 @@ var (
 
 	healPending = desc("volume_heal_entries", "Entries waiting to be healed, not counting split-brains.", "volume")
 	splitBrain  = desc("volume_split_brain_entries", "Entries in split-brain.", "volume")
+	snapCount   = desc("volume_snapshots", "Snapshots of a volume.", "volume")
+	snapLacking = desc("volume_snapshots_degraded", "Snapshots that some brick lacks.", "volume")
+	snapNewest  = desc("volume_last_snapshot_timestamp_seconds", "When the newest snapshot was taken.", "volume")
 	volumeBytes = desc("volume_bytes", "Capacity of a volume in bytes: its size limit, or the capacity of its disks.",
 		"volume", "state")
 	setQuorum = desc("set_quorum",
@@ -107,6 +110,11 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 	}
 	if concerned && v.Bitrot.Enabled && !v.Scrubbed.IsZero() {
 		s.gauge(scrubbed, float64(v.Scrubbed.Unix()), v.Name)
+	}
+	if n := &v.Snapshots; concerned && n.Count > 0 {
+		s.gauge(snapCount, float64(n.Count), v.Name)
+		s.gauge(snapLacking, float64(n.Degraded), v.Name)
+		s.gauge(snapNewest, float64(n.Newest.Unix()), v.Name)
 	}
 	if concerned {
 		s.gauge(volumeBytes, float64(v.Total), v.Name, "total")

@@ -3,6 +3,7 @@
 //
 //   - pool: the nodes of the pool, and the log of its configuration (packages store and members).
 //   - volumes: the commands about volumes.
+//   - snapshots: the commands about snapshots, their schedules and their repair.
 //   - bricks: the bricks of this node (packages brickproc and portmap).
 //   - provision: the commands about devices, and volumes by size (package placement).
 //   - devices: the devices of this node.
@@ -39,6 +40,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/provision"
+	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/volumes"
 )
 
@@ -88,6 +90,7 @@ type daemon struct {
 	bricks      *bricks.Bricks
 	volumes     *volumes.Volumes
 	devices     *devices.Devices
+	snapshots   *snapshots.Snapshots
 	provisioner *provision.Provisioner
 	trail       *audit.Trail
 	ballast     *ballast.Ballast
@@ -154,7 +157,8 @@ func Run(ctx context.Context, cfg Config) error {
 	// Not inside WorkDir: removing that, to reset a node, would empty the disks.
 	mounts := filepath.Clean(cfg.WorkDir) + "-devices"
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
-	d.provisioner = provision.New(d.pool, d.volumes, d.routes, cfg.Log)
+	d.snapshots = snapshots.New(d.pool, d.bricks, d.routes, cfg.Log)
+	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
 	return d.run(ctx, tcp, local)
@@ -187,6 +191,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.bricks.PurgeShards(ctx) })
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })
+	wg.Go(func() { d.snapshots.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })

@@ -119,7 +119,7 @@ func (d *daemon) writeVolume(ctx context.Context, w *bufio.Writer, at string, v 
 	for i := range v.Bricks {
 		d.writeBrick(ctx, w, fmt.Sprintf("%s.Brick%d", at, i+1), v, i, kind)
 	}
-	put("snap_count", 0)
+	put("snap_count", len(v.Listed()))
 	put("stripe_count", 1)
 	put("replica_count", v.Copies())
 	put("subvol_count", len(v.Bricks)/v.Replica)

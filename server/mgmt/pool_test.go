@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -855,3 +856,7 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 func (b *memBricks) PurgeShards(context.Context, string) error { return nil }
 
 func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }
+
+func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {
+	return nil
+}

@@ -42,6 +42,21 @@ func operations() []*operation {
 		op("POST /devices/{name}/drain", mgmt.DeviceDrain, "Drain device"),
 		op("DELETE /devices/{device}?force", mgmt.DeviceRemove, "Remove device"),
 
+		op("GET /snapshots?volume", mgmt.SnapshotList, "List snapshots"),
+		op("POST /snapshots", mgmt.SnapshotCreate, "Create snapshot"),
+		op("GET /snapshots/{name}/status", mgmt.SnapshotStatus, "Show snapshot status"),
+		op("DELETE /snapshots/{name}", mgmt.SnapshotDelete, "Delete snapshot"),
+		op("POST /snapshots/{name}/activate", mgmt.SnapshotActivate, "Activate snapshot"),
+		op("POST /snapshots/{name}/deactivate", mgmt.SnapshotDeactivate, "Deactivate snapshot"),
+		op("POST /snapshots/{name}/restore", mgmt.SnapshotRestore, "Restore snapshot"),
+		op("POST /snapshots/{source}/clone", mgmt.SnapshotClone, "Clone snapshot"),
+		op("POST /snapshots/{from}/diff", mgmt.SnapshotDiff, "Compare snapshots"), // not GET: it shows file names
+		op("GET /snapshot-config?name", mgmt.SnapshotShowConfig, "Show snapshot settings"),
+		op("PATCH /snapshot-config", mgmt.SnapshotSetConfig, "Change snapshot settings"),
+		op("GET /volumes/{name}/schedules", mgmt.ScheduleList, "List snapshot schedules"),
+		op("PUT /volumes/{volume}/schedules/{name}", mgmt.ScheduleSet, "Set snapshot schedule"),
+		op("DELETE /volumes/{volume}/schedules/{name}", mgmt.ScheduleDelete, "Delete snapshot schedule"),
+
 		op("GET /volumes", mgmt.VolumeInfo, "List volumes"),
 		op("POST /volumes", mgmt.VolumeProvision, "Create volume by size"),
 		oneVolume(op("GET /volumes/{name}", mgmt.VolumeInfo, "Show volume")),

@@ -51,13 +51,15 @@ var laws = []law{
 	{of: "xlators/arbiter xlators/barrier xlators/faults xlators/index xlators/iostats xlators/locks xlators/mem " +
 		"xlators/quota " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
-		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard",
+		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard " +
+		"xlators/snapshot xlators/snapdir",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator xlators/posix/checksum",
 		why: "translators are siblings: they meet in a volfile only"},
 
 	{of: "protocol/client protocol/server protocol/wire",
 		not: "server/... client/... cmd/... protocol/mgmt volfile/... afr/... dht/...",
 		why: "the wire carries fops for any translator"},
+	{of: "protocol/snap", not: "...", unless: "protocol/mgmt xlators/fop", why: "daemons and bricks share it"},
 	{of: "protocol/mgmt", not: "...", why: "the management protocol is values and frames"},
 
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},
@@ -69,7 +71,7 @@ var laws = []law{
 	{of: "internal/tally", not: "...", unless: "xlators/fop", why: "the books of quotas are pure"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
-	{of: "internal/systemd internal/utab", not: "...", why: "they speak to the operating system only"},
+	{of: "internal/systemd internal/utab internal/project", not: "...", why: "they speak to the operating system only"},
 	{of: "internal/tuning", not: "...", why: "work-arounds know nothing of what they speed up"},
 	{of: "internal/inspect", not: "...", unless: "protocol/mgmt xlators/iostats",
 		why: "bricks, mounts and the daemon share it"},

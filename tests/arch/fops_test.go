@@ -43,7 +43,10 @@ var (
 			"a read-only volume is changed"},
 		{"xlators/freeze/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
 			"Inodelk Entrylk Links Decide Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
-			"a brick changes while it is cloned"},
+			"a brick changes while a snapshot is taken"},
+		{"xlators/snapshot/", `\((s \*Store|f \*file)\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " +
+			"Inodelk Entrylk Links Decide Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
+			"a change shows in earlier snapshots"},
 		{"xlators/upcall/", `\) FOP\(`, "Readlink Statfs Find Links Decide Inodelk Entrylk " + // they change nothing
 			"Forget Close Fsync Flush Lk", // nor do these
 			"other clients go on with what they keep of what it changes"},

@@ -116,7 +116,8 @@ func (g *grown) nextSet() (bricks string) {
 
 // remove removes the volume and all its files.
 func (g *grown) remove() {
-	sh("umount -l %s; %s volume stop g force; %[2]s volume delete g; rm -rf %s/b?/set*",
+	sh("umount -l %s; %s volume stop g force; %[2]s snapshot delete volume g; %[2]s volume delete g; "+
+		"rm -rf %s/b?/set*",
 		strings.Join(g.mounted, " "), g.cli(), g.disks)
 }
 

@@ -183,14 +183,19 @@ func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) 
 		}
 	}
 	if re.String() != "" { // this takes GlusterFS so long that it has to be asked for
-		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps, scrubSteps(o.disk))
+		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps, scrubSteps(o.disk),
+			snapshotSteps(o.sizes))
 		if err := runReplicated(s, steps, re.MatchString, res); err != nil {
 			return err
 		}
 	}
 	cpu, rss := usage(s.commands()) // before the time-boxed rows, in which a faster system does more work
 	if r, ok := s.(replicated); ok {
-		for _, u := range slices.Concat(setups(), quotaSetups()) {
+		all := slices.Concat(setups(), quotaSetups())
+		if re.String() != "" && s.name() == "gofs" {
+			all = append(all, snapshotSetups()...)
+		}
+		for _, u := range all {
 			if err := u.run(r, o, re.MatchString, res); err != nil {
 				return err
 			}

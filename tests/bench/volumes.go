@@ -19,6 +19,9 @@ type setup struct {
 	sharded  bool   // features.shard is on
 	bitrot   bool   // volume bitrot is enabled
 	slowLink bool   // the clients can send only slowRate
+	// snapshots is how many the volume has at the start. One more then precedes each step, which is the worst case:
+	// everything that the step changes has to be saved first.
+	snapshots int
 	// runs are lists of steps that build on each other. Each list gets a directory, and -only selects it as a whole.
 	runs [][]step
 }
@@ -122,8 +125,14 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 			return err
 		}
 	}
+	taken := 0
 	for i, steps := range runs {
 		for _, w := range steps {
+			for first := taken; u.snapshots > 0 && (taken == first || taken < u.snapshots); taken++ {
+				if err := g.snapshot(taken); err != nil {
+					return err
+				}
+			}
 			if err := g.runStep(w, fmt.Sprint("/run", i), o, res); err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}

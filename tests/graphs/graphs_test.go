@@ -33,6 +33,7 @@ import (
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/shard"
+	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -145,7 +146,8 @@ func startBrick(t *testing.T, v *volgen.Volume, i int) int {
 	g := volgen.BrickGraph(v, i)
 	g.Nodes = withoutServer(g.Nodes)
 	types := map[string]xlator.New{"storage/posix": posix.New, "features/arbiter": arbiter.New,
-		"features/index": index.New, "features/upcall": upcall.New, "features/locks": locks.New,
+		"features/snapshot": snapshot.New,
+		"features/index":    index.New, "features/upcall": upcall.New, "features/locks": locks.New,
 		"debug/io-stats": iostats.New}
 	top, err := graph.Build(g.String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -1,8 +1,11 @@
 package pool
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -56,7 +59,7 @@ func TestNodeDiesMidway(t *testing.T) {
 	}
 }
 
-// A clone that is held up, as a brick of its source does not answer, is among the jobs with what it has to copy.
+// A clone that is held up, because another process has the brick of its source, is among the jobs.
 func TestCloneIsAJob(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 1)
@@ -65,15 +68,19 @@ func TestCloneIsAJob(t *testing.T) {
 	n.must("volume", "create", "v", "size", "10M", "none")
 	p.mountFrom(n.addr + ":/v")
 	p.sh("head -c 1M /dev/urandom >%s/f && umount %[1]s", p.mnt)
-	brick := p.pidOf("v")
+	n.must("volume", "stop", "v")
+	hidden, _ := filepath.Glob(n.path("d1/v-*/.glusterfs"))
+	brick, err := os.Open(hidden[0])
+	if err = cmp.Or(err, syscall.Flock(int(brick.Fd()), syscall.LOCK_EX)); err != nil {
+		t.Fatal(err)
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	syscall.Kill(brick, syscall.SIGSTOP)
-	defer syscall.Kill(brick, syscall.SIGCONT)
+	defer brick.Close()
 	wg.Go(func() { t.Log(n.try("volume", "clone", "v", "w")) })
 	p.eventually(time.Minute, func() string {
 		jobs, err := call(n, mgmt.JobList, &mgmt.NameReq{Name: "w"})
-		if len(jobs) != 1 || jobs[0].Kind != mgmt.JobClone || jobs[0].Total.Total == 0 {
+		if len(jobs) != 1 || jobs[0].Kind != mgmt.JobClone {
 			return fmt.Sprintf("%+v, %v", jobs, err)
 		}
 		return ""

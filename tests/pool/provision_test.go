@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 )
 
@@ -290,20 +291,25 @@ func TestForgottenFreeze(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.mount("v")
-	tell := func(i int, step string) error {
+	tell := func(i int, freeze bool) error {
 		spec := &brickproc.Spec{Volume: "v", Host: v.Bricks[i].Host, Path: v.Bricks[i].Path}
 		c, err := mgmt.Dial(t.Context(), brickproc.Socket(p.nodes[i].path("run"), spec))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		return mgmt.AskFreeze.Do(t.Context(), c, &mgmt.FreezeAsk{Step: step})
+		if freeze {
+			_, err = snap.Freeze.Ask(t.Context(), c, snap.Step{})
+		} else {
+			_, err = snap.Resume.Ask(t.Context(), c, snap.Step{})
+		}
+		return err
 	}
-	if err := cmp.Or(tell(0, mgmt.FreezeBegin), tell(1, mgmt.FreezeBegin), tell(2, mgmt.FreezeBegin)); err != nil {
+	if err := cmp.Or(tell(0, true), tell(1, true), tell(2, true)); err != nil {
 		t.Fatal(err)
 	}
 	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
-	if tell(0, mgmt.FreezeEnd) == nil {
+	if tell(0, false) == nil {
 		t.Error("a file was written while the bricks were frozen")
 	}
 	p.healed("v")

@@ -45,7 +45,6 @@ var absent = []struct{ keys, why string }{
 		"server.dynamic-auth", "connection setup and limits are not configurable"},
 	{"network.compression*", "network compression is not supported"},
 	{"client.strict-locks", "a lock that was lost with a connection is never treated as held"},
-	{"features.uss features.snapshot-directory features.show-snapshot-directory", "this version has no snapshots"},
 	{"features.expiry-time features.signer-threads", "checksums are computed as data is written"},
 	{"features.quota features.inode-quota", "use the volume quota command instead"},
 	{"features.soft-timeout features.hard-timeout", "limits are enforced without a delay"},

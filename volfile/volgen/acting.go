@@ -142,6 +142,12 @@ var acting = []spec{
 		"Cut new files into shards, which are spread over the volume. Existing files stay as they are."},
 	{"features.shard-block-size", "features/shard", "shard-block-size", byteSize, 4 << 20, 4 << 40, none, onBoth,
 		"Size of the shards of new files, from 4MB to 4TB."},
+	{"features.uss", "debug/io-stats", "uss", boolean, 0, 0, none, onClient,
+		"Every directory has a hidden subdirectory with its activated snapshots."},
+	{"features.snapshot-directory", "debug/io-stats", "snapshot-directory", dotName, 0, 0, none, onClient,
+		"The name of that subdirectory."},
+	{"features.show-snapshot-directory", "debug/io-stats", "show-snapshot-directory", boolean, 0, 0, none, onClient,
+		"List that subdirectory in the volume's root, for Windows clients of a Samba gateway."},
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
 		"Make the volume read-only, on both clients and bricks."},
 

@@ -25,6 +25,7 @@ const (
 	enum
 	regex     // a POSIX regular expression, or none
 	addresses // comma-separated addresses and patterns
+	dotName   // a file name that begins with a dot
 	text
 )
 
@@ -81,6 +82,10 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 	case regex:
 		if _, err := regexp.CompilePOSIX(value); err != nil {
 			return "", fmt.Errorf("option %s %s: it is not a regular expression: %v", a.opt, value, err)
+		}
+	case dotName:
+		if ok, _ := regexp.MatchString(`^\.[\w-]{1,254}$`, value); !ok {
+			return "", fmt.Errorf("option %s %s: use a dot, followed by letters, digits, '_' or '-'", a.opt, value)
 		}
 	case addresses:
 		return a.checkAddresses(value)

@@ -41,6 +41,11 @@ type Volume struct {
 	Detached []string
 	// Rekeyed counts the pool's new secrets. It changes the volfiles of bricks, which then ask for a new credential.
 	Rekeyed int
+	// Snapshots include those that are still being taken. LastSnapshot is the highest ID that was ever used.
+	Snapshots    []Snapshot
+	LastSnapshot uint64
+	// Timeline counts the restores of snapshots. A brick refuses clients with another count.
+	Timeline uint64
 }
 
 // A Brick is one brick of a Volume.
@@ -132,9 +137,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if b.Size > 0 && !v.IsArbiter(i) {
 		posix.Set("size-limit", strconv.FormatUint(b.Size, 10))
 	}
-	if b.Size > 0 {
-		add(v.Name+"-freeze", "features/freeze")
-	}
+	snapshot := add(v.Name+"-snapshot", "features/snapshot", volfile.Option{Key: "directory", Value: b.Path})
 	if v.IsArbiter(i) {
 		add(v.Name+"-arbiter", "features/arbiter")
 	}
@@ -143,11 +146,13 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		volfile.Option{Key: "xattrop-dirty-watchlist", Value: "trusted.afr.dirty"},
 		volfile.Option{Key: "xattrop-pending-watchlist", Value: "trusted.afr." + v.Name + "-"}), side{brick: true})
 	if v.Redundancy > 0 {
+		logs := b.Path + "/.glusterfs/gofs-redo"
 		posix.Set("fragments", "on")
+		snapshot.Set("log-directory", logs)
 		add(v.Name+"-fragment", "features/fragment",
 			volfile.Option{Key: "bricks", Value: strconv.Itoa(v.Replica)},
 			volfile.Option{Key: "redundancy", Value: strconv.Itoa(v.Redundancy)},
-			volfile.Option{Key: "log-directory", Value: b.Path + "/.glusterfs/gofs-redo"})
+			volfile.Option{Key: "log-directory", Value: logs})
 	}
 	apply(v, add(v.Name+"-upcall", "features/upcall",
 		volfile.Option{Key: "xattrop-pending-watchlist", Value: "trusted.afr." + v.Name + "-"}), side{brick: true})
@@ -164,6 +169,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		server.Set("replica", strconv.Itoa(v.Replica))
 	}
 	setGraph(v, server)
+	setSnapshots(v, b, server)
 	server.Options = append(server.Options, Access(v).Options...)
 	return g
 }
@@ -253,8 +259,11 @@ func addClient(g *volfile.Graph, v *Volume, i int) {
 	apply(v, n, side{})
 }
 
-// setGraph sets option graph, unless the bricks are those of the volume's creation.
+// setGraph sets option graph, unless the bricks are those of the volume's creation, and likewise the timeline.
 func setGraph(v *Volume, n *volfile.Node) {
+	if v.Timeline > 0 {
+		n.Set("timeline", strconv.FormatUint(v.Timeline, 10))
+	}
 	if v.Graph > 0 {
 		n.Set("graph", strconv.FormatUint(v.Graph, 10))
 	}

@@ -57,3 +57,12 @@ type Import struct {
 	// Names are the entries of a directory that differ from those in the newer snapshot.
 	Names []Binding
 }
+
+// Weight returns roughly how many bytes the state takes in a message.
+func (s *InodeState) Weight() int {
+	n := 200 + len(s.Target) + 300*len(s.Links)
+	for _, x := range s.Xattrs {
+		n += len(x.Name) + len(x.Value)
+	}
+	return n
+}

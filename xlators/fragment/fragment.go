@@ -44,10 +44,11 @@ import (
 type store struct {
 	xlator.Pass
 	fop.Geometry
-	logs    Logs
-	log     *slog.Logger
-	buffers xlator.Pool
-	suspect atomic.Bool // see fop.FragmentState
+	logs     Logs
+	log      *slog.Logger
+	buffers  xlator.Pool
+	suspect  atomic.Bool // see fop.FragmentState
+	readOnly bool        // see ReadOnly
 
 	mu     sync.Mutex
 	inodes map[fop.GFID]*inode // guarded by mu; those that are in use, have a log or are being rebuilt
@@ -55,6 +56,12 @@ type store struct {
 
 // New creates the translator from a volfile's options.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+	return NewWrapped(env, opts, subvols, func(logs Logs, _ fop.Geometry) Logs { return logs })
+}
+
+// NewWrapped is New, but reaches the logs on the disk through what wrap returns.
+func NewWrapped(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
+	wrap func(Logs, fop.Geometry) Logs) (xlator.Xlator, error) {
 	bricks, err1 := opts.Int("bricks", 0)
 	redundancy, err2 := opts.Int("redundancy", 0)
 	g := fop.Geometry{Bricks: int(bricks), Data: int(bricks - redundancy)}
@@ -66,7 +73,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("features/fragment %s: %w", env.Name, err)
 	}
-	return Over(subvols[0], g, logs, env.Log)
+	return Over(subvols[0], g, wrap(logs, g), env.Log)
 }
 
 // Over creates the translator over child, which must list dirty inodes for the healer. log may be nil.

@@ -3,6 +3,7 @@ package fragment
 import (
 	"bytes"
 	"context"
+	"io"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // freshXattr marks a file as fop.FragmentState.Fresh.
@@ -124,6 +124,9 @@ func (in *inode) load(ctx context.Context) error {
 	case a.Iatt.Type != fop.TypeReg:
 		return syscall.EINVAL
 	}
+	if in.x.readOnly { // its logs cannot be listed
+		in.logged.Store(in.x.logs.ReadAt(in.gfid, make([]byte, 1), 0) != io.EOF)
+	}
 	config, _ := fop.XattrOf(a.Xattrs, fop.FragmentXattr)
 	number := fop.PairOf(a.Xattrs, fop.FragmentVersionXattr).Data
 	size := fop.PairOf(a.Xattrs, fop.FragmentSizeXattr).Data
@@ -168,18 +171,23 @@ func (in *inode) recover(ctx context.Context, length int64) error {
 		in.base = committed
 	}
 	if !in.committing && len(in.records) > 0 {
-		if err := in.modify(ctx, func(f xlator.File) error { return in.verify(ctx, f) }); err != nil {
+		if err := in.verify(ctx); err != nil {
 			return err
 		}
 	}
-	if in.checkLength(ctx, length); in.damaged || in.committing {
+	if in.checkLength(ctx, length); in.damaged || in.committing || in.x.readOnly {
 		return nil
 	}
 	return in.rewind(ctx, len(in.records))
 }
 
 // verify drops the records from the first one whose data has not reached its place in the fragment.
-func (in *inode) verify(ctx context.Context, f xlator.File) error {
+func (in *inode) verify(ctx context.Context) error {
+	o, err := in.x.Child.Open(ctx, &fop.OpenReq{Req: own(), GFID: in.gfid})
+	if err != nil {
+		return err
+	}
+	defer o.File.Close()
 	var buf []byte
 	for n, r := range in.records {
 		for _, e := range r.extents {
@@ -187,7 +195,7 @@ func (in *inode) verify(ctx context.Context, f xlator.File) error {
 				continue
 			}
 			buf = slices.Grow(buf[:0], int(e.End-e.Off))[:e.End-e.Off]
-			got, err := f.Readv(ctx, &fop.ReadvReq{Req: own(), Off: e.Off, Buf: buf})
+			got, err := o.File.Readv(ctx, &fop.ReadvReq{Req: own(), Off: e.Off, Buf: buf})
 			if err != nil && !fop.IsRotten(err) {
 				return err
 			}

@@ -5,44 +5,36 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
-func open(t *testing.T) xlator.Xlator {
-	x, err := mem.New(xlator.Env{}, nil, nil)
-	if err == nil {
-		x, err = New(xlator.Env{}, nil, []xlator.Xlator{x})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return x
-}
-
 func TestConformance(t *testing.T) {
-	xlatortest.Run(t, open, xlatortest.DirectIO, xlatortest.HiddenNames, xlatortest.ACL)
+	xlatortest.Run(t, func(t *testing.T) xlator.Xlator {
+		x, err := mem.New(xlator.Env{}, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return Over(x, &Gate{})
+	}, xlatortest.DirectIO, xlatortest.HiddenNames, xlatortest.ACL)
 }
 
-func TestChangesWaitForAllHolds(t *testing.T) {
+func TestGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x, req, g := open(t).(*Freeze), fop.Req{Caller: &fop.Caller{}}, fop.NewGFID()
-		defer x.Close()
-		madeAfter := func(d time.Duration) bool {
-			time.Sleep(d)
-			_, err := x.Stat(t.Context(), &fop.StatReq{Req: req, GFID: g})
-			return err == nil
+		g, drained, began := &Gate{}, false, time.Now()
+		g.Enter()
+		g.Hold("pinned", time.Second, func() { drained = true })
+		g.Hold("forgotten", time.Second, func() {})
+		if drained || g.Pin("pinned") {
+			t.Error("the gate has drained with a change in flight")
 		}
-		x.Hold("a", time.Second)
-		x.Hold("b", time.Second)
-		go x.Mkdir(t.Context(), &fop.MkdirReq{Req: req, Parent: fop.RootGFID, Name: "d", GFID: g})
-		if !x.Thaw("a") || !x.Renew("b", time.Hour) || madeAfter(time.Minute) {
-			t.Error("a renewed hold has ended")
+		if g.Leave(); !drained || !g.Pin("pinned") {
+			t.Error("the gate has not drained")
 		}
-		if !madeAfter(time.Hour) || x.Renew("b", time.Hour) || x.Thaw("b") {
-			t.Error("a forgotten hold lasts")
+		time.AfterFunc(time.Hour, func() { g.Thaw("pinned") })
+		if g.Enter(); time.Since(began) != time.Hour || g.Pin("forgotten") {
+			t.Errorf("a change has waited for %v", time.Since(began))
 		}
 	})
 }

@@ -1,6 +1,8 @@
 package index
 
 import (
+	"context"
+	"maps"
 	"math/bits"
 	"slices"
 
@@ -21,6 +23,9 @@ const (
 type blameCounts struct {
 	keys   []string
 	counts [maxKeys + 1]int // the last one is for anyBrick
+	// surveyed has the keys that the last SurveyBlame found, and those that were raised since it began. It includes
+	// fop.AllBlamed until that survey is complete, and is nil before the first.
+	surveyed map[string]bool
 }
 
 // bit returns the bit of a key, anyBrick if there are too many keys.
@@ -53,6 +58,7 @@ func (s *linkSet) setBlame(g fop.GFID, now blameSet) {
 // noteBlame updates what is known of g by some of its watched xattrs. If sure, xs are their present values. If not, one
 // that is not zero may be set, and the others say nothing. The lock is held.
 func (s *linkSet) noteBlame(g fop.GFID, xs []fop.Xattr, sure bool) {
+	s.noteSurveyed(xs)
 	now, ok := s.known[g]
 	if !ok {
 		return
@@ -80,6 +86,67 @@ func (s *linkSet) blamed() (keys []string) {
 		if s.counts[i] > 0 {
 			keys = append(keys, k)
 		}
+	}
+	return keys
+}
+
+// noteSurveyed adds the counters among xs that are not zero to the survey. The lock is held.
+func (s *linkSet) noteSurveyed(xs []fop.Xattr) {
+	for i := 0; s.surveyed != nil && i < len(xs); i++ {
+		if !s.zeros(xs[i : i+1]) {
+			if s.surveyed[xs[i].Name] = true; len(s.surveyed) > mostSurveyed {
+				s.surveyed = nil
+			}
+		}
+	}
+}
+
+// mostSurveyed bounds blameCounts.surveyed, since a client can make up any number of keys.
+const mostSurveyed = 1024
+
+// SurveyBlame reads the counters of all pending inodes, unless the index knows them anyway. It does not after a
+// restart, or if there are very many.
+func (x *Index) SurveyBlame(ctx context.Context) error {
+	x.surveying.Lock()
+	defer x.surveying.Unlock()
+	s := x.sets[Pending]
+	if !slices.Contains(s.blamed(), fop.AllBlamed) {
+		return nil
+	}
+	locked := func(f func()) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f()
+	}
+	locked(func() { s.surveyed = map[string]bool{fop.AllBlamed: true} })
+	for cursor := uint64(0); ; {
+		inodes, next, err := s.list(ctx, cursor, 1024)
+		if err != nil {
+			return err
+		}
+		for _, g := range inodes {
+			q := &fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g, Internal: true}
+			if r, err := x.Child.Getxattr(ctx, q); err == nil {
+				locked(func() { s.noteSurveyed(r.Xattrs) })
+			} else if !fop.IsGone(err) {
+				return err
+			}
+		}
+		if cursor = next; next == 0 {
+			locked(func() { delete(s.surveyed, fop.AllBlamed) })
+			return nil
+		}
+	}
+}
+
+// SurveyedBlame is xlator.Brick.Blamed, but falls back on the last survey instead of answering fop.AllBlamed.
+func (x *Index) SurveyedBlame() []string {
+	s := x.sets[Pending]
+	keys := s.blamed()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.surveyed != nil && slices.Contains(keys, fop.AllBlamed) {
+		return slices.Collect(maps.Keys(s.surveyed))
 	}
 	return keys
 }

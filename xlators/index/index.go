@@ -39,6 +39,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -68,7 +69,8 @@ type Index struct {
 	entries   *entrySet
 	conflicts *conflictSet
 	// ballast makes room for entries on a full disk. Without an entry nothing can be changed, not even deleted.
-	ballast *ballast.Ballast
+	ballast   *ballast.Ballast
+	surveying sync.Mutex // serializes SurveyBlame
 }
 
 // New makes an index over one subvolume. Without a watchlist nothing is listed there.

@@ -147,6 +147,7 @@ func (s *linkSet) end(g fop.GFID, v outcome) {
 	defer s.mu.Unlock()
 	c := s.busy[g]
 	c.ended = true
+	s.noteSurveyed(v.values)
 	if !c.overlapped {
 		s.noteBlame(g, v.values, true)
 	}

@@ -171,6 +171,19 @@ func (j *Journal) snapshot(e *epoch) fop.EpochState {
 	return s
 }
 
+// Epochs returns the state of the epochs that were opened on this brick.
+func (j *Journal) Epochs() (all []fop.EpochState) {
+	j.mu.Lock()
+	epochs := slices.Collect(maps.Values(j.epochs))
+	j.mu.Unlock()
+	for _, e := range epochs {
+		if s := j.snapshot(e); s.Members != 0 {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
 // Brick implements xlator.Xlator.
 func (j *Journal) Brick() xlator.Brick { return control{j.Child.Brick(), j} }
 

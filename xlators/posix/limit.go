@@ -76,13 +76,6 @@ func Usage(x xlator.Xlator) (used, limit uint64) {
 	return 0, 0
 }
 
-// Flush has a translator that New made write what it keeps in memory for a second: times, and the count.
-func Flush(x xlator.Xlator) {
-	if b, ok := x.(*brick); ok {
-		b.flush()
-	}
-}
-
 // free returns how many bytes of the limit are neither used nor claimed, including granted ones. It can be negative.
 func (u *usage) free() int64 { return u.limit.Load() - u.claimed.Load() - u.used.Load() }
 

@@ -175,7 +175,7 @@ func (a *accounting) measureDir(g fop.GFID) (tally.Charge, error) {
 // chargeOfDir leaves gofs's own directories without a parent, so that their contents count towards no limit. Shards are
 // covered by the size of their base file.
 func chargeOfDir(s step) tally.Charge {
-	if s.g == fop.ShardDir || hidden(s.parent, s.name, nil) {
+	if s.g == fop.ShardDir || fop.IsBricksOwn(s.parent, s.name, nil) {
 		return tally.Charge{}
 	}
 	return tally.Charge{Parents: []fop.GFID{s.parent}, Usage: fop.Usage{Dirs: 1}}

@@ -156,3 +156,17 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 	b.recount(in, -1)
 	return &fop.InodeReply{Pre: pre, Post: b.after(in, timeC|timeM, now(q.Caller))}, nil
 }
+
+// Replace has fill give a regular file new contents of the given size, directly on the disk.
+func (b *brick) Replace(g fop.GFID, size int64, fill func() error) error {
+	in, err := b.get(g)
+	if err != nil {
+		return err
+	}
+	defer b.put(in)
+	b.quota.begin(in)
+	defer b.quota.end(in, -1)
+	defer b.recount(in, -1)
+	defer in.changed()
+	return b.changeData(in, checksum.Replace(size), fill)
+}

@@ -224,7 +224,7 @@ func (h history) take(s *Store, id fop.SnapshotID) {
 func (h history) expect(t *testing.T, s *Store) {
 	t.Helper()
 	for _, id := range s.IDs() {
-		h[id].expect(t, fmt.Sprint("snapshot ", id), NewView(s, id))
+		h[id].expect(t, fmt.Sprint("snapshot ", id), NewView(s, id, nil))
 	}
 }
 

@@ -97,11 +97,19 @@ func (b *Builder) move(ctx context.Context, from, to fop.Link) error {
 
 // setStream replaces a stream of the live brick, which Target must have saved if it needs it.
 func (b *Builder) setStream(ctx context.Context, in *fop.InodeState, of fop.Stream) error {
+	if of == fop.LogStream {
+		_ = os.Mkdir(b.Target.logDir, 0o700) // a new brick has none yet
+	}
 	f, err := os.OpenFile(b.Target.livePath(in.GFID, of), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(fill(ctx, f, b.Source, b.ID, in, of), f.Close())
+	defer f.Close()
+	write := func() error { return fill(ctx, f, b.Source, b.ID, in, of) }
+	if of == fop.LogStream {
+		return write()
+	}
+	return b.Target.disk.Replace(in.GFID, in.Length(of), write)
 }
 
 // fill replaces the contents of f by a stream of a snapshot.

@@ -25,6 +25,28 @@ func (s *Store) ChangedInodes(from, to fop.SnapshotID) ([]fop.GFID, error) {
 	})
 }
 
+// AllInodes is ChangedInodes since the beginning of time, and walks the whole tree.
+func (s *Store) AllInodes(ctx context.Context, id fop.SnapshotID) ([]fop.GFID, error) {
+	return cached(s.changes, listingKey{to: id}, func() ([]fop.GFID, error) {
+		all := []fop.GFID{fop.RootGFID}
+		for i := 0; i < len(all); i++ {
+			var entries []fop.Binding
+			in, err := s.Inode(ctx, id, all[i])
+			if err == nil && in.IsDir() {
+				entries, err = s.List(ctx, id, all[i])
+			}
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range entries {
+				all = append(all, e.GFID)
+			}
+		}
+		slices.SortFunc(all, fop.GFID.Compare)
+		return slices.Compact(all), nil
+	})
+}
+
 // ChangedNames is ChangedInodes for the names in a directory, and returns their bindings in snapshot from.
 func (s *Store) ChangedNames(ctx context.Context, from, to fop.SnapshotID, dir fop.GFID) ([]fop.Binding, error) {
 	return cached(s.listings, listingKey{from, to, dir}, func() ([]fop.Binding, error) {

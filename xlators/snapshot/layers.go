@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/project"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -220,8 +221,9 @@ func (s *Store) addLayer(id, next fop.SnapshotID) error {
 		return fmt.Errorf("snapshot %d is out of order on this brick; check the servers' clocks", id)
 	}
 	if len(c) == 0 {
-		if err := cmp.Or(os.MkdirAll(s.brick+witnessDir, 0o700), os.MkdirAll(s.dir+tempDir, 0o700),
-			s.examineDisk()); err != nil {
+		// A project quota counts shared blocks twice, and would refuse to save a file of half the volume's size.
+		if err := cmp.Or(os.MkdirAll(s.brick+witnessDir, 0o700), os.MkdirAll(s.dir, 0o700), project.Leave(s.dir),
+			os.MkdirAll(s.dir+tempDir, 0o700), s.examineDisk()); err != nil {
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func (s *Store) liveInode(ctx context.Context, g fop.GFID) (*fop.InodeState, err
 // isRedundant reports whether a brick derives an xattr by itself, or would not miss it.
 func isRedundant(x fop.Xattr) bool {
 	switch x.Name {
-	case fop.GFIDXattr, fop.TimesXattr, fop.VolumeIDXattr, fop.Label:
+	case fop.GFIDXattr, fop.TimesXattr, fop.VolumeIDXattr, fop.Label, fop.ChecksumXattr:
 		return true
 	}
 	return strings.HasPrefix(x.Name, fop.PathXattrPrefix) || strings.HasPrefix(x.Name, "trusted.SGI_ACL_") ||
@@ -145,8 +145,11 @@ func reading[R any](s *Store, id fop.SnapshotID, g fop.GFID, f func(chain) (R, e
 }
 
 // Inode returns an inode as of a snapshot. Only bricks that have missed nothing take part in a snapshot, so its inodes
-// blame nobody.
+// blame nobody. Snapshot 0 has no inodes at all.
 func (s *Store) Inode(ctx context.Context, id fop.SnapshotID, g fop.GFID) (*fop.InodeState, error) {
+	if id == 0 {
+		return noInode(g), nil
+	}
 	return reading(s, id, g, func(c chain) (*fop.InodeState, error) {
 		in, _, err := s.inodeIn(ctx, c, g)
 		if err == nil && id != fop.Present {
@@ -195,13 +198,32 @@ func (s *Store) readAt(id fop.SnapshotID, in *fop.InodeState, of fop.Stream, b [
 	} else if off >= in.Length(of) {
 		return 0, nil
 	}
-	return withStream(s, id, in.GFID, of, func(f *os.File) (int, error) {
-		n, err := f.ReadAt(b[:min(int64(len(b)), in.Length(of)-off)], off)
-		if err == io.EOF {
+	b = b[:min(int64(len(b)), in.Length(of)-off)]
+	return withStream(s, id, in.GFID, of, func(f *os.File) (n int, err error) {
+		if f.Name() == s.livePath(in.GFID, fop.DataStream) {
+			n, err = s.readLive(in.GFID, b, off)
+		} else {
+			n, err = f.ReadAt(b, off)
+		}
+		if err == io.EOF || err == nil && n < len(b) {
 			err = errDamaged
 		}
 		return n, err
 	})
+}
+
+// readLive reads through the Disk, which verifies the data if it keeps checksums.
+func (s *Store) readLive(g fop.GFID, b []byte, off int64) (int, error) {
+	o, err := s.disk.Open(context.Background(), &fop.OpenReq{Req: own(), GFID: g})
+	if err != nil {
+		return 0, err
+	}
+	defer o.File.Close()
+	r, err := o.File.Readv(context.Background(), &fop.ReadvReq{Req: own(), Off: off, Buf: b})
+	if err != nil {
+		return 0, err
+	}
+	return r.N, nil
 }
 
 // ReadLog fills b from a redo log as of a snapshot, or returns io.EOF.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/project"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -254,6 +255,7 @@ func (s *Store) removing(ctx context.Context, by *fop.Caller, victim *fop.Iatt, 
 func (s *Store) adoptUnlinked(g fop.GFID) error {
 	v, err := s.saveInode(context.Background(), nil, g, false)
 	if err == nil && v.needs(fop.DataStream, 0) {
+		_ = project.Leave(s.brick + unlinkedDir + g.String()) // otherwise it goes on counting against the volume
 		err = os.Rename(s.brick+unlinkedDir+g.String(), v.chain.newest()[0].dir+streamKey(g, fop.DataStream))
 		v.has[fop.DataStream] = err == nil
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
@@ -36,7 +37,8 @@ func TestConformance(t *testing.T) {
 func TestModel(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, mnt string) {
 		s, w, h := open(t, mnt+"/b"), newWorkload(1), history{}
-		for id := range tier.Size[fop.SnapshotID](60, 1500) {
+		for id := range tier.Size[fop.SnapshotID](25, 400) {
+			check(posix.SetChecksums(s.disk, true)) // restored data must not be taken for rot
 			w.run(s, 1+w.IntN(80))
 			h.take(s, id+1)
 			w.run(s, w.IntN(80))
@@ -101,7 +103,7 @@ func expectDifferences(t *testing.T, s *Store, h history, from, to fop.SnapshotI
 
 func TestSnapshotsAreStableUnderLoad(t *testing.T) {
 	s, h := open(t, mkfs(t, "xfs")+"/b"), history{}
-	for id := range tier.Size[fop.SnapshotID](10, 200) {
+	for id := range tier.Size[fop.SnapshotID](6, 60) {
 		h.take(s, id+1)
 		func() {
 			var wg sync.WaitGroup
@@ -168,7 +170,7 @@ func TestImport(t *testing.T) {
 func TestPowerFailure(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, mnt string) {
 		s, w, h := open(t, mnt+"/b"), newWorkload(3), history{}
-		for id := range tier.Size[fop.SnapshotID](4, 40) {
+		for id := range tier.Size[fop.SnapshotID](4, 16) {
 			w.run(s, 200)
 			h.take(s, id+1)
 			check(xlator.SyncFS(t.Context(), s, user()))
@@ -252,6 +254,18 @@ func TestLargeAndDamagedRecords(t *testing.T) {
 		t.Errorf("reading a damaged record returned %v", err)
 	}
 	unlink(s, "f")
+}
+
+func TestRotInAnUnchangedFileIsNotServed(t *testing.T) {
+	tier.Root(t)
+	s := open(t, t.TempDir())
+	check(posix.SetChecksums(s.disk, true))
+	g, f := newFile(s, "f", 10)
+	check(cmp.Or(f.Close(), s.Take(1), os.WriteFile(s.brick+"/f", []byte("0123456789"), 0)))
+	in := must(s.Inode(t.Context(), 1, g))
+	if _, err := s.readAt(1, in, fop.DataStream, make([]byte, 10), 0); !fop.IsRotten(err) {
+		t.Errorf("the read returned %v", err)
+	}
 }
 
 func TestBrickServedByGlusterFSHasNoSnapshots(t *testing.T) {

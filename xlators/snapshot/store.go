@@ -27,6 +27,8 @@ type Disk interface {
 	Room(*fop.Caller, fop.Space) error
 	// Opens returns how many times a file is open.
 	Opens(fop.GFID) int
+	// Replace has fill give a file new contents of the given size, and updates what the Disk knows about them.
+	Replace(g fop.GFID, size int64, fill func() error) error
 }
 
 // Store is the translator. Its methods are safe for concurrent use.

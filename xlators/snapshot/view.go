@@ -15,16 +15,24 @@ import (
 // A view is a read-only brick with the state of one snapshot. It shows none of replication's marks: all bricks that
 // have the snapshot are equally good, and there is nothing to heal.
 type view struct {
-	s  *Store
-	id fop.SnapshotID
+	s      *Store
+	id     fop.SnapshotID
+	served func() bool
 }
 
 // NewView returns a translator that serves a snapshot. It refuses changes with EROFS, and returns EIO once the snapshot
-// has been deleted. It holds no resources.
-func NewView(s *Store, id fop.SnapshotID) xlator.Xlator { return &view{s, id} }
+// has been deleted, or while served returns false. served may be nil. A view holds no resources.
+func NewView(s *Store, id fop.SnapshotID, served func() bool) xlator.Xlator {
+	return &view{s, id, served}
+}
+
+func (v *view) withdrawn() bool { return v.served != nil && !v.served() }
 
 // inode returns an inode that exists, or ESTALE.
 func (v *view) inode(ctx context.Context, g fop.GFID) (*fop.InodeState, error) {
+	if v.withdrawn() {
+		return nil, errNoSnapshot
+	}
 	in, err := v.s.Inode(ctx, v.id, g)
 	if err != nil {
 		return nil, err
@@ -156,7 +164,26 @@ func (*view) Release(_ context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, e
 	return &fop.ReleaseReply{Errnos: make([]uint32, len(q.Items))}, nil
 }
 
-func (*view) Brick() xlator.Brick        { return xlator.BareBrick{} }
+func (v *view) Brick() xlator.Brick { return viewControl{disk: v.s.disk.Brick()} }
+
+// viewControl promises that nothing awaits healing, so that clients ask only one brick of a set.
+type viewControl struct {
+	xlator.BareBrick
+	disk xlator.Brick
+}
+
+func (viewControl) Pending(context.Context, *fop.PendingReq) (*fop.PendingReply, error) {
+	return &fop.PendingReply{}, nil
+}
+
+func (viewControl) Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error) {
+	return &fop.BlamedReply{}, nil
+}
+
+func (c viewControl) ProbeDisk(ctx context.Context, q *fop.Req) (*fop.Empty, error) {
+	return c.disk.ProbeDisk(ctx, q)
+}
+
 func (*view) Watch(f func(xlator.Event)) { f(xlator.Event{Kind: xlator.ChildUp}) }
 func (*view) Close() error               { return nil }
 
@@ -278,6 +305,9 @@ type oldFile struct {
 }
 
 func (f *oldFile) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	if f.v.withdrawn() {
+		return nil, errNoSnapshot
+	}
 	n, err := f.v.s.readAt(f.v.id, f.in, fop.DataStream, q.Buf, q.Off)
 	if err != nil {
 		return nil, err

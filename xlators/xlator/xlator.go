@@ -162,6 +162,10 @@ const (
 	// Rollback: the brick (or all data bricks of a set) below has lost power, and with it changes that it had
 	// acknowledged and not synced. It is told before any fop can reach the brick again.
 	Rollback
+	// Pause asks a mount to finish its changes and hold back new ones until Resume, while a snapshot is taken. Both go
+	// only from protocol/server to protocol/client.
+	Pause
+	Resume
 )
 
 // Event is what a translator reports to those above it.

@@ -41,6 +41,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
 		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name, mgmt.VolumeBitrot.Name,
+		mgmt.SnapshotCreate.Name, mgmt.SnapshotActivate.Name, mgmt.SnapshotDeactivate.Name, mgmt.SnapshotDelete.Name,
+		mgmt.SnapshotRestore.Name, mgmt.SnapshotClone.Name, mgmt.SnapshotSetConfig.Name, mgmt.ScheduleSet.Name,
+		mgmt.ScheduleDelete.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -64,6 +67,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		if json.Unmarshal(request, &grant) == nil && grant != (mgmt.Grant{}) {
 			words = append(words, grant.String())
 		}
+	}
+	if of := new(mgmt.Schedule); strings.HasPrefix(method, "snapshot ") && json.Unmarshal(request, of) == nil {
+		words = append(words, of.Volume, of.When)
 	}
 	if method == mgmt.VolumeReset.Name {
 		var reset mgmt.ResetReq

@@ -73,7 +73,8 @@ func (b *Bricks) volfile(ctx context.Context, q *mgmt.VolfileReq) (*mgmt.Volfile
 	if err != nil {
 		return nil, err
 	}
-	return &mgmt.VolfileReply{Text: volgen.ClientGraph(d).String(), Index: index}, nil
+	text, err := volfiles.Client(volfiles.Mounted(s, q.Name), d, q.Name)
+	return &mgmt.VolfileReply{Text: text, Index: index}, err
 }
 
 // MayWatch is mgmt.Conn.MayWatch.

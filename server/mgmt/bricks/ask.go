@@ -1,6 +1,7 @@
 package bricks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,14 +23,12 @@ func Limit(q *mgmt.BrickAsk) time.Duration {
 	case mgmt.AskDump.Name, mgmt.AskTop.Name, mgmt.AskBlame.Name, mgmt.AskHealInfo.Name,
 		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name:
 		return 10 * time.Minute // they read or write files
-	case mgmt.AskFreeze.Name:
-		return mgmt.FreezeTime // clients send what they have first
 	case mgmt.AskDirectory.Name:
 		return 10 * time.Second // a client may have to be recalled first
 	case mgmt.AskClear.Name:
 		return 5 * time.Second // clients are asked first to give their locks up
 	}
-	return AnswerTime
+	return cmp.Or(q.Limit, AnswerTime)
 }
 
 // Describe is brick i of v as the daemon shows it to others.

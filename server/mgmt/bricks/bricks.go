@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
@@ -42,6 +43,7 @@ type Processes interface {
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
 	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
 	PurgeShards(ctx context.Context, volume string) error
+	RunTask(ctx context.Context, t snap.Task, source *brickproc.Spec, report func(snap.Progress)) error
 	Close()
 }
 

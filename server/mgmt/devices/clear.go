@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -94,7 +95,8 @@ func remove(x *store.Discard) error {
 		return errForeign
 	}
 	_, err = os.Lstat(filepath.Join(x.Path, fop.HiddenDir, servedDir))
-	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) {
+	_, notCloning := os.Lstat(filepath.Join(x.Path, fop.HiddenDir, snap.CloningMarker))
+	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) && notCloning != nil {
 		return errForeign
 	}
 	if err := errors.Join(limitProject(x.Path, 0), os.RemoveAll(x.Path)); err != nil {

@@ -2,7 +2,9 @@ package devices
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,10 +12,16 @@ import (
 	"path/filepath"
 
 	"github.com/pkg/xattr"
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -56,30 +64,58 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 	if _, err := ds.reservation(q); err != nil {
 		return err
 	}
-	if err := checkPresent(s.Devices[b.Device]); err != nil {
+	if b.Device != "" {
+		if err := checkPresent(s.Devices[b.Device]); err != nil {
+			return err
+		}
+	}
+	switch {
+	case q.Step == mgmt.MakeUndo && b.Device == "":
+		return remove(&store.Discard{Brick: b, VolumeID: r.VolumeID, Unused: true})
+	case q.Step == mgmt.MakeRoot:
+		return makeRoot(b, r.VolumeID, q.GID)
+	case q.Step == mgmt.MakeCopy:
+		return ds.fill(ctx, q, r, i)
+	}
+	return nil
+}
+
+// fill makes brick i of r a clone of the same brick of the source.
+func (ds *Devices) fill(ctx context.Context, q *mgmt.MakeReq, r *store.Reservation, i int) error {
+	source, clone := ds.pool.State().Volumes[q.Source], new(store.Volume)
+	if err := json.Unmarshal(q.Clone, clone); err != nil {
 		return err
 	}
-	if q.Step == mgmt.MakeRoot {
-		return makeRoot(b.Path, r.VolumeID, q.GID)
-	}
-	source := s.Volumes[q.Source]
-	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != b.Node {
+	if source == nil || len(source.Bricks) != len(r.Bricks) || source.Bricks[i].Node != r.Bricks[i].Node {
 		return fmt.Errorf("volume %s was changed in the meantime", q.Source)
 	}
-	if err := checkSource(source, source.Bricks[i].Path); err != nil {
+	from, n := &source.Bricks[i], new(store.Snapshot)
+	if err := cmp.Or(json.Unmarshal(q.Snapshot, n), checkSameDisk(from.Path, r.Bricks[i].Path)); err != nil {
 		return err
 	}
-	c := &cloning{from: source.Bricks[i].Path, to: b.Path, source: source.Name, name: r.Volume,
-		stopped: source.Status != store.Started, progress: ds.progressOf(r)}
-	switch q.Step {
-	case mgmt.MakeDraft:
-		return c.draft(ctx)
-	case mgmt.MakeCopy:
-		return c.copy(ctx)
-	case mgmt.MakeDurable:
-		return c.finish()
+	task := snapshots.TaskFor(snap.Clone, source, n, clone, i)
+	if task.ID == 0 {
+		return nil
 	}
-	return fmt.Errorf("unknown step %q", q.Step)
+	if err := checkSource(source, from.Path); err != nil {
+		return err
+	}
+	task.SourceVolfile = volgen.BrickGraph(volfiles.Definition(source), i).String()
+	p := ds.progressOf(r)
+	if p.total.Add(usagefile.Total(from.Path)); source.Status != store.Started {
+		from = nil
+	}
+	return ds.bricks.RunTask(ctx, task, from, p.add)
+}
+
+// checkSameDisk keeps a clone from filling the filesystem on which its source is mounted.
+func checkSameDisk(source, clone string) error {
+	var a, b unix.Stat_t
+	if unix.Stat(source, &a) == nil && unix.Stat(clone, &b) == nil && a.Dev != b.Dev {
+		return fmt.Errorf("%s is the root of its filesystem, which leaves no place for a clone next to it; mount the "+
+			"snapshot and copy its files instead", source)
+	}
+	return nil
 }
 
 // checkSource refuses a directory that has lost the mark of its volume. Its clone would have a mark, and pass for a
@@ -94,7 +130,8 @@ func checkSource(v *store.Volume, dir string) error {
 }
 
 // makeRoot makes the empty directory of a brick, durably.
-func makeRoot(dir, volumeID string, gid uint32) error {
+func makeRoot(b store.Brick, volumeID string, gid uint32) error {
+	dir := b.Path
 	id, err := fop.ParseGFID(volumeID)
 	if err != nil {
 		return err
@@ -106,6 +143,9 @@ func makeRoot(dir, volumeID string, gid uint32) error {
 	if gid != 0 {
 		mode = 0o775 | fs.ModeSetgid
 	}
-	return errors.Join(makeProject(dir), xattr.LSet(dir, fop.VolumeIDXattr, id[:]), os.Lchown(dir, 0, int(gid)),
+	if b.Device != "" {
+		err = makeProject(dir)
+	}
+	return errors.Join(err, xattr.LSet(dir, fop.VolumeIDXattr, id[:]), os.Lchown(dir, 0, int(gid)),
 		os.Chmod(dir, mode), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
 }

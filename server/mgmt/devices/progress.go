@@ -6,23 +6,26 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// progress is how far a node is with the bricks of a clone. Bytes are the files' sizes, holes included.
+// progress is how far a node is with the bricks of a clone.
 type progress struct {
-	began              time.Time
-	files, bytes       atomic.Uint64 // copied
-	allFiles, allBytes atomic.Uint64 // found so far
+	began        time.Time
+	files, bytes atomic.Uint64 // copied
+	total        atomic.Uint64 // the bytes in use on the source's bricks, if they count them
 }
 
-// fileBytes is how many bytes are copied in about the time that an empty file takes.
-const fileBytes = 64 << 10
+func (p *progress) add(done snap.Progress) {
+	p.files.Add(done.Files)
+	p.bytes.Add(done.Bytes)
+}
 
 func (p *progress) report(now time.Time) mgmt.RebalanceProgress {
 	r := mgmt.RebalanceProgress{State: mgmt.RebalanceRuns, Files: p.files.Load(), Bytes: p.bytes.Load(),
-		Total: p.allFiles.Load(), Took: now.Sub(p.began)}
-	r.Left = mgmt.TimeLeft(r.Took, r.Files*fileBytes+r.Bytes, r.Total*fileBytes+p.allBytes.Load())
+		Took: now.Sub(p.began)}
+	r.Left = mgmt.TimeLeft(r.Took, r.Bytes, p.total.Load())
 	return r
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/project"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -17,33 +18,12 @@ import (
 // it. That bound lies above the brick's own: kernels count differently, and copies would refuse different writes.
 
 const (
-	// firstProject is the lowest ID of a brick's project, and how many there are. Lower ones are the administrator's.
-	firstProject = 1 << 30
 	// handleRoom is for .glusterfs, in bytes: on ext4 its directories take 256 MiB.
 	handleRoom = 320 << 20
 )
 
 // quotaOf is the kernel's bound for a brick, both in bytes.
 func quotaOf(size uint64) uint64 { return size + size/8 + handleRoom }
-
-// fsxattr and its requests are those of linux/fs.h.
-type fsxattr struct {
-	flags, extentSize, extents, project uint32
-	rest                                [12]byte
-}
-
-const (
-	getFsxattr     = 0x801c581f
-	setFsxattr     = 0x401c5820
-	inheritProject = 0x200
-)
-
-func (a *fsxattr) ioctl(dir *os.File, request uintptr) error {
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), request, uintptr(unsafe.Pointer(a))); errno != 0 {
-		return errno
-	}
-	return nil
-}
 
 // dqblk and its requests, for projects, are those of linux/quota.h.
 type dqblk struct {
@@ -58,8 +38,8 @@ const (
 )
 
 // quotactl is quotactl_fd(2), of Linux 5.14.
-func (q *dqblk) quotactl(dir *os.File, request uintptr, project uint32) error {
-	_, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, dir.Fd(), request, uintptr(project), uintptr(unsafe.Pointer(q)),
+func (q *dqblk) quotactl(dir *os.File, request uintptr, id uint32) error {
+	_, _, errno := unix.Syscall6(unix.SYS_QUOTACTL_FD, dir.Fd(), request, uintptr(id), uintptr(unsafe.Pointer(q)),
 		0, 0)
 	if errno != 0 {
 		return errno
@@ -75,18 +55,17 @@ func makeProject(brick string) error {
 		return err
 	}
 	defer dir.Close()
-	var a fsxattr
-	if a.ioctl(dir, getFsxattr) != nil || a.project != 0 {
+	if id, err := project.Of(dir); err != nil || id != 0 {
 		return nil
 	}
-	for a.flags |= inheritProject; ; {
-		a.project = firstProject + rand.Uint32N(firstProject)
+	for {
+		id := project.FirstOwn + rand.Uint32N(project.FirstOwn)
 		var q dqblk
-		if err := q.quotactl(dir, getQuota, a.project); err != nil && err != unix.ENOENT { // ENOENT: it is unused
+		if err := q.quotactl(dir, getQuota, id); err != nil && err != unix.ENOENT { // ENOENT: it is unused
 			return nil
 		}
 		if q.inodes == 0 {
-			return a.ioctl(dir, setFsxattr)
+			return project.Set(dir, id)
 		}
 	}
 }
@@ -98,12 +77,12 @@ func limitProject(brick string, bytes uint64) error {
 		return err
 	}
 	defer dir.Close()
-	var a fsxattr
-	if a.ioctl(dir, getFsxattr) != nil || a.project < firstProject {
+	id, _ := project.Of(dir)
+	if id < project.FirstOwn {
 		return nil
 	}
 	q := dqblk{hardKiB: bytes >> 10, valid: validLimits}
-	if err := q.quotactl(dir, setQuota, a.project); err != nil && err != unix.ESRCH && err != unix.ENOSYS {
+	if err := q.quotactl(dir, setQuota, id); err != nil && err != unix.ESRCH && err != unix.ENOSYS {
 		return fmt.Errorf("the project quota of %s: %w", brick, err)
 	}
 	return nil // perhaps it is mounted without quota now

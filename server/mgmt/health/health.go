@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/server/mgmt/volumes"
@@ -72,6 +73,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		if j := volumes.LastScrub(s, name); j != nil {
 			v.Scrubbed = j.Ended
 		}
+		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}
 	doctor.Examine(h)

@@ -18,6 +18,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volumes"
 	"github.com/gofs/gofs/xlators/fop"
@@ -34,16 +35,18 @@ const (
 
 // Provisioner carries out the commands. All methods may be called concurrently.
 type Provisioner struct {
-	pool    *pool.Pool
-	volumes *volumes.Volumes
-	routes  mgmt.Routes
-	log     *slog.Logger
-	orders  sync.Map // the Order of each reservation whose command is under way here
+	pool      *pool.Pool
+	volumes   *volumes.Volumes
+	snapshots *snapshots.Snapshots
+	routes    mgmt.Routes
+	log       *slog.Logger
+	orders    sync.Map // the Order of each reservation whose command is under way here
 }
 
 // New makes the Provisioner of a daemon, and adds to routes what it answers.
-func New(nodes *pool.Pool, vs *volumes.Volumes, routes mgmt.Routes, log *slog.Logger) *Provisioner {
-	p := &Provisioner{pool: nodes, volumes: vs, routes: routes, log: log}
+func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes mgmt.Routes,
+	log *slog.Logger) *Provisioner {
+	p := &Provisioner{pool: nodes, volumes: vs, snapshots: ss, routes: routes, log: log}
 	mgmt.DeviceAdd.Handle(routes, p.addDevice)
 	mgmt.DeviceList.Handle(routes, p.listDevices)
 	mgmt.DeviceSet.Handle(routes, mgmt.Done(p.setDevice))
@@ -53,7 +56,8 @@ func New(nodes *pool.Pool, vs *volumes.Volumes, routes mgmt.Routes, log *slog.Lo
 	mgmt.VolumeProvision.Handle(routes, p.create)
 	mgmt.VolumeExpand.Handle(routes, p.expand)
 	mgmt.VolumeDestroy.Handle(routes, mgmt.Done(p.destroy))
-	mgmt.VolumeClone.Handle(routes, p.clone)
+	mgmt.VolumeClone.Handle(routes, p.cloneVolume)
+	mgmt.SnapshotClone.Handle(routes, p.cloneSnapshot)
 	mgmt.VolumeCapacity.Handle(routes, p.capacity)
 	return p
 }
@@ -149,15 +153,21 @@ func (p *Provisioner) await(ctx context.Context, wanted func(*store.State) bool)
 	}
 }
 
-// newBricks gives placed bricks their directories. The random part of a path keeps it from ever being used again.
+// newBricks gives placed bricks their directories.
 func newBricks(s *store.State, volume string, placed ...placement.Brick) (out []store.Brick) {
 	for i, b := range placed {
-		d, random := s.Devices[b.Device], fop.NewGFID()
+		d := s.Devices[b.Device]
 		out = append(out, store.Brick{Node: d.Node, Host: d.Host, Device: d.ID, Size: b.Size,
 			ID:   fmt.Sprintf("%s-client-%d", volume, i),
-			Path: path.Join(d.Dir, fmt.Sprintf("%.24s-%x", volume, random[10:]))})
+			Path: newPath(d.Dir, volume)})
 	}
 	return out
+}
+
+// newPath names a new brick in dir. The random part keeps the name from ever being used again.
+func newPath(dir, volume string) string {
+	random := fop.NewGFID()
+	return path.Join(dir, fmt.Sprintf("%.24s-%x", volume, random[10:]))
 }
 
 // makeBricks has the nodes of the reserved bricks do a step.

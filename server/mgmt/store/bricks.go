@@ -38,6 +38,11 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	if err := s.keepsSubvolumes(v, c); err != nil {
 		return nil, err
 	}
+	if err := v.CheckSnapshotsSurvive(func(b Brick) bool {
+		return !slices.ContainsFunc(c.After, func(a Brick) bool { return a.Holder() == b.Holder() && a.Stage != Going })
+	}); err != nil {
+		return nil, err
+	}
 	if len(c.Sets) > 0 && c.Replica > 1 && len(c.Sets) != len(c.After)/c.Replica {
 		return nil, refuse("%d numbers for %d replica sets", len(c.Sets), len(c.After)/c.Replica)
 	}

@@ -46,6 +46,9 @@ type Command struct {
 	Cleared          *Discard       `json:"cleared,omitempty"`
 	SetHeketiCluster *HeketiCluster `json:"setHeketiCluster,omitempty"`
 	SetHeketiNode    *HeketiNode    `json:"setHeketiNode,omitempty"`
+
+	ChangeSnapshot      *ChangeSnapshot   `json:"changeSnapshot,omitempty"`
+	SetSnapshotSettings *SnapshotSettings `json:"setSnapshotSettings,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.
@@ -125,6 +128,12 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.changeBricks(c.ChangeBricks)
 	case c.ChangeJob != nil:
 		return s.changeJob(c.ChangeJob)
+	case c.ChangeSnapshot != nil:
+		return s.changeSnapshot(c.ChangeSnapshot)
+	case c.SetSnapshotSettings != nil:
+		next := s.clone()
+		next.SnapshotSettings = c.SetSnapshotSettings.or(s.SnapshotSettings)
+		return next, nil
 	case c.SetClient != nil:
 		return s.setClient(c.SetClient)
 	case c.RestrictClient != nil:
@@ -153,7 +162,7 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 	case c.Cancel != "":
 		return s.cancel(c.Cancel), nil
 	case c.DestroyVolume != "":
-		return s.without(s.VolumeWithID(c.DestroyVolume)), nil
+		return s.destroy(s.VolumeWithID(c.DestroyVolume))
 	case c.Cleared != nil:
 		return s.cleared(c.Cleared), nil
 	case c.SetHeketiCluster != nil:
@@ -231,7 +240,7 @@ func (s *State) remove(c *VolumeChange) (*State, error) {
 	if v.Status == Started {
 		return nil, refuse("Volume %s has been started.Volume needs to be stopped before deletion.", v.Name)
 	}
-	return s.without(v), nil
+	return s.destroy(v)
 }
 
 func (s *State) setOptions(c *SetOptions) (*State, error) {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -101,8 +102,12 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	case len(r.Before) > 0 && (v == nil || v.ID != r.VolumeID || !slices.Equal(v.Bricks, r.Before)):
 		return nil, beingChanged(r.Volume)
 	}
-	for _, b := range r.Bricks {
-		if d := s.Devices[b.Device]; d == nil || !d.Takes() || !s.NodeLabels[d.Node].Takes() {
+	for i, b := range r.Bricks {
+		if b.Device == "" { // the clone of a brick that was named by hand
+			if err := cmp.Or(s.checkPlace(r.Bricks, i), s.checkOutsideDevices(b)); err != nil {
+				return nil, err
+			}
+		} else if d := s.Devices[b.Device]; d == nil || !d.Takes() || !s.NodeLabels[d.Node].Takes() {
 			return nil, refuse("The device for brick %s is not accepting new bricks", b.Name())
 		}
 	}
@@ -210,7 +215,7 @@ func (s *State) checkReserved(v *Volume) error {
 		return refuse("The space reserved for volume %s was released while its node was offline; try again", v.Name)
 	case v.Provision != nil:
 		return nil
-	case r != nil:
+	case r != nil && r.VolumeID != v.ID:
 		return beingChanged(v.Name)
 	}
 	for _, b := range v.Bricks {

@@ -34,6 +34,8 @@ type State struct {
 	Secrets       Secrets                 `json:"secrets,omitzero"`
 
 	Web Web `json:"web,omitzero"`
+
+	SnapshotSettings SnapshotSettings `json:"snapshotSettings,omitzero"`
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.
@@ -129,6 +131,14 @@ type Volume struct {
 	Sharded bool `json:"sharded,omitempty"`
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
+
+	Snapshots     []*Snapshot `json:"snapshots,omitempty"`     // oldest first; each immutable too
+	LastSnapshot  uint64      `json:"lastSnapshot,omitempty"`  // the highest ID that one ever had
+	SnapshotLimit int         `json:"snapshotLimit,omitempty"` // 0 means MostSnapshots
+	Schedules     []Schedule  `json:"schedules,omitempty"`
+	// Timeline counts the restores. Clients and bricks talk only within one, so a brick whose node has not heard of a
+	// restore cannot pass for a good copy.
+	Timeline uint64 `json:"timeline,omitempty"`
 }
 
 // SetNumbers are the numbers of the replica sets.
@@ -197,6 +207,8 @@ type Brick struct {
 	Device string `json:"device,omitempty"`
 	// Size is its part of a provisioned volume in bytes: promised on the device, and the limit of all but arbiters.
 	Size uint64 `json:"size,omitempty"`
+	// Restores, if not 0, is the snapshot to which the brick has to go back before it may run.
+	Restores uint64 `json:"restores,omitempty"`
 }
 
 // Name is the brick as users write it.
@@ -215,7 +227,7 @@ func (v *Volume) BrickCalled(name string) int {
 const HeldReset = "reset"
 
 // Runs tells whether the brick runs while its volume is started.
-func (b *Brick) Runs() bool { return b.Held == "" && !b.Joins }
+func (b *Brick) Runs() bool { return b.Held == "" && !b.Joins && b.Restores == 0 }
 
 // An Option is a key of volume set with its value.
 type Option struct {

@@ -3,6 +3,7 @@ package volfiles
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -25,6 +26,10 @@ func Definition(v *store.Volume) *volgen.Volume {
 		Graph: v.Graph, Gone: v.Gone, Sets: v.SetNumbers(), Options: map[string]string{}}
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))
+	}
+	g.LastSnapshot, g.Timeline = v.LastSnapshot, v.Timeline
+	for _, n := range v.Snapshots {
+		g.Snapshots = append(g.Snapshots, snapshotOf(n))
 	}
 	for _, o := range v.Options {
 		g.Options[o.Key] = o.Value
@@ -61,7 +66,38 @@ func Brick(b *store.Brick) volgen.Brick {
 
 // Mounted returns the volume whose client volfile has this id; nil: none. Mounts with -o transport append that.
 func Mounted(s *store.State, id string) *store.Volume {
-	return s.Volumes[strings.TrimSuffix(id, ".tcp")]
+	_, volume := mgmt.ParseSnapshotVolfile(id)
+	return s.Volumes[strings.TrimSuffix(volume, ".tcp")]
+}
+
+func snapshotOf(n *store.Snapshot) volgen.Snapshot {
+	d := volgen.Snapshot{ID: n.ID, Active: n.Active}
+	for _, h := range n.Holders {
+		d.Holders = append(d.Holders, volgen.Brick{ID: h.ID, Disk: h.Disk}.Identity())
+	}
+	return d
+}
+
+// Client returns the volfile with an id for which Mounted has returned v. d is the Definition of v.
+func Client(v *store.Volume, d *volgen.Volume, id string) (text string, _ error) {
+	name, _ := mgmt.ParseSnapshotVolfile(id)
+	if name == "" {
+		return volgen.ClientGraph(d).String(), nil
+	}
+	for _, n := range v.Listed() {
+		switch {
+		case n.Name == name && n.Active:
+			return volgen.SnapshotGraph(d, snapshotOf(n)).String(), nil
+		case n.Name == name:
+			return "", mgmt.Errorf("Snapshot %s is not activated; run gofs snapshot activate %[1]s on a server", name)
+		case n.Active:
+			text += fmt.Sprintln(n.ID, n.Name)
+		}
+	}
+	if name != mgmt.AnySnapshot {
+		return "", &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Volume " + v.Name + " has no snapshot " + name}
+	}
+	return text, nil
 }
 
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by
@@ -74,7 +110,7 @@ func Find(s *store.State, node, id string) (string, error) {
 		return "", nil
 	}
 	if v := Mounted(s, id); v != nil {
-		return volgen.ClientGraph(Definition(v)).String(), nil
+		return Client(v, Definition(v), id)
 	}
 	name, _, _ := strings.Cut(id, ".")
 	if v := s.Volumes[name]; v != nil {
@@ -96,6 +132,9 @@ func Changed(before, after *store.State) []string {
 			continue // volumes are immutable: the same one is unchanged
 		}
 		out = append(out, name, name+".tcp")
+		for _, n := range v.Listed() {
+			out = append(out, mgmt.SnapshotVolfile(n.Name, name))
+		}
 		for i := range v.Bricks {
 			out = append(out, BrickID(v, &v.Bricks[i]))
 		}

@@ -26,6 +26,9 @@ func (b blames) add(r *mgmt.BlameReport) {
 // something. That is so if all other copies of an inode in the set have missed changes. A brick that does not run does
 // not count as a copy.
 func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []int) error {
+	if err := checkSnapshots(v, leaving); err != nil {
+		return err
+	}
 	sets := map[int][]string{} // the bricks with data that stay and run, by set
 	var stay []string
 	for _, i := range leaving {
@@ -109,4 +112,12 @@ func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, set []store.
 			"healing; start them first: gofs volume start %s force", v.Name)
 	}
 	return nil
+}
+
+// checkSnapshots refuses if a snapshot needs the bricks at leaving. The commit refuses that too, but only after the
+// bricks have been stopped.
+func checkSnapshots(v *store.Volume, leaving []int) error {
+	return v.CheckSnapshotsSurvive(func(b store.Brick) bool {
+		return slices.Contains(leaving, slices.Index(v.Bricks, b))
+	})
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 // What package provision needs of the bricks of a volume.
@@ -19,8 +18,6 @@ import (
 const (
 	// following is how long bricks may take to notice what has just happened: a new size, a mount that has ended.
 	following = 2 * time.Second
-	// frozenAtMost is how long programs may be kept waiting for a clone.
-	frozenAtMost = 2 * time.Minute
 )
 
 // AwaitServing waits until the bricks of a started volume serve, on the nodes that are connected.
@@ -77,66 +74,6 @@ func (vs *Volumes) CheckUnmounted(ctx context.Context, v *store.Volume) error {
 			"bricks is responding; try again later, or stop the volume first", v.Name)}
 	}
 	return err
-}
-
-// WhileFrozen calls do while nothing changes on the bricks of v. It fails if that did not hold to the end.
-//
-// All bricks are frozen before the first one thaws. So together they hold what a crash of all of them could leave.
-func (vs *Volumes) WhileFrozen(ctx context.Context, v *store.Volume, do func(context.Context) error) error {
-	var err error
-	if v.Status == store.Started {
-		err = vs.freezing(ctx, v, do)
-	} else if err = vs.awaitStopped(ctx, v); err == nil {
-		err = do(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	now, err := vs.current(ctx, v.Name)
-	if err == nil && (!slices.Equal(now.Bricks, v.Bricks) || v.Status != store.Started && now != v) {
-		err = mgmt.Errorf("Volume %s was changed while it was being copied; try again", v.Name)
-	}
-	return err
-}
-
-func (vs *Volumes) awaitStopped(ctx context.Context, v *store.Volume) error {
-	_, err := vs.await(ctx, vs.nodesOf(v), &mgmt.AwaitReq{Volume: v.Name, Index: vs.pool.Index(), Gone: true})
-	return err
-}
-
-// freezing is WhileFrozen for bricks that run. They thaw by themselves if this daemon dies.
-func (vs *Volumes) freezing(ctx context.Context, v *store.Volume, do func(context.Context) error) error {
-	order := fop.NewGFID().String()
-	tell := func(step string) error {
-		q := &mgmt.FreezeAsk{Order: order, Step: step}
-		for _, a := range ask(context.WithoutCancel(ctx), vs, v, "", mgmt.AskFreeze, q) {
-			if a.Err != nil {
-				return mgmt.Errorf("A clone needs all bricks of volume %s frozen; %s: %v", v.Name, a.Name(), a.Err)
-			}
-		}
-		return nil
-	}
-	for _, step := range []string{mgmt.FreezeGather, mgmt.FreezeBegin} {
-		if err := tell(step); err != nil {
-			return cmp.Or(err, tell(mgmt.FreezeEnd))
-		}
-	}
-	frozen, cancel := context.WithTimeoutCause(ctx, frozenAtMost, mgmt.Errorf("Applications would be blocked for "+
-		"more than %v while volume %s is copied; stop it and try again", frozenAtMost, v.Name))
-	defer cancel()
-	done := make(chan error)
-	go func() { done <- do(frozen) }()
-	var lost error
-	for {
-		select {
-		case err := <-done:
-			return cmp.Or(lost, context.Cause(frozen), err, tell(mgmt.FreezeEnd))
-		case <-time.After(mgmt.FreezeTime / 5):
-			if lost = cmp.Or(lost, tell(mgmt.FreezeRenew)); lost != nil {
-				cancel()
-			}
-		}
-	}
 }
 
 // Clones lists the clones that are being made. The total of one is the part of the node that will take longest.

@@ -29,7 +29,15 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 		return nil, err
 	}
 	if q.Replica == 0 || q.Replica == v.Replica {
-		return vs.removeSubvolumes(ctx, v, q, leaving)
+		doomed := checkSnapshots(v, leaving)
+		if doomed != nil && (q.What == "commit" || q.What == "force") {
+			return nil, doomed
+		}
+		r, err := vs.removeSubvolumes(ctx, v, q, leaving)
+		if doomed != nil && err == nil && q.What == "start" {
+			r.Warning += "Snapshots are not migrated, so commit will be refused until they have been deleted\n"
+		}
+		return r, err
 	}
 	c := vs.beginChange(v)
 	warning, err := c.lower(ctx, q.Replica, leaving)

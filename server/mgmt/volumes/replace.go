@@ -148,7 +148,7 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 		return "", err
 	}
 	// A new copy that was shown or started too early would cost its set the quorum, or miss changes unnoticed.
-	b.Stage, b.Joins, b.Waits = old.Stage, old.Joins, old.Waits
+	b.Stage, b.Joins, b.Waits, b.Restores = old.Stage, old.Joins, old.Waits, old.Restores
 	refused := func(text string) error {
 		if n := vs.pool.State().Nodes[old.Node]; old.Node != vs.pool.Self() {
 			return mgmt.Errorf(pool.Prevalidation, n.Name(), text)

@@ -169,6 +169,7 @@ func describe(s *store.State, v *store.Volume) mgmt.Volume {
 	for i := range v.Bricks {
 		r.Bricks = append(r.Bricks, bricks.Describe(v, i))
 	}
+	r.Snapshots = len(v.Listed())
 	r.Invited = invitedTo(s, v)
 	for _, list := range [][]store.Option{v.Options, s.Options} {
 		for _, o := range list {

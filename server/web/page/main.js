@@ -50,6 +50,7 @@ async function lookCloser(fresh) {
 		[details.audit, details.history] = await Promise.all([api("GET", "/v1/audit"), api("GET", "/v1/jobs/history")]);
 	} else if (kind === "volumes" && volumeCalled(name)) {
 		details.volume = await api("GET", "/v1/volumes/" + name);
+		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name);
 	}
 	details.time = performance.now();
 }
@@ -147,9 +148,11 @@ function tell(text) {
 	if (text && state.login) open($("#notice")).text.value = text;
 }
 
-// change sends a request about a volume, and shows the result.
-async function change(method, volume, path, body) {
-	const answer = await api(method, `/v1/volumes/${volume}${path}`, body);
+const change = (method, volume, path, body) => request(method, `/v1/volumes/${volume}${path}`, body);
+
+// request asks for a change, and shows the result.
+async function request(method, path, body) {
+	const answer = await api(method, path, body);
 	await look(true);
 	tell(answer?.warning ?? (answer?.warnings ?? answer?.notes)?.join("\n"));
 }
@@ -247,6 +250,29 @@ const actions = {
 		const [name, id, what] = value.split(" "), act = () => change("POST", name, "/jobs/" + id, {what});
 		return what === "stop" ? ask("Stop this job?", "Unlike a paused job, it cannot be resumed.", act) : act();
 	},
+	snapshot(name) {
+		open($("#snapshot")).volume.value = name;
+	},
+	snapshotSchedule(name) {
+		open($("#snapshot-schedule")).volume.value = name;
+	},
+	cloneSnapshot(name) {
+		open($("#clone")).snapshot.value = name;
+	},
+	activateSnapshot: name => request("POST", `/v1/snapshots/${name}/activate`),
+	deactivateSnapshot: name => ask(`Deactivate ${name}?`, "Its files will be inaccessible until it is activated again.",
+		() => request("POST", `/v1/snapshots/${name}/deactivate`)),
+	deleteSnapshot: name => ask(`Delete ${name}?`, "The versions of files that only it has will be lost.",
+		() => request("DELETE", "/v1/snapshots/" + name)),
+	restoreSnapshot(value) {
+		const [volume, name] = value.split(" ");
+		ask(`Restore ${volume} to ${name}?`, "All changes that are not in a snapshot will be lost.",
+			() => request("POST", `/v1/snapshots/${name}/restore`), volume);
+	},
+	deleteSchedule(value) {
+		const [volume, name] = value.split(" ");
+		ask(`Delete schedule ${name}?`, "Its snapshots will be kept.", () => change("DELETE", volume, "/schedules/" + name));
+	},
 	bitrot(value) {
 		const [name, what] = value.split(" "), act = () => change("POST", name, "/bitrot", {what});
 		return what === "disable" ? ask("Disable bit rot detection?", "All checksums will be discarded.", act) : act();
@@ -264,6 +290,14 @@ onSubmit($("#create form"), create);
 onSubmit($("#grow form"), grow);
 onSubmit($("#limit form"), fields =>
 	setLimits(fields.volume.value, fields.path.value, Math.round(fields.size.value * GiB), Number(fields.inodes.value)));
+onSubmit($("#snapshot form"), fields => request("POST", "/v1/snapshots",
+	{volume: fields.volume.value, name: fields.snapshot.value, description: fields.description.value}));
+onSubmit($("#snapshot-schedule form"), fields => change("PUT", fields.volume.value,
+	"/schedules/" + encodeURIComponent(fields.schedule.value), {when: fields.when.value, keep: Number(fields.keep.value)}));
+onSubmit($("#clone form"), async fields => {
+	await request("POST", `/v1/snapshots/${fields.snapshot.value}/clone`, {name: fields.volume.value});
+	location.hash = "volumes/" + fields.volume.value;
+});
 onSubmit($("#notice form"), () => {});
 onSubmit($("#ask form"), () => confirmed());
 onSubmit($("#option form"), fields => setOptions(fields, {[fields.key.value.trim()]: fields.setting.value}));

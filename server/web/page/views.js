@@ -218,6 +218,30 @@ function quotas(state, v) {
 		}, 10));
 }
 
+function snapshots(state, v) {
+	const list = state.details.snapshots, {schedules = []} = v.snapshots ?? {}, started = v.status === "Started";
+	return card("Snapshots",
+		[started && tool(state, "snapshot", v.name, "Take snapshot"), tool(state, "snapshotSchedule", v.name, "Add schedule")],
+		!list?.length ? none(list ? "No snapshots." : "Loading…") : table(state, list.toReversed(), {
+			Snapshot: s => [s.name, s.description && h("div.dim", s.description)],
+			Taken: s => when(s.created),
+			State: s => [s.active ? "active " : "inactive ", s.lacking && pill(["warning", "degraded"])],
+			"": s => h("div.tools",
+				s.active ? tool(state, "deactivateSnapshot", s.name, "Deactivate")
+					: tool(state, "activateSnapshot", s.name, "Activate"),
+				tool(state, "cloneSnapshot", s.name, "Clone"),
+				!started && tool(state, "restoreSnapshot", `${v.name} ${s.name}`, "Restore"),
+				tool(state, "deleteSnapshot", s.name, "Delete")),
+		}, 10),
+		schedules.length > 0 && table(state, schedules, {
+			Schedule: s => s.name,
+			When: s => h("code", s.when),
+			Keep: s => s.keep,
+			Next: s => s.error ? pill(["warning", "failing"]) : when(s.next),
+			"": s => h("div.tools", tool(state, "deleteSchedule", `${v.name} ${s.name}`, "Delete")),
+		}));
+}
+
 function options(state, v) {
 	const info = state.details.volume;
 	return card("Options", tool(state, "option", v.name, "Set option"),
@@ -294,6 +318,7 @@ function volumePage(state, name) {
 		jobs(state, health.jobs.filter(j => j.volume === name)),
 		graphs(state, name),
 		bricks(state, bricksOf(v), {Set: b => b.set}),
+		snapshots(state, v),
 		bitrot(state, v),
 		quotas(state, v),
 		mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),

@@ -35,6 +35,9 @@ func Truncate(size int64) Change {
 	return Change{off: size, end: math.MaxInt64, size: size, truncates: true}
 }
 
+// Replace describes new contents that we do not get to see. The next scrub gives them checksums.
+func Replace(size int64) Change { return Change{end: math.MaxInt64, size: size, truncates: true} }
+
 // Fallocate describes fallocate(2), which may zero its range and may extend the file.
 func Fallocate(off, n int64, zeros, extends bool) (c Change) {
 	if zeros {

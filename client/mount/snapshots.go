@@ -1,0 +1,101 @@
+package mount
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/protocol/client"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/graph"
+	"github.com/gofs/gofs/xlators/snapdir"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// snapshotIn returns the ID of the snapshot that a volfile is for, or "" if it is for the live volume.
+func snapshotIn(text string) (id string) {
+	if g, err := volfile.Parse(text); err == nil {
+		id, _ = g.Top().Get("snapshot")
+	}
+	return id
+}
+
+func snapdirSettings(top *volfile.Node) *snapdir.Settings {
+	on := func(key string) bool {
+		text, _ := top.Get(key)
+		value, _ := xlator.ParseBool(text)
+		return value
+	}
+	if name, _ := top.Get("snapshot-directory"); on("uss") {
+		return &snapdir.Settings{Name: cmp.Or(name, ".snaps"), Listed: on("show-snapshot-directory")}
+	}
+	return &snapdir.Settings{}
+}
+
+// catalog is a snapdir.Catalog that asks the daemons. The snapshots are not in the volume's volfile, because each new
+// one would then make all mounts replace their graphs.
+type catalog struct {
+	o     *Options
+	mount string // Options.name
+	log   *slog.Logger
+}
+
+func (c catalog) fetch(ctx context.Context, snapshot string) (string, error) {
+	if len(c.o.Servers) == 0 { // the volfile came from a file
+		return "", nil
+	}
+	return c.o.askEach(ctx, mgmt.SnapshotVolfile(snapshot, strings.TrimPrefix(c.o.Volume, "/")))
+}
+
+func (c catalog) failed(err error) error {
+	c.log.Warn("cannot reach the volume's snapshots", "volume", c.o.Volume, "reason", err)
+	return syscall.EIO
+}
+
+func (c catalog) List(ctx context.Context) (all []snapdir.Snapshot, _ error) {
+	text, err := c.fetch(ctx, mgmt.AnySnapshot)
+	if err != nil {
+		return nil, c.failed(err)
+	}
+	for line := range strings.Lines(text) {
+		var s snapdir.Snapshot
+		if _, err := fmt.Sscan(line, &s.ID, &s.Name); err == nil && s.ID != 0 && fop.CheckName(s.Name) == nil {
+			all = append(all, s)
+		}
+	}
+	return all, nil
+}
+
+func (c catalog) Open(ctx context.Context, s snapdir.Snapshot) (xlator.Xlator, error) {
+	text, err := c.fetch(ctx, s.Name)
+	if mgmt.ErrorCode(err) != 0 || err == nil && snapshotIn(text) != fmt.Sprint(s.ID) {
+		return nil, syscall.ESTALE
+	} else if err != nil {
+		return nil, c.failed(err)
+	}
+	// Its connections say nothing about outages of the volume, and are not handed to the mount's next process.
+	connect := client.New(c.o.resolve, c.o.toBricks)
+	types := c.o.typesWith(func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
+		opts["mount"] = c.mount
+		return connect(env, opts, subs)
+	})
+	top, err := graph.Build(text, types, c.log.With("snapshot", s.Name))
+	if err != nil {
+		return nil, c.failed(err)
+	}
+	root := &fop.LookupReq{Req: fop.Req{Caller: &reopener}, GFID: fop.RootGFID}
+	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		if _, err = top.Lookup(ctx, root); err == nil {
+			return top, nil
+		} else if !fop.IsDown(err) || time.Since(began) > bricksTimeout {
+			top.Close()
+			return nil, c.failed(err)
+		}
+	}
+}

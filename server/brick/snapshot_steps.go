@@ -1,0 +1,98 @@
+package brick
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The brick's part in taking a snapshot. Package snap describes the steps.
+
+// survey reads the heal index if that does not know whom it blames, so that freeze need not.
+func (s *snapshots) survey(ctx context.Context, _ *snap.Step) ([]string, error) {
+	if why := s.b.whyQuarantined(); why != "" {
+		return nil, mgmt.Errorf("%s", why)
+	}
+	if err := s.b.xlators.index.SurveyBlame(ctx); err != nil {
+		return nil, err
+	}
+	return s.blamed()
+}
+
+func (s *snapshots) blamed() ([]string, error) {
+	keys := s.b.xlators.index.SurveyedBlame()
+	if slices.Contains(keys, fop.AllBlamed) {
+		return nil, errors.New("the brick does not know yet which bricks need healing")
+	}
+	for i := range keys {
+		keys[i] = strings.TrimPrefix(keys[i], fop.MarkPrefix)
+	}
+	return keys, nil
+}
+
+func (s *snapshots) gather(ctx context.Context, _ *snap.Step) error {
+	s.b.xlators.upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime)
+	return ctx.Err()
+}
+
+// pause goes on without a mount that does not answer. Its changes are then cut off as if it had crashed.
+func (s *snapshots) pause(ctx context.Context, _ *snap.Step) error {
+	ctx, cancel := context.WithTimeout(ctx, snap.Patience)
+	defer cancel()
+	s.b.srv.Pause(ctx)
+	return nil
+}
+
+func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err error) {
+	drained := make(chan struct{})
+	s.b.xlators.gate.Hold(q.ID, snap.HoldTime, func() { close(drained) })
+	select {
+	case <-drained:
+	case <-time.After(snap.Patience):
+		s.b.xlators.gate.Thaw(q.ID)
+		return f, fmt.Errorf("a change has been waiting for its disk for more than %v", snap.Patience)
+	}
+	f.Epochs = map[fop.Epoch]snap.Epoch{}
+	for _, e := range s.b.xlators.journal.Epochs() {
+		ops := map[uint64]snap.Operation{}
+		for _, r := range e.Records {
+			ops[r.Seq] = snap.Operation{Targets: r.Targets, Progress: r.Progress}
+		}
+		f.Epochs[e.Epoch] = snap.Epoch{Phase: e.Phase, Self: e.Self, Done: e.Done, Operations: ops}
+	}
+	f.Blamed, err = s.blamed()
+	return f, err
+}
+
+func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
+	x := &s.b.xlators
+	if !x.gate.Pin(q.ID) {
+		err = errors.New("it did not stay frozen until all other bricks were")
+	} else if q.Keep {
+		err = s.begun(q.ID, s.store.Take(q.ID))
+	}
+	x.gate.Thaw(q.ID)
+	x.upcall.HoldEarly(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
+	s.b.srv.Resume()
+	return err
+}
+
+// sync refuses a snapshot from before a restart, of which a power failure may have taken a part.
+func (s *snapshots) sync(ctx context.Context, q *snap.Step) (snap.Status, error) {
+	s.mu.Lock()
+	fresh := s.fresh[q.ID]
+	delete(s.fresh, q.ID)
+	s.mu.Unlock()
+	if !fresh {
+		return snap.Status{}, errors.New("the brick has restarted meanwhile")
+	}
+	return s.status(), xlator.SyncFS(ctx, s.store, asDaemon)
+}

@@ -1,0 +1,362 @@
+// Package snapshots carries out the commands about snapshots, runs their schedules, and rebuilds them on bricks that
+// lack them. docs/snapshots.md explains the design.
+//
+// The configuration says which snapshots exist and which bricks hold them. Deleting, activating and restoring are one
+// entry in the pool's log each, which the bricks follow, however much later. Only taking a snapshot needs the bricks at
+// the same moment (take.go).
+package snapshots
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/volfile/volgen"
+)
+
+// Snapshots is this part of a daemon. All methods may be called concurrently.
+type Snapshots struct {
+	pool   *pool.Pool
+	bricks *bricks.Bricks
+	log    *slog.Logger
+
+	owned     sync.Map // the UUIDs of the snapshots that this process is taking or using
+	restoring sync.Map // a *sync.Mutex for each brick's path, held while it is restored
+}
+
+// New makes the Snapshots of a daemon, and adds to routes what it answers.
+func New(p *pool.Pool, b *bricks.Bricks, routes mgmt.Routes, log *slog.Logger) *Snapshots {
+	ss := &Snapshots{pool: p, bricks: b, log: log}
+	mgmt.SnapshotCreate.Handle(routes, ss.create)
+	mgmt.SnapshotList.Handle(routes, ss.list)
+	mgmt.SnapshotStatus.Handle(routes, ss.status)
+	mgmt.SnapshotActivate.Handle(routes, ss.activation(true))
+	mgmt.SnapshotDeactivate.Handle(routes, ss.activation(false))
+	mgmt.SnapshotDelete.Handle(routes, ss.delete)
+	mgmt.SnapshotRestore.Handle(routes, ss.restore)
+	mgmt.SnapshotDiff.Handle(routes, ss.diff)
+	mgmt.SnapshotShowConfig.Handle(routes, ss.showConfig)
+	mgmt.SnapshotSetConfig.Handle(routes, mgmt.Done(ss.setConfig))
+	mgmt.ScheduleSet.Handle(routes, mgmt.Done(ss.setSchedule))
+	mgmt.ScheduleDelete.Handle(routes, mgmt.Done(ss.deleteSchedule))
+	mgmt.ScheduleList.Handle(routes, ss.listSchedules)
+	mgmt.MemberCheckRestore.Handle(routes, mgmt.Done(ss.checkRestoreHere))
+	mgmt.MemberRestore.Handle(routes, mgmt.Done(ss.restoreHere))
+	return ss
+}
+
+// ask sends a request to one brick, through its daemon. The error names the brick.
+func ask[Q, R any](ctx context.Context, ss *Snapshots, v *store.Volume, b store.Brick, m snap.Method[Q, R], q Q) (R,
+	error) {
+	question := m.Question(v.Name, b.Name(), &snap.Binary[Q]{Value: q})
+	question.Limit = m.Limit
+	got, errs := pool.Each(ctx, ss.pool, []string{b.Node}, m.Limit+time.Second, mgmt.MemberAskBricks, question)
+	r, err := snap.Binary[R]{}, errs[b.Node]
+	if len(got[b.Node]) == 1 {
+		r, err = m.Read(&got[b.Node][0])
+	} else if err == nil || errors.Is(err, mgmt.ErrConnection) {
+		err = errors.New("its node is not connected")
+	}
+	if err != nil {
+		err = mgmt.Errorf("brick %s: %v", b.Name(), err)
+	}
+	return r.Value, err
+}
+
+// inParallel calls f for all items at once.
+func inParallel[T any](items []T, f func(int, T)) {
+	var wg sync.WaitGroup
+	for i, item := range items {
+		wg.Go(func() { f(i, item) })
+	}
+	wg.Wait()
+}
+
+func (ss *Snapshots) commit(ctx context.Context, v *store.Volume, c store.ChangeSnapshot) error {
+	c.VolumeID = v.ID
+	_, err := ss.pool.Commit(ctx, &store.Command{ChangeSnapshot: &c})
+	return err
+}
+
+// current returns a volume as the whole pool has it.
+func (ss *Snapshots) current(ctx context.Context, name string) (*store.Volume, error) {
+	if err := ss.pool.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	return ss.pool.Volume(name)
+}
+
+// Find returns a snapshot that users see.
+func Find(s *store.State, name string) (*store.Volume, *store.Snapshot, error) {
+	v, n := s.SnapshotCalled(name)
+	if n == nil || n.Owner != "" {
+		return nil, nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Snapshot (" + name + ") does not exist"}
+	}
+	return v, n, nil
+}
+
+// find is Find in the state of the whole pool.
+func (ss *Snapshots) find(ctx context.Context, name string) (*store.Volume, *store.Snapshot, error) {
+	if err := ss.pool.CatchUp(ctx); err != nil {
+		return nil, nil, err
+	}
+	return Find(ss.pool.State(), name)
+}
+
+// volumes returns the volume with a name, or all if the name is empty.
+func volumes(s *store.State, name string) (list []*store.Volume, _ error) {
+	if name != "" && s.Volumes[name] == nil {
+		return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Volume (" + name + ") does not exist"}
+	}
+	for _, each := range s.Names() {
+		if name == "" || name == each {
+			list = append(list, s.Volumes[each])
+		}
+	}
+	return list, nil
+}
+
+func describe(v *store.Volume, n *store.Snapshot) mgmt.Snapshot {
+	d := mgmt.Snapshot{Name: n.Name, UUID: n.UUID, Volume: v.Name, VolumeID: v.ID, Description: n.Description,
+		Schedule: n.Schedule, Created: n.Created, Active: n.Active}
+	for set := range v.BrickSets() {
+		for _, b := range n.Lacking(set) {
+			d.Lacking = append(d.Lacking, b.Name())
+		}
+	}
+	return d
+}
+
+// Health summarizes a volume's snapshots without asking any brick.
+func Health(s *store.State, v *store.Volume) mgmt.SnapshotHealth {
+	h := mgmt.SnapshotHealth{Schedules: describeSchedules(v)}
+	h.HardLimit, _ = s.SnapshotLimits(v)
+	for _, n := range v.Listed() {
+		if h.Count, h.Newest = h.Count+1, n.Created; describe(v, n).Lacking != nil {
+			h.Degraded++
+		}
+	}
+	for _, b := range v.Bricks {
+		if b.Restores != 0 {
+			h.Restoring = append(h.Restoring, b.Name())
+		}
+	}
+	return h
+}
+
+func (ss *Snapshots) list(_ context.Context, q *mgmt.SnapshotsReq) ([]mgmt.Snapshot, error) {
+	s, list := ss.pool.State(), []mgmt.Snapshot{}
+	all, err := volumes(s, q.Volume)
+	if q.Name != "" && err == nil {
+		_, _, err = Find(s, q.Name)
+	}
+	for _, v := range all {
+		for _, n := range v.Listed() {
+			if q.Name == "" || q.Name == n.Name {
+				list = append(list, describe(v, n))
+			}
+		}
+	}
+	return list, err
+}
+
+func (ss *Snapshots) status(ctx context.Context, q *mgmt.SnapshotsReq) ([]mgmt.Snapshot, error) {
+	list, err := ss.list(ctx, q)
+	var offline sync.Map // the error of each brick that has failed to answer
+	for i := range list {
+		v, n, err := Find(ss.pool.State(), list[i].Name)
+		if err != nil {
+			continue
+		}
+		var covered []store.Brick
+		for set := range v.BrickSets() {
+			if n.Covers(set) {
+				covered = append(covered, set...)
+			}
+		}
+		list[i].Bricks = make([]mgmt.SnapshotBrick, len(covered))
+		inParallel(covered, func(k int, b store.Brick) {
+			if known, ok := offline.Load(b); ok {
+				list[i].Bricks[k] = known.(mgmt.SnapshotBrick)
+			} else if list[i].Bricks[k] = ss.statusOn(ctx, v, n, b); list[i].Bricks[k].PID == 0 {
+				offline.Store(b, list[i].Bricks[k])
+			}
+		})
+	}
+	return list, err
+}
+
+func (ss *Snapshots) statusOn(ctx context.Context, v *store.Volume, n *store.Snapshot,
+	b store.Brick) mgmt.SnapshotBrick {
+	st, err := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{}) // fails quickly if the brick hangs
+	if err == nil {
+		st, err = ask(ctx, ss, v, b, snap.Measure, snap.Step{ID: n.ID})
+	}
+	r := mgmt.SnapshotBrick{Brick: b.Name(), PID: st.PID, Inodes: st.Inodes, Bytes: st.Bytes, DiskSize: st.DiskSize}
+	switch {
+	case err != nil:
+		r.Problem = strings.TrimPrefix(err.Error(), "brick "+b.Name()+": ")
+	case !n.Holds(b):
+		r.Problem = "being rebuilt from the other bricks, once this one is healed"
+	case !slices.Contains(st.Has, n.ID):
+		r.Problem = "the brick has lost the snapshot; see its log"
+	}
+	return r
+}
+
+// checkName allows what GlusterFS does, and the dots of its timestamps.
+func checkName(kind, name string, longest int) error {
+	if ok, _ := regexp.MatchString(`^\w[\w.-]*$`, name); !ok || len(name) > longest ||
+		slices.Contains([]string{"all", "volume", "description", "force"}, name) {
+		return mgmt.BadRequest("%.300q is not a valid name for a %s: use up to %d letters, digits, '_', '-' and '.', "+
+			"and not a keyword", name, kind, longest)
+	}
+	return nil
+}
+
+func timestamp() string { return time.Now().UTC().Format("_GMT-2006.01.02-15.04.05") }
+
+func (ss *Snapshots) create(ctx context.Context, q *mgmt.SnapshotCreateReq) (*mgmt.SnapshotReply, error) {
+	suffix := timestamp()
+	if q.NoTimestamp {
+		suffix = ""
+	}
+	if err := checkName("snapshot", q.Name, 255-len(suffix)); err != nil {
+		return nil, err
+	} else if len(q.Description) > 1024 || strings.ContainsFunc(q.Description, unicode.IsControl) {
+		return nil, mgmt.BadRequest("the description must be one line of at most 1024 bytes")
+	}
+	return ss.createNamed(ctx, q.Volume, store.Snapshot{Name: q.Name + suffix, Description: q.Description})
+}
+
+// createNamed takes a snapshot for users, and applies the soft limit.
+func (ss *Snapshots) createNamed(ctx context.Context, volume string, n store.Snapshot) (*mgmt.SnapshotReply, error) {
+	settings := ss.pool.State().SnapshotSettings.WithDefaults()
+	n.Active = n.Active || *settings.ActivateOnCreate
+	t, err := ss.take(ctx, volume, n)
+	if err != nil {
+		return nil, err
+	}
+	t.Release()
+	v, r := t.Volume, &mgmt.SnapshotReply{Snapshot: describe(t.Volume, t.Snapshot), Warning: t.warning}
+	if n.Active {
+		ss.awaitServed(ctx, v, t.Snapshot, true)
+	}
+	hard, soft := ss.pool.State().SnapshotLimits(v)
+	switch all := v.Listed(); {
+	case len(all) <= max(min(soft, hard-1), 1):
+	case !*settings.AutoDelete:
+		r.Warning += fmt.Sprintf("Volume %s has %d snapshots, and cannot have more than %d\n", v.Name, len(all), hard)
+	default:
+		err := ss.commit(ctx, v, store.ChangeSnapshot{ID: all[0].ID, Delete: true})
+		r.Warning += fmt.Sprintf("auto-delete: snapshot %s: %v\n", all[0].Name, cmp.Or[any](err, "deleted"))
+	}
+	return r, nil
+}
+
+func (ss *Snapshots) activation(active bool) func(context.Context, *mgmt.VolumeReq) (*mgmt.SnapshotReply, error) {
+	return func(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.SnapshotReply, error) {
+		v, n, err := ss.find(ctx, q.Name)
+		switch {
+		case err != nil:
+			return nil, err
+		case n.Active && active && !q.Force:
+			return nil, mgmt.Errorf("Snapshot %s is already activated.", n.Name)
+		case !n.Active && !active:
+			return nil, mgmt.Errorf("Snapshot %s is already deactivated.", n.Name)
+		}
+		if err := ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Activate: &active}); err != nil {
+			return nil, err
+		}
+		ss.awaitServed(ctx, v, n, active)
+		r := &mgmt.SnapshotReply{Snapshot: describe(v, n)}
+		if r.Active = active; active && v.Status != store.Started {
+			r.Warning = fmt.Sprintf("It can be mounted once volume %s is started\n", v.Name)
+		}
+		return r, nil
+	}
+}
+
+// awaitServed gives the holders that are online some time to hear whether they should serve a snapshot.
+func (ss *Snapshots) awaitServed(ctx context.Context, v *store.Volume, n *store.Snapshot, served bool) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	inParallel(v.Bricks, func(_ int, b store.Brick) {
+		for ; n.Holds(b); time.Sleep(20 * time.Millisecond) {
+			st, err := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{})
+			if err != nil || slices.Contains(st.Serves, n.ID) == served {
+				return
+			}
+		}
+	})
+}
+
+func (ss *Snapshots) delete(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.SnapshotReply, error) {
+	v, n, err := ss.find(ctx, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Delete: true})
+	return &mgmt.SnapshotReply{Snapshot: describe(v, n)}, err
+}
+
+func (ss *Snapshots) showConfig(_ context.Context, q *mgmt.NameReq) (*mgmt.SnapshotConfig, error) {
+	s := ss.pool.State()
+	c := s.SnapshotSettings.WithDefaults()
+	r := &mgmt.SnapshotConfig{HardLimit: *c.HardLimit, SoftPercent: *c.SoftPercent, AutoDelete: *c.AutoDelete,
+		ActivateOnCreate: *c.ActivateOnCreate, Volumes: []mgmt.SnapshotLimits{}}
+	all, err := volumes(s, q.Name)
+	for _, v := range all {
+		hard, soft := s.SnapshotLimits(v)
+		r.Volumes = append(r.Volumes, mgmt.SnapshotLimits{Volume: v.Name, Count: len(v.Listed()),
+			Own: cmp.Or(v.SnapshotLimit, store.MostSnapshots), HardLimit: hard, SoftLimit: soft})
+	}
+	return r, err
+}
+
+func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
+	var c store.SnapshotSettings
+	for _, o := range q.Options {
+		n, _ := strconv.Atoi(o.Value)
+		on, isBool := volgen.Bool(o.Value)
+		switch {
+		case o.Key == "snap-max-hard-limit" && 1 <= n && n <= store.MostSnapshots:
+			c.HardLimit = &n
+		case o.Key == "snap-max-soft-limit" && 1 <= n && n <= 100:
+			c.SoftPercent = &n
+		case o.Key == "auto-delete" && isBool:
+			c.AutoDelete = &on
+		case o.Key == "activate-on-create" && isBool:
+			c.ActivateOnCreate = &on
+		default:
+			return mgmt.BadRequest("%.40s cannot be %.40q: snap-max-hard-limit is 1 to %d, snap-max-soft-limit is 1 "+
+				"to 100, and auto-delete and activate-on-create are enable or disable", o.Key, o.Value,
+				store.MostSnapshots)
+		}
+	}
+	if q.Name == "" {
+		_, err := ss.pool.Commit(ctx, &store.Command{SetSnapshotSettings: &c})
+		return err
+	} else if len(q.Options) != 1 || c.HardLimit == nil {
+		return mgmt.BadRequest("only snap-max-hard-limit can be set for a single volume")
+	}
+	v, err := ss.current(ctx, q.Name)
+	if err != nil {
+		return err
+	}
+	return ss.commit(ctx, v, store.ChangeSnapshot{Limit: *c.HardLimit})
+}

@@ -1,0 +1,52 @@
+package web
+
+import (
+	"testing"
+
+	"github.com/gofs/gofs/tests/demo"
+)
+
+func TestManageSnapshots(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	p := demo.Start(t, gofs, 29)
+	brick := bricksCalled(p, "one")[0]
+	p.Run(t, "volume", "create", "one", brick, "force")
+	p.Run(t, "volume", "start", "one")
+	b.open("https://" + p.Hosts[0] + ":24010/#volumes/one")
+	b.logIn(p.Token)
+	b.sees("No snapshots")
+	b.click("[data-action=snapshot]")
+	b.fill("#snapshot [name=snapshot]", "monday")
+	b.click("#snapshot .primary")
+	b.sees("monday_GMT", "inactive")
+	b.counts("#snapshot[open]", 0)
+	b.value(`document.querySelector("#notice").close() ?? ""`) // a warning, if the bricks have no reflinks
+	b.click("[data-action=activateSnapshot]")
+	b.sees("Deactivate")
+
+	b.click("[data-action=snapshotSchedule]")
+	b.click("#snapshot-schedule .primary")
+	b.sees("daily @daily 7")
+	b.picture("snapshots", 1200, 1800)
+	b.click("[data-action=deleteSchedule]")
+	b.click("#ask .primary")
+	b.counts("[data-action=deleteSchedule]", 0)
+
+	b.click("[data-action=cloneSnapshot]")
+	b.fill("#clone [name=volume]", "two")
+	b.click("#clone .primary")
+	b.sees("two healthy")
+
+	p.Run(t, "--mode=script", "volume", "stop", "one")
+	b.value(`location.hash = "volumes/one"`)
+	b.sees("one stopped", "monday_GMT")
+	b.click("[data-action=restoreSnapshot]")
+	b.fill("#ask input", "one")
+	b.click("#ask .primary")
+	b.counts("dialog[open]", 0)
+	must(t, has(p.Run(t, "audit", "list"), "snapshot restore"))
+	b.click("[data-action=deleteSnapshot]")
+	b.click("#ask .primary")
+	b.sees("No snapshots")
+}
