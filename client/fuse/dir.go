@@ -1,7 +1,6 @@
 package fuse
 
 import (
-	"math"
 	"sync"
 	"time"
 
@@ -13,13 +12,6 @@ import (
 
 // readdirSize is how much of a directory is asked for at once, in bytes.
 const readdirSize = 128 << 10
-
-// The offsets after "." and "..", which come first. They are above all offsets of a
-// brick's filesystem.
-const (
-	afterDot    = math.MaxInt64 - 2
-	afterDotDot = math.MaxInt64 - 1
-)
 
 // dirHandle is an open directory.
 type dirHandle struct {
@@ -110,7 +102,7 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 		}
 		// Node id 0 says nothing about the inode: for "." and "..", and where the
 		// attributes are not known, or not any more.
-		if e.Iatt.Nlink > 0 && e.Off != afterDot && e.Off != afterDotDot && h.current(b, e) {
+		if e.Iatt.Nlink > 0 && e.Off != fop.AfterDot && e.Off != fop.AfterDotDot && h.current(b, e) {
 			b.nodes.noticeRollback(&e.Iatt, h.asked)
 			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
 			b.noteEntry(entry, h.node, e.Name)
@@ -131,21 +123,21 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	off := in.Offset
-	dot := fop.Dirent{Name: ".", Off: afterDot, Iatt: fop.Iatt{GFID: h.node.gfid, Type: fop.TypeDir}}
+	dot := fop.Dirent{Name: ".", Off: fop.AfterDot, Iatt: fop.Iatt{GFID: h.node.gfid, Type: fop.TypeDir}}
 	if off == 0 {
 		if !add(&dot) {
 			return gofuse.OK
 		}
-		off = afterDot
+		off = fop.AfterDot
 	}
-	if off == afterDot {
-		dot.Name, dot.Off, dot.Iatt.GFID = "..", afterDotDot, b.dotDot(&in.InHeader, h.node)
+	if off == fop.AfterDot {
+		dot.Name, dot.Off, dot.Iatt.GFID = "..", fop.AfterDotDot, b.dotDot(&in.InHeader, h.node)
 		if !add(&dot) {
 			return gofuse.OK
 		}
-		off = afterDotDot
+		off = fop.AfterDotDot
 	}
-	if off == afterDotDot {
+	if off == fop.AfterDotDot {
 		off = 0
 	}
 	// Too old is only what an earlier call left: whatever the timeout, and however slow

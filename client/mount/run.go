@@ -15,12 +15,8 @@ import (
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/internal/logfile"
-	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/freeze"
-	"github.com/gofs/gofs/xlators/graph"
-	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -101,48 +97,21 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 	if o.OOMScore != 0 {
 		os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(o.OOMScore)), 0)
 	}
-	o.deadline = time.Now().Add(o.patience())
 	wanted, stopWatching := o.whileMounted(ctx)
-	defer stopWatching()
-	o.self = identity.NewSource(o.identify)
-	text, err := o.fetch(wanted, log)
-	if err == nil {
-		text, err = o.amend(text)
-	}
-	if err != nil {
-		log.Error("cannot fetch the volfile", "volume", o.Volume, "reason", err)
-		return o.failed(err)
-	}
-	o.closeWaits.Store(true) // until we know whether the mount has barriers
-	o.conns = newConnections()
-	first, err := graph.Build(text, o.types(o.conns), log)
-	if err != nil {
-		log.Error("the volfile cannot be used", "volume", o.Volume, "reason", err)
-		return o.failed(err)
-	}
-	o.takeOptions(text, log)
-	graphs := newGraphSwitch(first, log)
-	top := snapdir.Over(freeze.Over(graphs, &o.gate), catalog{o, o.name, log}, &o.snapdir)
-	if snapshotIn(text) != "" {
-		o.Flags |= syscall.MS_RDONLY
-	}
-	defer top.Close()
-	root, err := o.reach(wanted, top, o.conns, text)
-	stopWatching()
-	if err != nil {
-		log.Error("the volume cannot be reached", "volume", o.Volume, "reason", err)
+	g, err := o.Connect(wanted, log)
+	if stopWatching(); errors.As(err, new(unreachable)) {
 		return &Exit{ExitFailure,
 			fmt.Sprintf("Mount failed. %s. Check the log file %s for more details.", sentence(err), o.logName())}
+	} else if err != nil {
+		return o.failed(err)
 	}
+	defer g.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	wg.Go(func() { (&admin{o: o, log: log, file: file, started: time.Now()}).run(watching) })
-	if o.Volfile == "" {
-		wg.Go(func() { o.follow(watching, graphs, text, log) })
-	}
-	return o.attach(ctx, top, root, log, ready)
+	return o.attach(ctx, g.Xlator, g.root, log, ready)
 }
 
 // attach mounts the graph and waits for the end of the mount.

@@ -73,6 +73,9 @@ func (d *daemon) open(ctx context.Context, raw net.Conn, visit *strangers.Visit)
 	if !local.IsSocket(raw) {
 		from.Addr = raw.RemoteAddr()
 	}
+	if isGluster(raw) {
+		return raw, kindGluster, from, nil
+	}
 	if kind, err = mgmt.ReadKind(raw); kind != mgmt.KindSecure && kind != mgmt.KindCertified {
 		return raw, kind, from, err
 	}
@@ -103,6 +106,8 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 				"reason", err)
 		}
 		return
+	case kind == kindGluster && from.Addr != nil:
+		err = d.handToGateway(ctx, raw)
 	case kind != mgmt.KindMgmt:
 		err = fmt.Errorf("streams of kind %q are not served here", kind)
 	default:

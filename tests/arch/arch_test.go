@@ -60,6 +60,7 @@ var laws = []law{
 		not: "server/... client/... cmd/... protocol/mgmt volfile/... afr/... dht/...",
 		why: "the wire carries fops for any translator"},
 	{of: "protocol/snap", not: "...", unless: "protocol/mgmt xlators/fop", why: "daemons and bricks share it"},
+	{of: "protocol/gluster", not: "...", unless: "xlators/fop", why: "it only decodes and encodes"},
 	{of: "protocol/mgmt", not: "...", why: "the management protocol is values and frames"},
 
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},

@@ -348,6 +348,7 @@ var table = []row{
 
 	// Options that GlusterFS does not have.
 	{"performance.write-back", "auto", true},
+	{GlusterClients, "off", true},
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

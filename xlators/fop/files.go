@@ -273,6 +273,9 @@ type Dirent struct {
 	Xattrs []Xattr
 }
 
+// AfterDot and AfterDotDot are free for "." and "..", since no brick's filesystem uses these offsets.
+const AfterDot, AfterDotDot = math.MaxInt64 - 2, math.MaxInt64 - 1
+
 // ReaddirpReq lists a directory from Off (0: the beginning). "." and ".." are not
 // listed.
 type ReaddirpReq struct {

@@ -15,6 +15,18 @@ func (v *View) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error)
 	return then(&c, v.child.Stat, q)
 }
 
+// Access is access(2), for clients without a kernel. want is a sum of fop.ToRead, fop.ToWrite and fop.ToExecute.
+func (v *View) Access(ctx context.Context, q *fop.Req, g fop.GFID, want uint16) error {
+	c := v.check(ctx, q)
+	if c.uses(g); want&fop.ToWrite != 0 {
+		c.changes(g)
+	}
+	if in := c.inode(g); in != nil {
+		c.require(c.user.may(in, want), syscall.EACCES)
+	}
+	return c.err
+}
+
 // Setattr implements xlator.Inodes, by the rules of chown(2), chmod(2) and utimensat(2).
 func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	c := v.check(ctx, &q.Req)

@@ -60,17 +60,25 @@ const (
 	// Rebalance moves files between subvolumes. It has no port, and stays until it is not wanted any more. Of a Spec it
 	// has Volume, VolfileID, Part and the Path PartPath.
 	Rebalance
+	// Gateway serves GlusterFS's clients. It has no port, and of a Spec only the Path GatewayPath.
+	Gateway
 	// shared is a process for several bricks (shared.go).
 	shared
 )
 
-// HealdPath stands where a brick's path does: it is no path of a brick.
-const HealdPath = "heald"
+// HealdPath and GatewayPath stand where a brick's path does, and name the files of these processes.
+const HealdPath, GatewayPath = "heald", "gofs.gateway"
+
+// ofNode reports whether a node has only one such process, for all volumes.
+func (k Kind) ofNode() bool { return k == Heald || k == Gateway }
+
+// GatewaySocket returns the socket on which the gateway takes over connections.
+func GatewaySocket(runDir string) string { return filepath.Join(runDir, "gateway-clients.socket") }
 
 // PidFile returns the path of a process's pid file.
 func PidFile(runDir string, s *Spec) string {
-	if s.Kind == Heald {
-		return filepath.Join(runDir, "vols", "heald", "heald.pid") // where what ends bricks looks
+	if s.Kind.ofNode() {
+		return filepath.Join(runDir, "vols", s.Path, s.Path+".pid") // where what ends bricks looks
 	}
 	if s.Kind == Rebalance || s.Kind == shared {
 		return filepath.Join(runDir, "vols", s.Volume, s.Path+".pid")
@@ -81,8 +89,8 @@ func PidFile(runDir string, s *Spec) string {
 // Socket returns the path of a brick's admin socket. It is short, since the kernel
 // takes at most 107 bytes: the brick is in it as a hash.
 func Socket(runDir string, s *Spec) string {
-	if s.Kind == Heald {
-		return filepath.Join(runDir, "heald.socket")
+	if s.Kind.ofNode() {
+		return filepath.Join(runDir, s.Path+".socket")
 	}
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s\x00%s\x00%s", s.Volume, s.Host, s.Path)
@@ -91,8 +99,8 @@ func Socket(runDir string, s *Spec) string {
 
 // LogFile returns the path of a brick's log.
 func LogFile(logDir string, s *Spec) string {
-	if s.Kind == Heald {
-		return filepath.Join(logDir, "heald.log")
+	if s.Kind.ofNode() {
+		return filepath.Join(logDir, s.Path+".log")
 	}
 	if s.Kind == Rebalance {
 		return filepath.Join(logDir, s.Volume+"-rebalance.log")

@@ -2,6 +2,7 @@ package brickproc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,6 +119,10 @@ func (s *Supervisor) arguments(spec *Spec) (args []string, port int, err error) 
 	if spec.Kind == Heald {
 		return append([]string{"heald", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID, "--port",
 			strconv.Itoa(s.cfg.Port)}, files...), 0, nil
+	}
+	if spec.Kind == Gateway {
+		return append([]string{"gateway", "--daemon", s.cfg.Daemon, "--servers", cmp.Or(s.cfg.Listen, "localhost"),
+			"--options", "server-port=" + strconv.Itoa(s.cfg.Port)}, files...), 0, nil
 	}
 	if spec.Kind == Rebalance {
 		return append(s.rebalanceArguments(spec), files...), 0, nil

@@ -101,13 +101,20 @@ func Client(v *store.Volume, d *volgen.Volume, id string) (text string, _ error)
 }
 
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by
-// its BrickID, or that of the node's heal daemon.
+// its BrickID, or that of the node's heal daemon or gateway.
 func Find(s *store.State, node, id string) (string, error) {
 	if id == volgen.HealID {
 		if g := Heal(s, node); g != nil {
 			return g.String(), nil
 		}
 		return "", nil
+	}
+	if id == volgen.GatewayID {
+		var volumes []*volgen.Volume
+		for _, name := range Exported(s) {
+			volumes = append(volumes, Definition(s.Volumes[name]))
+		}
+		return volgen.GatewayGraph(volumes).String(), nil
 	}
 	if v := Mounted(s, id); v != nil {
 		return Client(v, Definition(v), id)
@@ -140,7 +147,7 @@ func Changed(before, after *store.State) []string {
 		}
 	}
 	if out != nil || len(before.Volumes) != len(after.Volumes) {
-		out = append(out, volgen.HealID)
+		out = append(out, volgen.HealID, volgen.GatewayID)
 	}
 	return out
 }
@@ -167,4 +174,13 @@ func Healed(v *store.Volume) bool {
 	value, set := v.Option(volgen.HealSwitch(v.Redundancy))
 	on, _ := volgen.Bool(value)
 	return v.Replica > 1 && (!set || on)
+}
+
+// Exported returns the names of the volumes that gateways serve to GlusterFS's clients.
+func Exported(s *store.State) []string {
+	return slices.DeleteFunc(slices.Clone(s.Names()), func(name string) bool {
+		value, _ := s.Volumes[name].Option(volgen.GlusterClients)
+		on, _ := volgen.Bool(value)
+		return !on || s.Volumes[name].Status != store.Started
+	})
 }

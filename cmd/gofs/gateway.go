@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/gofs/gofs/client/mount"
+	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/server/admission"
+	"github.com/gofs/gofs/server/gateway"
+	"github.com/gofs/gofs/volfile"
+)
+
+// gatewayConfig has the flags of gofs gateway.
+type gatewayConfig struct {
+	gateway.Supervision
+	servers, options, listen, allow, logFile string
+}
+
+func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
+	f := flag.NewFlagSet("gofs gateway", flag.ContinueOnError)
+	f.StringVar(&c.servers, "servers", "", "`servers` of the pool, separated by commas")
+	f.StringVar(&c.options, "options", "", "mount `options` for reaching them, such as credential=FILE")
+	f.StringVar(&c.listen, "listen", fmt.Sprint("127.0.0.1:", defaultPort), "`address` and port for GlusterFS clients")
+	f.StringVar(&c.allow, "allow", "127.0.0.1,::1", "`addresses` of the clients, as for auth.allow")
+	f.StringVar(&c.logFile, "log-file", "-", "log `file`; - for standard error")
+	f.StringVar(&c.Daemon, "daemon", "", "internal: `socket` of the daemon that supplies volumes and connections")
+	f.StringVar(&c.PidFile, "pid-file", "", "internal: `file` to lock and write the process ID to")
+	f.StringVar(&c.Socket, "socket", "", "internal: admin `socket` for the daemon")
+	return f
+}
+
+// runGateway runs a gateway, for the volumes in args or under a daemon.
+func runGateway(ctx context.Context, args []string) int {
+	var c gatewayConfig
+	f := gatewayFlags(&c)
+	if status := parseFlags("gateway", f, args); status >= 0 {
+		return status
+	}
+	if c.servers == "" || c.allow == "" || (f.NArg() == 0) == (c.Daemon == "") {
+		return fail("gateway", errors.New("need --servers, and then the volumes to serve; see 'gofs gateway --help'"))
+	}
+	log, file, err := logfile.Logger(c.logFile, new(slog.LevelVar))
+	if err != nil {
+		return fail("gateway", err)
+	}
+	defer file.Close()
+	defer file.ReopenOnHangup(log)()
+	defer tuning.Mount()()
+	connect := func(ctx context.Context, volume string) (gateway.Graph, error) {
+		o, err := c.mountOptions(volume)
+		if err != nil {
+			return nil, err
+		}
+		return o.Connect(ctx, log)
+	}
+	if g := gateway.New(connect, log); c.Daemon != "" {
+		err = g.ServeNode(ctx, c.Supervision)
+	} else {
+		err = c.serve(ctx, g, f.Args())
+	}
+	if err != nil {
+		return fail("gateway", err)
+	}
+	return 0
+}
+
+func (c *gatewayConfig) mountOptions(volume string) (*mount.Options, error) {
+	o, err := mount.ParseHelperArgs([]string{c.servers + ":/" + volume, "/", "-o", c.options + ",write-back=never"})
+	switch {
+	case err != nil:
+		return nil, err
+	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(volume, "-"):
+		return nil, errors.New("name whole volumes, after all flags. To limit a gateway to a directory or to reading, " +
+			"give its machine such an invitation, and accept that with a mount")
+	case c.Daemon != "":
+		o.RunDir = filepath.Dir(c.Daemon)
+	}
+	return o, nil
+}
+
+// serve runs a gateway without a daemon.
+func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes []string) error {
+	rules, err := admission.Parse(&volfile.Node{Options: []volfile.Option{{Key: "auth.allow", Value: c.allow}}})
+	if err != nil {
+		return err
+	}
+	exports := gateway.Exports{}
+	for _, name := range volumes {
+		if _, err := c.mountOptions(name); err != nil {
+			return err
+		}
+		exports[name] = rules
+	}
+	l, err := net.Listen("tcp", c.listen)
+	if err != nil {
+		return fmt.Errorf("%w; on a server of the pool, use 'gofs volume set VOLUME gluster-clients on' instead", err)
+	}
+	g.Export(exports)
+	g.Serve(ctx, l)
+	return nil
+}

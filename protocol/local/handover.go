@@ -1,0 +1,50 @@
+package local
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+	"time"
+)
+
+// HandOver passes a connection to the process that listens on a unix socket. The caller still has to close it.
+func HandOver(c syscall.Conn, socket string) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+	to, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket})
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	closed := raw.Control(func(fd uintptr) { _, _, err = to.WriteMsgUnix([]byte{0}, syscall.UnixRights(int(fd)), nil) })
+	return cmp.Or(closed, err)
+}
+
+// HandedOver turns the listener of a unix socket into one for the connections that HandOver passes to it.
+type HandedOver struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l HandedOver) Accept() (net.Conn, error) {
+	from, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	from.SetReadDeadline(time.Now().Add(10 * time.Second))
+	control := make([]byte, syscall.CmsgSpace(4))
+	_, n, _, _, err := from.(*net.UnixConn).ReadMsgUnix(make([]byte, 1), control)
+	var fds []int
+	if messages, _ := syscall.ParseSocketControlMessage(control[:n]); len(messages) > 0 {
+		fds, err = syscall.ParseUnixRights(&messages[0])
+	}
+	if len(fds) == 0 {
+		return nil, fmt.Errorf("no connection was handed over: %v", err)
+	}
+	f := os.NewFile(uintptr(fds[0]), "connection")
+	defer f.Close()
+	return net.FileConn(f)
+}

@@ -1,0 +1,168 @@
+package gateway
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/strangers"
+)
+
+const (
+	// smallRecord is the size up to which requests and replies do not count against bufferBudget. A client that has not
+	// attached a volume may send nothing larger.
+	smallRecord = 8 << 10
+	// maxRequests is how many requests of one connection are worked on at a time, apart from those waiting for locks.
+	maxRequests = 128
+	// greeting is how long a client may take to name a volume that admits it.
+	greeting = 10 * time.Second
+	// deadAfter is how long a client may be unreachable before it loses its locks, as with GlusterFS's default timeout.
+	deadAfter = 42 * time.Second
+)
+
+// A conn is a client's connection. A client has one for its volfile, and one with a session.
+type conn struct {
+	*Gateway
+	nc       net.Conn
+	log      *slog.Logger
+	visit    *strangers.Visit
+	end      context.CancelCauseFunc
+	tasks    sync.WaitGroup
+	requests *semaphore.Weighted
+	sending  sync.Mutex // keeps replies apart
+	session  *session   // is set at most once, before any file operation starts
+}
+
+func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit) {
+	defer visit.Leave()
+	ctx, end := context.WithCancelCause(ctx)
+	c := &conn{Gateway: g, nc: nc, log: g.log.With("client", nc.RemoteAddr().String()), visit: visit, end: end,
+		requests: semaphore.NewWeighted(maxRequests)}
+	c.tasks.Go(func() { <-ctx.Done(); nc.Close() })
+	detectDeath(nc)
+	nc.SetReadDeadline(time.Now().Add(greeting))
+	for in := bufio.NewReaderSize(nc, smallRecord); ctx.Err() == nil; {
+		if err := c.next(ctx, in); err != nil {
+			end(err)
+		}
+	}
+	c.tasks.Wait()
+	why := context.Cause(ctx)
+	if c.session != nil {
+		c.session.closeAll()
+		g.release(c.session.volume)
+		c.log.Info("a client has disconnected", "volume", c.session.volume.name, "reason", why)
+	} else if why != io.EOF && why != context.Canceled {
+		c.log.Log(ctx, visit.LogLevel(slog.LevelWarn), "closed a connection", "reason", why)
+	}
+}
+
+// detectDeath has the kernel end a connection whose peer has been silent for deadAfter.
+func detectDeath(nc net.Conn) {
+	tcp, ok := nc.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: deadAfter / 2, Interval: deadAfter / 14, Count: 7})
+	if raw, err := tcp.SyscallConn(); err == nil {
+		raw.Control(func(fd uintptr) {
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(deadAfter.Milliseconds()))
+		})
+	}
+}
+
+// buffer returns n bytes, which count against budget if they are many, and the function that gives them back.
+func (g *Gateway) buffer(ctx context.Context, budget *semaphore.Weighted, n int) ([]byte, func(), error) {
+	if n <= smallRecord {
+		return make([]byte, n), func() {}, nil
+	}
+	if err := budget.Acquire(ctx, int64(n)); err != nil {
+		return nil, nil, err
+	}
+	b := g.buffers.Get(n)
+	return b.B, func() { b.Free(); budget.Release(int64(n)) }, nil
+}
+
+// next reads one request. It starts a file operation, and answers anything else itself. An error ends the connection.
+func (c *conn) next(ctx context.Context, in io.Reader) error {
+	limit := smallRecord
+	if c.session != nil {
+		limit += maxIO
+	}
+	n, err := gluster.ReadMark(in, limit)
+	if err != nil {
+		return err
+	}
+	record, free, err := c.buffer(ctx, c.incoming, n)
+	if err != nil {
+		return err
+	}
+	if n > smallRecord { // other clients may be waiting for the memory
+		c.nc.SetReadDeadline(time.Now().Add(deadAfter))
+		defer c.nc.SetReadDeadline(time.Time{})
+	}
+	var call *gluster.Call
+	if _, err = io.ReadFull(in, record); err == nil {
+		call, err = gluster.ParseCall(record)
+	}
+	if err == nil && call.Program != gluster.Fops {
+		err = c.handshake(ctx, call)
+	} else if err == nil {
+		if err = c.start(ctx, call, free); err == nil {
+			return nil
+		}
+	}
+	free()
+	return err
+}
+
+// start starts a file operation, which calls done when it no longer needs its record.
+func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error {
+	if c.session == nil {
+		return errors.New("a file operation came before the handshake")
+	}
+	args, err := call.Fop()
+	if err == nil {
+		err = c.requests.Acquire(ctx, 1)
+	}
+	if err != nil {
+		return err
+	}
+	c.tasks.Go(func() {
+		defer done()
+		q := &request{session: c.session, Fop: args, user: call.User,
+			stepAside: sync.OnceFunc(func() { c.requests.Release(1) })}
+		defer q.stepAside()
+		if args.Procedure == gluster.Read && args.Size <= maxIO {
+			buf, free, err := c.buffer(ctx, c.outgoing, int(args.Size))
+			if err != nil {
+				return
+			}
+			defer free()
+			q.buf = buf
+		}
+		errno := q.execute(ctx)
+		c.send(call.Reply(&q.out, errno))
+	})
+	return nil
+}
+
+func (c *conn) send(r gluster.Record) {
+	c.sending.Lock()
+	defer c.sending.Unlock()
+	c.nc.SetWriteDeadline(time.Now().Add(deadAfter))
+	if _, err := r.WriteTo(c.nc); err != nil {
+		c.end(err)
+		c.nc.Close() // at once, since no other reply may follow a partial one
+	}
+}

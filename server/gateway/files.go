@@ -1,0 +1,140 @@
+package gateway
+
+import (
+	"context"
+	"math"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// piece is how much is read from the graph or written to it at once, as by a mount. A larger append is not atomic.
+const piece = 1 << 20
+
+func checkRange(off, n int64) error {
+	if off < 0 || n < 0 || n > math.MaxInt64-off {
+		return syscall.EINVAL
+	}
+	return nil
+}
+
+func (q *request) read(ctx context.Context, h *handle) error {
+	if q.Size > maxIO || checkRange(q.Off, int64(q.Size)) != nil {
+		return syscall.EINVAL
+	}
+	for buf := range slices.Chunk(q.buf, piece) {
+		r, err := h.file.Readv(ctx, &fop.ReadvReq{Req: q.header, Off: q.Off + int64(len(q.out.Data)), Buf: buf})
+		if err != nil {
+			return err
+		}
+		if q.out.Attr, q.out.Data = r.Iatt, q.buf[:len(q.out.Data)+r.N]; r.N < len(buf) {
+			break
+		}
+	}
+	return nil
+}
+
+func (q *request) write(ctx context.Context, h *handle) error {
+	if err := checkRange(q.Off, int64(len(q.Data))); err != nil {
+		return err
+	}
+	flags := openFlags(q.Flags) & syscall.O_SYNC
+	// A mount repeats the file's flags, except when the kernel writes back a mapping through that descriptor.
+	if q.once = h.flags&gluster.Appending != 0; q.once && q.fuse && q.Flags&gluster.Appending == 0 {
+		flags, q.once = flags|fop.WriteInPlace, false
+	}
+	defer h.noteWrite(q.volume.rollbacks.Load())
+	for data := range slices.Chunk(q.Data, piece) {
+		r, err := xlator.WriteAll(ctx, h.file,
+			&fop.WritevReq{Req: q.header, Off: q.Off + int64(q.out.Written), Data: data, Flags: flags})
+		if err != nil {
+			return err
+		}
+		if q.out.Written == 0 {
+			q.out.Pre = r.Pre
+		}
+		q.out.Attr, q.out.Written = r.Post, q.out.Written+len(data)
+	}
+	return nil
+}
+
+// When all data bricks of a set lose power, they forget unsynced writes. The client notices no more than a pause, so we
+// fail the next fsync and close of each file that may be affected.
+
+// noteWrite is called after a change, with the count of rollbacks from before it.
+func (h *handle) noteWrite(rollbacks uint64) {
+	if h.flags&gluster.Syncing == 0 {
+		h.unsynced.CompareAndSwap(0, rollbacks+1)
+	}
+}
+
+// checkNotRolledBack takes a value of handle.unsynced.
+func (v *volume) checkNotRolledBack(unsynced uint64) error {
+	if unsynced != 0 && unsynced != v.rollbacks.Load()+1 {
+		return syscall.EIO
+	}
+	return nil
+}
+
+func (q *request) fsync(ctx context.Context, h *handle) error {
+	sync := &fop.FsyncReq{Req: q.header, Datasync: q.Flags != 0}
+	if h.dir != nil {
+		_, err := h.dir.Fsync(ctx, sync)
+		return err
+	}
+	unsynced := h.unsynced.Swap(0)
+	if err := change(ctx, q, h.file.Fsync, sync); err != nil {
+		if unsynced != 0 {
+			h.unsynced.Store(unsynced)
+		}
+		return err
+	}
+	return q.volume.checkNotRolledBack(unsynced)
+}
+
+func (q *request) flush(ctx context.Context, h *handle) error {
+	if err := q.unlockAll(ctx, h); err != nil {
+		return err
+	}
+	return q.volume.checkNotRolledBack(h.unsynced.Load())
+}
+
+// ftruncate names no user, because the open descriptor is the permission, whatever the file's mode is by now.
+func (q *request) ftruncate(ctx context.Context, h *handle) error {
+	defer h.noteWrite(q.volume.rollbacks.Load())
+	q.header.Caller.PID = 0
+	return q.truncate(ctx)
+}
+
+func (q *request) fallocate(ctx context.Context, h *handle) error {
+	if err := checkRange(q.Off, q.Len); err != nil {
+		return err
+	}
+	var mode uint32
+	switch {
+	case q.Procedure == gluster.Discard:
+		mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+	case q.Procedure == gluster.Zerofill:
+		mode = unix.FALLOC_FL_ZERO_RANGE
+	case q.Flags != 0:
+		mode = unix.FALLOC_FL_KEEP_SIZE
+	}
+	defer h.noteWrite(q.volume.rollbacks.Load())
+	return change(ctx, q, h.file.Fallocate, &fop.FallocateReq{Req: q.header, Mode: mode, Off: q.Off, Len: q.Len})
+}
+
+func (q *request) seek(ctx context.Context, h *handle) error {
+	if q.Flags > 1 {
+		return syscall.EINVAL
+	}
+	r, err := h.file.Seek(ctx, &fop.SeekReq{Req: q.header, Off: q.Off, Whence: unix.SEEK_DATA + int(q.Flags)})
+	if err == nil {
+		q.out.Off = r.Off
+	}
+	return err
+}

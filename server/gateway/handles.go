@@ -1,0 +1,179 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A handle is an open file or directory.
+type handle struct {
+	gfid  fop.GFID
+	flags uint32 // as on the wire
+	file  xlator.File
+	dir   xlator.Dir
+	users sync.WaitGroup // is added to under session.mu
+	locks bool           // it counts in session.locking; guarded by session.mu
+	// unsynced is one more than volume.rollbacks at the first write since the last sync, or 0 if there was none.
+	unsynced atomic.Uint64
+}
+
+// A use is a set of things that can be done with a handle.
+type use uint8
+
+const (
+	reading use = 1 << iota
+	writing
+	listing
+)
+
+func (h *handle) uses() use {
+	if h.dir != nil {
+		return listing
+	}
+	return [...]use{reading, writing, reading | writing, 0}[h.flags&gluster.AccessMode]
+}
+
+// openFlags returns the flags that matter to the graph.
+func openFlags(wire uint32) uint32 {
+	flags := wire & gluster.AccessMode
+	if wire&gluster.Appending != 0 {
+		flags |= syscall.O_APPEND
+	}
+	if wire&gluster.Syncing != 0 {
+		flags |= syscall.O_SYNC
+	}
+	return flags
+}
+
+// maxHandles limits what one client has open.
+const maxHandles = 1 << 20
+
+func (s *session) checkHandleLimit() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.handles) >= maxHandles {
+		return syscall.ENFILE
+	}
+	return nil
+}
+
+// add returns the descriptor for a new handle.
+func (s *session) add(h *handle) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastFD++
+	s.handles[s.lastFD] = h
+	return s.lastFD
+}
+
+func (q *request) open(ctx context.Context) error {
+	if err := q.checkHandleLimit(); err != nil {
+		return err
+	}
+	h, err := q.openHandle(ctx, q.Flags)
+	if err != nil {
+		return err
+	}
+	if q.Flags&gluster.Truncating != 0 {
+		if err := q.truncate(ctx); err != nil {
+			h.close()
+			return err
+		}
+	}
+	q.out.FD = q.add(h)
+	return nil
+}
+
+// openHandle opens the request's inode. Samba also uses Open for directories.
+func (q *request) openHandle(ctx context.Context, flags uint32) (*handle, error) {
+	if err := q.stat(ctx); err != nil {
+		return nil, err
+	}
+	switch typ := q.out.Attr.Type; {
+	case typ == fop.TypeDir && flags&gluster.AccessMode != syscall.O_RDONLY:
+		return nil, syscall.EISDIR
+	case typ == fop.TypeDir:
+		r, err := q.view.Opendir(ctx, &fop.OpendirReq{Req: q.header, GFID: q.GFID})
+		if err != nil {
+			return nil, err
+		}
+		return &handle{gfid: q.GFID, dir: r.Dir}, nil
+	case q.Procedure == gluster.Opendir:
+		return nil, syscall.ENOTDIR
+	case typ != fop.TypeReg:
+		return nil, syscall.EINVAL
+	}
+	r, err := q.view.Open(ctx, &fop.OpenReq{Req: q.header, GFID: q.GFID, Flags: openFlags(flags)})
+	if err != nil {
+		return nil, err
+	}
+	return &handle{gfid: q.GFID, file: r.File, flags: flags}, nil
+}
+
+// onHandle returns a handler that calls do with the request's handle, which must allow one of the uses.
+func (q *request) onHandle(uses use, do func(context.Context, *handle) error) func(context.Context) error {
+	return func(ctx context.Context) (err error) {
+		q.mu.Lock()
+		h := q.handles[q.FD]
+		if h != nil {
+			h.users.Add(1)
+			defer h.users.Done()
+		}
+		q.mu.Unlock()
+		if q.FD == gluster.Anonymous && q.Procedure != gluster.Lk {
+			var flags uint32
+			if uses == writing { // no later sync could report that this write was lost
+				flags = syscall.O_WRONLY | gluster.Syncing | q.Flags&gluster.Appending
+			}
+			if h, err = q.openHandle(ctx, flags); err != nil {
+				return err
+			}
+			defer h.close()
+		}
+		if h == nil || h.gfid != q.GFID || h.uses()&uses == 0 {
+			return syscall.EBADF
+		}
+		return do(ctx, h)
+	}
+}
+
+func (q *request) release(context.Context) error {
+	q.mu.Lock()
+	h := q.handles[q.FD]
+	delete(q.handles, q.FD)
+	q.mu.Unlock()
+	if h == nil {
+		return syscall.EBADF
+	}
+	h.close()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if h.locks {
+		if q.locking[h.gfid]--; q.locking[h.gfid] == 0 {
+			delete(q.locking, h.gfid)
+		}
+	}
+	return nil
+}
+
+// close waits for the requests that use the handle, and closes it. That releases the locks that were taken through it.
+func (h *handle) close() {
+	if h.users.Wait(); h.dir != nil {
+		h.dir.Close()
+	} else {
+		h.file.Close()
+	}
+}
+
+// closeAll ends a session whose requests have all returned.
+func (s *session) closeAll() {
+	for _, h := range s.handles {
+		h.close()
+	}
+}

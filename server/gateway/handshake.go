@@ -1,0 +1,160 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A client gets the same answer for a volume that refuses it as for one that does not exist, so that it cannot try out
+// names. The log says which it was.
+
+// handshake answers a call that is not a file operation.
+func (c *conn) handshake(ctx context.Context, call *gluster.Call) error {
+	is := func(p gluster.Program, procedure uint32) bool {
+		return call.Program == p && call.Procedure == procedure
+	}
+	switch {
+	case is(gluster.Dump, gluster.DumpPrograms):
+		c.send(call.Programs())
+	case is(gluster.Dump, gluster.DumpPing), is(gluster.Handshake, gluster.HandshakePing):
+		c.send(call.Pong())
+	case is(gluster.Handshake, gluster.GetSpec):
+		return c.getSpec(ctx, call)
+	case is(gluster.Handshake, gluster.GetVolume):
+		return c.getVolume(ctx, call)
+	case is(gluster.Handshake, gluster.SetVolume):
+		return c.setVolume(ctx, call)
+	default:
+		c.send(call.Unavailable())
+	}
+	return nil
+}
+
+// welcome lets an admitted client stay connected.
+func (c *conn) welcome() {
+	c.visit.Proven()
+	c.nc.SetReadDeadline(time.Time{})
+}
+
+func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
+	id, err := call.VolfileID()
+	if err != nil {
+		return err
+	}
+	name := strings.TrimSuffix(strings.TrimPrefix(id, "/"), ".tcp")
+	if _, _, err := c.admit(c.nc.RemoteAddr(), name); err != nil {
+		c.log.Log(ctx, c.visit.LogLevel(slog.LevelWarn), "refused a client", "volume", name, "reason", err)
+		c.send(call.Volfile("", syscall.ENOENT))
+		return nil
+	}
+	c.welcome()
+	c.send(call.Volfile(clientVolfile(name, c.nc.LocalAddr()), 0))
+	return nil
+}
+
+// clientVolfile points a client to the address at which it has reached us, which may be a floating one.
+//
+// It has no write-behind, which silently drops acknowledged writes when the client moves on from a dead gateway, and no
+// quiesce, which ignores O_APPEND.
+func clientVolfile(name string, at net.Addr) string {
+	host, port, _ := net.SplitHostPort(at.String())
+	family := "inet"
+	if strings.Contains(host, ":") {
+		family = "inet6"
+	}
+	g := &volfile.Graph{}
+	g.Add(&volfile.Node{Name: name + "-gateway", Type: "protocol/client", Options: []volfile.Option{
+		{Key: "remote-host", Value: host}, {Key: "remote-port", Value: port}, {Key: "remote-subvolume", Value: name},
+		{Key: "transport-type", Value: "socket"}, {Key: "transport.address-family", Value: family},
+		{Key: "strict-locks", Value: "on"}}})
+	return g.String()
+}
+
+func (c *conn) getVolume(ctx context.Context, call *gluster.Call) error {
+	asked, err := call.Settings()
+	if err != nil {
+		return err
+	}
+	var v *volume
+	if _, _, err = c.admit(c.nc.RemoteAddr(), asked["volname"]); err == nil {
+		v, err = c.use(ctx, asked["volname"])
+	}
+	if err != nil {
+		c.send(call.VolumeInfo("", syscall.ENOENT))
+		return nil
+	}
+	defer c.release(v)
+	c.send(call.VolumeInfo(v.graph.VolumeID(), 0))
+	return nil
+}
+
+// A finalRefusal makes a client give up, and unmount if it has mounted. After any other refusal it tries again.
+type finalRefusal struct{ error }
+
+func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
+	asked, err := call.Settings()
+	if err != nil {
+		return err
+	} else if c.session != nil {
+		return errors.New("the client has repeated its handshake")
+	}
+	name := asked["remote-subvolume"]
+	if err := c.attach(ctx, name, path.Join("/", asked["subdir-mount"])); err != nil {
+		text, errno := "the volume is not available; see the gateway's log", syscall.EAGAIN
+		if errors.As(err, new(finalRefusal)) {
+			text, errno = err.Error(), syscall.EACCES
+		}
+		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
+		return fmt.Errorf("volume %s: %w", name, err)
+	}
+	c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse")
+	c.log.Info("a client has connected", "volume", name, "program", asked["process-name"])
+	c.send(call.Attached(gluster.Settings{"ERROR": "Success", "process-uuid": fop.NewGFID().String(), "child_up": "1",
+		"volume-id": c.session.volume.graph.VolumeID()}, 0))
+	return nil
+}
+
+// attach begins a session on a directory of a volume, and keeps its rights up to date.
+func (c *conn) attach(ctx context.Context, name, dir string) error {
+	rights, changed, err := c.admit(c.nc.RemoteAddr(), name)
+	if err != nil {
+		return err
+	} else if !rights.Covers(dir) {
+		return finalRefusal{fmt.Errorf("auth.allow admits this client only to %s", strings.Join(rights.Dirs, ", "))}
+	}
+	c.welcome()
+	v, err := c.use(ctx, name)
+	if err != nil {
+		return err
+	}
+	if c.session, err = newSession(ctx, v, rights, dir); err != nil {
+		c.release(v)
+		return err
+	}
+	c.tasks.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-changed:
+			}
+			if rights, changed, err = c.admit(c.nc.RemoteAddr(), name); err != nil {
+				c.end(err)
+				return
+			}
+			c.session.view.Set(rights)
+		}
+	})
+	return nil
+}

@@ -1,0 +1,41 @@
+package mgmt
+
+import (
+	"context"
+	"net"
+	"syscall"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/local"
+	"github.com/gofs/gofs/server/mgmt/brickproc"
+)
+
+// GlusterFS's clients use the daemon's port for everything. Their connections are handed over to the gateway unread, so
+// that they outlive a restart of the daemon and their data never passes through it.
+
+// kindGluster stands for such a connection among the kinds of stream.
+const kindGluster = gluster.FirstByte
+
+// isGluster waits for the first byte of a connection, without consuming it.
+func isGluster(nc net.Conn) bool {
+	var first [1]byte
+	if tcp, ok := nc.(*net.TCPConn); ok {
+		if raw, err := tcp.SyscallConn(); err == nil {
+			raw.Read(func(fd uintptr) bool {
+				_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
+				return err != syscall.EAGAIN
+			})
+		}
+	}
+	return first[0] == gluster.FirstByte
+}
+
+func (d *daemon) handToGateway(ctx context.Context, nc net.Conn) error {
+	defer nc.Close()
+	ctx, cancel := context.WithTimeout(ctx, greeting)
+	defer cancel()
+	if err := d.bricks.AwaitGateway(ctx); err != nil {
+		return err
+	}
+	return local.HandOver(nc.(*net.TCPConn), brickproc.GatewaySocket(d.cfg.RunDir))
+}

@@ -1,0 +1,22 @@
+package volgen
+
+import "github.com/gofs/gofs/volfile"
+
+const (
+	// GatewayID is the name under which a node's gateway asks for its volfile. No volume can have it.
+	GatewayID = "gofs/gateway"
+	// GlusterClients is the option that exports a volume through the gateways.
+	GlusterClients = "server.gluster-clients"
+)
+
+// GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name.
+func GatewayGraph(volumes []*Volume) *volfile.Graph {
+	g, top := &volfile.Graph{}, &volfile.Node{Name: GatewayID, Type: "protocol/gateway"}
+	for _, v := range volumes {
+		n := Access(v)
+		n.Name = v.Name
+		top.Subvolumes = append(top.Subvolumes, g.Add(n).Name)
+	}
+	g.Add(top)
+	return g
+}
