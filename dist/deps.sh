@@ -35,15 +35,21 @@ keepalived       keepalived               keepalived                     test-al
 linux.uml        user-mode-linux          -                              test-all
 lvm              lvm2                     lvm2                           test-all
 modprobe         kmod                     kmod                           test-all
+nfs-cat          libnfs-utils             libnfs-utils                   test-all
 promtool         prometheus               golang-github-prometheus       test-all
 qemu-arm-static  qemu-user-static         qemu-user-static               test-all
+qemu-img         qemu-utils               qemu-img                       test-all
 rpm              rpm                      rpm                            test-all
+smbclient        smbclient                samba-client                   test-all
 smbd             samba                    samba                          test-all
 spin             spin                     -                              test-all,model
 systemd-analyze  systemd                  systemd                        test-all
 thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-all
 /usr/include/stdio.h                       libc6-dev        glibc-devel  test-all,model
 /usr/lib/*/ganesha/libfsalvfs.so           nfs-ganesha-vfs  -            test-all
+/usr/lib/*/ganesha/libfsalgluster.so       nfs-ganesha-gluster  -        test-all
+/usr/lib/*/qemu/block-gluster.so           qemu-block-extra     -        test-all
+/usr/lib/*/samba/vfs/glusterfs.so          samba-vfs-modules    -        test-all
 /usr/lib/postgresql/*/bin/initdb           postgresql       -            test-all
 /usr/libexec/ctdb/ctdb_mutex_fcntl_helper  ctdb             ctdb         test-all
 '

@@ -2,7 +2,7 @@
 //
 // A client that asks for its volfile gets one with a single translator, which connects back to the gateway. The gateway
 // runs the same graph as a mount, so distribution, replication and healing happen here and the bricks see one more gofs
-// client. All clients of a volume share one graph. docs/gateway.md describes the service for administrators.
+// client. All clients of a volume share one graph. docs/gluster-clients.md is for administrators.
 //
 // # Invariants
 //

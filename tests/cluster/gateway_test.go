@@ -1,0 +1,136 @@
+package cluster
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/tests/tier"
+)
+
+// exported starts a volume that admits GlusterFS's clients, and returns a gofs mount and one of theirs.
+func exported(t *testing.T, lay layout) (c *cluster, ours, theirs string) {
+	tier.Needs(t, "mount.glusterfs")
+	t.Parallel()
+	lay.options = append(lay.options, "gluster-clients", "on", "auth.allow", "127.0.0.0/8")
+	c = start(t, lay)
+	theirs, err := c.mountGluster("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, c.mount("acl,outage-timeout=120").dir, theirs
+}
+
+// mountGluster mounts a directory of the volume with GlusterFS's client, and with no caching in its kernel.
+func (c *cluster) mountGluster(subdir string) (string, error) {
+	dir, err := os.MkdirTemp(c.dir, "gluster")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { exec.Command("umount", "-flc", dir).Run() })
+	out, err := shell(2*time.Minute, "mount -t glusterfs -o acl,attribute-timeout=0,entry-timeout=0,log-file=%s.log "+
+		"%s:/v%s %[1]s", dir, c.addr, subdir)
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, out)
+	}
+	return dir, err
+}
+
+// soon waits until a line of shell succeeds.
+func (c *cluster) soon(format string, args ...any) {
+	c.t.Helper()
+	c.waitFor(2*time.Minute, func() error { _, err := shell(time.Minute, format, args...); return err })
+}
+
+func TestGlusterClient(t *testing.T) { testGlusterClient(t, twoArbiters) }
+
+func TestGlusterClientOnShardedFragments(t *testing.T) {
+	tier.All(t)
+	testGlusterClient(t, sharded(layout{words: "disperse 3 redundancy 1", bricks: 3, set: 3, redundancy: 1}))
+}
+
+func testGlusterClient(t *testing.T, lay layout) {
+	c, ours, theirs := exported(t, lay)
+	run := func(script string) {
+		t.Helper()
+		c.sh("cd %s && ours=%s theirs=%s nobody='setpriv --reuid 9 --regid 9 --clear-groups' && %s", c.dir, ours, theirs,
+			script)
+	}
+	run(`mkdir -p src/d && cd src && head -c 9000001 /dev/urandom >f && ln f d/link && ln -s f s && mknod c c 5 300 &&
+		truncate -s 20M sparse && setfattr -n user.a -v b f && setfattr -n user.empty f && setfacl -m u:9:- f &&
+		chown 3:4 d && cp -a . $theirs/new && mv $theirs/new $theirs/t &&
+		test -z "$(rsync -nicaHAX --delete ./ $ours/t 2>&1; rsync -nicaHAX --delete ./ $theirs/t 2>&1)"`)
+	run(`mkdir $ours/many && cd $ours/many && seq -f %0200g 700 | xargs touch && test $(ls -a $theirs/many | wc -l) = 702`)
+	run(`echo old >$theirs/f && cat $ours/f && echo newer >$ours/f && grep -x newer $theirs/f`)
+	run(`for m in $ours $theirs; do for i in $(seq 50); do echo $m $i >>$m/log; done & done; wait &&
+		test $(sort -u $theirs/log | wc -l) = 100`)
+	run(`exec 3<$theirs/t/s && ! $nobody cat $theirs/t/f && ! $nobody mkdir $theirs/x && rm -r $theirs/t && cmp src/f - <&3`)
+	run(`mkdir -m 777 $theirs/tmp && $nobody touch $theirs/tmp/f && test $(stat -c %u $ours/tmp/f) = 9`)
+
+	// Locks exclude gofs's mounts in both directions, a signal ends the wait, and nothing stays locked.
+	run(`! flock $theirs/f flock -n $ours/f true && { flock $ours/f timeout 1 flock $theirs/f true; test $? = 124; } &&
+		flock $theirs/f true && flock $ours/f true`)
+
+	if conn, err := net.Dial("tcp", c.addr+":24007"); err == nil {
+		conn.Write([]byte("\x80\xff\xff\xff oversized"))
+		io.Copy(io.Discard, conn)
+		conn.Close()
+	}
+	c.killDaemon()
+	run(`echo again >$theirs/f`)
+}
+
+func TestGlusterClientAccess(t *testing.T) {
+	c, _, whole := exported(t, layout{bricks: 2, set: 1})
+	c.sh("mkdir -p %s/home/d && echo secret >%[1]s/outside", whole)
+	c.must("volume", "set", "v", "auth.allow", "/home(127.*)")
+	c.soon("! cat %s/outside", whole)
+	if _, err := c.mountGluster(""); err == nil {
+		t.Error("a confined client has mounted the whole volume")
+	}
+	home, err := c.mountGluster("/home")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.sh("cd %s && test $(ls) = d && echo text >d/f && mv d/f f", home)
+	c.must("volume", "set", "v", "server.root-squash", "on")
+	c.soon("! touch %s/f && cat %[1]s/f", home)
+	c.must("volume", "set", "v", "auth.allow", "none")
+	c.soon("! cat %s/f", home)
+	if _, err := c.mountGluster("/home"); err == nil {
+		t.Error("a closed volume was mounted")
+	}
+}
+
+func TestGatewayDies(t *testing.T) {
+	c, ours, theirs := exported(t, arbiter)
+	var files []*os.File
+	for _, name := range []string{"/plain", "/locked"} {
+		f, err := os.Create(theirs + name)
+		if err == nil {
+			defer f.Close()
+			_, err = f.WriteString("first")
+		}
+		if files = append(files, f); err != nil {
+			t.Fatal(err)
+		}
+	}
+	plain, locked := files[0], files[1]
+	if err := syscall.FcntlFlock(locked.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK, Len: 5}); err != nil {
+		t.Fatal(err)
+	}
+	pid, _ := strconv.Atoi(strings.TrimSpace(c.sh("cat %s/run/vols/gofs.gateway/*.pid", c.dir)))
+	c.killAll(pid)
+	c.waitFor(2*time.Minute, func() error { _, err := plain.WriteAt([]byte("second"), 5); return err })
+	if _, err := locked.WriteString("unprotected"); err == nil {
+		t.Error("a write succeeded after its lock was lost")
+	}
+	c.sh("cd %s && grep -x firstsecond plain && grep -x first locked", ours)
+}
