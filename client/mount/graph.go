@@ -29,8 +29,8 @@ type Graph struct {
 // unreachable is the error of Connect for a volume whose volfile is good.
 type unreachable struct{ error }
 
-// Connect fetches the volfile, builds the graph and waits until the bricks answer, without mounting anything. ctx bounds
-// only that. It may be called once for each Options.
+// Connect fetches the volfile, builds the graph and waits until the bricks answer, without mounting anything.
+// ctx bounds only that. It may be called once for each Options.
 func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error) {
 	o.deadline = time.Now().Add(o.patience())
 	o.self = identity.NewSource(o.identify)

@@ -96,6 +96,7 @@ func TestExamplesParse(t *testing.T) {
 
 func TestProcessExamplesParse(t *testing.T) {
 	sets := map[string]*flag.FlagSet{"brick": brickFlags(new(brick.Config))}
+	sets["gateway"] = gatewayFlags(new(gatewayConfig))
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
 	sets["heald"], _, _ = healdFlags(new(heald.Config))
 	sets["rebalance"], _, _, _ = rebalanceFlags(new(rebalance.Config))
@@ -110,7 +111,7 @@ func TestProcessExamplesParse(t *testing.T) {
 				}
 			default:
 				set := sets[cmd.name()]
-				if err := set.Parse(args); err != nil || set.NArg() > 0 {
+				if err := set.Parse(args); err != nil || set.NArg() > 0 != (cmd.name() == "gateway") {
 					t.Errorf("gofs %s: %v, left over: %q", example, err, set.Args())
 				}
 			}

@@ -79,8 +79,8 @@ func (c *gatewayConfig) mountOptions(volume string) (*mount.Options, error) {
 	case err != nil:
 		return nil, err
 	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(volume, "-"):
-		return nil, errors.New("name whole volumes, after all flags. To limit a gateway to a directory or to reading, " +
-			"give its machine such an invitation, and accept that with a mount")
+		return nil, errors.New("name whole volumes, after all flags. To limit a gateway to a directory or to " +
+			"reading, give its machine such an invitation, and accept that with a mount")
 	case c.Daemon != "":
 		o.RunDir = filepath.Dir(c.Daemon)
 	}

@@ -19,7 +19,8 @@ func encode(fields ...any) []byte {
 }
 
 func call(p Program, procedure int, args ...any) []byte {
-	return encode(7, 0, 2, uint64(p), procedure, fopFlavor, encode(1, 2, 3, [16]byte{}, []uint32{4}, "owner"), 0, "", args)
+	return encode(7, 0, 2, uint64(p), procedure, fopFlavor,
+		encode(1, 2, 3, [16]byte{}, []uint32{4}, "owner"), 0, "", args)
 }
 
 func decode(record []byte) (*Fop, error) {

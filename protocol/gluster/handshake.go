@@ -60,8 +60,8 @@ func (c *Call) VolfileID() (id string, err error) {
 
 // Programs is the reply to DumpPrograms. It lists no port mapper, so the client stays on this connection.
 func (c *Call) Programs() Record {
-	return c.record(success,
-		[]any{uint64(0), outcome(0, 0), true, "gofs gateway", uint64(Fops >> 32), uint64(Fops & (1<<32 - 1)), false}, nil)
+	return c.record(success, []any{uint64(0), outcome(0, 0),
+		true, "gofs gateway", uint64(Fops >> 32), uint64(Fops & (1<<32 - 1)), false}, nil)
 }
 
 // Pong is the reply to DumpPing and HandshakePing.

@@ -54,7 +54,8 @@ func (c *Call) Reply(r *Result, errno syscall.Errno) Record {
 		fields = []any{append(Dict{}, r.Xattrs...), unknown, unknown}
 	case Statfs:
 		s := &r.Space
-		fields = []any{s.Bsize, s.Frsize, s.Blocks, s.Bfree, s.Bavail, s.Files, s.Ffree, s.Favail, [2]uint64{}, s.Namemax}
+		fields = []any{s.Bsize, s.Frsize, s.Blocks, s.Bfree, s.Bavail, s.Files, s.Ffree, s.Favail,
+			[2]uint64{}, s.Namemax}
 	case Lk:
 		fields = lockFields(&r.Lock)
 	case Readdir, Readdirp:

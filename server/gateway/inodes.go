@@ -26,7 +26,8 @@ func (q *request) returnAttr(ctx context.Context, a *fop.Iatt) error {
 }
 
 // change performs an operation that changes the request's inode.
-func change[Q any](ctx context.Context, q *request, do func(context.Context, Q) (*fop.InodeReply, error), what Q) error {
+func change[Q any](ctx context.Context, q *request, do func(context.Context, Q) (*fop.InodeReply, error),
+	what Q) error {
 	r, err := do(ctx, what)
 	if err != nil {
 		return err

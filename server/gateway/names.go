@@ -125,6 +125,9 @@ func (q *request) create(ctx context.Context) error {
 	if err := q.checkHandleLimit(); err != nil {
 		return err
 	}
+	if q.Flags == 0 { // Ganesha sends that, and then writes
+		q.Flags = syscall.O_RDWR | gluster.Exclusive
+	}
 	r, err := q.view.Create(ctx, &fop.CreateReq{Req: q.header, Parent: q.Dir, Name: q.Name, GFID: fop.NewGFID(),
 		Mode: q.Mode & 0o7777, Umask: q.Umask, Flags: openFlags(q.Flags)})
 	if err == nil {
@@ -149,7 +152,8 @@ const maxListing = 128 << 10
 func (q *request) readdir(ctx context.Context, h *handle) error {
 	off := uint64(q.Off)
 	dot := func(name string, g fop.GFID, next uint64) {
-		q.out.Entries = append(q.out.Entries, fop.Dirent{Name: name, Off: next, Iatt: fop.Iatt{GFID: g, Type: fop.TypeDir}})
+		q.out.Entries = append(q.out.Entries,
+			fop.Dirent{Name: name, Off: next, Iatt: fop.Iatt{GFID: g, Type: fop.TypeDir}})
 		off = next
 	}
 	if off == 0 {

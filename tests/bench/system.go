@@ -98,6 +98,8 @@ func newSystem(name, bin string) (system, error) {
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
 	case "checksums":
 		return &gofsSystem{bin: bin, variant: name, options: writeBack + " features.bitrot on"}, nil
+	case "gateway":
+		return &gofsSystem{bin: bin, variant: name, options: "gluster-clients on auth.allow '*'"}, nil
 	case "plain", "tls":
 		return &overTCP{gofsSystem: gofsSystem{bin: bin, options: writeBack}, encrypted: name == "tls"}, nil
 	}
@@ -302,6 +304,9 @@ func (g *gofsSystem) configure(volume string) error {
 }
 
 func (g *gofsSystem) mount(volume, dir string) error {
+	if g.variant == "gateway" {
+		return (&gluster{client: g.client}).mount(volume, dir)
+	}
 	invite := ""
 	if g.namespace != "" {
 		invite = fmt.Sprintf("-o $(%s client invite bench | grep -o 'invite=[^ ]*')", g.cli())

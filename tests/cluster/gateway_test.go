@@ -60,18 +60,20 @@ func testGlusterClient(t *testing.T, lay layout) {
 	c, ours, theirs := exported(t, lay)
 	run := func(script string) {
 		t.Helper()
-		c.sh("cd %s && ours=%s theirs=%s nobody='setpriv --reuid 9 --regid 9 --clear-groups' && %s", c.dir, ours, theirs,
-			script)
+		c.sh("cd %s && ours=%s theirs=%s nobody='setpriv --reuid 9 --regid 9 --clear-groups' && %s",
+			c.dir, ours, theirs, script)
 	}
 	run(`mkdir -p src/d && cd src && head -c 9000001 /dev/urandom >f && ln f d/link && ln -s f s && mknod c c 5 300 &&
 		truncate -s 20M sparse && setfattr -n user.a -v b f && setfattr -n user.empty f && setfacl -m u:9:- f &&
 		chown 3:4 d && cp -a . $theirs/new && mv $theirs/new $theirs/t &&
 		test -z "$(rsync -nicaHAX --delete ./ $ours/t 2>&1; rsync -nicaHAX --delete ./ $theirs/t 2>&1)"`)
-	run(`mkdir $ours/many && cd $ours/many && seq -f %0200g 700 | xargs touch && test $(ls -a $theirs/many | wc -l) = 702`)
+	run(`mkdir $ours/many && cd $ours/many && seq -f %0200g 700 | xargs touch &&
+		test $(ls -a $theirs/many | wc -l) = 702`)
 	run(`echo old >$theirs/f && cat $ours/f && echo newer >$ours/f && grep -x newer $theirs/f`)
 	run(`for m in $ours $theirs; do for i in $(seq 50); do echo $m $i >>$m/log; done & done; wait &&
 		test $(sort -u $theirs/log | wc -l) = 100`)
-	run(`exec 3<$theirs/t/s && ! $nobody cat $theirs/t/f && ! $nobody mkdir $theirs/x && rm -r $theirs/t && cmp src/f - <&3`)
+	run(`exec 3<$theirs/t/s && ! $nobody cat $theirs/t/f && ! $nobody mkdir $theirs/x &&
+		rm -r $theirs/t && cmp src/f - <&3`)
 	run(`mkdir -m 777 $theirs/tmp && $nobody touch $theirs/tmp/f && test $(stat -c %u $ours/tmp/f) = 9`)
 
 	// Locks exclude gofs's mounts in both directions, a signal ends the wait, and nothing stays locked.
@@ -123,7 +125,8 @@ func TestGatewayDies(t *testing.T) {
 		}
 	}
 	plain, locked := files[0], files[1]
-	if err := syscall.FcntlFlock(locked.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK, Len: 5}); err != nil {
+	lock := &syscall.Flock_t{Type: syscall.F_WRLCK, Len: 5}
+	if err := syscall.FcntlFlock(locked.Fd(), syscall.F_SETLK, lock); err != nil {
 		t.Fatal(err)
 	}
 	pid, _ := strconv.Atoi(strings.TrimSpace(c.sh("cat %s/run/vols/gofs.gateway/*.pid", c.dir)))

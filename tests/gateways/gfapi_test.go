@@ -8,15 +8,6 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 )
 
-// nfsWrite creates a file with libnfs, since nfs-cp does not get write access over NFS 4.
-const nfsWrite = `import ctypes as c, ctypes.util, os
-lib, f = c.CDLL(c.util.find_library("nfs")), c.c_void_p()
-lib.nfs_init_context.restype = c.c_void_p
-nfs = c.c_void_p(lib.nfs_init_context())
-assert lib.nfs_set_version(nfs, 4) == 0 and lib.nfs_mount(nfs, b"127.0.0.1", b"/vol") == 0
-assert lib.nfs_create(nfs, b"/nfs", os.O_WRONLY, 0o644, c.byref(f)) == 0
-assert lib.nfs_write(nfs, f, c.c_uint64(8), b"written\n") == 8 and lib.nfs_close(nfs, f) == 0`
-
 // Programs with libgfapi use a gateway on their own machine, as docs/gluster-clients.md describes.
 func TestGlusterPrograms(t *testing.T) {
 	s := newSite(t)
@@ -57,6 +48,6 @@ func TestGlusterPrograms(t *testing.T) {
 
 	soon("nfs-ls 'nfs://127.0.0.1/vol?version=4'")
 	s.sh("%s", on+"nfs-cat 'nfs://127.0.0.1/vol/d/moved?version=4' | cmp data")
-	s.sh(on+"python3 -c '%s' && grep -x written %s/nfs", nfsWrite, s.vol)
+	s.sh(on+"nfs-cp ganesha.conf 'nfs://127.0.0.1/vol/nfs?version=4' && cmp ganesha.conf %s/nfs", s.vol)
 	s.sh("echo changed >>%s/nfs; "+on+"nfs-cat 'nfs://127.0.0.1/vol/nfs?version=4' | cmp %[1]s/nfs", s.vol)
 }

@@ -151,7 +151,7 @@ var acting = []spec{
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
 		"Make the volume read-only, on both clients and bricks."},
 
-	{GlusterClients, "protocol/gateway", "", boolean, 0, 0, none, onBoth,
+	{GlusterClients, daemon, "", boolean, 0, 0, none, onBoth,
 		"Serve unchanged GlusterFS clients whose addresses are in auth.allow, without encryption."},
 	{"auth.allow", "protocol/server", "auth.allow", addresses, 0, 0, none, onBoth,
 		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or /DIR(ADDRESS|ADDRESS)."},

@@ -15,8 +15,8 @@ var gateway = brickproc.Spec{Kind: brickproc.Gateway, Path: brickproc.GatewayPat
 // AwaitGateway waits until this node's gateway serves.
 func (b *Bricks) AwaitGateway(ctx context.Context) error {
 	if len(volfiles.Exported(b.pool.State())) == 0 {
-		return errors.New("this is a GlusterFS client, and no started volume accepts those; run 'gofs volume set VOLUME " +
-			"gluster-clients on auth.allow ADDRESSES', or mount with -t gofs")
+		return errors.New("this is a GlusterFS client, and no started volume accepts those; run " +
+			"'gofs volume set VOLUME gluster-clients on auth.allow ADDRESSES', or mount with -t gofs")
 	}
 	b.Drive()
 	if err := b.procs.Started(ctx, gateway.Path); err != nil {
