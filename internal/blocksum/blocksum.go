@@ -25,6 +25,8 @@ const (
 	PerPage  = PageSize/4 - 1
 	// Unknown stands for a block that has no checksum, such as a hole.
 	Unknown = 0
+	// Corrupt stands in for the checksum of a block that is known to be bad, which will almost certainly not match it.
+	Corrupt = 0xbadb10c5
 )
 
 var zeros [Size]byte // never modified

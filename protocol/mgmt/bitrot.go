@@ -76,6 +76,8 @@ type Rot struct {
 	Corrupt int           `json:"corrupt"`         // files with blocks that have not been repaired
 	Lost    int           `json:"lost"`            // those of them that no other brick can repair
 	Files   []CorruptFile `json:"files,omitempty"` // the lost ones first
+	// InSnapshots has the paths of some old versions that have turned out to be corrupt since the brick started.
+	InSnapshots []string `json:"inSnapshots,omitempty"`
 	// FoundBlocks and RepairedBlocks count 4 KiB blocks since the brick started.
 	FoundBlocks    uint64 `json:"foundBlocks"`
 	RepairedBlocks uint64 `json:"repairedBlocks"`

@@ -125,6 +125,8 @@ var (
 	Compare = method[Query, []Difference]("compare", long)
 	// Locate returns the path of a Stream of Inode; see snapshot.Store.Locate.
 	Locate = method[Query, string]("locate", long)
+	// Checksums returns those of a Span of blocks in the first Length bytes of Inode; see snapshot.Store.Checksums.
+	Checksums = method[Query, []uint32]("checksums", long)
 	// Read returns a Span of at most MostRead bytes of Inode, or of a Version of its fragment.
 	Read = method[Query, []byte]("read", long)
 	// Import adds to a snapshot that is being rebuilt, or begins that if it has no inodes.
@@ -151,6 +153,7 @@ type Query struct {
 	After    string
 	Stream   fop.Stream
 	Span     fop.Span
+	Length   int64
 	Version  *fop.Version
 }
 

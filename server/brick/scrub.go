@@ -177,7 +177,7 @@ func (b *process) scrubUrgent(ctx context.Context) {
 func (b *process) shownPathOf(g fop.GFID) string { return shownPath(path.Split(pathOf(b.cfg.Path, g))) }
 
 // rot answers mgmt.AskRot.
-func (b *process) rot(_ context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
+func (b *process) rot(ctx context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
 	found := posix.ScrubberOf(b.xlators.posix).Report()
 	if found == nil {
 		return &mgmt.Rot{Off: true}, nil
@@ -194,6 +194,11 @@ func (b *process) rot(_ context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
 			lost = append(lost, f)
 		} else {
 			waiting = append(waiting, f)
+		}
+	}
+	if store := b.xlators.snapshots; store != nil {
+		for _, name := range store.Rotten(ctx) {
+			r.InSnapshots = append(r.InSnapshots, shownPath(path.Split(name)))
 		}
 	}
 	r.Lost = len(lost)

@@ -89,6 +89,9 @@ func (s *snapshots) addRoutes(r mgmt.Routes) {
 	snap.Compare.Answer(r, s.compare)
 	snap.Read.Answer(r, s.read)
 	snap.Import.Answer(r, mgmt.Done(s.importInodes))
+	snap.Checksums.Answer(r, func(ctx context.Context, q *snap.Query) ([]uint32, error) {
+		return s.store.Checksums(ctx, q.From, q.Inode, q.Length, q.Span)
+	})
 	snap.Locate.Answer(r, func(ctx context.Context, q *snap.Query) (string, error) {
 		return s.store.Locate(ctx, q.From, q.Inode, min(max(q.Stream, 0), fop.Streams-1))
 	})

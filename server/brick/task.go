@@ -187,6 +187,11 @@ func (r runningBrick) Locate(ctx context.Context, id fop.SnapshotID, g fop.GFID,
 	return snap.Locate.Ask(ctx, r.c, snap.Query{From: id, Inode: g, Stream: of})
 }
 
+func (r runningBrick) Checksums(ctx context.Context, id fop.SnapshotID, g fop.GFID, length int64,
+	blocks fop.Span) ([]uint32, error) {
+	return snap.Checksums.Ask(ctx, r.c, snap.Query{From: id, Inode: g, Length: length, Span: blocks})
+}
+
 // A renamedSource shows a brick as part of another volume. Pending counters name bricks and linkto files name
 // subvolumes, both after their volume; with the old names, a stale copy would count as good.
 type renamedSource struct {

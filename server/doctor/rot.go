@@ -49,6 +49,13 @@ func (e *exam) rotOfBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, status mgmt
 			status,
 			remedy("Repairs need the other bricks and the heal daemon", "gofs volume status %s", v.Name), disk)
 	}
+	if b.Rot.InSnapshots != nil {
+		e.find(mgmt.Warning, "rot-snapshot", at, brick+" has corrupt blocks in the versions of "+
+			some(b.Rot.InSnapshots)+" that it keeps for snapshots. They are read from other bricks where possible, "+
+			"but are not repaired in place.", disk,
+			remedy("A new brick gets intact copies", "gofs volume replace-brick %s %s HOST:/PATH commit force", v.Name,
+				b.Name()))
+	}
 	if b.Rot.Evidence > 0 {
 		e.find(mgmt.Warning, "rot-repaired", at,
 			brick+" had corrupt blocks, which were repaired. Its disk may be failing.",

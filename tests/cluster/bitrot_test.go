@@ -287,3 +287,37 @@ func TestOpenImageAndCrashes(t *testing.T) {
 	c.awaitRepairs(0)
 	restored()
 }
+
+// Rot that a snapshot has saved reaches no program, and is repaired in a clone and after a restore.
+func TestRotInSnapshots(t *testing.T) {
+	tier.All(t)
+	t.Parallel()
+	test := func(t *testing.T, lay layout, copies int) {
+		lay.options = []string{"features.uss", "on"}
+		c := startRotting(t, lay, "cp $R deleted; cp $R kept")
+		c.must("volume", "heal", "v", "enable")
+		h := &history{c.twinned, map[string]map[string]string{}}
+		h.run("snapshot activate %s", h.take())
+		h.awaitRebuilt()
+		c.must("volume", "heal", "v", "disable")
+		restored := c.flipMany(100, copies, 1, "older", "deleted", "kept")
+		c.sh("cd %s && rm deleted && echo new >older && sync older", c.m.dir)
+		h.expectAll()
+		if out, _ := h.try("doctor"); !strings.Contains(out, "/deleted") {
+			t.Errorf("doctor says:\n%s", out)
+		}
+		h.run("snapshot clone w s0")
+		h.run("volume start w")
+		h.expect("s0", h.mountOther("w").dir)
+		h.m.umount()
+		for _, command := range []string{"volume stop v", "snapshot restore s0", "volume start v", "volume heal v enable"} {
+			h.run("%s", command)
+		}
+		c.waitOnline()
+		c.scrub()
+		c.awaitRepairs(0)
+		restored()
+	}
+	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2) })
+	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, 3) })
+}

@@ -134,7 +134,8 @@ func (h *history) replace(i int) {
 	h.awaitRebuilt()
 }
 
-// Random operations, kills, a rebalance and the replacement of a whole set: every snapshot keeps its tree.
+// Random operations, kills, a rebalance and the replacement of a whole set: every snapshot keeps its tree, quota list
+// equals a fresh count, and nothing is taken for rot.
 func TestSnapshotModel(t *testing.T) {
 	sharded := replica3
 	sharded.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
@@ -154,6 +155,9 @@ func snapshotModel(t *testing.T, h *history) {
 	s := cmp.Or(*seed, time.Now().UnixNano()%1000000)
 	t.Logf("-seed %d", s)
 	h.both("mkdir t; cp $R image")
+	h.run("volume bitrot v enable")
+	h.quota("enable")
+	h.quota("limit-usage / 1PB")
 	w := difftree.New(uint64(s), h.m.path("t"), h.dir+"/twin/t")
 	work := func() string {
 		change(t, w, tier.Size(10, 30))
@@ -185,6 +189,10 @@ func snapshotModel(t *testing.T, h *history) {
 		}
 	}
 	h.awaitRebuilt()
+	h.awaitQuotaCounts(h.m, 1)
+	if _, sum := (rotting{h.twinned}).rot(); sum.FoundBlocks > 0 {
+		t.Errorf("%d blocks were taken for corrupt", sum.FoundBlocks)
+	}
 	h.run("snapshot clone w %s", last)
 	h.run("volume start w")
 	h.expect(last, h.mountOther("w").dir)
@@ -196,6 +204,7 @@ func snapshotModel(t *testing.T, h *history) {
 		h.run("volume start v")
 		h.m.attach("")
 		h.expect(name, h.m.dir)
+		h.awaitQuotaCounts(h.m, 1)
 		h.sh("cd %s && rm -r t image && mkdir new && touch new/{1..9} {1..9}", h.m.dir)
 	}
 	h.expectAll()

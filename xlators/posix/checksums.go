@@ -122,6 +122,34 @@ func (b *brick) changeData(in *inode, c checksum.Change, do func() error) error 
 	return do()
 }
 
+// KeepsChecksums reports whether option bitrot is in effect.
+func (b *brick) KeepsChecksums() bool { return b.sums.store.Load() != nil }
+
+// Checksums is checksum.File.Export, and returns nil if they are off.
+func (b *brick) Checksums(g fop.GFID, length int64, blocks fop.Span) (sums []uint32, err error) {
+	err = b.withSums(g, func(f *checksum.File) (err error) { sums, err = f.Export(length, blocks); return err })
+	return sums, err
+}
+
+// ImportChecksums is checksum.File.Import, and does nothing if they are off.
+func (b *brick) ImportChecksums(g fop.GFID, block int64, sums []uint32) error {
+	return b.withSums(g, func(f *checksum.File) error { return f.Import(block, sums) })
+}
+
+func (b *brick) withSums(g fop.GFID, do func(*checksum.File) error) error {
+	in, err := b.get(g)
+	if err != nil {
+		return err
+	}
+	defer b.put(in)
+	b.sums.gate.RLock()
+	defer b.sums.gate.RUnlock()
+	if sums := b.sumsOf(in); sums != nil && in.typ == fop.TypeReg {
+		return do(sums)
+	}
+	return nil
+}
+
 // sumNew gives checksums to a new inode that is not in the table yet. c is its content, or nil.
 func (b *brick) sumNew(in *inode, c *fop.Copy) {
 	if s := b.sums.store.Load(); s != nil && in.typ == fop.TypeReg {

@@ -18,6 +18,7 @@ type Source interface {
 	Inode(context.Context, fop.SnapshotID, fop.GFID) (*fop.InodeState, error)
 	List(context.Context, fop.SnapshotID, fop.GFID) ([]fop.Binding, error)
 	Locate(context.Context, fop.SnapshotID, fop.GFID, fop.Stream) (string, error)
+	Checksums(_ context.Context, _ fop.SnapshotID, _ fop.GFID, length int64, blocks fop.Span) ([]uint32, error)
 }
 
 // A Builder gives a brick that has no clients the state of a snapshot. It uses ordinary operations, so the brick's own
@@ -109,7 +110,13 @@ func (b *Builder) setStream(ctx context.Context, in *fop.InodeState, of fop.Stre
 	if of == fop.LogStream {
 		return write()
 	}
-	return b.Target.disk.Replace(in.GFID, in.Length(of), write)
+	disk, length := b.Target.disk, in.Length(of)
+	if err := disk.Replace(in.GFID, length, write); err != nil || !disk.KeepsChecksums() {
+		return err
+	}
+	return copySums(f, length,
+		func(blocks fop.Span) ([]uint32, error) { return b.Source.Checksums(ctx, b.ID, in.GFID, length, blocks) },
+		func(block int64, sums []uint32) error { return disk.ImportChecksums(in.GFID, block, sums) })
 }
 
 // fill replaces the contents of f by a stream of a snapshot.

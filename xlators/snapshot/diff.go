@@ -124,8 +124,8 @@ func (v *version) at(off int64) (isData bool, physical, end int64) {
 	}
 }
 
-// blockSize is the unit in which data is compared.
-const blockSize = 4096
+// blockSize is the unit in which data is compared and verified.
+const blockSize = fop.ChecksumBlock
 
 func compare(ctx context.Context, a, b *version, changed *fop.Spans) error {
 	var x, y []byte

@@ -165,7 +165,7 @@ func (w *importing) protectStream(ctx context.Context, g fop.GFID, of fop.Stream
 	case saved != "":
 		return cmp.Or(os.Link(saved, c[0].dir+key), s.order(c[0].dir+key))
 	}
-	return s.putCopy(ctx, &fop.Caller{}, c[0].dir+key, s.livePath(g, of), length)
+	return s.putCopy(ctx, &fop.Caller{}, c[0], g, of, length)
 }
 
 // write applies the pieces to a draft that begins as a copy of the newer version, and so shares blocks with it.
@@ -176,25 +176,41 @@ func (w *importing) write(ctx context.Context, draft string, q *fop.Import) erro
 	}
 	defer f.Close()
 	if q.First {
-		newer, err := w.Store.Inode(ctx, w.Next, q.State.GFID)
-		if err == nil && !w.Store.reflinks {
-			err = w.Store.disk.Room(&fop.Caller{}, fop.Space{Bytes: int64(newer.Blocks) * 512})
-		}
-		if err == nil {
-			err = fill(ctx, f, w.Store, w.Next, newer, fop.DataStream)
-		}
-		if err = cmp.Or(err, f.Truncate(q.State.Length(fop.DataStream))); err != nil {
+		if err := w.beginDraft(ctx, f, &q.State); err != nil {
 			return err
 		}
 	}
+	sums := sumsOf(f)
 	for _, p := range q.Pieces {
 		const punch = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
-		if isZero(p.Data) && unix.Fallocate(int(f.Fd()), punch, p.Off, int64(len(p.Data))) == nil {
-			continue
+		if !isZero(p.Data) || unix.Fallocate(int(f.Fd()), punch, p.Off, int64(len(p.Data))) != nil {
+			_, err = f.WriteAt(p.Data, p.Off)
 		}
-		if _, err := f.WriteAt(p.Data, p.Off); err != nil {
+		if err == nil && sums != nil && len(p.Data) > 0 {
+			err = sums.recompute(p.Off, len(p.Data))
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// beginDraft gives a new file the data and checksums of an inode's newer version, and the length of its older one.
+func (w *importing) beginDraft(ctx context.Context, f *os.File, older *fop.InodeState) error {
+	s, length := w.Store, older.Length(fop.DataStream)
+	newer, err := s.Inode(ctx, w.Next, older.GFID)
+	if err == nil && !s.reflinks {
+		err = s.disk.Room(&fop.Caller{}, fop.Space{Bytes: int64(newer.Blocks) * 512})
+	}
+	if err == nil {
+		err = fill(ctx, f, s, w.Next, newer, fop.DataStream)
+	}
+	if err = cmp.Or(err, f.Truncate(length)); err != nil || !s.disk.KeepsChecksums() {
+		return err
+	}
+	shared := min(length, newer.Length(fop.DataStream))
+	return attachSums(f, length, shared, func(blocks fop.Span) ([]uint32, error) {
+		return s.Checksums(ctx, w.Next, older.GFID, shared, blocks)
+	})
 }

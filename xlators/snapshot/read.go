@@ -203,7 +203,7 @@ func (s *Store) readAt(id fop.SnapshotID, in *fop.InodeState, of fop.Stream, b [
 		if f.Name() == s.livePath(in.GFID, fop.DataStream) {
 			n, err = s.readLive(in.GFID, b, off)
 		} else {
-			n, err = f.ReadAt(b, off)
+			n, err = s.readSaved(f, id, in.GFID, b, off)
 		}
 		if err == io.EOF || err == nil && n < len(b) {
 			err = errDamaged

@@ -107,8 +107,7 @@ func (s *Store) saveStream(ctx context.Context, by *fop.Caller, g fop.GFID, v *s
 		return nil
 	}
 	// A client that gives up will try again, and would never get through a large file if we gave up too.
-	err := s.putCopy(context.WithoutCancel(ctx), by, v.chain.newest()[0].dir+streamKey(g, of), s.livePath(g, of),
-		v.length[of])
+	err := s.putCopy(context.WithoutCancel(ctx), by, v.chain.newest()[0], g, of, v.length[of])
 	if err != nil {
 		return s.refusal(g, err)
 	}
@@ -116,9 +115,10 @@ func (s *Store) saveStream(ctx context.Context, by *fop.Caller, g fop.GFID, v *s
 	return nil
 }
 
-// putCopy stores the beginning of a file in a layer.
-func (s *Store) putCopy(ctx context.Context, by *fop.Caller, path, source string, length int64) error {
+// putCopy stores the beginning of a live stream in a layer.
+func (s *Store) putCopy(ctx context.Context, by *fop.Caller, in layer, g fop.GFID, of fop.Stream, length int64) error {
 	var st unix.Stat_t
+	source := s.livePath(g, of)
 	err := unix.Lstat(source, &st)
 	if err == nil && !s.reflinks {
 		err = s.disk.Room(by, fop.Space{Bytes: min(length, st.Blocks*512), Inodes: 1})
@@ -127,7 +127,14 @@ func (s *Store) putCopy(ctx context.Context, by *fop.Caller, path, source string
 		return err
 	}
 	// A file that was truncated behind our back stays unreadable in the snapshot, but must remain healable.
-	return s.putFile(path, func(f *os.File) (bool, error) { return copyFile(ctx, f, source, min(length, st.Size)) })
+	length = min(length, st.Size)
+	return s.putFile(in.dir+streamKey(g, of), func(f *os.File) (bool, error) {
+		reflinked, err := copyFile(ctx, f, source, length)
+		if err == nil && of == fop.DataStream && s.disk.KeepsChecksums() {
+			s.saveSums(f, g, length)
+		}
+		return reflinked, err
+	})
 }
 
 // attributesOnly is the offset of a change that overwrites no data.
@@ -243,6 +250,12 @@ func (s *Store) removing(ctx context.Context, by *fop.Caller, victim *fop.Iatt, 
 		return err
 	}
 	if v.needs(fop.DataStream, 0) {
+		if s.disk.KeepsChecksums() {
+			if f, err := os.OpenFile(s.brick+unlinkedDir+g.String(), os.O_RDWR|unix.O_NOFOLLOW, 0); err == nil {
+				s.saveSums(f, g, v.length[fop.DataStream])
+				f.Close()
+			}
+		}
 		if err := s.adoptUnlinked(g); err != nil {
 			s.log.Error("a deleted file is missing from this brick's snapshots", "gfid", g, "error", err)
 		}

@@ -54,7 +54,7 @@ func TestModel(t *testing.T) {
 			case n == 2:
 				s = reopen(t, s)
 			case n == 3:
-				b.Target = open(t, fmt.Sprint(mnt, "/", id))
+				b.Target = openWithChecksums(t, fmt.Sprint(mnt, "/", id))
 				b.Top = b.Target
 				check(b.Clone(t.Context()))
 				h[some].expect(t, "clone", b.Top)
@@ -124,7 +124,7 @@ func TestSnapshotsAreStableUnderLoad(t *testing.T) {
 // A brick that has missed snapshots gets them from another, without harm to those that it has.
 func TestImport(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, mnt string) {
-		ctx, a, b, h := t.Context(), open(t, mnt+"/a"), open(t, mnt+"/b"), history{}
+		ctx, a, b, h := t.Context(), open(t, mnt+"/a"), openWithChecksums(t, mnt+"/b"), history{}
 		wa, wb := newWorkload(2), newWorkload(2)
 		for _, s := range []*Store{a, b} {
 			must(s.Setattr(ctx, &fop.SetattrReq{GFID: fop.RootGFID, Valid: fop.SetAtime | fop.SetCtime}))
@@ -171,6 +171,7 @@ func TestPowerFailure(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, mnt string) {
 		s, w, h := open(t, mnt+"/b"), newWorkload(3), history{}
 		for id := range tier.Size[fop.SnapshotID](4, 16) {
+			check(posix.SetChecksums(s.disk, id%4 > 1))
 			w.run(s, 200)
 			h.take(s, id+1)
 			check(xlator.SyncFS(t.Context(), s, user()))

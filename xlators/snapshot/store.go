@@ -29,6 +29,13 @@ type Disk interface {
 	Opens(fop.GFID) int
 	// Replace has fill give a file new contents of the given size, and updates what the Disk knows about them.
 	Replace(g fop.GFID, size int64, fill func() error) error
+
+	// KeepsChecksums reports whether the Disk verifies what it reads. If not, the next two do nothing.
+	KeepsChecksums() bool
+	// Checksums returns those that some blocks have in a copy of a file's first length bytes.
+	Checksums(g fop.GFID, length int64, blocks fop.Span) ([]uint32, error)
+	// ImportChecksums sets those of a file from a block on, after Replace.
+	ImportChecksums(g fop.GFID, block int64, sums []uint32) error
 }
 
 // Store is the translator. Its methods are safe for concurrent use.
@@ -56,6 +63,8 @@ type Store struct {
 	// Large results are read in pages, and need not be computed again for each.
 	listings *lru.Cache[listingKey, []fop.Binding]
 	changes  *lru.Cache[listingKey, []fop.GFID]
+
+	rotten *lru.Cache[fop.GFID, fop.SnapshotID] // see Rotten
 }
 
 // stripes is the number of locks of each kind.
@@ -88,6 +97,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	s.Child, s.dir = s.disk, s.brick+layersDir
 	s.listings, _ = lru.New[listingKey, []fop.Binding](32) // fails only for a size below 1
 	s.changes, _ = lru.New[listingKey, []fop.GFID](4)
+	s.rotten, _ = lru.New[fop.GFID, fop.SnapshotID](32)
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("cannot read the snapshots in %s: %w", s.dir, err)
 	}

@@ -19,6 +19,7 @@ type reader struct {
 	v        *store.Volume
 	set      []store.Brick
 	from, to fop.SnapshotID // from is 0 if the set was added after the older snapshot
+	holders  quorum.Set     // the data bricks that have both snapshots, whether or not they are online
 	sources  quorum.Set     // one replica, or all fragments that are available
 }
 
@@ -30,7 +31,10 @@ func (ss *Snapshots) newReader(ctx context.Context, v *store.Volume, set []store
 		r.from = from.ID
 	}
 	for i, b := range set[:len(set)-v.Arbiter] {
-		if to.Holds(b) && (r.from == 0 || from.Holds(b)) && (r.sources == 0 || v.Redundancy > 0) {
+		if !to.Holds(b) || r.from != 0 && !from.Holds(b) {
+			continue
+		}
+		if r.holders |= quorum.Of(i); r.sources == 0 || v.Redundancy > 0 {
 			st, _ := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{})
 			if slices.Contains(st.Has, r.to) && slices.Contains(st.Has, cmp.Or(r.from, r.to)) {
 				r.sources |= quorum.Of(i)

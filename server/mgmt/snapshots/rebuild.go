@@ -216,24 +216,35 @@ func (t *transfer) stateFor(in *setInode) fop.InodeState {
 	return s
 }
 
-// read returns a part of what the target should store.
-func (t *transfer) read(ctx context.Context, in *setInode, span fop.Span) ([]byte, error) {
+// read returns a part of what the target should store. It passes over bricks on which that part is corrupt.
+func (t *transfer) read(ctx context.Context, in *setInode, span fop.Span) (data []byte, err error) {
 	q := snap.Query{Inode: in.GFID, Span: span}
 	if t.code == nil {
-		return query(ctx, t.reader, t.sources.Lowest(), snap.Read, q)
+		for _, i := range slices.AppendSeq([]int{t.sources.Lowest()}, (t.holders &^ t.sources).Each) {
+			if data, err = query(ctx, t.reader, i, snap.Read, q); err == nil {
+				break
+			}
+		}
+		return data, err
 	}
 	var parts code.Fragments
 	errs := make([]error, len(t.set))
 	q.Version = &in.version
-	inParallel(slices.Collect(in.on.Each)[:t.code.Data], func(_, i int) {
+	inParallel(slices.Collect(in.on.Each), func(_, i int) {
 		parts[i], errs[i] = query(ctx, t.reader, i, snap.Read, q)
 	})
-	if err := cmp.Or(errs...); err != nil {
-		return nil, err
+	var good quorum.Set
+	for i := range in.on.Each {
+		if errs[i] == nil {
+			good |= quorum.Of(i)
+		}
+	}
+	if good.Len() < t.code.Data {
+		return nil, cmp.Or(errs...)
 	}
 	parts[t.target] = make([]byte, span.End-span.Off)
 	stripes := make([]byte, len(parts[t.target])*t.code.Data)
-	t.code.Decode(stripes, &parts, in.on)
+	t.code.Decode(stripes, &parts, good)
 	t.code.Encode(&parts, quorum.Of(t.target), stripes)
 	return parts[t.target], nil
 }

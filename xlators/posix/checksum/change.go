@@ -35,7 +35,7 @@ func Truncate(size int64) Change {
 	return Change{off: size, end: math.MaxInt64, size: size, truncates: true}
 }
 
-// Replace describes new contents that we do not get to see. The next scrub gives them checksums.
+// Replace describes new contents that we do not get to see. Import or the next scrub gives them checksums.
 func Replace(size int64) Change { return Change{end: math.MaxInt64, size: size, truncates: true} }
 
 // Fallocate describes fallocate(2), which may zero its range and may extend the file.

@@ -204,7 +204,7 @@ func readDisk(disk *os.File, buf []byte, block int64) (unreadable []fop.Span, _ 
 	return append(unreadable, more...), err
 }
 
-// sign computes the checksums that some locked blocks lack. That counts as a change, since the data may not be durable.
+// sign computes the checksums that some locked blocks lack.
 func (f *File) sign(s fop.Span, sums []uint32, data []byte, bad []fop.Span) error {
 	signed := false
 	for k, sum := range sums {
@@ -215,10 +215,5 @@ func (f *File) sign(s fop.Span, sums []uint32, data []byte, bad []fop.Span) erro
 	if !signed {
 		return nil
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if err := f.intend(s, s.End > headBlocks); err != nil {
-		return err
-	}
-	return f.set(s.Off, sums)
+	return f.vouch(s, sums)
 }
