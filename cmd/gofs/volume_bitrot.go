@@ -212,8 +212,3 @@ func bitrotXML(r *mgmt.BitrotStatus, what string) *xmlText {
 	x.close("volBitrot")
 	return x
 }
-
-func enablesBitrot(o mgmt.Option) bool {
-	on, _ := volgen.Bool(o.Value)
-	return o.Key == volgen.Bitrot && on
-}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const rule = "------------------------------------------------------------------------------"
@@ -122,14 +123,13 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 		if err != nil {
 			return nil, err
 		}
-		if (word == "bitd" || word == "scrub") && len(vols) > 0 && slices.ContainsFunc(vols[0].Options, enablesBitrot) {
-			return r, nil // the bricks do the work of both
+		feature := map[string]string{"bitd": "features.bitrot", "scrub": "features.bitrot", "quotad": "features.quota",
+			"snapd": "features.uss"}[word]
+		enables := func(o mgmt.Option) bool { on, _ := volgen.Bool(o.Value); return o.Key == feature && on }
+		if len(vols) > 0 && slices.ContainsFunc(vols[0].Options, enables) {
+			return r, nil // the bricks do the work of these daemons
 		}
 		reason := service(q.Name, word, len(vols) > 0 && vols[0].Replica > 1)
-		if word == "quotad" && len(vols) > 0 &&
-			slices.Contains(vols[0].Options, mgmt.Option{Key: "features.quota", Value: "on"}) {
-			return r, nil // the bricks do its work
-		}
 		return nil, &mgmt.Error{Code: mgmt.CodeInternal, Message: reason.Error()}
 	}
 	return mgmt.VolumeStatus.Call(ctx, c.conn, q)

@@ -107,9 +107,12 @@ const success, procedureUnavailable = 0, 3
 
 // record returns a reply with these fields, which data follows unpadded.
 func (c *Call) record(status int, fields []any, data []byte) Record {
+	return newRecord([]any{c.xid, 1, 0, 0, 0, status, fields}, data) // an accepted reply with a null verifier
+}
+
+func newRecord(fields []any, data []byte) Record {
 	e := newEncoder()
-	e.write(0, c.xid, 1, 0, 0, 0, status) // the mark; an accepted reply with a null verifier
-	e.write(fields...)
+	e.write(0, fields) // after room for the mark
 	binary.BigEndian.PutUint32(e.buf.Bytes(), lastFragment|uint32(e.buf.Len()-4+len(data)))
 	return Record{e.buf.Bytes(), data}
 }

@@ -67,6 +67,7 @@ type Remedy struct {
 type NodeReport struct {
 	Time        time.Time              `json:"time"`   // by its clock
 	Healer      bool                   `json:"healer"` // its heal daemon runs
+	GatewayDown bool                   `json:"gatewayDown,omitempty"`
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
@@ -92,7 +93,8 @@ type NodeHealth struct {
 	Peer
 	Answers     bool            `json:"answers"`
 	Healer      bool            `json:"healer"`
-	Skew        time.Duration   `json:"skew,omitempty"` // by how much its clock is ahead, at least
+	GatewayDown bool            `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
+	Skew        time.Duration   `json:"skew,omitempty"`        // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
 	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes
 	StateDisk   StateDisk       `json:"stateDisk,omitzero"`

@@ -16,10 +16,13 @@ import (
 )
 
 // checks are the values of Finding.Check. Findings of one severity come in this order.
-var checks = []string{"set-quorum", "split-brain", "pool-quorum", "node-away", "brick-down", "disk-full", "volume-full",
-	"device-unusable", "healer-down", "heal-off", "job-failed", "certificate", "clock", "heal-pending", "heal-unknown",
-	"state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays", "same-node", "two-copies",
-	"versions", "conflict-files", "no-redundancy"}
+var checks = []string{"set-quorum", "split-brain", "rot-lost", "pool-quorum", "node-away", "brick-down", "disk-full",
+	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",
+	"heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays",
+	"same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
+	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired",
+	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
+	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.

@@ -72,6 +72,22 @@ func TestExamine(t *testing.T) {
 		{"2+1 without two", "critical set-quorum, " + twoDown, func(s scene) { s.twoDown(); s.v.Redundancy = 1 }},
 		{"4+2 on three nodes", "",
 			func(s scene) { s.v.Replica, s.v.Redundancy, s.v.Sets[0].Bricks = 6, 2, append(s.b, s.b...) }},
+		{"gateway", "warning gateway-down", func(s scene) { s.Nodes[1].GatewayDown = true }},
+		{"rot", "critical rot-lost, warning rot-unchecked, warning rot-pending, warning rot-snapshot, " +
+			"warning rot-repaired", func(s scene) {
+			s.b[0].Rot = &mgmt.Rot{Corrupt: 2, Lost: 1, Files: []mgmt.CorruptFile{{Lost: true}}, Evidence: 1}
+			s.b[1].Rot, s.b[2].Rot = &mgmt.Rot{Off: true}, &mgmt.Rot{InSnapshots: []string{"/f"}}
+		}},
+		{"snapshots, after the cause", "warning disk-full, warning snapshot-space, warning snapshot-restore, " +
+			"warning snapshot-degraded, warning snapshot-schedule, warning snapshot-limit", func(s scene) {
+			s.b[0].Room.Free, s.v.Snapshots = 10, mgmt.SnapshotHealth{Count: 1, HardLimit: 1, Degraded: 1,
+				Restoring: []string{"a:/v"}, Schedules: []mgmt.Schedule{{Error: "full"}}}
+		}},
+		{"quotas", "warning quota-reached, warning quota-count-failed, notice quota-soft-limit, notice quota-orphaned",
+			func(s scene) {
+				s.v.Quotas = &mgmt.Quotas{Failures: []string{"EIO"}, Limits: []mgmt.Quota{{Missing: true},
+					{Bytes: mgmt.QuotaLimit{Reached: true}}, {Inodes: mgmt.QuotaLimit{Hard: 9, Soft: 7, Used: 8}}}}
+			}},
 		{"versions", "notice versions", func(s scene) { s.Nodes[2].Version = "2" }},
 		{"certificates", "critical certificate, warning certificate", func(s scene) {
 			for i, days := range []int{30, 3, -1} {

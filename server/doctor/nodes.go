@@ -67,6 +67,11 @@ func (e *exam) nodes() {
 			continue
 		}
 		e.healer(n, slices.Compact(uncounted[n.UUID]))
+		if n.GatewayDown {
+			e.find(mgmt.Warning, "gateway-down", about{node: n.Host},
+				"The gateway on "+n.Host+" is not running, so GlusterFS clients cannot use that server.",
+				remedy("On "+n.Host+", see why", "tail /var/log/gofs/gofs.gateway.log"))
+		}
 		e.certificate(n)
 		e.configuration(n)
 		if n.Skew.Abs() > mostSkew {

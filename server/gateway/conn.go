@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/gluster"
@@ -39,6 +38,7 @@ type conn struct {
 	end      context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	requests *semaphore.Weighted
+	used     usedInodes // stays empty for a mount
 	sending  sync.Mutex // keeps replies apart
 	session  *session   // is set at most once, before any file operation starts
 }
@@ -152,7 +152,9 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 			q.buf = buf
 		}
 		errno := q.execute(ctx)
-		c.send(call.Reply(&q.out, errno))
+		if c.send(call.Reply(&q.out, errno)); !q.fuse {
+			c.used.add(q)
+		}
 	})
 	return nil
 }

@@ -118,7 +118,9 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
 		return fmt.Errorf("volume %s: %w", name, err)
 	}
-	c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse")
+	if c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse"); !c.session.fuse {
+		c.tasks.Go(func() { c.expireCaches(ctx) })
+	}
 	c.log.Info("a client has connected", "volume", name, "program", asked["process-name"])
 	c.send(call.Attached(gluster.Settings{"ERROR": "Success", "process-uuid": fop.NewGFID().String(), "child_up": "1",
 		"volume-id": c.session.volume.graph.VolumeID()}, 0))

@@ -39,7 +39,7 @@ func TestGlusterPrograms(t *testing.T) {
 	global, _, _ := strings.Cut(s.sh("cat %s/smb.conf", g.dir), "[vol]")
 	s.sh(on+"tee smb.conf <<'END'\n%s%sEND", global, s.block("samba", "VOL", "demo"))
 	s.sh(on+"tee ganesha.conf <<'END'\nNFSv4 { Graceless = true; RecoveryRoot = %s; }\n%sEND", g.dir,
-		s.block("ganesha", "VOL", "demo"))
+		s.block("ganesha", "VOL", "demo", "SecType", "Attr_Expiration_Time = 3600; SecType"))
 	s.sh("%s", on+"./systemctl start >servers.log 2>&1")
 	const smb = "smbclient -s smb.conf -U root%pw //127.0.0.1/vol -c "
 	soon(smb + "ls")
@@ -49,5 +49,8 @@ func TestGlusterPrograms(t *testing.T) {
 	soon("nfs-ls 'nfs://127.0.0.1/vol?version=4'")
 	s.sh("%s", on+"nfs-cat 'nfs://127.0.0.1/vol/d/moved?version=4' | cmp data")
 	s.sh(on+"nfs-cp ganesha.conf 'nfs://127.0.0.1/vol/nfs?version=4' && cmp ganesha.conf %s/nfs", s.vol)
-	s.sh("echo changed >>%s/nfs; "+on+"nfs-cat 'nfs://127.0.0.1/vol/nfs?version=4' | cmp %[1]s/nfs", s.vol)
+	// Ganesha would not look again by itself while the test runs.
+	soon("nfs-ls 'nfs://127.0.0.1/vol/d?version=4' | grep moved")
+	s.sh("cd %s/d && truncate -s 12345 moved && touch added", s.vol)
+	soon("nfs-ls 'nfs://127.0.0.1/vol/d?version=4' | grep -c -e '12345 moved' -e added | grep -x 2")
 }

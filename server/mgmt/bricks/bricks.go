@@ -171,6 +171,9 @@ func every(*store.Brick) bool { return true }
 // stopStrays stops bricks that run and are not to: a daemon died after it had recorded that, and before it stopped
 // them.
 func (b *Bricks) stopStrays(s *store.State) {
+	if len(volfiles.Exported(s)) == 0 {
+		b.procs.StopStray(gateway)
+	}
 	for _, v := range s.Volumes {
 		b.procs.StopUnknown(v.Name, append(b.specs(v, every), b.parts(s, v)...))
 		unwanted := func(brick *store.Brick) bool { return v.Status != store.Started || !brick.Runs() }

@@ -24,3 +24,8 @@ func (b *Bricks) AwaitGateway(ctx context.Context) error {
 	}
 	return nil
 }
+
+// GatewayIsDown reports whether this node should have a gateway, and has none that serves.
+func (b *Bricks) GatewayIsDown(ctx context.Context) bool {
+	return len(volfiles.Exported(b.pool.State())) > 0 && !b.procs.State(ctx, gateway.Path).Online
+}

@@ -99,7 +99,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 	for _, p := range peers {
 		n := mgmt.NodeHealth{Peer: p}
 		if r := reports[p.UUID]; r != nil {
-			n.Answers, n.Healer, n.Certificate = true, r.Healer, r.Certificate
+			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
 			n.Behind, n.StateDisk = behind[p.UUID] != nil, r.StateDisk
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		}
