@@ -41,6 +41,7 @@ func growSteps(n sizes) []volumeStep {
 		{fmt.Sprintf("drain: %d files", 10*n.names), drainMany(n.names)},
 		{fmt.Sprintf("3 subvolumes: ls -l of %d", n.names), listMany(n.names)},
 		{"dispersed: rebuild", rebuildFragments},
+		{"gateway: memory with 50 clients", gatewayMemory},
 	}
 }
 

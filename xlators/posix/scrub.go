@@ -18,7 +18,7 @@ import (
 const ErrNoChecksums = brickErr("the brick keeps no checksums")
 
 // scrubPiece is how many bytes a scrub reads at once. Writes to them wait meanwhile.
-const scrubPiece = 4 << 20
+const scrubPiece = 8 << 20
 
 // A Scrubber verifies the files of a brick. It is safe for concurrent use.
 type Scrubber struct{ b *brick }

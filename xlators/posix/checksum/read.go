@@ -5,8 +5,10 @@ import (
 	"math"
 	"os"
 	"slices"
+	"sync/atomic"
 	"syscall"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/blocksum"
@@ -113,7 +115,7 @@ func (f *File) Scrub(off int64, buf []byte, step func(off int64, n int) error) (
 	end := min(blocksum.Count(size), endless-1)
 	for block := f.pastHoles(disk, off/blockSize); block < end; {
 		s := fop.Span{Off: block, End: min(block+int64(len(buf))/blockSize, end)}
-		n, bad, err := f.scrubBlocks(disk, s, buf[:(s.End-s.Off)*blockSize])
+		n, bad, err := f.scrubTogether(disk, s, buf)
 		if rotten = rotten || bad; err == nil {
 			err = step(s.End*blockSize, n)
 		}
@@ -151,6 +153,30 @@ func (f *File) pastHoles(disk *os.File, block int64) int64 {
 		return min(data, next(f.table, blocksum.PageSize, blocksum.PerPage))
 	}
 	return data
+}
+
+// scrubRead is the size of a scrub's reads, in blocks.
+const scrubRead = 2 << 20 / blockSize
+
+// scrubTogether is scrubBlocks with several reads in flight, so that the disk is not idle while data is verified.
+func (f *File) scrubTogether(disk *os.File, s fop.Span, buf []byte) (int, bool, error) {
+	if s.End-s.Off <= scrubRead {
+		return f.scrubBlocks(disk, s, buf)
+	}
+	var reads errgroup.Group
+	var total atomic.Int64
+	var rotten atomic.Bool
+	for block := s.Off; block < s.End; block += scrubRead {
+		reads.Go(func() error {
+			part := fop.Span{Off: block, End: min(block+scrubRead, s.End)}
+			n, bad, err := f.scrubBlocks(disk, part, buf[(block-s.Off)*blockSize:])
+			total.Add(int64(n))
+			rotten.CompareAndSwap(false, bad)
+			return err
+		})
+	}
+	err := reads.Wait()
+	return int(total.Load()), rotten.Load(), err
 }
 
 func (f *File) scrubBlocks(disk *os.File, s fop.Span, buf []byte) (n int, rotten bool, _ error) {
