@@ -239,8 +239,13 @@ func TestRebalanceSpreadsNoRot(t *testing.T) {
 	t.Parallel()
 	lay := twoArbiters
 	lay.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
-	c := startRotting(t, lay, "for i in $(seq 12); do cat $R $R >f$i; head -c 20000 $R >s$i; done")
-	c.flipMany(300, 2, 1, strings.Fields(c.sh("cd %s; find * .shard -type f -size +1", c.bricks[0]))...)
+	c := startRotting(t, lay, "for i in $(seq 12); do cat $R $R >f$i; head -c 20000 $R >s$i; done; "+
+		"for i in $(seq 24); do head -c 300000 $R >cut$i; done")
+	for i := range 24 {
+		c.sh("f=%s/cut%d; [ ! -e $f ] || %s $f", c.bricks[i%2], i+1,
+			[]string{"truncate -s 0", "truncate -s 8K", "fallocate -p -o 64K -l 128K"}[i%3])
+	}
+	c.flipMany(300, 2, 1, strings.Fields(c.sh("cd %s; find [fso]* .shard -type f -size +1", c.bricks[0]))...)
 	remove := append([]string{"--mode=script", "volume", "remove-brick", "v"}, c.brickNames()[:3]...)
 	c.must(append(remove, "start")...)
 	c.scrub()
@@ -310,9 +315,10 @@ func TestRotInSnapshots(t *testing.T) {
 		h.run("volume start w")
 		h.expect("s0", h.mountOther("w").dir)
 		h.m.umount()
-		for _, command := range []string{"volume stop v", "snapshot restore s0", "volume start v", "volume heal v enable"} {
-			h.run("%s", command)
-		}
+		h.run("volume stop v")
+		h.run("snapshot restore s0")
+		h.run("volume start v")
+		h.run("volume heal v enable")
 		c.waitOnline()
 		c.scrub()
 		c.awaitRepairs(0)

@@ -68,7 +68,7 @@ func (b *brick) iatt(in *inode, st *unix.Statx_t) fop.Iatt {
 	a := fop.Iatt{
 		GFID: in.gfid, Type: in.typ, Mode: uint32(st.Mode) & 07777, Nlink: st.Nlink,
 		UID: st.Uid, GID: st.Gid, Rdev: unix.Mkdev(st.Rdev_major, st.Rdev_minor),
-		Size: st.Size, Blksize: st.Blksize, Blocks: st.Blocks,
+		Size: b.trueSize(in, st.Size), Blksize: st.Blksize, Blocks: st.Blocks,
 		Atime: timeOf(st.Atime), Mtime: timeOf(st.Mtime), Ctime: timeOf(st.Ctime),
 	}
 	if in.typ != fop.TypeDir && a.Nlink > 0 {

@@ -112,6 +112,43 @@ func (b *brick) readData(in *inode, buf []byte, off int64, read checksum.ReadFun
 	return read(buf, off)
 }
 
+// trueSize is checksum.File.Size. A caller may already hold the gate, and the checksums do not matter while somebody is
+// waiting to turn them off.
+func (b *brick) trueSize(in *inode, seen uint64) uint64 {
+	if !b.KeepsChecksums() || in.typ != fop.TypeReg || in.gone.Load() || in.parked.Load() || !b.sums.gate.TryRLock() {
+		return seen
+	}
+	defer b.sums.gate.RUnlock()
+	if sums := b.sumsOf(in); sums != nil {
+		return uint64(sums.Size(int64(seen)))
+	}
+	return seen
+}
+
+// seek is lseek(2) for data or a hole. Data that the brick's filesystem has lost does not count as a hole.
+func (f *file) seek(off int64, whence int) (int64, error) {
+	found, err := unix.Seek(f.fd, off, whence)
+	f.b.sums.gate.RLock()
+	defer f.b.sums.gate.RUnlock()
+	sums := f.b.sumsOf(f.in)
+	if sums == nil || off < 0 || err != nil && err != unix.ENXIO {
+		return found, err
+	}
+	a, statErr := f.attrs()
+	size, end := int64(a.Size), found
+	if err != nil {
+		end = size
+	}
+	if whence == unix.SEEK_DATA && off < end {
+		if lost := sums.LostIn(off, end); lost < end {
+			return lost, nil
+		}
+	} else if whence == unix.SEEK_HOLE && end < size && sums.LostIn(end, end+1) == end {
+		return size, nil
+	}
+	return found, cmp.Or(statErr, err)
+}
+
 // changeData calls do, which makes the change c. See checksum.File.Change.
 func (b *brick) changeData(in *inode, c checksum.Change, do func() error) error {
 	b.sums.gate.RLock()

@@ -355,12 +355,13 @@ func TestRepair(t *testing.T) {
 		{"flipped", func() { flip(path, 5000) }, true, 4096, 8192},
 		{"flipped at the end", func() { flip(path, 9999) }, true, 8192, 10000},
 		{"flipped and changed", func() { flip(path, 9000); s.write(0, 9500, 1) }, false, 8192, 10000},
-		{"cut", func() { must(t, os.Truncate(path, 100)) }, false, 0, 100},
+		{"cut", func() { must(t, os.Truncate(path, 100)) }, true, 0, 10000},
 		{"extended", func() { must(t, os.Truncate(path, 30000)) }, false, 8192, 30000},
 	} {
 		c.damage()
 		s.restart("on")
 		before, info := sure(os.ReadFile(path)), sure(os.Stat(path))
+		before = append(before, make([]byte, 10000)...) // a file that was cut gets its length back first
 		if !s.scrub() || !fop.IsRotten(offer(noise(10000), false)) || (offer(s.want, false) == nil) != c.proven {
 			t.Fatalf("%s: not found, or the wrong offer was accepted", c.name)
 		}
@@ -375,6 +376,32 @@ func TestRepair(t *testing.T) {
 		}
 		if os.Remove(kept[0]); s.scrub() || !sure(os.Stat(path)).ModTime().Equal(info.ModTime()) {
 			t.Errorf("%s: it is still listed, or its mtime has changed", c.name)
+		}
+	}
+}
+
+// Whoever copies a file goes by its size and its holes. Both have to lead to the damage.
+func TestLostDataIsNoHole(t *testing.T) {
+	const size, at = 4 << 20, 3 << 20
+	for _, harm := range []string{"truncate -s 3M", "fallocate -p -o 3M -l 8K"} {
+		for _, restart := range []bool{false, true} {
+			ctx, s := t.Context(), newSummed(t, xfs(t), size)
+			f := sure(s.Open(ctx, &fop.OpenReq{Req: asRoot(), GFID: s.g, Flags: syscall.O_RDWR})).File
+			sure(f.Fallocate(ctx, &fop.FallocateReq{Req: asRoot(), Mode: 3, Off: 4096, Len: at - 4096}))
+			if f.Close(); restart {
+				s.restart("on")
+			}
+			command(t, "sh", "-c", harm+" "+s.dir+"/f")
+			o := sure(s.Open(ctx, &fop.OpenReq{Req: asRoot(), GFID: s.g}))
+			seek := func(off int64, whence int) int64 {
+				return sure(o.File.Seek(ctx, &fop.SeekReq{Req: asRoot(), Off: off, Whence: whence})).Off
+			}
+			got := [...]int64{int64(o.Iatt.Size), seek(0, unix.SEEK_HOLE), seek(4096, unix.SEEK_DATA),
+				seek(at, unix.SEEK_HOLE)}
+			if o.File.Close(); got != [...]int64{size, 4096, at, size} {
+				t.Errorf("after %s, the size, first hole, data and second hole are at %d", harm, got)
+			}
+			s.rotten(at)
 		}
 	}
 }

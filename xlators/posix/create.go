@@ -220,9 +220,9 @@ func (b *brick) makeAtHandle(n *newNode) (_ *inode, err error) {
 	b.charge(in, costOf(&st))
 	b.quota.created(in, n.p.gfid, n.name, &st)
 	st.Nlink = 2
+	b.sumNew(in, n.copy)
 	n.made = b.iatt(in, &st)
 	in.setLast(n.made, 0)
-	b.sumNew(in, n.copy)
 	b.table.add(in)
 	return in, nil
 }

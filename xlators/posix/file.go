@@ -378,7 +378,7 @@ func (f *file) Seek(_ context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
 	if q.Whence != unix.SEEK_DATA && q.Whence != unix.SEEK_HOLE {
 		return nil, syscall.EINVAL
 	}
-	off, err := unix.Seek(f.fd, q.Off, q.Whence)
+	off, err := f.seek(q.Off, q.Whence)
 	if err != nil {
 		return nil, err
 	}

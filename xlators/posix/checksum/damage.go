@@ -17,7 +17,7 @@ import (
 // damage is what is known to be corrupt in one file. It is immutable once it is on the list.
 type damage struct {
 	blocks      fop.Spans
-	wrongLength bool // the file has been cut or extended, so its end means nothing
+	wrongLength bool // the file has been extended, so its end means nothing
 
 	lost    bool // see fop.RotLost; not stored
 	unsaved bool // the disk has an older state

@@ -1,12 +1,14 @@
 package checksum
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -177,17 +179,47 @@ func (f *File) load() error {
 // checkLength lists the difference as corrupt if the file has been cut or extended behind our back. f.mu is held, and
 // no change is in progress.
 //
+// A file that was cut gets its length back at once, as a hole that cannot be read until it is repaired. Otherwise a
+// reader, a heal or a rebalance would stop at its end, and never meet the damage (TestLostDataIsNoHole).
+//
 // An empty file has no record, so it may be filled directly, as restoring a snapshot does.
 func (f *File) checkLength(actual int64) error {
 	if actual == f.size || f.size == 0 && !f.stored {
 		f.size, f.incomplete = actual, f.incomplete || actual != f.size
 		return nil
 	}
-	err := f.condemn(true, blocksOf(min(actual, f.size), max(actual, f.size)))
-	if err == nil {
+	if err := f.condemn(actual > f.size, blocksOf(min(actual, f.size), max(actual, f.size))); err != nil {
+		return err
+	} else if actual > f.size {
 		f.size = actual
+		return nil
+	} else if err := f.openData(); err != nil {
+		return err
 	}
-	return err
+	info, err := f.data.Stat()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(f.data.Truncate(f.size), os.Chtimes(f.data.Name(), time.Time{}, info.ModTime()))
+}
+
+// Size returns the size to report for a file that stat(2) has just found to have seen bytes.
+func (f *File) Size(seen int64) int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.loaded && (seen >= f.size || slices.ContainsFunc(f.ranges, func(l *rangeLock) bool { return l.exclusive })) {
+		return seen
+	}
+	defer f.closeIfIdle()
+	if !f.loaded {
+		_ = f.load() // a read fails for the same reason
+	} else if actual, err := f.inode.Size(); err == nil {
+		_ = f.checkLength(actual) // likewise
+	}
+	if f.store.damage.of(f.inode.GFID()) != nil {
+		return max(seen, f.size)
+	}
+	return seen
 }
 
 // wantCheck asks for the file to be scrubbed soon. f.mu is held.

@@ -138,21 +138,31 @@ func (f *File) pastHoles(disk *os.File, block int64) int64 {
 	if block < headBlocks {
 		return block
 	}
-	next := func(in *os.File, unit, blocks int64) int64 {
-		off, err := in.Seek(block/blocks*unit, unix.SEEK_DATA)
-		if errors.Is(err, syscall.ENXIO) {
-			return endless
-		}
-		return max(block, off/unit*blocks)
+	data := nextData(disk, block, blockSize, 1)
+	if data == block {
+		return block
 	}
-	data := next(disk, blockSize, 1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer f.closeIfIdle()
-	if data > block && f.openTable() == nil && f.hasTable {
-		return min(data, next(f.table, blocksum.PageSize, blocksum.PerPage))
+	return min(data, f.nextSum(block))
+}
+
+// nextSum returns the next block for which the table may have a checksum. f.mu is held.
+func (f *File) nextSum(block int64) int64 {
+	if f.openTable() != nil || !f.hasTable {
+		return endless
 	}
-	return data
+	return nextData(f.table, block, blocksum.PageSize, blocksum.PerPage)
+}
+
+// nextData skips the holes of a file in which each unit of bytes stands for so many blocks.
+func nextData(in *os.File, block, unit, blocks int64) int64 {
+	off, err := in.Seek(block/blocks*unit, unix.SEEK_DATA)
+	if errors.Is(err, syscall.ENXIO) {
+		return endless
+	}
+	return max(block, off/unit*blocks)
 }
 
 // scrubRead is the size of a scrub's reads, in blocks.
@@ -242,4 +252,30 @@ func (f *File) sign(s fop.Span, sums []uint32, data []byte, bad []fop.Span) erro
 		return nil
 	}
 	return f.vouch(s, sums)
+}
+
+// LostIn returns the offset of the first block between off and end that should have data, or else end. The caller has
+// found a hole there. Such a block must be reported as data, so that whoever copies the file reads it and is refused.
+func (f *File) LostIn(off, end int64) int64 {
+	s, zeros := blocksOf(off, end), blocksum.Of(nil)
+	if d := f.store.damage.of(f.inode.GFID()); d != nil && hull(&d.blocks, s).End > 0 {
+		s.End = hull(&d.blocks, s).Off
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer f.closeIfIdle()
+	if f.load() != nil {
+		return off
+	}
+	for ; s.Off < s.End; s.Off = f.nextSum(s.Off + scrubRead) {
+		sums, err := f.get(fop.Span{Off: s.Off, End: min(s.End, s.Off+scrubRead)})
+		k := slices.IndexFunc(sums, func(sum uint32) bool { return sum != blocksum.Unknown && sum != zeros })
+		if err != nil || k >= 0 {
+			s.End = s.Off + int64(max(k, 0))
+		}
+	}
+	if s.End == blocksum.Count(end) {
+		return end
+	}
+	return max(s.End*blockSize, off)
 }
