@@ -275,6 +275,9 @@ func (d *device) answer(q, out []byte) error {
 	if n == 0 {
 		return err
 	}
+	if h.Opcode == opWrite && (*gofuse.OutHeader)(unsafe.Pointer(&out[0])).Status != 0 {
+		d.bridge.dropRefused((*gofuse.WriteIn)(unsafe.Pointer(h)))
+	}
 	return d.write(out[:n])
 }
 

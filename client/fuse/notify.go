@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -32,8 +34,27 @@ func (b *Bridge) dropWritten(n *node, off, length int64) {
 	defer b.dropping.Add(-1)
 	if b.dropping.Add(1) <= b.places/2 {
 		b.invalidate(n.id, off, length)
-		return
+	} else {
+		b.invalidateWithin(placeWait, n, off, length)
 	}
+}
+
+// refusalWait is how long the error of a write may wait for its pages to be dropped.
+const refusalWait = 20 * time.Millisecond
+
+// dropRefused has the kernel forget the range of a write that has failed. It copies the data into its cache before it
+// asks us, and some versions go on serving it after an error. A page that the kernel keeps locked until it has our
+// answer is dropped right afterwards.
+func (b *Bridge) dropRefused(in *gofuse.WriteIn) {
+	h := b.file(in.Fh)
+	if h != nil && !h.uncached && in.Flags&syscall.O_DIRECT == 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0 {
+		h.node.mixed.Store(true)
+		b.invalidateWithin(refusalWait, h.node, int64(in.Offset), int64(in.Size))
+	}
+}
+
+// invalidateWithin has the kernel forget a range of n, and waits for that only up to a limit.
+func (b *Bridge) invalidateWithin(limit time.Duration, n *node, off, length int64) {
 	done := make(chan struct{})
 	b.wg.Go(func() {
 		defer close(done)
@@ -41,7 +62,7 @@ func (b *Bridge) dropWritten(n *node, off, length int64) {
 	})
 	select {
 	case <-done:
-	case <-time.After(placeWait):
+	case <-time.After(limit):
 	}
 }
 

@@ -129,6 +129,8 @@ func TestQuotaLimits(t *testing.T) {
 		run(`dd if=/dev/urandom of=d/f bs=64k count=1 seek=80 conv=notrunc,fsync
 			refused truncate -s 20M d/f; refused fallocate -l 20M d/f; refused mv free/tree d; refused ln free/tree/f d/l
 			ln d/f d/same; mkdir d/inner/a; touch d/inner/b; refused mkdir d/inner/c; refused ln -s x d/inner/c`)
+		run(`cmp -n 1M d/old /dev/zero
+			refused dd if=/dev/urandom bs=80k count=1 seek=12 conv=notrunc of=d/old; cmp -n 1M d/old /dev/zero`)
 		c.waitFor(time.Minute, c.unclean) // the bricks have seen no refusal, and a stale one would still count d/f
 		fill("d/f", 9<<20)
 		run("rm d/f d/same; mv free/tree d")
