@@ -192,7 +192,9 @@ func (o *Options) reach(ctx context.Context, top xlator.Xlator, conns *connectio
 			if _, stopped := o.bricks.down(clients); stopped {
 				return fop.GFID{}, fmt.Errorf("volume %s is not started", o.Volume)
 			}
-			if fop.IsDown(last) {
+			if fop.IsDown(last) && snapshotIn(text) != "" {
+				return fop.GFID{}, errors.New("too few bricks with the snapshot are online; see gofs snapshot status")
+			} else if fop.IsDown(last) {
 				return fop.GFID{}, errors.New("the volume is not started, or none of its bricks can be reached")
 			}
 			return fop.GFID{}, last

@@ -3,6 +3,7 @@ package mount
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -24,6 +25,24 @@ func snapshotIn(text string) (id string) {
 		id, _ = g.Top().Get("snapshot")
 	}
 	return id
+}
+
+// checkSameHistory refuses to go on with a volfile for other contents than the mount has been showing. Its programs
+// would otherwise write into restored files as if nothing had happened.
+func checkSameHistory(text, next string) error {
+	timeline := func(text string) (count string) {
+		if g, err := volfile.Parse(text); err == nil {
+			count, _ = g.Nodes[0].Get("timeline")
+		}
+		return count
+	}
+	switch {
+	case snapshotIn(next) != snapshotIn(text):
+		return errors.New("another snapshot has the name of the mounted one now")
+	case snapshotIn(text) == "" && timeline(next) != timeline(text):
+		return errors.New("it was restored to a snapshot; stop the programs that use this mount, and mount it again")
+	}
+	return nil
 }
 
 func snapdirSettings(top *volfile.Node) *snapdir.Settings {

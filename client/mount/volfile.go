@@ -2,7 +2,6 @@ package mount
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -148,8 +147,8 @@ func (o *Options) follow(ctx context.Context, s *graphSwitch, text string, log *
 	mgmt.Watch(ctx, dial, addrs, o.Volume, func(next string) (again bool) {
 		said = ""
 		next, err := o.amend(next)
-		if err == nil && snapshotIn(next) != snapshotIn(text) {
-			err = errors.New("another snapshot has the name of the mounted one now")
+		if err == nil {
+			err = checkSameHistory(text, next)
 		}
 		if err == nil && next != text {
 			if err = o.replace(ctx, s, next, log); err == nil {

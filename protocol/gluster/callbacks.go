@@ -5,8 +5,9 @@ import "github.com/gofs/gofs/xlators/fop"
 // callbacks is the program that a server calls on a client, which does not reply.
 const callbacks Program = 52743234<<32 | 1
 
+// callback encodes a call without credentials.
 func callback(procedure int, fields ...any) Record {
-	return newRecord([]any{1, 0, 2, uint64(callbacks), procedure, [4]uint32{}, fields}, nil) // a call without credentials
+	return newRecord([]any{1, 0, 2, uint64(callbacks), procedure, [4]uint32{}, fields}, nil)
 }
 
 // Invalidation tells a client that an inode's attributes, xattrs and contents may have changed.

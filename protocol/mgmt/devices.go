@@ -62,7 +62,6 @@ type Survey struct {
 const (
 	MakeRoot = "root" // the empty directory
 	MakeCopy = "copy" // fill it from the source
-	MakeUndo = "undo" // after a failure, remove it if it is on no device
 )
 
 // MakeReq names a reservation, and a step for its bricks.

@@ -7,8 +7,9 @@ import (
 )
 
 // Pause asks the mounts to finish their changes in flight, and to hold back new ones until Resume. It returns when
-// they have done so, or when ctx ends. Mounts resume by themselves after a while. Calls must not overlap.
-func (s *Server) Pause(ctx context.Context) {
+// they have done so, or when ctx ends, and reports whether one is unresponsive. Mounts resume by themselves after a
+// while. Calls must not overlap.
+func (s *Server) Pause(ctx context.Context) (unresponsive bool) {
 	round := s.pauses.Add(1)
 	for _, c := range s.tellMounts(&xlator.Event{Kind: xlator.Pause, Callback: round}) {
 		for c.paused.Load() != round && c.ctx.Err() == nil && ctx.Err() == nil {
@@ -18,7 +19,9 @@ func (s *Server) Pause(ctx context.Context) {
 			case <-ctx.Done():
 			}
 		}
+		unresponsive = unresponsive || c.paused.Load() != round && c.ctx.Err() == nil
 	}
+	return unresponsive
 }
 
 // Resume ends a Pause.

@@ -72,10 +72,10 @@ const (
 var (
 	// Survey returns the IDs of the bricks that this one blames.
 	Survey = method[Step, []string]("survey", long)
-	// Gather has mounts send their buffered changes, and stop buffering.
-	Gather = method[Step, mgmt.None]("gather", 30*time.Second)
-	// Pause has mounts finish their changes in flight, and hold back new ones.
-	Pause = method[Step, mgmt.None]("pause", brief)
+	// Gather has mounts send their buffered changes, and stop buffering. It returns true if one is unresponsive.
+	Gather = method[Step, bool]("gather", 30*time.Second)
+	// Pause has mounts finish their changes in flight, and hold back new ones. It returns the same.
+	Pause = method[Step, bool]("pause", brief)
 	// Freeze stops all changes on the brick.
 	Freeze = method[Step, Frozen]("freeze", brief)
 	// Resume takes the snapshot if Step.Keep is set, and undoes the three steps above in any case. It fails if the

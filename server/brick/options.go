@@ -78,6 +78,9 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	if err == nil && hello.Graph < opts.graph && hello.Snapshot == 0 {
 		return rights, fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
 	}
+	if err == nil && hello.Timeline < b.timeline && hello.Snapshot == 0 && hello.Mount != 0 {
+		return rights, fmt.Errorf("the volume was restored to a snapshot; mount it again: %w", syscall.EACCES)
+	}
 	if err == nil && hello.Timeline != b.timeline && hello.Snapshot == 0 {
 		return rights, fmt.Errorf("the volume was restored to a snapshot, and the client or this brick has not "+
 			"followed yet: %w", syscall.EAGAIN)

@@ -38,17 +38,15 @@ func (s *snapshots) blamed() ([]string, error) {
 	return keys, nil
 }
 
-func (s *snapshots) gather(ctx context.Context, _ *snap.Step) error {
-	s.b.xlators.upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime)
-	return ctx.Err()
+func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
+	return s.b.xlators.upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
 }
 
 // pause goes on without a mount that does not answer. Its changes are then cut off as if it had crashed.
-func (s *snapshots) pause(ctx context.Context, _ *snap.Step) error {
+func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, snap.Patience)
 	defer cancel()
-	s.b.srv.Pause(ctx)
-	return nil
+	return s.b.srv.Pause(ctx), nil
 }
 
 func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err error) {

@@ -77,8 +77,8 @@ func (s *snapshots) addRoutes(r mgmt.Routes) {
 		return
 	}
 	snap.Survey.Answer(r, s.survey)
-	snap.Gather.Answer(r, mgmt.Done(s.gather))
-	snap.Pause.Answer(r, mgmt.Done(s.pause))
+	snap.Gather.Answer(r, s.gather)
+	snap.Pause.Answer(r, s.pause)
 	snap.Freeze.Answer(r, s.freeze)
 	snap.Resume.Answer(r, mgmt.Done(s.resume))
 	snap.Sync.Answer(r, s.sync)

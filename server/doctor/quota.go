@@ -42,7 +42,7 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 		remedy("To allow more files", command+" limit-objects PATH NUMBER")}
 	report(mgmt.Warning, "quota-reached", reached, "reached a hard limit, so programs get EDQUOT", raise...)
 	report(mgmt.Notice, "quota-soft-limit", soft, "passed a soft limit", raise...)
-	report(mgmt.Notice, "quota-orphaned", missing, "been deleted, leaving a limit that no longer applies",
+	report(mgmt.Notice, "quota-orphaned", missing, "been deleted or replaced, leaving a limit that no longer applies",
 		remedy("If it has been created again, set the limit again", command+" limit-usage PATH SIZE"),
 		remedy("Otherwise remove the limit, with remove-objects for one on inodes", command+" remove PATH"))
 	for _, failure := range v.Quotas.Failures {

@@ -325,6 +325,26 @@ func TestSnapshotSurvivesBlackout(t *testing.T) {
 	}
 }
 
+// A mount that was forgotten during a restore fails, rather than write into the restored files.
+func TestRestoreCutsOffMounts(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, layout{bricks: 1, set: 1})
+	h.both("echo old >f")
+	h.take()
+	f, err := os.OpenFile(h.m.path("f"), os.O_WRONLY|os.O_SYNC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	h.run("volume stop v")
+	h.run("snapshot restore s0")
+	h.run("volume start v")
+	if _, err := f.WriteString("late"); err == nil {
+		t.Error("a descriptor from before the restore can still write")
+	}
+	h.expect("s0", h.mountOther("v").dir)
+}
+
 func TestSnapshotsFillTheDisk(t *testing.T) {
 	tier.All(t)
 	lay := arbiter

@@ -217,7 +217,8 @@ func (s *Store) saveSums(f *os.File, g fop.GFID, length int64) {
 // It returns nil if the file has none.
 func (s *Store) Checksums(_ context.Context, id fop.SnapshotID, g fop.GFID, length int64, blocks fop.Span) ([]uint32,
 	error) {
-	if n := blocks.End - blocks.Off; blocks.Off < 0 || n < 1 || n > MostChecksums || blocks.End > blocksum.Count(length) {
+	n := blocks.End - blocks.Off
+	if blocks.Off < 0 || n < 1 || n > MostChecksums || blocks.End > blocksum.Count(length) {
 		return nil, syscall.EINVAL
 	}
 	return withStream(s, id, g, fop.DataStream, func(f *os.File) ([]uint32, error) {

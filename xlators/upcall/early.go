@@ -177,15 +177,16 @@ func (x *Upcall) namesCached(q *fop.Req, g fop.GFID) bool {
 }
 
 // HoldEarly has all clients wait for this brick for so long; 0: they may answer early again. It returns when the brick
-// has all that programs were told of.
-func (x *Upcall) HoldEarly(ctx context.Context, d time.Duration) {
+// has all that programs were told of, unless it reports that the brick has just given up on a client.
+func (x *Upcall) HoldEarly(ctx context.Context, d time.Duration) (gaveUp bool) {
 	if x.early.held.Set(time.Now().Add(d)); d == 0 {
-		return
+		return false
 	}
 	x.early.mu.Lock()
 	inodes := slices.Collect(maps.Keys(x.early.of))
 	x.early.mu.Unlock()
 	x.see(ctx, &fop.Req{Caller: &fop.Caller{Client: anyClient}}, inodes...)
+	return time.Now().Before(x.early.warnedUntil.Get())
 }
 
 // anyClient stands for one that no client is.

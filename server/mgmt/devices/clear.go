@@ -34,8 +34,10 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 		return nil // it is still being made
 	}
 	defer done()
-	if err := checkPresent(d); err != nil {
-		return err
+	if x.Device != "" {
+		if err := checkPresent(d); err != nil {
+			return err
+		}
 	}
 	if err := ds.bricks.Forget(ctx, x); err != nil || ds.stillNeeded(ctx, x) {
 		return err

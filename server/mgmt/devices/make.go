@@ -69,12 +69,10 @@ func (ds *Devices) makeBrick(ctx context.Context, q *mgmt.MakeReq, r *store.Rese
 			return err
 		}
 	}
-	switch {
-	case q.Step == mgmt.MakeUndo && b.Device == "":
-		return remove(&store.Discard{Brick: b, VolumeID: r.VolumeID, Unused: true})
-	case q.Step == mgmt.MakeRoot:
+	switch q.Step {
+	case mgmt.MakeRoot:
 		return makeRoot(b, r.VolumeID, q.GID)
-	case q.Step == mgmt.MakeCopy:
+	case mgmt.MakeCopy:
 		return ds.fill(ctx, q, r, i)
 	}
 	return nil

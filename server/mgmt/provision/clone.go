@@ -56,9 +56,6 @@ func (p *Provisioner) clone(ctx context.Context, q *mgmt.CloneReq, n *store.Snap
 	}
 	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) error {
 		if err := p.copyBricks(ctx, source, n, v, r); err != nil {
-			if v.Provision == nil { // nodes clear only their devices by themselves
-				_ = p.makeBricks(context.WithoutCancel(ctx), r, mgmt.MakeReq{Step: mgmt.MakeUndo})
-			}
 			return err
 		}
 		_, err := p.pool.Commit(ctx, &store.Command{CreateVolume: v})

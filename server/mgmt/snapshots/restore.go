@@ -38,7 +38,8 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 	order := &mgmt.RestoreReq{Index: ss.pool.Index(), Volume: v.Name, ID: n.ID}
 	_, errs := pool.Each(ctx, ss.pool, nodes, longWork, mgmt.MemberCheckRestore, order)
 	if err := ss.pool.FirstRefusal(nodes, errs.Reached(), pool.Staging); err != nil {
-		return nil, err
+		return nil, mgmt.Errorf("%v. Nothing was restored; if a disk has failed, start the volume with force and "+
+			"replace that brick first", err)
 	}
 	// The bricks of a node that is cut off may still be running. They must not be a quorum, nor have the only copy.
 	checked := &store.Snapshot{}
@@ -56,6 +57,10 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 		return nil, err
 	}
 	r := &mgmt.SnapshotReply{Snapshot: describe(v, n)}
+	if len(v.Quota.Dirs) > 0 {
+		r.Warning = fmt.Sprintf("Quota limits were not restored, and those of newer directories no longer apply; "+
+			"check them with gofs volume quota %s list\n", v.Name)
+	}
 	_, errs = pool.Each(ctx, ss.pool, nodes, longWork, mgmt.MemberRestore, order)
 	for _, node := range nodes {
 		if errors.Is(errs[node], mgmt.ErrConnection) {

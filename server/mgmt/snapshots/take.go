@@ -99,6 +99,7 @@ type member struct {
 	snap.Frozen
 	err    error // why it has dropped out
 	stale  bool  // it has missed changes, so it only testifies about the others
+	cutOff bool  // it has gone on without a mount
 	copies bool  // as in snap.Status
 }
 
@@ -163,8 +164,9 @@ func (c *cut) findStale() {
 // atOneMoment freezes all bricks before it lets any of them go on. If it returns an error, none has taken the snapshot.
 func (c *cut) atOneMoment(ctx context.Context) error {
 	asked := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return !m.takesPart() })
-	step(ctx, c, snap.Gather, (*member).takesPart, nil)
-	step(ctx, c, snap.Pause, (*member).takesPart, nil)
+	note := func(m *member, unresponsive bool) { m.cutOff = m.cutOff || unresponsive }
+	step(ctx, c, snap.Gather, (*member).takesPart, note)
+	step(ctx, c, snap.Pause, (*member).takesPart, note)
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
 	c.findStale()
 	err := c.check()
@@ -253,6 +255,9 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 }
 
 func (c *cut) warning() (text string) {
+	if slices.ContainsFunc(c.members, func(m *member) bool { return m.cutOff }) {
+		text = "A mount did not respond in time, so the snapshot may lack changes that it had not synced\n"
+	}
 	for _, m := range c.members {
 		if !m.holds() && !m.Hidden() {
 			text += fmt.Sprintf("Brick %s is offline or being healed, and will get the snapshot later\n", m.Name())

@@ -48,7 +48,7 @@ type Reservation struct {
 	Growth []Brick `json:"growth,omitempty"`
 }
 
-// A Discard is a brick on a device that its node is to remove.
+// A Discard is a brick that its node is to remove.
 type Discard struct {
 	Brick
 	Volume   string `json:"volume"`
@@ -180,10 +180,10 @@ func (s *State) cancel(order string) *State {
 	return next
 }
 
-// discard adds those of the bricks that are on devices to the Discards of s, which is a copy.
+// discard adds bricks to the Discards of s, which is a copy. A brick that is on no device stays if it has been used.
 func (s *State) discard(like Discard, bricks ...Brick) {
 	for _, like.Brick = range bricks {
-		if like.Device != "" {
+		if like.Device != "" || like.Unused {
 			s.Discards = append(slices.Clip(s.Discards), like)
 		}
 	}

@@ -55,3 +55,12 @@ func TestRoom(t *testing.T) {
 		}
 	}
 }
+
+// The clone of a volume with hand-made bricks is on no device. Its directories go even if its command has died.
+func TestInterruptedCloneIsDiscarded(t *testing.T) {
+	s := newState()
+	s.Reservations = map[string]*Reservation{"c": {Order: "o", Bricks: []Brick{{Node: "n", Path: "/c-1"}}}}
+	if got := s.cancel("o").Discards; len(got) != 1 || !got[0].Unused {
+		t.Errorf("the discards are %+v", got)
+	}
+}
