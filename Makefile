@@ -135,7 +135,7 @@ uninstall:
 	rm -f $(SHARE)/bash-completion/completions/gofs $(SHARE)/zsh/site-functions/_gofs $(SHARE)/fish/vendor_completions.d/gofs.fish
 	rm -rf $(TO)/lib/gofs $(SHARE)/doc/gofs
 
-# gofs_VERSION_ARCH.deb and gofs-VERSION-1.ARCH.rpm in OUT; nfpm is a module of its own
+# gofs_VERSION_ARCH.deb and gofs-VERSION-1.ARCH.rpm in OUT, and gofs-gluster-compat likewise; nfpm is a module of its own
 # in dist/package, so that gofs's go.mod stays short. ARCH is amd64, arm64, armhf or riscv64; armhf is for all ARM
 # boards of 32 bits with floating point, the oldest Raspberry Pi too.
 OUT     ?= bin/package
@@ -143,14 +143,16 @@ ARCH    ?= $(HOST)
 TARGET := $(patsubst armhf,arm,$(ARCH))
 VERSION := $(shell sed -n 's/^const version = "\(.*\)"/\1/p' cmd/gofs/main.go)
 NFPM     = OUT="$(abspath $(OUT))" VERSION=$(VERSION) ARCH=$(patsubst arm,arm7,$(TARGET)) \
-	$(GO) -C dist/package tool nfpm package -f nfpm.yaml -t "$(abspath $(OUT))"
+	$(GO) -C dist/package tool nfpm package -t "$(abspath $(OUT))"
 package: $(call mod32,$(TARGET))
 	rm -rf $(OUT)/root
 	$(MAKE) --no-print-directory install BIN=$(BIN) DESTDIR=$(abspath $(OUT))/root PREFIX=/usr SBINDIR=/usr/sbin
 	GOARCH=$(TARGET) GOARM=6 $(GO) build $(call modfile,$(TARGET)) -ldflags=-s -o $(OUT)/root/usr/bin/gofs ./cmd/gofs
 	gzip -9nf $(OUT)/root/usr/share/man/man8/*.8
-	$(NFPM) -p deb
-	$(NFPM) -p rpm
+	$(NFPM) -f nfpm.yaml -p deb
+	$(NFPM) -f nfpm.yaml -p rpm
+	$(NFPM) -f compat/nfpm.yaml -p deb
+	$(NFPM) -f compat/nfpm.yaml -p rpm
 
 clean: demo-stop
 	rm -rf bin

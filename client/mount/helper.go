@@ -88,7 +88,6 @@ func ParseHelperArgs(args []string) (*Options, error) {
 			return nil, &Exit{ExitFailure, err.Error()}
 		}
 	}
-	o.Source += o.transportSuffix
 	if o.Subdir != subdir {
 		o.Source += o.Subdir
 	}

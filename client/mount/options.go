@@ -52,30 +52,29 @@ type Options struct {
 	Volfile    string // a file to read instead of asking a server
 	MountPoint string // absolute
 
-	Flags           uintptr // of mount(2)
-	Fuse            fuse.Options
-	Attach          fuse.MountOptions
-	FetchAttempts   int           // rounds through the servers, at least
-	Retry           time.Duration // how long to try, at least; below 0: not said
-	Netdev          bool          // _netdev: an entry of fstab that may be mounted before a server is up
-	OOMScore        int
-	LogFile         string // "" the default
-	LogLevel        string // "": as the volume says, INFO if it says nothing
-	WriteBack       string // auto, always or never; "": as the volume's performance.write-back says
-	RunDir          string // "": DefaultRunDir
-	Invitation      string // the token of an invitation to be used first
-	Credential      string // the file with what an invitation gave this machine; "": DefaultCredential
-	MemoryLimit     int    // MiB; see memory.go
-	LRULimit        int    // fuse.Options.MostNodes; -1: by MemoryLimit
-	SSLDir          string // of an identity.OwnAuthority; "": the default one
-	VolumeName      string // the translator to mount, "": the top one
-	XlatorOptions   []XlatorOption
-	Foreground      bool
-	Remount         bool // remount: change Flags of what is mounted there
-	Fake            bool // -f: do everything but mount
-	Version, Help   bool // only that was asked for
-	Warnings        []string
-	transportSuffix string
+	Flags         uintptr // of mount(2)
+	Fuse          fuse.Options
+	Attach        fuse.MountOptions
+	FetchAttempts int           // rounds through the servers, at least
+	Retry         time.Duration // how long to try, at least; below 0: not said
+	Netdev        bool          // _netdev: an entry of fstab that may be mounted before a server is up
+	OOMScore      int
+	LogFile       string // "" the default
+	LogLevel      string // "": as the volume says, INFO if it says nothing
+	WriteBack     string // auto, always or never; "": as the volume's performance.write-back says
+	RunDir        string // "": DefaultRunDir
+	Invitation    string // the token of an invitation to be used first
+	Credential    string // the file with what an invitation gave this machine; "": DefaultCredential
+	MemoryLimit   int    // MiB; see memory.go
+	LRULimit      int    // fuse.Options.MostNodes; -1: by MemoryLimit
+	SSLDir        string // of an identity.OwnAuthority; "": the default one
+	VolumeName    string // the translator to mount, "": the top one
+	XlatorOptions []XlatorOption
+	Foreground    bool
+	Remount       bool // remount: change Flags of what is mounted there
+	Fake          bool // -f: do everything but mount
+	Version, Help bool // only that was asked for
+	Warnings      []string
 
 	supervised *supervised      // nil: the mount ends with this process
 	deadline   time.Time        // until when attempts that fail are made again
@@ -162,7 +161,7 @@ var refused = map[string]bool{"worm": true, "aux-gfid-mount": true, "thin-client
 var valueOptions = map[string]func(*Options, string) bool{
 	"log-level": (*Options).setLogLevel,
 	"log-file":  func(o *Options, v string) bool { o.LogFile = v; return true },
-	"transport": func(o *Options, v string) bool { o.transportSuffix = "." + v; return v == "tcp" || v == "socket" },
+	"transport": func(_ *Options, v string) bool { return v == "tcp" || v == "socket" },
 
 	"attribute-timeout": func(o *Options, v string) bool { return seconds(&o.Fuse.AttrTimeout, v) },
 	"entry-timeout":     func(o *Options, v string) bool { return seconds(&o.Fuse.EntryTimeout, v) },

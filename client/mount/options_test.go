@@ -97,7 +97,7 @@ func TestOptions(t *testing.T) {
 	if !reflect.DeepEqual(o.Servers, []string{"server1", "server2", "::1", "server3", "server4"}) {
 		t.Errorf("servers %q", o.Servers)
 	}
-	if o.Source != "server1:/rep3.tcp/d" || o.Subdir != "/d" || o.ServerPort != 24008 || o.FetchAttempts != 5 ||
+	if o.Source != "server1:/rep3/d" || o.Subdir != "/d" || o.ServerPort != 24008 || o.FetchAttempts != 5 ||
 		o.LogLevel != "DEBUG" || o.VolumeName != "foo" {
 		t.Errorf("%+v", o)
 	}

@@ -68,12 +68,13 @@ func resolved(dir string) string {
 }
 
 // localInFstab reports whether /etc/fstab lists dir without _netdev. systemd then orders the mount before the network,
-// and ordering it after the network as well would form a cycle.
+// and ordering it after the network as well would form a cycle. The type glusterfs needs no such option, because
+// systemd knows it as a network filesystem.
 func localInFstab(dir string) bool {
 	fstab, _ := os.ReadFile("/etc/fstab")
 	for line := range strings.Lines(string(fstab)) {
 		if f := strings.Fields(line); len(f) > 2 && f[0][0] != '#' && filepath.Clean(f[1]) == utab.Escape(dir) {
-			return len(f) == 3 || !slices.Contains(strings.Split(f[3], ","), "_netdev")
+			return f[2] != "glusterfs" && (len(f) == 3 || !slices.Contains(strings.Split(f[3], ","), "_netdev"))
 		}
 	}
 	return false

@@ -65,6 +65,8 @@ var (
 	MemberCheckStart = Method[AwaitReq, None]{"peer check start", Members}
 	// MemberAwait waits until a node's bricks are as the configuration says.
 	MemberAwait = Method[AwaitReq, None]{"peer await", Members}
+	// MemberHooks has a node run its pre hook scripts, or queue its post scripts.
+	MemberHooks = Method[HookReq, HookReply]{"peer hooks", Members}
 	// MemberStatus is VolumeStatus of a node's own bricks.
 	MemberStatus = Method[StatusReq, *StatusReply]{"peer status", Members}
 	// MemberAskBricks passes a question on to a node's bricks.
@@ -215,6 +217,21 @@ type AwaitReq struct {
 	Paths []string `json:"paths,omitempty"`
 	// Timeout, if not zero, makes the node give up. One that cannot write its log would otherwise wait forever.
 	Timeout time.Duration `json:"timeout,omitempty"`
+}
+
+// HookReq tells a node about a command that its hook scripts may want to know of.
+type HookReq struct {
+	Volume   string   `json:"volume"`
+	Commands []string `json:"commands"`       // the names of their directories, such as add-brick
+	Args     []string `json:"args,omitempty"` // for the scripts, after --volname
+	Post     bool     `json:"post,omitempty"` // the command has succeeded
+	Index    uint64   `json:"index"`          // of the log, to be applied before a script runs
+}
+
+// HookReply answers a HookReq without Post.
+type HookReply struct {
+	HasPost bool `json:"hasPost,omitempty"` // the node has post scripts for the command
+	Busy    bool `json:"busy,omitempty"`    // it ran nothing, because other pre scripts for the volume are running
 }
 
 // JoinReq asks a daemon that is alone to become a node of a pool.

@@ -7,6 +7,7 @@
 //   - bricks: the bricks of this node (packages brickproc and portmap).
 //   - provision: the commands about devices, and volumes by size (package placement).
 //   - devices: the devices of this node.
+//   - hooks: the administrator's scripts before and after commands.
 //   - health: the facts for gofs doctor, the metrics and the web page.
 //   - volfiles: the configuration as volfiles.
 //
@@ -37,6 +38,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/devices"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/provision"
@@ -92,6 +94,7 @@ type daemon struct {
 	devices     *devices.Devices
 	snapshots   *snapshots.Snapshots
 	provisioner *provision.Provisioner
+	hooks       *hooks.Runner
 	trail       *audit.Trail
 	ballast     *ballast.Ballast
 
@@ -159,6 +162,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
 	d.snapshots = snapshots.New(d.pool, d.bricks, d.routes, cfg.Log)
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
+	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
 	return d.run(ctx, tcp, local)
@@ -194,6 +198,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.snapshots.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
+	wg.Go(func() { d.hooks.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })
 	wg.Go(func() { d.followLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })

@@ -118,3 +118,5 @@ func TestChecksums(t *testing.T) {
 	tier.All(t)
 	run(t, "exchanged", "checksums.sh", "disperse", "3", "redundancy", "1")
 }
+
+func TestHooks(t *testing.T) { run(t, "compared", "hooks.sh") }

@@ -100,10 +100,10 @@ func output(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// one is the file in built with this ending.
+// one is the package gofs in built with this ending.
 func one(t *testing.T, built, ending string) string {
 	t.Helper()
-	found, _ := filepath.Glob(filepath.Join(built, "*"+ending))
+	found, _ := filepath.Glob(filepath.Join(built, "gofs?[0-9]*"+ending))
 	if len(found) != 1 {
 		t.Fatalf("packages: %q", found)
 	}

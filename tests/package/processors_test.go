@@ -31,7 +31,7 @@ func TestProcessors(t *testing.T) {
 		t.Run(arch, func(t *testing.T) {
 			out := packages(t, "ARCH="+arch)
 			debs, _ := filepath.Glob(out + "/*_" + want.deb + ".deb")
-			rpms, _ := filepath.Glob(out + "/*.rpm")
+			rpms, _ := filepath.Glob(out + "/gofs-[0-9]*.rpm")
 			if len(debs) != 1 || len(rpms) != 1 {
 				t.Fatalf("packages: %q, %q", debs, rpms)
 			}

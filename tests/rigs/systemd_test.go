@@ -16,6 +16,7 @@ func TestSystemd(t *testing.T) {
 	t.Run("poweroff", s.poweroff)
 	t.Run("mount from a service", s.mountFromService)
 	t.Run("fstab", s.fstab)
+	t.Run("compat", s.compat)
 }
 
 // followReadme runs the commands of the README's "On three servers", which leave the volume mounted on s1. It then
@@ -142,4 +143,30 @@ func (s *site) fstab(t *testing.T) {
 	}
 	s.servers[0].sh(t, "cp /shared/payload /mnt/last")
 	s.servers[1].await(t, "cmp /shared/payload /brick/vol/last")
+}
+
+// compat installs gofs-gluster-compat on a server, and uses fstab lines and a hook script written for GlusterFS.
+func (s *site) compat(t *testing.T) {
+	m := s.servers[2]
+	m.sh(t, `dpkg -i /shared/gofs-gluster-compat_*.deb
+gluster --version | grep '^glusterfs [0-9]'
+mkdir /srv/lock /srv/hook
+echo 'gone.invalid:/vol /mnt glusterfs defaults,_netdev,backup-volfile-servers=s1:s2 0 0
+s3:vol /srv/lock glusterfs transport=tcp,xlator-option=*client*.ping-timeout=10 0 0' >/etc/fstab
+systemctl daemon-reload`)
+	if out := m.sh(t, "mount -a 2>&1; mount -a 2>&1"); out != "" {
+		t.Errorf("mount -a says: %s", out)
+	}
+	m.checkNetworkMounts(t, 2)
+	m.reboot(t)
+	m.checkNetworkMounts(t, 2)
+	m.sh(t, `mount -o remount,ro /mnt; findmnt -O ro /mnt; mount -o remount,rw /mnt
+cp /shared/payload /mnt/compat; cmp /shared/payload /srv/lock/compat; umount /mnt /srv/lock`)
+
+	// Like CTDB's script, this one mounts, which the daemon's own unit forbids.
+	m.sh(t, `echo 'mount -t glusterfs s3:/vol /srv/hook; echo "got $3" >&2; exit 1' |
+install -D /dev/stdin /var/lib/glusterd/hooks/1/set/post/S50mount`)
+	s.servers[0].sh(t, "gofs volume set vol user.note '${PATH}%n'")
+	m.await(t, "grep -F 'got user.note=${PATH}%n' /var/log/gofs/gofsd.log | grep 'script failed'")
+	m.sh(t, "cmp /shared/payload /srv/hook/compat; umount /srv/hook")
 }

@@ -54,6 +54,14 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 	}
 }
 
+// Check returns the refusal that Commit would get in this node's present state, or nil. It changes nothing.
+func (p *Pool) Check(c *store.Command) error {
+	if err := p.State().Check(c); err != nil {
+		return refusal{mgmt.Errorf("%v", err)}
+	}
+	return nil
+}
+
 // Spread is Commit for a change that the next command may rely on at any node. Example: a machine is let in, and mounts
 // at once. It waits a moment until the other nodes know the change. One that is away learns of it when it is back.
 func (p *Pool) Spread(ctx context.Context, c *store.Command) error {

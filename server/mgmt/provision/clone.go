@@ -54,13 +54,17 @@ func (p *Provisioner) clone(ctx context.Context, q *mgmt.CloneReq, n *store.Snap
 		}
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, nil
 	}
-	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) error {
+	var postHooks func()
+	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) (err error) {
 		if err := p.copyBricks(ctx, source, n, v, r); err != nil {
 			return err
 		}
-		_, err := p.pool.Commit(ctx, &store.Command{CreateVolume: v})
+		postHooks, err = p.commitNew(ctx, v)
 		return err
 	})
+	if postHooks != nil {
+		defer postHooks()
+	}
 	if err == nil && q.Size > 0 {
 		_, err = p.expand(ctx, &mgmt.ExpandReq{Name: q.Name, Size: q.Size})
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volumes"
@@ -124,17 +125,31 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 		v.Bricks = newBricks(s, v.Name, placed...)
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
 	}
-	err = p.withRoom(ctx, v.Name, plan, func(r *store.Reservation) error {
+	var postHooks func()
+	err = p.withRoom(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
 			return err
 		}
-		_, err := p.pool.Commit(ctx, &store.Command{CreateVolume: v})
+		postHooks, err = p.commitNew(ctx, v)
 		return err
 	})
+	if postHooks != nil {
+		defer postHooks()
+	}
 	if err != nil {
 		return nil, err
 	}
 	return p.serving(ctx, v.Name)
+}
+
+// commitNew adds a volume to the configuration. If it succeeds, call postHooks once the bricks have had time to start.
+func (p *Provisioner) commitNew(ctx context.Context, v *store.Volume) (postHooks func(), err error) {
+	h := hooks.On(v.Name, hooks.Create)
+	if v.Status == store.Started {
+		h = hooks.On(v.Name, hooks.Create, hooks.Start)
+	}
+	_, postHooks, err = hooks.Commit(ctx, p.pool, p.log, h, &store.Command{CreateVolume: v})
+	return postHooks, err
 }
 
 // alike tells whether two provisioned volumes were asked for with the same copies, devices, group and source.
@@ -250,9 +265,15 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 			return err
 		}
 	}
-	if _, err := p.pool.Commit(ctx, &store.Command{DestroyVolume: v.ID}); err != nil {
+	h := hooks.On(v.Name, hooks.Delete)
+	if v.Status == store.Started {
+		h = hooks.On(v.Name, hooks.Stop, hooks.Delete)
+	}
+	_, postHooks, err := hooks.Commit(ctx, p.pool, p.log, h, &store.Command{DestroyVolume: v.ID})
+	if err != nil {
 		return err
 	}
+	defer postHooks()
 	p.awaitCleared(ctx, func(x store.Discard) bool { return x.VolumeID == v.ID })
 	return nil
 }

@@ -85,6 +85,12 @@ func refuse(format string, a ...any) error { return &Refusal{fmt.Sprintf(format,
 // NoVolume is the refusal for a volume that does not exist.
 func NoVolume(name string) error { return refuse("Volume %s does not exist", name) }
 
+// Check returns why c would be refused in this state, or nil.
+func (s *State) Check(c *Command) error {
+	_, err := s.apply(c)
+	return err
+}
+
 // apply returns the state after c, or why c does not fit s.
 func (s *State) apply(c *Command) (*State, error) {
 	switch {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -59,12 +60,17 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 			return nil, err
 		}
 	}
+	postHooks, err := hooks.Before(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.AddBrick))
+	if err != nil {
+		return nil, err
+	}
 	c := vs.beginChange(v)
 	defer c.end(ctx)
 	warning, err := c.add(ctx, q, added, after)
 	if err != nil {
 		return nil, err
 	}
+	postHooks()
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
 }
 
@@ -85,10 +91,14 @@ func (vs *Volumes) addSubvolumes(
 			return nil, err
 		}
 	}
+	postHooks, err := hooks.Before(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.AddBrick))
+	if err != nil {
+		return nil, err
+	}
 	c := vs.beginChange(v)
 	defer c.end(ctx)
 	fresh := only(v, added...)
-	err := vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Empty: true}, pool.Prevalidation)
+	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Empty: true}, pool.Prevalidation)
 	var index uint64
 	if err == nil {
 		for i := range added {
@@ -113,6 +123,7 @@ func (vs *Volumes) addSubvolumes(
 	} else {
 		vs.awaitClients(ctx, v.Name)
 	}
+	postHooks()
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
 }
 

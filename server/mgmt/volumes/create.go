@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -44,10 +45,13 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 	order := fop.NewGFID().String()
 	err = vs.prepare(ctx, v, &mgmt.PrepareReq{Order: order, Force: q.Force}, pool.Staging)
 	if err == nil {
-		var index uint64
-		if index, err = vs.pool.Commit(ctx, &store.Command{CreateVolume: v}); err == nil {
-			vs.spread(ctx, index, v.Bricks...)
-		}
+		err = hooks.Around(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Create), func() error {
+			index, err := vs.pool.Commit(ctx, &store.Command{CreateVolume: v})
+			if err == nil {
+				vs.spread(ctx, index, v.Bricks...)
+			}
+			return err
+		})
 	}
 	if err != nil {
 		vs.unprepare(v, order)

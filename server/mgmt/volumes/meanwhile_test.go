@@ -10,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -30,6 +31,7 @@ func newStand(t *testing.T) *stand {
 	}
 	t.Cleanup(func() { p.Close() })
 	mgmt.MemberAwait.Handle(routes, mgmt.Done(func(context.Context, *mgmt.AwaitReq) error { return nil }))
+	hooks.New(p, t.TempDir(), "", routes, log)
 	s := &stand{&Volumes{pool: p, log: log, missed: map[string]time.Time{}}, t, routes}
 	v := &store.Volume{Name: "v", ID: "id", Replica: 2, Status: store.Started}
 	for i := range 6 {

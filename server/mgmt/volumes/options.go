@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -28,7 +29,8 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if c.Options, err = CheckSet(ctx, v, q.Options); err != nil {
 		return nil, err
 	}
-	if err := vs.pool.Spread(ctx, &store.Command{SetOptions: c}); err != nil {
+	commit := func() error { return vs.pool.Spread(ctx, &store.Command{SetOptions: c}) }
+	if err := hooks.Around(ctx, vs.pool, vs.log, hooks.OnSet(q), commit); err != nil {
 		return nil, err
 	}
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
@@ -165,12 +167,14 @@ func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string
 	if err := volgen.CheckTogether(g); err != nil {
 		return mgmt.Errorf("%v", err)
 	}
-	if closing.Options != nil {
-		if _, err := vs.pool.Commit(ctx, &store.Command{SetOptions: closing}); err != nil {
-			return err
+	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Reset), func() error {
+		if closing.Options != nil {
+			if _, err := vs.pool.Commit(ctx, &store.Command{SetOptions: closing}); err != nil {
+				return err
+			}
 		}
-	}
-	return vs.pool.Spread(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
+		return vs.pool.Spread(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
+	})
 }
 
 // globals are the options of the whole pool that are set.
@@ -193,7 +197,10 @@ func (vs *Volumes) setGlobals(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetRep
 		set[key] = value
 		c.SetGlobals = append(c.SetGlobals, store.Option{Key: key, Value: value})
 	}
-	_, err := vs.pool.Commit(ctx, c)
+	err := hooks.Around(ctx, vs.pool, vs.log, hooks.OnSet(q), func() error {
+		_, err := vs.pool.Commit(ctx, c)
+		return err
+	})
 	return &mgmt.SetReply{Notes: notesOfIdle(c.SetGlobals)}, err
 }
 
@@ -215,5 +222,5 @@ func (vs *Volumes) resetGlobals(ctx context.Context, q *mgmt.ResetReq) error {
 	if len(c.ResetGlobals) == 0 {
 		return nil
 	}
-	return vs.pool.Spread(ctx, c)
+	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(all, hooks.Reset), func() error { return vs.pool.Spread(ctx, c) })
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -33,11 +34,22 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 		if doomed != nil && (q.What == "commit" || q.What == "force") {
 			return nil, doomed
 		}
-		r, err := vs.removeSubvolumes(ctx, v, q, leaving)
+		if q.What == "status" || q.What == "stop" {
+			return vs.removeSubvolumes(ctx, v, q, leaving)
+		}
+		var r *mgmt.RemoveReply
+		err := hooks.Around(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.RemoveBrick), func() (err error) {
+			r, err = vs.removeSubvolumes(ctx, v, q, leaving)
+			return err
+		})
 		if doomed != nil && err == nil && q.What == "start" {
 			r.Warning += "Snapshots are not migrated, so commit will be refused until they have been deleted\n"
 		}
 		return r, err
+	}
+	postHooks, err := hooks.Before(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.RemoveBrick))
+	if err != nil {
+		return nil, err
 	}
 	c := vs.beginChange(v)
 	warning, err := c.lower(ctx, q.Replica, leaving)
@@ -48,6 +60,7 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 	if err != nil {
 		return nil, err
 	}
+	postHooks()
 	return &mgmt.RemoveReply{VolumeReply: mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}}, nil
 }
 

@@ -25,6 +25,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -100,7 +101,8 @@ func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRe
 			return nil, err
 		}
 	}
-	index, err := vs.pool.Commit(ctx, &store.Command{StartVolume: &store.VolumeChange{Name: q.Name, Force: q.Force}})
+	index, postHooks, err := hooks.Commit(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Start),
+		&store.Command{StartVolume: &store.VolumeChange{Name: q.Name, Force: q.Force}})
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +114,7 @@ func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRe
 	if err != nil { // with force the other bricks serve
 		warning += err.Error() + "\n"
 	}
+	postHooks()
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
 }
 
@@ -120,10 +123,12 @@ func (vs *Volumes) stop(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRep
 	if err != nil {
 		return nil, err
 	}
-	index, err := vs.pool.Commit(ctx, &store.Command{StopVolume: &store.VolumeChange{Name: q.Name, Force: q.Force}})
+	index, postHooks, err := hooks.Commit(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Stop),
+		&store.Command{StopVolume: &store.VolumeChange{Name: q.Name, Force: q.Force}})
 	if err != nil {
 		return nil, err
 	}
+	defer postHooks()
 	warning, err := vs.await(ctx, vs.nodesOf(v), &mgmt.AwaitReq{Volume: v.Name, Index: index, Gone: true})
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, err
 }
@@ -134,10 +139,12 @@ func (vs *Volumes) delete(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeR
 	if err != nil {
 		return nil, err
 	}
-	index, err := vs.pool.Commit(ctx, &store.Command{DeleteVolume: &store.VolumeChange{Name: q.Name}})
+	index, postHooks, err := hooks.Commit(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Delete),
+		&store.Command{DeleteVolume: &store.VolumeChange{Name: q.Name}})
 	if err != nil {
 		return nil, err
 	}
+	defer postHooks()
 	vs.spread(ctx, index, v.Bricks...)
 	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil
 }
