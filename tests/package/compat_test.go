@@ -33,8 +33,8 @@ func TestCompat(t *testing.T) {
 const besideGlusterFS = `mkdir -p root/var/lib/dpkg root/usr/sbin; ln -s usr/sbin root/sbin
 pkg() { dpkg --root="$PWD/root" --force-depends --force-script-chrootless --log=/dev/null "$@"; }
 glusterfs() {
-	mkdir -p $1/DEBIAN $1/usr/sbin $1/$2
-	printf 'Package: glusterfs\nVersion: %s\nArchitecture: all\n' $1 >$1/DEBIAN/control
+	mkdir -p $1/DEBIAN $1/usr/sbin $1/sbin
+	printf 'Package: glusterfs\nVersion: %s\nArchitecture: all\nMaintainer: -\nDescription: -\n' $1 >$1/DEBIAN/control
 	echo $1 | tee $1/usr/sbin/gluster $1/$2/mount.glusterfs
 	dpkg-deb --build $1; pkg --install $1.deb
 }

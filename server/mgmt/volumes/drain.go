@@ -43,8 +43,6 @@ func (vs *Volumes) removeSubvolumes(
 		if err == nil {
 			r.Job, err = vs.startJob(ctx, v, &store.Job{Kind: store.JobDrain, Leaving: ids})
 		}
-	case "status":
-		r.Job = vs.describeJob(ctx, v, j)
 	case "stop":
 		r.Job, err = vs.stopJob(ctx, v, j)
 	case "commit":

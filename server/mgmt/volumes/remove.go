@@ -18,13 +18,18 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 	if err != nil {
 		return nil, err
 	}
-	if j := vs.pool.State().Rebalance(v.Name); (q.What == "status" || q.What == "stop") && (j == nil ||
-		j.Kind != store.JobDrain || j.State == store.JobStopped) {
+	j := vs.pool.State().Rebalance(v.Name)
+	if (q.What == "status" || q.What == "stop") && (j == nil || j.Kind != store.JobDrain || j.State == store.JobStopped) {
 		return nil, mgmt.Errorf("remove-brick not started for volume %s.", v.Name)
 	}
 	leaving, err := indexes(v, q.Bricks)
 	if err != nil {
 		return nil, err
+	}
+	stays := func(i int) bool { return !slices.Contains(j.Leaving, v.Bricks[i].ID) }
+	if q.What == "status" && leaving != nil && !slices.ContainsFunc(leaving, stays) { // Ansible names just one
+		return &mgmt.RemoveReply{VolumeReply: mgmt.VolumeReply{Name: v.Name, ID: v.ID},
+			Job: vs.describeJob(ctx, v, j)}, nil
 	}
 	if err := checkRemoval(v, q, leaving); err != nil {
 		return nil, err

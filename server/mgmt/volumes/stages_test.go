@@ -87,3 +87,14 @@ func TestMountsKnowWhatArrives(t *testing.T) {
 		t.Errorf("the volfile is\n%s", text)
 	}
 }
+
+func TestDrainStatusByOneBrick(t *testing.T) {
+	s := newStand(t)
+	s.drain()
+	for brick, leaves := range map[string]bool{"h:/1": true, "h:/2": false} {
+		r, err := s.removeBricks(t.Context(), &mgmt.RemoveReq{Name: "v", What: "status", Bricks: []string{brick}})
+		if (err == nil && r.Job.ID == "drain") != leaves {
+			t.Errorf("%s: %+v, %v", brick, r, err)
+		}
+	}
+}
