@@ -43,6 +43,7 @@ for version in 10 11; do
 	pkg --install "$1"*.deb; pkg --install "$1"*.deb
 	[ $version = 10 ] || glusterfs 11 $3
 	grep -x $version root/sbin/gluster.distrib
+	[ "$(readlink root/var/lib/gofs/hooks/glusterd)" = /var/lib/glusterd/hooks ]
 	for f in gluster mount.glusterfs; do [ "$(readlink root/sbin/$f)" = ../bin/gofs ]; done
 	pkg --purge gofs-gluster-compat
 	for f in gluster mount.glusterfs; do grep -x $version root/sbin/$f; done

@@ -166,6 +166,7 @@ cp /shared/payload /mnt/compat; cmp /shared/payload /srv/lock/compat; umount /mn
 	// Like CTDB's script, this one mounts, which the daemon's own unit forbids.
 	m.sh(t, `echo 'mount -t glusterfs s3:/vol /srv/hook; echo "got $3" >&2; exit 1' |
 install -D /dev/stdin /var/lib/glusterd/hooks/1/set/post/S50mount`)
+	s.servers[0].await(t, "gofs pool list | grep s3 | grep -w Connected")
 	s.servers[0].sh(t, "gofs volume set vol user.note '${PATH}%n'")
 	m.await(t, "grep -F 'got user.note=${PATH}%n' /var/log/gofs/gofsd.log | grep 'script failed'")
 	m.sh(t, "cmp /shared/payload /srv/hook/compat; umount /srv/hook")

@@ -19,7 +19,8 @@ contents:
   - {src: ../bin/gofs, dst: /usr/sbin/gluster, type: symlink}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.glusterfs, type: symlink}
   - {dst: /var/lib/gofs/hooks, type: dir, file_info: {mode: 0755}}
-  - {src: /var/lib/glusterd/hooks, dst: /var/lib/gofs/hooks/glusterd, type: symlink}
+  # Without a mode, nfpm turns this into a directory if the build machine has GlusterFS.
+  - {src: /var/lib/glusterd/hooks, dst: /var/lib/gofs/hooks/glusterd, type: symlink, file_info: {mode: 0777}}
 
 overrides:
   deb:
