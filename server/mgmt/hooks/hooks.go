@@ -117,7 +117,7 @@ func Around(ctx context.Context, p *pool.Pool, log *slog.Logger, q mgmt.HookReq,
 	return nil
 }
 
-// Commit is Before followed by Pool.Commit, for a command that only the store validates. One that is bound to be refused
+// Commit is Before followed by Pool.Commit, for a command that only the store validates. One that would be refused
 // runs no scripts, which might otherwise withdraw the Samba share of a volume that then stays. after is nil on error.
 func Commit(ctx context.Context, p *pool.Pool, log *slog.Logger, q mgmt.HookReq,
 	c *store.Command) (index uint64, after func(), err error) {

@@ -222,5 +222,6 @@ func (vs *Volumes) resetGlobals(ctx context.Context, q *mgmt.ResetReq) error {
 	if len(c.ResetGlobals) == 0 {
 		return nil
 	}
-	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(all, hooks.Reset), func() error { return vs.pool.Spread(ctx, c) })
+	commit := func() error { return vs.pool.Spread(ctx, c) }
+	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(all, hooks.Reset), commit)
 }

@@ -91,6 +91,7 @@ func TestMountsKnowWhatArrives(t *testing.T) {
 func TestDrainStatusByOneBrick(t *testing.T) {
 	s := newStand(t)
 	s.drain()
+	s.answerFor(func(int) bool { return true })
 	for brick, leaves := range map[string]bool{"h:/1": true, "h:/2": false} {
 		r, err := s.removeBricks(t.Context(), &mgmt.RemoveReq{Name: "v", What: "status", Bricks: []string{brick}})
 		if (err == nil && r.Job.ID == "drain") != leaves {
