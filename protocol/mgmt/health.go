@@ -21,7 +21,8 @@ type HealthReq struct {
 // Health is the pool at one moment, as one node sees it.
 type Health struct {
 	Time     time.Time      `json:"time"`
-	Quorum   bool           `json:"quorum"`   // the configuration can be changed
+	Quorum   bool           `json:"quorum"` // the configuration can be changed
+	Handover Handover       `json:"handover,omitempty"`
 	Findings []Finding      `json:"findings"` // worst first
 	Nodes    []NodeHealth   `json:"nodes"`
 	Volumes  []VolumeHealth `json:"volumes"` // by name

@@ -29,6 +29,12 @@ var checks = []string{"set-quorum", "split-brain", "rot-lost", "pool-quorum", "n
 func Examine(h *mgmt.Health) {
 	e := &exam{Health: h}
 	h.Findings = []mgmt.Finding{}
+	if h.Handover != mgmt.InService { // which explains why bricks are down
+		e.find(mgmt.Critical, "handover", about{}, "The pool is being moved between GlusterFS and gofs (stage: "+
+			string(h.Handover)+"). Clients may be waiting for that to finish.",
+			remedy("If the adoption was interrupted", "gofs adopt"), remedy("To go back", "gofs adopt --undo"))
+		return
+	}
 	for i := range h.Volumes {
 		if v := &h.Volumes[i]; v.Status == "Started" {
 			sumUp(v)

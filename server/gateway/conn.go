@@ -40,7 +40,10 @@ type conn struct {
 	requests *semaphore.Weighted
 	used     usedInodes // stays empty for a mount
 	sending  sync.Mutex // keeps replies apart
-	session  *session   // is set at most once, before any file operation starts
+	redirect sync.Once  // starts endWhenRedirected
+	// attached is made when a handshake names a volume that admits the client, and closed once session is set.
+	attached chan struct{}
+	session  *session
 }
 
 func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit) {
@@ -57,6 +60,7 @@ func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit
 		}
 	}
 	c.tasks.Wait()
+	g.gate.depart(c)
 	why := context.Cause(ctx)
 	if c.session != nil {
 		c.session.closeAll()
@@ -96,7 +100,7 @@ func (g *Gateway) buffer(ctx context.Context, budget *semaphore.Weighted, n int)
 // next reads one request. It starts a file operation, and answers anything else itself. An error ends the connection.
 func (c *conn) next(ctx context.Context, in io.Reader) error {
 	limit := smallRecord
-	if c.session != nil {
+	if c.attached != nil {
 		limit += maxIO
 	}
 	n, err := gluster.ReadMark(in, limit)
@@ -128,7 +132,7 @@ func (c *conn) next(ctx context.Context, in io.Reader) error {
 
 // start starts a file operation, which calls done when it no longer needs its record.
 func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error {
-	if c.session == nil {
+	if c.attached == nil {
 		return errors.New("a file operation came before the handshake")
 	}
 	args, err := call.Fop()
@@ -140,8 +144,13 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 	}
 	c.tasks.Go(func() {
 		defer done()
+		if !c.awaitTurn(ctx) {
+			c.requests.Release(1)
+			c.send(call.Reply(&gluster.Result{}, unix.EINTR))
+			return
+		}
 		q := &request{session: c.session, Fop: args, user: call.User,
-			stepAside: sync.OnceFunc(func() { c.requests.Release(1) })}
+			stepAside: sync.OnceFunc(func() { c.requests.Release(1); c.gate.leave() })}
 		defer q.stepAside()
 		if args.Procedure == gluster.Read && args.Size <= maxIO {
 			buf, free, err := c.buffer(ctx, c.outgoing, int(args.Size))

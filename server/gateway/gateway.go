@@ -55,6 +55,7 @@ const (
 type Gateway struct {
 	connect            Connect
 	log                *slog.Logger
+	gate               *gate
 	strangers          strangers.Limit
 	buffers            xlator.Pool
 	incoming, outgoing *semaphore.Weighted
@@ -68,7 +69,7 @@ type Gateway struct {
 // New returns a gateway that exports nothing yet.
 func New(connect Connect, log *slog.Logger) *Gateway {
 	return &Gateway{connect: connect, log: log, changed: make(chan struct{}), volumes: map[string]*volume{},
-		incoming: semaphore.NewWeighted(bufferBudget), outgoing: semaphore.NewWeighted(bufferBudget)}
+		incoming: semaphore.NewWeighted(bufferBudget), outgoing: semaphore.NewWeighted(bufferBudget), gate: newGate()}
 }
 
 // Export replaces the exports. Connected clients get their new rights, or are disconnected if they have none.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"path"
@@ -12,8 +13,10 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 )
 
 // A client gets the same answer for a volume that refuses it as for one that does not exist, so that it cannot try out
@@ -59,6 +62,7 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 		return nil
 	}
 	c.welcome()
+	c.redirect.Do(func() { c.tasks.Go(func() { c.endWhenRedirected(ctx) }) })
 	c.send(call.Volfile(clientVolfile(name, c.nc.LocalAddr()), 0))
 	return nil
 }
@@ -106,11 +110,27 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 	asked, err := call.Settings()
 	if err != nil {
 		return err
-	} else if c.session != nil {
+	} else if c.attached != nil {
 		return errors.New("the client has repeated its handshake")
 	}
 	name := asked["remote-subvolume"]
-	if err := c.attach(ctx, name, path.Join("/", asked["subdir-mount"])); err != nil {
+	if path.IsAbs(name) { // a graph from before the adoption, which goes on looking for its bricks
+		c.send(call.Attached(gluster.Settings{"ERROR": "gofs has taken over this brick"}, syscall.ENOENT))
+		return io.EOF
+	}
+	reply := gluster.Settings{"ERROR": "Success", "process-uuid": fop.NewGFID().String(), "child_up": "1"}
+	if _, _, err = c.admitTo(asked); err == nil {
+		c.welcome()
+		c.attached = make(chan struct{})
+		attach := func() error { return c.attach(ctx, asked) }
+		if c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name}) {
+			record := call.Attached(reply, 0)
+			c.tasks.Go(func() { c.attachLater(ctx, record, attach) })
+			return nil
+		}
+		err = attach()
+	}
+	if err != nil {
 		text, errno := "the volume is not available; see the gateway's log", syscall.EAGAIN
 		if errors.As(err, new(finalRefusal)) {
 			text, errno = err.Error(), syscall.EACCES
@@ -118,24 +138,27 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
 		return fmt.Errorf("volume %s: %w", name, err)
 	}
-	if c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse"); !c.session.fuse {
-		c.tasks.Go(func() { c.expireCaches(ctx) })
-	}
-	c.log.Info("a client has connected", "volume", name, "program", asked["process-name"])
-	c.send(call.Attached(gluster.Settings{"ERROR": "Success", "process-uuid": fop.NewGFID().String(), "child_up": "1",
-		"volume-id": c.session.volume.graph.VolumeID()}, 0))
+	reply["volume-id"] = c.session.volume.graph.VolumeID()
+	c.send(call.Attached(reply, 0))
 	return nil
 }
 
-// attach begins a session on a directory of a volume, and keeps its rights up to date.
-func (c *conn) attach(ctx context.Context, name, dir string) error {
-	rights, changed, err := c.admit(c.nc.RemoteAddr(), name)
+// admitTo is admit for the volume and directory that a handshake asks for.
+func (c *conn) admitTo(asked gluster.Settings) (permit.Rights, <-chan struct{}, error) {
+	rights, changed, err := c.admit(c.nc.RemoteAddr(), asked["remote-subvolume"])
+	if err == nil && !rights.Covers(path.Join("/", asked["subdir-mount"])) {
+		err = finalRefusal{fmt.Errorf("auth.allow admits this client only to %s", strings.Join(rights.Dirs, ", "))}
+	}
+	return rights, changed, err
+}
+
+// attach begins the session that a handshake asks for, and keeps its rights up to date.
+func (c *conn) attach(ctx context.Context, asked gluster.Settings) error {
+	name, dir := asked["remote-subvolume"], path.Join("/", asked["subdir-mount"])
+	rights, changed, err := c.admitTo(asked)
 	if err != nil {
 		return err
-	} else if !rights.Covers(dir) {
-		return finalRefusal{fmt.Errorf("auth.allow admits this client only to %s", strings.Join(rights.Dirs, ", "))}
 	}
-	c.welcome()
 	v, err := c.use(ctx, name)
 	if err != nil {
 		return err
@@ -144,6 +167,11 @@ func (c *conn) attach(ctx context.Context, name, dir string) error {
 		c.release(v)
 		return err
 	}
+	if c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse"); !c.session.fuse {
+		c.tasks.Go(func() { c.expireCaches(ctx) })
+	}
+	c.log.Info("a client has connected", "volume", name, "program", asked["process-name"])
+	close(c.attached)
 	c.tasks.Go(func() {
 		for {
 			select {

@@ -44,15 +44,17 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
 		return &mgmt.BrickStatus{Path: brickproc.GatewayPath, PID: os.Getpid(), Serving: configured.Load()}, nil
 	})
+	mgmt.AskHandover.Handle(routes, g.gate.report)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, g.log) })
 	wg.Go(func() { g.Serve(ctx, local.HandedOver{Listener: clients}) })
 	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) (again bool) {
-		exports, err := parseExports(text)
+		exports, stage, err := parseExports(text)
 		if err != nil {
 			g.log.Error("the list of exported volumes cannot be read", "error", err)
 		}
+		g.gate.set(stage)
 		g.Export(exports)
 		configured.Store(true)
 		return false
@@ -61,16 +63,17 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 }
 
 // parseExports reads the text of volgen.GatewayGraph.
-func parseExports(text string) (Exports, error) {
+func parseExports(text string) (Exports, mgmt.Handover, error) {
 	graph, err := volfile.Parse(text)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	exports := Exports{}
 	for _, n := range graph.Nodes[:len(graph.Nodes)-1] {
 		if exports[n.Name], err = admission.Parse(n); err != nil {
-			return nil, err
+			return nil, "", err
 		}
 	}
-	return exports, nil
+	stage, _ := graph.Nodes[len(graph.Nodes)-1].Get("handover")
+	return exports, mgmt.Handover(stage), nil
 }

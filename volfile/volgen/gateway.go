@@ -9,13 +9,17 @@ const (
 	GlusterClients = "server.gluster-clients"
 )
 
-// GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name.
-func GatewayGraph(volumes []*Volume) *volfile.Graph {
+// GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name. The
+// top has the pool's mgmt.Handover.
+func GatewayGraph(volumes []*Volume, handover string) *volfile.Graph {
 	g, top := &volfile.Graph{}, &volfile.Node{Name: GatewayID, Type: "protocol/gateway"}
 	for _, v := range volumes {
 		n := Access(v)
 		n.Name = v.Name
 		top.Subvolumes = append(top.Subvolumes, g.Add(n).Name)
+	}
+	if handover != "" {
+		top.Set("handover", handover)
 	}
 	g.Add(top)
 	return g

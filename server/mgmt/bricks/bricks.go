@@ -143,6 +143,9 @@ func (b *Bricks) Drive() *store.State {
 	if healed {
 		wanted = append(wanted, healer)
 	}
+	if !mgmt.Handover(s.Handover).RunsBricks() {
+		wanted = nil
+	}
 	if len(volfiles.Exported(s)) > 0 {
 		wanted = append(wanted, gateway)
 	}

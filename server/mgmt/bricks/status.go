@@ -112,6 +112,8 @@ func WhyHidden(volume string) string {
 func (b *Bricks) whyStopped(v *store.Volume, id string) string {
 	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == id })
 	switch brick := &v.Bricks[i]; {
+	case !mgmt.Handover(b.pool.State().Handover).RunsBricks():
+		return "stopped until 'gofs adopt' has finished"
 	case brick.Held == store.HeldReset:
 		return "stopped by volume reset-brick"
 	case brick.Held != "":

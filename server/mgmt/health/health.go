@@ -63,6 +63,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		return nil, err
 	}
 	h.Quorum, h.Devices = g.Pool.Led(), append(h.Devices, devices...)
+	h.Handover = mgmt.Handover(g.Pool.State().Handover)
 	h.Provisionable = mgmt.Provisionable{
 		Replica3: placement.Capacity(devices, mgmt.Placement{Replica: 3}),
 		Arbiter:  placement.Capacity(devices, mgmt.Placement{Replica: 3, Arbiter: 1}),

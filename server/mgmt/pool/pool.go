@@ -123,6 +123,10 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.ClientRevoke.Handle(r, mgmt.Done(p.revokeClient))
 	mgmt.PeerUseInvitation.Handle(r, mgmt.Done(p.useInvitation))
 	mgmt.PeerAdmit.Handle(r, mgmt.Done(p.admitInvited))
+	mgmt.PoolConfiguration.Handle(r, p.configuration)
+	mgmt.PoolHandover.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.NameReq) error {
+		return p.Spread(ctx, &store.Command{SetHandover: &q.Name})
+	}))
 	mgmt.ClusterRecover.Handle(r, mgmt.Done(p.recover))
 
 	mgmt.MemberPing.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))

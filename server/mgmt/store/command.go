@@ -12,6 +12,8 @@ type Command struct {
 	// command: it is applied once. "": it is never given again.
 	ID string `json:"id,omitempty"`
 
+	SetHandover *string `json:"setHandover,omitempty"`
+
 	AddLogin    *AddLogin `json:"addLogin,omitempty"`
 	RemoveLogin *string   `json:"removeLogin,omitempty"` // its name
 
@@ -94,6 +96,8 @@ func (s *State) Check(c *Command) error {
 // apply returns the state after c, or why c does not fit s.
 func (s *State) apply(c *Command) (*State, error) {
 	switch {
+	case s.Handover != "" || c.SetHandover != nil:
+		return s.applyDuringHandover(c)
 	case c.SetNode != nil:
 		return s.setNode(c.SetNode)
 	case c.AddNode != nil:

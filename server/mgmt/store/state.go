@@ -33,6 +33,9 @@ type State struct {
 	HeketiNodes   map[string]HeketiNode   `json:"heketiNodes,omitempty"` // by UUID
 	Secrets       Secrets                 `json:"secrets,omitzero"`
 
+	// Handover is an mgmt.Handover. Unless it is empty, the configuration is frozen.
+	Handover string `json:"handover,omitempty"`
+
 	Web Web `json:"web,omitzero"`
 
 	SnapshotSettings SnapshotSettings `json:"snapshotSettings,omitzero"`

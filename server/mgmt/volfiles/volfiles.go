@@ -114,7 +114,7 @@ func Find(s *store.State, node, id string) (string, error) {
 		for _, name := range Exported(s) {
 			volumes = append(volumes, Definition(s.Volumes[name]))
 		}
-		return volgen.GatewayGraph(volumes).String(), nil
+		return volgen.GatewayGraph(volumes, s.Handover).String(), nil
 	}
 	if v := Mounted(s, id); v != nil {
 		return Client(v, Definition(v), id)
@@ -146,7 +146,7 @@ func Changed(before, after *store.State) []string {
 			out = append(out, BrickID(v, &v.Bricks[i]))
 		}
 	}
-	if out != nil || len(before.Volumes) != len(after.Volumes) {
+	if out != nil || len(before.Volumes) != len(after.Volumes) || before.Handover != after.Handover {
 		out = append(out, volgen.HealID, volgen.GatewayID)
 	}
 	return out
