@@ -48,3 +48,16 @@ func (l HandedOver) Accept() (net.Conn, error) {
 	defer f.Close()
 	return net.FileConn(f)
 }
+
+// ProcessOf returns the process at the other end of a unix socket, or 0 if this one cannot see it.
+func ProcessOf(nc net.Conn) (int, error) {
+	c, ok := nc.(*net.UnixConn)
+	if !ok {
+		return 0, fmt.Errorf("%T is not a unix socket", nc)
+	}
+	who, err := peerOf(c)
+	if err != nil {
+		return 0, err
+	}
+	return int(who.Pid), nil
+}

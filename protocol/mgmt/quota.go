@@ -54,6 +54,7 @@ type Quotas struct {
 
 // A Quota is a directory with its limits and usage.
 type Quota struct {
+	Dir     string     `json:"gfid,omitempty"`
 	Path    string     `json:"path"`
 	Missing bool       `json:"missing,omitempty"` // the directory does not exist; Path is where it was given its limit
 	Bytes   QuotaLimit `json:"bytes"`

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -58,7 +59,7 @@ func callerName(nc net.Conn) string {
 	if host, _, err := net.SplitHostPort(nc.RemoteAddr().String()); err == nil {
 		return host
 	}
-	pid, err := processOf(nc)
+	pid, err := local.ProcessOf(nc)
 	if err != nil {
 		return "root"
 	}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"syscall"
 
 	"kernel.org/pub/linux/libs/security/libcap/cap"
 
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -16,7 +16,7 @@ import (
 // socket. But bricks have given up most of root's rights, and an attacker in one must not get them back through the
 // daemon. So a process counts as root if it may listen on ports below 1024, which bricks may not.
 func throughSocket(nc net.Conn) mgmt.Access {
-	pid, err := processOf(nc)
+	pid, err := local.ProcessOf(nc)
 	if err == nil && pid == 0 {
 		return mgmt.Root // in a container of its own, or outside the daemon's; a brick is neither
 	}
@@ -24,30 +24,6 @@ func throughSocket(nc net.Conn) mgmt.Access {
 		return mgmt.Root
 	}
 	return mgmt.Processes
-}
-
-// processOf returns the process that has opened a connection, 0 if the daemon cannot see it.
-func processOf(nc net.Conn) (int, error) {
-	conn, ok := nc.(syscall.Conn)
-	if !ok {
-		return 0, fmt.Errorf("%T is not a socket", nc)
-	}
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var who *syscall.Ucred
-	var asked error
-	err = raw.Control(func(fd uintptr) {
-		who, asked = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
-	})
-	if err != nil {
-		return 0, err
-	}
-	if asked != nil {
-		return 0, asked
-	}
-	return int(who.Pid), nil
 }
 
 // holdsPorts tells whether a process may listen on ports below 1024.

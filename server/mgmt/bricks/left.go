@@ -90,7 +90,7 @@ func (b *Bricks) directory(_ context.Context, q *mgmt.DirectoryReq) (bool, error
 		return false, err
 	}
 	for _, brick := range v.Bricks {
-		if brick.Node != b.pool.Self() || checkRoot(v, brick.Host, brick.Path) != nil {
+		if brick.Node != b.pool.Self() || CheckRoot(v, brick.Host, brick.Path) != nil {
 			continue
 		}
 		if hasDirectory(brick.Path, q.Path) {
@@ -131,7 +131,7 @@ func (b *Bricks) eachEntry(
 		if brick.Node != b.pool.Self() || !slices.Contains(q.Bricks, brick.ID) {
 			continue
 		}
-		if err := checkRoot(v, brick.Host, brick.Path); err != nil {
+		if err := CheckRoot(v, brick.Host, brick.Path); err != nil {
 			return err
 		}
 		// os.DirFS would refuse a name that is not UTF-8. The slash follows a root that is a symbolic link.

@@ -497,15 +497,15 @@ func (b *Bricks) checkStart(ctx context.Context, q *mgmt.AwaitReq) error {
 		return err
 	}
 	for _, spec := range b.specs(v, (*store.Brick).Runs) {
-		if err := checkRoot(v, spec.Host, spec.Path); err != nil {
+		if err := CheckRoot(v, spec.Host, spec.Path); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkRoot refuses a directory that is not a brick of v. Its disk may not be mounted, or be another brick's.
-func checkRoot(v *store.Volume, host, dir string) error {
+// CheckRoot refuses a directory that is not a brick of v. Its disk may not be mounted, or be another brick's.
+func CheckRoot(v *store.Volume, host, dir string) error {
 	if st, err := os.Lstat(dir); err != nil || !st.IsDir() {
 		if err == nil {
 			err = syscall.ENOTDIR

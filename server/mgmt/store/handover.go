@@ -2,6 +2,7 @@ package store
 
 import (
 	"log/slog"
+	"os"
 	"path/filepath"
 )
 
@@ -24,4 +25,14 @@ func (s *State) applyDuringHandover(c *Command) (*State, error) {
 	}
 	return nil, refuse("The pool is being moved between GlusterFS and gofs. If that was interrupted, run " +
 		"'gofs adopt' or 'gofs adopt --undo' again")
+}
+
+// InUse reports whether dir has a configuration with more than a lone, empty node.
+func InUse(dir string) bool {
+	f, err := (&savedState{dir: dir}).read()
+	if err != nil {
+		_, err = os.Stat(filepath.Join(dir, LogName))
+		return err == nil
+	}
+	return len(f.State.Nodes) > 1 || len(f.State.Volumes)+len(f.State.Devices) > 0
 }

@@ -304,7 +304,7 @@ func (c counts) notes() *mgmt.Quotas {
 // describe combines the bricks' counts for one directory in the same way as a client.
 func (c counts) describe(dir string) mgmt.Quota {
 	d := c.v.Quota.Dirs[dir]
-	q, paths := mgmt.Quota{Path: d.Path, Missing: true}, map[string]int{}
+	q, paths := mgmt.Quota{Dir: dir, Path: d.Path, Missing: true}, map[string]int{}
 	var sets []*fop.QuotaReply
 	for first := 0; first < len(c.bricks); first += c.v.Replica {
 		var replicas []*fop.QuotaReply

@@ -1,0 +1,479 @@
+package adopt
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Config describes this node and the command.
+type Config struct {
+	Gluster         glusterd.Dir
+	WorkDir, RunDir string // those that "Exe daemon" uses
+	Exe, Version    string
+	Progress        io.Writer // for lines that say what is happening
+
+	Via     string // a remote shell, such as "ssh"; if empty, the administrator starts the agents
+	Without string // a peer that is switched off
+	Force   bool   // accept findings of the kind Risk, and do not let single clients hold up the move
+	// Approve is shown the report before anything changes. Unless blocked, it decides whether to go ahead.
+	Approve func(r Report, blocked bool) bool
+}
+
+const (
+	// arrivalTime is how long clients have to find the other system, and its bricks to start.
+	arrivalTime = time.Minute
+	// drainTime is how long applications are kept waiting for the bricks to go quiet.
+	drainTime = 30 * time.Second
+	// quietTime is longer than the second for which GlusterFS's clients delay the end of a transaction.
+	quietTime = 2 * time.Second
+)
+
+// Adopt takes over the GlusterFS pool of this node, or finishes doing so. If it fails while GlusterFS's bricks are
+// still running, it rolls back. If ctx ends, it stops where it is.
+func Adopt(ctx context.Context, cfg Config) error {
+	done := func(f *facts) error {
+		if f.Record != nil && f.Record.Progress >= fencing {
+			if s, err := cfg.configuration(ctx); err == nil && s.Handover == "" && s.Nodes[f.State.UUID].UUID != "" {
+				return errors.New("this pool has been adopted already; 'gofs adopt --undo' gives it back")
+			}
+		}
+		return nil
+	}
+	return withCrew(ctx, cfg, done, func(c *crew) (err error) {
+		var first *store.State
+		var r Report
+		for _, n := range c.nodes {
+			if n.Record != nil && n.Record.Progress == returning {
+				return fmt.Errorf("%w on %s", errUndoing, n.name)
+			}
+		}
+		switch {
+		case c.Without != "" && !c.any(reached(starting)):
+			return errors.New("--without only finishes an adoption that has stopped glusterd on all servers")
+		case c.any(reached(fencing)):
+			r.add(Carries, "An earlier adoption was interrupted, and continues where it stopped")
+			c.checkRecords(&r)
+		default:
+			if first, err = c.check(ctx, &r); err != nil {
+				return err
+			}
+		}
+		if ok, err := c.approve(r); !ok {
+			return err
+		}
+		return c.adopt(ctx, first)
+	})
+}
+
+var errUndoing = errors.New("the pool is on its way back to GlusterFS; finish that with 'gofs adopt --undo'")
+
+func (c *crew) approve(r Report) (bool, error) {
+	if r.obstacles(c.Force) != nil {
+		c.Approve(r, true)
+		return false, ErrBlocked
+	}
+	return c.Approve(r, false), nil
+}
+
+func (c *crew) checkRecords(r *Report) {
+	for _, n := range c.nodes {
+		if n.Record == nil {
+			r.add(Blocks, "%s has no record of the adoption. Restore its %s from a backup", n.name, c.Gluster)
+		}
+	}
+}
+
+// check examines a pool that GlusterFS is serving, and returns the configuration that gofs would give it.
+func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
+	s := translate(c.nodes, r)
+	disks, err := c.disks(ctx, s, r)
+	if err != nil {
+		return nil, err
+	}
+	old, err := c.observe(ctx, c.nodes[0].State.Volumes)
+	if err != nil {
+		return nil, err
+	}
+	old.reportLocks(r)
+	for _, name := range s.Names() {
+		v, pending := s.Volumes[name], false
+		for _, b := range v.Bricks {
+			d := disks[b.Name()]
+			pending, v.Sharded = pending || d.Pending > 0, v.Sharded || d.Sharded
+			if d.Corrupt > 0 {
+				r.add(Blocks, "Brick %s has corrupt files. Restore those that 'gluster volume bitrot %s scrub status' "+
+					"lists", b.Name(), name)
+			}
+		}
+		if pending && v.Redundancy == 0 && v.Replica > 1 {
+			checkSplitBrain(ctx, name, r)
+		}
+		c.checkClients(name, old.clients[name], r)
+	}
+	return s, nil
+}
+
+var splitBrain = regexp.MustCompile(`(?m)^Number of entries in split-brain: [1-9]`)
+
+func checkSplitBrain(ctx context.Context, name string, r *Report) {
+	if out, err := gluster(ctx, "volume", "heal", name, "info", "split-brain"); err != nil {
+		r.add(Risk, "Volume %s has pending heals, and may have files in split-brain: %v", name, err)
+	} else if splitBrain.MatchString(out) {
+		r.add(Risk, "Volume %s has files in split-brain, which gofs would not serve either. Resolve those that "+
+			"'gluster volume heal %[1]s info split-brain' lists", name)
+	} else {
+		r.add(Carries, "The pending heals of volume %s", name)
+	}
+}
+
+func (c *crew) checkClients(volume string, clients []glusterd.Client, r *Report) {
+	var names []string
+	for _, client := range clients {
+		if names = append(names, client.String()); client.Host == "" {
+			r.add(Blocks, "The client %s is older than GlusterFS 4.0. Upgrade or unmount it", client)
+		}
+	}
+	options := c.nodes[0].State.Volumes[volume].Options
+	trickling := options["performance.write-behind-trickling-writes"]
+	tls := isOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
+	switch {
+	case tls && names != nil:
+		r.add(Blocks, "The gateway does not speak TLS, so these clients of volume %s have to unmount, and to come back "+
+			"with 'mount -t gofs': %s", volume, list(names))
+	case tls && !isOn(options["server.ssl"]):
+		r.add(Risk, "Volume %s is protected by TLS on glusterd's port alone, so afterwards only auth.allow would keep "+
+			"machines out. Turn server.ssl and client.ssl on", volume)
+	case tls:
+		r.add(Differs, "Volume %s needs 'mount -t gofs', because the gateway does not speak TLS", volume)
+	case names == nil:
+	case trickling != "" && !isOn(trickling):
+		r.add(Blocks, "Idle clients of volume %s may keep writes buffered, and would lose them. Reset its "+
+			"performance.write-behind-trickling-writes, and remount them", volume)
+	default:
+		r.add(Carries, "The clients of volume %s, after a pause: %s", volume, list(names))
+		r.add(Differs, "A GlusterFS client will depend on the one server that it has mounted from, until you remount "+
+			"it with -t gofs (docs/gluster-clients.md)")
+	}
+}
+
+// disks returns the facts of all bricks by name, and reports what stands in the way of a move in either direction.
+func (c *crew) disks(ctx context.Context, s *store.State, r *Report) (map[string]brickFacts, error) {
+	answers, err := ask(ctx, c, askBricks, &store.State{Volumes: s.Volumes})
+	all := map[string]brickFacts{}
+	for _, a := range answers {
+		maps.Copy(all, a)
+	}
+	for _, name := range s.Names() {
+		for _, b := range s.Volumes[name].Bricks {
+			if d := all[b.Name()]; d.Problem != "" {
+				r.add(Risk, "Brick %s would stay offline: %s", b.Name(), d.Problem)
+			} else if d.Unlinked > 0 && s.Volumes[name].Status == store.Started {
+				r.add(Risk, "Programs have deleted files open on volume %s, and would lose them. Stop those that "+
+					"'lsof | grep deleted' shows on the clients", name)
+			}
+		}
+	}
+	return all, err
+}
+
+// usage is what the clients are doing on all of GlusterFS's bricks.
+type usage struct {
+	clients      map[string][]glusterd.Client // by volume, once for each connection; none that glusterd has started
+	locks        []glusterd.Lock
+	transactions int
+	received     uint64
+}
+
+func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume) (*usage, error) {
+	sides, err := ask(ctx, c, askOld, nil)
+	if err != nil {
+		return nil, err
+	}
+	internal := func(client glusterd.Client) bool {
+		for i, n := range c.nodes {
+			if n.Hostname == client.Host && slices.Contains(sides[i].Internal, client.PID) {
+				return true
+			}
+		}
+		return false
+	}
+	u := &usage{clients: map[string][]glusterd.Client{}}
+	for i, side := range sides {
+		u.locks = append(u.locks, side.Locks...)
+		u.transactions, u.received = u.transactions+side.Transactions, u.received+side.Received
+		for name, v := range volumes {
+			for _, b := range v.Bricks {
+				if b.Node == c.nodes[i].uuid {
+					u.clients[name] = append(u.clients[name], slices.DeleteFunc(side.Clients[b.Path], internal)...)
+				}
+			}
+		}
+	}
+	return u, nil
+}
+
+func (u *usage) reportLocks(r *Report) {
+	for _, l := range u.locks {
+		r.add(Risk, "A program has locked %q through the client %s. It would lose the lock, and get errors for that "+
+			"file until it reopens it. Stop it", l.Path, l.Holder)
+	}
+}
+
+// adopt carries out an adoption. first is nil if the nodes have their configuration already.
+func (c *crew) adopt(ctx context.Context, first *store.State) error {
+	paused, err := c.takeClients(ctx, first)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, mgmt.ErrConnection) && !c.any(reached(switching)) &&
+		c.Without == "" {
+		c.say("Rolling back: %v", err)
+		if back := c.giveBack(ctx, &record{Original: c.nodes[0].State}); back != nil {
+			return back
+		}
+		return fmt.Errorf("%w\nThe adoption has been rolled back, and GlusterFS is serving the pool", err)
+	}
+	if err == nil {
+		err = c.takeBricks(ctx)
+	}
+	if err != nil && !errors.Is(err, errUndoing) {
+		return fmt.Errorf("%w\nThe adoption is unfinished, and clients may be waiting. Run 'gofs adopt' to continue, "+
+			"or 'gofs adopt --undo' to go back", err)
+	} else if err == nil && first != nil {
+		c.say("gofs is serving the pool. Clients were paused for %.1f s.", time.Since(paused).Seconds())
+	} else if err == nil {
+		c.say("gofs is serving the pool.")
+	}
+	return err
+}
+
+// takeClients does everything up to the point where GlusterFS's bricks can be stopped.
+func (c *crew) takeClients(ctx context.Context, first *store.State) (paused time.Time, err error) {
+	if first != nil {
+		if err := c.seed(ctx, first); err != nil {
+			return paused, fmt.Errorf("cannot write gofs's configuration: %w", err)
+		}
+	}
+	c.say("Replacing glusterd. Its bricks keep serving.")
+	if !c.any(reached(starting)) {
+		if err := c.do(ctx, freezeGlusterd, fenceGlusterd); err != nil {
+			return paused, err
+		}
+	}
+	s, err := c.startPool(ctx)
+	switch {
+	case err != nil:
+		return paused, err
+	case s.Handover == string(mgmt.Leaving):
+		return paused, errUndoing
+	case c.any(reached(switching)):
+		return paused, nil
+	case s.Handover == string(mgmt.Gathering):
+		c.say("Waiting for the clients to find the gateways.")
+		if err := c.gather(ctx, s); err != nil {
+			return paused, err
+		}
+	}
+	paused = time.Now()
+	if err := c.setStage(ctx, mgmt.Draining); err != nil {
+		return paused, err
+	}
+	c.say("Clients are paused. Waiting for their last writes.")
+	return paused, c.unlessForced(ctx, c.drain(ctx))
+}
+
+// unlessForced turns the failure of a wait into a warning if the move is forced.
+func (c *crew) unlessForced(ctx context.Context, err error) error {
+	if err != nil && c.Force && ctx.Err() == nil && !errors.Is(err, mgmt.ErrConnection) {
+		c.say("Going on because of --force: %v", err)
+		return nil
+	}
+	return err
+}
+
+func (c *crew) seed(ctx context.Context, s *store.State) error {
+	keys := make([]string, len(c.nodes))
+	err := inParallel(c.nodes, func(i int, n *node) (err error) {
+		keys[i], err = askIdentity.Call(ctx, n.agent, &record{Original: n.State, Adopted: s})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for i, n := range c.nodes {
+		member := s.Nodes[n.uuid]
+		member.Key = keys[i]
+		s.Nodes[n.uuid] = member
+	}
+	f := &pool.Founding{Pool: fop.NewGFID().String(), Founder: c.nodes[0].uuid, State: s}
+	rand.Read(f.Secret[:])
+	_, err = ask(ctx, c, askSeed, f)
+	return err
+}
+
+// startPool starts the daemons that are not running, and returns the configuration once they have found each other.
+func (c *crew) startPool(ctx context.Context) (s *store.State, err error) {
+	if err := c.do(ctx, startGofs); err != nil {
+		return nil, err
+	}
+	err = until(ctx, arrivalTime, func() error {
+		peers, err := call(ctx, c.daemonSocket(), mgmt.PoolList, nil)
+		if err != nil {
+			return err
+		}
+		for _, n := range c.nodes {
+			if !slices.ContainsFunc(peers, func(p mgmt.Peer) bool { return p.UUID == n.uuid && p.Connected }) {
+				return fmt.Errorf("gofs's daemon on %s has not joined the pool; is port %s open for TCP and UDP?", n.name,
+					daemonPort)
+			}
+		}
+		s, err = c.configuration(ctx)
+		return err
+	})
+	return s, err
+}
+
+func (c *Config) configuration(ctx context.Context) (*store.State, error) {
+	text, err := call(ctx, c.daemonSocket(), mgmt.PoolConfiguration, nil)
+	if err != nil {
+		return nil, err
+	}
+	s := new(store.State)
+	return s, json.Unmarshal(text, s)
+}
+
+func (c *crew) setStage(ctx context.Context, stage mgmt.Handover) error {
+	return until(ctx, drainTime, func() error {
+		_, err := call(ctx, c.daemonSocket(), mgmt.PoolHandover, &mgmt.NameReq{Name: string(stage)})
+		return err
+	})
+}
+
+// gateways returns the state of each node's gateway, or an error if one has not come to rest in this stage.
+func (c *crew) gateways(ctx context.Context, stage mgmt.Handover) ([]*gateway, error) {
+	all, err := ask(ctx, c, askGateway, nil)
+	for i, g := range all {
+		if err == nil && g.PID != 0 && (g.Stage != stage || g.Busy > 0 && stage != mgmt.InService) {
+			err = fmt.Errorf("the gateway on %s is busy, or has not heard from its daemon", c.nodes[i].name)
+		}
+	}
+	return all, err
+}
+
+// arrivals observes the old bricks, and fails if one of their clients is not waiting at a gateway.
+func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error) {
+	old, err := c.observe(ctx, c.nodes[0].State.Volumes)
+	if err != nil {
+		return nil, err
+	}
+	gateways, err := c.gateways(ctx, stage)
+	if err != nil {
+		return nil, err
+	}
+	arrived := map[string]bool{}
+	for _, g := range gateways {
+		for _, client := range g.Clients {
+			arrived[glusterd.ParseClient(client.ID).Process] = true
+		}
+	}
+	var missing []string
+	for volume, clients := range old.clients {
+		for _, client := range clients {
+			if !arrived[client.Process] {
+				missing = append(missing, fmt.Sprintf("%s (volume %s)", client, volume))
+			}
+		}
+	}
+	if missing != nil {
+		err = fmt.Errorf("these clients have not come to a gateway, and could lose writes: %s. Unmount them; "+
+			"gofs.gateway.log says if they were refused", list(missing))
+	}
+	return old, err
+}
+
+// gather waits for all clients, and looks once more for what they would lose.
+func (c *crew) gather(ctx context.Context, s *store.State) error {
+	return c.unlessForced(ctx, until(ctx, arrivalTime, func() error {
+		old, err := c.arrivals(ctx, mgmt.Gathering)
+		if err != nil {
+			return err
+		}
+		var r Report
+		old.reportLocks(&r)
+		_, err = c.disks(ctx, s, &r)
+		return errors.Join(err, r.obstacles(c.Force))
+	}))
+}
+
+// drain waits until the old bricks have had no transaction, and have received nothing, for quietTime.
+func (c *crew) drain(ctx context.Context) error {
+	var received uint64
+	var since time.Time
+	return until(ctx, drainTime, func() error {
+		began := time.Now()
+		old, err := c.arrivals(ctx, mgmt.Draining)
+		if old == nil || err != nil && !c.Force {
+			since = time.Time{}
+			return err
+		}
+		if since.IsZero() || old.received != received || old.transactions > 0 {
+			since, received = time.Now(), old.received
+		}
+		if began.Sub(since) < quietTime {
+			return fmt.Errorf("GlusterFS's bricks have not gone quiet (%d calls and internal locks are left); look for "+
+				"a stuck client with 'gluster volume statedump'", old.transactions)
+		}
+		return nil
+	})
+}
+
+func (c *crew) takeBricks(ctx context.Context) error {
+	if err := c.do(ctx, stopOldBricks); err != nil {
+		return err
+	}
+	c.say("GlusterFS's bricks have stopped. Starting gofs's.")
+	if err := c.setStage(ctx, mgmt.Paused); err != nil {
+		return err
+	}
+	// Clients reopen their files as soon as they go on, and give up those whose bricks are offline.
+	if err := until(ctx, drainTime, func() error { _, err := c.mounts(ctx); return err }); err != nil {
+		c.say("Warning: %v. See 'gofs doctor'.", err)
+	}
+	return c.setStage(ctx, mgmt.InService)
+}
+
+// mounts returns the names of the clients of gofs's bricks, without healers. It also fails if a brick is offline.
+func (c *crew) mounts(ctx context.Context) (names []string, _ error) {
+	status, err := call(ctx, c.daemonSocket(), mgmt.VolumeStatus, &mgmt.StatusReq{Detail: true})
+	if err != nil {
+		return nil, err
+	}
+	if len(status.Away) > 0 && c.Without == "" {
+		err = fmt.Errorf("the daemon on %s does not answer", status.Away[0].Host)
+	}
+	for _, v := range status.Volumes {
+		for _, b := range v.Bricks {
+			if !b.Online {
+				err = fmt.Errorf("brick %s is offline (%s)", b.Name(), b.Reason)
+			}
+			for _, client := range b.Clients {
+				if client.Mount {
+					names = append(names, strings.TrimSuffix(client.Name, "-"+b.ID))
+				}
+			}
+		}
+	}
+	return names, err
+}

@@ -1,0 +1,195 @@
+package glusterd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/procfs"
+)
+
+// A Role is what one of GlusterFS's server processes does.
+type Role int
+
+// The roles.
+const (
+	Daemon Role = iota + 1
+	BrickServer
+	Rebalancer
+	QuotaDaemon // bricks need it in order to accept writes
+	Background  // the self-heal daemon, the scrubber and the like
+)
+
+// Processes returns the PIDs of root's processes that have one of the roles. Those in other network namespaces belong
+// to other nodes.
+func Processes(roles ...Role) (pids []int) {
+	own, _ := os.Readlink("/proc/self/ns/net")
+	all, _ := procfs.AllProcs()
+	for _, p := range all {
+		if name, _ := p.Comm(); !strings.HasPrefix(name, "gluster") {
+			continue // reading another program's command line can block on a paused mount
+		}
+		args, _ := p.CmdLine()
+		status, err := p.NewStatus()
+		network, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", p.PID))
+		if err == nil && status.UIDs[0] == 0 && network == own && slices.Contains(roles, roleOf(args)) {
+			pids = append(pids, p.PID)
+		}
+	}
+	return pids
+}
+
+// roleOf returns 0 for a mount, and for any other process that glusterd has not started.
+func roleOf(args []string) Role {
+	var id string
+	if i := slices.Index(args, "--volfile-id"); i >= 0 && i+1 < len(args) {
+		id = args[i+1]
+	}
+	kind, _, internal := strings.Cut(id, "/")
+	switch {
+	case len(args) > 0 && filepath.Base(args[0]) == "glusterd":
+		return Daemon
+	case id == "gluster/quotad":
+		return QuotaDaemon
+	case internal && kind == "rebalance", slices.Contains(args, "--socket-file") && slices.Contains(args, "rebalance"):
+		return Rebalancer
+	case internal && slices.Contains([]string{"gluster", "shd", "snapd", "gfproxyd"}, kind):
+		return Background
+	case slices.Contains(args, "--brick-name"):
+		return BrickServer
+	}
+	return 0
+}
+
+// A Client is one graph of a client process.
+type Client struct {
+	Process string // unique, and the same in all its graphs
+	Graph   int    // rises with each new volfile
+	PID     int
+	Host    string
+}
+
+var clientID = regexp.MustCompile(`^CTX_ID:(\S+)-GRAPH_ID:(\d+)-PID:(\d+)-HOST:([[:graph:]]*)-PC_NAME:`)
+
+// ParseClient reads the process-uuid of a handshake. Clients older than 4.0 have another form, and get no Host.
+func ParseClient(id string) Client {
+	m := clientID.FindStringSubmatch(id)
+	if m == nil {
+		return Client{Process: id}
+	}
+	graph, _ := strconv.Atoi(m[2])
+	pid, _ := strconv.Atoi(m[3])
+	return Client{m[1], graph, pid, m[4]}
+}
+
+func (c Client) String() string {
+	if c.Host == "" {
+		return strconv.Quote(c.Process)
+	}
+	return fmt.Sprintf("process %d on %s", c.PID, c.Host)
+}
+
+// Activity is what this node's brick processes are doing.
+type Activity struct {
+	Clients map[string][]Client // by the brick's path
+	Locks   []Lock              // the first maxLocks POSIX locks
+	// Transactions counts the locks that clients hold while they change something, and the calls in progress.
+	Transactions int
+	Received     uint64 // bytes, from all clients
+}
+
+// A Lock is an application's lock on a file.
+type Lock struct {
+	Path   string
+	Holder Client
+}
+
+const (
+	maxLocks = 100
+	dumpDir  = "/var/run/gluster"
+	dumpTime = 30 * time.Second
+)
+
+// Observe has each brick process write a statedump, which unlike "gluster volume status" needs no glusterd.
+func Observe(ctx context.Context) (*Activity, error) {
+	if _, err := os.Stat(dumpDir + "/glusterdump.options"); err == nil {
+		return nil, fmt.Errorf("%s/glusterdump.options keeps gofs from seeing who uses the bricks; remove it", dumpDir)
+	}
+	a := &Activity{Clients: map[string][]Client{}}
+	for _, pid := range Processes(BrickServer) {
+		if err := a.add(ctx, pid); err != nil {
+			return nil, fmt.Errorf("cannot get a statedump from GlusterFS's brick process %d: %w", pid, err)
+		}
+	}
+	return a, nil
+}
+
+func (a *Activity) add(ctx context.Context, pid int) error {
+	dir, err := os.MkdirTemp(dumpDir, "gofs")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	options := fmt.Sprintf("%s/glusterdump.%d.options", dumpDir, pid)
+	defer os.Remove(options)
+	if err := os.WriteFile(options, []byte("path="+dir+"\nall=yes\nmem=no\niobuf=no\n"), 0o600); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dumpTime)
+	defer cancel()
+	for signal := syscall.SIGUSR1; ctx.Err() == nil; signal = 0 {
+		if err := syscall.Kill(pid, signal); err != nil {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond)
+		if done, _ := filepath.Glob(dir + "/*.dump.*"); len(done) > 0 { // it gets this name when it is complete
+			f, err := os.Open(done[0])
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			return a.parse(f)
+		}
+	}
+	return ctx.Err()
+}
+
+func (a *Activity) parse(dump io.Reader) error {
+	var path, id string
+	var complete bool
+	lines := bufio.NewScanner(dump)
+	for lines.Buffer(nil, 1<<20); lines.Scan(); {
+		key, value, _ := strings.Cut(lines.Text(), "=")
+		n, _ := strconv.ParseUint(value, 10, 63)
+		switch words := strings.Split(key, "."); {
+		case key == "path":
+			path = value
+		case key == "server.total-bytes-read":
+			a.Received, complete = a.Received+n, true
+		case key == "callpool.cnt", key == "inodelk-count", key == "entrylk-count":
+			a.Transactions += int(n)
+		case words[0] == "posixlk" && len(a.Locks) < maxLocks:
+			_, holder, _ := strings.Cut(value, "connection-id=")
+			a.Locks = append(a.Locks, Lock{path, ParseClient(holder)})
+		case len(words) != 3 || words[0] != "conn":
+		case words[2] == "id":
+			id = value
+		case words[2] == "bound_xl":
+			a.Clients[value] = append(a.Clients[value], ParseClient(id))
+		}
+	}
+	if lines.Err() == nil && !complete { // it leaves out what it cannot lock at once
+		return errors.New("the dump is incomplete")
+	}
+	return lines.Err()
+}
