@@ -45,7 +45,7 @@ func translateBack(rec *record, now *store.State, r *Report) *handback {
 		r.add(Differs, "GlusterFS knows no invitations. Invited machines keep their access only if auth.allow has them")
 	}
 	h := &handback{Volumes: map[string]*glusterd.Volume{}}
-	for _, name := range sortedKeys(rec.Original.Volumes, now.Volumes) {
+	for _, name := range sortedKeys(rec.Adopted.Volumes, now.Volumes) {
 		old, adopted, v := rec.Original.Volumes[name], rec.Adopted.Volumes[name], now.Volumes[name]
 		if v == nil {
 			h.Volumes[name] = nil

@@ -146,7 +146,7 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 		defer done()
 		if !c.awaitTurn(ctx) {
 			c.requests.Release(1)
-			c.send(call.Reply(&gluster.Result{}, unix.EINTR))
+			c.send(call.Reply(&gluster.Result{}, dismissal(args)))
 			return
 		}
 		q := &request{session: c.session, Fop: args, user: call.User,

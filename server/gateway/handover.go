@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -134,4 +135,13 @@ func (c *conn) endWhenRedirected(ctx context.Context) {
 	if c.gate.await(ctx, func(stage mgmt.Handover) bool { return stage == mgmt.Redirecting }) {
 		c.end(errors.New("the pool has been given back to GlusterFS"))
 	}
+}
+
+// dismissal is the result of an operation that will never be performed here. Many programs repeat a call after EINTR,
+// and GlusterFS then gets it. A close cannot be repeated, and has nothing left to do.
+func dismissal(op *gluster.Fop) syscall.Errno {
+	if op.Procedure == gluster.Flush {
+		return 0
+	}
+	return syscall.EINTR
 }

@@ -1,0 +1,295 @@
+package adopt
+
+import (
+	"bufio"
+	"cmp"
+	"crypto/md5"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+func (r *rig) same(what, before, after string) {
+	r.Helper()
+	if before != after {
+		r.Fatalf("%s has changed from\n%s\nto\n%s", what, before, after)
+	}
+}
+
+// info returns volume info with the options in order, and without those that docs/migrating.md says are added.
+func (r *rig) info(program string, volumes []string) (all string) {
+	added := regexp.MustCompile(`^(auth.allow: \*|client.ssl: on|server.gluster-clients: on|.*write-back: never|)$`)
+	for _, v := range volumes {
+		lines := strings.Split(r.on("s2", program+" volume info "+v), "\n")
+		if program == "gofs" {
+			lines = slices.DeleteFunc(lines, added.MatchString)
+		}
+		slices.Sort(lines)
+		all += strings.TrimSpace(strings.Join(lines, "\n")) + "\n"
+	}
+	return all
+}
+
+// fill creates a tree on every mounted volume.
+func (r *rig) fill(name string) {
+	r.on("c1", `for v in /mnt/*; do mkdir -p $v/tree/`+name+`; cd $_; head -c 9000001 /dev/urandom >large
+		for i in 1 2 3 4 5; do echo $i >new$i; mv new$i $i; done; ln 1 link; ln -s 2 symlink; chown 7:8 3; done`)
+}
+
+func (r *rig) content() string {
+	return r.on("c1", `find /mnt/*/tree -printf '%p %M %U:%G %l\n' | sort
+		find /mnt/*/tree -type f -printf '%p %s %n %T@\n' | sort; find /mnt/*/tree -type f | sort | xargs cksum`)
+}
+
+// TestThereAndBack follows docs/migrating.md with every kind of volume, while programs write to all of them.
+func TestThereAndBack(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 2 arbiter 1", "s1")
+	r.volume("spread", "", "s2")
+	r.volume("dispersed", "disperse 3", "s3")
+	r.volume("sharded", "replica 3", "s1", "group virt", "shard-block-size 4MB") // with server quorum
+	volumes := []string{"vol", "spread", "dispersed", "sharded"}
+	r.fill("old")
+	r.on("s1", "gluster volume quota vol enable")
+	r.await("s1", "gluster volume quota vol limit-usage /tree 50MB 70")
+	var writers []*writer
+	for _, v := range volumes {
+		writers = append(writers, r.startWriter("/mnt/"+v+"/writer"))
+	}
+	info, content := r.info("gluster", volumes), r.content()
+	check := func(program string) {
+		for _, w := range writers {
+			t.Logf("on the way to %s, %s paused for %v", program, w.dir, w.check())
+		}
+		r.same("volume info", info, r.info(program, volumes))
+		r.same("the content", content, r.content())
+	}
+
+	t.Log(r.follow("s1", "Check"))
+	r.follow("s1", "Adopt")
+	check("gofs")
+	r.refuses("s2", adopt, "adopted already")
+	r.await("s1", "gofs volume quota vol list | grep '^/tree .*50.0MB .*70%'")
+	r.await("c1", "truncate -s 0 /mnt/vol/tree/huge; truncate -s 60M /mnt/vol/tree/huge 2>&1 | grep 'quota exceeded'")
+	r.fill("new")
+	content = r.content()
+
+	r.on("s2", "mkdir /mnt/vol; mount -t glusterfs localhost:/vol /mnt/vol")
+	r.follow("s2", "Move the clients")
+	r.refuses("s1", undo, `own mounts.* s2-\d+\n`)
+	r.on("s2", "umount /mnt/vol")
+	r.await("s1", undo+" --check")
+
+	r.follow("s3", "Go back")
+	check("gluster")
+	r.await("s1", "gluster volume quota vol list | grep '^/tree .*50.0MB .*70%.* 17.[0-9]MB'")
+	for _, w := range writers {
+		w.stop()
+	}
+	for _, v := range []string{"vol", "dispersed", "sharded"} {
+		r.await("s1", "gluster volume heal "+v+" info | grep -c 'entries: 0' | grep 3")
+	}
+}
+
+// TestChanges adopts a pool with pending heals and unusual brick IDs, and gives it back with another configuration.
+func TestChanges(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1", "auth.allow 10.97.0.4")
+	r.on("s1", `g="gluster --mode=script volume"; $g create unused s1:/srv/unused
+		$g remove-brick vol replica 2 s1:/srv/vol force; $g add-brick vol replica 3 s1:/srv/late`)
+	r.await("s1", "gluster volume heal vol info | grep -c 'entries: 0' | grep 3")
+	r.on("c1", "echo stale >/mnt/vol/file")
+	r.on("s2", "kill -KILL $(pids '^[^ ]*glusterfsd')")
+	r.on("c1", "echo fresh >/mnt/vol/file")
+	r.on("s3", "mount -t glusterfs localhost:/vol /mnt") // which auth.allow does not list
+
+	r.on("s1", adopt)
+	r.on("s3", "grep fresh /mnt/file")
+	r.await("s2", "grep fresh /srv/vol/file")
+	r.on("c1", "mkdir /mnt/vol/before")
+	r.on("s1", `g="gofs --mode=script volume"; $g delete unused; $g set vol auth.reject 192.0.2.1
+		$g quota vol enable; $g quota vol limit-objects /before 77
+		$g replace-brick vol s3:/srv/vol s3:/srv/replaced commit force
+		$g create new disperse 3 s{1,2,3}:/srv/new; $g start new; gofs mount s1:/new /mnt; echo text >/mnt/file; umount /mnt
+		gofs snapshot create snap new no-timestamp`)
+	r.on("c1", "mv /mnt/vol/before /mnt/vol/after")
+	r.refuses("s1", undo, "snapshots of volume new")
+	r.on("s1", "gofs --mode=script snapshot delete volume new")
+	r.await("s1", undo+" --check")
+
+	r.on("s1", undo)
+	r.same("the list", "new\nvol\n", r.on("s2", "gluster volume list"))
+	r.on("s3", `gluster volume status vol | grep 'replaced.* Y '; grep fresh /srv/replaced/file; grep fresh /mnt/file
+		grep reject.192.0.2.1 /var/lib/glusterd/vols/vol/*replaced.vol; mkdir /run/m; mount -t glusterfs s3:/new /run/m
+		grep text /run/m/file`)
+	r.await("s1", "gluster volume quota vol list-objects | grep '^/after  *77 '")
+	r.refuses("c1", "mkdir /mnt/new; mount -t glusterfs s1:/new /mnt/new", "failed") // it stays closed
+
+	r.on("s2", adopt)
+	r.on("s3", "grep text /run/m/file; grep fresh /mnt/file")
+}
+
+// runUntil starts a command on s1, and returns the match when it has printed a line with this pattern.
+func (r *rig) runUntil(script, pattern string) (match string, wait func() error) {
+	r.Helper()
+	cmd := r.command("on", "s1", script+" 2>&1")
+	out, err := cmd.StdoutPipe()
+	r.must(cmp.Or(err, cmd.Start()))
+	var all string
+	for lines := bufio.NewScanner(out); match == ""; all += lines.Text() + "\n" {
+		if !lines.Scan() {
+			r.Fatalf("%s did not print %q:\n%s", script, pattern, all)
+		}
+		match = regexp.MustCompile(pattern).FindString(lines.Text())
+	}
+	return match, cmd.Wait
+}
+
+func TestRefusals(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	r.refuses("c1", adopt, "not a GlusterFS server")
+	r.refuses("s1", undo, "nothing to undo")
+	r.refuses("s1", "echo n | gofs adopt --via ssh", "nothing has been changed")
+
+	join, wait := r.runUntil("gofs adopt --check", "echo .* --join")
+	r.refuses("s1", adopt, "another 'gofs adopt' is running")
+	r.on("s2", "ssh s3 '"+join+"' & "+join+"; wait $!")
+	r.must(wait())
+
+	for _, c := range []struct{ file, edit, want string }{
+		{"info", "s/nfs.disable=on/nfs.disable=off/", `s1 and s2 disagree about volume vol \(nfs.disable\)`},
+		{"info", "$d", "s2: /var/lib/glusterd/vols/vol/info is damaged"},
+		{"node_state.info", "s/^status=0/status=1/", "rebalance of volume vol is under way"},
+	} {
+		file := "/var/lib/glusterd/vols/vol/" + c.file
+		r.on("s2", fmt.Sprintf("sed -i.good '%s' %s", c.edit, file))
+		r.refuses("s1", adopt+" --force", c.want)
+		r.on("s2", fmt.Sprintf("mv %s.good %[1]s", file))
+	}
+	r.refuses("c1", "exec 3>/mnt/vol/gone; rm /mnt/vol/gone; flock /mnt/vol/locked ssh s1 "+adopt,
+		`locked "/locked" through the client process \d+ on c1`, "deleted files open")
+
+	r.on("c1", "touch /mnt/vol/split")
+	gfid := r.on("c1", "getfattr --only-values --absolute-names -n glusterfs.gfid.string /mnt/vol/split | tr -d '\\0'")
+	r.on("s1", "gluster volume heal vol disable")
+	for i, host := range []string{"s1", "s2", "s3"} {
+		r.on(host, fmt.Sprintf("cd /srv/vol; setfattr -n trusted.afr.vol-client-%d -v 0x000000010000000000000000 split; "+
+			"touch .glusterfs/indices/xattrop/%s", (i+1)%3, gfid))
+	}
+	r.refuses("s1", adopt, "has files in split-brain")
+
+	r.do("crash", "s3")
+	r.refuses("s1", adopt, "s3: .*s3 is off")
+	r.refuses("s1", adopt+" --without s3", "only finishes")
+	r.on("s1", "gluster volume status vol; test ! -e /var/lib/gofs")
+}
+
+// TestFrozenClient checks that a client which might still have buffered writes makes the adoption roll back.
+func TestFrozenClient(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	w := r.startWriter("/mnt/vol/writer")
+	r.on("s3", "mount -t glusterfs s3:/vol /mnt; kill -STOP $(pids '^[^ ]*glusterfs .* /mnt$')")
+	r.refuses("s1", adopt, `not come to a gateway.*process \d+ on s3`, "has been rolled back")
+	w.stop()
+}
+
+// interrupt kills a command as soon as it has printed something.
+func (r *rig) interrupt(script, at string) {
+	r.Helper()
+	r.on("s1", script+" 2>&1 | { grep -q \""+at+"\"; kill -KILL $(</run/gofs/adopt.pid); }")
+	for _, host := range []string{"s2", "s3"} {
+		r.await(host, "! pids '^gofs adopt'")
+	}
+}
+
+// reboot starts both daemons on s3 after a crash, of which glusterd has to fail although the port is free.
+func (r *rig) reboot() {
+	r.Helper()
+	r.do("boot", "s3")
+	r.on("s3", "! glusterd")
+	r.on("s3", "setsid gofs daemon &>/dev/null </dev/null &")
+	r.await("s3", "gofs pool list")
+}
+
+func TestInterrupted(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	w := r.startWriter("/mnt/vol/writer")
+
+	r.interrupt(adopt, "Replacing glusterd")
+	r.on("s2", undo)
+	w.check()
+
+	r.interrupt(adopt, "Waiting for the clients")
+	r.refuses("s2", "gofs volume start vol force", "being moved")
+	r.refuses("s2", "gofs doctor", "gofs adopt --undo")
+	r.interrupt(adopt, "Clients are paused")
+	r.do("crash", "s3")
+	r.reboot()
+	r.await("s3", "gofs volume status vol --json | grep \"until 'gofs adopt' has finished\"")
+	r.do("crash", "s3")
+	r.on("s2", adopt+" --without s3")
+	w.check()
+	r.reboot()
+	r.await("s1", undo+" --check")
+
+	r.interrupt(undo, "Clients are paused")
+	r.on("s2", adopt)
+	w.check()
+	r.interrupt(undo, "Stopping gofs")
+	r.refuses("s2", adopt, "on its way back")
+	r.interrupt(undo, "Sending the clients back")
+	r.on("s2", undo)
+	w.stop()
+}
+
+// TestPause logs how long a writer waits on a volume with few files, and on one with $GOFS_ADOPT_FILES.
+func TestPause(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	w := r.startWriter("/mnt/vol/writer")
+	for _, files := range []string{"1000", cmp.Or(os.Getenv("GOFS_ADOPT_FILES"), "20000")} {
+		exe, err := os.Executable()
+		r.must(err)
+		for _, host := range []string{"s1", "s2", "s3"} {
+			r.on(host, exe+" populate "+files)
+		}
+		w.check()
+		r.on("s1", adopt)
+		there := w.check()
+		r.on("c1", "ls -l /mnt/vol/"+files+"-0 | grep -c ^- | grep -x 999")
+		r.await("s1", undo+" --check")
+		r.on("s1", undo)
+		t.Logf("with %s files, the pause is %v on the way to gofs and %v on the way back", files, there, w.check())
+	}
+	w.stop()
+}
+
+// populate puts directories of empty files directly on a brick, with GFIDs and handles. GlusterFS would take an hour
+// for half a million.
+func populate(brick, count string) error {
+	n, err := strconv.Atoi(count)
+	for i := 0; i < n && err == nil; i++ {
+		dir := fmt.Sprint(count, "-", i/1000)
+		gfid := fop.GFID(md5.Sum(fmt.Append(nil, dir, "/", i)))
+		path, handle := filepath.Join(brick, dir), fop.HandlePath(brick, gfid)
+		if err = os.MkdirAll(filepath.Dir(handle), 0o700); i%1000 == 0 {
+			err = cmp.Or(err, os.Mkdir(path, 0o755), os.Symlink("../../00/00/"+fop.RootGFID.String()+"/"+dir, handle))
+		} else {
+			path = fmt.Sprint(path, "/", i)
+			err = cmp.Or(err, syscall.Mknod(path, 0o644, 0), os.Link(path, handle))
+		}
+		err = cmp.Or(err, syscall.Setxattr(path, fop.GFIDXattr, gfid[:], 0))
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package adopt
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+)
+
+// runWriter is a program on the client. It keeps appending to an open file without syncing, and creating small files.
+// For each line of input it also writes to a second file that is otherwise idle, checks all that it has written, and
+// prints the longest pause since the line before. Like any Go program it repeats calls after EINTR, and it stops at
+// any other error.
+func runWriter(dir string) error {
+	asked := make(chan bool)
+	go func() {
+		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+			asked <- true
+		}
+		close(asked)
+	}()
+	err := os.Mkdir(dir, 0o755)
+	busy, err2 := os.Create(dir + "/busy")
+	idle, err3 := os.Create(dir + "/idle")
+	want := map[string][]byte{}
+	add := func(f *os.File, data []byte) error {
+		want[f.Name()] = append(want[f.Name()], data...)
+		_, err := f.Write(data)
+		return err
+	}
+	var longest time.Duration
+	err = cmp.Or(err, err2, err3)
+	for i := 0; err == nil; i++ {
+		began, data := time.Now(), bytes.Repeat(fmt.Appendf(nil, "%9d\n", i), 1500)
+		if err = add(busy, data); err == nil && i%10 == 0 {
+			name := fmt.Sprint(dir, "/", i)
+			want[name], err = data, os.WriteFile(name, data, 0o644)
+		}
+		longest = max(longest, time.Since(began))
+		select {
+		case more := <-asked:
+			if !more {
+				return cmp.Or(err, busy.Close(), idle.Close())
+			} else if err = cmp.Or(err, add(idle, data), verify(want)); err == nil {
+				fmt.Println(longest.Round(100 * time.Millisecond))
+			}
+			longest = 0
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+	return err
+}
+
+// verify bypasses the client's caches.
+func verify(want map[string][]byte) error {
+	for name, data := range want {
+		f, err := os.OpenFile(name, syscall.O_DIRECT, 0)
+		if err != nil {
+			return err
+		}
+		got := make([]byte, len(data)+1)
+		n, err := io.ReadFull(f, got)
+		if f.Close(); !bytes.Equal(got[:n], data) {
+			return fmt.Errorf("%s differs: read %d bytes of %d (%v)", name, n, len(data), err)
+		}
+	}
+	return nil
+}
+
+// A writer is the test's end of runWriter.
+type writer struct {
+	*rig
+	dir  string
+	in   io.WriteCloser
+	out  *bufio.Scanner
+	wait func() error
+}
+
+func (r *rig) startWriter(dir string) *writer {
+	exe, err := os.Executable()
+	cmd := r.command("on", "c1", exe, "writer", dir)
+	in, err2 := cmd.StdinPipe()
+	out, err3 := cmd.StdoutPipe()
+	r.must(cmp.Or(err, err2, err3, cmd.Start()))
+	w := &writer{r, dir, in, bufio.NewScanner(out), cmd.Wait}
+	w.check()
+	return w
+}
+
+// check fails the test if the writer has seen an error or lost data, and returns its longest pause.
+func (w *writer) check() time.Duration {
+	w.Helper()
+	fmt.Fprintln(w.in)
+	w.out.Scan()
+	pause, err := time.ParseDuration(w.out.Text())
+	if err != nil {
+		w.Fatalf("the writer in %s has failed: %s", w.dir, w.out.Text())
+	}
+	return pause
+}
+
+func (w *writer) stop() {
+	w.Helper()
+	w.check()
+	w.in.Close()
+	w.must(w.wait())
+}
