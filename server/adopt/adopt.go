@@ -123,7 +123,7 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 		if pending && v.Redundancy == 0 && v.Replica > 1 {
 			checkSplitBrain(ctx, name, r)
 		}
-		c.checkClients(name, old.clients[name], r)
+		c.checkClients(name, old, r)
 	}
 	return s, nil
 }
@@ -141,11 +141,13 @@ func checkSplitBrain(ctx context.Context, name string, r *Report) {
 	}
 }
 
-func (c *crew) checkClients(volume string, clients []glusterd.Client, r *Report) {
-	var names []string
-	for _, client := range clients {
-		if names = append(names, client.String()); client.Host == "" {
-			r.add(Blocks, "The client %s is older than GlusterFS 4.0. Upgrade or unmount it", client)
+func (c *crew) checkClients(volume string, old *usage, r *Report) {
+	names := old.missing(volume, nil)
+	for _, b := range old.bricks[volume] {
+		for _, client := range b.clients {
+			if client.Host == "" {
+				r.add(Blocks, "The client %s is older than GlusterFS 4.0. Upgrade or unmount it", client)
+			}
 		}
 	}
 	options := c.nodes[0].State.Volumes[volume].Options
@@ -166,8 +168,8 @@ func (c *crew) checkClients(volume string, clients []glusterd.Client, r *Report)
 			"performance.write-behind-trickling-writes, and remount them", volume)
 	default:
 		r.add(Carries, "The clients of volume %s, after a pause: %s", volume, list(names))
-		r.add(Differs, "A GlusterFS client will depend on the one server that it has mounted from, until you remount "+
-			"it with -t gofs (docs/gluster-clients.md)")
+		r.add(Differs, "A GlusterFS client will depend on a single server's gateway, until you remount it "+
+			"with -t gofs (docs/gluster-clients.md)")
 	}
 }
 
@@ -189,49 +191,6 @@ func (c *crew) disks(ctx context.Context, s *store.State, r *Report) (map[string
 		}
 	}
 	return all, err
-}
-
-// usage is what the clients are doing on all of GlusterFS's bricks.
-type usage struct {
-	clients      map[string][]glusterd.Client // by volume, once for each connection; none that glusterd has started
-	locks        []glusterd.Lock
-	transactions int
-	received     uint64
-}
-
-func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume) (*usage, error) {
-	sides, err := ask(ctx, c, askOld, nil)
-	if err != nil {
-		return nil, err
-	}
-	internal := func(client glusterd.Client) bool {
-		for i, n := range c.nodes {
-			if n.Hostname == client.Host && slices.Contains(sides[i].Internal, client.PID) {
-				return true
-			}
-		}
-		return false
-	}
-	u := &usage{clients: map[string][]glusterd.Client{}}
-	for i, side := range sides {
-		u.locks = append(u.locks, side.Locks...)
-		u.transactions, u.received = u.transactions+side.Transactions, u.received+side.Received
-		for name, v := range volumes {
-			for _, b := range v.Bricks {
-				if b.Node == c.nodes[i].uuid {
-					u.clients[name] = append(u.clients[name], slices.DeleteFunc(side.Clients[b.Path], internal)...)
-				}
-			}
-		}
-	}
-	return u, nil
-}
-
-func (u *usage) reportLocks(r *Report) {
-	for _, l := range u.locks {
-		r.add(Risk, "A program has locked %q through the client %s. It would lose the lock, and get errors for that "+
-			"file until it reopens it. Stop it", l.Path, l.Holder)
-	}
 }
 
 // adopt carries out an adoption. first is nil if the nodes have their configuration already.
@@ -382,18 +341,10 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 	if err != nil {
 		return nil, err
 	}
-	arrived := map[string]bool{}
-	for _, g := range gateways {
-		for _, client := range g.Clients {
-			arrived[glusterd.ParseClient(client.ID).Process] = true
-		}
-	}
 	var missing []string
-	for volume, clients := range old.clients {
-		for _, client := range clients {
-			if !arrived[client.Process] {
-				missing = append(missing, fmt.Sprintf("%s (volume %s)", client, volume))
-			}
+	for volume := range old.bricks {
+		for _, name := range old.missing(volume, clientsOf(gateways, volume)) {
+			missing = append(missing, name+" (volume "+volume+")")
 		}
 	}
 	if missing != nil {

@@ -30,7 +30,7 @@ type step = mgmt.Method[mgmt.None, mgmt.None]
 var (
 	askFacts    = mgmt.Method[mgmt.None, *facts]{Name: "facts", For: mgmt.Root}
 	askBricks   = mgmt.Method[store.State, map[string]brickFacts]{Name: "bricks", For: mgmt.Root}
-	askOld      = mgmt.Method[mgmt.None, *oldSide]{Name: "old side", For: mgmt.Root}
+	askOld      = mgmt.Method[mgmt.None, *glusterd.Activity]{Name: "old side", For: mgmt.Root}
 	askGateway  = mgmt.Method[mgmt.NameReq, *gateway]{Name: "gateway", For: mgmt.Root}
 	askIdentity = mgmt.Method[record, string]{Name: "identity", For: mgmt.Root}
 	askSeed     = mgmt.Method[pool.Founding, mgmt.None]{Name: "seed", For: mgmt.Root}

@@ -97,18 +97,13 @@ func countGFIDs(dir string) int {
 	return len(slices.DeleteFunc(names, func(name string) bool { _, err := fop.ParseGFID(name); return err != nil }))
 }
 
-// oldSide is what GlusterFS is doing on a node.
-type oldSide struct {
-	*glusterd.Activity
-	Internal []int // the PIDs of the clients that glusterd has started here
-}
-
-func (a *agent) oldSide(ctx context.Context, _ *mgmt.None) (*oldSide, error) {
-	o := &oldSide{Internal: glusterd.Processes(glusterd.QuotaDaemon, glusterd.Background, glusterd.Rebalancer)}
-	return o, until(ctx, handshakeTime, func() (err error) {
-		o.Activity, err = glusterd.Observe(ctx)
+// oldSide returns what GlusterFS's bricks are doing.
+func (a *agent) oldSide(ctx context.Context, _ *mgmt.None) (activity *glusterd.Activity, err error) {
+	err = until(ctx, handshakeTime, func() (err error) {
+		activity, err = glusterd.Observe(ctx)
 		return err
 	})
+	return activity, err
 }
 
 // gateway is the state of a node's gateway. Its PID is 0 if none is running.

@@ -254,28 +254,23 @@ func (c *crew) oldBricksOnline(ctx context.Context, volumes map[string]*glusterd
 // dismiss moves the gateways' clients to GlusterFS. Their calls are held until they have connected a newer graph to all
 // bricks, so that the next call finds it ready.
 func (c *crew) dismiss(ctx context.Context, volumes map[string]*glusterd.Volume) error {
+	before, err := c.observe(ctx, volumes)
+	if err != nil {
+		before = &usage{}
+	}
 	gateways, err := ask(ctx, c, askGateway, &mgmt.NameReq{Name: string(mgmt.Redirecting)})
 	if err != nil {
 		return err
-	}
-	var waiting []mgmt.GlusterClient
-	for _, g := range gateways {
-		waiting = append(waiting, g.Clients...)
 	}
 	err = until(ctx, drainTime, func() error {
 		old, err := c.observe(ctx, volumes)
 		if err != nil {
 			return err
 		}
-		for _, client := range waiting {
-			was, connections := glusterd.ParseClient(client.ID), 0
-			for _, is := range old.clients[client.Volume] {
-				if is.Process == was.Process && is.Graph > was.Graph {
-					connections++
-				}
-			}
-			if v := volumes[client.Volume]; v != nil && connections < len(c.present(v)) {
-				err = errors.Join(err, fmt.Errorf("the client %s has not reached all bricks, and may need remounting", was))
+		for name := range volumes {
+			if late := old.late(name, clientsOf(gateways, name), before); late != nil {
+				err = errors.Join(err, fmt.Errorf("these clients of volume %s have not reached all bricks, and may need "+
+					"remounting: %s", name, list(late)))
 			}
 		}
 		return err
@@ -283,7 +278,7 @@ func (c *crew) dismiss(ctx context.Context, volumes map[string]*glusterd.Volume)
 	if err != nil {
 		c.say("Warning: %v.", err)
 	}
-	if waiting != nil {
+	if slices.ContainsFunc(gateways, func(g *gateway) bool { return g.Clients != nil }) {
 		time.Sleep(time.Second) // a brick lists a client just before that considers itself connected
 		if _, err := ask(ctx, c, askGateway, &mgmt.NameReq{Name: string(mgmt.Dismissing)}); err != nil {
 			return err

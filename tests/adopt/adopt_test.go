@@ -181,9 +181,10 @@ func TestRefusals(t *testing.T) {
 	r.on("c1", "touch /mnt/vol/split")
 	gfid := r.on("c1", "getfattr --only-values --absolute-names -n glusterfs.gfid.string /mnt/vol/split | tr -d '\\0'")
 	r.on("s1", "gluster volume heal vol disable")
-	for i, host := range []string{"s1", "s2", "s3"} {
-		r.on(host, fmt.Sprintf("cd /srv/vol; setfattr -n trusted.afr.vol-client-%d -v 0x000000010000000000000000 split; "+
-			"touch .glusterfs/indices/xattrop/%s", (i+1)%3, gfid))
+	for _, host := range []string{"s1", "s2", "s3"} {
+		r.on(host, `cd /srv/vol; for i in 1 2 3; do [ s$i = $(hostname) ] ||
+			setfattr -n trusted.afr.vol-client-$((i-1)) -v 0x000000010000000000000000 split; done
+			touch .glusterfs/indices/xattrop/`+gfid)
 	}
 	r.refuses("s1", adopt, "has files in split-brain")
 
@@ -198,8 +199,11 @@ func TestFrozenClient(t *testing.T) {
 	r := newRig(t)
 	r.volume("vol", "replica 3", "s1")
 	w := r.startWriter("/mnt/vol/writer")
-	r.on("s3", "mount -t glusterfs s3:/vol /mnt; kill -STOP $(pids '^[^ ]*glusterfs .* /mnt$')")
-	r.refuses("s1", adopt, `not come to a gateway.*process \d+ on s3`, "has been rolled back")
+	r.on("s1", "gluster volume create solo s2:/srv/solo; gluster volume start solo")
+	r.await("s3", "mkdir -p /mnt/solo; mount -t glusterfs s3:/solo /mnt/solo") // which statedumps do not show
+	r.on("s3", "mkdir /mnt/vol; mount -t glusterfs s3:/vol /mnt/vol; kill -STOP $(pids '^[^ ]*glusterfs .* /mnt/')")
+	r.refuses("s1", adopt, `not come to a gateway.*process \d+ on s3 \(volume vol`, `10.97.0.3 \(volume solo`,
+		"has been rolled back")
 	w.stop()
 }
 

@@ -62,8 +62,8 @@ func verify(want map[string][]byte) error {
 		if err != nil {
 			return err
 		}
-		got := make([]byte, len(data)+1)
-		n, err := io.ReadFull(f, got)
+		got := make([]byte, (len(data)>>16+1)<<16) // large enough to be aligned
+		n, err := f.Read(got)
 		if f.Close(); !bytes.Equal(got[:n], data) {
 			return fmt.Errorf("%s differs: read %d bytes of %d (%v)", name, n, len(data), err)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 )
 
 // A Role is what one of GlusterFS's server processes does.
@@ -101,11 +103,55 @@ func (c Client) String() string {
 
 // Activity is what this node's brick processes are doing.
 type Activity struct {
-	Clients map[string][]Client // by the brick's path
-	Locks   []Lock              // the first maxLocks POSIX locks
+	Servers []Server
+	// Internal has the PIDs of the clients that glusterd has started on this node, and InternalLinks their connections.
+	Internal      []int
+	InternalLinks []Link
+	Locks         []Lock // the first maxLocks POSIX locks
 	// Transactions counts the locks that clients hold while they change something, and the calls in progress.
 	Transactions int
 	Received     uint64 // bytes, from all clients
+}
+
+// A Server is a process with one or more bricks.
+type Server struct {
+	Clients map[string][]Client // by the brick's path
+	// A statedump leaves out the client in the first slot of the process's table. FirstSlot is that client's brick, and
+	// Links, which has the connections of all clients, shows where it is.
+	FirstSlot string
+	Links     []Link
+}
+
+// A Link is a TCP connection.
+type Link struct{ From, To netip.AddrPort }
+
+// linksOf returns the connections that a process has accepted, and those that it has opened.
+func linksOf(pid int, sockets procfs.NetTCP) (accepted, opened []Link) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return nil, nil
+	}
+	targets, _ := p.FileDescriptorTargets()
+	slices.Sort(targets)
+	listening := map[uint64]bool{}
+	for _, s := range sockets {
+		listening[s.LocalPort] = listening[s.LocalPort] || s.St == unix.BPF_TCP_LISTEN
+	}
+	end := func(ip []byte, port uint64) netip.AddrPort {
+		addr, _ := netip.AddrFromSlice(ip)
+		return netip.AddrPortFrom(addr.Unmap(), uint16(port))
+	}
+	for _, s := range sockets {
+		near, far := end(s.LocalAddr, s.LocalPort), end(s.RemAddr, s.RemPort)
+		switch _, own := slices.BinarySearch(targets, fmt.Sprintf("socket:[%d]", s.Inode)); {
+		case !own || s.St != unix.BPF_TCP_ESTABLISHED:
+		case listening[s.LocalPort]:
+			accepted = append(accepted, Link{far, near})
+		default:
+			opened = append(opened, Link{near, far})
+		}
+	}
+	return accepted, opened
 }
 
 // A Lock is an application's lock on a file.
@@ -125,11 +171,26 @@ func Observe(ctx context.Context) (*Activity, error) {
 	if _, err := os.Stat(dumpDir + "/glusterdump.options"); err == nil {
 		return nil, fmt.Errorf("%s/glusterdump.options keeps gofs from seeing who uses the bricks; remove it", dumpDir)
 	}
-	a := &Activity{Clients: map[string][]Client{}}
-	for _, pid := range Processes(BrickServer) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil, err
+	}
+	sockets, err := proc.NetTCP()
+	if err != nil {
+		return nil, err
+	}
+	more, _ := proc.NetTCP6() // IPv6 may be disabled
+	sockets = append(sockets, more...)
+	a := &Activity{Internal: Processes(QuotaDaemon, Background, Rebalancer)}
+	for _, pid := range a.Internal {
+		_, opened := linksOf(pid, sockets)
+		a.InternalLinks = append(a.InternalLinks, opened...)
+	}
+	for i, pid := range Processes(BrickServer) {
 		if err := a.add(ctx, pid); err != nil {
 			return nil, fmt.Errorf("cannot get a statedump from GlusterFS's brick process %d: %w", pid, err)
 		}
+		a.Servers[i].Links, _ = linksOf(pid, sockets)
 	}
 	return a, nil
 }
@@ -164,7 +225,9 @@ func (a *Activity) add(ctx context.Context, pid int) error {
 	return ctx.Err()
 }
 
+// parse adds the statedump of one more Server.
 func (a *Activity) parse(dump io.Reader) error {
+	s := Server{Clients: map[string][]Client{}}
 	var path, id string
 	var complete bool
 	lines := bufio.NewScanner(dump)
@@ -181,15 +244,18 @@ func (a *Activity) parse(dump io.Reader) error {
 		case words[0] == "posixlk" && len(a.Locks) < maxLocks:
 			_, holder, _ := strings.Cut(value, "connection-id=")
 			a.Locks = append(a.Locks, Lock{path, ParseClient(holder)})
+		case strings.HasPrefix(key, "conn.0.bound_xl.") && strings.HasSuffix(key, ".name"):
+			s.FirstSlot = strings.TrimSuffix(value, "/inode")
 		case len(words) != 3 || words[0] != "conn":
 		case words[2] == "id":
 			id = value
 		case words[2] == "bound_xl":
-			a.Clients[value] = append(a.Clients[value], ParseClient(id))
+			s.Clients[value] = append(s.Clients[value], ParseClient(id))
 		}
 	}
 	if lines.Err() == nil && !complete { // it leaves out what it cannot lock at once
 		return errors.New("the dump is incomplete")
 	}
+	a.Servers = append(a.Servers, s)
 	return lines.Err()
 }

@@ -1,0 +1,143 @@
+package adopt
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/server/adopt/glusterd"
+)
+
+// This file matches the clients of GlusterFS's bricks with those of the gateways.
+
+// usage is what the clients are doing on all of GlusterFS's bricks. It leaves out those that glusterd has started.
+type usage struct {
+	bricks       map[string][]brickUsage // by volume, without the bricks of absent nodes
+	locks        []glusterd.Lock
+	transactions int
+	received     uint64
+}
+
+type brickUsage struct {
+	clients []glusterd.Client
+	// unnamed is nil unless there is one more client (see glusterd.Server), which has one of these addresses.
+	unnamed []string
+	// twin says that the unnamed client is on the same machine as a named one that has switched graphs. We then take it
+	// for an older graph, which stays connected while a client is idle.
+	twin bool
+}
+
+func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume) (*usage, error) {
+	sides, err := ask(ctx, c, askOld, nil)
+	if err != nil {
+		return nil, err
+	}
+	u, found := &usage{bricks: map[string][]brickUsage{}}, map[[2]string]brickUsage{}
+	for i, side := range sides {
+		u.locks = append(u.locks, side.Locks...)
+		u.transactions, u.received = u.transactions+side.Transactions, u.received+side.Received
+		for _, server := range side.Servers {
+			for j, n := range c.nodes {
+				removeInternal(&server, n.Hostname, sides[j])
+			}
+			for path, b := range usageOf(server) {
+				found[[2]string{c.nodes[i].uuid, path}] = b
+			}
+		}
+	}
+	for name, v := range volumes {
+		for _, b := range c.present(v) {
+			u.bricks[name] = append(u.bricks[name], found[[2]string{b.Node, b.Path}])
+		}
+	}
+	return u, nil
+}
+
+// removeInternal takes from s the clients that glusterd has started on one host.
+func removeInternal(s *glusterd.Server, host string, there *glusterd.Activity) {
+	s.Links = slices.DeleteFunc(s.Links, func(l glusterd.Link) bool { return slices.Contains(there.InternalLinks, l) })
+	for path, clients := range s.Clients {
+		s.Clients[path] = slices.DeleteFunc(clients, func(c glusterd.Client) bool {
+			return c.Host == host && slices.Contains(there.Internal, c.PID)
+		})
+	}
+}
+
+// usageOf returns the usage of a process's bricks, by path.
+func usageOf(s glusterd.Server) map[string]brickUsage {
+	bricks, named, hosts, addresses := map[string]brickUsage{}, 0, map[string]bool{}, map[string]bool{}
+	for path, clients := range s.Clients {
+		bricks[path], named = brickUsage{clients: clients}, named+len(clients)
+		for _, c := range clients {
+			hosts[c.Host] = true
+		}
+	}
+	for _, l := range s.Links {
+		addresses[l.From.Addr().String()] = true
+	}
+	if clients := s.Clients[s.FirstSlot]; len(s.Links) > named {
+		switched := slices.ContainsFunc(clients, func(c glusterd.Client) bool { return c.Graph > 0 })
+		bricks[s.FirstSlot] = brickUsage{clients, sortedKeys(addresses), switched && len(addresses) <= len(hosts)}
+	}
+	return bricks
+}
+
+func clientsOf(gateways []*gateway, volume string) (clients []glusterd.Client) {
+	for _, g := range gateways {
+		for _, c := range g.Clients {
+			if c.Volume == volume {
+				clients = append(clients, glusterd.ParseClient(c.ID))
+			}
+		}
+	}
+	return clients
+}
+
+// hasGraph reports whether clients has the process of c with at least this graph.
+func hasGraph(clients []glusterd.Client, c glusterd.Client, graph int) bool {
+	return slices.ContainsFunc(clients, func(o glusterd.Client) bool { return o.Process == c.Process && o.Graph >= graph })
+}
+
+// missing describes the clients of a volume's bricks that are not among those that have arrived at the gateways.
+func (u *usage) missing(volume string, arrived []glusterd.Client) (names []string) {
+	// A client that has arrived with its first graph has never used the bricks.
+	known := slices.DeleteFunc(slices.Clone(arrived), func(c glusterd.Client) bool { return c.Graph == 0 })
+	for _, b := range u.bricks[volume] {
+		for _, c := range b.clients {
+			if !hasGraph(known, c, 0) {
+				names, known = append(names, c.String()), append(known, c)
+			}
+		}
+	}
+	for _, b := range u.bricks[volume] {
+		candidate := func(c glusterd.Client) bool { return !hasGraph(b.clients, c, 0) }
+		if b.unnamed != nil && !b.twin && !slices.ContainsFunc(known, candidate) {
+			names = append(names, "a process at "+strings.Join(b.unnamed, " or "))
+		}
+	}
+	return names
+}
+
+// late describes those of the gateways' clients that have not connected a newer graph to all bricks of their volume.
+// before is the usage from before they were sent there.
+func (u *usage) late(volume string, sent []glusterd.Client, before *usage) (names []string) {
+	for i, b := range u.bricks[volume] {
+		absent := slices.DeleteFunc(slices.Clone(sent), func(c glusterd.Client) bool {
+			return hasGraph(b.clients, c, c.Graph+1)
+		})
+		if was := before.bricks[volume]; len(absent) == 1 && b.unnamed != nil && was != nil && was[i].unnamed == nil {
+			continue
+		}
+		for _, c := range absent {
+			names = append(names, c.String())
+		}
+	}
+	return names
+}
+
+func (u *usage) reportLocks(r *Report) {
+	for _, l := range u.locks {
+		r.add(Risk, "A program has locked %q through the client %s. It would lose the lock, and get errors for that "+
+			"file until it reopens it. Stop it", l.Path, l.Holder)
+	}
+}
