@@ -15,3 +15,6 @@ func Invalidation(g fop.GFID) Record {
 	const procedure, event, everything, seconds, oldAttrSize = 5, 1, 0x45f, 60, 100
 	return callback(procedure, g.String(), event, everything, seconds, [3 * oldAttrSize]byte{}, "")
 }
+
+// FetchSpec tells a client to ask for its volfile again.
+func FetchSpec() Record { return callback(1) }

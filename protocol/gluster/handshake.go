@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -67,9 +68,13 @@ func (c *Call) Programs() Record {
 // Pong is the reply to DumpPing and HandshakePing.
 func (c *Call) Pong() Record { return c.record(success, []any{outcome(0, 0), ""}, nil) }
 
-// Volfile is the reply to GetSpec.
-func (c *Call) Volfile(text string, errno syscall.Errno) Record {
-	return c.record(success, []any{outcome(len(text), errno), text, ""}, nil)
+// Volfile is the reply to GetSpec. The client adds servers (HOST:PORT) to the end of its list of volfile servers.
+func (c *Call) Volfile(text string, errno syscall.Errno, servers ...string) Record {
+	var extra []byte
+	if servers != nil {
+		extra = Settings{"servers-list": strings.Join(servers, " ")}.bytes()
+	}
+	return c.record(success, []any{outcome(len(text), errno), text, extra}, nil)
 }
 
 // Attached is the reply to SetVolume.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -16,11 +17,14 @@ import (
 
 	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/internal/durable"
+	wire "github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
 
 // A step is a change that needs no arguments. Its name completes the words "cannot ...".
@@ -78,6 +82,9 @@ type agent struct {
 	lock   *os.File
 	uuid   string  // this node's; like record it is set by facts, which is always the first call
 	record *record // nil if there is none
+	// inherited are glusterd's connections, on their way to the gateway. If they were closed, the clients would all turn
+	// to the same few peers, and those that have mounted from localhost would never get through to anyone.
+	inherited []*net.TCPConn
 }
 
 func newAgent(cfg Config) (a *agent, err error) {
@@ -198,6 +205,7 @@ func (a *agent) fenceGlusterd(ctx context.Context) error {
 	if err := a.Gluster.Fence(); err != nil {
 		return err
 	}
+	a.inherited = glusterd.Connections(daemonPort)
 	return end(ctx, syscall.SIGKILL, glusterd.Processes(glusterd.Daemon, glusterd.Background))
 }
 
@@ -205,7 +213,30 @@ func (a *agent) startGofs(ctx context.Context) error {
 	if err := a.advance(starting); err != nil {
 		return err
 	}
-	return a.startDaemon(ctx)
+	defer a.closeInherited()
+	if err := a.startDaemon(ctx); err != nil || a.inherited == nil || len(volfiles.Exported(a.record.Adopted)) == 0 {
+		return err
+	}
+	err := until(ctx, graceTime, func() error {
+		if g, err := a.gateway(ctx, nil); err != nil || g.Stage != mgmt.Gathering {
+			return cmp.Or(err, errors.New("its gateway has not started; see gofsd.log"))
+		}
+		return nil
+	})
+	for _, c := range a.inherited {
+		c.SetWriteDeadline(time.Now().Add(time.Second))
+		if _, closed := new(wire.FetchSpec()).WriteTo(c); closed == nil && err == nil {
+			err = local.HandOver(c, brickproc.GatewaySocket(a.RunDir))
+		}
+	}
+	return err
+}
+
+func (a *agent) closeInherited() {
+	for _, c := range a.inherited {
+		c.Close()
+	}
+	a.inherited = nil
 }
 
 func (a *agent) stopOldBricks(ctx context.Context) error {
@@ -253,6 +284,7 @@ func (a *agent) retireGofs(ctx context.Context) error {
 }
 
 func (a *agent) startGlusterd(ctx context.Context) error {
+	a.closeInherited()
 	if err := a.Gluster.Unfence(); err != nil {
 		return err
 	}

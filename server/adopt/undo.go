@@ -262,7 +262,8 @@ func (c *crew) dismiss(ctx context.Context, volumes map[string]*glusterd.Volume)
 	if err != nil {
 		return err
 	}
-	err = until(ctx, drainTime, func() error {
+	const redial = 3 * time.Second // a client on a server may try all the others first
+	err = until(ctx, drainTime+redial*time.Duration(len(c.nodes)), func() error {
 		old, err := c.observe(ctx, volumes)
 		if err != nil {
 			return err

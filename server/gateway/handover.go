@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 
@@ -77,6 +79,19 @@ func (g *gate) depart(c *conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.clients, c)
+}
+
+// wayBack returns one more volfile server for a client that is being carried over, and has reached us at a loopback
+// address. Whenever a client loses its volfile server, it moves down the list of peers that glusterd gave it, and never
+// starts over. It also keeps its source address, so it can reach none of them. Another loopback address rescues it.
+func (g *gate) wayBack(local net.Addr) []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	at, _ := netip.ParseAddrPort(local.String())
+	if g.stage != mgmt.Gathering || !at.Addr().Is4() || !at.Addr().IsLoopback() {
+		return nil
+	}
+	return []string{netip.AddrPortFrom(at.Addr().Next(), at.Port()).String()}
 }
 
 // report answers mgmt.AskHandover.

@@ -63,7 +63,7 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 	}
 	c.welcome()
 	c.redirect.Do(func() { c.tasks.Go(func() { c.endWhenRedirected(ctx) }) })
-	c.send(call.Volfile(clientVolfile(name, c.nc.LocalAddr()), 0))
+	c.send(call.Volfile(clientVolfile(name, c.nc.LocalAddr()), 0, c.gate.wayBack(c.nc.LocalAddr())...))
 	return nil
 }
 

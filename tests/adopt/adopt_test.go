@@ -58,6 +58,8 @@ func TestThereAndBack(t *testing.T) {
 	r.volume("sharded", "replica 3", "s1", "group virt", "shard-block-size 4MB") // with server quorum
 	volumes := []string{"vol", "spread", "dispersed", "sharded"}
 	r.fill("old")
+	// GlusterFS keeps the time of a write to a later shard only in the client's memory.
+	r.on("c1", "umount /mnt/sharded; mount -t glusterfs s1:/sharded /mnt/sharded")
 	r.on("s1", "gluster volume quota vol enable")
 	r.await("s1", "gluster volume quota vol limit-usage /tree 50MB 70")
 	var writers []*writer
@@ -191,7 +193,7 @@ func TestRefusals(t *testing.T) {
 	r.do("crash", "s3")
 	r.refuses("s1", adopt, "s3: .*s3 is off")
 	r.refuses("s1", adopt+" --without s3", "only finishes")
-	r.on("s1", "gluster volume status vol; test ! -e /var/lib/gofs")
+	r.on("s1", "gluster volume info vol; test ! -e /var/lib/gofs")
 }
 
 // TestFrozenClient checks that a client which might still have buffered writes makes the adoption roll back.
@@ -216,13 +218,13 @@ func (r *rig) interrupt(script, at string) {
 	}
 }
 
-// reboot starts both daemons on s3 after a crash, of which glusterd has to fail although the port is free.
-func (r *rig) reboot() {
+// reboot starts both daemons after a crash, of which glusterd has to fail although the port is free.
+func (r *rig) reboot(host string) {
 	r.Helper()
-	r.do("boot", "s3")
-	r.on("s3", "! glusterd")
-	r.on("s3", "setsid gofs daemon &>/dev/null </dev/null &")
-	r.await("s3", "gofs pool list")
+	r.do("boot", host)
+	r.on(host, "! glusterd")
+	r.on(host, "setsid gofs daemon &>/dev/null </dev/null &")
+	r.await(host, "gofs pool list")
 }
 
 func TestInterrupted(t *testing.T) {
@@ -238,13 +240,17 @@ func TestInterrupted(t *testing.T) {
 	r.refuses("s2", "gofs volume start vol force", "being moved")
 	r.refuses("s2", "gofs doctor", "gofs adopt --undo")
 	r.interrupt(adopt, "Clients are paused")
-	r.do("crash", "s3")
-	r.reboot()
-	r.await("s3", "gofs volume status vol --json | grep \"until 'gofs adopt' has finished\"")
-	r.do("crash", "s3")
-	r.on("s2", adopt+" --without s3")
+	host := "s3" // a server whose gateway the client does not use
+	if r.on("c1", "ss -Ht state established dst 10.97.0.3:24007") != "" {
+		host = "s2"
+	}
+	r.do("crash", host)
+	r.reboot(host)
+	r.await(host, "gofs volume status vol --json | grep \"until 'gofs adopt' has finished\"")
+	r.do("crash", host)
+	r.on("s1", adopt+" --without "+host)
 	w.check()
-	r.reboot()
+	r.reboot(host)
 	r.await("s1", undo+" --check")
 
 	r.interrupt(undo, "Clients are paused")

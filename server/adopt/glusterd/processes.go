@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -71,6 +72,35 @@ func roleOf(args []string) Role {
 		return BrickServer
 	}
 	return 0
+}
+
+// Connections returns duplicates of the TCP connections that glusterd has accepted on a port, which keep them open when
+// it dies. It returns none before Linux 5.6, or if tracing is forbidden.
+func Connections(port string) (conns []*net.TCPConn) {
+	for _, pid := range Processes(Daemon) {
+		pidfd, err := unix.PidfdOpen(pid, 0)
+		if err != nil {
+			continue
+		}
+		defer unix.Close(pidfd)
+		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		for _, e := range entries {
+			theirs, _ := strconv.Atoi(e.Name())
+			ours, err := unix.PidfdGetfd(pidfd, theirs, 0)
+			if err != nil {
+				continue
+			}
+			f := os.NewFile(uintptr(ours), "glusterd")
+			nc, err := net.FileConn(f)
+			f.Close()
+			if c, ok := nc.(*net.TCPConn); ok && c.RemoteAddr() != nil && strings.HasSuffix(c.LocalAddr().String(), ":"+port) {
+				conns = append(conns, c)
+			} else if err == nil {
+				nc.Close()
+			}
+		}
+	}
+	return conns
 }
 
 // A Client is one graph of a client process.
