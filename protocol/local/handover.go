@@ -29,6 +29,16 @@ type HandedOver struct{ net.Listener }
 
 // Accept implements net.Listener.
 func (l HandedOver) Accept() (net.Conn, error) {
+	for {
+		nc, err := l.receive()
+		if err != nil || nc.RemoteAddr() != nil {
+			return nc, err
+		}
+		nc.Close() // it was reset on the way
+	}
+}
+
+func (l HandedOver) receive() (net.Conn, error) {
 	from, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

@@ -15,7 +15,8 @@ var (
 // Handover is how far a pool is on its way from GlusterFS or back. Package server/adopt explains the order.
 type Handover string
 
-// The stages of a pool. Bricks run only in InService and Paused, and gateways hold file operations in all but InService.
+// The stages of a pool. Bricks run only in InService and Paused, and gateways hold file operations in all but
+// InService.
 const (
 	InService Handover = ""
 	// Gathering also holds the handshakes, so that clients go on using GlusterFS's bricks.

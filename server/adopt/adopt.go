@@ -155,8 +155,8 @@ func (c *crew) checkClients(volume string, old *usage, r *Report) {
 	tls := isOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
 	switch {
 	case tls && names != nil:
-		r.add(Blocks, "The gateway does not speak TLS, so these clients of volume %s have to unmount, and to come back "+
-			"with 'mount -t gofs': %s", volume, list(names))
+		r.add(Blocks, "The gateway does not speak TLS, so these clients of volume %s have to unmount, and to come "+
+			"back with 'mount -t gofs': %s", volume, list(names))
 	case tls && !isOn(options["server.ssl"]):
 		r.add(Risk, "Volume %s is protected by TLS on glusterd's port alone, so afterwards only auth.allow would keep "+
 			"machines out. Turn server.ssl and client.ssl on", volume)
@@ -294,7 +294,8 @@ func (c *crew) startPool(ctx context.Context) (s *store.State, err error) {
 		}
 		for _, n := range c.nodes {
 			if !slices.ContainsFunc(peers, func(p mgmt.Peer) bool { return p.UUID == n.uuid && p.Connected }) {
-				return fmt.Errorf("gofs's daemon on %s has not joined the pool; is port %s open for TCP and UDP?", n.name,
+				return fmt.Errorf("gofs's daemon on %s has not joined the pool; is port %s open for TCP and UDP?",
+					n.name,
 					daemonPort)
 			}
 		}
@@ -383,8 +384,8 @@ func (c *crew) drain(ctx context.Context) error {
 			since, received = time.Now(), old.received
 		}
 		if began.Sub(since) < quietTime {
-			return fmt.Errorf("GlusterFS's bricks have not gone quiet (%d calls and internal locks are left); look for "+
-				"a stuck client with 'gluster volume statedump'", old.transactions)
+			return fmt.Errorf("GlusterFS's bricks have not gone quiet (%d calls and internal locks are left); look "+
+				"for a stuck client with 'gluster volume statedump'", old.transactions)
 		}
 		return nil
 	})

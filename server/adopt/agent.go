@@ -82,8 +82,8 @@ type agent struct {
 	lock   *os.File
 	uuid   string  // this node's; like record it is set by facts, which is always the first call
 	record *record // nil if there is none
-	// inherited are glusterd's connections, on their way to the gateway. If they were closed, the clients would all turn
-	// to the same few peers, and those that have mounted from localhost would never get through to anyone.
+	// inherited are glusterd's connections, on their way to the gateway. If they were closed, the clients would all
+	// turn to the same few peers, and those that have mounted from localhost would never get through to anyone.
 	inherited []*net.TCPConn
 }
 
@@ -95,7 +95,8 @@ func newAgent(cfg Config) (a *agent, err error) {
 	lock := filepath.Join(cfg.RunDir, "adopt.pid")
 	if a.lock, err = brickproc.Lock(lock); errors.Is(err, syscall.EWOULDBLOCK) {
 		pid, _ := brickproc.Holder(lock)
-		return nil, fmt.Errorf("another 'gofs adopt' is running on this server (process %d); wait for it or end it", pid)
+		return nil, fmt.Errorf("another 'gofs adopt' is running on this server (process %d); wait for it or end it",
+			pid)
 	}
 	return a, err
 }
@@ -123,7 +124,8 @@ func (a *agent) routes() mgmt.Routes {
 		return a.advance(switching)
 	}))
 	for s, do := range map[step]func(context.Context) error{freezeGlusterd: a.freezeGlusterd, defineVolumes: a.define,
-		fenceGlusterd: a.fenceGlusterd, startGofs: a.startGofs, stopOldBricks: a.stopOldBricks, retireGofs: a.retireGofs,
+		fenceGlusterd: a.fenceGlusterd, startGofs: a.startGofs, stopOldBricks: a.stopOldBricks,
+		retireGofs:    a.retireGofs,
 		startGlusterd: a.startGlusterd, stopGateway: a.stopGateway, forget: a.forget} {
 		s.Handle(r, mgmt.Done(func(ctx context.Context, _ *mgmt.None) error {
 			if a.record == nil { // an undo has nothing to do here; crew.checkRecords rules out the other cases
@@ -178,7 +180,8 @@ func (a *agent) setConfigurationAside() error {
 	to := filepath.Join(a.WorkDir, attic, time.Now().Format("2006-01-02T15.04.05.000"))
 	for _, e := range entries {
 		if name := e.Name(); !slices.Contains([]string{attic, "client.json", "hooks", "lost+found"}, name) {
-			err = cmp.Or(err, os.MkdirAll(to, 0o700), os.Rename(filepath.Join(a.WorkDir, name), filepath.Join(to, name)))
+			err = cmp.Or(err, os.MkdirAll(to, 0o700),
+				os.Rename(filepath.Join(a.WorkDir, name), filepath.Join(to, name)))
 		}
 	}
 	return cmp.Or(err, durable.SyncDir(a.WorkDir))
@@ -266,7 +269,8 @@ func (a *agent) retireGofs(ctx context.Context) error {
 		return err
 	}
 	files, _ := filepath.Glob(filepath.Join(a.RunDir, "vols", "*", "*.pid"))
-	files = slices.DeleteFunc(files, func(file string) bool { return file == brickproc.PidFile(a.RunDir, gatewaySpec()) })
+	files = slices.DeleteFunc(files,
+		func(file string) bool { return file == brickproc.PidFile(a.RunDir, gatewaySpec()) })
 	if err := endHolders(ctx, syscall.SIGTERM, files...); err != nil {
 		return err
 	}

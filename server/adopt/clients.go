@@ -95,7 +95,8 @@ func clientsOf(gateways []*gateway, volume string) (clients []glusterd.Client) {
 
 // hasGraph reports whether clients has the process of c with at least this graph.
 func hasGraph(clients []glusterd.Client, c glusterd.Client, graph int) bool {
-	return slices.ContainsFunc(clients, func(o glusterd.Client) bool { return o.Process == c.Process && o.Graph >= graph })
+	return slices.ContainsFunc(clients,
+		func(o glusterd.Client) bool { return o.Process == c.Process && o.Graph >= graph })
 }
 
 // missing describes the clients of a volume's bricks that are not among those that have arrived at the gateways.

@@ -215,7 +215,8 @@ func (c *crew) reach(ctx context.Context, n *node, token string) (conn net.Conn,
 	}
 	var complaint sync.Once
 	err = until(waiting, limit, func() error {
-		nc, err := (&net.Dialer{Timeout: handshakeTime}).DialContext(waiting, "tcp", net.JoinHostPort(n.name, agentPort))
+		nc, err := (&net.Dialer{Timeout: handshakeTime}).DialContext(waiting, "tcp",
+			net.JoinHostPort(n.name, agentPort))
 		if err == nil {
 			conn, err = secure(waiting, nc, token, (*identity.Self).Encrypt)
 		} else if !errors.Is(err, syscall.ECONNREFUSED) {

@@ -92,7 +92,8 @@ func membersOf(s *glusterd.State) string { return list(append(sortedKeys(s.Peers
 
 func checkAgreement(a, b *node, r *Report) {
 	if membersOf(a.State) != membersOf(b.State) {
-		r.add(Blocks, "%s and %s disagree about who is in the pool. Compare 'gluster pool list' on both", a.name, b.name)
+		r.add(Blocks, "%s and %s disagree about who is in the pool. Compare 'gluster pool list' on both", a.name,
+			b.name)
 	}
 	if !maps.Equal(a.State.Options, b.State.Options) {
 		r.add(Blocks, "%s and %s disagree about the pool's options. Compare 'gluster volume get all all' on both",

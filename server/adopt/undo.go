@@ -162,8 +162,8 @@ func checkClean(v *store.Volume, disks map[string]brickFacts, paused bool, r *Re
 			if v.Redundancy == 0 && (d.Pending > 0 || v.Status != store.Started) {
 				kind = Risk // GlusterFS understands the counters of replicas
 			}
-			r.add(kind, "Volume %s has files that need healing. Start it if it is stopped, and wait until 'gofs volume "+
-				"heal %[1]s info' lists nothing", v.Name)
+			r.add(kind, "Volume %s has files that need healing. Start it if it is stopped, and wait until 'gofs "+
+				"volume heal %[1]s info' lists nothing", v.Name)
 		}
 	}
 }
@@ -270,8 +270,8 @@ func (c *crew) dismiss(ctx context.Context, volumes map[string]*glusterd.Volume)
 		}
 		for name := range volumes {
 			if late := old.late(name, clientsOf(gateways, name), before); late != nil {
-				err = errors.Join(err, fmt.Errorf("these clients of volume %s have not reached all bricks, and may need "+
-					"remounting: %s", name, list(late)))
+				err = errors.Join(err, fmt.Errorf("these clients of volume %s have not reached all bricks, and may "+
+					"need remounting: %s", name, list(late)))
 			}
 		}
 		return err

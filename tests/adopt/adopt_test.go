@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -99,6 +100,19 @@ func TestThereAndBack(t *testing.T) {
 	for _, v := range []string{"vol", "dispersed", "sharded"} {
 		r.await("s1", "gluster volume heal "+v+" info | grep -c 'entries: 0' | grep 3")
 	}
+}
+
+// TestBusyClients has fio write through a mount and through libgfapi during an adoption, and verify afterwards.
+func TestBusyClients(t *testing.T) {
+	r := newRig(t)
+	tier.Needs(t, "fio")
+	r.volume("vol", "disperse 3", "s1")
+	r.on("c1", `cd /run; options="--rw=randwrite --bs=64k --size=40M --rate=,1m --verify=crc32c --fallocate=none"
+		fio $options --name=mount --directory=/mnt/vol --numjobs=3 & mount=$!
+		fio $options --name=api --ioengine=gfapi --brick=s2 --volume=vol --create_on_open=1 & api=$!
+		until [ -s /mnt/vol/api.0.0 ]; do kill -0 $api; sleep 0.2; done
+		ssh s1 `+adopt+`; wait $mount; wait $api
+		ssh s2 grep 'has.connected.*gfapi' /var/log/gofs/gofs.gateway.log`)
 }
 
 // TestChanges adopts a pool with pending heals and unusual brick IDs, and gives it back with another configuration.

@@ -77,6 +77,7 @@ var laws = []law{
 	{of: "internal/inspect", not: "...", unless: "protocol/mgmt xlators/iostats",
 		why: "bricks, mounts and the daemon share it"},
 	{of: "protocol/rest", not: "...", unless: "protocol/mgmt", why: "programs outside this module use it"},
+	{of: "server/adopt/glusterd", not: "...", unless: "internal/durable xlators/fop", why: "it knows only GlusterFS"},
 	{of: "server/doctor", not: "...", unless: "protocol/mgmt cluster/quorum", why: "findings are pure"},
 	{of: "server/web", not: "...",
 		unless: "protocol/mgmt protocol/rest protocol/strangers server/mgmt/store server/mgmt/audit",

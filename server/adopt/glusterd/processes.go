@@ -54,17 +54,20 @@ func Processes(roles ...Role) (pids []int) {
 
 // roleOf returns 0 for a mount, and for any other process that glusterd has not started.
 func roleOf(args []string) Role {
-	var id string
-	if i := slices.Index(args, "--volfile-id"); i >= 0 && i+1 < len(args) {
-		id = args[i+1]
+	value := func(flag string) string {
+		if i := slices.Index(args, flag); i >= 0 && i+1 < len(args) {
+			return args[i+1]
+		}
+		return ""
 	}
+	id := value("--volfile-id")
 	kind, _, internal := strings.Cut(id, "/")
 	switch {
 	case len(args) > 0 && filepath.Base(args[0]) == "glusterd":
 		return Daemon
 	case id == "gluster/quotad":
 		return QuotaDaemon
-	case internal && kind == "rebalance", slices.Contains(args, "--socket-file") && slices.Contains(args, "rebalance"):
+	case internal && kind == "rebalance", value("--process-name") == "rebalance":
 		return Rebalancer
 	case internal && slices.Contains([]string{"gluster", "shd", "snapd", "gfproxyd"}, kind):
 		return Background
@@ -93,7 +96,8 @@ func Connections(port string) (conns []*net.TCPConn) {
 			f := os.NewFile(uintptr(ours), "glusterd")
 			nc, err := net.FileConn(f)
 			f.Close()
-			if c, ok := nc.(*net.TCPConn); ok && c.RemoteAddr() != nil && strings.HasSuffix(c.LocalAddr().String(), ":"+port) {
+			if c, ok := nc.(*net.TCPConn); ok && c.RemoteAddr() != nil &&
+				strings.HasSuffix(c.LocalAddr().String(), ":"+port) {
 				conns = append(conns, c)
 			} else if err == nil {
 				nc.Close()
