@@ -41,6 +41,10 @@ func secure[C net.Conn](ctx context.Context, nc net.Conn, token string,
 			nc.Close()
 		}
 	}()
+	if tcp, ok := nc.(*net.TCPConn); ok { // clients may be paused while we wait for a machine that has died
+		const probe = 3 * time.Second
+		tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: probe, Interval: probe, Count: 5})
+	}
 	credential, err := identity.Issue("adopt", []byte(token))
 	if err != nil {
 		return nil, err

@@ -36,6 +36,8 @@ func translateBack(rec *record, now *store.State, r *Report) *handback {
 			r.add(Blocks, "%s was not in GlusterFS's pool. Move its bricks to other servers, and detach it", is.Name())
 		} else if is.UUID == "" {
 			r.add(Blocks, "%s has been detached, and GlusterFS expects it. Have it join again", was.Name())
+		} else if was.Hosts != nil && !slices.Contains(is.Hosts, was.Name()) {
+			r.add(Blocks, "GlusterFS knows %s as %s. Change that back with 'gofs peer rename'", is.Name(), was.Name())
 		}
 	}
 	if !slices.Equal(rec.Adopted.Options, now.Options) {

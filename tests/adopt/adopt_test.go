@@ -110,7 +110,7 @@ func TestBusyClients(t *testing.T) {
 	r.on("c1", `cd /run; options="--rw=randwrite --bs=64k --size=40M --rate=,1m --verify=crc32c --fallocate=none"
 		fio $options --name=mount --directory=/mnt/vol --numjobs=3 & mount=$!
 		fio $options --name=api --ioengine=gfapi --brick=s2 --volume=vol --create_on_open=1 & api=$!
-		until [ -s /mnt/vol/api.0.0 ]; do kill -0 $api; sleep 0.2; done
+		until ssh s1 test -s /srv/vol/api.0.0; do kill -0 $api; sleep 0.2; done
 		ssh s1 `+adopt+`; wait $mount; wait $api
 		ssh s2 grep 'has.connected.*gfapi' /var/log/gofs/gofs.gateway.log`)
 }
@@ -275,6 +275,17 @@ func TestInterrupted(t *testing.T) {
 	r.interrupt(undo, "Sending the clients back")
 	r.on("s2", undo)
 	w.stop()
+}
+
+// TestLeftOut has an administrator wrongly claim that a server is powered off.
+func TestLeftOut(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	r.interrupt(adopt, "Clients are paused")
+	r.on("s1", adopt+" --without s3")
+	r.await("s3", "gofs volume status vol --json | grep 'still serving it'")
+	r.on("s3", "kill $(pids '^[^ ]*glusterfsd')")
+	r.await("s3", "gofs volume status vol | grep -c '^Brick.* Y ' | grep 3")
 }
 
 // TestPause logs how long a writer waits on a volume with few files, and on one with $GOFS_ADOPT_FILES.

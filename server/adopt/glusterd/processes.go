@@ -19,6 +19,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A Role is what one of GlusterFS's server processes does.
@@ -50,6 +52,22 @@ func Processes(roles ...Role) (pids []int) {
 		}
 	}
 	return pids
+}
+
+// CheckUnserved returns an error if one of GlusterFS's brick processes has this directory open.
+func CheckUnserved(brick string) error {
+	if _, err := os.Lstat(filepath.Join(brick, fop.HiddenDir, "changelogs")); err != nil {
+		return nil // GlusterFS has never served it
+	}
+	brick, _ = filepath.EvalSymlinks(brick)
+	for _, pid := range Processes(BrickServer) {
+		if p, err := procfs.NewProc(pid); err == nil {
+			if open, _ := p.FileDescriptorTargets(); slices.Contains(open, brick) {
+				return fmt.Errorf("GlusterFS is still serving it; stop its process %d", pid)
+			}
+		}
+	}
+	return nil
 }
 
 // roleOf returns 0 for a mount, and for any other process that glusterd has not started.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/server/adopt/glusterd"
 )
 
 // A process is a running brick, started by this daemon or an earlier one.
@@ -68,6 +69,9 @@ func (s *Supervisor) findAt(file string) (*process, error) {
 
 // start starts the brick on its port. It does not wait until the brick serves.
 func (s *Supervisor) start(spec *Spec) (*process, error) {
+	if err := glusterd.CheckUnserved(spec.Path); err != nil {
+		return nil, err
+	}
 	args, port, err := s.arguments(spec)
 	if err != nil {
 		return nil, err
