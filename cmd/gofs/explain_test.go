@@ -97,6 +97,7 @@ func TestExamplesParse(t *testing.T) {
 func TestProcessExamplesParse(t *testing.T) {
 	sets := map[string]*flag.FlagSet{"brick": brickFlags(new(brick.Config))}
 	sets["gateway"] = gatewayFlags(new(gatewayConfig))
+	sets["adopt"] = adoptFlags(new(adoptConfig))
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
 	sets["heald"], _, _ = healdFlags(new(heald.Config))
 	sets["rebalance"], _, _, _ = rebalanceFlags(new(rebalance.Config))

@@ -108,7 +108,7 @@ func TestBusyClients(t *testing.T) {
 	tier.Needs(t, "fio")
 	r.volume("vol", "disperse 3", "s1")
 	r.on("c1", `cd /run; options="--rw=randwrite --bs=64k --size=40M --rate=,1m --verify=crc32c --fallocate=none"
-		fio $options --name=mount --directory=/mnt/vol --numjobs=3 & mount=$!
+		fio $options --name=fuse --directory=/mnt/vol --numjobs=3 & mount=$!
 		fio $options --name=api --ioengine=gfapi --brick=s2 --volume=vol --create_on_open=1 & api=$!
 		until ssh s1 test -s /srv/vol/api.0.0; do kill -0 $api; sleep 0.2; done
 		ssh s1 `+adopt+`; wait $mount; wait $api
