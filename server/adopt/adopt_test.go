@@ -28,7 +28,8 @@ func pair(options ...string) (nodes []*node) {
 			v.Options[key] = value
 		}
 		nodes = append(nodes, &node{uuid: name, name: name, ip: fmt.Sprint("192.0.2.", i+1), facts: &facts{
-			Glusterd: []int{9}, State: &glusterd.State{UUID: name, Volumes: map[string]*glusterd.Volume{"v": v},
+			Installed: true, Glusterd: []int{9},
+			State: &glusterd.State{UUID: name, Volumes: map[string]*glusterd.Volume{"v": v},
 				Peers: map[string]glusterd.Peer{other: {Hosts: []string{other}, Member: true}}}}})
 	}
 	return nodes

@@ -57,8 +57,10 @@ func run(ctx context.Context, words ...string) (string, error) {
 	return text, nil
 }
 
+// gluster runs GlusterFS's own command line, which the package gofs-gluster-compat may have renamed.
 func gluster(ctx context.Context, words ...string) (string, error) {
-	return run(ctx, append([]string{"gluster", "--mode=script"}, words...)...)
+	renamed, _ := exec.LookPath("gluster.distrib")
+	return run(ctx, append([]string{cmp.Or(renamed, "gluster"), "--mode=script"}, words...)...)
 }
 
 func systemctl(ctx context.Context, words ...string) error {

@@ -3,8 +3,10 @@ package adopt
 import (
 	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
@@ -41,8 +43,9 @@ func (a *agent) facts(ctx context.Context, _ *mgmt.None) (f *facts, err error) {
 	f.Hostname, _ = os.Hostname()
 	_, err = os.Stat(a.Gluster.Path("secure-access"))
 	f.TLS = err == nil
-	_, err = run(ctx, "sh", "-c", "command -v glusterd && gluster --version | head -n 1 | grep -v gofs")
-	f.Installed = err == nil
+	version, _ := gluster(ctx, "--version")
+	_, err = exec.LookPath("glusterd")
+	f.Installed = err == nil && strings.HasPrefix(version, "glusterfs") && !strings.Contains(version, "gofs")
 	if a.Gluster.Fenced() {
 		f.State, err = a.record.Original, nil
 	} else {

@@ -140,6 +140,9 @@ func checkNode(n *node, r *Report) {
 		r.add(Blocks, "gofs cannot serve the LVM snapshots %s. Copy what you need from them, and run 'gluster "+
 			"snapshot delete all'", list(n.Snapshots))
 	}
+	if !n.Installed {
+		r.add(Risk, "%s lacks glusterd or GlusterFS's own gluster command, which a rollback needs", n.name)
+	}
 	if n.GofsInUse {
 		r.add(Blocks, "gofs is already in use on %s. Stop its daemon, and move its configuration aside", n.name)
 	}

@@ -35,8 +35,9 @@ func (c *cluster) mountGluster(subdir string) (string, error) {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() { exec.Command("umount", "-flc", dir).Run() })
+	// A client that is refused unmounts itself, and its mount helper does not always notice.
 	out, err := shell(2*time.Minute, "mount -t glusterfs -o acl,attribute-timeout=0,entry-timeout=0,log-file=%s.log "+
-		"%s:/v%s %[1]s", dir, c.addr, subdir)
+		"%s:/v%s %[1]s && test $(stat -c %%i %[1]s) = 1", dir, c.addr, subdir)
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, out)
 	}
