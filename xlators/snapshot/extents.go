@@ -114,3 +114,15 @@ func mappedExtents(f *os.File, length int64) (list []extent, err error) {
 	}
 	return list, nil
 }
+
+// hasHole reports whether a range of a file is known to include a hole before the file's end.
+func hasHole(path string, off, length int64) bool {
+	f, err := openStream(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	hole, err := f.Seek(off, unix.SEEK_HOLE)
+	size, _ := f.Seek(0, unix.SEEK_END)
+	return err == nil && hole < min(off+length, size)
+}

@@ -151,9 +151,11 @@ func (s *Store) beforeChange(ctx context.Context, by *fop.Caller, g fop.GFID, of
 	if err != nil {
 		return err
 	}
-	// Overwriting shared blocks takes space. The Disk expects that only of buffered writes.
-	if s.reflinks && writes > 0 && off < v.length[of] && (by == nil || !by.Granted) {
-		if err := s.disk.Room(by, fop.Space{Bytes: writes}); err != nil {
+	// Overwriting shared blocks or a hole takes space, which the Disk expects only of buffered writes. It must not come
+	// from the reserve, without which we could neither save an inode nor restore a snapshot.
+	if writes > 0 && off != attributesOnly && (by == nil || !by.Granted) {
+		err, program := s.disk.Room(by, fop.Space{Bytes: writes}), by == nil || by.Role == fop.Program
+		if err != nil && (s.reflinks && off < v.length[of] || program && hasHole(s.livePath(g, of), off, writes)) {
 			return s.refusal(g, err)
 		}
 	}

@@ -218,6 +218,20 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
+func TestSparseFileLeavesRoomForARestore(t *testing.T) {
+	mnt := mkfs(t, "xfs")
+	s := open(t, mnt+"/b")
+	check(s.Take(1))
+	g, f := newFile(s, "f", 10)
+	defer f.Close()
+	must(s.Truncate(t.Context(), &fop.TruncateReq{Req: user(), GFID: g, Size: 1 << 30}))
+	sh("sync -f %s; fallocate -l $(($(stat -f -c '%%a*%%S' %[1]s) - 20000000)) %[1]s/filler", mnt)
+	for off, data := int64(0), strings.Repeat("x", 1<<18); write(f, off, data) == nil; {
+		off += int64(len(data))
+	}
+	check(cmp.Or((&Builder{Target: s, ID: 1}).CheckRestore(t.Context()), write(f, 0, "takes no space")))
+}
+
 func TestCostFollowsTheChanges(t *testing.T) {
 	onEachFilesystem(t, func(t *testing.T, mnt string) {
 		s := open(t, mnt+"/b")
