@@ -170,7 +170,20 @@ func (a *agent) identity(_ context.Context, r *record) (string, error) {
 	if err := a.setConfigurationAside(); err != nil {
 		return "", err
 	}
+	if err := a.linkHooks(); err != nil {
+		return "", err
+	}
 	return pool.NewIdentity(a.WorkDir, r.Original.UUID)
+}
+
+// linkHooks has the daemon run glusterd's hook scripts.
+func (a *agent) linkHooks() error {
+	dir := filepath.Join(a.WorkDir, "hooks")
+	err := cmp.Or(os.MkdirAll(dir, 0o755), os.Symlink(a.Gluster.Path("hooks"), filepath.Join(dir, "adopted")))
+	if err != nil && !os.IsExist(err) {
+		return err
+	}
+	return durable.SyncDir(dir)
 }
 
 // setConfigurationAside empties the directory of the daemon, which is not running, but for what belongs to the machine.

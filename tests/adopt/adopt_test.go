@@ -80,6 +80,7 @@ func TestThereAndBack(t *testing.T) {
 	r.follow("s1", "Adopt")
 	check("gofs")
 	r.refuses("s2", adopt, "adopted already")
+	r.on("s2", "test /var/lib/gofs/hooks/adopted/1 -ef /var/lib/glusterd/hooks/1")
 	r.await("s1", "gofs volume quota vol list | grep '^/tree .*50.0MB .*70%'")
 	r.await("c1", "truncate -s 0 /mnt/vol/tree/huge; truncate -s 60M /mnt/vol/tree/huge 2>&1 | grep 'quota exceeded'")
 	r.fill("new")
