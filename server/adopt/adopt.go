@@ -59,7 +59,7 @@ func Adopt(ctx context.Context, cfg Config) error {
 		var r Report
 		for _, n := range c.nodes {
 			if n.Record != nil && n.Record.Progress == returning {
-				return fmt.Errorf("%w on %s", errUndoing, n.name)
+				return fmt.Errorf("%s says that %w", n.name, errUndoing)
 			}
 		}
 		switch {
@@ -110,6 +110,9 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 		return nil, err
 	}
 	old.reportLocks(r)
+	if err := c.oldBricksOnline(ctx, c.nodes[0].State.Volumes); err != nil {
+		r.add(Differs, "The pool may be degraded: %v, or glusterd does not say. gofs starts all bricks", err)
+	}
 	for _, name := range s.Names() {
 		v, pending := s.Volumes[name], false
 		for _, b := range v.Bricks {
@@ -122,6 +125,8 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 		}
 		if pending && v.Redundancy == 0 && v.Replica > 1 {
 			checkSplitBrain(ctx, name, r)
+		} else if pending && v.Redundancy > 0 {
+			r.add(Carries, "The pending heals of volume %s", name)
 		}
 		c.checkClients(name, old, r)
 	}
@@ -215,7 +220,27 @@ func (c *crew) adopt(ctx context.Context, first *store.State) error {
 	} else if err == nil {
 		c.say("gofs is serving the pool.")
 	}
+	if err == nil {
+		c.reportDependents(ctx)
+	}
 	return err
+}
+
+// reportDependents says which server each client now needs. That is not always the one that it has mounted from.
+func (c *crew) reportDependents(ctx context.Context) {
+	gateways, err := ask(ctx, c, askGateway, nil)
+	for i := 0; i < len(gateways) && err == nil; i++ {
+		var names []string
+		for _, client := range gateways[i].Clients {
+			names = append(names, glusterd.ParseClient(client.ID).String())
+		}
+		if names != nil {
+			c.say("These clients now depend on %s: %s", c.nodes[i].name, list(names))
+		}
+	}
+	if c.Without != "" {
+		c.say("Warning: clients that were using %s may get ENOTCONN until you mount them again.", c.Without)
+	}
 }
 
 // takeClients does everything up to the point where GlusterFS's bricks can be stopped.
@@ -357,6 +382,7 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 
 // gather waits for all clients, and looks once more for what they would lose.
 func (c *crew) gather(ctx context.Context, s *store.State) error {
+	said := ""
 	return c.unlessForced(ctx, until(ctx, arrivalTime, func() error {
 		old, err := c.arrivals(ctx, mgmt.Gathering)
 		if err != nil {
@@ -365,7 +391,11 @@ func (c *crew) gather(ctx context.Context, s *store.State) error {
 		var r Report
 		old.reportLocks(&r)
 		_, err = c.disks(ctx, s, &r)
-		return errors.Join(err, r.obstacles(c.Force))
+		if err = errors.Join(err, r.obstacles(c.Force)); err != nil && err.Error() != said {
+			said = err.Error()
+			c.say("Still waiting: %s", said)
+		}
+		return err
 	}))
 }
 

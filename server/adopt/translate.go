@@ -217,6 +217,8 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	if options["auth.allow"] != "*" {
 		options["auth.allow"] = strings.TrimPrefix(options["auth.allow"]+","+strings.Join(servers, ","), "none,")
 		r.add(Differs, "Volume %s: the servers are added to auth.allow, since GlusterFS admits them anyway", v.Name)
+	} else if rejected := options["auth.reject"]; rejected != "" {
+		r.add(Carries, "Volume %s goes on refusing %s (auth.reject), and no other address", v.Name, rejected)
 	} else if !isOn(options["server.ssl"]) {
 		r.add(Carries, "Volume %s stays open to every machine (auth.allow *)", v.Name)
 	}
