@@ -20,6 +20,7 @@ ip               iproute2                 iproute                        test,be
 ps               procps                   procps-ng                      test,bench
 rsync            rsync                    rsync                          test,bench
 sqlite3          sqlite3                  sqlite                         test,bench
+sshd             openssh-server           openssh-server                 bench
 logrotate        logrotate                logrotate                      test
 mkfs.ext4        e2fsprogs                e2fsprogs                      test
 python3          python3                  python3                        test

@@ -20,7 +20,8 @@ import (
 type Graph struct {
 	xlator.Xlator
 	o         *Options
-	root      fop.GFID // of Options.Subdir
+	root      fop.GFID     // of Options.Subdir
+	first     *connections // of the graph that it began with
 	volumeID  string
 	stop      context.CancelFunc
 	following sync.WaitGroup
@@ -55,7 +56,7 @@ func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error)
 	if snapshotIn(text) != "" {
 		o.Flags |= syscall.MS_RDONLY
 	}
-	g := &Graph{Xlator: top, o: o}
+	g := &Graph{Xlator: top, o: o, first: o.conns}
 	if g.root, err = o.reach(ctx, top, o.conns, text); err != nil {
 		top.Close()
 		log.Error("the volume cannot be reached", "volume", o.Volume, "reason", err)
@@ -68,6 +69,18 @@ func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error)
 		g.following.Go(func() { o.follow(ctx, graphs, text, log) })
 	}
 	return g, nil
+}
+
+// AwaitBricks waits until all bricks are connected, or ctx ends. Connect needs only a quorum, and the others would have
+// to be healed of whatever is changed before they are there.
+func (g *Graph) AwaitBricks(ctx context.Context) {
+	all := newConnections()
+	g.first.mu.Lock()
+	for brick := range g.first.up {
+		all.up[brick] = true
+	}
+	g.first.mu.Unlock()
+	g.first.catchUp(ctx, all)
 }
 
 // VolumeID returns the volume's UUID.

@@ -92,6 +92,7 @@ func commands() []command {
 		deviceCommands(),
 		volumeCommands(),
 		quotaCommands(),
+		geoCommands(),
 		brickCommands(),
 		snapshotCommands(),
 	))

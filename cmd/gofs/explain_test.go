@@ -99,6 +99,7 @@ func TestProcessExamplesParse(t *testing.T) {
 	sets["gateway"] = gatewayFlags(new(gatewayConfig))
 	sets["adopt"] = adoptFlags(new(adoptConfig))
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
+	sets["georep"] = georepFlags(new(bool))
 	sets["heald"], _, _ = healdFlags(new(heald.Config))
 	sets["rebalance"], _, _, _ = rebalanceFlags(new(rebalance.Config))
 	for _, cmd := range processCommands() {

@@ -85,7 +85,7 @@ func (c *cli) help(_ context.Context, args []string) error {
 }
 
 func (c *cli) volumeHelp(context.Context, []string) error {
-	c.helpOf("gofs volume commands", slices.Concat(volumeCommands(), quotaCommands(), brickCommands()))
+	c.helpOf("gofs volume commands", slices.Concat(volumeCommands(), quotaCommands(), geoCommands(), brickCommands()))
 	return nil
 }
 

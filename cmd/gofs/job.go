@@ -54,7 +54,7 @@ func (c *cli) jobList(ctx context.Context, args []string) error {
 	if done {
 		return err
 	}
-	const row = "%-20s %-12s %-24s %10s %10s %s\n"
+	row := "%-20s " + titleFormat(jobs) + " %-24s %10s %10s %s\n"
 	fmt.Fprintf(c.stdout, row, "Volume", "Job", "Status", "Files", "Size", "Time left")
 	for i := range jobs {
 		j := &jobs[i]
@@ -91,7 +91,7 @@ func (c *cli) jobHistory(ctx context.Context, args []string) error {
 	if done {
 		return err
 	}
-	const row = "%-20s %-12s %-10s %-19s %10s %10v %10s %8v\n"
+	row := "%-20s " + titleFormat(jobs) + " %-10s %-19s %10s %10v %10s %8v\n"
 	fmt.Fprintf(c.stdout, row, "Volume", "Job", "Status", "Started (UTC)", "Run time", "Files", "Size", "Failures")
 	for _, j := range jobs {
 		_, status := jobStatus("", j.State)
@@ -119,4 +119,13 @@ func jobControl(order string) func(*cli, context.Context, []string) error {
 		fmt.Fprintf(c.stdout, "job %s: success\n", order)
 		return nil
 	}
+}
+
+// titleFormat returns the format of a column that is wide enough for all titles.
+func titleFormat(jobs []mgmt.Job) string {
+	width := 12
+	for i := range jobs {
+		width = max(width, len(jobs[i].Title()))
+	}
+	return fmt.Sprintf("%%-%ds", width)
 }

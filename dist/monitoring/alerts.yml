@@ -127,6 +127,14 @@ groups:
           summary: "The web certificate of {{ $labels.instance }} expires within two weeks."
           description: "Renew {{ $labels.file }}; no restart is needed."
 
+      - alert: GofsSecondSiteBehind
+        expr: max by (job, volume, peer) (gofs_geo_lag_seconds and gofs_geo_late > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Geo-replication of volume {{ $labels.volume }} is {{ $value | humanizeDuration }} behind."
+          description: "gofs volume geo-replication {{ $labels.volume }} status"
+
       - alert: GofsJobStands
         expr: max by (job, volume, kind) (gofs_job_state{kind!="heal", state=~"waits|failed"}) > 0
         for: 30m
@@ -136,7 +144,7 @@ groups:
           description: "gofs job list"
 
       - alert: GofsNeedsAPerson
-        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files|quota-reached|quota-count-failed|rot-pending|rot-repaired|rot-unchecked"}) > 0
+        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files|quota-reached|quota-count-failed|geo-differs|geo-faulty|rot-pending|rot-repaired|rot-unchecked"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -14,6 +14,8 @@ tests:
       - {series: 'gofs_brick_corrupt_files{job="gofs", volume="v", state="lost"}', values: 0+0x60 1+0x60}
       - {series: 'gofs_volume_heal_entries{job="gofs", volume="v"}', values: 0+0x60 9+0x60}
       - {series: 'gofs_certificate_end_time_seconds{job="gofs"}', values: 9000000+0x60 90000+0x60}
+      - {series: 'gofs_geo_lag_seconds{job="gofs", volume="v"}', values: 5+0x60 1000+60x60}
+      - {series: 'gofs_geo_late{job="gofs", volume="v"}', values: 0+0x60 1+0x60}
       - {series: 'gofs_job_state{job="gofs", kind="drain", state="waits"}', values: 0+0x60 1+0x60}
       - {series: 'gofs_findings{job="gofs", check="clock"}', values: 0+0x60 1+0x60}
       - {series: 'gofs_brick_bytes{job="gofs", state="total"}', values: 100+0x60 100+0x60}
@@ -46,6 +48,7 @@ tests:
           - {labels: '{alertname="GofsVolumeNearlyFull"}', value: 1}
           - {labels: '{alertname="GofsDevicesNearlyPromised"}', value: 1}
           - {labels: '{alertname="GofsCertificateEnds"}', value: 1}
+          - {labels: '{alertname="GofsSecondSiteBehind"}', value: 1}
           - {labels: '{alertname="GofsJobStands"}', value: 1}
           - {labels: '{alertname="GofsNeedsAPerson"}', value: 1}
 

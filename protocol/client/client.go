@@ -191,6 +191,10 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		epoch, err := opts.Int("epoch", 0)
+		if err != nil {
+			return nil, err
+		}
 		host, _ := os.Hostname()
 		c := &client{
 			env: env, dial: dial, pingTimeout: timeout, frameTimeout: frames,
@@ -201,7 +205,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Volume:     opts.Str("volume", opts.Str("volume-id", "")),
 				Brick:      opts.Str("remote-subvolume", ""),
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
-				Snapshot: uint64(snapshot), Timeline: uint64(timeline),
+				Snapshot: uint64(snapshot), Timeline: uint64(timeline), Epoch: uint64(epoch),
 			},
 			handles: map[uint64]handle{},
 			stopped: make(chan struct{}),

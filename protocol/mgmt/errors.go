@@ -23,6 +23,7 @@ const (
 	CodeNotAdmitted   = 13    // the volume does not admit this machine, or does not exist
 	CodeNotStarted    = 251   // volume heal info of a volume that is not started
 	CodeNotReplicated = 234   // volume heal info of a volume without copies
+	CodeNotPaused     = 253   // geo-replication resume without a pause
 	CodeHasBricks     = 3     // the node to detach hosts bricks
 	CodeOffline       = 107   // the brick asked for is not running
 	CodeStopped       = 108   // nor is it meant to: its volume is not started

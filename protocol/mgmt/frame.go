@@ -17,6 +17,7 @@ const (
 	KindRaft   byte = 'r' // the daemons' log, after Greet
 	KindGossip byte = 'g' // the daemons' gossip, encrypted with the pool's key
 	KindData   byte = 'd' // protocol/wire, on brick ports
+	KindGeo    byte = 'x' // protocol/geo, between the daemons of two sites
 	// KindSecure is TLS. In it comes another stream, from its first five bytes on.
 	KindSecure byte = 's'
 	// KindCertified is KindSecure with certificates of the administrator's own authority, for ClientCertify.

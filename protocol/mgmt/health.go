@@ -121,6 +121,7 @@ type VolumeHealth struct {
 
 	Conflicts Conflicts      `json:"conflicts,omitzero"`
 	Snapshots SnapshotHealth `json:"snapshots"`
+	Sessions  []GeoSession   `json:"sessions,omitempty"` // of geo-replication
 
 	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
 	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended

@@ -85,6 +85,7 @@ type Snapshot struct {
 	Schedule    string    `json:"schedule,omitempty"` // the one that took it, and will delete it
 	Created     time.Time `json:"created"`
 	Active      bool      `json:"active"`
+	Round       string    `json:"round,omitempty"` // of geo-replication; the same UUID on both sites
 	// Lacking are the bricks on which it has yet to be rebuilt, as host:path.
 	Lacking []string        `json:"lacking,omitempty"`
 	Bricks  []SnapshotBrick `json:"bricks,omitempty"` // only from SnapshotStatus

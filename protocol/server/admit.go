@@ -159,7 +159,7 @@ func (s *Server) admit(c *conn) error {
 
 // Recheck gives connected clients their new rights, after Config.Auth has changed its mind. Those that judge refuses
 // are cut off. It returns when they are told.
-func (s *Server) Recheck(judge func(from Origin) (permit.Rights, error)) {
+func (s *Server) Recheck(judge func(Origin, *wire.Hello) (permit.Rights, error)) {
 	s.mu.Lock()
 	s.rules++
 	conns := slices.Collect(maps.Values(s.conns))
@@ -168,11 +168,34 @@ func (s *Server) Recheck(judge func(from Origin) (permit.Rights, error)) {
 	defer wg.Wait()
 	for _, c := range conns {
 		wg.Go(func() {
-			if rights, err := judge(c.from); err != nil {
+			if rights, err := judge(c.from, c.hello); err != nil {
 				c.bye(err.Error())
 			} else if view, ok := c.top.(*permit.View); ok {
 				view.Set(rights)
 			}
 		})
 	}
+}
+
+// Fence cuts off the workers of earlier epochs, which Config.Auth must already refuse. It reports whether all of their
+// requests have ended.
+func (s *Server) Fence(epoch uint64) bool {
+	s.mu.Lock()
+	if s.epoch < epoch {
+		s.epoch = epoch
+		s.rules++
+	}
+	conns := slices.Collect(maps.Values(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		if c.hello.IsFencedBy(epoch) {
+			c.bye("a later attempt of geo-replication has begun")
+			select {
+			case <-c.gone:
+			case <-time.After(s.cfg.HandshakeTimeout):
+				return false
+			}
+		}
+	}
+	return true
 }

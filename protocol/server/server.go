@@ -114,6 +114,7 @@ type Server struct {
 	mu        sync.Mutex
 	closed    bool
 	rules     int    // counts the calls of Recheck
+	epoch     uint64 // guarded by mu; the highest one given to Fence
 	down      string // why clients are refused; "": they are not
 	listeners map[net.Listener]struct{}
 	raw       map[net.Conn]struct{} // all connections, before their handshake too

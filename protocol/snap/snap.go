@@ -143,6 +143,7 @@ type Status struct {
 	Copies        bool   // its filesystem has no reflinks
 	Inodes, Bytes uint64 // see snapshot.Store.Usage
 	DiskSize      uint64 // in bytes
+	DiskFree      uint64
 }
 
 // A Query has the parameters of the questions.

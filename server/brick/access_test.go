@@ -1,10 +1,12 @@
 package brick
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -36,4 +38,25 @@ func TestAccessOfConnected(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Only the latest worker of geo-replication may write to a secondary.
+func TestEpochsFenceWorkers(t *testing.T) {
+	cfg := newConfig(t, map[string]string{"features.read-only": "on"})
+	run(t, cfg)
+	port := await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving }).Port
+	chmod := &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID, Valid: fop.SetMode, Mode: 0o700}
+	connect := func(epoch string, want syscall.Errno) chan bool {
+		x, news := come(t, port, xlator.Options{"mount": "m" + epoch, "epoch": epoch})
+		wantEvent(t, news, want != syscall.ENOTCONN)
+		if _, err := x.Setattr(t.Context(), chmod); fop.Errno(err) != want {
+			t.Errorf("epoch %s: %v, want %v", epoch, err, want)
+		}
+		return news
+	}
+	connect("0", syscall.EROFS)
+	earlier := connect("1", 0)
+	connect("3", 0)
+	wantEvent(t, earlier, false)
+	connect("2", syscall.ENOTCONN)
 }

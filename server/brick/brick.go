@@ -249,9 +249,10 @@ type process struct {
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
-	mu   sync.Mutex
-	opts options // guarded by mu
-	down string  // guarded by mu; why it does not serve, "" if it does
+	mu    sync.Mutex
+	opts  options // guarded by mu
+	epoch uint64  // guarded by mu; see wire.Hello
+	down  string  // guarded by mu; why it does not serve, "" if it does
 }
 
 // serve serves top to clients until ctx ends and then takes everything down.

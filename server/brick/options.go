@@ -43,10 +43,13 @@ func (b *process) setOptions(opts options) {
 	b.snapshots.setOptions(opts.snapshots)
 	b.mu.Lock()
 	changed := b.opts.access != opts.access
-	b.opts = opts
+	b.opts, b.epoch = opts, max(b.epoch, opts.snapshots.epoch)
 	b.mu.Unlock()
 	if changed && b.srv != nil {
 		b.srv.Recheck(b.judge)
+	}
+	if opts.snapshots.epoch != 0 && b.srv != nil {
+		b.srv.Fence(opts.snapshots.epoch)
 	}
 	if b.cfg.Level != nil {
 		level, _ := logfile.Level(strings.ToUpper(opts.level))
@@ -74,7 +77,7 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	b.mu.Lock()
 	opts := b.opts
 	b.mu.Unlock()
-	rights, err := b.judge(from)
+	rights, err := b.judge(from, hello)
 	if err == nil && hello.Graph < opts.graph && hello.Snapshot == 0 {
 		return rights, fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
 	}
@@ -88,19 +91,33 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	if why := b.whyQuarantined(); err == nil && why != "" && !(hello.Confirms && rights.Server) {
 		return rights, fmt.Errorf("%s: %w", why, syscall.EAGAIN)
 	}
-	if hello.Mount != 0 || !rights.Server { // healers and movers come all the time
+	if err == nil && hello.Epoch != 0 && hello.Snapshot == 0 && !b.srv.Fence(hello.Epoch) {
+		return rights, fmt.Errorf("an earlier worker of geo-replication is still at work: %w", syscall.EAGAIN)
+	}
+	if hello.Mount != 0 && hello.Epoch == 0 || !rights.Server { // healers and workers come all the time
 		b.visits.add(b.cfg.Volume, from.Addr, opts.access.Invitation(from.Peer.Key), err)
 	}
 	return rights, err
 }
 
 // judge returns what the volume lets a client do, or why it does not admit it.
-func (b *process) judge(from server.Origin) (permit.Rights, error) {
+func (b *process) judge(from server.Origin, hello *wire.Hello) (permit.Rights, error) {
 	b.mu.Lock()
-	rules := b.opts.access
+	rules, lookup := b.opts.access, admission.Lookup(b.hosts.lookup)
 	b.mu.Unlock()
 	if b.cfg.Daemon == "" {
-		return rules.Judge(admission.Client(from), net.DefaultResolver.LookupNetIP)
+		lookup = net.DefaultResolver.LookupNetIP
 	}
-	return rules.Judge(admission.Client(from), b.hosts.lookup)
+	rights, err := rules.Judge(admission.Client(from), lookup)
+	if err != nil || hello.Epoch == 0 {
+		return rights, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !rights.Server || hello.IsFencedBy(b.epoch) {
+		return rights, fmt.Errorf("this is not the current worker of geo-replication: %w", syscall.EACCES)
+	} else if hello.Snapshot == 0 {
+		b.epoch = hello.Epoch // the volfile may not have it yet
+	}
+	return permit.Rights{Server: true}, nil
 }

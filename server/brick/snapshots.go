@@ -36,7 +36,7 @@ type snapshotOptions struct {
 	last   fop.SnapshotID
 	served []fop.SnapshotID // activated, and complete on this brick
 
-	timeline uint64 // see wire.Hello
+	timeline, epoch uint64 // see wire.Hello
 }
 
 func parseSnapshotOptions(server *volfile.Node) (o snapshotOptions, err error) {
@@ -51,7 +51,7 @@ func parseSnapshotOptions(server *volfile.Node) (o snapshotOptions, err error) {
 		return list
 	}
 	o = snapshotOptions{ids("snapshots"), cmp.Or(ids("last-snapshot")...), ids("served-snapshots"),
-		cmp.Or(ids("timeline")...)}
+		cmp.Or(ids("timeline")...), cmp.Or(ids("epoch")...)}
 	return o, err
 }
 
@@ -201,7 +201,7 @@ func (s *snapshots) status() snap.Status {
 func (s *snapshots) measure(_ context.Context, q *snap.Step) (st snap.Status, err error) {
 	st = s.status()
 	if fs := new(unix.Statfs_t); unix.Statfs(s.b.cfg.Path, fs) == nil {
-		st.DiskSize = fs.Blocks * uint64(fs.Frsize)
+		st.DiskSize, st.DiskFree = fs.Blocks*uint64(fs.Frsize), fs.Bavail*uint64(fs.Frsize)
 	}
 	if slices.Contains(st.Has, q.ID) {
 		st.Inodes, st.Bytes, err = s.store.Usage(q.ID)

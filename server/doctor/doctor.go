@@ -42,6 +42,7 @@ func Examine(h *mgmt.Health) {
 			e.volume(v)
 		}
 		e.snapshots(&h.Volumes[i])
+		e.sessions(&h.Volumes[i])
 	}
 	e.quorum()
 	e.nodes()

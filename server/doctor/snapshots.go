@@ -38,7 +38,7 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 			return severity != ""
 		})
 	})
-	if s.Count > 0 && full {
+	if s.Count+len(v.Sessions) > 0 && full {
 		e.find(mgmt.Warning, "snapshot-space", at, fmt.Sprintf("A disk of volume %s is nearly full, and deleting "+
 			"files frees no space while a snapshot has them.", v.Name), status, makeRoom)
 	}

@@ -156,6 +156,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 func (e *exam) otherJob(j *mgmt.Job, called string) {
 	at, status := about{volume: j.Volume}, remedy("See the details", "gofs job list %s", j.Volume)
 	switch {
+	case j.Kind == mgmt.JobGeo: // see sessions
 	case j.State == mgmt.RebalanceFailed:
 		e.find(mgmt.Warning, "job-failed", at, called+" did not complete: "+j.Total.Error+".", status)
 	case j.State == mgmt.RebalanceWaits && j.Waiting != "":

@@ -41,6 +41,10 @@ var (
 	quotaBytes  = desc("quota_bytes", "Limits and usage of a directory, in bytes.", "volume", "path", "state")
 	quotaInodes = desc("quota_inodes", "Limits and usage of a directory, in inodes.", "volume", "path", "state")
 
+	geoLag  = desc("geo_lag_seconds", "Age of the last complete round of geo-replication.", "volume", "peer", "role")
+	geoLate = desc("geo_late", "Whether that age exceeds the session's max-lag.", "volume", "peer", "role")
+	geoSent = desc("geo_sent_bytes_total", "Bytes that rounds have sent to the other site.", "volume", "peer")
+
 	jobState    = desc("job_state", "1 for the current state of a job or of healing.", "volume", "kind", "state")
 	jobTimeLeft = desc("job_left_seconds", "Estimated time remaining for a job, if known.", "volume", "kind")
 )
@@ -71,6 +75,7 @@ func (s sink) health(h *mgmt.Health, self string) {
 		}
 	}
 	for i := range h.Volumes {
+		s.sessions(&h.Volumes[i])
 		if h.Volumes[i].Status == "Started" {
 			s.volumeHealth(&h.Volumes[i], self)
 		}
@@ -142,6 +147,21 @@ func (s sink) quotas(v *mgmt.VolumeHealth) {
 				s.gauge(d, float64(l.Soft), v.Name, q.Path, "soft")
 				s.gauge(d, float64(l.Hard), v.Name, q.Path, "hard")
 			}
+		}
+	}
+}
+
+// sessions shows the geo-replication of a volume, even if that is stopped.
+func (s sink) sessions(v *mgmt.VolumeHealth) {
+	for _, e := range v.Sessions {
+		role := "secondary"
+		if e.Primary {
+			role = "primary"
+			s.counter(geoSent, float64(e.Sent), v.Name, e.Peer)
+		}
+		if e.Round != "" {
+			s.gauge(geoLag, e.Lag.Seconds(), v.Name, e.Peer, role)
+			s.gauge(geoLate, truth(e.Late), v.Name, e.Peer, role)
 		}
 	}
 }

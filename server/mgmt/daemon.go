@@ -4,6 +4,7 @@
 //   - pool: the nodes of the pool, and the log of its configuration (packages store and members).
 //   - volumes: the commands about volumes.
 //   - snapshots: the commands about snapshots, their schedules and their repair.
+//   - sessions: geo-replication.
 //   - bricks: the bricks of this node (packages brickproc and portmap).
 //   - provision: the commands about devices, and volumes by size (package placement).
 //   - devices: the devices of this node.
@@ -42,6 +43,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/provision"
+	"github.com/gofs/gofs/server/mgmt/sessions"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/volumes"
 )
@@ -93,6 +95,7 @@ type daemon struct {
 	volumes     *volumes.Volumes
 	devices     *devices.Devices
 	snapshots   *snapshots.Snapshots
+	sessions    *sessions.Sessions
 	provisioner *provision.Provisioner
 	hooks       *hooks.Runner
 	trail       *audit.Trail
@@ -161,6 +164,8 @@ func Run(ctx context.Context, cfg Config) error {
 	mounts := filepath.Clean(cfg.WorkDir) + "-devices"
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
 	d.snapshots = snapshots.New(d.pool, d.bricks, d.routes, cfg.Log)
+	d.sessions = sessions.New(d.pool, d.snapshots, d.routes, sessions.Config{Exe: cfg.Exe, Address: cfg.Address,
+		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.trail.Add})
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
 	mgmt.GetState.Handle(d.routes, d.getState)
@@ -196,6 +201,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })
 	wg.Go(func() { d.snapshots.Run(ctx) })
+	wg.Go(func() { d.sessions.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
 	wg.Go(func() { d.hooks.Run(ctx) })

@@ -108,6 +108,8 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 		return
 	case kind == kindGluster && from.Addr != nil:
 		err = d.handToGateway(ctx, raw)
+	case kind == mgmt.KindGeo:
+		err = d.sessions.Serve(ctx, nc, visit)
 	case kind != mgmt.KindMgmt:
 		err = fmt.Errorf("streams of kind %q are not served here", kind)
 	default:

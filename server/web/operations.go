@@ -57,6 +57,11 @@ func operations() []*operation {
 		op("PUT /volumes/{volume}/schedules/{name}", mgmt.ScheduleSet, "Set snapshot schedule"),
 		op("DELETE /volumes/{volume}/schedules/{name}", mgmt.ScheduleDelete, "Delete snapshot schedule"),
 
+		op("GET /geo-replication?name&peer", mgmt.GeoStatus, "List replication sessions"),
+		op("POST /volumes/{name}/geo-replication", mgmt.GeoControl, "Control replication session").choose("what",
+			"invite", "create", "start", "pause", "resume", "stop", "delete", "config", "promote", "reverse", "verify",
+			"resync", "revoke"),
+
 		op("GET /volumes", mgmt.VolumeInfo, "List volumes"),
 		op("POST /volumes", mgmt.VolumeProvision, "Create volume by size"),
 		oneVolume(op("GET /volumes/{name}", mgmt.VolumeInfo, "Show volume")),

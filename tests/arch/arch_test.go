@@ -60,6 +60,10 @@ var laws = []law{
 		not: "server/... client/... cmd/... protocol/mgmt volfile/... afr/... dht/...",
 		why: "the wire carries fops for any translator"},
 	{of: "protocol/snap", not: "...", unless: "protocol/mgmt xlators/fop", why: "daemons and bricks share it"},
+	{of: "protocol/geo", not: "...", unless: "protocol/mgmt protocol/snap xlators/fop",
+		why: "daemons and workers share it"},
+	{of: "server/georep", not: "...", unless: "protocol/geo protocol/mgmt protocol/snap xlators/fop xlators/xlator",
+		why: "it works between any two kinds of volume"},
 	{of: "protocol/gluster", not: "...", unless: "xlators/fop", why: "it only decodes and encodes"},
 	{of: "protocol/mgmt", not: "...", why: "the management protocol is values and frames"},
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"runtime"
 	"sync"
@@ -43,8 +44,8 @@ ip link set near0 mtu 9000 up && ip route add %[2]s dev near0 src %[3]s`, farNam
 		l.close()
 		return nil, err
 	}
-	l.wg.Go(func() { carry(l.near, l.far) })
-	l.wg.Go(func() { carry(l.far, l.near) })
+	l.wg.Go(func() { carry(l.near, l.far, linkDelay) })
+	l.wg.Go(func() { carry(l.far, l.near, linkDelay) })
 	return l, nil
 }
 
@@ -75,8 +76,8 @@ func newTunnel(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// carry brings each packet from one tunnel to the other, linkDelay after it came. It ends when from is closed.
-func carry(from, to *os.File) {
+// carry brings each packet from one end to the other, with a delay. It ends when from is closed.
+func carry(from io.Reader, to io.Writer, delay time.Duration) {
 	type packet struct {
 		data []byte
 		due  time.Time
@@ -99,7 +100,7 @@ func carry(from, to *os.File) {
 		if err != nil {
 			break
 		}
-		way <- packet{append([]byte(nil), buf[:n]...), time.Now().Add(linkDelay)}
+		way <- packet{append([]byte(nil), buf[:n]...), time.Now().Add(delay)}
 	}
 	close(way)
 	arrival.Wait()

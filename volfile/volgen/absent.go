@@ -58,7 +58,7 @@ var absent = []struct{ keys, why string }{
 	{"features.locks-* features.enforce-mandatory-lock locks.*",
 		"locks are advisory and are handed over on contention"},
 	{"features.barrier*", "use the volume barrier command instead"},
-	{"geo-replication.* changelog.*", "this version has no geo-replication"},
+	{"geo-replication.* changelog.*", "gofs has no changelog; its geo-replication is built on snapshots"},
 	{"debug.* delay-gen.*", "it is for testing GlusterFS itself"},
 	{"diagnostics.*", "the format of logs and statistics is not configurable"},
 	{"storage.linux-* storage.batch-fsync-*", "the I/O method of bricks is not configurable"},

@@ -48,6 +48,8 @@ type DecideReq struct {
 	Again string
 	// Only is, for DecideNames, the one name that matters. If a majority agrees on it, nothing is healed.
 	Only string
+	// Span is, for DecideAttributes, a short range of the file whose data has to be settled wherever it is stored.
+	Span Span
 }
 
 // GrantReq asks for space for buffered changes. A request for nothing gives the previous grant back.

@@ -1,5 +1,7 @@
 package fop
 
+import "encoding/binary"
+
 // The on-disk names of sharding. Package xlators/shard gives them their meaning, and docs/disk-format.md their layouts.
 const (
 	// ShardXattr is the size of a file's shards. A file is sharded if and only if it has this xattr.
@@ -38,3 +40,11 @@ func ShardingOf(xs []Xattr) string {
 // IsFirstShard reports whether the attributes are those of a sharded file's first shard, rather than of the whole file.
 // Applications must never see these.
 func (a *Iatt) IsFirstShard() bool { return a.Sharding != "" && a.Flags&IattAssembled == 0 }
+
+// ShardSizes returns the size of a file's shards and that of the whole file, in bytes, or zeros if it is not sharded.
+func (a *Iatt) ShardSizes() (shard, file uint64) {
+	if b := []byte(a.Sharding); len(b) >= 16 {
+		return binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
+	}
+	return 0, 0
+}

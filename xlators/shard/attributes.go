@@ -140,3 +140,26 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	}
 	return r, nil
 }
+
+// Decide implements xlator.Xlator. With a Span it also settles the shards that this covers.
+func (s *sharder) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.Span.Off >= q.Span.End {
+		return s.Child.Decide(ctx, q)
+	}
+	base, err := s.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
+	if err != nil {
+		return nil, err
+	}
+	if rec, ok := parseRecord(base.Iatt.Sharding); ok {
+		for n := max(q.Span.Off/rec.blockSize, 1); n <= (q.Span.End-1)/rec.blockSize; n++ {
+			shard, err := s.lookupShard(ctx, &q.Req, q.GFID, n)
+			if shard != nil {
+				_, err = s.Child.Decide(ctx, &fop.DecideReq{Req: internal(&q.Req), GFID: shard.GFID, What: q.What})
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return s.Child.Decide(ctx, q)
+}

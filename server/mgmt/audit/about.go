@@ -44,7 +44,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name, mgmt.VolumeBitrot.Name,
 		mgmt.SnapshotCreate.Name, mgmt.SnapshotActivate.Name, mgmt.SnapshotDeactivate.Name, mgmt.SnapshotDelete.Name,
 		mgmt.SnapshotRestore.Name, mgmt.SnapshotClone.Name, mgmt.SnapshotSetConfig.Name, mgmt.ScheduleSet.Name,
-		mgmt.ScheduleDelete.Name,
+		mgmt.ScheduleDelete.Name, mgmt.GeoControl.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -71,6 +71,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	}
 	if of := new(mgmt.Schedule); strings.HasPrefix(method, "snapshot ") && json.Unmarshal(request, of) == nil {
 		words = append(words, of.Volume, of.When)
+	}
+	if geo := new(mgmt.GeoReq); method == mgmt.GeoControl.Name && json.Unmarshal(request, geo) == nil {
+		words = append(words, geo.Peer, geo.Snapshot)
 	}
 	if method == mgmt.VolumeReset.Name {
 		var reset mgmt.ResetReq

@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/sessions"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -74,6 +75,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		if j := volumes.LastScrub(s, name); j != nil {
 			v.Scrubbed = j.Ended
 		}
+		v.Sessions = sessions.Health(s, s.Volumes[name])
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}

@@ -108,7 +108,7 @@ func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admit
 	if given.client == "" {
 		return nil, mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs client invite'")
 	}
-	if err := p.checkIssuer(ctx, given); err != nil {
+	if err := p.CheckIssuer(ctx, given.login); err != nil {
 		return nil, err
 	}
 	key := CallerOf(ctx).Peer.Key

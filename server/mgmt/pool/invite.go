@@ -79,15 +79,15 @@ func (i *invitations) usedUp(secret string, err error) {
 	}
 }
 
-// checkIssuer refuses an invitation whose login has been revoked, even if this node has not heard of that yet.
-func (p *Pool) checkIssuer(ctx context.Context, n invitation) error {
-	if n.login == nil {
+// CheckIssuer refuses an invitation whose login has been revoked, even if this node has not heard of that yet.
+func (p *Pool) CheckIssuer(ctx context.Context, login []byte) error {
+	if login == nil {
 		return nil
 	}
 	if err := p.CatchUp(ctx); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(p.State().Web.Logins, func(l store.Login) bool { return slices.Equal(l.Hash, n.login) }) {
+	if !slices.ContainsFunc(p.State().Web.Logins, func(l store.Login) bool { return slices.Equal(l.Hash, login) }) {
 		return mgmt.Errorf("the invitation is invalid because the login that issued it was revoked; ask for a new one")
 	}
 	return nil
@@ -136,7 +136,7 @@ func (p *Pool) admitInvited(ctx context.Context, q *mgmt.AdmitReq) (err error) {
 	if from.Peer.Key == "" || !holds || given.client != "" {
 		return mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs peer invite'")
 	}
-	if err := p.checkIssuer(ctx, given); err != nil {
+	if err := p.CheckIssuer(ctx, given.login); err != nil {
 		return err
 	}
 	r, err := p.probeBy(ctx, addrOf(from.Addr), from.Peer.Key)

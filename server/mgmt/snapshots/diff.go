@@ -3,11 +3,9 @@ package snapshots
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"path"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -165,8 +163,8 @@ func (h *history) compare(there *difference, fragments int64) {
 
 // sharding returns the size of a file's shards, or 0, and the size of the whole file.
 func sharding(in *setInode) (shard, size uint64) {
-	if b := []byte(in.Sharding); len(b) >= 16 {
-		return binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
+	if shard, size = in.ShardSizes(); shard != 0 {
+		return shard, size
 	}
 	return 0, uint64(in.Length(fop.DataStream))
 }
@@ -183,10 +181,8 @@ func (d *differ) describe(ctx context.Context, g fop.GFID) mgmt.Change {
 	for _, l := range slices.Concat(part.sides[0].Links, part.sides[1].Links) {
 		if g == fop.ShardDir || g == fop.ShardQueue || l.Parent == fop.ShardQueue {
 			return mgmt.Change{}
-		} else if file, number, _ := strings.Cut(l.Name, "."); l.Parent == fop.ShardDir {
-			g, _ = fop.ParseGFID(file)
-			n, _ := strconv.ParseInt(number, 10, 64)
-			h = d.get(ctx, g)
+		} else if file, n, _ := shardOf(l); l.Parent == fop.ShardDir {
+			g, h = file, d.get(ctx, file)
 			shard, _ := sharding(&h.sides[1])
 			if start = n * int64(shard); start <= 0 {
 				return mgmt.Change{}

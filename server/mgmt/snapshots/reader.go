@@ -26,6 +26,15 @@ type reader struct {
 // newReader finds bricks that are online and hold both snapshots.
 func (ss *Snapshots) newReader(ctx context.Context, v *store.Volume, set []store.Brick, from,
 	to *store.Snapshot) (*reader, error) {
+	if v.Redundancy > 0 {
+		return ss.readerOf(ctx, v, set, from, to, len(set))
+	}
+	return ss.readerOf(ctx, v, set, from, to, 1)
+}
+
+// readerOf is newReader with a limit on the number of sources.
+func (ss *Snapshots) readerOf(ctx context.Context, v *store.Volume, set []store.Brick, from, to *store.Snapshot,
+	most int) (*reader, error) {
 	r := &reader{ss: ss, v: v, set: set, to: to.ID}
 	if from.Covers(set) {
 		r.from = from.ID
@@ -34,7 +43,7 @@ func (ss *Snapshots) newReader(ctx context.Context, v *store.Volume, set []store
 		if !to.Holds(b) || r.from != 0 && !from.Holds(b) {
 			continue
 		}
-		if r.holders |= quorum.Of(i); r.sources == 0 || v.Redundancy > 0 {
+		if r.holders |= quorum.Of(i); r.sources.Len() < most {
 			st, _ := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{})
 			if slices.Contains(st.Has, r.to) && slices.Contains(st.Has, cmp.Or(r.from, r.to)) {
 				r.sources |= quorum.Of(i)

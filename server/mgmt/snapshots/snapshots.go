@@ -132,7 +132,7 @@ func volumes(s *store.State, name string) (list []*store.Volume, _ error) {
 
 func describe(v *store.Volume, n *store.Snapshot) mgmt.Snapshot {
 	d := mgmt.Snapshot{Name: n.Name, UUID: n.UUID, Volume: v.Name, VolumeID: v.ID, Description: n.Description,
-		Schedule: n.Schedule, Created: n.Created, Active: n.Active}
+		Schedule: n.Schedule, Created: n.Created, Active: n.Active, Round: n.Round.ID}
 	for set := range v.BrickSets() {
 		for _, b := range n.Lacking(set) {
 			d.Lacking = append(d.Lacking, b.Name())
@@ -146,9 +146,12 @@ func Health(s *store.State, v *store.Volume) mgmt.SnapshotHealth {
 	h := mgmt.SnapshotHealth{Schedules: describeSchedules(v)}
 	h.HardLimit, _ = s.SnapshotLimits(v)
 	for _, n := range v.Listed() {
-		if h.Count, h.Newest = h.Count+1, n.Created; describe(v, n).Lacking != nil {
+		if describe(v, n).Lacking != nil {
 			h.Degraded++
 		}
+	}
+	for _, n := range v.Counted() {
+		h.Count, h.Newest = h.Count+1, n.Created
 	}
 	for _, b := range v.Bricks {
 		if b.Restores != 0 {
@@ -252,12 +255,12 @@ func (ss *Snapshots) createNamed(ctx context.Context, volume string, n store.Sna
 		return nil, err
 	}
 	t.Release()
-	v, r := t.Volume, &mgmt.SnapshotReply{Snapshot: describe(t.Volume, t.Snapshot), Warning: t.warning}
+	v, r := t.Volume, &mgmt.SnapshotReply{Snapshot: describe(t.Volume, t.Snapshot), Warning: t.Warning}
 	if n.Active {
-		ss.awaitServed(ctx, v, t.Snapshot, true)
+		ss.AwaitServed(ctx, v, t.Snapshot, true)
 	}
 	hard, soft := ss.pool.State().SnapshotLimits(v)
-	switch all := v.Listed(); {
+	switch all := v.Counted(); {
 	case len(all) <= max(min(soft, hard-1), 1):
 	case !*settings.AutoDelete:
 		r.Warning += fmt.Sprintf("Volume %s has %d snapshots, and cannot have more than %d\n", v.Name, len(all), hard)
@@ -282,7 +285,7 @@ func (ss *Snapshots) activation(active bool) func(context.Context, *mgmt.VolumeR
 		if err := ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Activate: &active}); err != nil {
 			return nil, err
 		}
-		ss.awaitServed(ctx, v, n, active)
+		ss.AwaitServed(ctx, v, n, active)
 		r := &mgmt.SnapshotReply{Snapshot: describe(v, n)}
 		if r.Active = active; active && v.Status != store.Started {
 			r.Warning = fmt.Sprintf("It can be mounted once volume %s is started\n", v.Name)
@@ -291,8 +294,8 @@ func (ss *Snapshots) activation(active bool) func(context.Context, *mgmt.VolumeR
 	}
 }
 
-// awaitServed gives the holders that are online some time to hear whether they should serve a snapshot.
-func (ss *Snapshots) awaitServed(ctx context.Context, v *store.Volume, n *store.Snapshot, served bool) {
+// AwaitServed gives the holders that are online some time to hear whether they should serve a snapshot.
+func (ss *Snapshots) AwaitServed(ctx context.Context, v *store.Volume, n *store.Snapshot, served bool) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	inParallel(v.Bricks, func(_ int, b store.Brick) {
@@ -322,7 +325,7 @@ func (ss *Snapshots) showConfig(_ context.Context, q *mgmt.NameReq) (*mgmt.Snaps
 	all, err := volumes(s, q.Name)
 	for _, v := range all {
 		hard, soft := s.SnapshotLimits(v)
-		r.Volumes = append(r.Volumes, mgmt.SnapshotLimits{Volume: v.Name, Count: len(v.Listed()),
+		r.Volumes = append(r.Volumes, mgmt.SnapshotLimits{Volume: v.Name, Count: len(v.Counted()),
 			Own: cmp.Or(v.SnapshotLimit, store.MostSnapshots), HardLimit: hard, SoftLimit: soft})
 	}
 	return r, err

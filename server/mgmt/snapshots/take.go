@@ -20,7 +20,7 @@ type Taken struct {
 	Snapshot *store.Snapshot
 	// Release must be called. It deletes a temporary snapshot.
 	Release func()
-	warning string
+	Warning string // whole lines
 }
 
 // Temporary takes a snapshot that users do not see, and that goes away if this daemon dies.
@@ -57,7 +57,7 @@ func (ss *Snapshots) take(ctx context.Context, volume string, n store.Snapshot) 
 	if err != nil {
 		return nil, err
 	}
-	if t.Snapshot, t.warning = t.Volume.Snapshot(n.ID), c.warning(); t.Snapshot == nil {
+	if t.Snapshot, t.Warning = t.Volume.Snapshot(n.ID), c.warning(); t.Snapshot == nil {
 		return nil, mgmt.Errorf("The snapshot was deleted as soon as it was taken")
 	}
 	return t, nil

@@ -50,6 +50,7 @@ type Command struct {
 	SetHeketiNode    *HeketiNode    `json:"setHeketiNode,omitempty"`
 
 	ChangeSnapshot      *ChangeSnapshot   `json:"changeSnapshot,omitempty"`
+	ChangeSession       *ChangeSession    `json:"changeSession,omitempty"`
 	SetSnapshotSettings *SnapshotSettings `json:"setSnapshotSettings,omitempty"`
 }
 
@@ -140,6 +141,8 @@ func (s *State) apply(c *Command) (*State, error) {
 		return s.changeJob(c.ChangeJob)
 	case c.ChangeSnapshot != nil:
 		return s.changeSnapshot(c.ChangeSnapshot)
+	case c.ChangeSession != nil:
+		return s.changeSession(c.ChangeSession)
 	case c.SetSnapshotSettings != nil:
 		next := s.clone()
 		next.SnapshotSettings = c.SetSnapshotSettings.or(s.SnapshotSettings)
@@ -238,6 +241,9 @@ func (s *State) stop(c *VolumeChange) (*State, error) {
 	}
 	if v.Status != Started && !c.Force {
 		return nil, refuse("Volume %s is not in the started state", v.Name)
+	}
+	if err := s.checkNotSending(v); err != nil && !c.Force {
+		return nil, err
 	}
 	return s.with(v, func(v *Volume) { v.Status = Stopped }), nil
 }

@@ -19,6 +19,7 @@ type Snapshot struct {
 	Schedule    string    `json:"schedule,omitempty"`
 	Created     time.Time `json:"created"`
 	Active      bool      `json:"active,omitempty"`
+	Round       Round     `json:"round,omitzero"`
 	// Owner is the node that is taking it, or using it if it is temporary. It is deleted if that node stops doing so.
 	Owner string `json:"owner,omitempty"`
 	// Holders are the bricks that have all of it, durably. There are none while it is being taken. Afterwards, each set
@@ -169,7 +170,7 @@ func (s *State) changeSnapshot(c *ChangeSnapshot) (next *State, err error) {
 		case c.Abandon && v.Snapshots[i].Owner == "":
 			err = refuse("The snapshot has been finished")
 		case c.Delete || c.Abandon:
-			err = v.checkNotRestoring(v.Snapshots[i])
+			err = cmp.Or(v.checkNotRestoring(v.Snapshots[i]), s.checkNotInUse(v, v.Snapshots[i]))
 			v.Snapshots = slices.Delete(v.Snapshots, i, i+1)
 		default:
 			v.Snapshots[i], v.Bricks = new(*v.Snapshots[i]), slices.Clone(v.Bricks)
@@ -191,7 +192,7 @@ func (s *State) checkBegin(v *Volume, n *Snapshot) error {
 		return refuse("volume %s is not started", v.Name)
 	case v.IsTaking() || n.ID <= v.LastSnapshot:
 		return refuse("Another snapshot of volume %s is being taken; try again", v.Name)
-	case n.Name != "" && len(v.Listed()) >= hard:
+	case n.Name != "" && len(v.Counted()) >= hard:
 		return refuse("Volume %s has reached its limit of %d snapshots; delete some, or see gofs snapshot config",
 			v.Name, hard)
 	}
@@ -239,7 +240,9 @@ func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error 
 
 // restore is the moment at which a volume goes back to a snapshot: no brick runs again before it has followed.
 func (s *State) restore(v *Volume, n *Snapshot) error {
-	if v.Status == Started {
+	if err := v.checkMayRestore(n); err != nil {
+		return err
+	} else if v.Status == Started {
 		return refuse("Volume (%s) has been started. Volume needs to be stopped before restoring a snapshot.", v.Name)
 	}
 	v.Timeline++
@@ -312,9 +315,11 @@ func (v *Volume) CheckSnapshotsSurvive(leaves func(Brick) bool) error {
 		"delete them first, or wait if gofs snapshot status shows them being rebuilt", v.Name, strings.Join(lost, ", "))
 }
 
-// destroy forgets a volume, unless it has snapshots. v may be nil.
+// destroy forgets a volume, unless it has sessions or snapshots. v may be nil.
 func (s *State) destroy(v *Volume) (*State, error) {
-	if v != nil && len(v.Listed()) > 0 {
+	if v != nil && len(v.Sessions) > 0 {
+		return nil, refuse("Volume %s has a geo-replication session; delete that first", v.Name)
+	} else if v != nil && len(v.Listed()) > 0 {
 		return nil, refuse("Volume %s has %d snapshots; delete them first with gofs snapshot delete volume %[1]s",
 			v.Name, len(v.Listed()))
 	}

@@ -142,6 +142,10 @@ type Volume struct {
 	// Timeline counts the restores. Clients and bricks talk only within one, so a brick whose node has not heard of a
 	// restore cannot pass for a good copy.
 	Timeline uint64 `json:"timeline,omitempty"`
+
+	Sessions []*Session `json:"sessions,omitempty"` // of geo-replication; each immutable too
+	// Epoch rises with each attempt to receive a round. Bricks cut off the workers of earlier ones.
+	Epoch uint64 `json:"epoch,omitempty"`
 }
 
 // SetNumbers are the numbers of the replica sets.

@@ -27,12 +27,15 @@ func Definition(v *store.Volume) *volgen.Volume {
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))
 	}
-	g.LastSnapshot, g.Timeline = v.LastSnapshot, v.Timeline
+	g.LastSnapshot, g.Timeline, g.Epoch = v.LastSnapshot, v.Timeline, v.Epoch
 	for _, n := range v.Snapshots {
-		g.Snapshots = append(g.Snapshots, snapshotOf(n))
+		g.Snapshots = append(g.Snapshots, snapshotOf(v, n))
 	}
 	for _, o := range v.Options {
 		g.Options[o.Key] = o.Value
+	}
+	if v.IsSecondary() {
+		g.Options["features.read-only"] = "on"
 	}
 	if v.Quota.On {
 		g.Quota = volgen.Quota{Version: v.Quota.Version, Inherit: v.Quota.Inherit}
@@ -70,8 +73,8 @@ func Mounted(s *store.State, id string) *store.Volume {
 	return s.Volumes[strings.TrimSuffix(volume, ".tcp")]
 }
 
-func snapshotOf(n *store.Snapshot) volgen.Snapshot {
-	d := volgen.Snapshot{ID: n.ID, Active: n.Active}
+func snapshotOf(v *store.Volume, n *store.Snapshot) volgen.Snapshot {
+	d := volgen.Snapshot{ID: n.ID, Active: n.Active || v.InUse(n)}
 	for _, h := range n.Holders {
 		d.Holders = append(d.Holders, volgen.Brick{ID: h.ID, Disk: h.Disk}.Identity())
 	}
@@ -86,8 +89,8 @@ func Client(v *store.Volume, d *volgen.Volume, id string) (text string, _ error)
 	}
 	for _, n := range v.Listed() {
 		switch {
-		case n.Name == name && n.Active:
-			return volgen.SnapshotGraph(d, snapshotOf(n)).String(), nil
+		case n.Name == name && (n.Active || v.InUse(n)):
+			return volgen.SnapshotGraph(d, snapshotOf(v, n)).String(), nil
 		case n.Name == name:
 			return "", mgmt.Errorf("Snapshot %s is not activated; run gofs snapshot activate %[1]s on a server", name)
 		case n.Active:

@@ -34,6 +34,8 @@ type workers interface {
 func (vs *Volumes) workersOf(j *store.Job) workers {
 	if j.Moves() {
 		return movers{vs}
+	} else if j.Kind == store.JobGeo {
+		return coordinators{vs}
 	}
 	return brickWorkers{vs}
 }

@@ -34,6 +34,7 @@ import (
 type Volumes struct {
 	pool    *pool.Pool
 	bricks  *bricks.Bricks
+	routes  mgmt.Routes
 	runDir  string // where mounts of this machine have their sockets
 	log     *slog.Logger
 	changes changesHere
@@ -47,7 +48,7 @@ type Volumes struct {
 
 // New makes the Volumes of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log *slog.Logger) *Volumes {
-	vs := &Volumes{pool: p, bricks: b, runDir: runDir, log: log, reported: map[string]time.Time{},
+	vs := &Volumes{pool: p, bricks: b, routes: routes, runDir: runDir, log: log, reported: map[string]time.Time{},
 		missed: map[string]time.Time{}}
 	mgmt.VolumeCreate.Handle(routes, vs.create)
 	mgmt.VolumeStart.Handle(routes, vs.start)

@@ -3,7 +3,9 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -135,4 +137,37 @@ func (w brickWorkers) drive(ctx context.Context, v *store.Volume, j *store.Job, 
 		return last, false
 	}
 	return p, true
+}
+
+// coordinators are the workers of geo-replication. A job has one part, which any node can take: its daemon runs the
+// rounds, and hands out large files to the others (package sessions).
+type coordinators struct{ vs *Volumes }
+
+func (coordinators) whyNotBegun(context.Context, *store.Volume, *store.Job) string { return "" }
+
+// divide chooses at random, so that the sessions of a pool end up on different nodes.
+func (c coordinators) divide(v *store.Volume, _ *store.Job) []store.Part {
+	for _, i := range rand.Perm(len(v.Bricks)) {
+		if !v.IsArbiter(i) && c.vs.here(v.Bricks[i].Node) {
+			return []store.Part{{Node: v.Bricks[i].Node}}
+		}
+	}
+	return []store.Part{{Node: c.vs.pool.Self()}}
+}
+
+func (c coordinators) reassign(v *store.Volume, j *store.Job, p *store.Part) ([]store.Part, bool) {
+	return c.divide(v, j), c.vs.isLost(p.Node)
+}
+
+// drive returns false because there is nothing to record: it is the secondary that knows where to resume.
+func (c coordinators) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool) {
+	p := lastKnown(j, i)
+	round, _ := mgmt.MemberGeoProgress.Here(ctx, c.vs.routes, &mgmt.NameReq{Name: j.ID}) // it cannot fail
+	p.Files, p.Scanned, p.Bytes, p.Took = round.Files, round.Files, round.Sent, time.Since(j.Began)
+	for _, e := range v.Sessions {
+		if e.Peer == j.Subject && e.Problem != "" {
+			p.State, p.Waiting = mgmt.RebalanceWaits, e.Problem
+		}
+	}
+	return p, false
 }

@@ -253,6 +253,10 @@ const actions = {
 	snapshot(name) {
 		open($("#snapshot")).volume.value = name;
 	},
+	session(value) {
+		const [volume, peer, what] = value.split(" ");
+		return change("POST", volume, "/geo-replication", {peer, what});
+	},
 	snapshotSchedule(name) {
 		open($("#snapshot-schedule")).volume.value = name;
 	},

@@ -218,6 +218,20 @@ function quotas(state, v) {
 		}, 10));
 }
 
+const sessionTones = {Active: "good", Secondary: "good", Faulty: "warning"};
+const sessionOrders = {Created: ["Start"], Stopped: ["Start"], Paused: ["Resume", "Stop"]};
+
+function sessions(state, v) {
+	return v.sessions && card("Geo-replication", [], table(state, v.sessions, {
+		"Other site": s => [(s.primary ? "to " : "from ") + (s.peer || "?"), s.problem && h("div.dim", s.problem)],
+		State: s => pill([sessionTones[s.status] ?? "idle", s.status.toLowerCase()]),
+		"Last complete round": s => !s.round ? "none yet"
+			: [duration(s.lag ?? 0) + " ago ", s.late && pill(["warning", "late"]), h("div.dim", when(s.synced))],
+		"": s => s.primary && h("div.tools", (sessionOrders[s.status] ?? ["Pause", "Stop"]).map(
+			order => tool(state, "session", `${v.name} ${s.peer} ${order.toLowerCase()}`, order))),
+	}));
+}
+
 function snapshots(state, v) {
 	const list = state.details.snapshots, {schedules = []} = v.snapshots ?? {}, started = v.status === "Started";
 	return card("Snapshots",
@@ -318,6 +332,7 @@ function volumePage(state, name) {
 		jobs(state, health.jobs.filter(j => j.volume === name)),
 		graphs(state, name),
 		bricks(state, bricksOf(v), {Set: b => b.set}),
+		sessions(state, v),
 		snapshots(state, v),
 		bitrot(state, v),
 		quotas(state, v),
