@@ -140,9 +140,10 @@ const MostRead = 1 << 20
 type Status struct {
 	PID           int
 	Has, Serves   []fop.SnapshotID
-	Copies        bool   // its filesystem has no reflinks
-	Inodes, Bytes uint64 // see snapshot.Store.Usage
-	DiskSize      uint64 // in bytes
+	Mounted       []fop.SnapshotID // those that have clients
+	Copies        bool             // its filesystem has no reflinks
+	Inodes, Bytes uint64           // see snapshot.Store.Usage
+	DiskSize      uint64           // in bytes
 	DiskFree      uint64
 }
 

@@ -76,6 +76,9 @@ func checkReturnable(s *store.State, v *store.Volume, r *Report) {
 		r.add(Blocks, "GlusterFS cannot serve the snapshots of volume %s. Copy what you need from them, and run "+
 			"'gofs snapshot delete volume %[1]s'", v.Name)
 	}
+	if len(v.Sessions) > 0 {
+		r.add(Blocks, "GlusterFS cannot continue the geo-replication of volume %s. Delete its sessions", v.Name)
+	}
 	if len(v.Schedules) > 0 {
 		r.add(Differs, "Volume %s loses its snapshot schedules", v.Name)
 	}

@@ -193,9 +193,16 @@ func (s *snapshots) forClients(id fop.SnapshotID) (xlator.Xlator, error) {
 }
 
 func (s *snapshots) status() snap.Status {
+	var mounted []fop.SnapshotID
+	for _, c := range s.b.srv.Clients() {
+		if c.Snapshot != 0 && !slices.Contains(mounted, c.Snapshot) {
+			mounted = append(mounted, c.Snapshot)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return snap.Status{PID: os.Getpid(), Has: s.store.IDs(), Serves: s.opts.served, Copies: s.store.Copies()}
+	return snap.Status{PID: os.Getpid(), Has: s.store.IDs(), Serves: s.opts.served, Copies: s.store.Copies(),
+		Mounted: mounted}
 }
 
 func (s *snapshots) measure(_ context.Context, q *snap.Step) (st snap.Status, err error) {

@@ -326,6 +326,7 @@ func TestGeoBadInput(t *testing.T) {
 	home.sh("cd %s; rm victim; head -c 60M /dev/urandom >big", mnt)
 	home.awaitProblem("is full")
 	home.sh("gofs doctor | grep 'is failing'")
+	promoted := far.status().Snapshot
 	far.geo("promote")
 	far.expect("", want)
 	far.sh("rm %s/filler", far.path("bricks"))
@@ -343,13 +344,30 @@ func TestGeoBadInput(t *testing.T) {
 	far.expect("", home.tree(""))
 
 	t.Log("the primary deletes everything, and tries to displace the older rounds")
-	for range 4 {
-		home.sh("cd %s; rm -r ./*; date >ransom", mnt)
-		home.checkpoint()
+	flood := func(rounds int) {
+		for range rounds {
+			home.sh("cd %s; rm -r ./*; date >ransom", mnt)
+			home.checkpoint()
+		}
 	}
-	if rounds := far.sh("gofs snapshot list copy"); strings.Count(rounds, ".geo_") > 5 {
+	before := strings.Count(far.sh("gofs snapshot list copy"), ".geo_")
+	flood(1)
+	backup := far.path("backup")
+	far.until("mount -t gofs %s:/snaps/%s/copy %s", far.addr, far.status().Snapshot, backup)
+	flood(4)
+	far.sh("cat %s/ransom; umount %[1]s; gofs snapshot info %s", backup, promoted)
+	flood(1)
+	if rounds := far.sh("gofs snapshot list copy"); strings.Count(rounds, ".geo_") > before+4 {
 		t.Errorf("the secondary keeps %s", rounds)
 	}
+
+	t.Log("the secondary is offered to any primary")
+	last := far.status().Snapshot
+	home.geo("stop")
+	far.geo("revoke")
+	home.pairWith(far, "invite force")
+	flood(4)
+	far.sh("gofs snapshot info %s", last)
 	far.geo("promote " + first)
 	far.expect("", firstTree)
 }

@@ -98,6 +98,7 @@ func (e end) setOption(s *store.Session, name, value string) error {
 // that many, it also keeps the oldest. These are the secondary's own times, so a primary that sends rounds as fast as
 // it can displaces only those of the current hour.
 func expired(s *store.Session, rounds []*store.Snapshot) (ids []uint64) {
+	rounds = slices.DeleteFunc(slices.Clone(rounds), func(n *store.Snapshot) bool { return n.ID <= s.Pinned })
 	keep := map[*store.Snapshot]bool{}
 	for name, period := range map[string]time.Duration{"keep_rounds": 0, "keep_hourly": time.Hour,
 		"keep_daily": 24 * time.Hour} {

@@ -125,12 +125,15 @@ func (ss *Sessions) invite(ctx context.Context, v *store.Volume, force bool, r *
 		} else if e.PeerKey != "" {
 			return mgmt.Errorf("Volume %s is already the secondary of %s; revoke that first", v.Name, e.Peer)
 		} else if force {
-			c.PeerVolumeID = ""
+			c.PeerVolumeID, c.Pinned = "", e.v.LastSnapshot
 		}
 		c.Invitation = store.SiteInvitation{Hash: hash(secret), Login: mgmt.LoginOf(ctx),
 			Until: time.Now().UTC().Add(time.Hour)}
 		return newKey(&c.Session)
 	})
+	if n := e.v.Round(e.Session, e.Last); force && n != nil {
+		r.Note += fmt.Sprintf("The rounds up to snapshot %s stay until you delete them\n", n.Name)
+	}
 	here := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.Node == ss.pool.Self() })
 	r.Token, r.Peer = mgmt.NewInvitation(e.Fingerprint, secret).Token, v.Bricks[max(here, 0)].Host+"::"+v.Name
 	return err
@@ -232,7 +235,7 @@ func (e end) promote(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) erro
 		if q.Snapshot != "" {
 			_, n = e.pool.State().SnapshotCalled(q.Snapshot)
 		}
-		switch {
+		switch c.Pinned = e.v.LastSnapshot; {
 		case e.Role == store.Primary:
 			return mgmt.Errorf("Volume %s is already a primary; promote is run in the secondary's pool", e.v.Name)
 		case e.Role == store.Demoting:

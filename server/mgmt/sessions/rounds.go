@@ -234,7 +234,7 @@ func (e end) takeRound(ctx context.Context, from *store.Snapshot, last string) (
 		}
 	}
 	e, err = e.update(ctx, func(e end, c *store.ChangeSession) error {
-		c.Keep, c.Drop = n, e.sentExcept(last, e.Hold)
+		c.Keep, c.Drop = n, e.sentExcept(last, e.Last, e.Hold)
 		return e.checkPrimary()
 	})
 	if n = e.v.Snapshot(n.ID); err == nil && n == nil {

@@ -7,6 +7,7 @@ import (
 	"crypto/subtle"
 	"crypto/tls"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/gofs/gofs/protocol/geo"
@@ -31,10 +32,14 @@ func (c caller) methods() mgmt.Routes {
 }
 
 func (c caller) checkKey(e end) error {
-	if c.key == "" || c.key != e.PeerKey {
-		return mgmt.Errorf("the invitation was revoked; run invite in this pool, and use the new token in yours")
+	switch {
+	case c.key != "" && c.key == e.PeerKey:
+		return nil
+	case e.Role == store.Primary:
+		return mgmt.Errorf("the invitation was revoked; to pair again, delete the session of the volume that is to " +
+			"be the secondary, and run invite force there")
 	}
-	return nil
+	return mgmt.Errorf("the invitation was revoked; run invite in this pool, and use the new token in yours")
 }
 
 // authorized returns the current session, if the caller is its other end.
@@ -152,12 +157,14 @@ func (c caller) commit(ctx context.Context, q *geo.CommitReq) error {
 		return err
 	}
 	defer t.Release()
+	mounted := c.snapshots.Mounted(ctx, e.v)
 	_, err = e.update(ctx, func(e end, change *store.ChangeSession) error {
 		change.Last, change.Synced, change.Hold, change.Receiving = q.Round, q.Time, q.Hold, store.Attempt{}
 		change.Keep = named(t, "geo", "The state of "+e.Peer+" at "+q.Time.Format(time.RFC3339))
 		change.Keep.Round = store.Round{Session: e.ID, ID: q.Round, Time: q.Time, Received: true}
 		change.Keep.Active, change.Fence = true, true
-		change.Drop = expired(&change.Session, append(e.v.Rounds(e.Session), t.Snapshot))
+		change.Drop = slices.DeleteFunc(expired(&change.Session, append(e.v.Rounds(e.Session), t.Snapshot)),
+			func(id uint64) bool { return slices.Contains(mounted, id) })
 		return c.checkAttempt(e, q.Round, q.Epoch)
 	})
 	return err

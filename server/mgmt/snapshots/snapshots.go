@@ -26,6 +26,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Snapshots is this part of a daemon. All methods may be called concurrently.
@@ -362,4 +363,14 @@ func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
 		return err
 	}
 	return ss.commit(ctx, v, store.ChangeSnapshot{Limit: *c.HardLimit})
+}
+
+// Mounted returns the snapshots of a volume that clients are reading, as far as its bricks answer.
+func (ss *Snapshots) Mounted(ctx context.Context, v *store.Volume) []fop.SnapshotID {
+	each := make([][]fop.SnapshotID, len(v.Bricks))
+	inParallel(v.Bricks, func(i int, b store.Brick) {
+		st, _ := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{})
+		each[i] = st.Mounted
+	})
+	return slices.Concat(each...)
 }

@@ -33,6 +33,9 @@ type Session struct {
 
 	// Receiving is the round that a secondary has begun since Last. Without one, the volume is in the state of Last.
 	Receiving Attempt `json:"receiving,omitzero"`
+	// Pinned is the ID of the newest snapshot from before the volume was last promoted or offered to another primary.
+	// Later rounds need not contain what those have, so retention leaves them alone.
+	Pinned uint64 `json:"pinned,omitempty"`
 	// Hold is a round that is being verified, and Verifier the node of the primary that does so.
 	Hold     string `json:"hold,omitempty"`
 	Verifier string `json:"verifier,omitempty"`
