@@ -141,6 +141,7 @@ var on32 = []struct{ packages, run string }{
 // lacking are tests of what qemu's emulation of Linux has not: pwritev2(2), and the ioctls that stop a filesystem
 // and tell a project.
 const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)|TestReleaseSyncsAttributes|" +
+	"TestChecksumsFollowChanges|TestChecksumsUnderConcurrency|TestCrashIsNotRot|TestRotIsNotLaundered|" +
 	"TestDiskOfProject|TestInPlaceWhenFull|TestFailedFsyncIsRemembered/O_SYNC"
 
 // gofs works on ARM boards of 32 bits.

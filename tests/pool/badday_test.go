@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -191,7 +192,12 @@ func (d *badDay) switchOffAfter(command string) {
 	d.t.Logf("the client is switched off after %s", command)
 	d.mounted.Lock()
 	defer d.mounted.Unlock()
-	d.restartClientAfter(command + " " + d.mnt)
+	if command += " " + d.mnt; strings.HasPrefix(command, "sync") {
+		// After an outage, a full disk can refuse the buffered writes of an open file. Its program fails, and so does
+		// the next syncfs, once. check would notice if a program had succeeded.
+		command = fmt.Sprintf("{ %s || %[1]s; }", command)
+	}
+	d.restartClientAfter(command)
 }
 
 func (d *badDay) check() {

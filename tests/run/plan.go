@@ -22,9 +22,9 @@ const alone = "server/mgmt TestHundredNodes"
 
 // split lists the packages in which every test is a job of its own. They run in this order and before the remaining
 // packages, whose short jobs then keep the processors busy to the end.
-var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/pool", "tests/exchange", "tests/cluster",
-	"tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount", "client/fuse",
-	"server/brick"}
+var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/pool", "tests/adopt", "tests/exchange",
+	"tests/cluster", "tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount",
+	"client/fuse", "server/brick"}
 
 // plan builds the test binaries and returns the jobs in the order in which they are to start.
 func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error) {
