@@ -149,7 +149,7 @@ func TestThousandFlippedBytes(t *testing.T) {
 		c.compare()
 	}
 	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2, 1) })
-	t.Run("replica 3", func(t *testing.T) { test(t, replica3, 3, 2) })
+	t.Run("replica 3", func(t *testing.T) { tier.All(t); test(t, replica3, 3, 2) })
 	t.Run("4+2", func(t *testing.T) { test(t, dispersed6, 6, 2) })
 }
 
