@@ -227,10 +227,12 @@ func Observe(ctx context.Context) (*Activity, error) {
 	if err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 netlink would be faster, which does not matter here
 	sockets, err := proc.NetTCP()
 	if err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 netlink would be faster, which does not matter here
 	more, _ := proc.NetTCP6() // IPv6 may be disabled
 	sockets = append(sockets, more...)
 	a := &Activity{Internal: Processes(QuotaDaemon, Background, Rebalancer)}
