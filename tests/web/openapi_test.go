@@ -29,6 +29,7 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 	p.Run(t, "volume", "quota", "demo", "limit-usage", "/", "1TB")
 	p.Run(t, "volume", "profile", "demo", "start")
 	p.Run(t, "volume", "bitrot", "demo", "enable")
+	p.Run(t, "snapshot", "create", "demo", "demo", "no-timestamp") // {name} also stands for a snapshot
 	checked := 0
 	for path, item := range description.Paths {
 		if item.Get == nil || strings.HasPrefix(path, "/v1/changes/") {
