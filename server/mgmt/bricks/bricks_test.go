@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"runtime/pprof"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -52,7 +53,7 @@ func TestStrayOfVolumeStoppedAtStart(t *testing.T) {
 	awaitCall(t, "Drive")
 	must(&store.Command{StopVolume: &store.VolumeChange{Name: "v"}})
 	b.driving.Unlock()
-	if wg.Wait(); len(procs.stopped) != 1 {
+	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, "/b"}) {
 		t.Errorf("the strays that were stopped: %v", procs.stopped)
 	}
 }
