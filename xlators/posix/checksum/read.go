@@ -50,7 +50,7 @@ func (f *File) readBlocks(buf []byte, s fop.Span, read ReadFunc) (int, error) {
 		if int64(n) != min(max(size-s.Off*blockSize, 0), int64(len(buf))) {
 			return 0, errLength
 		}
-		// The block after the data is on the damage list if the file has been cut short.
+		// The block after the data is on the damage list if the file has been truncated.
 		_, bad, err := f.verify(fop.Span{Off: s.Off, End: min(s.End, s.Off+int64(n)/blockSize+1)}, buf[:n])
 		if len(bad) > 0 {
 			_ = f.condemn(false, bad...) // the list is saved before the next change at the latest
