@@ -182,8 +182,35 @@ type BrickHealth struct {
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
 	Exposed bool `json:"exposed,omitempty"`
+	// Device is the ID of the device that holds a brick of a provisioned volume.
+	Device string `json:"device,omitempty"`
+	// Directory says what keeps an offline brick from starting, if that is the state of its directory.
+	Directory DirectoryState `json:"directory,omitempty"`
+	// Filesystem is set only if the brick is offline or exposed, or has had corrupt blocks.
+	Filesystem Filesystem `json:"filesystem,omitzero"`
 	// Conflicts is set only in a NodeReport. A Health has them by volume.
 	Conflicts Conflicts `json:"conflicts,omitzero"`
+}
+
+// DirectoryState is what a daemon finds at the path of an offline brick.
+type DirectoryState string
+
+const (
+	DirectoryFailed   DirectoryState = "failed"   // its filesystem has shut down or turned read-only
+	DirectoryEmpty    DirectoryState = "empty"    // or missing: the disk is new, or not mounted
+	DirectoryOutdated DirectoryState = "outdated" // an old copy of the brick, which must not be served
+)
+
+// Parts of the Reason of an offline brick.
+const (
+	DiskFailed = "its disk has failed"
+	RolledBack = "it was restored from a backup or lost acknowledged writes"
+)
+
+// Filesystem says where the filesystem below a brick is mounted from, and where to.
+type Filesystem struct {
+	Device     string `json:"device"`
+	MountPoint string `json:"mountPoint"`
 }
 
 // Traffic counts what a brick has served since it started. Two of them give a rate.

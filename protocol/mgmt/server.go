@@ -29,6 +29,19 @@ type Route struct {
 	typed  any // func(context.Context, *Q) (R, error), for Method.Here
 }
 
+// MapError returns r with every error that it would send to a caller replaced by f(error).
+func (r Route) MapError(f func(error) error) Route {
+	answer := r.answer
+	r.answer = func(ctx context.Context, body json.RawMessage) (any, error) {
+		reply, err := answer(ctx, body)
+		if err != nil {
+			return nil, f(err)
+		}
+		return reply, nil
+	}
+	return r
+}
+
 // Routes are the methods that a server knows, by name.
 type Routes map[string]Route
 

@@ -135,6 +135,7 @@ type Schedule struct {
 type SnapshotHealth struct {
 	Count     int        `json:"count"`
 	HardLimit int        `json:"hardLimit"`
+	Oldest    string     `json:"oldest,omitempty"` // its name
 	Newest    time.Time  `json:"newest,omitzero"`
 	Degraded  int        `json:"degraded"`            // how many are lacking on some brick
 	Restoring []string   `json:"restoring,omitempty"` // bricks that have yet to be restored

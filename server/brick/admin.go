@@ -31,9 +31,7 @@ func (b *process) serveAdmin(ctx context.Context, l net.Listener) {
 
 // status is the answer to mgmt.AskStatus.
 func (b *process) status() *mgmt.BrickStatus {
-	b.mu.Lock()
-	down := b.down
-	b.mu.Unlock()
+	down := b.whyDown(false)
 	r := &mgmt.BrickStatus{PID: os.Getpid(), Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}

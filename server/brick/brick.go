@@ -3,8 +3,8 @@
 //
 // The process keeps its pid file locked while it lives (see brickproc). It outlives the daemon that started it.
 //
-// A brick refuses clients while its disk fails the health check, and tells the daemon why. After its machine lost power
-// it refuses them until a healer has confirmed it (quarantine.go). It does not start at all if its disk was set back to
+// A brick refuses clients while its disk hangs, and exits if the disk fails (disk.go). After its machine lost power it
+// refuses them until a healer has confirmed it (quarantine.go). It does not start at all if its disk was set back to
 // an older state (rollback_check.go).
 //
 // Before it serves, it gives up rights that an attacker could misuse who has taken it over (confine.go).
@@ -100,6 +100,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer ln.Close()
 	b := &process{cfg: cfg, port: ln.Addr().(*net.TCPAddr).Port, started: time.Now(), hosts: hosts{daemon: cfg.Daemon},
 		identity: identity.DaemonSource(cfg.Daemon),
+		suspect:  make(chan struct{}, 1),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		xlators:  translators{stats: iostats.NewStats()},
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
@@ -247,6 +248,7 @@ type process struct {
 	srv         *server.Server
 	snapshots   *snapshots
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
+	suspect     chan struct{}  // holds a token if the disk should be checked
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
 	mu    sync.Mutex
@@ -300,6 +302,11 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		if b.cfg.VolfilePath == "" {
 			wg.Go(func() { b.watch(ctx) })
 		}
+		wg.Go(func() {
+			if err := b.watchDisk(ctx); err != nil {
+				end(err)
+			}
+		})
 		wg.Go(func() { b.obeySignals(ctx) })
 		wg.Go(func() { b.scrubUrgent(ctx) })
 		wg.Go(func() { b.snapshots.run(ctx) })
@@ -357,5 +364,6 @@ func (b *process) event(e xlator.Event) {
 		if b.down == "" {
 			b.down = "the brick's disk is unavailable"
 		}
+		b.suspectDisk()
 	}
 }

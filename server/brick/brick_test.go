@@ -156,23 +156,23 @@ func TestCannotStart(t *testing.T) {
 	}
 }
 
-// A disk that fails its check takes the brick down, with the reason, until it passes again.
-func TestSickDisk(t *testing.T) {
+// A brick exits when its disk fails the health check, and does not start again until the disk passes.
+func TestFailedDisk(t *testing.T) {
 	cfg := newConfig(t, map[string]string{"storage.health-check-interval": "1"})
-	run(t, cfg)
+	ended := make(chan error, 1)
+	go func() { ended <- Run(t.Context(), cfg) }()
+	await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving })
 	file := filepath.Join(cfg.Path, ".glusterfs", "health_check")
-	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
-		t.Fatal(err)
+	for os.Mkdir(file, 0o755) != nil { // a check may create the file again
+		os.Remove(file)
 	}
-	if err := os.Mkdir(file, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	s := await(t, cfg, func(s *mgmt.BrickStatus) bool { return !s.Serving })
-	if !strings.Contains(s.Reason, "health_check") {
-		t.Errorf("reason = %q", s.Reason)
+	for _, err := range []error{<-ended, Run(t.Context(), cfg)} {
+		if !errors.Is(err, unix.EISDIR) {
+			t.Errorf("Run = %v, want the error of the health check", err)
+		}
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving })
+	run(t, cfg)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -108,8 +109,8 @@ func (c *rollbackCheck) check() error {
 		if !t.IsZero() {
 			has = t.UTC().Format(time.DateTime)
 		}
-		return fmt.Errorf("brick %s was online until %s, but its disk records %s: it was restored from a backup or "+
-			"lost acknowledged writes, and its stale data would be treated as current. Empty it and rebuild it with "+
+		return fmt.Errorf("brick %s was online until %s, but its disk records %s: "+mgmt.RolledBack+
+			", and its stale data would be treated as current. Empty it and rebuild it with "+
 			"gofs volume reset-brick, which loses any data that no other brick has; "+
 			"if all replicas were restored together, remove %s",
 			c.dir, s.Until.UTC().Format(time.DateTime), has, c.file)

@@ -46,6 +46,7 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskRot.Handle(r, b.rot)
 	mgmt.AskWork.Handle(r, b.jobs.work)
 	mgmt.AskGraph.Handle(r, b.graph)
+	b.offlineIfDown(r)
 	return r
 }
 

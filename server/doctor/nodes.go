@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -105,12 +106,19 @@ func (e *exam) away(n *mgmt.NodeHealth, bricks int) {
 		problem = "Node " + n.Host + " has been offline since " + since.Format(time.DateTime+" MST")
 	}
 	remedies := []mgmt.Remedy{startDaemon(n.Host)}
+	const listed = 10
 	gone := "If it is permanently lost"
 	if bricks > 0 {
 		problem += "; it has " + count(bricks, "brick", "bricks")
-		remedies = append(remedies, replaceBrick(gone+", for each of its bricks"+losesData,
-			"VOLUME", n.Host+":PATH"))
-		gone = "Then"
+		for v, b := range e.bricks {
+			if b.NodeID != n.UUID || len(remedies) > listed {
+				continue
+			}
+			if r := e.giveUp(v, b, gone); r != nil && !slices.Contains(remedies, r[0]) {
+				remedies = append(remedies, r...)
+			}
+		}
+		gone += ", once it has no bricks left"
 	}
 	remedies = append(remedies, remedy(gone, "gofs peer detach %s force", n.Host))
 	e.find(mgmt.Warning, "node-away", about{node: n.Host}, problem+".", remedies...)
@@ -186,21 +194,36 @@ func (e *exam) disks() {
 
 // exposed reports, once per node, the bricks on which a client could plant a setuid file for a local user.
 func (e *exam) exposed() {
-	paths := map[string][]string{}
+	paths, remedies := map[string][]string{}, map[string][]mgmt.Remedy{}
 	for _, b := range e.bricks {
-		if b.Exposed {
-			paths[b.NodeID] = append(paths[b.NodeID], b.Path)
+		if !b.Exposed {
+			continue
+		}
+		paths[b.NodeID] = append(paths[b.NodeID], b.Path)
+		if r := protect(b); !slices.Contains(remedies[b.NodeID], r) {
+			remedies[b.NodeID] = append(remedies[b.NodeID], r)
 		}
 	}
 	for _, n := range e.Nodes {
 		if list := paths[n.UUID]; list != nil {
 			e.find(mgmt.Warning, "brick-exposed", about{node: n.Host},
 				fmt.Sprintf("Local users of %s can become root through setuid files that clients create in %s.",
-					n.Host, some(list)),
-				remedy("If a parent directory holds only bricks", "chown root PARENT && chmod 700 PARENT"),
-				remedy("Or, for a dedicated disk (also in /etc/fstab)", "mount -o remount,nosuid,nodev MOUNTPOINT"))
+					n.Host, some(list)), remedies[n.UUID]...)
 		}
 	}
+}
+
+// protect returns the command that keeps local users from running a brick's setuid files.
+func protect(b *mgmt.BrickHealth) mgmt.Remedy {
+	on, parent, mountPoint := "On "+b.Host, path.Dir(b.Path), b.Filesystem.MountPoint
+	switch {
+	case mountPoint != "/" && mountPoint != "":
+		return remedy(on+", and also in /etc/fstab", "mount -o remount,nosuid,nodev %s", mountPoint)
+	case parent != "/":
+		return remedy(on+", if that directory holds only bricks", "chown root %s && chmod 700 %s", parent, parent)
+	}
+	return remedy(on+", and also in /etc/fstab; then restart the brick", "mount -o bind,nosuid,nodev %s %s", b.Path,
+		b.Path)
 }
 
 func (e *exam) devices() {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,7 +38,7 @@ func (e *exam) rot(v *mgmt.VolumeHealth) {
 
 func (e *exam) rotOfBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, status mgmt.Remedy) {
 	at, brick := about{volume: v.Name, node: b.Host}, fmt.Sprintf("Brick %s of volume %s", b.Name(), v.Name)
-	disk := remedy("On "+b.Host+", check its disk", "smartctl -a DEVICE")
+	disk := remedy("On "+b.Host+", check its disk", "smartctl -a %s", cmp.Or(b.Filesystem.Device, "DEVICE"))
 	if b.Rot.Off {
 		e.find(mgmt.Warning, "rot-unchecked", at, brick+" keeps no checksums, although bitrot is enabled.",
 			remedy("Its log says why. If the disk was full, free some space and apply the option again",

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -27,7 +28,7 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 				remedy("Once that is fixed, it catches up", "gofs snapshot schedule list %s", v.Name))
 		}
 	}
-	makeRoom := remedy("Delete the oldest", "gofs snapshot delete SNAPSHOT")
+	makeRoom := remedy("Delete the oldest", "gofs snapshot delete %s", cmp.Or(s.Oldest, "SNAPSHOT"))
 	if s.Count > 0 && s.Count >= s.HardLimit {
 		e.find(mgmt.Warning, "snapshot-limit", at,
 			fmt.Sprintf("Volume %s has reached its limit of %d snapshots.", v.Name, s.HardLimit), makeRoom)

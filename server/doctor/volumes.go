@@ -45,7 +45,7 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	var remedies []mgmt.Remedy
 	outcome := "are unavailable"
 	for _, b := range set.Bricks {
-		r := remedy("Start the bricks", "gofs volume start %s force", v.Name)
+		r := remedy("Once the disks are working and mounted", "gofs volume start %s force", v.Name)
 		switch b.State {
 		case mgmt.BrickOnline, mgmt.BrickJoining:
 			continue
@@ -105,27 +105,72 @@ func replaceBrick(when, volume, brick string) mgmt.Remedy {
 	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick)
 }
 
+// brick reports a brick that is offline although its node responds.
 func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
-	var remedies []mgmt.Remedy
-	switch b.State {
-	case mgmt.BrickReset:
-		remedies = append(remedies, remedy("When its disk is ready",
-			"gofs volume reset-brick %s %s %s commit force", v.Name, b.Name(), b.Name()))
-	case mgmt.BrickOffline:
-		if b.Misaddressed {
-			remedies = append(remedies, renameHost(b.Host))
-			break
-		}
-		remedies = append(remedies, remedy("Once its disk is working", "gofs volume start %s force", v.Name))
-		if v.Replica > 1 {
-			remedies = append(remedies, replaceBrick("If its disk is lost"+losesData, v.Name, b.Name()))
-		}
-	default:
+	if b.State != mgmt.BrickReset && b.State != mgmt.BrickOffline {
 		return
 	}
 	reason := strings.TrimSuffix(cmp.Or(b.Reason, "it is not running"), ".")
+	if b.State == mgmt.BrickOffline && b.Directory == mgmt.DirectoryEmpty {
+		reason = "its directory is empty or missing, so its disk is new or not mounted"
+	}
 	e.find(mgmt.Warning, "brick-down", about{v.Name, b.Host},
-		fmt.Sprintf("Brick %s of volume %s is offline: %s.", b.Name(), v.Name, reason), remedies...)
+		fmt.Sprintf("Brick %s of volume %s is offline: %s.", b.Name(), v.Name, reason), e.revive(v, b)...)
+}
+
+// revive returns the commands that bring an offline brick back. They depend on what is at its path.
+func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
+	const reset = "gofs volume reset-brick %s %s "
+	begin := func(when string) mgmt.Remedy { return remedy(when+losesData, reset+"start", v.Name, b.Name()) }
+	commit := func(when string) mgmt.Remedy {
+		return remedy(when, reset+"%s commit force", v.Name, b.Name(), b.Name())
+	}
+	start := remedy("Once its disk is working", "gofs volume start %s force", v.Name)
+	mount := remedy("On "+b.Host+", if its disk is not mounted; the brick then starts by itself", "mount -a")
+	setAside := remedy("Then, on "+b.Host+", set the old copy aside", `mv -T %s %s."$(date +%%s)"`, b.Path, b.Path)
+	ownDisk := b.Filesystem.MountPoint != "/" && b.Filesystem.MountPoint != ""
+	if b.Filesystem.MountPoint == b.Path {
+		setAside = remedy("Then, on "+b.Host+", delete the old copy", "find %s -mindepth 1 -delete", b.Path)
+	}
+	switch {
+	case b.State == mgmt.BrickReset && b.Directory == mgmt.DirectoryOutdated:
+		return []mgmt.Remedy{setAside, commit("Then")}
+	case b.State == mgmt.BrickReset:
+		return []mgmt.Remedy{commit("When its disk is ready")}
+	case b.Misaddressed:
+		return []mgmt.Remedy{renameHost(b.Host)}
+	case b.Directory == mgmt.DirectoryFailed && ownDisk:
+		return append([]mgmt.Remedy{remedy("On "+b.Host+", unmount its disk. Repair or swap it, mount it again, "+
+			"and run gofs doctor", "umount %s", b.Filesystem.MountPoint)}, e.giveUp(v, b, "If its disk is lost")...)
+	case b.Directory == mgmt.DirectoryEmpty && (v.Replica == 1 || v.Size > 0):
+		return append([]mgmt.Remedy{mount}, e.giveUp(v, b, "If its disk is lost")...)
+	case b.Directory == mgmt.DirectoryEmpty && ownDisk:
+		return []mgmt.Remedy{begin("If " + b.Filesystem.MountPoint + " is its new disk, rebuild it"), commit("Then")}
+	case b.Directory == mgmt.DirectoryEmpty:
+		return []mgmt.Remedy{mount, begin("Only to rebuild it on the root filesystem"), commit("Then")}
+	case b.Directory == mgmt.DirectoryOutdated && v.Replica > 1:
+		return []mgmt.Remedy{begin("Rebuild it from the other bricks"), setAside, commit("Then")}
+	}
+	return append([]mgmt.Remedy{start}, e.giveUp(v, b, "If its disk is lost")...)
+}
+
+// giveUp returns the command that rebuilds a brick elsewhere, or nothing if there is no other copy.
+func (e *exam) giveUp(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, when string) []mgmt.Remedy {
+	if v.Replica == 1 {
+		return nil
+	}
+	for _, d := range e.Devices {
+		if b.Device != "" && d.ID == b.Device {
+			return []mgmt.Remedy{remedy(when+losesData, "gofs device drain %s", d.Host+":"+d.Path)}
+		}
+	}
+	return []mgmt.Remedy{replaceBrick(when+losesData, v.Name, b.Name())}
+}
+
+// blockedByOffline reports whether a set has entries to heal while one of its bricks is offline.
+func blockedByOffline(set mgmt.SetHealth) bool {
+	return set.Missing > 0 &&
+		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Heal != nil && b.Heal.Total > 0 })
 }
 
 func (e *exam) healing(v *mgmt.VolumeHealth) {
@@ -142,13 +187,16 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 		return
 	}
 	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending, "entry", "entries"))
-	if v.SelfHeal {
-		e.find(mgmt.Notice, "heal-pending", at, problem+".",
-			remedy("Healing is automatic while the bricks are online; to watch its progress",
-				"gofs volume heal %s watch", v.Name))
-	} else {
+	switch {
+	case !v.SelfHeal:
 		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",
 			remedy("Enable it", "gofs volume heal %s enable", v.Name))
+	case slices.ContainsFunc(v.Sets, blockedByOffline):
+		e.find(mgmt.Notice, "heal-pending", at, problem+", which has to wait for its offline bricks.",
+			remedy("Bring them back as described above; to list the entries", "gofs volume heal %s info", v.Name))
+	default:
+		e.find(mgmt.Notice, "heal-pending", at, problem+".",
+			remedy("Healing is automatic; to watch its progress", "gofs volume heal %s watch", v.Name))
 	}
 }
 

@@ -51,7 +51,9 @@ func TestOldBackup(t *testing.T) {
 	if out, err := c.try("volume", "start", c.vol); err == nil || !strings.Contains(out, "restored from a backup") {
 		t.Errorf("volume start with a brick from an old backup: %v %s", err, out)
 	}
-	c.must("volume", "start", c.vol, "force")
+	if _, err := c.try("volume", "start", c.vol, "force"); err == nil {
+		t.Error("volume start force succeeds although a brick stays down")
+	}
 	if c.status()[0].Online {
 		t.Fatal("a brick from an old backup serves")
 	}

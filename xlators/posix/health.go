@@ -12,9 +12,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// watchHealth checks the disk at once and then once per interval until Close. From a sick disk replicas would take a
-// wrong answer for the truth. So after a check that fails, or does not end within timeout (0: however long), all fops
-// fail with ENOTCONN until a check succeeds.
+// watchHealth checks the disk once per interval until Close. From a sick disk replicas would take a wrong answer for
+// the truth. So after a check that fails, or does not end within timeout (0: however long), all fops fail with
+// ENOTCONN until a check succeeds.
 func (b *brick) watchHealth(interval, timeout time.Duration) {
 	t := time.NewTicker(interval)
 	defer t.Stop()
@@ -30,7 +30,6 @@ func (b *brick) watchHealth(interval, timeout time.Duration) {
 		}
 		go func() { answer <- b.probe() }()
 	}
-	ask()
 	for {
 		select {
 		case <-b.done:
@@ -56,8 +55,7 @@ func (b *brick) watchHealth(interval, timeout time.Duration) {
 func (b *brick) healthIs(err error) {
 	switch {
 	case err != nil && !b.down.Load():
-		b.log.Error("the brick's disk failed its health check; not serving until it recovers", "brick", b.dir, "error",
-			err)
+		b.log.Error("the brick's disk failed its health check", "brick", b.dir, "error", err)
 		b.w.Tell(xlator.Event{Kind: xlator.ChildDown, Reason: err.Error()})
 		b.down.Store(true)
 	case err == nil && b.down.Load():
@@ -97,6 +95,14 @@ func (b *brick) checkHealth() error {
 	}
 	if !bytes.Equal(back[:n], text) {
 		return fmt.Errorf("read health_check: %q, but wrote %q", back[:n], text)
+	}
+	return nil
+}
+
+// CheckDisk runs the health check of x now, and waits for it however long it takes. x is as for BeginStop.
+func CheckDisk(x xlator.Xlator) error {
+	if b, ok := x.(*brick); ok {
+		return b.probe()
 	}
 	return nil
 }

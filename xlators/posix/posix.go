@@ -124,7 +124,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		b.closeFds()
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
-	if err = b.chownRoot(opts); err == nil {
+	if err = b.chownRoot(opts); err == nil && interval > 0 {
+		err = b.checkHealth()
+	}
+	if err == nil {
 		err = b.startChecksums(opts)
 	}
 	if err != nil {

@@ -223,14 +223,26 @@ func (b *Bricks) AwaitServing(ctx context.Context, v *store.Volume) error {
 			b.log.Warn("the heal daemon has not started yet", "error", err)
 		}
 	}
+	var errs []error
 	for _, spec := range specs {
-		err := b.procs.Started(ctx, spec.Path)
-		if errors.Is(err, context.DeadlineExceeded) {
-			return mgmt.Errorf("Brick %s:%s did not respond within %v; see its log", spec.Host, spec.Path, StartTime)
-		}
-		if err != nil {
-			return mgmt.Errorf("Brick %s:%s could not be started: %v", spec.Host, spec.Path, err)
-		}
+		errs = append(errs, b.awaitServing(ctx, spec))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return mgmt.Errorf("%v", err)
+	}
+	return nil
+}
+
+func (b *Bricks) awaitServing(ctx context.Context, spec brickproc.Spec) error {
+	err := b.procs.Started(ctx, spec.Path)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return mgmt.Errorf("Brick %s:%s did not respond within %v; see its log", spec.Host, spec.Path, StartTime)
+	}
+	if err != nil {
+		return mgmt.Errorf("Brick %s:%s could not be started: %v", spec.Host, spec.Path, err)
+	}
+	if st := b.procs.State(ctx, spec.Path); !st.Online { // it may have been started long ago
+		return mgmt.Errorf("Brick %s:%s is offline: %s", spec.Host, spec.Path, st.Reason)
 	}
 	return nil
 }

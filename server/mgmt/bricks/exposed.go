@@ -1,9 +1,13 @@
 package bricks
 
 import (
+	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // IsPrivate reports whether only root can enter dir.
@@ -27,4 +31,25 @@ func isExposed(brick string) bool {
 		}
 	}
 	return true
+}
+
+// holdsOnlyBricks reports whether dir is the mount point of a filesystem with nothing but bricks on it.
+func holdsOnlyBricks(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	if err != nil || FilesystemOf(dir).MountPoint != dir {
+		return false
+	}
+	return !slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		_, err := unix.Lgetxattr(filepath.Join(dir, e.Name()), fop.VolumeIDXattr, nil)
+		return err != nil && e.Name() != "lost+found"
+	})
+}
+
+// protect closes the disk of a new brick to local users, if it is dedicated to bricks. Doctor reports other cases.
+func (p *prepared) protect() {
+	parent := filepath.Dir(p.path)
+	info, err := os.Stat(parent)
+	if err == nil && p.made && isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
+		p.parentMode = info.Mode()
+	}
 }

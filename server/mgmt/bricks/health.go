@@ -45,6 +45,8 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		}
 		if online {
 			h.State = mgmt.BrickOnline
+		} else if !a.Silent && (!a.Online || strings.HasPrefix(h.Reason, mgmt.DiskFailed)) { // a disk may hang
+			h.Directory = examineDirectory(&v.Bricks[v.BrickCalled(a.Name())], h.Reason)
 		}
 		out = append(out, h)
 	}

@@ -44,6 +44,8 @@ type prepared struct {
 	madeMeta bool   // .glusterfs
 	named    bool   // brickid.Write
 	name     string // what brickid.Read was before
+
+	parentMode fs.FileMode // before protect changed it; 0 if it did not
 }
 
 // used tells whether the directory has come to be the brick that it was prepared for.
@@ -212,6 +214,7 @@ func (p *prepared) prepare(q *mgmt.PrepareReq) error {
 	if err := p.mark(); err != nil {
 		return err
 	}
+	p.protect()
 	if q.Joins {
 		if err := durable.SyncDir(p.path); err != nil {
 			return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
@@ -459,6 +462,9 @@ func (p *prepared) undo(log *slog.Logger) {
 		errs = append(errs, xattr.LRemove(p.path, fop.VolumeIDXattr))
 	} else if p.marked {
 		errs = append(errs, xattr.LSet(p.path, fop.VolumeIDXattr, p.before))
+	}
+	if p.parentMode != 0 {
+		errs = append(errs, os.Chmod(filepath.Dir(p.path), p.parentMode))
 	}
 	if p.made {
 		errs = append(errs, os.Remove(p.path))

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -159,28 +160,44 @@ func DiskOf(dir string) *mgmt.Disk {
 	size := uint64(st.Bsize)
 	disk := &mgmt.Disk{BlockSize: int64(st.Bsize), Total: st.Blocks * size, Free: st.Bfree * size, Inodes: st.Files,
 		FreeInodes: st.Ffree}
+	if m := mountOf(dir); m != nil {
+		disk.Device, disk.FS, disk.Options = unescape(m[0]), m[2], m[3]
+	}
+	if disk.FS == "xfs" {
+		disk.InodeSize = xfsInodeSize(dir)
+	}
+	return disk
+}
+
+// FilesystemOf names the filesystem that dir is on, or would be on if it existed.
+func FilesystemOf(dir string) (fs mgmt.Filesystem) {
+	if m := mountOf(dir); m != nil {
+		fs.Device, fs.MountPoint = unescape(m[0]), unescape(m[1])
+	}
+	return fs
+}
+
+// mountOf returns the line of /proc/self/mounts that covers dir, as at least four fields, or nil.
+func mountOf(dir string) (found []string) {
 	f, err := os.Open("/proc/self/mounts")
 	if err != nil {
-		return disk
+		return nil
 	}
 	defer f.Close()
+	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
+		dir = filepath.Join(parent, filepath.Base(dir))
+	}
 	longest := 0
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		fields := strings.Fields(lines.Text())
 		if len(fields) < 4 {
 			continue
 		}
-		at := unescape(fields[1])
-		if len(at) < longest || dir != at && at != "/" && !strings.HasPrefix(dir, at+"/") {
-			continue
+		if at := unescape(fields[1]); len(at) >= longest && (dir == at || at == "/" || strings.HasPrefix(dir, at+"/")) {
+			longest, found = len(at), fields
 		}
-		longest = len(at)
-		disk.Device, disk.FS, disk.Options = unescape(fields[0]), fields[2], fields[3]
 	}
-	if disk.FS == "xfs" {
-		disk.InodeSize = xfsInodeSize(dir)
-	}
-	return disk
+	return found
 }
 
 // unescape undoes the octal escapes of blanks in /proc/self/mounts.

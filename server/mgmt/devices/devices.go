@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pkg/xattr"
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -169,6 +170,9 @@ func (ds *Devices) survey(ctx context.Context, q *mgmt.SurveyReq) (map[string]mg
 	for _, d := range ds.own(ds.pool.State()) {
 		var r mgmt.Survey
 		err := checkPresent(d)
+		if err == nil && unix.Access(d.Dir, unix.W_OK) == unix.EROFS { // as ext4 is after an error
+			err = fmt.Errorf("the filesystem at %s is read-only", d.Dir)
+		}
 		if err == nil {
 			_, r.Available, err = measure(d.Dir)
 		}

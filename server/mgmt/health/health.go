@@ -183,7 +183,7 @@ func describeBrick(v *store.Volume, i int, r *mgmt.NodeReport) mgmt.BrickHealth 
 			h.State = mgmt.BrickJoining // it is newer than the report
 		}
 	}
-	h.Brick = bricks.Describe(v, i)
+	h.Brick, h.Device = bricks.Describe(v, i), b.Device
 	switch {
 	case v.Status != store.Started:
 		h.State = mgmt.BrickStopped

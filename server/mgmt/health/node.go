@@ -105,6 +105,9 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 		if found := conflicts[path]; found != nil {
 			b.Conflicts = *found
 		}
+		if b.State != mgmt.BrickOnline || b.Exposed || b.Rot != nil && b.Rot.Corrupt+b.Rot.Evidence > 0 {
+			b.Filesystem = bricks.FilesystemOf(path)
+		}
 		r.Bricks[path] = b
 	}
 	return r

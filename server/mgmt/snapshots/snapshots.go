@@ -152,7 +152,7 @@ func Health(s *store.State, v *store.Volume) mgmt.SnapshotHealth {
 		}
 	}
 	for _, n := range v.Counted() {
-		h.Count, h.Newest = h.Count+1, n.Created
+		h.Count, h.Oldest, h.Newest = h.Count+1, cmp.Or(h.Oldest, n.Name), n.Created
 	}
 	for _, b := range v.Bricks {
 		if b.Restores != 0 {

@@ -95,7 +95,7 @@ func (c *brickChange) overtaken(ctx context.Context) bool {
 
 // hold stops bricks. Then it refuses if the others lack a good copy of something. Only now is that certain, when no
 // client changes files through these bricks any more. gone tells whether all their processes are known to have ended.
-// Those on nodes that are not connected may go on.
+// Those on nodes that are not connected may go on, and one whose disk hangs cannot even be killed.
 func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err error) {
 	after := slices.Clone(c.v.Bricks)
 	var paths, nodes []string
@@ -121,13 +121,16 @@ func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err e
 			"volume info and try again", c.v.Name)
 	}
 	slices.Sort(nodes)
-	q := &mgmt.AwaitReq{Volume: c.v.Name, Index: index, Gone: true, Paths: paths}
+	q := &mgmt.AwaitReq{Volume: c.v.Name, Index: index, Gone: true, Paths: paths, Timeout: stopping}
 	warning, err := c.vs.await(ctx, slices.Compact(nodes), q)
-	if err != nil {
-		return false, err
+	if ctx.Err() != nil {
+		return false, ctx.Err()
 	}
-	return warning == "", c.vs.checkCopies(ctx, c.v, indexes)
+	return warning == "" && err == nil, c.vs.checkCopies(ctx, c.v, indexes)
 }
+
+// stopping is how long hold waits for a brick to end. Its daemon kills it before that.
+const stopping = 20 * time.Second
 
 // awaitRunning waits until the bricks on nodes run as the entry at index says. The change is made by then, so that a
 // brick that does not run yet is a warning only.

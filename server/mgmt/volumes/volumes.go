@@ -91,7 +91,8 @@ func (vs *Volumes) current(ctx context.Context, name string) (*store.Volume, err
 }
 
 // start starts a volume's bricks. Without force, a volume of which a brick cannot be started is not started at all.
-// Bricks of nodes that are not connected are started when these are back.
+// Bricks of nodes that are not connected are started when these are back. If the volume is started although some of
+// its bricks are down, the error has the code mgmt.CodeOffline.
 func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeReply, error) {
 	v, err := vs.current(ctx, q.Name)
 	if err != nil {
@@ -112,11 +113,27 @@ func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRe
 		_, back := vs.pool.Commit(ctx, &store.Command{StopVolume: &store.VolumeChange{Name: q.Name, Force: true}})
 		return nil, errors.Join(err, back)
 	}
+	postHooks()
 	if err != nil { // with force the other bricks serve
 		warning += err.Error() + "\n"
 	}
-	postHooks()
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
+	if warning += vs.whichRestoring(v.Name); warning != "" {
+		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: warning +
+			"The volume is started, but not all of its bricks are; run gofs doctor"}
+	}
+	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil
+}
+
+// whichRestoring is a line for each brick of a volume that cannot start until a snapshot has been restored on it.
+func (vs *Volumes) whichRestoring(name string) (text string) {
+	if v, err := vs.pool.Volume(name); err == nil {
+		for _, b := range v.Bricks {
+			if b.Restores != 0 {
+				text += "Brick " + b.Name() + " has not been restored to its snapshot yet\n"
+			}
+		}
+	}
+	return text
 }
 
 func (vs *Volumes) stop(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeReply, error) {

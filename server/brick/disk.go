@@ -1,0 +1,70 @@
+package brick
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
+)
+
+// A brick whose disk has failed exits, as in GlusterFS. Its open files would keep the disk from being unmounted, and
+// every command already knows what to do about a brick that is not running. The daemon keeps trying to restart it.
+// A disk that merely hangs takes the brick offline until it responds; the process could not exit anyway.
+
+// watchDisk returns an error once the disk has failed, or nil when ctx ends.
+func (b *process) watchDisk(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-b.suspect:
+			if err := posix.CheckDisk(b.xlators.posix); err != nil {
+				return fmt.Errorf(mgmt.DiskFailed+": %w", err)
+			}
+		}
+	}
+}
+
+// suspectDisk has watchDisk check the disk.
+func (b *process) suspectDisk() {
+	select {
+	case b.suspect <- struct{}{}:
+	default:
+	}
+}
+
+// whyDown returns why the brick is not serving, or "" if it is. The periodic health check may be half a minute away,
+// so the disk is checked at once if the brick's root cannot be read, or if the caller has just seen an error.
+func (b *process) whyDown(sawError bool) string {
+	b.mu.Lock()
+	down := b.down
+	b.mu.Unlock()
+	if down != "" {
+		return down
+	}
+	if _, err := unix.Getxattr(b.cfg.Path, fop.GFIDXattr, nil); err == nil && !sawError {
+		return ""
+	}
+	if err := posix.CheckDisk(b.xlators.posix); err != nil {
+		b.suspectDisk()
+		return mgmt.DiskFailed + ": " + err.Error()
+	}
+	return ""
+}
+
+// offlineIfDown makes every request that fails because of the disk report an offline brick. Commands carry on without
+// such a brick, whereas any other error stops them.
+func (b *process) offlineIfDown(routes mgmt.Routes) {
+	for name, r := range routes {
+		routes[name] = r.MapError(func(err error) error {
+			if why := b.whyDown(true); why != "" {
+				return &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick is offline: " + why}
+			}
+			return err
+		})
+	}
+}
