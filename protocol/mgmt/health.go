@@ -128,6 +128,9 @@ type VolumeHealth struct {
 	// Quotas is nil unless the volume is started and has quotas enabled.
 	Quotas *Quotas `json:"quotas,omitempty"`
 
+	// BitrotUnset says that checksums are off because nobody has chosen, as on an adopted volume.
+	BitrotUnset bool `json:"-"`
+
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`
 }

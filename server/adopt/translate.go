@@ -232,6 +232,8 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	}
 	if isOn(options[volgen.Bitrot]) {
 		r.add(Differs, "Volume %s: gofs ignores GlusterFS's bitrot signatures, and computes its own checksums", v.Name)
+	} else {
+		delete(options, volgen.Bitrot) // doctor recommends checksums until they are declined in gofs
 	}
 	if isOn(options["server.root-squash"]) || isOn(options["server.all-squash"]) {
 		r.add(Differs, "Volume %s: squashing also applies to mounts on the servers", v.Name)

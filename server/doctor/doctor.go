@@ -20,7 +20,7 @@ var checks = []string{"set-quorum", "split-brain", "rot-lost", "pool-quorum", "n
 	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",
 	"heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays",
 	"same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
-	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired",
+	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
 	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
 	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned"}
 

@@ -12,6 +12,12 @@ import (
 // rot reports what the checksums of a volume's bricks have found.
 func (e *exam) rot(v *mgmt.VolumeHealth) {
 	status := remedy("List the corrupt files", "gofs volume bitrot %s scrub status", v.Name)
+	if v.BitrotUnset {
+		e.find(mgmt.Notice, "no-checksums", about{volume: v.Name},
+			"Volume "+v.Name+" has no checksums, so corrupt data would be served and copied unnoticed.",
+			remedy("Enable them (setting features.bitrot to off instead ends this notice)",
+				"gofs volume bitrot %s enable", v.Name))
+	}
 	var lost []string
 	for _, set := range v.Sets {
 		for _, b := range set.Bricks {

@@ -52,7 +52,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
 	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
 	flag.StringVar(&o.systems, "systems", defaultSystems,
-		"which of xfs, gluster, tuned, gofs, never, checksums, gateway, plain, tls, in order")
+		"which of xfs, gluster, tuned, gofs, never, unchecked, gateway, plain, tls, in order")
 	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
 	flag.StringVar(&o.docs, "docs", "docs", "the directory whose chart and table a full run replaces")
 	flag.StringVar(&o.gofs, "gofs", defaultBinary, "the gofs binary")

@@ -87,8 +87,5 @@ func readDisks(bricks ...string) error {
 }
 
 func (g *grown) enableChecksums() error {
-	if g.name() == "checksums" { // all its volumes have them
-		return nil
-	}
 	return sh("%s volume bitrot g enable", g.cli())
 }

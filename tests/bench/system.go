@@ -96,8 +96,8 @@ func newSystem(name, bin string) (system, error) {
 		return &gofsSystem{bin: bin, options: writeBack}, nil
 	case "never":
 		return &gofsSystem{bin: bin, variant: name, options: "performance.write-back never"}, nil
-	case "checksums":
-		return &gofsSystem{bin: bin, variant: name, options: writeBack + " features.bitrot on"}, nil
+	case "unchecked":
+		return &gofsSystem{bin: bin, variant: name, options: writeBack + " features.bitrot off"}, nil
 	case "gateway":
 		return &gofsSystem{bin: bin, variant: name, options: "gluster-clients on auth.allow '*'"}, nil
 	case "plain", "tls":

@@ -17,7 +17,7 @@ type setup struct {
 	kind     string // copies by default
 	offline  int    // how many data bricks of the first set are offline
 	sharded  bool   // features.shard is on
-	bitrot   bool   // volume bitrot is enabled
+	bitrot   bool   // volume bitrot is enabled, even on the system "unchecked"
 	slowLink bool   // the clients can send only slowRate
 	// snapshots is how many the volume has at the start. One more then precedes each step, which is the worst case:
 	// everything that the step changes has to be saved first.

@@ -23,6 +23,7 @@ type rotting struct{ *twinned }
 func startRotting(t *testing.T, lay layout, script string) rotting {
 	c := rotting{startTwinned(t, lay)}
 	c.waitOnline()
+	c.must("volume", "bitrot", "v", "disable")
 	c.both("cp $R older") // it gets its checksums from the first scrub
 	c.must("volume", "bitrot", "v", "enable")
 	c.both(script)

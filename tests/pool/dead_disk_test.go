@@ -18,7 +18,7 @@ func (p *pool) finding(check, says string) (found mgmt.Finding) {
 	p.eventually(time.Minute, func() string {
 		out, _, _ := p.nodes[0].try("doctor", "--json")
 		var h mgmt.Health
-		if err := json.Unmarshal([]byte(out), &h); err != nil {
+		if err := json.Unmarshal([]byte(out), &struct{ Result any }{&h}); err != nil {
 			return err.Error() + out
 		}
 		i := slices.IndexFunc(h.Findings,

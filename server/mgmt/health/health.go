@@ -20,6 +20,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/server/mgmt/volumes"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // Config names the parts of the daemon that know the facts.
@@ -146,6 +147,8 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	if v.Provision != nil {
 		h.Size = v.Size()
 	}
+	_, chosen := v.Option(volgen.Bitrot)
+	h.BitrotUnset = !chosen
 	h.Claim, _ = v.Option("user.csi.claim")
 	h.QuorumType, _ = v.Option("cluster.quorum-type")
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")

@@ -94,7 +94,8 @@ func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.Provision.GID, v.Options = q.GID, volumes.FirstOptions(v.Copies())
+	v.Provision.GID = q.GID
+	volumes.SetFirstOptions(v)
 	return v, setOptions(ctx, v, q.Options)
 }
 

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A State is the configuration at one point of the log. It is never changed: commands
@@ -132,6 +133,8 @@ type Volume struct {
 	Quota Quota `json:"quota,omitzero"`
 	// Sharded says that the volume may have sharded files, because features.shard is on or once was.
 	Sharded bool `json:"sharded,omitempty"`
+	// Checksummed is when the volume was created, if it was empty then and had checksums from the start.
+	Checksummed time.Time `json:"checksummed,omitzero"`
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
 

@@ -42,8 +42,10 @@ func (vs *Volumes) bitrot(ctx context.Context, q *mgmt.BitrotReq) (*mgmt.BitrotS
 
 func (vs *Volumes) orderBitrot(ctx context.Context, v *store.Volume, q *mgmt.BitrotReq) error {
 	key, is := "", bricks.Bitrot(v)
+	// Scripts for GlusterFS expect the first enable of a new volume to succeed.
+	scrubbed := vs.pool.State().Job(v.Name, mgmt.JobScrub, "") != nil
 	switch {
-	case q.What == mgmt.BitrotEnable && is.Enabled:
+	case q.What == mgmt.BitrotEnable && is.Enabled && scrubbed:
 		return mgmt.Errorf("Bitrot is already enabled")
 	case q.What != mgmt.BitrotEnable && !is.Enabled:
 		return mgmt.Errorf("Bitrot is not enabled on volume %s", v.Name)
@@ -144,27 +146,23 @@ func (vs *Volumes) stopScrub(ctx context.Context, v *store.Volume) {
 	}
 }
 
-// nextScrub returns when the scrub after j is due. A volume that has had none, with j nil, is overdue.
-func nextScrub(j *store.Job, frequency string) time.Time {
-	if j == nil {
-		return time.Time{}
-	}
-	last := j.Began
-	if j.Ended.After(last) {
-		last = j.Ended
+// nextScrub returns when the scrub of v after j is due. j is nil if there has been none. Then it is overdue, unless
+// the volume's files have had checksums from the start.
+func nextScrub(v *store.Volume, j *store.Job) time.Time {
+	last := v.Checksummed
+	if j != nil {
+		last = slices.MaxFunc([]time.Time{j.Began, j.Ended}, time.Time.Compare)
 	}
 	hours := map[string]time.Duration{"hourly": 1, "daily": 24, "weekly": 7 * 24, "biweekly": 14 * 24,
 		"monthly": 30 * 24}
-	return last.Add(hours[frequency] * time.Hour)
+	return last.Add(hours[bricks.Bitrot(v).Frequency] * time.Hour)
 }
 
 // scheduleScrubs starts the scrub that has been due the longest. Only the leader calls it. Volumes may share disks, so
 // a scheduled scrub waits while another is reading on one of its nodes.
 func (vs *Volumes) scheduleScrubs(ctx context.Context, now time.Time) {
 	s := vs.pool.State()
-	dueAt := func(v *store.Volume) time.Time {
-		return nextScrub(s.Job(v.Name, mgmt.JobScrub, ""), bricks.Bitrot(v).Frequency)
-	}
+	dueAt := func(v *store.Volume) time.Time { return nextScrub(v, s.Job(v.Name, mgmt.JobScrub, "")) }
 	var due, active []*store.Volume
 	for _, v := range s.Volumes {
 		switch is, j := bricks.Bitrot(v), vs.activeScrub(v); {
@@ -220,8 +218,10 @@ func (vs *Volumes) bitrotStatus(ctx context.Context, v *store.Volume) *mgmt.Bitr
 	}
 	if j := s.Job(v.Name, mgmt.JobScrub, ""); j != nil {
 		if r.Scrub = vs.describeJob(ctx, v, j); !j.Active() && !r.Paused {
-			r.Next = nextScrub(j, r.Frequency)
+			r.Next = nextScrub(v, j)
 		}
+	} else if !v.Checksummed.IsZero() && !r.Paused {
+		r.Next = nextScrub(v, nil)
 	}
 	if j := LastScrub(s, v.Name); j != nil {
 		r.Last = vs.summary(v, j, nil, "")

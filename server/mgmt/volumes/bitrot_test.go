@@ -10,6 +10,14 @@ import (
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
+func TestNewVolumeHasChecksumsAndNeedsNoScrubYet(t *testing.T) {
+	v := &store.Volume{Replica: 3}
+	SetFirstOptions(v)
+	if on, _ := v.Option(volgen.Bitrot); on != "on" || nextScrub(v, nil).Sub(v.Checksummed) != 14*24*time.Hour {
+		t.Errorf("features.bitrot is %q, and the first scrub is due at %v", on, nextScrub(v, nil))
+	}
+}
+
 func TestScrubSchedule(t *testing.T) {
 	const day = 24 * time.Hour
 	s, brick, last := newStand(t), mgmt.RebalanceRuns, ""

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/hooks"
@@ -102,19 +103,19 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 		v.Bricks = append(v.Bricks, store.Brick{Node: node, Host: host, Path: dir,
 			ID: fmt.Sprintf("%s-client-%d", v.Name, i)})
 	}
-	v.Options = FirstOptions(v.Copies())
+	SetFirstOptions(v)
 	if q.Sharded {
 		v.SetOptions([]store.Option{store.ShardingOn()})
 	}
 	return v, cmp.Or(vs.pool.SameVersions(), keepAccess(v))
 }
 
-// FirstOptions are those that a new volume with this replica count has.
-func FirstOptions(replica int) (out []store.Option) {
-	for _, o := range slices.Concat(volgen.Created(replica), volgen.Closed()) {
-		out = append(out, store.Option{Key: o[0], Value: o[1]})
+// SetFirstOptions gives v the options of a new, empty volume.
+func SetFirstOptions(v *store.Volume) {
+	for _, o := range slices.Concat(volgen.Created(v.Copies()), volgen.Closed(), [][2]string{{volgen.Bitrot, "on"}}) {
+		v.Options = append(v.Options, store.Option{Key: o[0], Value: o[1]})
 	}
-	return out
+	v.Checksummed = time.Now().UTC().Truncate(time.Second)
 }
 
 // splitBrick reads host:/path.

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -50,6 +51,9 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 	if warning, err = keepVolumeID(vs.pool.State(), v, used); err != nil {
 		return "", err
 	}
+	// The first checksums vouch for whatever the files contain, so for existing data that is the owner's decision.
+	v.Options = slices.DeleteFunc(v.Options, func(o store.Option) bool { return o.Key == volgen.Bitrot })
+	v.Checksummed = time.Time{}
 	if slices.ContainsFunc(used, func(b mgmt.UsedBrick) bool { return b.Sharded }) {
 		v.SetOptions([]store.Option{store.ShardingOn()})
 		warning += "The bricks hold sharded files, so features.shard has been turned on\n"
