@@ -21,6 +21,7 @@ var replica2 = layout{words: "replica 2", bricks: 2, set: 2}
 // differ. An arbiter blames both.
 func (c *cluster) split(name string, contents [2]string) {
 	c.t.Helper()
+	c.must("volume", "set", c.vol, "features.bitrot", "off") // or the new contents would count as rot
 	for i, b := range c.bricks {
 		p := filepath.Join(b, name)
 		if _, err := os.Lstat(p); err != nil {

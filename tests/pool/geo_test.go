@@ -298,6 +298,7 @@ func TestGeoBadInput(t *testing.T) {
 	t.Log("a brick of the secondary is written to")
 	home.sh("cd %s; seq 9999 >victim; echo 1 >lost", mnt)
 	home.checkpoint()
+	far.sh("gofs volume bitrot copy disable") // or the brick itself would notice
 	far.sh("echo x | dd of=%s/victim conv=notrunc", far.path("bricks/set1"))
 	home.refuses(`"/victim" has other contents`, "volume geo-replication data verify")
 	home.geo("resync")

@@ -289,16 +289,16 @@ func (e end) restore(ctx context.Context, next store.Role, r *mgmt.GeoReply) err
 	if err == nil {
 		_, err = e.advance(ctx, next, func(c *store.ChangeSession) { c.Receiving = store.Attempt{} })
 	}
-	_, failed := mgmt.VolumeStart.Here(ctx, e.routes, volume)
+	started, failed := mgmt.VolumeStart.Here(ctx, e.routes, volume)
 	if err != nil {
 		return mgmt.Errorf("Cannot take volume %s back to snapshot %s: %v. Run %s again once that is fixed", e.v.Name,
 			n.Name, err, unfinished(e.Session))
 	} else if mgmt.ErrorCode(failed) == mgmt.CodeOffline {
-		r.Note += failed.Error() + "\n"
+		started = &mgmt.VolumeReply{Warning: failed.Error() + "\n"}
 	} else if failed != nil {
 		return failed
 	}
-	r.Note += fmt.Sprintf("Volume %s was restored to snapshot %s; mount it again wherever it is "+
+	r.Note += started.Warning + fmt.Sprintf("Volume %s was restored to snapshot %s; mount it again wherever it is "+
 		"mounted.\n", e.v.Name, n.Name)
 	return nil
 }

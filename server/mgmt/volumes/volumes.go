@@ -91,8 +91,8 @@ func (vs *Volumes) current(ctx context.Context, name string) (*store.Volume, err
 }
 
 // start starts a volume's bricks. Without force, a volume of which a brick cannot be started is not started at all.
-// Bricks of nodes that are not connected are started when these are back. If the volume is started although some of
-// its bricks are down, the error has the code mgmt.CodeOffline.
+// Bricks of nodes that are not connected are started when these are back. If the volume is started although another
+// brick stays down, the error has the code mgmt.CodeOffline.
 func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeReply, error) {
 	v, err := vs.current(ctx, q.Name)
 	if err != nil {
@@ -114,14 +114,15 @@ func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRe
 		return nil, errors.Join(err, back)
 	}
 	postHooks()
+	down := vs.whichRestoring(v.Name)
 	if err != nil { // with force the other bricks serve
-		warning += err.Error() + "\n"
+		down += err.Error() + "\n"
 	}
-	if warning += vs.whichRestoring(v.Name); warning != "" {
-		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: warning +
+	if down != "" {
+		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: down + warning +
 			"The volume is started, but not all of its bricks are; run gofs doctor"}
 	}
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil
+	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
 }
 
 // whichRestoring is a line for each brick of a volume that cannot start until a snapshot has been restored on it.
