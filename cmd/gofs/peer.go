@@ -12,6 +12,10 @@ import (
 
 func peerCommands() []command {
 	return []command{
+		{pattern: "peer accept",
+			help:  "let this server be probed during the next hour",
+			group: groupPool, run: (*cli).peerAccept,
+			examples: []string{"peer accept"}},
 		{pattern: "peer detach { <HOSTNAME> | <IP-address> } [force]",
 			help:  "detach peer specified by <HOSTNAME>",
 			about: "remove a server from the pool",
@@ -114,6 +118,14 @@ func (c *cli) peerProbe(ctx context.Context, args []string) error {
 	fmt.Fprintln(c.stdout, "peer probe: success")
 	fmt.Fprintf(c.stderr, "%s has the key %s ('gofs peer fingerprint' there must show the same)\n", args[0], r.Key)
 	return nil
+}
+
+func (c *cli) peerAccept(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	return c.plainly(nil, "peer accept: success: run 'gofs peer probe' on a server of the pool within an hour",
+		"peer accept: failed: ", mgmt.PeerAccept.Do(ctx, c.conn, nil))
 }
 
 func (c *cli) peerInvite(ctx context.Context, args []string) error {

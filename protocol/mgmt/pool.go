@@ -14,6 +14,8 @@ var (
 	PoolList = Method[None, []Peer]{"pool list", Servers}
 	// PeerProbe takes the daemon at a host into the pool.
 	PeerProbe = Method[NameReq, *ProbeReply]{"peer probe", Root}
+	// PeerAccept lets the daemon, which is alone, be probed during the next hour.
+	PeerAccept = Method[None, None]{"peer accept", Root}
 	// PeerDetach takes a node out of the pool.
 	PeerDetach = Method[DetachReq, *DetachReply]{"peer detach", Root}
 	// PeerRename replaces addresses or host names of nodes throughout the configuration, all or none of them.
@@ -30,8 +32,8 @@ var (
 	ClusterRekey = Method[None, None]{"cluster rekey", Root}
 	// PeerGreeting asks a daemon, of any pool, whether it may be taken into another one.
 	PeerGreeting = Method[None, *Greeting]{"greeting", Anyone}
-	// PeerJoin makes a daemon that is alone and has no volumes a node of a pool. Anyone may ask it, as in GlusterFS:
-	// the two daemons have no secret in common yet.
+	// PeerJoin makes a daemon that is alone and has no volumes a node of a pool. The two daemons have no secret in
+	// common yet, so the handler itself decides who may ask; see Greeting.Refusal.
 	PeerJoin = Method[JoinReq, None]{"join", Anyone}
 )
 
@@ -254,8 +256,8 @@ type Greeting struct {
 	Pool    string `json:"pool"` // UUID of its pool, "" if it has never been in one
 	Nodes   int    `json:"nodes"`
 	Volumes int    `json:"volumes"`
-	// InvitedOnly: it refuses probes.
-	InvitedOnly bool `json:"invitedOnly,omitempty"`
+	// Refusal says why it would refuse PeerJoin from this caller, and what to do; "": it would not.
+	Refusal string `json:"refusal,omitempty"`
 	// InUse: it has devices, logins or invited machines of its own.
 	InUse bool `json:"inUse,omitempty"`
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -76,4 +77,38 @@ func TestOpenHeketiCannotAddPeers(t *testing.T) {
 	post("/nodes", node, http.StatusForbidden)
 	mustProbe(t, a, b)
 	post("/nodes", node, http.StatusAccepted)
+}
+
+// Any local user, on this machine or another, can connect from an unprivileged port.
+func TestNewDaemonRefusesUnprivilegedProber(t *testing.T) {
+	c, err := mgmt.NewClient(testNodes(t, 191, 1)[0].dial())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	q := &mgmt.JoinReq{Pool: "theirs", Key: make([]byte, 32)}
+	wantRefusal(t, mgmt.PeerJoin.Do(t.Context(), c, q), "only from privileged ports")
+}
+
+func TestForgottenDaemonNeedsAccept(t *testing.T) {
+	n := testNodes(t, 192, 2)
+	a, forgotten := n[0], n[1]
+	forgotten.kill()
+	old := fmt.Appendf(nil, `{"pairing": %q}`, time.Now().Add(-61*time.Minute).Format(time.RFC3339))
+	if err := os.WriteFile(filepath.Join(forgotten.dir, "pool.json"), old, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	forgotten.start()
+	for range 2 { // the second time as a detached node
+		_, err := a.probe(forgotten.host)
+		wantRefusal(t, err, "gofs peer accept")
+		mustCall(forgotten, mgmt.PeerAccept, nil)
+		mustProbe(t, a, forgotten)
+		_, err = callAt(forgotten, mgmt.PeerAccept, nil)
+		wantRefusal(t, err, "already part of another cluster")
+		if err := a.detach(forgotten.host, false); err != nil {
+			t.Fatal(err)
+		}
+		wantPool(t, forgotten, "2 voter")
+	}
 }

@@ -27,6 +27,7 @@ func operations() []*operation {
 		op("POST /cluster/recover", mgmt.ClusterRecover, "Recover pool without majority"),
 		op("GET /peers", mgmt.PoolList, "List peers"),
 		op("POST /peers", mgmt.PeerProbe, "Probe peer"),
+		op("POST /node/accept", mgmt.PeerAccept, "Accept probes for an hour"),
 		op("POST /peers/invitations", mgmt.PeerInvite, "Invite peer"),
 		op("POST /peers/renames", mgmt.PeerRename, "Rename peers"),
 		op("PATCH /peers/{hostname}", mgmt.PeerSet, "Change peer"),

@@ -30,7 +30,7 @@ func NewIdentity(dir, uuid string) (string, error) {
 
 // Write makes the directory, which NewIdentity has prepared, that of a member of the pool.
 func (f *Founding) Write(dir string, log *slog.Logger) error {
-	p := &saved{file: filepath.Join(dir, savedName), f: savedFile{Pool: f.Pool, Key: f.Secret[:], HadPeers: true}}
+	p := &saved{file: filepath.Join(dir, savedName), f: savedFile{Pool: f.Pool, Key: f.Secret[:]}}
 	if len(f.State.Nodes) == 1 {
 		p.f.Pool = ""
 	}

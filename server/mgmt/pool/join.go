@@ -23,9 +23,8 @@ func (p *Pool) Begin(ctx context.Context) error {
 
 // join answers mgmt.PeerJoin: this node, which is alone and has nothing, becomes one of the pool that asks.
 func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
-	inviter := p.inviter.Load()
-	if inviter == nil && p.needsInvitation() || inviter != nil && *inviter != CallerOf(ctx).Peer.Key {
-		return &invitedOnly
+	if err := p.checkProber(CallerOf(ctx)); err != nil {
+		return err
 	}
 	if !p.probing.TryLock() {
 		return mgmt.Errorf("that node is probing another or being probed; try again")
@@ -35,18 +34,22 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 		return mgmt.Errorf("that node is busy with another change; try again")
 	}
 	defer p.staying.Unlock()
-	if s := p.State(); len(s.Nodes) > 1 || len(s.Volumes) > 0 {
-		return mgmt.Errorf("that node is either already part of another cluster or having volumes configured")
-	}
-	if inUse(p.State()) {
-		return errInUse("that node")
+	if err := checkEmpty(p.State(), "that node"); err != nil {
+		return err
 	}
 	return p.enter(q)
 }
 
-// needsInvitation reports whether this node refuses probes. Whoever probes a node becomes root on it, and a node that
-// has been in a pool may still hold that pool's data.
-func (p *Pool) needsInvitation() bool { return p.cfg.InvitedOnly || p.saved.hadPeers() }
+// checkEmpty refuses a node that would lose something by joining a pool. The error refers to it as who.
+func checkEmpty(s *store.State, who string) error {
+	if len(s.Nodes) > 1 || len(s.Volumes) > 0 {
+		return mgmt.Errorf("%s is either already part of another cluster or having volumes configured", who)
+	}
+	if inUse(s) {
+		return errInUse(who)
+	}
+	return nil
+}
 
 // inUse reports whether a node would lose something by joining, though it has no volumes just now.
 func inUse(s *store.State) bool { return len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 }

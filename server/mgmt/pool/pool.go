@@ -4,10 +4,11 @@
 // # Where to look
 //
 //   - probe.go: gofs pool list, peer probe and peer detach, at the node that is asked.
-//   - invite.go: the same on a network that is not trusted.
+//   - pairing.go: who may probe this node.
+//   - invite.go: joining on a network that is not trusted.
 //   - clients.go: machines outside the pool that may mount volumes.
 //   - secrets.go: a new secret for the pool, after a node was detached.
-//   - join.go: the same at the node that comes or goes; cluster recover.
+//   - join.go: probe and detach at the node that comes or goes; cluster recover.
 //   - govern.go: what a node does every second to keep the pool together.
 //   - commit.go: appending to the log, through the leader.
 //   - each.go: calls on several nodes at once.
@@ -40,7 +41,7 @@ type Config struct {
 	Port    int    // the daemon's, and that of all daemons of the pool
 	Dir     string // the configuration
 	Version string // of gofs
-	// InvitedOnly: the node joins a pool by gofs peer join only. Else the first pool that probes it gets it.
+	// InvitedOnly: the node joins a pool by gofs peer join only, and never opens its pairing window.
 	InvitedOnly bool
 	// Routes are what this daemon answers. The Pool adds its own methods, and Each calls them for this node.
 	Routes mgmt.Routes
@@ -108,6 +109,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.NodeInfo.Handle(r, p.node)
 	mgmt.PoolList.Handle(r, p.list)
 	mgmt.PeerProbe.Handle(r, p.probe)
+	mgmt.PeerAccept.Handle(r, mgmt.Done(p.accept))
 	mgmt.PeerDetach.Handle(r, p.detach)
 	mgmt.PeerRename.Handle(r, mgmt.Done(p.rename))
 	mgmt.PeerGreeting.Handle(r, p.greeting)

@@ -56,10 +56,14 @@ func (p *Pool) List() []mgmt.Peer {
 }
 
 // greeting answers mgmt.PeerGreeting.
-func (p *Pool) greeting(context.Context, *mgmt.None) (*mgmt.Greeting, error) {
+func (p *Pool) greeting(ctx context.Context, _ *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
-	return &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: mgmt.Version, InUse: inUse(s),
-		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes), InvitedOnly: p.needsInvitation()}, nil
+	g := &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: mgmt.Version, InUse: inUse(s),
+		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes)}
+	if err := p.checkProber(CallerOf(ctx)); err != nil {
+		g.Refusal = err.Error()
+	}
+	return g, nil
 }
 
 // localhost answers a probe of the node itself.
@@ -67,11 +71,6 @@ var localhost = mgmt.ProbeReply{Code: 1, Message: "Probe on localhost not needed
 
 // unreachable is what a probe of a host without a daemon returns, in GlusterFS's words.
 var unreachable = mgmt.Error{Code: mgmt.CodeOffline, Message: "Probe returned with Transport endpoint is not connected"}
-
-// invitedOnly is the refusal of a node that needs an invitation.
-var invitedOnly = mgmt.Error{Code: mgmt.CodeInternal,
-	Message: "that node joins by invitation only, because it has been in a pool or runs with --invited-only: " +
-		"run 'gofs peer invite' here, and 'gofs peer join' there"}
 
 // probe answers mgmt.PeerProbe.
 func (p *Pool) probe(ctx context.Context, q *mgmt.NameReq) (*mgmt.ProbeReply, error) {
@@ -93,15 +92,19 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	}
 
 	// Ask the daemon there what it is.
-	nc, peer, err := p.dialSecure(ctx, net.JoinHostPort(host, strconv.Itoa(p.cfg.Port)))
+	raw, err := p.dialToProbe(ctx, host)
+	if err != nil {
+		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
+		return nil, &unreachable
+	}
+	nc, peer, err := p.beginSecure(ctx, raw)
 	if errors.Is(err, errNotSecure) {
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
 		return nil, mgmt.Errorf(
 			"%s does not support encryption because it runs an older gofs. Install the same version on both", host)
 	}
 	if err != nil {
-		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, &unreachable
+		return nil, err
 	}
 	if key != "" && key != peer.Key {
 		nc.Close()
@@ -147,8 +150,8 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	if g.InUse {
 		return nil, errInUse(host)
 	}
-	if g.InvitedOnly && key == "" { // before it is sent the pool's secret
-		return nil, &invitedOnly
+	if g.Refusal != "" { // before it is sent the pool's secret
+		return nil, mgmt.Errorf("%s", g.Refusal)
 	}
 	if !known {
 		if other, ok := p.State().NodeCalled(host); ok {

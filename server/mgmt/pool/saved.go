@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -45,8 +46,8 @@ type savedFile struct {
 	Seen map[string]uint64 `json:"seen"`
 	// OldLog is store.Config.OldLog. It is written with the change of pools, and cleared when the log is set aside.
 	OldLog bool `json:"oldLog,omitempty"`
-	// HadPeers is set when the node joins or leaves a pool, and is never cleared.
-	HadPeers bool `json:"hadPeers,omitempty"`
+	// Pairing is when the pairing window was last opened (see pairing.go). It is zero once the node has had a peer.
+	Pairing time.Time `json:"pairing,omitzero"`
 }
 
 const keySize = 32
@@ -63,6 +64,9 @@ const savedName = "pool.json"
 // anew: no other node knows what was in it.
 func openSaved(dir, uuid string, log *slog.Logger) (*saved, error) {
 	p := &saved{file: filepath.Join(dir, savedName), uuid: uuid, f: savedFile{Seen: map[string]uint64{}}}
+	if unused(dir) {
+		return p, p.openPairing()
+	}
 	text, err := os.ReadFile(p.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
@@ -119,12 +123,12 @@ func (p *saved) joined() bool {
 	return p.f.Pool != ""
 }
 
-// hadPeers reports whether this node has ever shared a pool. A founder has once it has met a peer; a probe that failed
-// does not count.
-func (p *saved) hadPeers() bool {
+// openPairing opens the pairing window.
+func (p *saved) openPairing() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.f.HadPeers || len(p.f.Seen) > 0
+	p.f.Pairing = time.Now().Round(0) // by the wall clock, which also runs while the machine is suspended
+	return p.write()
 }
 
 // now returns a copy of the file.
@@ -197,7 +201,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.f = savedFile{Pool: q.Pool, Key: q.Key, Later: q.Later, Life: q.Life, Boot: 1, Seeds: q.Seeds,
-		Seen: map[string]uint64{}, OldLog: true, HadPeers: true}
+		Seen: map[string]uint64{}, OldLog: true}
 	return p.write()
 }
 
@@ -205,7 +209,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 func (p *saved) leave() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true, HadPeers: true}
+	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true}
 	return p.write()
 }
 
@@ -233,7 +237,7 @@ func (p *saved) meet(uuid string, boot uint64) error {
 	case boot < seen, sameCount(boot, seen):
 		return mgmt.ErrOutdated
 	}
-	p.f.Seen[uuid] = boot
+	p.f.Seen[uuid], p.f.Pairing = boot, time.Time{}
 	return p.write()
 }
 

@@ -48,6 +48,11 @@ func (p *Pool) dialSecure(ctx context.Context, addr string) (net.Conn, *identity
 	if err != nil {
 		return nil, nil, err
 	}
+	return p.beginSecure(ctx, nc)
+}
+
+// beginSecure performs the caller's side of the handshake. It closes nc if that fails.
+func (p *Pool) beginSecure(ctx context.Context, nc net.Conn) (net.Conn, *identity.Peer, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	me, err := p.me()
