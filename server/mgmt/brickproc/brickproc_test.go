@@ -266,6 +266,22 @@ func TestUnknown(t *testing.T) {
 	}
 }
 
+// Whoever can open a pid file can lock it, and would be taken for the brick.
+func TestPidFileIsPrivate(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "pid")
+	if err := os.WriteFile(file, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	f, err := Lock(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if info, _ := f.Stat(); info.Mode() != 0o600 {
+		t.Errorf("the pid file has mode %v", info.Mode())
+	}
+}
+
 func TestSecondProcessOfABrick(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
 	f, err := Lock(file)

@@ -143,10 +143,14 @@ const locking = 500 * time.Millisecond
 
 // Lock opens and locks a brick's pid file and writes this process's number into it.
 // The file must stay open for as long as the process serves. syscall.EWOULDBLOCK: another
-// process serves the brick.
+// process serves the brick. Only root may open the file, because anyone who can open it can lock it.
 func Lock(pidFile string) (*os.File, error) {
-	f, err := os.OpenFile(pidFile, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := os.OpenFile(pidFile, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
+		return nil, err
+	}
+	if err := f.Chmod(0o600); err != nil { // an earlier version may have created it
+		f.Close()
 		return nil, err
 	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
