@@ -22,9 +22,6 @@ var (
 	ClientList = Method[None, []InvitedClient]{"client list", Root}
 	// ClientRevoke ends the invitation of a machine, and its connections.
 	ClientRevoke = Method[NameReq, None]{"client revoke", Root}
-	// MemberWithdraw cancels a node's unused invitations for a machine, and reports whether there were any. If a volume
-	// is named, invitations for other volumes stay valid.
-	MemberWithdraw = Method[InviteReq, bool]{"peer withdraw", Members}
 )
 
 // InviteReq names a machine, and what it may use.

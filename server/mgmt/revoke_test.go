@@ -148,3 +148,21 @@ func TestNewSecretNamesOfflineNode(t *testing.T) {
 	_, err := callAt(a, mgmt.ClusterRekey, nil)
 	wantRefusal(t, err, offline.host)
 }
+
+func TestRevokeCancelsInvitationsOfUnreachableNode(t *testing.T) {
+	n := testNodes(t, 193, 3)
+	a, issuer := n[0], n[2]
+	mustProbe(t, a, n[1:]...)
+	invite := func(name string) string {
+		return mustCall(issuer, mgmt.ClientInvite, &mgmt.InviteReq{Name: name}).Token
+	}
+	revoked, kept := invite("laptop"), invite("desk")
+	issuer.kill()
+	mustCall(a, mgmt.ClientRevoke, &mgmt.NameReq{Name: "laptop"})
+	issuer.start()
+	wantRefusal(t, issuer.accept(revoked), "the invitation is invalid")
+	if err := issuer.accept(kept); err != nil {
+		t.Fatal(err)
+	}
+	wantRefusal(t, issuer.accept(kept), "the invitation is invalid")
+}

@@ -3,10 +3,11 @@ package pool
 import (
 	"cmp"
 	"context"
-	"maps"
+	"crypto/sha256"
 	"os"
 	"path"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -80,7 +81,14 @@ func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invit
 			return nil, err
 		}
 	}
-	r := mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(q.Name, grant, mgmt.LoginOf(ctx)))
+	secret := newSecret()
+	hash := sha256.Sum256([]byte(secret))
+	issued := &store.Invitation{Hash: hash[:], Client: q.Name, Grant: grant, Login: mgmt.LoginOf(ctx),
+		Issued: time.Now().UTC()}
+	if _, err := p.Commit(ctx, &store.Command{AddInvitation: issued}); err != nil {
+		return nil, err
+	}
+	r := mgmt.NewInvitation(p.key.Fingerprint(), secret)
 	if hosts := p.self().Hosts; len(hosts) > 0 {
 		r.Host = hosts[0]
 	} else {
@@ -92,23 +100,27 @@ func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invit
 // restrictClient applies the limits of a new invitation immediately. The machine could otherwise keep its rights by
 // ignoring the invitation, or get them back with an earlier one.
 func (p *Pool) restrictClient(ctx context.Context, q *mgmt.InviteReq, limit store.Grant) error {
-	Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, q)
-	if !slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == q.Name }) {
-		return nil
+	c := &store.Command{RestrictClient: &store.RestrictClient{Name: q.Name, Limit: limit}}
+	return p.takeAccess(ctx, q.Name, c)
+}
+
+// takeAccess commits a command that takes rights from a machine. If the machine has only been invited so far, no node
+// has to confirm that: using an invitation goes through the log too, and fails there.
+func (p *Pool) takeAccess(ctx context.Context, name string, c *store.Command) error {
+	if slices.ContainsFunc(p.State().Clients, func(c store.Client) bool { return c.Name == name }) {
+		return p.Revoke(ctx, c)
 	}
-	return p.Revoke(ctx, &store.Command{RestrictClient: &store.RestrictClient{Name: q.Name, Limit: limit}})
+	return p.Spread(ctx, c)
 }
 
 // admitClient answers mgmt.ClientAdmit.
-func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admitted, err error) {
-	given, holds := p.invited.take(q.Secret)
-	if holds {
-		defer func() { p.invited.usedUp(q.Secret, err) }()
+func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (*mgmt.Admitted, error) {
+	hash := sha256.Sum256([]byte(q.Secret))
+	given := p.State().InvitationWith(hash[:])
+	if given == nil || given.Expired(time.Now()) {
+		return nil, store.InvalidInvitation()
 	}
-	if given.client == "" {
-		return nil, mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs client invite'")
-	}
-	if err := p.CheckIssuer(ctx, given.login); err != nil {
+	if err := p.CheckIssuer(ctx, given.Login); err != nil {
 		return nil, err
 	}
 	key := CallerOf(ctx).Peer.Key
@@ -116,7 +128,7 @@ func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (_ *mgmt.Admit
 		return nil, mgmt.Errorf("this machine presented no key because it runs an older gofs; install %s here",
 			p.cfg.Version)
 	}
-	return p.addClient(ctx, &store.Client{Name: given.client, Key: key, Grants: []store.Grant{given.grant}})
+	return p.addClient(ctx, given.Client, &store.Command{UseInvitation: &store.UseInvitation{Hash: hash[:], Key: key}})
 }
 
 // certifyClient answers mgmt.ClientCertify. Machines may share a certificate, so the name has a part of the key.
@@ -133,18 +145,18 @@ func (p *Pool) certifyClient(ctx context.Context, q *mgmt.CertifyReq) (*mgmt.Adm
 	if c.Name = c.Certified + "." + q.Key[:14]; !store.ValidClient(c.Name) {
 		c.Name = "certified." + q.Key[:14]
 	}
-	return p.addClient(ctx, c)
+	return p.addClient(ctx, c.Name, &store.Command{SetClient: c})
 }
 
-func (p *Pool) addClient(ctx context.Context, c *store.Client) (*mgmt.Admitted, error) {
-	if err := p.Spread(ctx, &store.Command{SetClient: c}); err != nil {
+func (p *Pool) addClient(ctx context.Context, name string, c *store.Command) (*mgmt.Admitted, error) {
+	if err := p.Spread(ctx, c); err != nil {
 		return nil, err
 	}
 	trust, err := p.trust()
 	if err != nil {
 		return nil, err
 	}
-	return &mgmt.Admitted{Name: c.Name, Trust: *trust}, nil
+	return &mgmt.Admitted{Name: name, Trust: *trust}, nil
 }
 
 // clients answers mgmt.ClientList.
@@ -162,19 +174,18 @@ func (p *Pool) clients(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error
 
 // revokeClient answers mgmt.ClientRevoke.
 func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
-	withdrawn, _ := Each(ctx, p, p.State().NodeIDs(), Attempt, mgmt.MemberWithdraw, &mgmt.InviteReq{Name: q.Name})
-	unused := slices.Contains(slices.Collect(maps.Values(withdrawn)), true)
+	if err := p.CatchUp(ctx); err != nil {
+		return err
+	}
+	invited := slices.ContainsFunc(p.State().Invitations, func(n store.Invitation) bool { return n.Client == q.Name })
 	clients := p.State().Clients
 	i := slices.IndexFunc(clients, func(c store.Client) bool { return c.Name == q.Name })
 	if i >= 0 && clients[i].Certified != "" {
 		return mgmt.Errorf("%s could reconnect with its certificate; set auth.ssl-allow on its volumes to a "+
 			"list without %s", q.Name, clients[i].Certified)
 	}
-	if i < 0 {
-		if unused {
-			return nil
-		}
+	if i < 0 && !invited {
 		return mgmt.Errorf("no machine called %s was invited", q.Name)
 	}
-	return p.Revoke(ctx, &store.Command{RemoveClient: q.Name})
+	return p.takeAccess(ctx, q.Name, &store.Command{RemoveClient: q.Name})
 }

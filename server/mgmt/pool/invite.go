@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -25,31 +24,29 @@ import (
 //     that key. Then it sends the secret.
 //  3. The node knows the secret, and probes the machine that has sent it, by its key.
 
-// inviteTime is how long an invitation holds.
-const inviteTime = time.Hour
-
-// invitations are the secrets that were given out and not used yet.
+// invitations are the secrets that this node has given out for servers, and that were not used yet. Those for clients
+// are in the log (store.Invitation).
 type invitations struct {
 	mu    sync.Mutex
 	given map[string]invitation // guarded by mu; by secret
 }
 
 type invitation struct {
-	client string // the name of a machine that may mount; "": of one that may join the pool
-	grant  store.Grant
-	login  []byte // the token hash of the login that issued it, if any
-	until  time.Time
-	inUse  bool
+	login []byte // the token hash of the login that issued it, if any
+	until time.Time
+	inUse bool
 }
 
-func (i *invitations) make(client string, grant store.Grant, login []byte) (secret string) {
+func newSecret() string { return strings.ToLower(rand.Text()) }
+
+func (i *invitations) make(login []byte) (secret string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.given == nil {
 		i.given = map[string]invitation{}
 	}
-	secret = strings.ToLower(rand.Text())
-	i.given[secret] = invitation{client: client, grant: grant, login: login, until: time.Now().Add(inviteTime)}
+	secret = newSecret()
+	i.given[secret] = invitation{login: login, until: time.Now().Add(store.InviteTime)}
 	return secret
 }
 
@@ -93,21 +90,9 @@ func (p *Pool) CheckIssuer(ctx context.Context, login []byte) error {
 	return nil
 }
 
-// withdraw implements mgmt.MemberWithdraw.
-func (i *invitations) withdraw(client, volume string) (some bool) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	maps.DeleteFunc(i.given, func(_ string, n invitation) bool {
-		matches := n.client == client && (volume == "" || n.grant.Volume == "" || n.grant.Volume == volume)
-		some = some || matches
-		return matches
-	})
-	return some
-}
-
 // invite answers mgmt.PeerInvite.
 func (p *Pool) invite(ctx context.Context, _ *mgmt.None) (*mgmt.Invitation, error) {
-	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make("", store.Grant{}, mgmt.LoginOf(ctx))), nil
+	return mgmt.NewInvitation(p.key.Fingerprint(), p.invited.make(mgmt.LoginOf(ctx))), nil
 }
 
 // useInvitation answers mgmt.PeerUseInvitation on the new machine.
@@ -133,7 +118,7 @@ func (p *Pool) admitInvited(ctx context.Context, q *mgmt.AdmitReq) (err error) {
 	if holds {
 		defer func() { p.invited.usedUp(q.Secret, err) }()
 	}
-	if from.Peer.Key == "" || !holds || given.client != "" {
+	if from.Peer.Key == "" || !holds {
 		return mgmt.Errorf("the invitation is invalid or has expired; create a new one with 'gofs peer invite'")
 	}
 	if err := p.CheckIssuer(ctx, given.login); err != nil {

@@ -132,9 +132,6 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.ClusterRecover.Handle(r, mgmt.Done(p.recover))
 
 	mgmt.MemberPing.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
-	mgmt.MemberWithdraw.Handle(r, func(_ context.Context, q *mgmt.InviteReq) (bool, error) {
-		return p.invited.withdraw(q.Name, q.Volume), nil
-	})
 	mgmt.MemberCommit.Handle(r, p.commitFor)
 	mgmt.MemberIndex.Handle(r, p.indexFor)
 	mgmt.MemberHandOver.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {

@@ -95,18 +95,19 @@ func (s *State) setClient(c *Client) (*State, error) {
 }
 
 // RestrictClient reduces a machine's access to one volume, or to all, so that it does not exceed Limit. It never adds
-// rights, because the invitation behind it may be meant for a replacement of that machine.
+// rights, because the invitation behind it may be meant for a replacement of that machine. It cancels the
+// earlier invitations for those volumes.
 type RestrictClient struct {
 	Name  string `json:"name"`
 	Limit Grant  `json:"limit"`
 }
 
 func (s *State) restrictClient(c *RestrictClient) (*State, error) {
-	next := s.clone()
+	next := s.cancelInvitations(c.Name, c.Limit.Volume)
 	next.Clients = slices.Clone(s.Clients)
 	at := slices.IndexFunc(s.Clients, func(o Client) bool { return o.Name == c.Name })
 	if at < 0 {
-		return next, nil // it was revoked in the meantime
+		return next, nil // it has only been invited so far
 	}
 	client, limit := &next.Clients[at], c.Limit
 	client.Grants = slices.Clone(client.Granted())

@@ -34,6 +34,8 @@ type Command struct {
 	ChangeQuota  *ChangeQuota  `json:"changeQuota,omitempty"`
 	ChangeJob    *ChangeJob    `json:"changeJob,omitempty"`
 
+	AddInvitation  *Invitation     `json:"addInvitation,omitempty"`
+	UseInvitation  *UseInvitation  `json:"useInvitation,omitempty"`
 	RestrictClient *RestrictClient `json:"restrictClient,omitempty"`
 	SetClient      *Client         `json:"setClient,omitempty"`
 	RemoveClient   string          `json:"removeClient,omitempty"` // its name
@@ -147,12 +149,16 @@ func (s *State) apply(c *Command) (*State, error) {
 		next := s.clone()
 		next.SnapshotSettings = c.SetSnapshotSettings.or(s.SnapshotSettings)
 		return next, nil
+	case c.AddInvitation != nil:
+		return s.addInvitation(c.AddInvitation), nil
+	case c.UseInvitation != nil:
+		return s.useInvitation(c.UseInvitation)
 	case c.SetClient != nil:
 		return s.setClient(c.SetClient)
 	case c.RestrictClient != nil:
 		return s.restrictClient(c.RestrictClient)
 	case c.RemoveClient != "":
-		next := s.clone()
+		next := s.cancelInvitations(c.RemoveClient, "")
 		next.Clients = withoutClient(s.Clients, c.RemoveClient)
 		return next, nil
 	}

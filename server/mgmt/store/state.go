@@ -26,6 +26,8 @@ type State struct {
 	Removed map[string]int     `json:"removed"`           // the Life of nodes taken out of the pool, by UUID
 	Recent  []string           `json:"recent"`            // IDs of the newest commands, to know one that comes again
 
+	Invitations []Invitation `json:"invitations,omitempty"` // for clients; not used yet
+
 	Devices       map[string]*Device      `json:"devices,omitempty"`      // by ID; each immutable too
 	NodeLabels    map[string]Labels       `json:"nodeLabels,omitempty"`   // by the nodes' UUIDs
 	Reservations  map[string]*Reservation `json:"reservations,omitempty"` // by the name of their volume
