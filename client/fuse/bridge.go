@@ -199,12 +199,7 @@ func (b *Bridge) Close() {
 func (b *Bridge) String() string { return "gofs" }
 
 // status turns an error into the kernel's errno.
-func status(err error) gofuse.Status {
-	if fop.IsRotten(err) {
-		return gofuse.EIO
-	}
-	return gofuse.Status(fop.Errno(err))
-}
+func status(err error) gofuse.Status { return gofuse.Status(fop.ForProgram(err)) }
 
 // noID is FUSE_INVALID_UIDGID.
 const noID = 1<<32 - 1

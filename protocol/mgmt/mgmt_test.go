@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -320,6 +321,24 @@ func FuzzReadMessage(f *testing.F) {
 		}
 		if _, err := readMessage(bytes.NewReader(again), MaxFrame); err != nil {
 			t.Fatalf("%q does not read back: %v", again, err)
+		}
+	})
+}
+
+// A client that does not read its answers must not get more work done by opening more connections.
+func TestConnectionsShareTheirLimitOfCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var answered atomic.Int32
+		routes, calls := Routes{}, make(chan struct{}, 3)
+		NodeInfo.Handle(routes, func(context.Context, *None) (*Node, error) { answered.Add(1); return &Node{}, nil })
+		frame, _ := encode(&message{ID: 1, Method: NodeInfo.Name, Body: []byte("{}")})
+		for range 5 {
+			ours, theirs := net.Pipe()
+			go Serve(t.Context(), theirs, routes, Anyone, func(c *Conn) { c.Calls = calls })
+			ours.Write(frame)
+		}
+		if synctest.Wait(); answered.Load() != 3 {
+			t.Errorf("%d requests were worked on, want 3", answered.Load())
 		}
 	})
 }

@@ -16,6 +16,9 @@ import (
 // wait in the socket.
 const maxCalls = 64
 
+// maxSubsSize bounds the bytes in the names of the volfiles that a client outside the pool watches.
+const maxSubsSize = 4 << 10
+
 // strangerIdle is how long what has not proven itself may be silent. Mounts that wait for changes ask each second.
 const strangerIdle = 2 * time.Minute
 
@@ -52,14 +55,20 @@ type Conn struct {
 	Tell func(method string, request json.RawMessage, answer any, err error)
 	// MayWatch, if not nil, may refuse a subscription. It is set as Tell is.
 	MayWatch func(ctx context.Context, volfile string) error
+	// Calls, if not nil, is shared with other connections, and limits their requests in progress to its capacity. A
+	// request counts until its answer has been sent. It is set as Tell is.
+	Calls chan struct{}
 
 	as    Access // what the client is
 	nc    net.Conn
-	out   chan []byte
+	out   chan []byte   // notifications
 	ended chan struct{} // closed when the connection has ended
 
-	mu   sync.Mutex
-	subs map[string]bool // guarded by mu; the volfiles whose changes it is told of
+	sending sync.Mutex // keeps frames apart
+
+	mu       sync.Mutex
+	subs     map[string]bool // guarded by mu; the volfiles whose changes it is told of
+	subsSize int             // guarded by mu; bytes in their names
 }
 
 // subscribe makes Notify of this volfile reach the client.
@@ -71,7 +80,13 @@ func (c *Conn) subscribe(ctx context.Context, volfile *NameReq) (None, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.subs[volfile.Name] = true
+	if !c.subs[volfile.Name] {
+		if c.as == Anyone && c.subsSize+len(volfile.Name) > maxSubsSize {
+			return None{}, Errorf("this connection watches too many volfiles")
+		}
+		c.subs[volfile.Name] = true
+		c.subsSize += len(volfile.Name)
+	}
 	return None{}, nil
 }
 
@@ -120,6 +135,9 @@ func Serve(ctx context.Context, nc net.Conn, routes Routes, as Access, opened fu
 		opened(c)
 	}
 	slots := make(chan struct{}, maxCalls)
+	if c.Calls == nil {
+		c.Calls = make(chan struct{}, maxCalls)
+	}
 	r := bufio.NewReader(nc)
 	most := uint32(MaxFrame)
 	if as == Anyone {
@@ -137,32 +155,40 @@ func Serve(ctx context.Context, nc net.Conn, routes Routes, as Access, opened fu
 			return fmt.Errorf("management connection from %s: %w", nc.RemoteAddr(), err)
 		}
 		slots <- struct{}{}
+		select {
+		case c.Calls <- struct{}{}:
+		case <-ctx.Done():
+			return nil
+		}
 		wg.Go(func() {
-			defer func() { <-slots }()
+			defer func() { <-c.Calls; <-slots }()
 			c.answer(ctx, m, own, routes)
 		})
 	}
 }
 
-// write sends frames until the connection ends.
+// write sends notifications until the connection ends.
 func (c *Conn) write() {
 	for {
 		select {
 		case <-c.ended:
 			return
 		case frame := <-c.out:
-			if c.nc.SetWriteDeadline(time.Now().Add(writeTimeout)) != nil {
-				return
-			}
-			if _, err := c.nc.Write(frame); err != nil {
-				c.nc.Close() // the reader sees it and ends the connection
-				return
-			}
+			c.send(frame)
 		}
 	}
 }
 
-// answer works on one request and queues its answer.
+func (c *Conn) send(frame []byte) {
+	c.sending.Lock()
+	defer c.sending.Unlock()
+	c.nc.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if _, err := c.nc.Write(frame); err != nil {
+		c.nc.Close() // the reader sees it and ends the connection
+	}
+}
+
+// answer works on one request and sends its answer.
 func (c *Conn) answer(ctx context.Context, q *message, tables ...Routes) {
 	r := &message{ID: q.ID}
 	body, err := c.call(ctx, q, tables)
@@ -182,10 +208,7 @@ func (c *Conn) answer(ctx context.Context, q *message, tables ...Routes) {
 			return // cannot be: two short strings
 		}
 	}
-	select {
-	case c.out <- frame:
-	case <-c.ended:
-	}
+	c.send(frame)
 }
 
 // call finds the method in tables and calls it, if the client may use it.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/permit"
@@ -75,6 +76,7 @@ func (s *Server) judge(c *conn) error {
 			return err
 		}
 	}
+	c.machine = s.machineOf(&c.from, &rights)
 	if h.Snapshot != 0 {
 		if s.cfg.Snapshot == nil {
 			return fmt.Errorf("this brick has no snapshots: %w", syscall.ENOENT)
@@ -92,6 +94,37 @@ func (s *Server) judge(c *conn) error {
 		return fmt.Errorf("this is brick %s, not %s: %w", s.cfg.Brick, h.Brick, syscall.ENOENT)
 	case h.Volume != "" && h.Volume != s.cfg.Volume && h.Volume != s.cfg.VolumeID:
 		return fmt.Errorf("this brick belongs to volume %s, not %s: %w", s.cfg.Volume, h.Volume, syscall.EINVAL)
+	}
+	return nil
+}
+
+// machineOf returns the name of a client's account; "" for a server of the pool.
+func (s *Server) machineOf(from *Origin, rights *permit.Rights) string {
+	switch {
+	case from.Local || rights.Server:
+		return ""
+	case s.cfg.Invited != nil && s.cfg.Invited(from.Peer.Key):
+		return machines.Name(from.Peer.Key, from.Addr)
+	}
+	return machines.Name("", from.Addr)
+}
+
+// register counts a connection against its machine, and lists it. mu is held.
+func (s *Server) register(c *conn) (err error) {
+	limits, files := s.cfg.PerMachine, syscall.Rlimit{Cur: 1 << 20}
+	syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
+	share := int(min(files.Cur, 1<<20)) / 4
+	if c.machine == "" {
+		share *= 2
+	}
+	limits.Handles = cmp.Or(limits.Handles, share)
+	if c.account, err = s.cfg.Memory.machines.Connect(c.machine, limits); err != nil {
+		return fmt.Errorf("%w: %w", err, syscall.EUSERS)
+	}
+	s.reclaim(c)
+	s.conns[c.id] = c
+	if len(c.hello.ClientID) > 0 {
+		s.clients[string(c.hello.ClientID)] = c
 	}
 	return nil
 }
@@ -138,13 +171,8 @@ func (s *Server) admit(c *conn) error {
 		}
 		old := s.clients[string(h.ClientID)]
 		if old == nil || len(h.ClientID) == 0 {
-			s.reclaim(c)
-			s.conns[c.id] = c
-			if len(h.ClientID) > 0 {
-				s.clients[string(h.ClientID)] = c
-			}
-			s.mu.Unlock()
-			return nil
+			defer s.mu.Unlock()
+			return s.register(c)
 		}
 		s.mu.Unlock()
 		old.abort(errors.New("the client has reconnected"))

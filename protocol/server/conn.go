@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -47,9 +48,10 @@ type conn struct {
 
 	open  context.Context // ends with ctx, or earlier with abort
 	shut  context.CancelFunc
-	frame grant // for the frame being read, until a call takes it over; only the reader uses it
+	frame machines.Grant // for the frame being read, until a call takes it over; only the reader uses it
 
-	requestRation, readRation chan struct{} // see budget.acquire
+	machine string            // its name for machines.Table, set by Server.judge
+	account *machines.Account // set when the client is admitted
 
 	work chan *request // to idle workers; only the reader sends, and closes it
 	idle atomic.Int32  // workers that wait for work, or are about to
@@ -80,9 +82,9 @@ type request struct {
 	replied bool
 	program bool // it counts in Server.programs
 
-	frame     grant // for msg and payload
-	charged   int   // bytes; see Charge
-	replySize int   // the part of charged that is for the reply
+	frame     machines.Grant // for msg and payload
+	charged   int            // bytes; see Charge
+	replySize int            // the part of charged that is for the reply
 
 	since      time.Time
 	caller     atomic.Pointer[fop.Caller] // once the message was parsed
@@ -99,7 +101,6 @@ func newConn(s *Server, nc net.Conn, from Origin) *conn {
 	c.reads = semaphore.NewWeighted(int64(s.cfg.MaxBytes))
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.open, c.shut = context.WithCancel(c.ctx)
-	c.requestRation, c.readRation = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.w.Backlog = backlog
 	return c
 }
@@ -140,22 +141,24 @@ func (c *conn) handshake() error {
 }
 
 // sign says in a request's caller over which connection it came.
-func (c *conn) sign(caller *fop.Caller) { caller.Client, caller.Mount = c.id, c.hello.Mount }
+func (c *conn) sign(caller *fop.Caller) {
+	caller.Client, caller.Mount, caller.Machine = c.id, c.hello.Mount, c.account.ID
+}
 
 // admitFrame waits until the process has memory for a frame. A message counts twice, because decoding copies it.
 func (c *conn) admitFrame(h wire.Header) (err error) {
 	c.full.Store(true)
 	defer c.full.Store(false)
-	c.frame, err = c.s.cfg.Memory.requests.acquire(c.open, int64(2*h.Message+h.Payload), c.requestRation)
+	c.frame, err = c.acquire(c.s.cfg.Memory.requests, int64(2*h.Message+h.Payload), c.account.Requests)
 	return err
 }
 
 // read takes frames until the connection ends, and says why it did.
 func (c *conn) read() error {
 	c.r.Admit = c.admitFrame
-	defer c.frame.release()
+	defer c.frame.Release()
 	for {
-		c.frame.release()
+		c.frame.Release()
 		h, msg, err := c.r.Next()
 		if err != nil {
 			return err
@@ -222,7 +225,11 @@ func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 		msg.Free()
 		return fmt.Errorf("%w: payload with op %d", wire.ErrMalformed, h.Op)
 	}
-	q.frame, c.frame = c.frame, grant{}
+	if err := c.countCall(); err != nil {
+		msg.Free()
+		return err
+	}
+	q.frame, c.frame = c.frame, machines.Grant{}
 	c.enter(q)
 	if h.Payload > 0 {
 		q.payload = c.s.pool.Get(int(h.Payload))
@@ -277,6 +284,23 @@ func (q *request) run() {
 	q.handle(q)
 }
 
+// countCall waits until the client's machine may have another call in flight.
+func (c *conn) countCall() error {
+	select {
+	case c.account.Calls <- struct{}{}:
+		return nil
+	default:
+	}
+	c.full.Store(true)
+	defer c.full.Store(false)
+	select {
+	case c.account.Calls <- struct{}{}:
+		return nil
+	case <-c.open.Done():
+		return c.open.Err()
+	}
+}
+
 // enter takes a place among the calls in flight.
 func (c *conn) enter(q *request) {
 	bytes := int(q.h.Message + q.h.Payload)
@@ -313,13 +337,15 @@ func (c *conn) send(h wire.Header, head *xlator.Buf, payload []byte) {
 
 // leave gives the place back.
 func (c *conn) leave(q *request) {
-	q.frame.release()
+	q.frame.Release()
 	c.s.cfg.Memory.refund(c, q.charged)
 	c.mu.Lock()
 	if q.waits {
 		c.waiting--
+		c.account.Waiters.Return()
 	} else {
 		c.inFlight--
+		<-c.account.Calls
 	}
 	c.bytes -= int(q.h.Message + q.h.Payload)
 	c.unlist(q)
@@ -349,11 +375,13 @@ func (c *conn) unlist(q *request) {
 // wait counts a call as one that waits for a lock, and no more as one in flight.
 func (q *request) wait() error {
 	c := q.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.waiting >= c.s.cfg.MaxWaiting {
+	// Waiters far outnumber calls in flight, so even their small messages count.
+	if !q.Charge(2*int(q.h.Message)) || !c.account.Waiters.Take() {
 		return syscall.ENOLCK
 	}
+	<-c.account.Calls
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	q.waits = true
 	c.waiting++
 	c.inFlight--
@@ -436,7 +464,7 @@ func (c *conn) beat(now time.Time) {
 	}
 	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
 	// Nor may it keep memory for which other clients are waiting.
-	if (c.full.Load() || len(c.requestRation)+len(c.readRation) > 0) && c.w.Idle(now) > cfg.FrameTimeout {
+	if (c.full.Load() || c.account.Requests.InUse() || c.account.Replies.InUse()) && c.w.Idle(now) > cfg.FrameTimeout {
 		c.abort(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -17,12 +18,15 @@ type handle struct {
 	flags uint32 // it was opened with
 	pid   uint32 // of the process that opened it
 
+	account *machines.Account // that it counts in until it is closed
+
 	refs    int
 	closing bool // close when refs is 0
 	locked  bool // a lock was asked for through it
 }
 
 func (h *handle) close() {
+	defer h.account.Handles.Return()
 	if h.file != nil {
 		h.file.Close()
 	}
@@ -38,19 +42,21 @@ func (c *conn) reserve(id uint64) (*handle, error) {
 	if id == 0 || c.handles[id] != nil {
 		return nil, syscall.EINVAL
 	}
-	if len(c.handles) >= c.s.cfg.MaxHandles {
+	if !c.account.Handles.Take() {
 		return nil, syscall.EMFILE
 	}
-	h := &handle{refs: 1}
+	h := &handle{refs: 1, account: c.account}
 	c.handles[id] = h
 	return h, nil
 }
 
-// unreserve takes a number back whose opening failed.
-func (c *conn) unreserve(id uint64) {
+// unreserve takes a number back whose opening failed. The client may have closed and reused it in the meantime.
+func (c *conn) unreserve(id uint64, h *handle) {
 	c.mu.Lock()
-	delete(c.handles, id)
-	c.mu.Unlock()
+	defer c.mu.Unlock()
+	if h.closing = true; c.handles[id] == h {
+		delete(c.handles, id)
+	}
 }
 
 // use returns the handle with a reference held; put gives it back.

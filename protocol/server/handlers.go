@@ -240,7 +240,7 @@ func (q *request) opening(do func(h *handle) error) {
 	done := false
 	defer func() { // after a panic too
 		if !done {
-			c.unreserve(q.h.Handle)
+			c.unreserve(q.h.Handle, h)
 		}
 		c.put(h)
 	}()
@@ -329,12 +329,12 @@ func readv(q *request) {
 		return
 	}
 	defer q.c.reads.Release(size)
-	memory, err := q.c.s.cfg.Memory.reads.acquire(q.c.open, int64(m.Size), q.c.readRation)
+	memory, err := q.c.acquire(q.c.s.cfg.Memory.reads, int64(m.Size), q.c.account.Replies)
 	if err != nil {
 		q.fail(syscall.ENOTCONN)
 		return
 	}
-	defer memory.release()
+	defer memory.Release()
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)

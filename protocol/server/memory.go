@@ -1,18 +1,20 @@
 package server
 
 import (
-	"context"
+	"cmp"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
-	"golang.org/x/sync/semaphore"
+	"github.com/gofs/gofs/protocol/machines"
 )
 
 const (
 	// DefaultMemory is the usual argument of NewMemory.
 	DefaultMemory = 256 << 20
 	// uncounted is the size in bytes up to which a request, read or reply does not count towards Memory, so that
-	// locks, releases and pings never wait for it. Config.MaxInFlight bounds these.
+	// locks, releases and pings never wait for it. machines.Limits.Calls bounds these.
 	uncounted = 16 << 10
 	// backlog is how many bytes of replies a connection may queue. Beyond that, calls last until they are answered.
 	backlog = 256 << 10
@@ -23,9 +25,10 @@ const (
 //
 // The sizes of requests and reads are known in advance, so these wait for memory. They have separate budgets because a
 // read waits while it holds its request. Decoded lists and other replies already exist when their size is known, so
-// waiting would not help; if they exceed their budget, the client that holds the most is disconnected.
+// waiting would not help; if they exceed their budget, the machine that holds the most loses a connection.
 type Memory struct {
-	requests, reads budget
+	machines        machines.Table
+	requests, reads *machines.Budget
 	limit           int
 
 	mu    sync.Mutex    // guards total and held
@@ -35,57 +38,17 @@ type Memory struct {
 
 // NewMemory allows that many bytes each for requests, for read buffers, and for decoded lists and other replies.
 func NewMemory(bytes int) *Memory {
-	return &Memory{requests: newBudget(bytes), reads: newBudget(bytes), limit: bytes, held: map[*conn]int{}}
+	half := bytes / 2
+	return &Memory{requests: machines.NewBudget(half, half), reads: machines.NewBudget(half, half), limit: bytes,
+		held: map[*conn]int{}}
 }
 
-// A budget is memory that calls wait for. Half of it is first come, first served. Of the other half each connection
-// gets one call's worth at a time, so that a few blocked clients cannot stall the rest.
-type budget struct {
-	half             int64
-	shared, rationed *semaphore.Weighted
-}
-
-func newBudget(bytes int) budget {
-	half := int64(bytes / 2)
-	return budget{half, semaphore.NewWeighted(half), semaphore.NewWeighted(half)}
-}
-
-// A grant is memory taken from a budget. The zero value is none.
-type grant struct {
-	from   *semaphore.Weighted
-	bytes  int64
-	ration chan struct{} // nil if it comes from the shared half
-}
-
-// acquire waits for that many bytes, or until ctx ends. ration belongs to the connection, and has capacity one.
-func (b *budget) acquire(ctx context.Context, bytes int64, ration chan struct{}) (grant, error) {
+// acquire waits for that many bytes of a budget, or until the connection ends.
+func (c *conn) acquire(budget *machines.Budget, bytes int64, ration machines.Ration) (machines.Grant, error) {
 	if bytes <= uncounted {
-		return grant{}, nil
+		return machines.Grant{}, nil
 	}
-	if bytes = min(bytes, b.half); b.shared.TryAcquire(bytes) {
-		return grant{b.shared, bytes, nil}, nil
-	}
-	select {
-	case ration <- struct{}{}:
-	case <-ctx.Done():
-		return grant{}, ctx.Err()
-	}
-	if err := b.rationed.Acquire(ctx, bytes); err != nil {
-		<-ration
-		return grant{}, err
-	}
-	return grant{b.rationed, bytes, ration}, nil
-}
-
-// release returns the memory. Calling it again does nothing.
-func (g *grant) release() {
-	if g.from != nil {
-		g.from.Release(g.bytes)
-	}
-	if g.ration != nil {
-		<-g.ration
-	}
-	*g = grant{}
+	return budget.Acquire(c.open, bytes, ration)
 }
 
 var errEvicted = errors.New("the brick ran out of memory for replies and lists, and this client held the most")
@@ -113,8 +76,8 @@ func (q *request) chargeReply(size int) bool {
 	return q.Charge(due)
 }
 
-// charge adds to what c holds. If that exceeds the limit, it writes off the connection that holds the most, and returns
-// it for the caller to end.
+// charge adds to what c holds. If that exceeds the limit, it writes off the largest connection of the machine that
+// holds the most, and returns it for the caller to end.
 func (m *Memory) charge(c *conn, bytes int) (largest *conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -122,11 +85,13 @@ func (m *Memory) charge(c *conn, bytes int) (largest *conn) {
 	if m.total += bytes; m.total <= m.limit {
 		return nil
 	}
+	byMachine := map[*machines.Account]int{}
 	for other, held := range m.held {
-		if held > m.held[largest] {
-			largest = other
-		}
+		byMachine[other.account] += held
 	}
+	largest = slices.MaxFunc(slices.Collect(maps.Keys(m.held)), func(a, b *conn) int {
+		return cmp.Or(cmp.Compare(byMachine[a.account], byMachine[b.account]), cmp.Compare(m.held[a], m.held[b]))
+	})
 	m.total -= m.held[largest]
 	delete(m.held, largest)
 	return largest

@@ -11,7 +11,7 @@
 //
 // Each call runs on a goroutine of its own, at most Config.MaxInFlight per connection;
 // above that the connection is not read. Calls that wait for a lock do not count. A
-// panic in a call is that call's EIO.
+// panic in a call is that call's EIO. Config.PerMachine limits all connections of a machine together.
 //
 // When a connection ends, the contexts of its calls are cancelled and they are waited
 // for; then its handles are closed; then top.Disconnect is called.
@@ -38,6 +38,7 @@ import (
 
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -65,11 +66,14 @@ type Config struct {
 	Identity func(ctx context.Context) (*identity.Self, error)
 	// Memory is shared with the other servers of the process; nil means DefaultMemory for this one alone.
 	Memory *Memory
+	// PerMachine limits each client machine, across all servers that share Memory. Handles defaults to a quarter of the
+	// files that the process may open, and to half for a connection from a server, which may be its gateway's.
+	PerMachine machines.Limits
+	// Invited, if not nil, reports whether a key is that of an invited machine; see machines.Name.
+	Invited func(key string) bool
 
 	MaxInFlight      int           // calls at once per connection; default 256
-	MaxWaiting       int           // calls waiting for a lock per connection; default 65536
 	MaxBytes         int           // per connection, in requests and again in read buffers; default 64 MiB
-	MaxHandles       int           // per connection; default 1048576
 	MaxConns         int           // default 8192
 	HandshakeTimeout time.Duration // default 10 s
 	// IdleTimeout is after how long a silent client is dropped; default 10 s. See also calledTimeout.
@@ -81,9 +85,7 @@ type Config struct {
 
 func (c *Config) defaults() {
 	c.MaxInFlight = cmp.Or(c.MaxInFlight, 256)
-	c.MaxWaiting = cmp.Or(c.MaxWaiting, 65536)
 	c.MaxBytes = cmp.Or(c.MaxBytes, 64<<20)
-	c.MaxHandles = cmp.Or(c.MaxHandles, 1<<20)
 	c.MaxConns = cmp.Or(c.MaxConns, 8192)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 10*time.Second)
@@ -244,33 +246,35 @@ func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
 	nc.SetDeadline(time.Now().Add(s.cfg.HandshakeTimeout))
 	stream, from, err := s.open(nc, visit)
 	if err != nil {
-		s.cfg.Log.Log(s.ctx, visit.LogLevel(slog.LevelInfo), "connection refused", "brick", s.cfg.Brick,
-			"addr", from.Addr.String(), "reason", err)
+		visit.Log(s.cfg.Log, slog.LevelInfo, "connection refused", "brick", s.cfg.Brick, "addr", from.Addr,
+			"reason", err)
 		return
 	}
 	c := newConn(s, stream, from)
 	defer c.w.Close()
 	defer c.cancel()
+	log := func(level slog.Level, msg string, more ...any) {
+		about := []any{"brick", s.cfg.Brick, "client", c.hello.ClientName, "addr", c.from.Addr}
+		visit.Log(s.cfg.Log, level, msg, append(about, more...)...)
+	}
 	if err := c.handshake(); err != nil {
-		level := visit.LogLevel(slog.LevelInfo)
+		level := slog.LevelInfo
 		if errors.Is(err, syscall.EAGAIN) { // for a moment only: it will ask many times
 			level = slog.LevelDebug
 		}
-		s.cfg.Log.Log(context.Background(), level, "client refused", "brick", s.cfg.Brick, "client", c.hello.ClientName,
-			"addr", c.from.Addr.String(), "reason", err)
+		log(level, "client refused", "reason", err)
 		return
 	}
 	visit.Proven()
 	defer s.remove(c)
-	s.cfg.Log.Info("client connected", "brick", s.cfg.Brick, "client", c.hello.ClientName, "addr", c.from.Addr.String())
+	log(slog.LevelInfo, "client connected")
 	err = c.read()
 	if why := c.aborted(); why != nil {
 		err = why
 	}
 	nc.Close()
 	c.cleanup()
-	s.cfg.Log.Info("client disconnected", "brick", s.cfg.Brick, "client", c.hello.ClientName, "addr",
-		c.from.Addr.String(), "reason", err)
+	log(slog.LevelInfo, "client disconnected", "reason", err)
 }
 
 func (s *Server) remove(c *conn) {
@@ -280,6 +284,7 @@ func (s *Server) remove(c *conn) {
 		delete(s.clients, id)
 	}
 	s.mu.Unlock()
+	c.account.Disconnect()
 	close(c.gone)
 }
 

@@ -185,6 +185,7 @@ type link struct {
 	refuse bool
 	dialed atomic.Int32
 	ln     net.Listener
+	from   net.Addr // the clients' address; nil: any
 }
 
 func serve(t testing.TB, top xlator.Xlator, cfg server.Config) *link {
@@ -213,7 +214,7 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if l.refuse {
 		return nil, syscall.ECONNREFUSED
 	}
-	c, err := net.Dial(l.ln.Addr().Network(), l.ln.Addr().String())
+	c, err := (&net.Dialer{LocalAddr: l.from}).Dial(l.ln.Addr().Network(), l.ln.Addr().String())
 	if err == nil {
 		l.conns = append(l.conns, c)
 	}

@@ -4,7 +4,6 @@ package strangers
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -18,8 +17,6 @@ const (
 	// not counted.
 	burst    = 200
 	interval = 20 * time.Millisecond
-	// mostLogged is how many connections of an address are worth a line in the log each second.
-	mostLogged = 10
 )
 
 // A Limit counts strangers by address. The zero value is ready; all methods may be called concurrently.
@@ -27,19 +24,23 @@ type Limit struct {
 	mu    sync.Mutex
 	from  map[netip.Addr]*address // guarded by mu
 	swept time.Time               // guarded by mu; when idle addresses were last forgotten
+
+	logged  time.Time // guarded by mu; as in address, for all of them together
+	omitted int       // guarded by mu; lines that were left out since the last one
 }
 
 // address is guarded by Limit.mu.
 type address struct {
 	conns  int
-	logged int       // since the last sweep
+	logged time.Time // when all lines that it has caused would have had their turn
 	paid   time.Time // when all handshakes that it has begun would have had their turn
 }
 
-// A Visit is one connection, while it is counted. Its methods are for one goroutine.
+// A Visit is one connection, while it is counted. Its methods are for one goroutine, except Log.
 type Visit struct {
 	limit  *Limit
 	from   *address // nil: it is not counted
+	addr   netip.Addr
 	shaken bool
 }
 
@@ -52,16 +53,21 @@ func (l *Limit) Enter(remote net.Addr) (*Visit, bool) {
 	addr := tcp.AddrPort().Addr().Unmap()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sweep()
-	if l.from[addr] == nil {
-		l.from[addr] = &address{}
-	}
-	a := l.from[addr]
+	a := l.address(addr)
 	if a.conns >= Most {
 		return nil, false
 	}
 	a.conns++
-	return &Visit{limit: l, from: a}, true
+	return &Visit{limit: l, from: a, addr: addr}, true
+}
+
+// address returns the record of an address. mu is held.
+func (l *Limit) address(addr netip.Addr) *address {
+	l.sweep()
+	if l.from[addr] == nil {
+		l.from[addr] = &address{}
+	}
+	return l.from[addr]
 }
 
 // sweep forgets idle addresses, once a second. mu is held.
@@ -72,8 +78,8 @@ func (l *Limit) sweep() {
 	}
 	busy := map[netip.Addr]*address{}
 	for addr, a := range l.from {
-		if a.conns > 0 || a.paid.After(now) {
-			busy[addr], a.logged = a, 0
+		if a.conns > 0 || a.paid.After(now) || a.logged.After(now) {
+			busy[addr] = a
 		}
 	}
 	l.from, l.swept = busy, now
@@ -94,19 +100,6 @@ func (v *Visit) AwaitTurn(ctx context.Context) {
 		case <-time.After(wait):
 		}
 	}
-}
-
-// LogLevel returns the level for a line about the connection's refusal: the wanted one, or Debug in a flood.
-func (v *Visit) LogLevel(wanted slog.Level) slog.Level {
-	if v.from == nil {
-		return wanted
-	}
-	v.limit.mu.Lock()
-	defer v.limit.mu.Unlock()
-	if v.from.logged++; v.from.logged > mostLogged {
-		return slog.LevelDebug
-	}
-	return wanted
 }
 
 // Proven ends the counting of a connection that is no stranger's.

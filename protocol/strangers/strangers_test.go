@@ -3,6 +3,7 @@ package strangers
 import (
 	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,18 +51,50 @@ func TestHandshakes(t *testing.T) {
 	})
 }
 
+// For ten minutes, every address causes ten lines a second, each with a value of 8,000 bytes.
 func TestLinesInTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var l Limit
-		lines := 0
-		for range 200 {
-			if v, _ := l.Enter(from(1)); v.LogLevel(slog.LevelWarn) == slog.LevelWarn {
-				lines++
+	name := strings.Repeat("v", 8000)
+	for addresses, want := range map[byte]int{1: 200 + 59, 20: 2000 + 599} {
+		synctest.Test(t, func(t *testing.T) {
+			var l Limit
+			var out strings.Builder
+			log := slog.New(slog.NewTextHandler(&out, nil))
+			for range 6000 {
+				for i := range addresses {
+					v, _ := l.Enter(from(i))
+					v.Proven()
+					v.Log(log, slog.LevelWarn, "refused", "volume", name)
+				}
+				time.Sleep(100 * time.Millisecond)
 			}
-			time.Sleep(10 * time.Millisecond)
+			text := out.String()
+			if n := strings.Count(text, "\n"); n != want || len(text) > 500*n || !strings.Contains(text, "omitted=") {
+				t.Errorf("%d addresses caused %d lines of %d bytes in all, want %d", addresses, n, len(text), want)
+			}
+		})
+	}
+}
+
+func TestListener(t *testing.T) {
+	tcp, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := Listen(tcp).(*listener)
+	defer l.Close()
+	for range Most {
+		l.limit.Enter(tcp.Addr())
+	}
+	for _, ip := range []net.IP{{127, 0, 0, 1}, {127, 0, 0, 2}} {
+		nc, err := net.DialTCP("tcp", &net.TCPAddr{IP: ip}, tcp.Addr().(*net.TCPAddr))
+		if err != nil {
+			t.Fatal(err)
 		}
-		if lines != 2*mostLogged {
-			t.Errorf("%d lines in two seconds", lines)
-		}
-	})
+		defer nc.Close()
+	}
+	nc, err := l.Accept()
+	if err != nil || !strings.HasPrefix(nc.RemoteAddr().String(), "127.0.0.2:") {
+		t.Fatalf("accepted %v, %v; want the address that is below its limit", nc, err)
+	}
+	nc.Close()
 }

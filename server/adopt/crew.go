@@ -17,6 +17,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
 )
 
 const (
@@ -90,17 +91,25 @@ func acceptOne(ctx context.Context, l net.Listener, token string, progress io.Wr
 	context.AfterFunc(ctx, func() { l.Close() })
 	var wg sync.WaitGroup
 	var first, complaint sync.Once
+	var limit strangers.Limit
 	for ctx.Err() == nil {
 		nc, err := l.Accept()
 		if err != nil {
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
+		visit, ok := limit.Enter(nc.RemoteAddr())
+		if !ok {
+			nc.Close()
+			continue
+		}
 		wg.Go(func() {
+			defer visit.Leave()
+			visit.AwaitTurn(ctx)
 			if c, err := secure(ctx, nc, token, (*identity.Self).Answer); err == nil {
 				first.Do(func() { conn = c; cancel() })
 			} else {
-				complaint.Do(func() { fmt.Fprintf(progress, "Refused %s: %v\n", nc.RemoteAddr(), err) })
+				complaint.Do(func() { fmt.Fprintf(progress, "Refused %s: %.400v\n", nc.RemoteAddr(), err) })
 			}
 		})
 	}

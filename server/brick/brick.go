@@ -264,7 +264,8 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.down = "starting"
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
-		Log: b.cfg.Log, Auth: b.admit, Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
+		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited,
+		Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
 	top.Watch(b.event)
 	var wg sync.WaitGroup

@@ -100,6 +100,13 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	return rights, err
 }
 
+// invited reports whether the machine with this key has an invitation for the volume.
+func (b *process) invited(key string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.opts.access.Invitation(key) != nil
+}
+
 // judge returns what the volume lets a client do, or why it does not admit it.
 func (b *process) judge(from server.Origin, hello *wire.Hello) (permit.Rights, error) {
 	b.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -16,6 +17,8 @@ type visits struct {
 	daemon string
 	queue  chan *mgmt.Visit
 	log    *slog.Logger
+
+	overflowed atomic.Bool // since the queue was last empty
 }
 
 // mostVisits is how many visits wait for the daemon. Later ones are only in the brick's log.
@@ -43,8 +46,9 @@ func (v *visits) add(volume string, from net.Addr, invited *volgen.Invited, refu
 	select {
 	case v.queue <- visit:
 	default:
-		v.log.Warn("cannot record a mount in the audit trail: the daemon is not responding",
-			"from", visit.From, "refused", refused)
+		if !v.overflowed.Swap(true) { // once, because a stranger can cause it
+			v.log.Warn("mounts are missing from the audit trail: the daemon is not responding, or there are too many")
+		}
 	}
 }
 
@@ -60,6 +64,9 @@ func (v *visits) run(ctx context.Context) {
 				case <-ctx.Done():
 				case <-time.After(time.Second):
 				}
+			}
+			if len(v.queue) == 0 {
+				v.overflowed.Store(false)
 			}
 		}
 	}

@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 )
 
 const (
-	// smallRecord is the size up to which requests and replies do not count against bufferBudget. A client that has not
+	// smallRecord is the size up to which requests and replies do not count against a budget. A client that has not
 	// attached a volume may send nothing larger.
 	smallRecord = 8 << 10
 	// maxRequests is how many requests of one connection are worked on at a time, apart from those waiting for locks.
@@ -35,6 +36,7 @@ type conn struct {
 	nc       net.Conn
 	log      *slog.Logger
 	visit    *strangers.Visit
+	account  *machines.Account
 	end      context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	requests *semaphore.Weighted
@@ -48,8 +50,16 @@ type conn struct {
 
 func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit) {
 	defer visit.Leave()
+	log := g.log.With("client", nc.RemoteAddr().String())
+	account, err := g.machines.Connect(machines.Name("", nc.RemoteAddr()), g.limits)
+	if err != nil {
+		nc.Close()
+		visit.Log(log, slog.LevelWarn, "closed a connection", "reason", err)
+		return
+	}
+	defer account.Disconnect()
 	ctx, end := context.WithCancelCause(ctx)
-	c := &conn{Gateway: g, nc: nc, log: g.log.With("client", nc.RemoteAddr().String()), visit: visit, end: end,
+	c := &conn{Gateway: g, nc: nc, log: log, visit: visit, account: account, end: end,
 		requests: semaphore.NewWeighted(maxRequests)}
 	c.tasks.Go(func() { <-ctx.Done(); nc.Close() })
 	detectDeath(nc)
@@ -65,9 +75,9 @@ func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit
 	if c.session != nil {
 		c.session.closeAll()
 		g.release(c.session.volume)
-		c.log.Info("a client has disconnected", "volume", c.session.volume.name, "reason", why)
+		visit.Log(log, slog.LevelInfo, "a client has disconnected", "volume", c.session.volume.name, "reason", why)
 	} else if why != io.EOF && why != context.Canceled {
-		c.log.Log(ctx, visit.LogLevel(slog.LevelWarn), "closed a connection", "reason", why)
+		visit.Log(log, slog.LevelWarn, "closed a connection", "reason", why)
 	}
 }
 
@@ -86,15 +96,17 @@ func detectDeath(nc net.Conn) {
 }
 
 // buffer returns n bytes, which count against budget if they are many, and the function that gives them back.
-func (g *Gateway) buffer(ctx context.Context, budget *semaphore.Weighted, n int) ([]byte, func(), error) {
+func (g *Gateway) buffer(ctx context.Context, budget *machines.Budget, ration machines.Ration, n int) ([]byte, func(),
+	error) {
 	if n <= smallRecord {
 		return make([]byte, n), func() {}, nil
 	}
-	if err := budget.Acquire(ctx, int64(n)); err != nil {
+	grant, err := budget.Acquire(ctx, int64(n), ration)
+	if err != nil {
 		return nil, nil, err
 	}
 	b := g.buffers.Get(n)
-	return b.B, func() { b.Free(); budget.Release(int64(n)) }, nil
+	return b.B, func() { b.Free(); grant.Release() }, nil
 }
 
 // next reads one request. It starts a file operation, and answers anything else itself. An error ends the connection.
@@ -107,7 +119,7 @@ func (c *conn) next(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	record, free, err := c.buffer(ctx, c.incoming, n)
+	record, free, err := c.buffer(ctx, c.incoming, c.account.Requests, n)
 	if err != nil {
 		return err
 	}
@@ -137,7 +149,7 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 	}
 	args, err := call.Fop()
 	if err == nil {
-		err = c.requests.Acquire(ctx, 1)
+		err = c.takePlace(ctx)
 	}
 	if err != nil {
 		return err
@@ -145,15 +157,15 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 	c.tasks.Go(func() {
 		defer done()
 		if !c.awaitTurn(ctx) {
-			c.requests.Release(1)
+			c.leavePlace()
 			c.send(call.Reply(&gluster.Result{}, dismissal(args)))
 			return
 		}
 		q := &request{session: c.session, Fop: args, user: call.User,
-			stepAside: sync.OnceFunc(func() { c.requests.Release(1); c.gate.leave() })}
+			stepAside: sync.OnceFunc(func() { c.leavePlace(); c.gate.leave() })}
 		defer q.stepAside()
 		if args.Procedure == gluster.Read && args.Size <= maxIO {
-			buf, free, err := c.buffer(ctx, c.outgoing, int(args.Size))
+			buf, free, err := c.buffer(ctx, c.outgoing, c.account.Replies, int(args.Size))
 			if err != nil {
 				return
 			}
@@ -166,6 +178,25 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 		}
 	})
 	return nil
+}
+
+// takePlace waits until both the connection and its machine may have another request in progress.
+func (c *conn) takePlace(ctx context.Context) error {
+	if err := c.requests.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	select {
+	case c.account.Calls <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		c.requests.Release(1)
+		return ctx.Err()
+	}
+}
+
+func (c *conn) leavePlace() {
+	<-c.account.Calls
+	c.requests.Release(1)
 }
 
 func (c *conn) send(r gluster.Record) {

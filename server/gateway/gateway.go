@@ -10,7 +10,7 @@
 //     volfile has no cache.
 //  2. Every request passes xlators/permit as the user that it names, with the rights of the client's address.
 //  3. A client's locks end with its connection. Its volfile has strict-locks, so it then fails all I/O on those files.
-//  4. Whatever a client sends, it can only end its own connection.
+//  4. Whatever a client sends, it can only end its own connection, and hold up its own machine.
 package gateway
 
 import (
@@ -21,8 +21,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/xlators/permit"
@@ -47,8 +46,8 @@ type Exports map[string]admission.Rules
 const (
 	// maxIO is the largest read or write. qemu sends 16 MiB in one piece.
 	maxIO = 32 << 20
-	// bufferBudget bounds the bytes in large requests of all clients together, and separately those in their replies.
-	bufferBudget = maxIO + maxIO/4
+	// The two parts of the machines.Budget for large requests, and of that for large replies.
+	sharedBuffers, rationedBuffers = maxIO + maxIO/4, 8 * maxIO
 )
 
 // A Gateway serves connections. It is safe for concurrent use.
@@ -58,7 +57,9 @@ type Gateway struct {
 	gate               *gate
 	strangers          strangers.Limit
 	buffers            xlator.Pool
-	incoming, outgoing *semaphore.Weighted
+	incoming, outgoing *machines.Budget
+	machines           machines.Table
+	limits             machines.Limits
 
 	mu      sync.Mutex // guards the fields below
 	exports Exports
@@ -69,7 +70,9 @@ type Gateway struct {
 // New returns a gateway that exports nothing yet.
 func New(connect Connect, log *slog.Logger) *Gateway {
 	return &Gateway{connect: connect, log: log, changed: make(chan struct{}), volumes: map[string]*volume{},
-		incoming: semaphore.NewWeighted(bufferBudget), outgoing: semaphore.NewWeighted(bufferBudget), gate: newGate()}
+		incoming: machines.NewBudget(sharedBuffers, rationedBuffers),
+		outgoing: machines.NewBudget(sharedBuffers, rationedBuffers), gate: newGate(),
+		limits: machines.Limits{Waiters: 4096}}
 }
 
 // Export replaces the exports. Connected clients get their new rights, or are disconnected if they have none.

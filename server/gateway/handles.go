@@ -51,13 +51,9 @@ func openFlags(wire uint32) uint32 {
 	return flags
 }
 
-// maxHandles limits what one client has open.
-const maxHandles = 1 << 20
-
+// checkHandleLimit comes before opening, so the requests in progress can exceed the limit a little.
 func (s *session) checkHandleLimit() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.handles) >= maxHandles {
+	if s.account.Handles.Full() {
 		return syscall.ENFILE
 	}
 	return nil
@@ -67,6 +63,7 @@ func (s *session) checkHandleLimit() error {
 func (s *session) add(h *handle) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.account.Handles.Add(1)
 	s.lastFD++
 	s.handles[s.lastFD] = h
 	return s.lastFD
@@ -151,7 +148,7 @@ func (q *request) release(context.Context) error {
 	if h == nil {
 		return syscall.EBADF
 	}
-	h.close()
+	q.closeHandle(q.FD, h)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if h.locks {
@@ -160,6 +157,13 @@ func (q *request) release(context.Context) error {
 		}
 	}
 	return nil
+}
+
+// closeHandle closes a handle that has a descriptor, and takes it and its locks off the machine's account.
+func (s *session) closeHandle(fd int64, h *handle) {
+	h.close()
+	s.countLocks(h.gfid, func() { s.held.Close(h.gfid, uint64(fd)) })
+	s.account.Handles.Return()
 }
 
 // close waits for the requests that use the handle, and closes it. That releases the locks that were taken through it.
@@ -173,7 +177,7 @@ func (h *handle) close() {
 
 // closeAll ends a session whose requests have all returned.
 func (s *session) closeAll() {
-	for _, h := range s.handles {
-		h.close()
+	for fd, h := range s.handles {
+		s.closeHandle(fd, h)
 	}
 }

@@ -57,7 +57,7 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 	}
 	name := strings.TrimSuffix(strings.TrimPrefix(id, "/"), ".tcp")
 	if _, _, err := c.admit(c.nc.RemoteAddr(), name); err != nil {
-		c.log.Log(ctx, c.visit.LogLevel(slog.LevelWarn), "refused a client", "volume", name, "reason", err)
+		c.visit.Log(c.log, slog.LevelWarn, "refused a client", "volume", name, "reason", err)
 		c.send(call.Volfile("", syscall.ENOENT))
 		return nil
 	}
@@ -136,7 +136,7 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 			text, errno = err.Error(), syscall.EACCES
 		}
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
-		return fmt.Errorf("volume %s: %w", name, err)
+		return fmt.Errorf("volume %.64s: %w", name, err)
 	}
 	reply["volume-id"] = c.session.volume.graph.VolumeID()
 	c.send(call.Attached(reply, 0))
@@ -163,14 +163,14 @@ func (c *conn) attach(ctx context.Context, asked gluster.Settings) error {
 	if err != nil {
 		return err
 	}
-	if c.session, err = newSession(ctx, v, rights, dir); err != nil {
+	if c.session, err = newSession(ctx, v, c.account, rights, dir); err != nil {
 		c.release(v)
 		return err
 	}
 	if c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse"); !c.session.fuse {
 		c.tasks.Go(func() { c.expireCaches(ctx) })
 	}
-	c.log.Info("a client has connected", "volume", name, "program", asked["process-name"])
+	c.visit.Log(c.log, slog.LevelInfo, "a client has connected", "volume", name, "program", asked["process-name"])
 	close(c.attached)
 	c.tasks.Go(func() {
 		for {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -21,6 +22,9 @@ func (q *request) lock(ctx context.Context, h *handle) (err error) {
 		return err
 	}
 	lk.Req, lk.Owner = q.header, q.owner()
+	if q.account.Locks.Full() && q.addsLock(h, lk) {
+		return syscall.ENOLCK
+	}
 	q.mu.Lock()
 	if !h.locks {
 		h.locks = true
@@ -33,6 +37,21 @@ func (q *request) lock(ctx context.Context, h *handle) (err error) {
 	return q.lockBoth(ctx, h, lk)
 }
 
+// addsLock reports whether lk can leave the client with more locks. An unlock in the middle of a lock does.
+func (s *session) addsLock(h *handle, lk *fop.LkReq) bool {
+	splits := func(k fop.HeldLock) bool { return k.Owner == lk.Owner && k.Start < lk.Start && lk.End < k.End }
+	return lk.Cmd != fop.LkGet && (lk.Type != fop.LkUnlock || slices.ContainsFunc(s.held.On(h.gfid), splits))
+}
+
+// countLocks makes a change to the held locks of a file, and puts the difference on the machine's account.
+func (s *session) countLocks(g fop.GFID, change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := len(s.held.On(g))
+	change()
+	s.account.Locks.Add(len(s.held.On(g)) - before)
+}
+
 func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	r, err := h.file.Lk(ctx, lk)
 	if err != nil {
@@ -40,6 +59,8 @@ func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error 
 	} else if q.out.Lock = *r; lk.Cmd == fop.LkGet {
 		return nil
 	}
+	record := func(lk *fop.LkReq) { q.countLocks(h.gfid, func() { q.held.Record(h.gfid, uint64(q.FD), lk) }) }
+	record(lk)
 	// The client records what the reply says, in order to know which descriptors have locks.
 	q.out.Lock = fop.LkReply{Type: lk.Type, PID: lk.PID, Start: lk.Start, End: lk.End}
 	if lk.Type != fop.LkUnlock && (lk.Start != 0 || lk.End != math.MaxInt64) {
@@ -50,6 +71,7 @@ func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error 
 	if _, err = h.file.Lk(ctx, &flock); err != nil && lk.Type != fop.LkUnlock {
 		for _, undo := range lk.Undo(r) {
 			h.file.Lk(context.WithoutCancel(ctx), &undo) // if this fails, the lock has gone with the bricks
+			record(&undo)
 		}
 	}
 	return err
@@ -67,10 +89,7 @@ func (q *request) unlockAll(ctx context.Context, h *handle) error {
 		&fop.LkReq{Req: q.header, Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: q.owner(), End: math.MaxInt64})
 }
 
-// maxWaiters limits the requests of one client that are waiting for locks.
-const maxWaiters = 4096
-
-// A waiter is such a request.
+// A waiter is a request that is waiting for a lock.
 type waiter struct {
 	fd     int64
 	span   string // as the client writes it when it interrupts the wait
@@ -85,14 +104,15 @@ func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	w := &waiter{fd: q.FD, span: fmt.Sprintf("%d,%d-%d", q.Lock.Whence, q.Lock.Start, q.Lock.Len), cancel: cancel,
 		done: make(chan struct{}), err: syscall.ENOLCK}
 	defer close(w.done)
+	if !q.account.Waiters.Take() {
+		return w.err
+	}
+	defer q.account.Waiters.Return()
 	q.mu.Lock()
 	q.waiting[w] = struct{}{}
-	room := len(q.waiting) <= maxWaiters
 	q.mu.Unlock()
-	if room {
-		q.stepAside() // or the waiters could keep out the unlock that they are waiting for
-		w.err = q.lockBoth(ctx, h, lk)
-	}
+	q.stepAside() // or the waiters could keep out the unlock that they are waiting for
+	w.err = q.lockBoth(ctx, h, lk)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.waiting, w)

@@ -10,27 +10,31 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 )
 
 // A session is one client's use of a volume, for the life of a connection.
 type session struct {
-	volume *volume
-	view   *permit.View
-	root   fop.GFID     // the mounted directory, which the client knows as fop.RootGFID
-	fuse   bool         // the client is a mount, not a program with libgfapi
-	seed   maphash.Seed // keeps this client's lock owners apart from those of others
+	volume  *volume
+	view    *permit.View
+	account *machines.Account
+	root    fop.GFID     // the mounted directory, which the client knows as fop.RootGFID
+	fuse    bool         // the client is a mount, not a program with libgfapi
+	seed    maphash.Seed // keeps this client's lock owners apart from those of others
 
 	mu      sync.Mutex // guards the fields below
 	handles map[int64]*handle
 	lastFD  int64
 	locking map[fop.GFID]int // how many open handles of a file have been used for locks
 	waiting map[*waiter]struct{}
+	held    fop.LockTable // by descriptor; it is what account.Locks counts
 }
 
-func newSession(ctx context.Context, v *volume, rights permit.Rights, dir string) (*session, error) {
-	s := &session{volume: v, view: permit.Over(v.graph, cached{v.graph}, rights), root: fop.RootGFID,
+func newSession(ctx context.Context, v *volume, account *machines.Account, rights permit.Rights,
+	dir string) (*session, error) {
+	s := &session{volume: v, account: account, view: permit.Over(v.graph, cached{v.graph}, rights), root: fop.RootGFID,
 		seed: maphash.MakeSeed(), handles: map[int64]*handle{}, locking: map[fop.GFID]int{},
 		waiting: map[*waiter]struct{}{}}
 	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
@@ -90,7 +94,7 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 	for i := range q.out.Entries {
 		q.show(&q.out.Entries[i].Iatt)
 	}
-	return fop.Errno(err)
+	return fop.ForProgram(err)
 }
 
 // show prepares attributes for the client.

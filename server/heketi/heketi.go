@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/pool"
 )
@@ -36,15 +37,19 @@ type Server struct {
 
 // Listen listens on the port of c, with TLS if c says so. host is "" for all addresses.
 func (c *Config) Listen(host string) (net.Listener, error) {
-	address := net.JoinHostPort(host, c.Port)
-	if !c.TLS {
-		return net.Listen("tcp", address)
-	}
-	cert, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	l, err := net.Listen("tcp", net.JoinHostPort(host, c.Port))
 	if err != nil {
 		return nil, err
 	}
-	return tls.Listen("tcp", address, &tls.Config{Certificates: []tls.Certificate{cert}})
+	if l = strangers.Listen(l); !c.TLS {
+		return l, nil
+	}
+	cert, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	return tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{cert}}), nil
 }
 
 // Serve answers on l until ctx ends, and returns when the changes under way have ended.

@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/ballast"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/audit"
@@ -105,6 +106,7 @@ type daemon struct {
 	conns map[*mgmt.Conn]bool // guarded by mu; those to tell of changed volfiles
 
 	strangers strangers.Limit
+	machines  machines.Table
 }
 
 // ballastPieces is about how many times the daemon can start on a disk that keeps filling up.

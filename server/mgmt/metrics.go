@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/metrics"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -35,7 +36,8 @@ func (d *daemon) serveMetrics(ctx context.Context) {
 		MaxHeaderBytes: 16 << 10}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	d.cfg.Log.Info("serving metrics", "url", "http://"+l.Addr().String()+"/metrics")
-	if err := s.Serve(&metricsListener{l, d.cfg.MetricsAllow}); !errors.Is(err, http.ErrServerClosed) {
+	l = strangers.Listen(&metricsListener{l, d.cfg.MetricsAllow})
+	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		d.cfg.Log.Warn("stopped serving metrics", "error", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
+	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -101,7 +102,9 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 	switch {
 	case err != nil:
 	case kind == mgmt.KindPeer || kind == mgmt.KindRaft || kind == mgmt.KindGossip:
-		if err := d.pool.Serve(ctx, nc, kind, &from); err != nil {
+		if err := d.pool.Serve(ctx, nc, kind, &from); errors.Is(err, pool.ErrRefused) {
+			visit.Log(d.cfg.Log, slog.LevelInfo, "closed a connection", "from", nc.RemoteAddr(), "reason", err)
+		} else if err != nil {
 			d.cfg.Log.Debug("a peer's connection closed", "from", nc.RemoteAddr().String(), "kind", string(kind),
 				"reason", err)
 		}
@@ -118,8 +121,7 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 	}
 	if err != nil {
 		raw.Close()
-		d.cfg.Log.Log(ctx, visit.LogLevel(slog.LevelWarn), "closed a connection", "from", raw.RemoteAddr().String(),
-			"reason", err)
+		visit.Log(d.cfg.Log, slog.LevelWarn, "closed a connection", "from", raw.RemoteAddr(), "reason", err)
 	}
 }
 
@@ -131,12 +133,21 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 	} else if d.pool.IsServer(&from.Peer) {
 		as = mgmt.Servers
 	}
+	var calls chan struct{}
+	if as == mgmt.Anyone {
+		account, err := d.machines.Connect(d.machineOf(from), machines.Limits{Calls: callsPerMachine})
+		if err != nil {
+			return err
+		}
+		defer account.Disconnect()
+		calls = account.Calls
+	}
 	if from.Peer.Key != "" {
 		nc = d.pool.UntilRekeyed(nc, from)
 	}
 	var conn *mgmt.Conn
 	err := mgmt.Serve(ctx, nc, d.routes, as, func(c *mgmt.Conn) {
-		conn, c.MayWatch = c, d.bricks.MayWatch
+		conn, c.MayWatch, c.Calls = c, d.bricks.MayWatch, calls
 		c.Tell = func(method string, request json.RawMessage, answer any, err error) {
 			d.note(raw, method, request, answer, err)
 		}
@@ -148,6 +159,16 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 	delete(d.conns, conn)
 	d.mu.Unlock()
 	return err
+}
+
+// callsPerMachine is how many requests of a machine outside the pool are worked on at once.
+const callsPerMachine = 256
+
+func (d *daemon) machineOf(from *pool.Caller) string {
+	if d.pool.State().ClientWith(from.Peer.Key) != nil {
+		return machines.Name(from.Peer.Key, from.Addr)
+	}
+	return machines.Name("", from.Addr)
 }
 
 // notify tells the clients that asked for it that volfiles have changed.

@@ -17,6 +17,8 @@ type Caller struct {
 	// Mount names the mount that made the connection; set by protocol/server, 0: not known. A mount has several
 	// connections to a brick while it changes to another graph. A program's lock belongs to the mount.
 	Mount uint64
+	// Machine is the same for all connections whose locks count against one limit; set by protocol/server, 0: no limit.
+	Machine uint64
 	// Check: a mount leaves it to the brick whether this user may do this. Without it the mount's kernel has decided,
 	// and UID may be 0 for any user (xlators/permit).
 	Check bool

@@ -26,6 +26,14 @@ const (
 // Applications get EIO instead.
 const ErrRotten = syscall.EBADMSG
 
+// ForProgram is Errno for an error that a front end passes on to an application, which knows ErrRotten as EIO.
+func ForProgram(err error) syscall.Errno {
+	if IsRotten(err) {
+		return syscall.EIO
+	}
+	return Errno(err)
+}
+
 // IsRotten reports whether err is ErrRotten.
 func IsRotten(err error) bool { return Errno(err) == ErrRotten }
 

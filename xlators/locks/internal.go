@@ -21,6 +21,7 @@ type owner struct {
 type lock struct {
 	domain     string
 	owner      owner
+	machine    uint64 // fop.Caller.Machine
 	typ        fop.LkType
 	entry      bool
 	name       string // entry: "" is all names
@@ -146,6 +147,7 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 	with grantWith) (*fop.LockReply, error) {
 	r := &fop.LockReply{}
 	var err error
+	k.machine = machineOf(q)
 	switch k.joins, k.turn = share.Join, share.Turn; {
 	case cmd == fop.LockUnlock:
 		return r, l.unlock(g, k, false)
@@ -153,6 +155,8 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 		return r, l.convert(g, k, cmd, share.Sharing)
 	case !cmd.Acquires():
 		err = syscall.EINVAL
+	case !l.admit(holder{k.machine, false}, k.weight(with.mark)):
+		err = syscall.ENOLCK
 	case k.entry && !k.turn && len(with.mark) == 0:
 		err = l.acquireNames(ctx, q, g, k, cmd == fop.LockWait)
 	default:

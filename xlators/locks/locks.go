@@ -17,7 +17,7 @@
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
 //
-// Lock order: shard.mu only; it is never held across a call to the child or a watcher.
+// Lock order: census.mu, then shard.mu. Neither is held across a call to the child or a watcher.
 //
 // Volfile:
 //
@@ -32,6 +32,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -44,6 +45,7 @@ type locks struct {
 	xlator.Pass
 	w      xlator.Watchers
 	shards [shardCount]shard
+	census census
 }
 
 // A shard holds the lock tables of the inodes whose GFID falls to it.
@@ -70,6 +72,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("features/locks %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	l := &locks{Pass: xlator.Pass{Child: subvols[0]}}
+	l.census.most, l.census.atMost = mostLocks, map[holder]int{}
 	for i := range l.shards {
 		l.shards[i].inodes = map[fop.GFID]*inode{}
 	}
@@ -104,7 +107,10 @@ func (l *locks) Watch(f func(xlator.Event)) {
 // Create registers the lock before the child makes the inode. No other client knows the GFID yet, so nothing can
 // conflict.
 func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	held := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark)
+	held, err := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark)
+	if err != nil {
+		return nil, err
+	}
 	r, err := l.Child.Create(ctx, q)
 	if err != nil {
 		if held != nil {
@@ -117,18 +123,21 @@ func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 }
 
 // lockNew grants the lock that the creator of inode g asks for, or returns nil if it asks for none.
-func (l *locks) lockNew(q *fop.Req, g fop.GFID, want *fop.Lock, marks []fop.Xattr) *lock {
+func (l *locks) lockNew(q *fop.Req, g fop.GFID, want *fop.Lock, marks []fop.Xattr) (*lock, error) {
 	if want == nil {
-		return nil
+		return nil, nil
 	}
 	held := &lock{domain: want.Domain, owner: owner{q.Caller.Client, want.Owner}, typ: fop.LkWrite, end: infinity,
-		mark: countersOf(marks)}
+		mark: countersOf(marks), machine: machineOf(q)}
+	if !l.admit(holder{held.machine, false}, held.weight(marks)) {
+		return nil, syscall.ENOLCK
+	}
 	s := l.shard(g)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in := s.get(g)
 	in.granted = append(in.granted, held)
-	return held
+	return held, nil
 }
 
 func (l *locks) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
@@ -239,6 +248,7 @@ func (l *locks) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empt
 		}
 		s.mu.Unlock()
 	}
+	l.forgetMachines()
 	return l.Child.Disconnect(ctx, q)
 }
 

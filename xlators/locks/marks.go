@@ -131,7 +131,9 @@ func (l *locks) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 	if q.Lock != nil && q.Copy == nil { // it could link an inode that somebody else has locked
 		return nil, syscall.EINVAL
 	}
-	if held := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark); held != nil {
+	if held, err := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark); err != nil {
+		return nil, err
+	} else if held != nil {
 		r, err := l.Child.Mknod(ctx, q)
 		if err != nil {
 			l.drop(q.GFID, held)

@@ -5,7 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,6 +37,7 @@ func programOf(q *fop.Req, lk fop.LkOwner) program {
 type plock struct {
 	owner      program
 	client     uint64 // the connection that it was taken over last
+	machine    uint64 // fop.Caller.Machine
 	flock      bool
 	typ        fop.LkType
 	start, end uint64 // inclusive
@@ -175,32 +176,23 @@ func (t *posixTable) dropOwner(o program, flock bool) {
 	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.owner == o && k.flock == flock })
 }
 
-// dropFile removes the locks of o, of one kind, that were taken through f.
-func (t *posixTable) dropFile(o program, flock bool, f *file) {
-	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
-		return k.owner == o && k.flock == flock && k.by == f
-	})
+// dropFile removes the locks that were taken through f.
+func (t *posixTable) dropFile(f *file) {
+	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.by == f })
 }
 
-// A file remembers which owners locked through it.
+// A file is an open file that programs can lock through.
 type file struct {
 	xlator.PassFile
-	l    *locks
-	gfid fop.GFID
-
-	mu     sync.Mutex
-	owners map[lockedBy]struct{} // guarded by mu; nil until the first lock
-}
-
-type lockedBy struct {
-	owner program
-	flock bool
+	l      *locks
+	gfid   fop.GFID
+	locked atomic.Bool // a lock has been requested through it
 }
 
 // Lk does fcntl(2) and flock(2) locking.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	k := plock{owner: programOf(&q.Req, q.Owner), client: ownerOf(&q.Req, 0).client, flock: q.Flock, typ: q.Type,
-		start: q.Start, end: q.End, pid: q.PID, by: f}
+		start: q.Start, end: q.End, pid: q.PID, by: f, machine: machineOf(&q.Req)}
 	if k.end >= math.MaxInt64 {
 		k.end = math.MaxUint64 - 1 // so that end+1 never wraps
 	}
@@ -218,9 +210,10 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		recall()
 		return f.test(&k), nil
 	}
-	if k.typ != fop.LkUnlock {
-		f.remember(lockedBy{k.owner, k.flock})
+	if !f.admitProgram(&k) {
+		return nil, syscall.ENOLCK
 	}
+	f.locked.Store(true)
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
 	if (w != nil || err != nil) && !k.flock {
 		if recall(); err != nil {
@@ -265,15 +258,6 @@ func (f *file) test(k *plock) *fop.LkReply {
 		return &fop.LkReply{Type: fop.LkUnlock}
 	}
 	return &fop.LkReply{Type: c.typ, PID: c.pid, Start: c.start, End: shownEnd(c.end)}
-}
-
-func (f *file) remember(b lockedBy) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.owners == nil {
-		f.owners = map[lockedBy]struct{}{}
-	}
-	f.owners[b] = struct{}{}
 }
 
 // tryOrQueue sets the lock, or queues a waiter for it, or answers EAGAIN.
@@ -337,12 +321,8 @@ func (f *file) drop(drop func(*posixTable)) {
 
 // Close drops the locks that were taken through this file.
 func (f *file) Close() error {
-	f.mu.Lock()
-	owners := f.owners
-	f.owners = nil
-	f.mu.Unlock()
-	for b := range owners {
-		f.drop(func(t *posixTable) { t.dropFile(b.owner, b.flock, f) })
+	if f.locked.Load() {
+		f.drop(func(t *posixTable) { t.dropFile(f) })
 	}
 	return f.Child.Close()
 }

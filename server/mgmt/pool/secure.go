@@ -17,6 +17,9 @@ const keyName = "identity.pem"
 // errNotSecure: a daemon did not take up encryption. It may run an older version.
 var errNotSecure = errors.New("the remote daemon does not support encryption")
 
+// ErrRefused is in the error of Serve if the caller is not a node of this pool.
+var ErrRefused = errors.New("refused a daemon")
+
 var errOtherPool = errors.New("the remote daemon does not belong to this pool")
 
 // me is what this node shows at its end of an encrypted stream.
@@ -111,8 +114,7 @@ func (p *Pool) meet(ctx context.Context, nc net.Conn, peer *identity.Peer) error
 		return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
 	}
 	if err := p.verify(peer); err != nil {
-		p.cfg.Log.Info("refused a daemon", "from", nc.RemoteAddr().String(), "reason", err)
-		return err
+		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	return mgmt.Meet(ctx, nc, p.saved.me().Boot, peer.Name, p.peers.admit)
 }
