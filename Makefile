@@ -8,7 +8,7 @@ export CGO_ENABLED ?= 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench sim model lint man install uninstall package clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench soak sim model lint man install uninstall package clean
 
 all: build
 
@@ -58,6 +58,15 @@ test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh && $(GO) -C csi mod download)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
+
+# The promise test with fresh seeds (docs/promises.md). The logs and histories of failed trials go to bin/soak.
+# Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1'
+LANES   = 3
+soak: override RUN = TestSoak
+soak: deps-test build
+	mkdir -p bin/soak
+	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' \
+		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
 # The upgrade of a pool from the last commit of gofs 0.2. It needs git's history.
 EARLIER ?= 2e89f24b

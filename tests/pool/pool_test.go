@@ -27,7 +27,12 @@ import (
 
 var gofs string // the binary under test
 
-func TestMain(m *testing.M) { os.Exit(gofsd.Main(m, &gofs)) }
+func TestMain(m *testing.M) {
+	if settings := os.Getenv(programsVariable); settings != "" {
+		os.Exit(runPrograms(settings))
+	}
+	os.Exit(gofsd.Main(m, &gofs))
+}
 
 // A pool is some nodes that can be cut from each other, with a client.
 type pool struct {

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seed  = flag.Uint64("seed", 0, "seed of the random test; 0: another one each time")
+	seed  = flag.Uint64("seed", 0, "seed of TestRandomFaults, or of a single trial for TestSoak; 0: a new one")
 	steps = flag.Int("steps", 25, "steps of the random test")
 )
 

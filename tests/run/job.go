@@ -15,6 +15,7 @@ type job struct {
 	dir     string
 	binary  string
 	pattern string // for -test.run
+	args    []string
 	log     string // the file that receives its output
 }
 
@@ -61,6 +62,7 @@ func (j job) run(ctx context.Context, timeout time.Duration) result {
 	}
 	cmd.Args = append(cmd.Args, j.binary, "-test.v", "-test.paniconexit0", "-test.timeout", timeout.String(),
 		"-test.run", j.pattern)
+	cmd.Args = append(cmd.Args, j.args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = j.dir, log, log
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+tmp)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL,

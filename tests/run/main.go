@@ -31,6 +31,10 @@ func main() {
 	flag.IntVar(&s.count, "count", 1, "run each job this many times, side by side, to look for a flaky test")
 	flag.IntVar(&s.most, "jobs", 4*runtime.NumCPU(), "the largest number of jobs that run at once")
 	flag.DurationVar(&s.timeout, "timeout", 20*time.Minute, "how long one job may take")
+	flag.Func("arg", "an `argument` for every test binary; may be repeated", func(arg string) error {
+		s.args = append(s.args, arg)
+		return nil
+	})
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := s.test(ctx, flag.Args(), &report{out: os.Stdout})
@@ -45,6 +49,7 @@ func main() {
 type suite struct {
 	out     string // the directory for binaries and logs
 	run     string
+	args    []string
 	count   int
 	most    int
 	timeout time.Duration

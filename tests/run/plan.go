@@ -77,7 +77,7 @@ func (s suite) build(ctx context.Context, dir string) (jobs []job, err error) {
 	add := func(name, pattern string) {
 		for i := range s.count {
 			log := filepath.Join(s.out, "logs", fmt.Sprintf("%s.%d.log", flat.Replace(name), i+1))
-			jobs = append(jobs, job{name: name, dir: dir, binary: binary, pattern: pattern, log: log})
+			jobs = append(jobs, job{name: name, dir: dir, binary: binary, pattern: pattern, args: s.args, log: log})
 		}
 	}
 	if !slices.Contains(split, dir) {

@@ -1,0 +1,363 @@
+package pool
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/gofsd"
+)
+
+// A promise is one of docs/promises.md.
+type promise string
+
+const (
+	synced       promise = "1 (synced)"
+	acknowledged promise = "2 (acknowledged)"
+	locked       promise = "3 (locked)"
+	oneTree      promise = "4 (one tree)"
+	noWrongByte  promise = "5 (no known wrong byte)"
+	oneMoment    promise = "6 (snapshots)"
+	repairable   promise = "7 (repairable)"
+	contained    promise = "8 (contained)"
+)
+
+// broke reports a broken promise, with the events that concern path. Only the first few of each promise are shown.
+func (t *trial) broke(p promise, path, format string, a ...any) {
+	t.t.Helper()
+	if t.reported[p]++; t.reported[p] > 4 {
+		return
+	}
+	var lines []string
+	for _, e := range t.history() {
+		if path != "" && e.Path == path {
+			lines = append(lines, "\n"+e.String())
+		}
+	}
+	if len(lines) > 10 { // the caller has named those that matter
+		lines = nil
+	}
+	t.t.Errorf("promise %s is broken: %s%s", p, fmt.Sprintf(format, a...), strings.Join(lines, ""))
+}
+
+// failed is broke for the error of a read. Beyond the redundancy, errors are allowed and wrong answers are not.
+func (t *trial) failed(p promise, path string, err error) {
+	t.t.Helper()
+	if err != nil && (!t.destroyed || errors.As(err, &wrongBytes{})) {
+		t.broke(p, path, "%v", err)
+	}
+}
+
+// succeeded returns the steps of one kind in which no call has failed.
+func succeeded(history []event, step string) []event {
+	return slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Step != step || e.Err != "" })
+}
+
+// awaitProgress waits until each of the chosen clients has finished every kind of step anew, and drawn from every
+// counter that it uses. So one that is cut off or frozen must not hold the other up for good.
+func (t *trial) awaitProgress(chosen func(client int) bool) {
+	since := time.Now()
+	_, untroubled := os.Stat(t.dir + "/trouble")
+	var missing []event
+	for i := range t.clients {
+		if !chosen(i) || t.destroyed {
+			continue
+		}
+		for _, step := range []string{"sync", "overwrite", "save", "append"} {
+			missing = append(missing, event{Client: i, Step: step})
+		}
+		for _, c := range counters() {
+			if c.owner == i || untroubled == nil {
+				missing = append(missing, event{Client: i, Step: "draw", Path: c.path()})
+			}
+		}
+	}
+	if t.await(func() bool {
+		time.Sleep(time.Second)
+		for _, e := range t.history() {
+			missing = slices.DeleteFunc(missing, func(m event) bool {
+				return e.Client == m.Client && e.Step == m.Step && (m.Path == "" || e.Path == m.Path) && e.Err == "" &&
+					e.Ended.After(since)
+			})
+		}
+		return len(missing) == 0
+	}) {
+		return
+	}
+	for _, m := range missing {
+		last := "none"
+		for _, e := range t.history() {
+			if e.Client == m.Client && e.Step == m.Step && (m.Path == "" || e.Path == m.Path) {
+				last = e.String()
+			}
+		}
+		t.broke(contained, "", "client %d cannot %s %s any more; its last attempt: %s", m.Client, m.Step, m.Path, last)
+	}
+}
+
+// mayBeForgotten reports whether a fault has come so soon after an unsynced change that it may have lost it.
+func (t *trial) mayBeForgotten(e event) bool {
+	const writtenBack = time.Minute // by then Linux has written its page cache, and an outage has ended
+	return slices.ContainsFunc(t.forgot, func(f forgetting) bool {
+		return (f.client < 0 || f.client == e.Client) && f.at.After(e.Began) && f.at.Before(e.Ended.Add(writtenBack))
+	})
+}
+
+// wasReported reports whether the client's log says that a change to this path was lost, or kept in a conflict file.
+func (t *trial) wasReported(e event) bool {
+	log, _ := os.ReadFile(t.clients[e.Client].path("log/mount.log"))
+	return slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
+		return strings.Contains(line, "ERROR") &&
+			(strings.Contains(line, "path="+e.Path+" ") || strings.Contains(line, "path="+e.Path+".tmp "))
+	})
+}
+
+// check compares the history with what is on the volume.
+func (t *trial) check() {
+	history := t.history()
+	t.summarize(history)
+	for _, e := range history {
+		if e.Wrong {
+			t.broke(noWrongByte, "", "%v", e)
+		}
+	}
+	t.checkCounters(history)
+	t.repair()
+	t.checkCopies()
+	c := t.clients[0]
+	t.mountOn(c, "vol", "")
+	t.checkFiles(c.mountPoint(), history)
+	t.checkTree(c.mountPoint(), history)
+	t.sh("umount %s", c.mountPoint())
+	for _, s := range t.snapshots {
+		t.checkSnapshot(s, history)
+	}
+	if t.secondary != nil && !t.destroyed {
+		t.checkSecondary(history)
+	}
+	t.checkRedundancy(history)
+}
+
+func (t *trial) summarize(history []event) {
+	good, all := map[string]int{}, map[string]int{}
+	for _, e := range history {
+		if e.Client >= 0 {
+			if all[e.Step]++; e.Err == "" {
+				good[e.Step]++
+			}
+		}
+	}
+	text := "steps that succeeded:"
+	for _, step := range slices.Sorted(maps.Keys(all)) {
+		text += fmt.Sprintf(" %s %d of %d,", step, good[step], all[step])
+	}
+	t.t.Log(strings.TrimSuffix(text, ","))
+}
+
+// checkCounters checks that no number was drawn twice.
+func (t *trial) checkCounters(history []event) {
+	type number struct {
+		path string
+		n    int
+	}
+	drawn := map[number]event{}
+	for _, e := range succeeded(history, "draw") {
+		first, twice := drawn[number{e.Path, e.N}]
+		if twice && !(strings.Contains(e.Path, "quick") && t.mayBeForgotten(first)) {
+			t.broke(locked, "", "a number was drawn twice:\n%v\n%v", first, e)
+		}
+		drawn[number{e.Path, e.N}] = e
+	}
+}
+
+func (t *trial) checkFiles(mount string, history []event) {
+	t.checkSynced(synced, mount, history)
+	for _, e := range succeeded(history, "save") {
+		if !t.mayBeForgotten(e) && !t.wasReported(e) {
+			t.failed(acknowledged, e.Path, checkContent(mount, e.Path, unsyncedSize))
+		}
+	}
+	log, err := os.ReadFile(mount + "/log")
+	if t.failed(acknowledged, "", err); err != nil {
+		return
+	}
+	for _, e := range history {
+		if e.Step != "append" {
+			continue
+		}
+		n := strings.Count(string(log), logRecord(e.Client, e.N))
+		if n > 1 || n == 0 && e.Err == "" && !t.mayBeForgotten(e) && !t.wasReported(e) {
+			t.broke(acknowledged, "", "a record is in the log %d times: %v", n, e)
+		}
+	}
+}
+
+// checkSynced checks that a mount has all that the history says was synced.
+func (t *trial) checkSynced(p promise, mount string, history []event) {
+	for i := range archiveFiles {
+		t.failed(noWrongByte, "", checkContent(mount, archiveFile(i), archiveSize))
+	}
+	for _, e := range succeeded(history, "sync") {
+		err := checkContent(mount, e.Path, syncedSize)
+		if st, _ := os.Stat(mount + e.Path); err == nil && st != nil && !st.ModTime().Equal(syncedTime(e.N)) {
+			err = wrongBytes{fmt.Errorf("%s has the mtime %v, not %v", e.Path, st.ModTime(), syncedTime(e.N))}
+		}
+		t.failed(p, e.Path, err)
+	}
+	for client := range t.clients {
+		var last [imageBlocks]int
+		for _, e := range succeeded(history, "overwrite") {
+			for _, block := range blocksOfStep(e.N) {
+				if e.Client == client {
+					last[block] = e.N
+				}
+			}
+		}
+		for block, n := range last {
+			t.failed(p, "", checkBlock(fmt.Sprint(mount, "/image", client), block, n))
+		}
+	}
+}
+
+// checkTree checks that the files of the moved directories can be reached once, and that the sets have one tree.
+func (t *trial) checkTree(mount string, history []event) {
+	found := map[string][]string{} // the names of the files, by round
+	t.failed(oneTree, "", filepath.WalkDir(mount, func(path string, d fs.DirEntry, err error) error {
+		parts := strings.Split(strings.TrimPrefix(path, mount), "/")
+		if len(parts) > 20 {
+			return wrongBytes{fmt.Errorf("the directories form a loop: %s", path)}
+		}
+		if err == nil && !d.IsDir() && parts[1] == "moves" {
+			found["/moves/"+parts[2]] = append(found["/moves/"+parts[2]], d.Name())
+		}
+		t.failed(oneTree, "", err)
+		return nil
+	}))
+	for _, e := range succeeded(history, "prepare") {
+		if slices.Sort(found[e.Path]); !slices.Equal(found[e.Path], []string{"x", "y"}) && !t.mayBeForgotten(e) {
+			t.failed(oneTree, e.Path, fmt.Errorf("%s has the files %v, not x and y", e.Path, found[e.Path]))
+		}
+	}
+	var first map[string]string
+	for _, set := range t.bricks() {
+		dirs := map[string]string{}
+		t.failed(oneTree, "", brickdiff.Walk(set[0].Dir, func(rel string, d fs.DirEntry) {
+			if d.IsDir() && strings.HasPrefix(rel, "moves/") {
+				dirs[rel] = fmt.Sprintf("%x", brickdiff.Xattr(filepath.Join(set[0].Dir, rel), "trusted.gfid"))
+			}
+		}))
+		if first == nil {
+			first = dirs
+		} else if !maps.Equal(first, dirs) {
+			t.failed(oneTree, "", fmt.Errorf("the sets have different trees: %s", brickdiff.Differences(first, dirs)))
+		}
+	}
+}
+
+// bricks returns the volume's sets.
+func (t *trial) bricks() (sets [][]brickdiff.Brick) {
+	var all []brickdiff.Brick
+	for line := range strings.Lines(t.nodes[0].must("volume", "info", "vol")) {
+		if _, dir, ok := strings.Cut(line, ":/"); ok && strings.HasPrefix(line, "Brick") {
+			all = append(all, brickdiff.Brick{Dir: "/" + strings.Fields(dir)[0],
+				Arbiter: strings.Contains(line, "(arbiter)")})
+		}
+	}
+	return slices.Collect(slices.Chunk(all, len(t.nodes)*volumeKinds[t.plan.kind].perServer))
+}
+
+// checkCopies checks that the bricks of each set become equal. The programs have read the whole archive after any rot.
+func (t *trial) checkCopies() {
+	if t.destroyed {
+		return
+	}
+	if err := gofsd.Eventually(patience, func() (err error) {
+		for _, set := range t.bricks() {
+			err = errors.Join(err, brickdiff.Differ(set, false))
+		}
+		return err
+	}); err != nil {
+		t.broke(repairable, "", "doctor is content, but the copies differ: %v", err)
+	}
+}
+
+// checkRedundancy reads everything once more without each server in turn, so that every copy has to be right.
+func (t *trial) checkRedundancy(history []event) {
+	if t.destroyed || t.t.Failed() {
+		return
+	}
+	c := t.clients[0]
+	for _, n := range t.nodes[:2] {
+		t.sh("ip -n %s route add unreachable %s", c.ns, n.addr)
+		t.mountOn(c, "vol", "")
+		t.note("reading without server %d", n.number-1)
+		t.checkSynced(repairable, c.mountPoint(), history)
+		t.sh("umount %s && ip -n %s route del unreachable %s", c.mountPoint(), c.ns, n.addr)
+	}
+}
+
+// checkSnapshot checks that a snapshot has what was synced before it, nothing from after it, and shows one moment.
+func (t *trial) checkSnapshot(s snapshot, history []event) {
+	if t.destroyed {
+		return
+	}
+	c := t.clients[0]
+	t.nodes[0].must("snapshot", "activate", s.name)
+	t.mountOn(c, "snaps/"+s.name+"/vol", "")
+	defer t.sh("umount %s", c.mountPoint())
+	before := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Ended.After(s.began) })
+	t.checkSynced(oneMoment, c.mountPoint(), before)
+	t.checkChain(c.mountPoint(), "snapshot "+s.name)
+	for _, e := range history {
+		if e.Step != "sync" || e.Began.Before(s.ended) {
+			continue
+		}
+		if _, err := os.Stat(c.mountPoint() + e.Path); err == nil {
+			t.broke(oneMoment, e.Path, "snapshot %s has a file that was created later", s.name)
+		}
+	}
+}
+
+// checkChain checks that the files of writeChain are from one moment.
+func (t *trial) checkChain(mount, what string) {
+	var numbers []int
+	for i := range chainLinks {
+		t.failed(oneMoment, "", withFile(mount+chainLink(i), os.O_RDONLY, func(f *os.File) error {
+			n, err := readNumber(f)
+			numbers = append(numbers, n)
+			return err
+		}))
+	}
+	if !slices.IsSortedFunc(numbers, func(a, b int) int { return b - a }) {
+		t.broke(oneMoment, "", "in %s the chain has the numbers %v, which it never had", what, numbers)
+	}
+}
+
+// checkSecondary checks that the secondary catches up, and that the rounds which it has kept show one moment each.
+func (t *trial) checkSecondary(history []event) {
+	home := &site{node: t.nodes[0], volume: "vol"}
+	home.geo("config checkpoint now")
+	if !t.await(func() bool { return strings.Contains(home.geo("status detail"), "Yes") }) {
+		t.broke(oneMoment, "", "the secondary does not catch up:\n%s", home.geo("status detail"))
+		return
+	}
+	home.geo("stop")
+	far, mount := t.secondary, t.secondary.path("mnt")
+	far.sh("mount -t gofs %s:/copy %s", far.addr, mount)
+	t.checkSynced(oneMoment, mount, history)
+	far.sh("umount %s", mount)
+	for round := range strings.FieldsSeq(far.insist("snapshot list copy")) {
+		far.sh("gofs snapshot activate %s || true; mount -t gofs %s:/snaps/%[1]s/copy %[3]s", round, far.addr, mount)
+		if _, err := os.Stat(mount + chainLink(chainLinks-1)); err == nil { // the first rounds precede the files
+			t.checkChain(mount, "round "+round)
+		}
+		far.sh("umount %s", mount)
+	}
+}

@@ -1,0 +1,265 @@
+package pool
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A hazard is something that the nemesis of the promise test can do.
+type hazard struct {
+	name   string
+	hits   target
+	effect effect
+	// lasts is how long the fault stays at least. The long ones outlast the timeouts that end a client's rights.
+	lasts time.Duration
+	// begin causes the fault on server or client i, and returns the function that ends it, or nil.
+	begin func(t *trial, i int) (end func())
+}
+
+type target int
+
+const (
+	hitsServer target = iota
+	hitsClient
+	hitsPool
+)
+
+// count returns how many there are to choose from.
+func (t target) count() int { return [...]int{3, 2, 1}[t] }
+
+// An effect is what a fault does to a server's data. Each includes the one before it.
+type effect int
+
+const (
+	keepsData effect = iota
+	dropsUnsynced
+	destroysData
+)
+
+func hazards() []*hazard {
+	const short, long, beyondPause = 3 * time.Second, 25 * time.Second, 50 * time.Second
+	return []*hazard{
+		{"stop", hitsServer, keepsData, short, (*trial).stopServer},
+		{"cut-server", hitsServer, keepsData, 10 * time.Second, (*trial).cutServer},
+		{"full", hitsServer, keepsData, 6 * time.Second, (*trial).fillDisk},
+		{"power", hitsServer, dropsUnsynced, short, (*trial).cutPower},
+		{"dead-disk", hitsServer, dropsUnsynced, 10 * time.Second, (*trial).unplugDisk},
+		{"lost-disk", hitsServer, destroysData, 10 * time.Second, (*trial).loseDisk},
+		{"rot", hitsServer, destroysData, short, (*trial).rot},
+		{"cut-client", hitsClient, keepsData, long, (*trial).cutClient},
+		{"long-cut", hitsClient, keepsData, beyondPause, (*trial).cutClient},
+		{"freeze-client", hitsClient, keepsData, long, (*trial).freezeClient},
+		{"kill-mount", hitsClient, keepsData, 0, (*trial).killMount},
+		{"crash-client", hitsClient, keepsData, short, (*trial).crashClient},
+		{"stranger", hitsPool, keepsData, short, (*trial).stranger},
+		{"snapshot", hitsPool, keepsData, 0, (*trial).takeSnapshot},
+		{"grow", hitsPool, keepsData, short, (*trial).grow},
+		{"heal-full", hitsPool, keepsData, short, (*trial).healFull},
+		{"set-option", hitsPool, keepsData, 0, (*trial).setOption},
+	}
+}
+
+// link takes the link of a machine down or up. While it is down, nobody hears that the machine's processes have ended.
+func (t *trial) link(n *node, state string) {
+	t.sh("ip -n %s-sw link set v%d %s", t.name, n.number, state)
+}
+
+// signalAll sends a signal to every process of a machine.
+func (t *trial) signalAll(n *node, signal string) {
+	t.sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.ns, signal)
+}
+
+// powerOff ends all processes of a machine. What they have left in their sockets is never delivered.
+func (t *trial) powerOff(n *node) {
+	t.link(n, "down")
+	t.signalAll(n, "KILL")
+	n.kill()
+	t.sh("nsenter --net=/run/netns/%s ss -Kt state connected; true", n.ns)
+}
+
+func (t *trial) stopServer(i int) func() {
+	n := t.nodes[i]
+	t.signalAll(n, "TERM")
+	t.unmountDisk(n)
+	t.signalAll(n, "KILL")
+	n.kill()
+	return func() { t.mountDisk(n); n.start() }
+}
+
+func (t *trial) cutServer(i int) func() {
+	t.link(t.nodes[i], "down")
+	return func() { t.link(t.nodes[i], "up") }
+}
+
+func (t *trial) fillDisk(i int) func() {
+	t.nodes[i].fill()
+	return func() { t.sh("rm %s", t.nodes[i].path("bricks/filler")) }
+}
+
+func (t *trial) cutPower(i int) func() {
+	n := t.nodes[i]
+	t.signalAll(n, "STOP")
+	t.shutDownDisk(n)
+	t.powerOff(n)
+	t.unmountDisk(n)
+	return func() { t.mountDisk(n); t.link(n, "up"); n.start() }
+}
+
+// unplugDisk has a disk fail under running bricks. It works again when the administrator has mounted it anew.
+func (t *trial) unplugDisk(i int) func() {
+	n := t.nodes[i]
+	t.shutDownDisk(n)
+	return func() { t.unmountDisk(n); t.mountDisk(n) }
+}
+
+// loseDisk has a disk fail under running bricks. The administrator mounts an empty one in its place.
+func (t *trial) loseDisk(i int) func() {
+	n := t.nodes[i]
+	t.shutDownDisk(n)
+	return func() {
+		t.unmountDisk(n)
+		t.formatDisk(n)
+		t.emptied = append(t.emptied, n)
+	}
+}
+
+// shutDownDisk has the filesystem refuse all further calls, and forget what it has not written yet.
+func (t *trial) shutDownDisk(n *node) {
+	const shutdown, noLogFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 has too
+	if err := withFile(n.path("bricks"), os.O_RDONLY, func(f *os.File) error {
+		return unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush)
+	}); err != nil {
+		t.t.Fatal(err)
+	}
+}
+
+func (t *trial) formatDisk(n *node) {
+	mkfs := "mkfs.xfs -q"
+	if t.plan.has("ext4") {
+		mkfs = "mkfs.ext4 -q -b 4096 -I 512"
+	}
+	t.sh("rm -f %[1]s.img && truncate -s 1G %[1]s.img && %[2]s %[1]s.img", n.path("bricks"), mkfs)
+	t.mountDisk(n)
+}
+
+func (t *trial) mountDisk(n *node) { t.sh("mount -o loop %[1]s.img %[1]s", n.path("bricks")) }
+
+func (t *trial) unmountDisk(n *node) {
+	if !t.await(func() bool { return unix.Unmount(n.path("bricks"), 0) == nil }) {
+		t.broke(repairable, "", "the disk of server %d cannot be unmounted", n.number-1)
+		t.t.FailNow()
+	}
+}
+
+// rot changes a few bytes in each file of the archive, on one brick of each set. Each server's rot hits its own part of
+// the files, so that what was rotten earlier and has not been read since is still within the redundancy.
+func (t *trial) rot(i int) func() {
+	files, _ := filepath.Glob(t.nodes[i].path("bricks/set*-0/archive/*"))
+	for _, path := range files {
+		st, err := os.Stat(path)
+		if err != nil || st.Size() == 0 { // an arbiter's file, or a linkto file
+			continue
+		}
+		if err := withFile(path, os.O_WRONLY, func(f *os.File) error {
+			return inOrder(func() error { return writeAt(f, []byte("rot!"), 100+2*page*i) },
+				f.Sync)
+		}); err != nil {
+			t.t.Fatal(err)
+		}
+	}
+	return nil
+}
+
+func (t *trial) cutClient(i int) func() {
+	t.link(t.clients[i].node, "down")
+	return func() { t.link(t.clients[i].node, "up") }
+}
+
+func (t *trial) freezeClient(i int) func() {
+	t.signalAll(t.clients[i].node, "STOP")
+	return func() { t.signalAll(t.clients[i].node, "CONT") }
+}
+
+// killMount kills the process that serves the mount. It is the one whose parent, the supervisor, is gofs too.
+func (t *trial) killMount(i int) func() {
+	t.sh(`is_gofs() { test /proc/$1/exe -ef %s; }
+		for pid in $(ip netns pids %s); do
+			is_gofs $pid && is_gofs $(ps -o ppid= -p $pid) && kill -9 $pid && exit
+		done`, gofs, t.clients[i].ns)
+	return nil
+}
+
+func (t *trial) crashClient(i int) func() {
+	c := t.clients[i]
+	t.switchOff(c)
+	t.forgot = append(t.forgot, forgetting{time.Now(), i})
+	return func() {
+		t.link(c.node, "up")
+		c.boot++
+	} // the nemesis starts it when the episode is over, since a volume without quorum cannot be mounted
+}
+
+// stranger opens many connections to every port of the servers, begins to speak, and falls silent.
+func (t *trial) stranger(int) func() {
+	script := ""
+	for _, n := range t.nodes {
+		script += fmt.Sprintf(`for port in 24007 24010 49152 49153; do for i in $(seq 80); do
+			exec {fd}<>/dev/tcp/%s/$port && printf gofs >&$fd || break; done; done 2>/dev/null &&`, n.addr)
+		script += " true\n"
+	}
+	cmd := in(t.t.Context(), t.outsider.ns, "bash", "-c", "trap '' PIPE\n"+script+"exec sleep 600")
+	if err := cmd.Start(); err != nil {
+		t.t.Fatal(err)
+	}
+	return func() { cmd.Process.Kill(); cmd.Wait() }
+}
+
+// command runs a command on a server that is not in trouble. Any command may be refused in the middle of an episode.
+func (t *trial) command(words ...string) (string, bool) {
+	healthy := 0
+	for slices.Contains(t.episode.servers(), healthy) && healthy < len(t.nodes)-1 {
+		healthy++
+	}
+	out, _, err := t.nodes[healthy].try(words...)
+	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
+	return out, err == nil
+}
+
+// A snapshot was taken between two instants.
+type snapshot struct {
+	name         string
+	began, ended time.Time
+}
+
+func (t *trial) takeSnapshot(int) func() {
+	s := snapshot{name: fmt.Sprint("s", time.Now().UnixMilli()), began: time.Now()}
+	if _, ok := t.command("snapshot", "create", s.name, "vol", "no-timestamp"); ok {
+		s.ended = time.Now()
+		t.snapshots = append(t.snapshots, s)
+	}
+	return nil
+}
+
+func (t *trial) grow(int) func() {
+	if _, ok := t.command(slices.Concat([]string{"volume", "add-brick", "vol"}, t.newSet(), []string{"force"})...); ok {
+		t.command("volume", "rebalance", "vol", "start")
+	}
+	return nil
+}
+
+func (t *trial) healFull(int) func() {
+	t.command("volume", "heal", "vol", "full")
+	return nil
+}
+
+// setOption makes the mounts change to a new graph, twice.
+func (t *trial) setOption(int) func() {
+	t.command("volume", "set", "vol", "network.ping-timeout", "6")
+	return func() { t.command("volume", "reset", "vol", "network.ping-timeout") }
+}

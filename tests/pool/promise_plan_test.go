@@ -1,0 +1,167 @@
+package pool
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// A plan says which volume the promise test builds, and what goes wrong with it. As text:
+//
+//	arbiter sets=2 ext4 write-back shard: stop 0 + power 1, cut-client 0 around snapshot
+//
+// Before the colon come the kind of volume and its features. After it come the episodes, one after another. The faults
+// of an episode begin in order. With "+" they also end in that order, and with "around" in the opposite one.
+type plan struct {
+	kind     string // a key of volumeKinds
+	sets     int
+	features []string // of volumeFeatures
+	episodes []episode
+}
+
+// volumeKinds has the words for "volume create", and how many bricks of a set each of the three servers has. Every kind
+// survives the loss of one server.
+var volumeKinds = map[string]struct {
+	words     string
+	perServer int
+}{
+	"arbiter":  {"replica 2 arbiter 1", 1},
+	"replica3": {"replica 3", 1},
+	"2+1":      {"disperse 3 redundancy 1", 1},
+	"4+2":      {"disperse 6 redundancy 2", 2},
+}
+
+// volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
+var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary"}
+
+func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
+
+func (p plan) isDispersed() bool { return strings.Contains(p.kind, "+") }
+
+// An episode is some faults that overlap.
+type episode struct {
+	faults []fault
+	nested bool
+}
+
+// A fault is a kind from hazards, and the server or client that it hits.
+type fault struct {
+	*hazard
+	target int
+}
+
+func (f fault) String() string {
+	if f.hits == hitsPool {
+		return f.name
+	}
+	return fmt.Sprint(f.name, " ", f.target)
+}
+
+// servers returns the servers that have a fault in the episode.
+func (e episode) servers() (hit []int) {
+	for _, f := range e.faults {
+		if f.hits == hitsServer && !slices.Contains(hit, f.target) {
+			hit = append(hit, f.target)
+		}
+	}
+	return hit
+}
+
+// exceeds reports whether the episode has a fault with this effect while another server has a fault too. That is more
+// than the volume's redundancy covers.
+func (e episode) exceeds(with effect) bool {
+	return len(e.servers()) > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
+}
+
+// spares reports whether the episode leaves a client with all that it needs to go on working.
+func (e episode) spares(client int) bool {
+	return len(e.servers()) <= 1 && !slices.ContainsFunc(e.faults, func(f fault) bool {
+		return f.hits == hitsClient && f.target == client || f.name == "full"
+	})
+}
+
+func parsePlan(text string) (plan, error) {
+	volume, episodes, _ := strings.Cut(text, ":")
+	p := plan{sets: 1}
+	for word := range strings.FieldsSeq(volume) {
+		_, isKind := volumeKinds[word]
+		switch sets, _ := strconv.Atoi(strings.TrimPrefix(word, "sets=")); {
+		case isKind:
+			p.kind = word
+		case sets > 0:
+			p.sets = sets
+		case slices.Contains(volumeFeatures, word):
+			p.features = append(p.features, word)
+		default:
+			return p, fmt.Errorf("%q is neither a kind of volume nor one of %v", word, volumeFeatures)
+		}
+	}
+	if p.kind == "" {
+		return p, fmt.Errorf("%q names no kind of volume", volume)
+	}
+	for text := range strings.SplitSeq(episodes, ",") {
+		e := episode{nested: strings.Contains(text, "around")}
+		for text := range strings.SplitSeq(strings.ReplaceAll(text, "around", "+"), "+") {
+			f, err := parseFault(strings.TrimSpace(text))
+			if err != nil {
+				return p, err
+			}
+			e.faults = append(e.faults, f)
+		}
+		p.episodes = append(p.episodes, e)
+	}
+	return p, nil
+}
+
+func parseFault(text string) (fault, error) {
+	for _, k := range hazards() {
+		for target := range k.hits.count() {
+			if f := (fault{k, target}); f.String() == text {
+				return f, nil
+			}
+		}
+	}
+	return fault{}, fmt.Errorf("%q is not a fault; see hazards", text)
+}
+
+// drawPlan returns the text of the plan that a seed stands for.
+func drawPlan(seed uint64) string {
+	r := rand.New(rand.NewPCG(seed, 0))
+	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
+		fmt.Sprint("sets=", 1+r.IntN(2))}
+	for _, feature := range volumeFeatures {
+		if r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0 {
+			words = append(words, feature)
+		}
+	}
+	var episodes []string
+	for len(episodes) < 4 {
+		e := episode{faults: []fault{drawFault(r), drawFault(r)}}
+		a, b := e.faults[0], e.faults[1]
+		if a.hits == b.hits && a.target == b.target { // a machine that is off cannot be frozen as well
+			continue
+		}
+		episodes = append(episodes, a.String()+[]string{" + ", " around "}[r.IntN(2)]+b.String())
+		if e.exceeds(destroysData) { // what follows could not be judged
+			break
+		}
+	}
+	return strings.Join(words, " ") + ": " + strings.Join(episodes, ", ")
+}
+
+func drawFault(r *rand.Rand) fault {
+	kinds := hazards()
+	k := kinds[r.IntN(len(kinds))]
+	return fault{k, r.IntN(k.hits.count())}
+}
+
+func TestDrawnPlansParse(t *testing.T) {
+	for seed := range uint64(200) {
+		if _, err := parsePlan(drawPlan(seed)); err != nil {
+			t.Errorf("%s: %v", drawPlan(seed), err)
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package pool
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// harmless are the findings that are right about a trial's pool at the best of times.
+var harmless = []string{"brick-exposed", "same-node", "conflict-files", "rot-repaired", "state-disk-full"}
+
+// repair is an administrator who knows nothing but which disks are new, and pastes what gofs doctor prints. It returns
+// when doctor is content.
+func (t *trial) repair() {
+	var findings []mgmt.Finding
+	tried := map[string]time.Time{}
+	content := t.await(func() bool {
+		findings = t.askDoctor()
+		for _, f := range findings {
+			for _, r := range f.Remedies {
+				if t.isApplicable(r.Command) && time.Since(tried[r.Command]) > 20*time.Second {
+					tried[r.Command] = time.Now()
+					t.paste(f.Node, r.Command)
+				}
+			}
+		}
+		time.Sleep(time.Second)
+		return len(findings) == 0
+	})
+	t.emptied = nil
+	if content {
+		t.note("doctor is content")
+		return
+	}
+	if t.destroyed {
+		t.note("doctor still finds %+v", findings)
+		return
+	}
+	t.broke(repairable, "", "doctor's commands have not helped: %+v\n%s", findings, t.healInfo())
+	t.t.FailNow()
+}
+
+func (t *trial) healInfo() string {
+	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info")
+	return out
+}
+
+// askDoctor returns the findings that are not harmless. A busy volume always has a few changes under way, but doctor
+// does not count those as pending heals.
+func (t *trial) askDoctor() []mgmt.Finding {
+	out, _, err := t.nodes[0].try("--json", "doctor")
+	var reply struct{ Result *mgmt.Health }
+	if json.NewDecoder(strings.NewReader(out)).Decode(&reply) != nil || reply.Result == nil {
+		return []mgmt.Finding{{Problem: fmt.Sprint("doctor does not answer: ", err, out)}}
+	}
+	return slices.DeleteFunc(reply.Result.Findings, func(f mgmt.Finding) bool {
+		return slices.Contains(harmless, f.Check)
+	})
+}
+
+// isApplicable reports whether the administrator runs a command. One that gives up a brick's data is for new disks
+// only. One with a word in capitals needs a decision, and one that only shows something cannot help.
+func (t *trial) isApplicable(command string) bool {
+	words := strings.Fields(command)
+	has := func(any ...string) bool {
+		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(any, w) })
+	}
+	if words[0] != "gofs" || has("watch", "status", "info", "list") || command != strings.ToLower(command) {
+		return false
+	}
+	return !has("replace-brick", "reset-brick", "remove-brick") || slices.ContainsFunc(t.emptied, func(n *node) bool {
+		return strings.Contains(command, n.path("bricks"))
+	})
+}
+
+// paste runs a command in root's shell on the named server, or else on the first.
+func (t *trial) paste(server, command string) {
+	n := t.nodes[max(0, slices.IndexFunc(t.nodes, func(n *node) bool { return n.addr == server }))]
+	ctx, cancel := context.WithTimeout(t.t.Context(), patience)
+	defer cancel()
+	out, err := in(ctx, n.ns, "bash", "-c", fmt.Sprintf(`gofs() { %s --gofsd-sock=%s --mode=script "$@"; }; %s`,
+		gofs, n.path("run/gofsd.socket"), command)).CombinedOutput()
+	t.note("as doctor says, %s: %v: %s", command, err, strings.TrimSpace(string(out)))
+}

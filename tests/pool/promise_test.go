@@ -1,0 +1,369 @@
+package pool
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
+)
+
+// The promise test checks the promises of docs/promises.md with real processes, in the manner of Jepsen. A trial:
+//
+//  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
+//  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go);
+//  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
+//  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
+//  5. compares the history with what a new mount finds (promise_checks_test.go).
+//
+// A plan fixes the faults but not their timing, so a failure may take a few runs to come back.
+
+var (
+	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")
+	soakLanes = flag.Int("lanes", 3, "how many trials TestSoak runs at a time")
+	soakPlan  = flag.String("plan", "", "the plan of a single trial for TestSoak")
+)
+
+// Each of these is the worst day of some features. They are separate tests so that the runner can spread them out.
+
+func TestPromisesOfArbiter(t *testing.T) {
+	runTrial(t, "arbiter write-back quota: stop 0 + power 1, cut-client 0 around snapshot, "+
+		"lost-disk 1 + kill-mount 1, power 0 + power 1 + power 2")
+}
+
+func TestPromisesOfSeveralSets(t *testing.T) {
+	runTrial(t, "replica3 sets=2 ext4 shard: freeze-client 1 around grow, rot 1 + stranger + snapshot, "+
+		"full 0 + dead-disk 2")
+}
+
+func TestPromisesOfDispersal(t *testing.T) {
+	runTrial(t, "2+1 write-back secondary: stop 2 + power 0, rot 0 + crash-client 1, cut-client 0 around set-option")
+}
+
+// TestSoak is "make soak".
+func TestSoak(t *testing.T) {
+	if *seed != 0 || *soakPlan != "" {
+		runTrial(t, cmp.Or(*soakPlan, drawPlan(*seed)))
+		return
+	}
+	if *soakTime == 0 {
+		t.Skip("runs in make soak")
+	}
+	end := time.Now().Add(*soakTime)
+	for range *soakLanes {
+		t.Run("lane", func(t *testing.T) {
+			t.Parallel()
+			for time.Now().Before(end) {
+				seed := uint64(1 + rand.Uint32())
+				t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { runTrial(t, drawPlan(seed)) })
+			}
+		})
+	}
+}
+
+// A trial is one run of a plan. Only the test's goroutine uses it.
+type trial struct {
+	*pool     // the volume's three servers
+	plan      plan
+	clients   []*clientMachine
+	outsider  *node // a machine that was never invited
+	secondary *site // nil unless the plan has one
+
+	episode   episode // the current or last one
+	sets      int     // how many have been given names
+	emptied   []*node // servers with a new disk, whose bricks have yet to be replaced
+	snapshots []snapshot
+	forgot    []forgetting
+	// destroyed says that the faults have exceeded the redundancy, so that some files may be gone for good.
+	destroyed bool
+	reported  map[promise]int // how many violations of each there were
+}
+
+// A forgetting is a fault that may lose unsynced changes without breaking a promise.
+type forgetting struct {
+	at     time.Time
+	client int // whose changes; -1: everybody's
+}
+
+// A clientMachine has a mount, and programs that use it.
+type clientMachine struct {
+	*node
+	boot     int
+	programs *exec.Cmd // nil while the machine is off
+}
+
+func (c *clientMachine) mountPoint() string { return c.path("mnt") }
+
+// patience is how long a trial waits for something that has to happen.
+const patience = 2 * time.Minute
+
+func runTrial(test *testing.T, text string) {
+	test.Logf("to repeat this trial: make soak PLAN='%s'", text)
+	plan, err := parsePlan(text)
+	if err != nil {
+		test.Fatal(err)
+	}
+	t := &trial{pool: newPool(test, 3), plan: plan, reported: map[promise]int{}}
+	test.Cleanup(t.tearDown)
+	t.createVolume()
+	t.startClients()
+	for _, e := range plan.episodes {
+		t.cause(e)
+		t.repair()
+		t.resume()
+	}
+	t.stopPrograms()
+	t.check()
+}
+
+// newSet returns the names of the bricks for one more set.
+func (t *trial) newSet() (bricks []string) {
+	for i := range volumeKinds[t.plan.kind].perServer {
+		bricks = append(bricks, bricksOn(fmt.Sprint("set", t.sets, "-", i), t.nodes...)...)
+	}
+	t.sets++
+	return bricks
+}
+
+func (t *trial) createVolume() {
+	for _, n := range t.nodes {
+		t.formatDisk(n)
+	}
+	t.probeAll()
+	first, words := t.nodes[0], strings.Fields("volume create vol "+volumeKinds[t.plan.kind].words)
+	for range t.plan.sets {
+		words = append(words, t.newSet()...)
+	}
+	first.must(append(words, "force")...)
+	first.must("volume", "start", "vol")
+	if t.plan.has("shard") {
+		first.must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
+	}
+	if t.plan.has("quota") {
+		first.must("volume", "quota", "vol", "enable")
+		first.must("volume", "quota", "vol", "limit-usage", "/", "100GB")
+	}
+	if t.plan.has("secondary") {
+		t.createSecondary()
+	}
+}
+
+// createSecondary starts geo-replication to a pool of one server.
+func (t *trial) createSecondary() {
+	far := t.join(4)
+	far.ownDisk("1G")
+	far.start()
+	t.secondary = &site{node: far, nodes: []*node{far}, volume: "copy"}
+	t.secondary.insist("volume create copy %s:%s force", far.addr, far.path("bricks/copy"))
+	t.secondary.insist("volume start copy")
+	invitation := strings.Fields(t.secondary.geo("invite"))
+	home := &site{node: t.nodes[0], volume: "vol"}
+	home.geo(far.addr + "::copy create token " + invitation[slices.Index(invitation, "token")+1])
+	home.geo("config sync-interval 20")
+	home.geo("start")
+}
+
+func (t *trial) startClients() {
+	t.outsider = t.join(200)
+	for i := range hitsClient.count() {
+		c := &clientMachine{node: t.join(101 + i)}
+		t.clients = append(t.clients, c)
+		t.sh("mkdir -p %s %s", c.mountPoint(), c.path("log"))
+		line := strings.Fields(t.nodes[0].must("client", "invite", fmt.Sprint("client", i)))
+		t.mountOn(c, "vol", ","+line[slices.Index(line, "-o")+1])
+	}
+	t.createFiles(t.clients[0].mountPoint())
+	for i := range t.clients {
+		t.startPrograms(i)
+	}
+	t.awaitProgress(func(int) bool { return true })
+}
+
+// mountOn mounts a volume or a snapshot.
+func (t *trial) mountOn(c *clientMachine, source, options string) {
+	mode := "never"
+	if t.plan.has("write-back") {
+		mode = "always" // these machines have no systemd
+	}
+	t.eventually(patience, func() string {
+		out, err := in(t.t.Context(), c.ns, gofs, "mount", "-o", fmt.Sprintf(
+			"log-file=%s,credential=%s,write-back=%s%s", c.path("log/mount.log"), c.path("credential"), mode, options),
+			fmt.Sprintf("%s,%s,%s:/%s", t.nodes[0].addr, t.nodes[1].addr, t.nodes[2].addr, source),
+			c.mountPoint()).CombinedOutput()
+		if err != nil {
+			return fmt.Sprintf("mount %s: %v\n%s", source, err, out)
+		}
+		return ""
+	})
+}
+
+// createFiles creates and syncs what the programs expect to find.
+func (t *trial) createFiles(mount string) {
+	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1} moves chain archive && truncate -s %d image0 image1", mount,
+		imageBlocks*imageStride)
+	files := map[string][]byte{"/log": nil}
+	for _, c := range counters() {
+		files[c.path()] = numberText(0)
+	}
+	for i := range chainLinks {
+		files[chainLink(i)] = numberText(0)
+	}
+	for i := range archiveFiles {
+		files[archiveFile(i)] = content(archiveFile(i), archiveSize)
+	}
+	for name, data := range files {
+		if err := os.WriteFile(mount+name, data, 0o644); err != nil {
+			t.t.Fatal(err)
+		}
+	}
+	t.sh("find %s -exec sync {} +", mount)
+}
+
+func (t *trial) startPrograms(i int) {
+	c := t.clients[i]
+	log, _ := os.ReadFile(c.path("log/mount.log"))
+	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
+		Barriers: bytes.Contains(log, []byte("barriers=true"))})
+	self, err := os.Executable()
+	if err == nil {
+		c.programs = in(t.t.Context(), c.ns, self)
+		c.programs.Env = append(os.Environ(), programsVariable+"="+string(settings))
+		err = gofsd.Start(c.programs, c.path("log/programs.log"))
+	}
+	if err != nil {
+		t.t.Fatal(err)
+	}
+}
+
+// switchOff cuts a client's power.
+func (t *trial) switchOff(c *clientMachine) {
+	t.powerOff(c.node)
+	t.sh("umount -lc %s; true", c.mountPoint())
+	if c.programs != nil {
+		c.programs.Wait()
+		c.programs = nil
+	}
+}
+
+// cause is the nemesis. It returns when all faults of the episode have ended.
+func (t *trial) cause(e episode) {
+	const gap = 3 * time.Second // between two steps
+	t.episode, t.destroyed = e, t.destroyed || e.exceeds(destroysData)
+	var ends []func()
+	for _, f := range e.faults {
+		t.note("%v begins", f)
+		end, until := f.begin(t, f.target), time.Now().Add(f.lasts)
+		if e.exceeds(dropsUnsynced) {
+			t.forgot = append(t.forgot, forgetting{time.Now(), -1})
+		}
+		t.sh("touch %s/trouble", t.dir)
+		time.Sleep(gap)
+		if end != nil {
+			ends = append(ends, func() { time.Sleep(time.Until(until)); end(); t.note("%v has ended", f) })
+		}
+	}
+	t.awaitProgress(e.spares)
+	if e.nested {
+		slices.Reverse(ends)
+	}
+	for _, end := range ends {
+		end()
+		time.Sleep(gap)
+	}
+}
+
+// resume starts the clients that have crashed, and waits until all programs work again.
+func (t *trial) resume() {
+	for i, c := range t.clients {
+		if c.programs == nil {
+			t.mountOn(c, "vol", "")
+			t.startPrograms(i)
+		}
+	}
+	t.awaitProgress(func(int) bool { return true })
+	t.sh("rm %s/trouble", t.dir)
+	time.Sleep(5 * time.Second) // until the counters' owners have them to themselves again
+}
+
+func (t *trial) stopPrograms() {
+	t.sh("touch %s/stop", t.dir)
+	for i, c := range t.clients {
+		hung := time.AfterFunc(patience, func() { t.signalAll(c.node, "KILL") })
+		err := c.programs.Wait()
+		if c.programs = nil; err == nil {
+			err = exec.Command("umount", c.mountPoint()).Run()
+		}
+		if !hung.Stop() || err != nil {
+			t.broke(contained, "", "client %d cannot finish and unmount: %v\n%s", i, err,
+				tail(c.path("log/programs.log")))
+			t.t.FailNow()
+		}
+	}
+}
+
+// tearDown ends all processes, and keeps the history of a trial that has failed beside its logs.
+func (t *trial) tearDown() {
+	if t.t.Failed() {
+		var text strings.Builder
+		for _, e := range t.history() {
+			fmt.Fprintln(&text, e)
+		}
+		os.WriteFile(t.artifacts+"/history", []byte(text.String()), 0o644)
+		t.t.Logf("the logs and the whole history are in %s", t.artifacts)
+	}
+	for _, c := range t.clients {
+		t.switchOff(c)
+	}
+	if t.secondary != nil {
+		t.secondary.switchOff()
+	}
+	for _, n := range t.nodes {
+		t.signalAll(n, "KILL")
+		t.sh("umount -l %s; true", n.path("bricks"))
+	}
+}
+
+// await reports whether something has happened before the patience ran out.
+func (t *trial) await(happened func() bool) bool {
+	return gofsd.Eventually(patience, func() error {
+		if happened() {
+			return nil
+		}
+		return os.ErrDeadlineExceeded
+	}) == nil
+}
+
+// note enters what the nemesis or the administrator has done into the history.
+func (t *trial) note(format string, a ...any) {
+	t.t.Helper()
+	e := event{Ended: time.Now(), Client: -1, Step: fmt.Sprintf(format, a...)}
+	t.t.Log(e)
+	line, _ := json.Marshal(e)
+	if err := withFile(t.dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
+		_, err := f.Write(append(line, '\n'))
+		return err
+	}); err != nil {
+		t.t.Fatal(err)
+	}
+}
+
+// history returns the events so far, in the order in which they ended.
+func (t *trial) history() (events []event) {
+	text, _ := os.ReadFile(t.dir + "/history")
+	for line := range bytes.Lines(text) {
+		var e event
+		if json.Unmarshal(line, &e) == nil { // the last line may be incomplete
+			events = append(events, e)
+		}
+	}
+	return events
+}
