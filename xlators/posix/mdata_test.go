@@ -31,3 +31,19 @@ func TestTimesBegin(t *testing.T) {
 		t.Errorf("the times of the root are %+v, %v, want the client's, %v", m, err, late.Caller.Time)
 	}
 }
+
+// Times that a program has set are with the kernel when it is answered, so that they survive the brick's process. On a
+// mount without barriers, sync(1) does not reach that process.
+func TestChosenTimesAreWrittenAtOnce(t *testing.T) {
+	tier.Root(t)
+	dir := t.TempDir()
+	b, then := serve(t, dir), fop.Time{Sec: 1e9}
+	_, err := b.Setattr(t.Context(), &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{}},
+		GFID: mkdir(t, b, fop.RootGFID, "d"), Valid: fop.SetMtime, Mtime: then})
+	must(t, err)
+	var buf [64]byte
+	n, err := unix.Lgetxattr(dir+"/d", fop.TimesXattr, buf[:])
+	if m, _ := decodeMdata(buf[:max(n, 0)]); m.mtime != then {
+		t.Errorf("the disk has the mtime %v, %v; want %v", m.mtime, err, then)
+	}
+}

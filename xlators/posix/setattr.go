@@ -121,11 +121,8 @@ func (b *brick) utimes(in *inode, q *fop.SetattrReq) error {
 		in.md.mtime = q.NewMtime(in.md.mtime)
 		in.dirty = true
 	}
-	dirty := in.dirty
 	in.mu.Unlock()
-	if dirty {
-		b.dirty.add(in)
-	}
+	b.writeMdata(in) // a time that a program has chosen must outlive this process, as a mode does
 	return nil
 }
 
