@@ -77,14 +77,15 @@ type namespace struct{ *replicaSet }
 
 // A replicaSet is the state that all fops, open files and transactions of one client share.
 type replicaSet struct {
-	group  *replicas.Group
-	leases *lease.Table
-	reader *read.Reader
-	writer *names.Writer
-	single fileSet // open on one copy only
-	locked fileSet // files through which applications have taken locks
-	grants lockGrants
-	wide   wideLocks
+	group    *replicas.Group
+	leases   *lease.Table
+	reader   *read.Reader
+	writer   *names.Writer
+	single   fileSet // open on one copy only
+	locked   fileSet // files through which applications have taken locks
+	grants   lockGrants
+	wide     wideLocks
+	spreader spreader
 }
 
 // New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
@@ -111,6 +112,7 @@ func newSet(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, codec 
 	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases
 	r.grants.fences = map[uint64]weak.Pointer[fop.Fence]{}
+	r.spreader.start(&r.locked)
 	for i, c := range subvols {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })
 	}
@@ -124,8 +126,9 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		r.group.Follow(i, e)
 		r.grants.review(r.group)
 		r.leases.Wake()
-	case xlator.Rollback: // a data brick that is online has kept the changes, or has already reported that it has not
-		if storing := r.group.Storing(); storing.Has(i) && !r.group.HoldData(r.group.View().Up) {
+		r.spreader.wake()
+	case xlator.Rollback:
+		if r.group.Storing().Has(i) && r.leases.LostPower(i) {
 			r.group.Tell(e)
 		}
 	case xlator.ChildSlow:
@@ -193,6 +196,7 @@ func (r *replicate) Watch(f func(xlator.Event)) { r.group.Watch(f) }
 // Close releases all leases and closes the children.
 func (r *replicate) Close() error {
 	r.group.StopWaiting()
+	r.spreader.close()
 	r.reader.Close()
 	r.writer.Close()
 	return r.group.Close()

@@ -164,6 +164,9 @@ func (f *dispersedFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvR
 	case q.Off < 0:
 		return nil, syscall.EINVAL
 	}
+	if err := f.checkLocks(ctx); err != nil {
+		return nil, err
+	}
 	for done := 0; ; {
 		buf, off := q.Buf[done:min(len(q.Buf), done+ec.MaxIO)], q.Off+int64(done)
 		a, err := f.reader(&q.Req, f.r.group.View().Up, nil).Read(ctx, buf, off)

@@ -84,11 +84,8 @@ func (f *dispersedFile) edit(ctx context.Context, q *fop.Req, flags uint32,
 	if f.flags&syscall.O_ACCMODE == syscall.O_RDONLY {
 		return nil, syscall.EBADF
 	}
-	if err := f.checkLocks(ctx); err != nil {
-		return nil, err
-	}
 	for tries, commitFirst := 0, false; ; tries++ {
-		t := &transaction{r: f.r, class: changes.Data, syncs: (f.flags|flags)&syscall.O_DSYNC != 0}
+		t := &transaction{r: f.r, through: f.file, class: changes.Data, syncs: (f.flags|flags)&syscall.O_DSYNC != 0}
 		whole := lease.Range(0, math.MaxInt64)
 		reply, err := underLease(ctx, t, q, f.in.GFID(), whole, func() (*fop.WritevReply, error) {
 			e := &editing{dispersedFile: f, t: t, lease: t.leases[0], q: q, flags: flags}

@@ -201,7 +201,7 @@ func (f *file) replace(i int, c xlator.File) {
 }
 
 // onChild performs a fop on child i's file. EBADFD means that the file could not be reclaimed after a reconnect,
-// because it was missing or another client had taken its lock. We then reopen it once, unless the application would
+// because it was missing or another program may have had its lock. We then reopen it once, unless the application would
 // continue without a lock that it believes it holds.
 func onChild[R any](ctx context.Context, f *file, i int, do func(xlator.File) (R, error)) (R, error) {
 	var zero R
@@ -234,6 +234,10 @@ func (f *file) drop(i int, c xlator.File) {
 // readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
+	if err := f.checkLocks(ctx); err != nil {
+		var none R
+		return none, err
+	}
 	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changes.Data, func(i int) (R, error) {
 		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
 	})
@@ -271,11 +275,7 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 // changeData performs a data change by calling do for each data brick.
 func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transaction, q P, touches lease.Footprint,
 	do func(c xlator.File, q P) (R, error)) (R, error) {
-	if err := f.checkLocks(ctx); err != nil {
-		var none R
-		return none, err
-	}
-	t.r, t.class, t.dataOnly = f.r, changes.Data, true
+	t.r, t.through, t.class, t.dataOnly = f.r, f, changes.Data, true
 	return changeInode(ctx, t, q.Header(), f.in.GFID(), touches, func(ctx context.Context, to set,
 		header func(i int) fop.Req) members.Answers[R] {
 		return onChildren(ctx, f, to, func(i int, c xlator.File) (R, error) { return do(c, fop.With(q, header(i))) })
@@ -377,7 +377,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	if !ok || d.r != f.r || d.in == f.in || q.Len <= 0 {
 		return nil, syscall.EXDEV
 	}
-	if err := d.checkLocks(ctx); err != nil {
+	if err := f.checkLocks(ctx); err != nil {
 		return nil, err
 	}
 	r := f.r
@@ -406,6 +406,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	var rotten atomic.Bool
 	t := &transaction{
 		r:        r,
+		through:  d,
 		class:    changes.Data,
 		dataOnly: true,
 		leases:   []*lease.Lease{to.lease},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"syscall"
 	"time"
@@ -156,13 +155,16 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		}
 	}
 	if !g.Quorum.Met(have) {
+		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
+			return nil, members.ErrDown
+		}
 		f.takeBack(ctx, q, &replies)
 		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)
 	}
 	if q.Cmd != fop.LkGet {
 		f.dropOlder(ctx, q, g.All()&^have)
-		f.noteLock(q, have)
 		f.r.locked.add(f)
+		f.noteLock(q, have)
 	}
 	return reply, nil
 }
@@ -226,71 +228,6 @@ func refusesLock(err error) bool {
 	return e == syscall.EAGAIN || e == syscall.EINTR || e == syscall.EINVAL || e == syscall.EDEADLK
 }
 
-// lostLock reports whether a lock taken through the file has lost its quorum. It asks all children, so that we know
-// before changing any of them.
-func (f *file) lostLock(ctx context.Context) bool {
-	f.mu.Lock()
-	files := f.files
-	f.mu.Unlock()
-	if !f.hasLock() {
-		return false
-	}
-	q := &fop.LkReq{Req: fop.Req{Caller: members.Internal}, Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64}
-	var lost set
-	for i, c := range files {
-		if c == nil {
-			continue
-		}
-		if _, err := c.Lk(ctx, q); fop.Errno(err) == syscall.EBADFD {
-			lost |= quorum.Of(i)
-		}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, l := range f.locks.On(f.in.GFID()) {
-		f.locks.Record(f.in.GFID(), l.Handle&^uint64(lost), &l.LkReq)
-	}
-	return f.countHolders()
-}
-
-// countHolders recomputes and returns lockLost. mu is held.
-func (f *file) countHolders() bool {
-	lost := slices.ContainsFunc(f.locks.On(f.in.GFID()), func(l fop.HeldLock) bool {
-		return !f.r.group.Quorum.Met(set(l.Handle))
-	})
-	f.lockLost.Store(lost)
-	return lost
-}
-
-// checkLocks returns EBADFD if a lock taken through the file has been lost. A change would otherwise succeed on the
-// children that have not noticed, and race with the new holder. Only a reconnect loses locks, so we ask once after
-// each.
-func (f *file) checkLocks(ctx context.Context) error {
-	if version := f.r.group.View().Version; f.locksChecked.Load() != version {
-		f.lostLock(ctx)
-		f.locksChecked.Store(version)
-	}
-	if f.lockLost.Load() {
-		return syscall.EBADFD
-	}
-	return nil
-}
-
-// noteLock notes a lock that some children have granted, or an unlock.
-func (f *file) noteLock(q *fop.LkReq, holders set) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.locks.Record(f.in.GFID(), uint64(holders), q)
-	f.countHolders()
-}
-
-// hasLock reports whether an application may hold a lock through the file.
-func (f *file) hasLock() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.locks.On(f.in.GFID())) > 0
-}
-
 // dropOlder unlocks the range on children that missed a read lock. It may have downgraded a write lock, which they
 // would otherwise reclaim, blocking other readers.
 func (f *file) dropOlder(ctx context.Context, q *fop.LkReq, missed set) {
@@ -332,10 +269,8 @@ func (f *file) takeBack(ctx context.Context, q *fop.LkReq, replies *[quorum.MaxB
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
 	f.r.wide.count(f.in.GFID(), 1).narrow()
 	defer f.r.wide.count(f.in.GFID(), -1)
-	f.mu.Lock()
-	f.locks.Flush(f.in.GFID(), q.Owner)
-	f.countHolders()
-	f.mu.Unlock()
+	defer f.r.spreader.beginRequest(lockOwner{f.in.GFID(), q.Owner})()
+	f.changeLocks(func(through *file) { through.locks.Flush(f.in.GFID(), q.Owner) })
 	var on set
 	var files [quorum.MaxBricks]xlator.File // of on
 	for i := range f.r.group.All().Each {

@@ -67,6 +67,16 @@ func (s *fileSet) of(g fop.GFID) []*file {
 	return slices.Collect(maps.Keys(s.files[g]))
 }
 
+// all returns the files in the order of their GFIDs, so that requests are deterministic.
+func (s *fileSet) all() (files []*file) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range slices.SortedFunc(maps.Keys(s.files), fop.GFID.Compare) {
+		files = slices.AppendSeq(files, maps.Keys(s.files[g]))
+	}
+	return files
+}
+
 // openSingle opens the file on child i of a clean set. It registers the file first, so that a concurrent unlink cannot
 // miss it.
 func (r *replicaSet) openSingle(ctx context.Context, q fop.OpenReq, i int, v *members.View) (*xlator.OpenReply, error) {

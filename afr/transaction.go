@@ -17,9 +17,10 @@ import (
 
 // A transaction is one change on all replicas. run performs it in four steps: prepare, send, judge, record.
 type transaction struct {
-	r      *replicaSet
-	class  changes.Class
-	leases []*lease.Lease // on every inode that changes
+	r       *replicaSet
+	class   changes.Class
+	leases  []*lease.Lease // on every inode that changes
+	through *file          // the open file, whose locks the change relies on; nil if there is none
 	// names[k] are the names that change in the directory of leases[k]. The healer then looks at these only.
 	names [][]string
 	span  fop.Span    // where data changes
@@ -71,6 +72,13 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	var none R
 	// Cancelling between the first effect and the last mark would leave copies that differ without a mark.
 	ctx = context.WithoutCancel(ctx)
+
+	// The leases tie the change to their connections, so a lock that is valid now cannot be lost before the change.
+	if t.through != nil {
+		if err := t.through.checkLocks(ctx); err != nil {
+			return none, err
+		}
+	}
 
 	// Prepare: find out which replicas take part, store marks, and blame the others.
 	if err := t.prepare(ctx); err != nil {

@@ -74,6 +74,15 @@ func (s *wideLocks) remove(g fop.GFID, w *wideLock) {
 
 // Lk takes, tests or releases an application's lock.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if q.Type != fop.LkUnlock { // a lock that was lost must not be taken again, or changed, as if nothing had happened
+		if err := f.checkLocks(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if q.Check {
+		return &fop.LkReply{Type: fop.LkUnlock}, nil
+	}
+	defer f.r.spreader.beginRequest(lockOwner{f.in.GFID(), q.Owner})()
 	w := f.r.wide.count(f.in.GFID(), 1)
 	defer f.r.wide.count(f.in.GFID(), -1)
 	if w == nil {
@@ -83,7 +92,12 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return reply, nil
 	}
 	w.narrow()
-	return f.lockOnBricks(ctx, q)
+	lost := q.Type == fop.LkUnlock && fop.Errno(f.checkLocks(ctx)) == syscall.EBADFD
+	reply, err := f.lockOnBricks(ctx, q)
+	if lost {
+		return nil, syscall.EBADFD
+	}
+	return reply, err
 }
 
 // widen tries to take a wide lock for the owner of q, if the file is locked often and is not locked now.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -159,7 +160,7 @@ func (f *openFile) bringLocks(ctx context.Context) {
 	}
 	now := &openAt{File: o.File, sub: to, uses: 1}
 	held := d.locks.heldThrough(f)
-	err = takeLocks(ctx, now, held)
+	err = xlator.CopyLocks(ctx, old, now, held)
 	if err == nil && d.moves.AwaitMigration(ctx, &own, &locate.Migrating{From: old.sub, GFID: f.gfid}) != nil {
 		d.moves.AwaitCommit(ctx, to, f.gfid)
 	}
@@ -182,17 +183,6 @@ func (d *distribute) hasFile(ctx context.Context, i int, g fop.GFID) bool {
 	}
 	_, link := d.vol.Linkto(r)
 	return !link || locate.IsMigrating(&r.Iatt, r.Xattrs)
-}
-
-// takeLocks acquires locks that applications already hold on another subvolume.
-func takeLocks(ctx context.Context, at *openAt, held []fop.LkReq) error {
-	for _, l := range held {
-		l.Req, l.Cmd = subvols.OwnRequest(&fop.Req{}), fop.LkSet
-		if _, err := at.Lk(ctx, &l); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // dropLocks releases the locks on a subvolume that the file has left.
@@ -243,7 +233,7 @@ func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, err
 		}
 		return r, err
 	}, q)
-	if fop.IsDown(err) && q.Type == fop.LkUnlock {
+	if q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
 		locks.held.Record(f.gfid, f.number, q)
 	}
 	return r, err

@@ -137,7 +137,7 @@ func (f *openFile) beginFollowing(ctx context.Context) bool {
 func (f *openFile) endFollowing() { <-f.following }
 
 // follow reopens the file on its current subvolume, unless another operation already has. The error is EBADFD if one of
-// its locks has gone to another application.
+// its locks did not migrate with it.
 func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	if !f.beginFollowing(ctx) {
 		return syscall.EINTR
@@ -157,11 +157,8 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 		return err
 	}
 	now := &openAt{File: r.File, sub: sub, uses: 1}
-	if err := takeLocks(ctx, now, f.d.locks.heldThrough(f)); err != nil {
+	if err := xlator.ReclaimLocks(ctx, now, f.d.locks.heldThrough(f)); err != nil {
 		f.release(now)
-		if fop.Errno(err) == syscall.EAGAIN {
-			err = syscall.EBADFD
-		}
 		return err
 	}
 	f.release(f.replace(left, now))

@@ -76,8 +76,3 @@ func (g *Group) Blame(c changes.Counters, missed quorum.Set) []fop.Xattr {
 	}
 	return xs
 }
-
-// HoldData reports whether good copies on the children in s are enough to read a file.
-func (g *Group) HoldData(s quorum.Set) bool {
-	return s&g.Storing() != 0 && (!g.Quorum.Dispersed || g.Quorum.Met(s))
-}

@@ -154,6 +154,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	}
 	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
+	defer b.noteUnsynced(n)
 	var post fop.Iatt
 	if in.Valid&gofuse.FATTR_SIZE != 0 {
 		t := &fop.TruncateReq{Req: b.reqForData(&in.InHeader, n), GFID: n.gfid, Size: in.Size}
@@ -162,6 +163,9 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 				return st
 			}
 		} else {
+			if err := b.checkLocks(n.gfid, in.Fh); err != nil { // the request does not go through the open file
+				return status(err)
+			}
 			// The right to write was had when the file was opened.
 			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time}
 		}

@@ -114,6 +114,7 @@ type Bridge struct {
 	// synced and syncedLosses are nodeTable.clock and losses.count as of the last syncFS.
 	synced, syncedLosses atomic.Uint64
 	syncedAt             xlator.Instant // when that began
+	written              xlator.Instant // the latest node.written
 	unmounting           atomic.Bool    // this process has unmounted the filesystem itself
 
 	accesses accessSet

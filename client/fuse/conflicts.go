@@ -17,6 +17,7 @@ import (
 //	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
 //	write                  changed the file          our writes go to a conflict file, at their offsets
 //	write, append          removed or replaced it    the same
+//	write, append          had the file's lock       the same
 //	append                 written to the file       no conflict: ours follows
 //	unlink, rmdir          changed or added to it    ours is skipped
 //	rename                 moved or removed it       ours is skipped

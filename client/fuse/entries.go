@@ -121,6 +121,9 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 		changes[1] = b.begin(names[1].dir)
 	}
 	done := do()
+	for _, at := range names {
+		b.noteUnsynced(at.dir)
+	}
 	if done.fileLinks {
 		b.renamed.files.Add(1)
 	}

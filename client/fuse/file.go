@@ -32,6 +32,8 @@ type fileHandle struct {
 	uncached bool
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
 	knownLoss, closedWithLoss atomic.Uint64
+	// lostLock is set once a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
+	lostLock atomic.Bool
 	// appendsAt is the size that the file had before the first attempt at the latest append.
 	appendsAt atomic.Int64
 
@@ -210,7 +212,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		}
 		kind, off = unsentAppend, max(off, h.appendsAt.Load())
 	}
-	if in.Flags&syscall.O_DIRECT == 0 {
+	if in.Flags&syscall.O_DIRECT == 0 && !h.lostLock.Load() {
 		q.Later = b.laterWrite(h.node, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
 			data)
 	}
@@ -241,7 +243,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			"gfid", h.node.gfid.String(), "reason", err)
 	}
 	if (h.flags|q.Flags)&syscall.O_DSYNC == 0 {
-		h.node.written.Set(time.Now())
+		b.noteUnsynced(h.node)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
@@ -288,16 +290,16 @@ func (b *Bridge) Writev(c <-chan struct{}, in *gofuse.WriteIn, data [][]byte) (u
 	return b.Write(c, in, data[0])
 }
 
-// Flush is close(2). It drops the process's POSIX locks and, unless the mount has full write-back, waits for the
-// file's buffered writes.
+// Flush is close(2). It drops the process's POSIX locks and, waits for the file's buffered writes unless the
+// mount has full write-back and the file is not locked.
 func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	h := b.file(in.Fh)
 	if h == nil {
 		return gofuse.EBADF
 	}
 	if h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-		if b.closeWaits() {
-			b.awaitWrites(h, in)
+		if b.closeWaits() || len(b.locks.On(h.node.gfid)) > 0 { // the next holder must see the writes
+			b.awaitWrites(h, &in.InHeader, in.LockOwner)
 		}
 		if err := b.journal.closing(h.node); err != nil {
 			return status(err)
@@ -330,6 +332,9 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 		return
 	}
 	b.losses.released(h)
+	if len(b.locks.Of(h.node.gfid, in.Fh)) > 0 {
+		b.journal.unlocked(h.node.gfid)
+	}
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		b.releaseFlock(h, in)
@@ -380,6 +385,7 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
+	defer b.noteUnsynced(h.node)
 	_, err := h.file.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
@@ -426,7 +432,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	if err != nil {
 		return 0, status(err)
 	}
-	dst.node.written.Set(time.Now())
+	b.noteUnsynced(dst.node)
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

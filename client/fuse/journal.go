@@ -56,6 +56,7 @@ type pending struct {
 	retained bool
 	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
 	reportable   bool
+	unlocked     bool      // its file has been closed with a lock, which it may have relied on; guarded by journal.mu
 	refusedSince time.Time // when the bricks began to answer it with an error; zero: they have not
 }
 
@@ -229,6 +230,17 @@ func (j *journal) closing(n *node) error {
 		n.flushed = j.last
 	}
 	return err
+}
+
+// unlocked notes that g loses a lock although it has retained changes, because a close has given up waiting for them.
+func (j *journal) unlocked(g fop.GFID) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for e := j.changes.Front(); e != nil && j.retained > 0; e = e.Next() {
+		if p := e.Value.(*pending); p.retained && p.GFID == g {
+			p.unlocked = true
+		}
+	}
 }
 
 // await waits for the changes that are in the journal now. It returns ErrFenced if one of them is retained, since that

@@ -8,6 +8,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // lkTypes are fop's lock types in the order of F_RDLCK, F_WRLCK, F_UNLCK.
@@ -47,6 +48,10 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	holder := lockHolder{in.Owner, q.Flock}
 	if q.Type != fop.LkWrite {
 		b.writeBack(h.node, holder, q)
+		b.awaitWrites(h, &in.InHeader, in.Owner)
+		if err := b.journal.admit(h.node.gfid.Head()); err != nil { // the lock stays until the writes have arrived
+			return nil, status(err)
+		}
 	}
 	if q.Type != fop.LkUnlock && !q.Flock {
 		h.node.locked.Store(true)
@@ -65,8 +70,26 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		none := *q
 		none.Type = fop.LkUnlock
 		b.rememberLock(h.node, in.Fh, &none)
+	case err == nil:
+		return r, gofuse.Status(b.losses.tellAtClose(h)) // the next holder will not see a write that was lost
 	}
 	return r, status(err)
+}
+
+// checkLocks is xlator.CheckLocks for the open file fh of the inode g.
+func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
+	if len(b.locks.Of(g, fh)) == 0 {
+		return nil
+	}
+	h := b.file(fh)
+	if h == nil {
+		return nil
+	}
+	err := xlator.CheckLocks(background, h.file)
+	if fop.Errno(err) == syscall.EBADFD {
+		h.lostLock.Store(true)
+	}
+	return err
 }
 
 // rememberLock keeps what a program did to its locks for the next process.

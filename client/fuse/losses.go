@@ -19,6 +19,7 @@ import (
 //	write, fsync  once for each file that was open when it was lost    yes
 //	              once for a file that is opened before it is told
 //	close         as these, if the file is open for writing            with the last close of that open file
+//	unlock        as close                                             as close
 //	rename        if it is not told, and is the renamed file's         yes
 //
 // Close alone does not use the error up: exec closes files, too, and ignores what it is answered. A lost change of a

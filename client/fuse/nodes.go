@@ -58,7 +58,7 @@ type node struct {
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
-	// written is when its data was last changed without a sync, and synced when the last successful fsync began. See
+	// written is when it was last changed without a sync, and synced when the last successful fsync began. See
 	// rollback.go.
 	written, synced xlator.Instant
 	// mapped is set once the kernel wrote pages that programs had changed in a mapping.

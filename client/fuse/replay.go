@@ -160,6 +160,7 @@ func (r *replay) try(batch []*pending) error {
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
 		if n := r.b.nodes.find(g); n != nil {
 			n.stale() // a listing from before the change may still be around
+			r.b.noteUnsynced(n)
 		}
 	}
 	for _, p := range batch {
@@ -386,12 +387,16 @@ func (r *replay) write(batch []*pending) error {
 	if a != nil && a.Nlink == 0 && !r.b.isOpen(p.GFID) { // it only lingers on the bricks, and would take our data along
 		a = nil
 	}
+	lostLock := false
+	if err == nil && a != nil {
+		lostLock, err = r.hasLostLock(p)
+	}
 	switch {
 	case err != nil:
 		return err
 	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isUnlinked()):
 		return nil
-	case a == nil || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
+	case a == nil || lostLock || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch, 0)
@@ -401,6 +406,21 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	}
 	return r.writeTo(p.GFID, batch[done:], syscall.O_APPEND)
+}
+
+// hasLostLock reports whether p may have been made under a lock that another program has had since, or has now. It must
+// not be written then, even if the file is unchanged. An unlock waits for p, so the lock is still in b.locks.
+func (r *replay) hasLostLock(p *pending) (bool, error) {
+	for _, l := range r.b.locks.On(p.GFID) {
+		if err := r.b.checkLocks(p.GFID, l.Handle); fop.Errno(err) == syscall.EBADFD {
+			return true, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	r.b.journal.mu.Lock()
+	defer r.b.journal.mu.Unlock()
+	return p.unlocked, nil
 }
 
 // records returns the data of each write, which stays valid until that is finished.

@@ -93,10 +93,6 @@ const (
 	reopening = 32
 	// reopenPause is how long what could not be opened again waits for its bricks.
 	reopenPause = 200 * time.Millisecond
-	// conflictWait is how long to wait for a lock that another connection holds. That may be one of this mount's last
-	// process. If the volume's graph was replaced after the lock was taken, no new connection reclaims it, and the
-	// brick drops it after a grace period of 5 s.
-	conflictWait = 7 * time.Second
 )
 
 // reopenAll opens what is left, that with locks first: others may want them. It returns when all is open.
@@ -203,28 +199,21 @@ func (b *Bridge) reopen(number uint64) error {
 	return nil
 }
 
-// reopenFile opens a file and takes its locks.
+// reopenFile opens a file and reclaims its locks.
 func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error) {
 	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: l.gfid, Flags: b.openFlags(l.flags)})
 	if err != nil {
 		return nil, err
 	}
-	for _, k := range b.locks.Of(l.gfid, l.number) {
-		k.Req, k.Cmd = q, fop.LkSet
-		_, err := r.File.Lk(background, &k)
-		if fop.Errno(err) == syscall.EAGAIN {
-			ctx, stop := context.WithTimeout(b.mounted, conflictWait)
-			k.Cmd = fop.LkWait
-			_, err = r.File.Lk(ctx, &k)
-			stop()
+	held := b.locks.Of(l.gfid, l.number)
+	if err := xlator.ReclaimLocks(background, r.File, held); err != nil {
+		r.File.Close()
+		if fop.IsDown(err) {
+			return nil, err
 		}
-		if err != nil {
-			r.File.Close()
-			if fop.IsDown(err) {
-				return nil, err
-			}
-			return nil, fmt.Errorf("a lock held on it was lost (%v): %w", err, syscall.EBADFD)
-		}
+		return nil, fmt.Errorf("a lock held on it was lost (%v): %w", err, syscall.EBADFD)
+	}
+	for _, k := range held {
 		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.number, &k)
 		if !k.Flock {
 			n.locked.Store(true)

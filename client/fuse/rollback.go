@@ -4,31 +4,43 @@ import (
 	"path"
 	"syscall"
 	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
-// When all data bricks of a replica set lose power, they forget unsynced writes that have already left the journal. A
+// Bricks that lose power forget unsynced changes that have already left the journal. If no other brick has them, a
 // program that was only paused meanwhile would carry on, and get success from close and fsync for a file with a hole in
-// it. So each file that this mount wrote shortly before counts as having lost a change (losses.go). We know neither
-// which writes had reached the disks nor which set a file is on, so some of those files are in fact intact.
+// it. So each file and directory that this mount changed shortly before counts as having lost a change (losses.go). We
+// know neither which changes had reached the disks nor which set a file is on, so some of them are in fact intact.
 
 // flushedWithin is how long a write is assumed to stay in a server's page cache at most. Linux starts to write after 30
 // s.
 const flushedWithin = 2 * time.Minute
 
+// noteUnsynced is called after a change of n that is not durable yet.
+func (b *Bridge) noteUnsynced(n *node) {
+	now := time.Now()
+	n.written.Set(now)
+	b.written.Set(now)
+}
+
 // rolledBack handles xlator.Rollback for bricks that were lost at the given time.
 func (b *Bridge) rolledBack(lost time.Time) {
+	mayBeLost := func(at time.Time) bool { return at.After(lost.Add(-flushedWithin)) && at.After(b.syncedAt.Get()) }
+	if mayBeLost(b.written.Get()) {
+		b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs, which also stands for inodes that the kernel has forgotten
+	}
 	var affected []*node
 	b.nodes.mu.RLock()
 	for _, n := range b.nodes.byID {
-		at := n.written.Get()
-		if at.After(lost.Add(-flushedWithin)) && at.After(n.synced.Get()) && at.After(b.syncedAt.Get()) {
+		if at := n.written.Get(); mayBeLost(at) && at.After(n.synced.Get()) {
 			n.written.Clear()
 			affected = append(affected, n)
 		}
 	}
 	b.nodes.mu.RUnlock()
 	for _, n := range affected {
-		b.log.Error("the servers lost power, and may have lost unsynced writes to a file", "path", n.lastPath(),
+		b.log.Error("the servers lost power, and may have lost unsynced changes", "path", n.lastPath(),
 			"gfid", n.gfid.String())
 		b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
 	}

@@ -23,15 +23,14 @@ func (s *graphSwitch) changing(gfid fop.GFID) *sync.RWMutex {
 	return &s.lockChanges[gfid[15]%lockStripes]
 }
 
-// takeLocks takes the locks that programs have through f on another file, too.
-func (f *openFile) takeLocks(ctx context.Context, on *handle) error {
-	for _, l := range f.s.held.Of(f.gfid, f.number) {
-		l.Caller, l.Cmd = &reopener, fop.LkSet
-		if _, err := on.file.Lk(ctx, &l); err != nil {
-			return err
-		}
+// takeLocks takes the locks that programs have through f on the handle to as well. If the volume has the same bricks as
+// before, these know the locks. If not, they are copied from the handle that has them.
+func (f *openFile) takeLocks(ctx context.Context, from, to *handle) error {
+	held := f.s.held.Of(f.gfid, f.number)
+	if xlator.ReclaimLocks(ctx, to.file, held) == nil {
+		return nil
 	}
-	return nil
+	return xlator.CopyLocks(ctx, from.file, to.file, held)
 }
 
 // unmoving does a request that changes locks where the file is. It does not move meanwhile.
@@ -66,7 +65,7 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 	return unmoving(ctx, f, func(p *handle) (*fop.LkReply, error) {
 		r, err := p.file.Lk(ctx, q)
-		if err == nil || fop.IsDown(err) && q.Type == fop.LkUnlock {
+		if err == nil || q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
 			f.s.held.Record(f.gfid, f.number, q)
 		}
 		return r, err
@@ -115,5 +114,5 @@ func (f *openFile) endWait(ctx context.Context, p *handle, q *fop.LkReq, err err
 	if at == p {
 		return err
 	}
-	return cmp.Or(err, f.takeLocks(ctx, at))
+	return cmp.Or(err, f.takeLocks(ctx, p, at))
 }

@@ -126,8 +126,8 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 	changing := f.s.changing(f.gfid)
 	changing.Lock()
 	defer changing.Unlock()
-	if err := f.takeLocks(ctx, now); err != nil {
-		f.takeLocks(ctx, f.at) // otherwise closing now would release those that it did get
+	if err := f.takeLocks(ctx, f.at, now); err != nil {
+		f.takeLocks(ctx, f.at, f.at) // otherwise closing now would release those that it did get
 		return now
 	}
 	f.mu.Lock()

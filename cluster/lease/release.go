@@ -69,7 +69,9 @@ func (t *Table) sync(items []fop.ReleaseItem) members.Answers[*fop.ReleaseReply]
 
 // syncAll makes everything on all children durable, and returns those that did.
 func (t *Table) syncAll() set {
+	end := t.beginSync()
 	answers := t.sync(nil)
+	end(answers.OK())
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) {
 			t.group.Log.Error("a brick could not sync its data to disk; the changes remain marked for healing", "child",
@@ -89,6 +91,9 @@ func (t *Table) syncAll() set {
 func (t *Table) blameLost(l *Lease, durable set) {
 	v := t.group.View()
 	l.in.mu.Lock()
+	if copies, changed := l.copies(); changed && !t.group.HoldData(copies&l.members(v)&durable) {
+		t.unsynced.add(copies)
+	}
 	l.complete = l.members(v) & durable
 	complete, changed, blamed := l.complete, l.changed, l.blamed
 	l.in.mu.Unlock()

@@ -19,6 +19,7 @@ type Table struct {
 	owners      atomic.Uint64 // the last lock owner given out
 	shards      [64]shard
 	reaper      reaper
+	unsynced    unsynced
 }
 
 type shard struct {

@@ -114,6 +114,11 @@ func (g *Group) Storing() quorum.Set {
 	return g.All()
 }
 
+// HoldData reports whether good copies on the children in s are enough to read a file.
+func (g *Group) HoldData(s quorum.Set) bool {
+	return s&g.Storing() != 0 && (!g.Quorum.Dispersed || g.Quorum.Met(s))
+}
+
 // View returns the current view.
 func (g *Group) View() *View { return g.view.Load() }
 

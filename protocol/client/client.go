@@ -4,9 +4,9 @@
 // # Sessions
 //
 // A session is one connection, from a successful handshake to its loss. A client reconnects for ever in the background.
-// Before ChildUp is told, a new session opens all files and directories again under their old handles. It also takes
-// the POSIX and flock locks again that were held through them. If a file cannot be opened again, or another client has
-// its locks meanwhile, all later fops on it fail with EBADFD.
+// Before ChildUp is told, a new session opens all files and directories again under their old handles. It also
+// reclaims the POSIX and flock locks that were held through them. If a file cannot be opened again, or another program
+// may have had one of its locks meanwhile, all later fops on it fail with EBADFD.
 //
 // On loss ChildDown is told first; only then do the pending calls fail with ENOTCONN;
 // only then is a new connection made.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -55,6 +56,9 @@ func (o *opened) restored(ctx context.Context, err error) {
 	if err == nil || ctx.Err() != nil || fop.IsDown(err) {
 		return
 	}
+	if fop.Errno(err) == syscall.ENOLCK {
+		err = errors.New("another program may have had its lock meanwhile")
+	}
 	o.c.env.Log.Warn("open file lost in a reconnect", "gfid", o.gfid.String(), "reason", err)
 	o.broken.Store(uint32(syscall.EBADFD))
 }
@@ -103,7 +107,7 @@ func (c *client) newFile(gfid fop.GFID, flags uint32) *file {
 	return f
 }
 
-// reopen makes the file's handle known to a new session, and takes its locks again.
+// reopen makes the file's handle known to a new session, and reclaims its locks.
 func (f *file) reopen(ctx context.Context, s *session) {
 	if f.broken.Load() != 0 {
 		return
@@ -115,7 +119,7 @@ func (f *file) reopen(ctx context.Context, s *session) {
 		if err != nil {
 			break
 		}
-		l.Caller, l.Cmd = &reopener, fop.LkSet
+		l.Caller, l.Cmd, l.Reclaim = &reopener, fop.LkSet, true
 		_, err = do(ctx, s, &wire.Lk, &l, transfer{handle: f.id})
 	}
 	if f.restored(ctx, err); f.broken.Load() != 0 { // locks that were taken again could never be given up
@@ -225,6 +229,9 @@ func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error)
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	var r *fop.LkReply
 	s, err := f.session(&q.Req)
+	if q.Check && err == nil {
+		return &fop.LkReply{Type: fop.LkUnlock}, nil
+	}
 	if err == nil {
 		waits := q.Cmd == fop.LkWait && q.Type != fop.LkUnlock
 		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true, idles: waits})

@@ -24,18 +24,19 @@ const maxIdle = 32
 
 // conn is one connection.
 type conn struct {
-	s     *Server
-	id    uint64
-	nc    net.Conn
-	from  Origin
-	top   xlator.Xlator // the brick as this client may use it
-	r     *wire.Reader
-	w     *wire.Writer
-	hello *wire.Hello
-	since time.Time
-	gone  chan struct{} // cleaned up
-	final atomic.Bool   // the client is not expected to come again, or may not
-	mode  atomic.Uint32 // the wire.Mode that it last reported
+	s      *Server
+	id     uint64
+	nc     net.Conn
+	from   Origin
+	top    xlator.Xlator // the brick as this client may use it
+	r      *wire.Reader
+	w      *wire.Writer
+	hello  *wire.Hello
+	since  time.Time
+	gone   chan struct{} // cleaned up
+	locked atomic.Bool   // the client has asked for a program's lock
+	final  atomic.Bool   // the client is not expected to come again, or may not
+	mode   atomic.Uint32 // the wire.Mode that it last reported
 
 	graph    xlator.Xlator // what top is a view of: the live brick, or a snapshot
 	paused   atomic.Uint64 // the last round of Server.Pause that it has obeyed
@@ -490,10 +491,22 @@ func (c *conn) cleanup() {
 		c.s.disconnect(c.graph, c.id, fop.KeepProgramLocks)
 		return
 	}
+	if !c.final.Load() && c.locked.Load() { // there is no grace period, but the client may reclaim all the same
+		c.s.disconnect(c.graph, c.id, fop.KeepProgramLocks)
+		closeAll(handles)
+		if c.s.ctx.Err() == nil { // when the brick stops, the locks are for its next process to give back
+			c.s.disconnect(c.graph, c.id, fop.DropLostLocks)
+		}
+		return
+	}
+	closeAll(handles)
+	c.s.disconnect(c.graph, c.id, fop.DropProgramLocks)
+}
+
+func closeAll(handles map[uint64]*handle) {
 	for _, h := range handles {
 		h.close()
 	}
-	c.s.disconnect(c.graph, c.id, fop.DropProgramLocks)
 }
 
 func (c *conn) info() ClientInfo {

@@ -397,6 +397,7 @@ func lk(q *request) {
 		q.c.mu.Lock()
 		h.locked = true
 		q.c.mu.Unlock()
+		q.c.locked.Store(true)
 	}
 	if m.Cmd == fop.LkWait {
 		if err := q.wait(); err != nil {

@@ -12,8 +12,8 @@ import (
 // expect that: a file that has no name any more would be gone, as it exists only while it is open.
 //
 // So a client may ask for a grace period (wire.Hello.Grace): its files and locks stay for that time. The client's next
-// connection gets the id of the lost one, opens the files again and takes the locks again: it reclaims them. What it
-// did not reclaim goes when the grace period ends.
+// connection gets the id of the lost one, opens the files again and takes the locks again: it reclaims them. When the
+// grace period ends, the other files are closed, and the other locks lapse (xlators/locks/reclaim.go).
 
 // maxGrace bounds how long a client that does not come back can keep others from what it has locked.
 const maxGrace = 30 * time.Second

@@ -193,6 +193,7 @@ func (s *Server) start(c net.Conn) {
 func (s *Server) Close() error {
 	s.mu.Lock()
 	s.closed = true
+	s.stop() // first, so that no connection's end releases its programs' locks
 	for ln := range s.listeners {
 		ln.Close()
 	}
@@ -200,7 +201,6 @@ func (s *Server) Close() error {
 		c.Close()
 	}
 	s.mu.Unlock()
-	s.stop()
 	s.wg.Wait()
 	s.endAllGrace()
 	return nil

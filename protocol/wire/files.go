@@ -104,6 +104,7 @@ func lkReq(m *message, q *fop.LkReq) {
 	number(m, 6, &q.Start)
 	number(m, 7, &q.End)
 	m.flag(8, &q.Flock)
+	m.flag(9, &q.Reclaim)
 }
 
 func lkReply(m *message, a *fop.LkReply) {

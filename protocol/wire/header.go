@@ -9,7 +9,7 @@ import (
 
 const (
 	// Version is the version of the messages. A brick refuses a client whose Hello names any other.
-	Version = 2
+	Version = 3
 	// frameVersion is the version of the header. It stays the same across Versions, as do Hello and HelloReply, so
 	// that a peer of any age can read why it is refused (TestHandshakeIsStable).
 	frameVersion = 1

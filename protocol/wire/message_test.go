@@ -72,6 +72,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
+	reflect.TypeFor[fop.LkReq]():         {"Check"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
 	reflect.TypeFor[fop.LookupReq]():     {"Thorough"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},

@@ -111,6 +111,8 @@ func Run(ctx context.Context, cfg Config) error {
 	store := newJournalFile(cfg.Path, cfg.Log)
 	defer store.close()
 	records := store.read() // now, because posix deletes the file when it starts
+	holders := newHolderFiles(cfg.Path, cfg.Log)
+	b.xlators.holders, b.xlators.inheritedHolders = holders, holders.read() // likewise
 	top, err := graph.Build(inner, b.xlators.types(), cfg.Log)
 	if err != nil {
 		return err

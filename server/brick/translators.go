@@ -33,6 +33,10 @@ type translators struct {
 	posix     xlator.Xlator
 	upcall    *upcall.Upcall
 	arbiter   bool // the brick stores no data
+
+	// These two are set beforehand, for the locks translator.
+	holders          locks.HolderList
+	inheritedHolders []uint64
 }
 
 // types returns the types of translators that a volfile of a brick may have. New ones are kept in t.
@@ -66,7 +70,7 @@ func (t *translators) types() map[string]xlator.New {
 			return x, err
 		},
 		"features/locks": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-			x, err := locks.New(env, opts, subvols)
+			x, err := locks.NewListing(env, subvols, t.holders, t.inheritedHolders)
 			if err == nil {
 				t.locks, t.locksName = locks.Of(x), env.Name
 			}

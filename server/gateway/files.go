@@ -63,8 +63,8 @@ func (q *request) write(ctx context.Context, h *handle) error {
 	return nil
 }
 
-// When all data bricks of a set lose power, they forget unsynced writes. The client notices no more than a pause, so we
-// fail the next fsync and close of each file that may be affected.
+// Bricks that lose power forget unsynced writes, which no other brick may have. The client notices no more than a
+// pause, so we fail the next fsync and close of each file that may be affected.
 
 // noteWrite is called after a change, with the count of rollbacks from before it.
 func (h *handle) noteWrite(rollbacks uint64) {

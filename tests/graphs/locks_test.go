@@ -11,10 +11,12 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
@@ -101,7 +103,7 @@ func lockers(t *testing.T) (a, b *locker) {
 			"protocol/client": func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator,
 				error) {
 				w := &way{port: ports[opts["remote-subvolume"]], events: make(chan xlator.EventKind, 100)}
-				l.ways = append(l.ways, w)
+				l.ways, opts["mount"] = append(l.ways, w), fmt.Sprintf("%p", l)
 				x, err := client.NewDialer(w.dial)(env, opts, subvols)
 				if err == nil {
 					x.Watch(func(e xlator.Event) { w.events <- e.Kind })
@@ -182,4 +184,73 @@ func TestLostLock(t *testing.T) {
 	if err := write(b); err != nil {
 		t.Errorf("write by who has the lock: %v", err)
 	}
+}
+
+// The other client has released the lock again by the time that the first one is back. What the first one has read
+// under the lock is out of date all the same.
+func TestLockWasTakenMeanwhile(t *testing.T) {
+	a, b := lockers(t)
+	must(t, a.lock(fop.LkWrite))
+	for _, w := range a.ways {
+		w.set(true)
+	}
+	must(t, b.lk(fop.LkWait, fop.LkWrite, 0, 0))
+	must(t, b.lock(fop.LkUnlock))
+	for _, w := range a.ways {
+		w.set(false)
+	}
+	_, read := a.Readv(t.Context(), &fop.ReadvReq{Req: fop.Req{Caller: &fop.Caller{}}, Buf: make([]byte, 1)})
+	for _, c := range []struct {
+		call string
+		err  error
+	}{{"read", read}, {"write", a.write()}, {"lock", a.lock(fop.LkRead)}, {"unlock", a.lock(fop.LkUnlock)}} {
+		if fop.Errno(c.err) != syscall.EBADFD {
+			t.Errorf("%s: %v, want EBADFD", c.call, c.err)
+		}
+	}
+	must(t, a.lock(fop.LkWrite)) // the program may begin again
+	must(t, a.write())
+}
+
+// A client reaches a quorum of bricks, but only one of them holds its lock. Another client has the other two.
+func TestOfflineHolderDoesNotCount(t *testing.T) {
+	a, b := lockers(t)
+	settle()
+	a.ways[0].set(true)
+	must(t, a.lock(fop.LkWrite)) // on 1 and 2
+	a.ways[2].set(true)
+	b.ways[1].set(true)
+	must(t, b.lk(fop.LkWait, fop.LkWrite, 0, 0)) // on 0 and 2
+	a.ways[0].set(false)
+	if err := a.write(); err == nil {
+		t.Error("both have the lock, and write")
+	}
+}
+
+// Each brick in turn is offline, and forgets the lock because another client tries to take it.
+func TestLockOutlastsRollingOutages(t *testing.T) {
+	a, b := lockers(t)
+	settle()
+	must(t, a.lock(fop.LkWrite))
+	for i, w := range a.ways {
+		r, err := b.bricks[i].Open(t.Context(), &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: a.gfid,
+			Flags: syscall.O_RDWR})
+		must(t, err)
+		rival := &locker{File: r.File}
+		defer rival.Close()
+		w.set(true)
+		must(t, rival.lk(fop.LkWait, fop.LkWrite, 0, 0))
+		must(t, rival.lock(fop.LkUnlock))
+		w.set(false)
+		must(t, gofsd.Eventually(time.Minute, func() error {
+			held, err := b.bricks[i].Brick().ProgramLocks(t.Context(), &fop.ProgramLocksReq{
+				Req: fop.Req{Caller: &fop.Caller{}}, GFID: a.gfid})
+			if err == nil && len(held.Locks) == 0 {
+				return fmt.Errorf("brick %d is not given the lock again", i)
+			}
+			return err
+		}))
+		must(t, a.lk(fop.LkGet, fop.LkWrite, 0, 0)) // this waits until the client has noted the new holder
+	}
+	must(t, a.write())
 }

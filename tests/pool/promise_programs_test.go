@@ -166,7 +166,7 @@ const syncedSize, syncedPiece = 120 << 10, 1 << 10
 
 func syncedTime(n int) time.Time { return time.Unix(1e9+int64(n), 0) }
 
-// writeSynced is "dd conv=fsync" and "cp -p; sync" in turn. A file takes some seconds, so a fault finds it half written.
+// writeSynced is "dd conv=fsync" and "cp -p; sync" in turn. A file takes seconds, so a fault finds it half written.
 func (p *programs) writeSynced() {
 	for n := range p.numbers(0) {
 		name, whole := fmt.Sprintf("/synced/%d/%d", p.Client, n), p.Barriers && n%2 == 0
@@ -236,7 +236,8 @@ func (p *programs) writeImage() {
 		if p.step("overwrite", name, &n, func(path string) error {
 			return image.use(path, func(f *os.File) error {
 				for _, block := range blocksOfStep(n) {
-					if err := writeAt(f, bytes.Repeat(imageSector(block, n), page/sector), block*imageStride); err != nil {
+					data := bytes.Repeat(imageSector(block, n), page/sector)
+					if err := writeAt(f, data, block*imageStride); err != nil {
 						return err
 					}
 					time.Sleep(300 * time.Millisecond)
@@ -357,7 +358,7 @@ func (p *programs) count(c counter) {
 	}
 }
 
-// movePeriod is the time between two rounds of moveDirectories. Rounds are numbered by the clock that the clients share.
+// movePeriod is the time between two rounds of moveDirectories. Rounds are numbered by the clients' common clock.
 const movePeriod = 3 * time.Second
 
 // moveDirectories has the two clients move two directories into each other at the same instant. At most one of them

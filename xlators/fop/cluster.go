@@ -228,6 +228,6 @@ const (
 	DropProgramLocks ProgramLocks = iota
 	// KeepProgramLocks: they stay for a grace period. The client is expected to come back and reclaim them.
 	KeepProgramLocks
-	// DropLostLocks ends the grace period: the locks that the client has not reclaimed go.
+	// DropLostLocks ends the grace period: the locks that the client has not reclaimed lapse.
 	DropLostLocks
 )

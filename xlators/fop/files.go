@@ -212,6 +212,12 @@ type LkReq struct {
 	Start uint64
 	End   uint64 // inclusive; MaxInt64 and above: to the end of the file, for ever
 	Flock bool   // a flock(2) lock: independent of POSIX locks
+	// Reclaim, with LkSet, takes a lock again that a program believes it holds. It fails with ENOLCK unless the bricks
+	// know that no other program has had a conflicting lock since (xlators/locks/reclaim.go).
+	Reclaim bool
+	// Check, with LkGet, only asks whether the locks taken through the file are still valid. It is not sent: see
+	// xlator.CheckLocks.
+	Check bool
 }
 
 // LkReply answers Lk: for LkGet the conflicting lock, or Type LkUnlock.
@@ -234,7 +240,7 @@ func CostsFlock(err error) bool { return Errno(err) == syscall.EAGAIN || Errno(e
 func (q *LkReq) Undo(granted *LkReply) []LkReq {
 	to := func(typ LkType, start, end uint64) LkReq {
 		qq := *q
-		qq.Cmd, qq.Type, qq.Start, qq.End = LkSet, typ, start, end
+		qq.Cmd, qq.Type, qq.Start, qq.End, qq.Reclaim = LkSet, typ, start, end, false
 		return qq
 	}
 	var out []LkReq

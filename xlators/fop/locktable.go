@@ -44,7 +44,7 @@ func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) {
 	}
 	if q.Type != LkUnlock {
 		left = append(left, HeldLock{Handle: handle, LkReq: *q})
-		left[len(left)-1].Req = Req{}
+		left[len(left)-1].Req, left[len(left)-1].Reclaim = Req{}, false
 	}
 	t.set(gfid, left)
 }

@@ -2,8 +2,8 @@
 // the POSIX and flock locks of programs.
 //
 // All state is in memory and dies with the brick process. A client's locks die with its connection, but programs' locks
-// may be kept for a grace period (fop.KeepProgramLocks). An owner is (Caller.Client, LkOwner); for programs' locks it
-// is (Caller.Mount, LkOwner).
+// may be kept for a grace period (fop.KeepProgramLocks), and reclaimed even later (reclaim.go). An owner is
+// (Caller.Client, LkOwner); for programs' locks it is (Caller.Mount, LkOwner).
 //
 // Additions to GlusterFS's protocol. For them this translator stands above features/index, unlike in GlusterFS:
 //
@@ -17,7 +17,7 @@
 //
 // Invariants: granted locks of one inode never conflict; a waiter is never kept waiting by a lock that is gone.
 //
-// Lock order: census.mu, then shard.mu. Neither is held across a call to the child or a watcher.
+// Lock order: census.mu or holders.mu, then shard.mu. None is held across a call to the child or a watcher.
 //
 // Volfile:
 //
@@ -43,15 +43,17 @@ const shardCount = 64
 
 type locks struct {
 	xlator.Pass
-	w      xlator.Watchers
-	shards [shardCount]shard
-	census census
+	w       xlator.Watchers
+	shards  [shardCount]shard
+	census  census
+	holders holders
 }
 
 // A shard holds the lock tables of the inodes whose GFID falls to it.
 type shard struct {
-	mu     sync.Mutex
-	inodes map[fop.GFID]*inode // guarded by mu, with everything below it
+	mu      sync.Mutex
+	inodes  map[fop.GFID]*inode // guarded by mu, with everything below it
+	history history
 }
 
 // An inode has at least one lock or waiter, or it is not in the map.
@@ -66,15 +68,26 @@ func (in *inode) idle() bool {
 	return len(in.granted) == 0 && len(in.waiting) == 0 && in.posix.idle()
 }
 
-// New makes a locks translator over one subvolume.
-func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+// New makes a locks translator over one subvolume. Its locks cannot be reclaimed from a later process.
+func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+	return NewListing(env, subvols, nil, nil)
+}
+
+// NewListing is New for a brick that keeps a list of lock holders across restarts. The list must be empty, and
+// inherited are the mounts that the last process left on it.
+func NewListing(env xlator.Env, subvols []xlator.Xlator, list HolderList, inherited []uint64) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/locks %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
-	l := &locks{Pass: xlator.Pass{Child: subvols[0]}}
+	l := &locks{Pass: xlator.Pass{Child: subvols[0]},
+		holders: holders{inherited: inherited, list: list, mountOf: map[uint64]uint64{}}}
 	l.census.most, l.census.atMost = mostLocks, map[holder]int{}
 	for i := range l.shards {
 		l.shards[i].inodes = map[fop.GFID]*inode{}
+		l.shards[i].history.lapsed = map[fop.GFID][]plock{}
+		if len(inherited) > 0 {
+			l.shards[i].history.locked = map[fop.GFID]bool{}
+		}
 	}
 	return l, nil
 }
@@ -85,7 +98,7 @@ func (l *locks) shard(g fop.GFID) *shard { return &l.shards[g[15]%shardCount] }
 func (s *shard) get(g fop.GFID) *inode {
 	in := s.inodes[g]
 	if in == nil {
-		in = &inode{gfid: g}
+		in = &inode{gfid: g, posix: posixTable{gfid: g, history: &s.history}}
 		s.inodes[g] = in
 	}
 	return in
@@ -175,6 +188,9 @@ func (c control) ProgramLocks(_ context.Context, q *fop.ProgramLocksReq) (*fop.P
 	r := &fop.ProgramLocksReply{}
 	s := c.l.shard(q.GFID)
 	s.mu.Lock()
+	if q.Migrate {
+		s.history.noteNew(q.GFID, nil)
+	}
 	var clients []uint64
 	if in := s.inodes[q.GFID]; in != nil {
 		r.Any = !in.posix.idle()
@@ -238,6 +254,7 @@ func (l *locks) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 
 // Disconnect drops everything the client held or waited for.
 func (l *locks) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	l.delist(q)
 	for i := range l.shards {
 		s := &l.shards[i]
 		s.mu.Lock()

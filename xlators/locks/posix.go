@@ -68,6 +68,8 @@ type pwaiter struct {
 
 // A posixTable holds the program locks of one inode; guarded by shard.mu.
 type posixTable struct {
+	gfid    fop.GFID
+	history *history // the shard's
 	granted []plock
 	waiting []*pwaiter
 }
@@ -127,6 +129,14 @@ func (t *posixTable) set(k plock) (was []fop.LkRange) {
 	return was
 }
 
+// setNew is set for anything but a reclaim.
+func (t *posixTable) setNew(k plock) (was []fop.LkRange) {
+	if k.typ != fop.LkUnlock {
+		t.history.noteNew(t.gfid, &k)
+	}
+	return t.set(k)
+}
+
 // shownEnd is the end of a lock as requests say it.
 func shownEnd(end uint64) uint64 { return min(end, math.MaxInt64) }
 
@@ -144,7 +154,7 @@ func (t *posixTable) grantOnce() {
 	kept := t.waiting[:0]
 	for _, w := range t.waiting {
 		if t.conflict(&w.lock) == nil {
-			w.was = t.set(w.lock)
+			w.was = t.setNew(w.lock)
 			close(w.granted)
 		} else {
 			kept = append(kept, w)
@@ -154,17 +164,24 @@ func (t *posixTable) grantOnce() {
 	t.waiting = kept
 }
 
+// endsWith reports whether k leaves the table when a client is disconnected in this way.
+func (k *plock) endsWith(client uint64, programs fop.ProgramLocks) bool {
+	return k.client == client && (programs == fop.DropProgramLocks || programs == fop.DropLostLocks && k.lost)
+}
+
 // dropClient takes locks from a client, as programs demands.
 func (t *posixTable) dropClient(client uint64, programs fop.ProgramLocks) {
 	for i := range t.granted {
 		k := &t.granted[i]
 		k.lost = k.lost || programs == fop.KeepProgramLocks && k.client == client
 	}
-	if programs != fop.KeepProgramLocks {
-		t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
-			return k.client == client && (k.lost || programs == fop.DropProgramLocks)
-		})
-	}
+	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
+		ends := k.endsWith(client, programs)
+		if ends && k.lost {
+			t.history.lapse(t.gfid, k)
+		}
+		return ends
+	})
 	if programs == fop.DropLostLocks {
 		return // the client is there
 	}
@@ -176,9 +193,9 @@ func (t *posixTable) dropOwner(o program, flock bool) {
 	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.owner == o && k.flock == flock })
 }
 
-// dropFile removes the locks that were taken through f.
+// dropFile removes the locks that were taken through f. Those of a lost connection stay until they lapse.
 func (t *posixTable) dropFile(f *file) {
-	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.by == f })
+	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.by == f && !k.lost })
 }
 
 // A file is an open file that programs can lock through.
@@ -214,6 +231,15 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, syscall.ENOLCK
 	}
 	f.locked.Store(true)
+	if k.typ != fop.LkUnlock {
+		if f.l.holders.add(&k); q.Reclaim {
+			was, ok := f.reclaim(k)
+			if !ok {
+				return nil, syscall.ENOLCK
+			}
+			return granted(q, was), nil
+		}
+	}
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
 	if (w != nil || err != nil) && !k.flock {
 		if recall(); err != nil {
@@ -271,7 +297,7 @@ func (f *file) tryOrQueue(k plock, wait bool) (w *pwaiter, was []fop.LkRange, er
 	in := s.get(f.gfid)
 	defer s.put(in)
 	if k.typ == fop.LkUnlock || in.posix.conflict(&k) == nil {
-		was = in.posix.set(k)
+		was = in.posix.setNew(k)
 		in.posix.grant() // an unlock or a downgrade lets others in
 		return nil, was, nil
 	}

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -14,8 +15,9 @@ import (
 // servers from deleting the other shards after an unlink.
 type file struct {
 	xlator.PassFile
-	in    *inode
-	flags uint32
+	in     *inode
+	flags  uint32
+	locked atomic.Bool // an application has asked for a lock through it
 }
 
 func (s *sharder) newFile(base xlator.File, g fop.GFID, flags uint32) *file {
@@ -25,6 +27,20 @@ func (s *sharder) newFile(base xlator.File, g fop.GFID, flags uint32) *file {
 func (f *file) Close() error {
 	f.in.put()
 	return f.Child.Close()
+}
+
+// Lk locks the base file.
+func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	f.locked.Store(true)
+	return f.Child.Lk(ctx, q)
+}
+
+// checkLocks fails if the base file has lost an application's lock. I/O on the other shards would not notice.
+func (f *file) checkLocks(ctx context.Context) error {
+	if !f.locked.Load() {
+		return nil
+	}
+	return xlator.CheckLocks(ctx, f.Child)
 }
 
 // CopyFileRange leaves the copying to the caller, since the shards of two files seldom share a subvolume.
@@ -66,6 +82,9 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		return nil, syscall.EBADF
 	case q.Off < 0:
 		return nil, syscall.EINVAL
+	}
+	if err := f.checkLocks(ctx); err != nil {
+		return nil, err
 	}
 	if q.Kept != nil {
 		if rec, ok := parseRecord(q.Kept.Iatt.Sharding); ok {

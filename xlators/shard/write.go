@@ -64,6 +64,19 @@ func checkRange(off, length int64) error {
 	return nil
 }
 
+// begin is inode.begin for a change through the open file. It may wait for long, so the locks are checked afterwards.
+func (f *file) begin(ctx context.Context, q *fop.Req, end int64) (*change, error) {
+	c, err := f.in.begin(ctx, q, end)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.checkLocks(ctx); err != nil {
+		c.finish()
+		return nil, err
+	}
+	return c, nil
+}
+
 // Writev writes all pieces, with one request for each shard. Appends are atomic, even across shards.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if f.flags&syscall.O_ACCMODE == syscall.O_RDONLY {
@@ -77,7 +90,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if appends {
 		end = anywhere
 	}
-	c, err := f.in.begin(ctx, &q.Req, end)
+	c, err := f.begin(ctx, &q.Req, end)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +175,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 		return nil, err
 	}
 	span := fop.Span{Off: q.Off, End: q.Off + q.Len}
-	c, err := f.in.begin(ctx, &q.Req, span.End)
+	c, err := f.begin(ctx, &q.Req, span.End)
 	if err != nil {
 		return nil, err
 	}

@@ -159,8 +159,9 @@ const (
 	// ChildSlow: a request has been waiting for an answer for longer than a working brick
 	// takes. It is told again and again until the answer comes. See Ejector.
 	ChildSlow
-	// Rollback: the brick (or all data bricks of a set) below has lost power, and with it changes that it had
-	// acknowledged and not synced. It is told before any fop can reach the brick again.
+	// Rollback: the brick below has lost power, and with it changes that it had acknowledged and not synced. A set
+	// tells it unless its other bricks have all of this client's. It is told before any fop can reach the brick
+	// again.
 	Rollback
 	// Pause asks a mount to finish its changes and hold back new ones until Resume, while a snapshot is taken. Both go
 	// only from protocol/server to protocol/client.

@@ -1,0 +1,90 @@
+package lease
+
+import (
+	"sync"
+
+	"github.com/gofs/gofs/cluster/quorum"
+)
+
+// A change is acknowledged before it is on any disk, so it lives in the memory of the bricks that applied it until its
+// lease is released. If one of them loses power, the others normally heal it. But they may be too few: one was offline,
+// full or being rebuilt, and never got the change. Applications must then be told, or their next fsync would succeed.
+//
+// So the client remembers which good copies have each unsynced change. That a brick is online says nothing about it.
+
+// unsynced has the copies of changes whose lease has ended before they could be synced. The zero value is ready.
+type unsynced struct {
+	mu sync.Mutex
+	// copies has each set of bricks that has some of those changes, with the count of additions when it was last added.
+	copies map[set]uint64 // guarded by mu
+	added  uint64         // guarded by mu
+}
+
+func (u *unsynced) add(copies set) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.copies == nil {
+		u.copies = map[set]uint64{}
+	}
+	u.added++
+	u.copies[copies] = u.added
+}
+
+// beginSync is called before the bricks sync everything. The caller passes those that did to end.
+func (t *Table) beginSync() (end func(durable set)) {
+	u := &t.unsynced
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	began := u.added
+	return func(durable set) {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		for copies, added := range u.copies {
+			if added <= began && t.group.HoldData(copies&durable) {
+				delete(u.copies, copies)
+			}
+		}
+	}
+}
+
+// copies returns the good copies that have all changes that were made under the lease. in.mu is held.
+func (l *Lease) copies() (copies set, changed bool) {
+	copies = l.complete
+	for class, ok := range l.changed {
+		if ok {
+			copies, changed = copies&l.good[class], true
+		}
+	}
+	return copies, changed
+}
+
+// LostPower notes that child i has forgotten its unsynced changes. It reports whether that may have cost one that this
+// client has acknowledged, because the bricks that are online do not have enough copies of it. It does not block.
+func (t *Table) LostPower(i int) (lost bool) {
+	up := t.group.View().Up &^ quorum.Of(i)
+	lacks := func(copies set) bool { return copies.Has(i) && !t.group.HoldData(copies&up) }
+	for _, s := range t.reaper.all() { // first, since a lease that ends moves to t.unsynced
+		s.in.mu.Lock()
+		if l := s.lease; l != nil {
+			copies, changed := l.copies()
+			lost = lost || changed && lacks(copies)
+			l.complete &^= quorum.Of(i)
+		}
+		s.in.mu.Unlock()
+	}
+	u := &t.unsynced
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for copies, added := range u.copies {
+		if !copies.Has(i) {
+			continue
+		}
+		delete(u.copies, copies)
+		if rest := copies &^ quorum.Of(i); lacks(copies) {
+			lost = true
+		} else {
+			u.copies[rest] = max(u.copies[rest], added)
+		}
+	}
+	return lost
+}

@@ -1,0 +1,80 @@
+package lease
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// In each case a client has written to a file. The last step is a brick that returns from a power loss.
+func TestLostPower(t *testing.T) {
+	arbiter, dispersed := xlator.Options{"arbiter-count": "1"}, xlator.Options{"redundancy": "1"}
+	for _, c := range []struct {
+		opts  xlator.Options
+		steps string
+		lost  bool
+	}{
+		{arbiter, "write power1", false},
+		{arbiter, "write down0 power1", true},
+		{arbiter, "down0 write up0 power1", true},
+		{arbiter, "stale0 write power1", true},
+		{arbiter, "write refused0 power1", true},
+		{arbiter, "down0 write down1 release up0 power1", true},
+		{arbiter, "down0 write down1 release up0 up1 sync power1", false},
+		{arbiter, "down0 write release power1", false},
+		{arbiter, "write power0 up0 power1", true},
+		{arbiter, "write power0 up0 release power1", false},
+		{nil, "down0 write up0 power1", false},
+		{nil, "down0 write down1 down2 release up0 up2 power1 up1 power2", true},
+		{dispersed, "write power1", false},
+		{dispersed, "down0 write up0 power1", true},
+	} {
+		g, err := members.New(xlator.Env{Name: "r"}, c.opts, make([]xlator.Xlator, 3))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer g.StopWaiting()
+		for i := range g.All().Each {
+			g.Follow(i, xlator.Event{Kind: xlator.ChildUp})
+		}
+		table := &Table{group: g, postOpDelay: time.Hour, reaper: reaper{held: map[*slot]struct{}{}}}
+		in, good, lost := &Inode{gfid: fop.NewGFID()}, g.All(), false
+		s := &in.contents
+		for step := range strings.FieldsSeq(c.steps) {
+			i := int(step[len(step)-1] - '0')
+			switch strings.TrimRight(step, "012") {
+			case "up":
+				g.Follow(i, xlator.Event{Kind: xlator.ChildUp})
+			case "down":
+				g.Follow(i, xlator.Event{Kind: xlator.ChildDown})
+			case "stale":
+				good &^= quorum.Of(i)
+			case "refused":
+				s.lease.Exclude(quorum.Of(i))
+			case "write":
+				v := g.View()
+				s.in, s.lease = in, &Lease{in: in, granted: v.Up, complete: v.Up, connections: v.Connections}
+				s.lease.changed[changes.Data], s.lease.good[changes.Data] = true, good
+				s.lease.blamed[changes.Data] = g.All() // so that the release has nothing to send
+				table.reaper.held[s] = struct{}{}
+			case "release":
+				table.blameLost(s.lease, g.View().Up)
+				delete(table.reaper.held, s)
+			case "sync":
+				table.beginSync()(g.View().Up)
+			case "power":
+				g.Follow(i, xlator.Event{Kind: xlator.ChildDown})
+				lost = table.LostPower(i)
+			}
+		}
+		if lost != c.lost {
+			t.Errorf("%v, %s: a change may be lost: %v, want %v", c.opts, c.steps, lost, c.lost)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package xlator
+
+import (
+	"context"
+	"math"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// ownRequest is the header of a lock request that a client makes on behalf of a program, whose open was allowed.
+func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
+
+// CheckLocks returns nil if the locks that programs have taken through f are valid, EBADFD if one has been lost, and
+// ENOTCONN if only an offline brick could tell. It is for I/O that relies on them but does not go through f, and sends
+// no request unless a brick has reconnected.
+func CheckLocks(ctx context.Context, f File) error {
+	q := &fop.LkReq{Req: ownRequest(), Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64, Check: true}
+	_, err := f.Lk(ctx, q)
+	return err
+}
+
+// ReclaimLocks takes programs' locks again through a file that has been reopened. It returns EBADFD if another program
+// may have had one of them in between. After an error the caller closes f, which releases those that it did get.
+func ReclaimLocks(ctx context.Context, f File, held []fop.LkReq) error {
+	for _, l := range held {
+		l.Req, l.Cmd, l.Reclaim = ownRequest(), fop.LkSet, true
+		if _, err := f.Lk(ctx, &l); fop.Errno(err) == syscall.ENOLCK {
+			return syscall.EBADFD
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CopyLocks takes the locks that programs hold through from on the file to as well, whose bricks need not have heard of
+// them. It fails as CheckLocks does unless from still has them afterwards, since only then was there no gap.
+func CopyLocks(ctx context.Context, from, to File, held []fop.LkReq) error {
+	for _, l := range held {
+		if err := CheckLocks(ctx, from); err != nil {
+			return err
+		}
+		l.Req, l.Cmd = ownRequest(), fop.LkSet
+		if _, err := to.Lk(ctx, &l); err != nil {
+			return err
+		}
+		l.Cmd = fop.LkGet // unlike CheckLocks, this makes sure that the bricks still have the connection
+		if _, err := from.Lk(ctx, &l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
