@@ -54,7 +54,7 @@ func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error)
 	graphs := newGraphSwitch(first, log)
 	top := snapdir.Over(freeze.Over(graphs, &o.gate), catalog{o, o.name, log}, &o.snapdir)
 	if snapshotIn(text) != "" {
-		o.Flags |= syscall.MS_RDONLY
+		o.Flags |= syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV // they may have been removed for a reason
 	}
 	g := &Graph{Xlator: top, o: o, first: o.conns}
 	if g.root, err = o.reach(ctx, top, o.conns, text); err != nil {

@@ -81,12 +81,13 @@ func (s *Server) judge(c *conn) error {
 		if s.cfg.Snapshot == nil {
 			return fmt.Errorf("this brick has no snapshots: %w", syscall.ENOENT)
 		}
-		if disk, err = s.cfg.Snapshot(h.Snapshot); err != nil {
+		if c.graph, err = s.cfg.Snapshot(h.Snapshot); err != nil {
 			return err
 		}
-		c.graph, c.top = disk, disk
-	}
-	if s.cfg.Auth != nil {
+		if c.top = c.graph; s.cfg.Auth != nil {
+			c.top = permit.OverSnapshot(c.graph, disk, rights)
+		}
+	} else if s.cfg.Auth != nil {
 		c.top = permit.Over(c.graph, disk, rights)
 	}
 	switch {

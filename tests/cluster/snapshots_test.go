@@ -304,6 +304,31 @@ func TestSnapshotsForUsers(t *testing.T) {
 	})
 }
 
+// A snapshot gives nobody what they never had, and does not revive a setuid program.
+func TestSnapshotsGrantNothing(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, layout{bricks: 2, set: 1})
+	h.sh(`set -ex; cd %s; mkdir -p home/{proj,stays}/sub opened/d shared; cp /usr/bin/id id; chmod u+s id
+		cp /bin/cat cat; setfattr -n security.capability -v 0x0100000202000000000000000000000000000000 cat
+		for d in home/proj home/stays opened/d; do echo secret >$d/.env; done; mknod -m 666 zero c 1 5
+		echo secret >private; chown -R 7:7 home; chmod 700 home opened private`, h.m.dir)
+	h.run("snapshot create s v no-timestamp")
+	h.mountOther("snaps/s/v")
+	h.sh(`set -x; cd %s; as() { setpriv --reuid $1 --regid $1 --clear-groups "${@:2}"; }
+		denied() { "$@" 2>&1 | grep -q denied || wrong="$wrong, $*"; }
+		allowed() { "$@" || wrong="$wrong, $*"; }
+		allowed test $(as 8 ./id -u) = 0; allowed as 8 ./cat private
+		rm id cat zero home/proj/.env opened/d/.env; mv home/proj shared; chmod 755 opened
+		allowed as 7 cat shared/proj/.snaps/s/.env; denied as 8 cat shared/proj/.snaps/s/.env
+		denied as 8 ls shared/proj/sub/.snaps/s/; denied as 8 cat opened/d/.snaps/s/.env
+		(cd home/stays; as 8 cat .snaps/s/.env) || wrong="$wrong, below an unchanged directory"
+		for past in .snaps/s ../m1; do
+			ls -l $past; allowed test $(as 8 $past/id -u) = 8
+			denied as 8 $past/cat private; denied as 8 head -c 1 $past/zero
+		done
+		echo "wrong: $wrong"; test -z "$wrong"`, h.m.dir)
+}
+
 // A snapshot that was reported as taken survives a blackout, although the application had synced nothing.
 func TestSnapshotSurvivesBlackout(t *testing.T) {
 	tier.All(t)

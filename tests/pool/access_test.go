@@ -100,6 +100,15 @@ func TestInvitedToAPart(t *testing.T) {
 	p.wantRefused(v+"/home/bert", "", "may use only /home/anna")
 	p.wantRefused(first.addr+":/other", "", "gofs client invite")
 
+	// Snapshots show the past of the client's directory, but not that of an earlier one with the same path.
+	first.must("snapshot", "create", "s", "v", "no-timestamp")
+	first.must("snapshot", "activate", "s")
+	past := first.addr + ":/snaps/s/v/home/anna"
+	p.mountWith(past, "")
+	p.sh("umount %s", p.mnt)
+	p.onServer("rm -r home/anna; mkdir home/anna")
+	p.wantRefused(past, "", "ermission denied")
+
 	p.mountWith(first.addr+":/other", p.invite("other"))
 	p.sh("umount %s", p.mnt)
 	p.mountWith(v, p.invite("v", "ro"))

@@ -64,6 +64,7 @@ const Notice = 2 * time.Second
 type View struct {
 	child xlator.Xlator
 	disk  xlator.Xlator
+	live  xlator.Xlator // if disk is a snapshot, the brick's present disk; otherwise nil
 	terms atomic.Pointer[terms]
 }
 
@@ -82,6 +83,13 @@ type terms struct {
 func Over(child, disk xlator.Xlator, r Rights) *View {
 	v := &View{child: child, disk: disk}
 	v.terms.Store(&terms{Rights: r})
+	return v
+}
+
+// OverSnapshot is Over for the graph of a snapshot. live is the lowest translator of the brick as it is now.
+func OverSnapshot(snapshot, live xlator.Xlator, r Rights) *View {
+	v := Over(snapshot, snapshot, r)
+	v.live = live
 	return v
 }
 
@@ -116,6 +124,7 @@ func (v *View) Close() error { return nil }
 type check struct {
 	ctx   context.Context
 	disk  xlator.Xlator
+	live  xlator.Xlator
 	terms *terms
 	free  bool // nothing limits the request but what is for servers only
 	user  user
@@ -126,7 +135,7 @@ type check struct {
 
 func (v *View) check(ctx context.Context, q *fop.Req) check {
 	t, caller := v.now(), q.Caller
-	c := check{ctx: ctx, disk: v.disk, terms: t, user: userOf(&t.Rights, caller)}
+	c := check{ctx: ctx, disk: v.disk, live: v.live, terms: t, user: userOf(&t.Rights, caller)}
 	c.free = t.Server && (caller.Role != fop.Program || caller.Mount == 0) || !t.limited() && c.user.root
 	switch caller.Role {
 	case fop.Program, fop.Translator:

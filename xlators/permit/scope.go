@@ -95,7 +95,25 @@ func (c *check) locateName(dir fop.GFID, name string, depth int) (position, stri
 		return at, ""
 	}
 	p = path.Join(p, name)
-	return c.terms.positionOf(p), p
+	if at = c.terms.positionOf(p); at == inside && c.hadOtherTenant(dir, name) {
+		return outside, ""
+	}
+	return at, p
+}
+
+// hadOtherTenant reports whether, in a snapshot, the path of one of the client's directories leads to a directory that
+// is not the client's today. For example, /www was deleted and then created again for this client.
+func (c *check) hadOtherTenant(dir fop.GFID, name string) bool {
+	if c.live == nil {
+		return false
+	}
+	old, err := c.read(dir, name)
+	if err != nil {
+		return !fop.IsGone(err)
+	}
+	today := check{ctx: c.ctx, disk: c.live, terms: &terms{Rights: c.terms.Rights}}
+	at, _ := today.locate(old.GFID, 0)
+	return at != inside
 }
 
 // names returns the names of g. The brick's notes may have some that were removed.
@@ -141,8 +159,9 @@ func (c *check) changes(g fop.GFID) {
 // seesName: the request looks a name up.
 func (c *check) seesName(dir fop.GFID, name string) {
 	if c.sees(dir); !c.decided() && len(c.terms.Dirs) > 0 {
-		if at, p := c.locate(dir, 0); at == above {
-			c.require(c.terms.positionOf(path.Join(p, name)) != outside, syscall.EACCES)
+		if at, _ := c.locate(dir, 0); at == above {
+			at, _ = c.locateName(dir, name, 0)
+			c.require(at != outside, syscall.EACCES)
 			return // the client was given the way, whatever the modes say
 		}
 	}

@@ -24,6 +24,7 @@ func (x *snapdir) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, 
 		g.release()
 		return nil, err
 	}
+	disarm(&r.Iatt)
 	r.Iatt.GFID = q.GFID
 	r.File = &file{r.File, g, r.Iatt}
 	return r, nil
@@ -39,6 +40,7 @@ type file struct {
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	r, err := contained(f.File.Readv(ctx, q))
 	if err == nil {
+		disarm(&r.Iatt)
 		r.Iatt.GFID = f.iatt.GFID
 	}
 	return r, err
@@ -90,7 +92,12 @@ func (x *snapdir) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opend
 		g.release()
 		return nil, err
 	}
-	r.Iatt.GFID, r.Dir = q.GFID, &oldDir{dir: r.Dir, x: x, in: in, graph: g}
+	r.Dir = &oldDir{dir: r.Dir, x: x, in: in, graph: g}
+	r.Iatt.GFID = in.real
+	if _, err := contained(r, x.show(ctx, g.top, in, &r.Iatt)); err != nil {
+		r.Dir.Close()
+		return nil, err
+	}
 	return r, nil
 }
 
@@ -144,7 +151,8 @@ func (d *snapshotList) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.R
 	r, off := &fop.ReaddirpReply{EOF: true}, min(q.Off, uint64(len(d.all)))
 	for some := range slices.Chunk(d.all[off:], atOnce) {
 		for i, found := range xlator.Each(len(some), func(i int) (*fop.LookupReply, error) {
-			return d.x.lookupSnapshot(ctx, q.Req, d.in, some[i])
+			return forward(ctx, d.x, inode{snapshot: some[i]}, xlator.Xlator.Lookup,
+				&fop.LookupReq{Req: q.Req, GFID: d.in.under})
 		}) {
 			if off++; !fop.IsGone(found.Err) { // an unreachable snapshot is listed, and its lookup tells the error
 				g := d.x.virtual(inode{snapshot: some[i], under: d.in.under}, d.in.under)
@@ -170,7 +178,7 @@ type oldDir struct {
 func (d *oldDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	r, err := contained(d.dir.Readdirp(ctx, q))
 	for i := 0; err == nil && i < len(r.Entries); i++ {
-		r.Entries[i].Iatt.GFID = d.x.virtual(d.in, r.Entries[i].Iatt.GFID)
+		_, err = contained(r, d.x.show(ctx, d.graph.top, d.in, &r.Entries[i].Iatt))
 	}
 	return r, err
 }

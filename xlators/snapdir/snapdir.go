@@ -1,5 +1,6 @@
 // Package snapdir gives every directory of a mount a hidden subdirectory, normally .snaps, in which users find that
-// directory as it was in each activated snapshot. Files there have the owners and permissions of their time.
+// directory as it was in each activated snapshot. Files there have the owners and permissions of their time, with
+// the exceptions in rights.go.
 //
 // Each snapshot has a client graph of its own, which is opened on demand and closed when idle. A file has the same
 // GFID in all snapshots, so we give each version a virtual one, and remember in a table what that stands for.
@@ -174,12 +175,17 @@ func (x *snapdir) lookupIn(ctx context.Context, h fop.Req, in inode, name string
 	if name != "" {
 		q = &fop.LookupReq{Req: h, Parent: in.real, Name: name}
 	}
-	r, err := forward(ctx, x, in, xlator.Xlator.Lookup, q)
-	if err != nil {
-		return nil, err
+	lookup := func(top xlator.Xlator, ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+		r, err := top.Lookup(ctx, q)
+		if err == nil {
+			err = x.show(ctx, top, in, &r.Iatt)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return &fop.LookupReply{Iatt: r.Iatt}, nil
 	}
-	r.Iatt.GFID = x.virtual(in, r.Iatt.GFID)
-	return &fop.LookupReply{Iatt: r.Iatt}, nil
+	return forward(ctx, x, in, lookup, q)
 }
 
 func (x *snapdir) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
@@ -209,8 +215,12 @@ func (x *snapdir) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxat
 	switch in, virtual := x.resolve(q.GFID); {
 	case !virtual:
 		return x.Child.Getxattr(ctx, q)
-	case !in.isHiddenDir():
-		return forward(ctx, x, in, xlator.Xlator.Getxattr, &fop.GetxattrReq{Req: q.Req, GFID: in.real, Name: q.Name})
+	case !in.isHiddenDir() && q.Name != capability:
+		r, err := forward(ctx, x, in, xlator.Xlator.Getxattr, &fop.GetxattrReq{Req: q.Req, GFID: in.real, Name: q.Name})
+		if err == nil {
+			r.Xattrs = slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return x.Name == capability })
+		}
+		return r, err
 	case q.Name != "":
 		return nil, syscall.ENODATA
 	}
