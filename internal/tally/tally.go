@@ -36,6 +36,7 @@ type Book struct {
 	epoch    uint64
 	limits   map[fop.GFID]fop.Space
 	extra    map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first everything
+	unlinked map[fop.GFID]fop.Usage       // by limit, the deleted files that are still open; no scan finds them
 	clients  map[uint64][]fop.Reservation // by fop.Caller.Client
 	reserved map[fop.GFID]fop.Space       // the sum of clients
 	renewed  time.Time                    // when any client last renewed
@@ -46,7 +47,8 @@ type Book struct {
 // ended it calls parentOnDisk, which returns zero for a directory without a parent and must not use the book.
 func New(saved map[fop.GFID]fop.Usage, parentOnDisk func(dir fop.GFID) fop.GFID) *Book {
 	b := &Book{parentOnDisk: parentOnDisk, epoch: rand.Uint64(), extra: map[fop.GFID]fop.Usage{},
-		clients: map[uint64][]fop.Reservation{}, reserved: map[fop.GFID]fop.Space{}}
+		unlinked: map[fop.GFID]fop.Usage{}, clients: map[uint64][]fop.Reservation{},
+		reserved: map[fop.GFID]fop.Space{}}
 	maps.Copy(b.extra, saved)
 	b.renewed = time.Now() // clients need a moment to learn that quotas are on
 	return b
@@ -111,6 +113,7 @@ func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	from, to = b.countUnlinked(from, from.Usage.Negated()), b.countUnlinked(to, to.Usage)
 	crossed := moved && len(from.Parents) > 0 && len(to.Parents) > 0 &&
 		!slices.Equal(b.scope(from.Parents), b.scope(to.Parents))
 	if b.next != nil && scanned {
@@ -134,6 +137,29 @@ func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 	}
 }
 
+// Unlink returns the charge of a file that has lost its last name but is still open, given its charge before. Its
+// directory may be removed meanwhile, so it is charged directly to the limits.
+func (b *Book) Unlink(c Charge) Charge {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c.Usage.Unlinked == 0 && c.Usage.Files > 0 {
+		c.Parents, c.Usage.Unlinked = b.scope(c.Parents), 1
+	}
+	return c
+}
+
+// countUnlinked adds u to the limits of c if that is an unlinked file's, and returns what is left of c for the trees.
+// mu is held.
+func (b *Book) countUnlinked(c Charge, u fop.Usage) Charge {
+	if c.Usage.Unlinked == 0 {
+		return c
+	}
+	for _, limit := range c.Parents {
+		put(b.unlinked, limit, b.unlinked[limit].Plus(u))
+	}
+	return Charge{}
+}
+
 // BeginScan starts a new count. One that has not ended is discarded.
 func (b *Book) BeginScan() {
 	b.mu.Lock()
@@ -145,7 +171,9 @@ func (b *Book) BeginScan() {
 func (b *Book) Found(g fop.GFID, c Charge) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.next.change(g, Charge{}, c)
+	if c.Usage.Unlinked == 0 {
+		b.next.change(g, Charge{}, c)
+	}
 }
 
 // EndScan puts the new count into use.
@@ -158,7 +186,7 @@ func (b *Book) EndScan() {
 
 // used returns the usage of a directory. It includes linked files only if the directory has a limit. mu is held.
 func (b *Book) used(dir fop.GFID) fop.Usage {
-	switch u := b.extra[dir]; {
+	switch u := b.extra[dir].Plus(b.unlinked[dir]); {
 	case b.live != nil:
 		return bounded(u.Plus(b.live.nodes[dir].total))
 	case b.next != nil:

@@ -4,7 +4,8 @@ import "github.com/gofs/gofs/xlators/fop"
 
 // A Charge is what one inode counts for, and where. The zero value is an inode that does not count.
 type Charge struct {
-	// Parents are the directories in which it has names, as a fop.SortedSet. They are never modified.
+	// Parents are the directories in which it has names, as a fop.SortedSet. They are never modified. A deleted
+	// file that is still open (Usage.Unlinked) has the limits that covered its last name instead.
 	Parents []fop.GFID
 	// Usage has either Files or Dirs set to 1. For a directory it does not include the contents.
 	Usage fop.Usage
@@ -26,7 +27,8 @@ type tree struct {
 type node struct {
 	parent  fop.GFID // zero if it has none, or none yet
 	total   fop.Usage
-	counted bool // total includes the directory itself
+	bytes   int64 // the part of total that is for the directory's own xattrs
+	counted bool  // total includes the directory itself
 }
 
 func newTree() *tree {
@@ -46,8 +48,9 @@ func (t *tree) change(g fop.GFID, from, to Charge) {
 	t.add(n.parent, n.total.Negated())
 	if n.counted {
 		n.total.Dirs--
+		n.total.Bytes -= n.bytes
 	}
-	put(t.nodes, g, node{total: n.total.Plus(to.Usage), counted: to.Usage.Dirs > 0})
+	put(t.nodes, g, node{total: n.total.Plus(to.Usage), bytes: to.Usage.Bytes, counted: to.Usage.Dirs > 0})
 	if delete(t.waiting, g); len(to.Parents) > 0 {
 		t.waiting[g] = to.Parents[0]
 	}

@@ -35,5 +35,6 @@ func (m *message) usage(num protowire.Number, u *fop.Usage) {
 		signed(m, 2, &u.Files)
 		signed(m, 3, &u.Dirs)
 		signed(m, 4, &u.Migrating)
+		signed(m, 5, &u.Unlinked)
 	})
 }

@@ -18,26 +18,43 @@ const (
 // for more than 1 PiB, which keeps sums from overflowing.
 func QuotaBytes(size uint64) int64 { return int64(min(size, 1<<50)+4095) &^ 4095 }
 
+// QuotaXattrBytes returns what an inode's xattrs count for, given the sum of their names and values. Ordinary ACLs and
+// labels are free.
+func QuotaXattrBytes(size int) int64 {
+	if size <= QuotaInodeBytes {
+		return 0
+	}
+	return QuotaBytes(uint64(size))
+}
+
+// QuotaInodeBytes is about what an inode takes on a brick without counting for any bytes. A limit on bytes therefore
+// also allows only one inode for so many of them.
+const QuotaInodeBytes = 1024
+
 // Usage is what an inode, or a directory with everything below it, counts for.
 type Usage struct {
-	Bytes int64 // the sum of QuotaBytes
+	Bytes int64 // the sum of QuotaBytes and QuotaXattrBytes
 	Files int64 // inodes other than directories
 	Dirs  int64
 	// Migrating is how many of the files are being handed over to another subvolume, which may count them as well.
 	Migrating int64
+	// Unlinked is how many of the files have been deleted, and count only until they are closed.
+	Unlinked int64
 }
 
 // Plus returns the sum of two usages.
 func (u Usage) Plus(v Usage) Usage {
-	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Migrating + v.Migrating}
+	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Migrating + v.Migrating,
+		u.Unlinked + v.Unlinked}
 }
 
 // Negated returns the usage that cancels u.
-func (u Usage) Negated() Usage { return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating} }
+func (u Usage) Negated() Usage { return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating, -u.Unlinked} }
 
 // Max returns the larger value of each field.
 func (u Usage) Max(v Usage) Usage {
-	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Migrating, v.Migrating)}
+	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Migrating, v.Migrating),
+		max(u.Unlinked, v.Unlinked)}
 }
 
 // Space returns the usage in the terms of a limit.

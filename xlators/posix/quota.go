@@ -56,7 +56,7 @@ func (q *quotas) created(in *inode, parent fop.GFID, name string, st *unix.Statx
 		return
 	}
 	if in.quota = (&tracked{by: a.book}); in.typ == fop.TypeDir {
-		a.update(in, chargeOfDir(step{in.gfid, parent, name}))
+		a.update(in, a.withXattrs(in, chargeOfDir(step{in.gfid, parent, name})))
 	} else {
 		a.update(in, tally.Charge{Parents: []fop.GFID{parent}, Usage: a.usageOf(in, st)})
 	}
@@ -64,7 +64,7 @@ func (q *quotas) created(in *inode, parent fop.GFID, name string, st *unix.Statx
 
 // begin is track for a change of size, mode or xattrs, during which the stripe is not held.
 func (q *quotas) begin(in *inode) {
-	if a := q.on.Load(); a != nil && in.typ == fop.TypeReg {
+	if a := q.on.Load(); a != nil {
 		defer a.b.gfids.lock(a.b.gfids.of(in.gfid))()
 		q.track(in)
 	}
@@ -73,13 +73,21 @@ func (q *quotas) begin(in *inode) {
 // end follows such a change. fd is open on the inode, or -1.
 func (q *quotas) end(in *inode, fd int) {
 	a := q.on.Load()
-	if a == nil || in.typ != fop.TypeReg {
+	if a == nil {
 		return
 	}
 	defer a.b.gfids.lock(a.b.gfids.of(in.gfid))()
+	if !a.tracks(in) || len(in.quota.Parents) == 0 {
+		return
+	}
+	c := in.quota.Charge
 	var st unix.Statx_t
-	if a.tracks(in) && len(in.quota.Parents) > 0 && (fd >= 0 && statFd(fd, &st) == nil || a.b.stat(in, &st) == nil) {
-		a.update(in, tally.Charge{Parents: in.quota.Parents, Usage: a.usageOf(in, &st)})
+	if in.typ == fop.TypeDir {
+		a.update(in, a.withXattrs(in, c))
+	} else if fd >= 0 && statFd(fd, &st) == nil || a.b.stat(in, &st) == nil {
+		c.Usage = a.usageOf(in, &st)
+		c.Usage.Unlinked = in.quota.Usage.Unlinked
+		a.update(in, c)
 	}
 }
 
@@ -142,17 +150,26 @@ func (a *accounting) measureHandle(g fop.GFID) (tally.Charge, error) {
 	case st.Nlink > 1:
 		return a.measureFile(a.b.newInode(g, &st, -1), &st)
 	case a.b.isDirHandle(g):
-		return a.measureDir(g)
+		c, err := a.measureDir(g)
+		if fd, e := unix.Openat(a.b.dot, string(appendRel(nil, g))+"/.", dirFlags, 0); e == nil {
+			defer unix.Close(fd)
+			c = a.withXattrs(&inode{gfid: g, typ: fop.TypeDir, fd: fd}, c)
+		}
+		return c, err
 	}
 	return tally.Charge{}, nil // left by a crash
 }
 
-// measure reads an inode's charge from the disk. An inode without a name has none.
+// measure reads an inode's charge from the disk. A file that has lost its last name keeps counting while it is open.
 func (a *accounting) measure(in *inode) (tally.Charge, error) {
-	if in.gone.Load() || in.parked.Load() {
+	switch {
+	case in.gone.Load(), in.parked.Load() && !a.tracks(in):
 		return tally.Charge{}, nil
-	} else if in.typ == fop.TypeDir {
-		return a.measureDir(in.gfid)
+	case in.parked.Load():
+		return a.book.Unlink(in.quota.Charge), nil
+	case in.typ == fop.TypeDir:
+		c, err := a.measureDir(in.gfid)
+		return a.withXattrs(in, c), err
 	}
 	var st unix.Statx_t
 	if err := a.b.stat(in, &st); err != nil || st.Nlink < 2 {
@@ -179,6 +196,32 @@ func chargeOfDir(s step) tally.Charge {
 		return tally.Charge{}
 	}
 	return tally.Charge{Parents: []fop.GFID{s.parent}, Usage: fop.Usage{Dirs: 1}}
+}
+
+// withXattrs adds the bytes of a directory's xattrs to its charge.
+func (a *accounting) withXattrs(dir *inode, c tally.Charge) tally.Charge {
+	if len(c.Parents) > 0 {
+		dir.mu.Lock()
+		defer dir.mu.Unlock()
+		c.Usage.Bytes = a.xattrBytes(dir)
+	}
+	return c
+}
+
+// xattrBytes returns what the xattrs that applications have set count for. in.mu is held.
+func (a *accounting) xattrBytes(in *inode) int64 {
+	if !in.xattrsMeasured {
+		names, _ := a.b.listx(in)
+		size := 0
+		for _, name := range names {
+			if forClients(name) {
+				value, _ := a.b.getx(in, name, nil)
+				size += len(name) + len(value)
+			}
+		}
+		in.xattrBytes, in.xattrsMeasured = fop.QuotaXattrBytes(size), true
+	}
+	return in.xattrBytes
 }
 
 func (a *accounting) parentOnDisk(dir fop.GFID) fop.GFID {
@@ -213,13 +256,15 @@ func (a *accounting) measureFile(in *inode, st *unix.Statx_t) (tally.Charge, err
 // usageOf returns what an inode other than a directory counts for. That goes by the size that applications see, so
 // every brick of a set arrives at the same number, whatever its filesystem allocates.
 func (a *accounting) usageOf(in *inode, st *unix.Statx_t) fop.Usage {
+	in.mu.Lock()
+	defer in.mu.Unlock()
 	u := fop.Usage{Files: 1}
+	if a.b.load(in); !in.bare {
+		u.Bytes = a.xattrBytes(in)
+	}
 	if in.typ != fop.TypeReg {
 		return u
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	a.b.load(in)
 	if _, points := fop.XattrOf(in.xs, fop.LinktoXattr); points && st.Mode&07777 == unix.S_ISVTX {
 		return fop.Usage{}
 	} else if points {
@@ -238,7 +283,7 @@ func (a *accounting) usageOf(in *inode, st *unix.Statx_t) fop.Usage {
 		lastStripe := (size - 1) / chunk * chunk * a.dataBricks
 		size = min(max(committed, lastStripe+1), lastStripe+chunk*a.dataBricks)
 	}
-	u.Bytes = fop.QuotaBytes(size)
+	u.Bytes += fop.QuotaBytes(size)
 	return u
 }
 

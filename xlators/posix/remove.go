@@ -176,6 +176,7 @@ func (b *brick) closed(in *inode) {
 // discardParked removes a parked inode for good. in's stripe is held.
 func (b *brick) discardParked(in *inode) {
 	in.gone.Store(true)
+	b.quota.relinked(in)
 	b.charge(in, 0)
 	b.table.drop(in)
 	if b.ended.Load() {

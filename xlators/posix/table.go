@@ -58,6 +58,9 @@ type inode struct {
 	bare   bool        // no xattr that a client may see
 	unfit  bool        // see unfitToServe
 	defACL []byte      // system.posix_acl_default
+
+	xattrBytes     int64 // see accounting.xattrBytes; valid while xattrsMeasured
+	xattrsMeasured bool
 }
 
 // rel is the handle's path beneath .glusterfs. It stays true while the GFID's stripe is

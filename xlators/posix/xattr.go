@@ -286,6 +286,7 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 		_ = b.setx(in, fop.TimesXattr, in.md.encode(), 0)
 	}
 	err = f(in)
+	in.xattrsMeasured = false
 	in.mu.Unlock()
 	if err != nil {
 		in.changed()

@@ -5,7 +5,7 @@
 // A change that adds bytes or inodes takes two steps, which normally need no request: find the limits that cover its
 // inode (scope.go), and charge it to the client's reservation for each of them (reservations.go).
 //
-// Intercepts: the fops that create, enlarge, link or rename inodes; Lookup, Forget and Statfs.
+// Intercepts: the fops that create, enlarge, link or rename inodes; Setxattr, Lookup, Forget and Statfs.
 //
 // Volfile:
 //
@@ -138,6 +138,47 @@ func (e *enforcer) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply,
 
 func (e *enforcer) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
 	return create(ctx, e, q, q.Parent, q.GFID, 0, e.Child.Symlink)
+}
+
+// Setxattr charges the bytes that it sets. That is only an estimate, so at the limit it works out what the brick would
+// count: the xattrs may replace others, or be small enough to be free.
+func (e *enforcer) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	if exempt(&q.Req) || q.Internal {
+		return e.Child.Setxattr(ctx, q)
+	}
+	c, s, err := e.charge(ctx, q.GFID, fop.Space{Bytes: int64(sizeOf(q.Xattrs))})
+	if err == syscall.EDQUOT {
+		var need fop.Space
+		if need, err = e.costOfXattrs(ctx, q); err == nil {
+			c, err = e.reservations.charge(ctx, s.limits, need)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer c.release()
+	return e.Child.Setxattr(ctx, holding(c, q))
+}
+
+func (e *enforcer) costOfXattrs(ctx context.Context, q *fop.SetxattrReq) (fop.Space, error) {
+	r, err := e.Child.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: q.GFID})
+	if err != nil {
+		return fop.Space{}, err
+	}
+	before, after := sizeOf(r.Xattrs), sizeOf(r.Xattrs)+sizeOf(q.Xattrs)
+	for _, x := range q.Xattrs {
+		if old, replaced := fop.XattrOf(r.Xattrs, x.Name); replaced {
+			after -= len(x.Name) + len(old)
+		}
+	}
+	return fop.Space{Bytes: max(fop.QuotaXattrBytes(after)-fop.QuotaXattrBytes(before), 0)}, nil
+}
+
+func sizeOf(xattrs []fop.Xattr) (bytes int) {
+	for _, x := range xattrs {
+		bytes += len(x.Name) + len(x.Value)
+	}
+	return bytes
 }
 
 // crossing returns the limits that cover each of two inodes, and whether they differ.

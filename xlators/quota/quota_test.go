@@ -121,3 +121,75 @@ func TestFileThatAnotherClientHasMoved(t *testing.T) {
 	time.Sleep(fop.QuotaTime)
 	r.want(syscall.EDQUOT)(f.Writev(ctx, upTo(51)))
 }
+
+// untilRefused repeats a change, and returns how often it succeeded before EDQUOT.
+func (r *rig) untilRefused(most int, change func(i int) error) int {
+	r.t.Helper()
+	for i := range most {
+		if err := change(i); err != nil {
+			r.want(syscall.EDQUOT)(nil, err)
+			return i
+		}
+	}
+	r.t.Fatalf("the change was not refused within %d times", most)
+	return 0
+}
+
+func TestXattrsCount(t *testing.T) {
+	for _, typ := range []fop.FileType{fop.TypeReg, fop.TypeDir} {
+		r := newRig(t)
+		_, small := r.file(limited, "f", 1)
+		set := func(g fop.GFID, size int) error {
+			_, err := r.Setxattr(ctx, &fop.SetxattrReq{Req: program, GFID: g,
+				Xattrs: []fop.Xattr{{Name: "user.a", Value: make([]byte, size)}}})
+			return err
+		}
+		var gs []fop.GFID
+		for i := range 20 {
+			if gs = append(gs, fop.NewGFID()); typ == fop.TypeDir {
+				r.want(0)(r.Mkdir(ctx, &fop.MkdirReq{Req: program, Parent: limited, Name: fmt.Sprint(i), GFID: gs[i]}))
+			} else {
+				r.want(0)(r.Mknod(ctx, &fop.MknodReq{Req: program, Parent: limited, Name: fmt.Sprint(i), GFID: gs[i],
+					Type: typ}))
+			}
+		}
+		n := r.untilRefused(20, func(i int) error { return set(gs[i], 2500) })
+		r.want(0)(nil, set(gs[0], 2600))
+		r.want(0)(nil, set(small, 100))
+		for s := posix.Quota(r.brick, true); s.Scanning; s = posix.Quota(r.brick, false) {
+			time.Sleep(time.Millisecond)
+		}
+		if used := posix.Quota(r.brick, false).Totals[limited].Bytes; n < 9 || n > 11 || used != int64(1+n)*block {
+			t.Errorf("%d xattrs were set on inodes of type %v, and %d bytes are counted", n, typ, used)
+		}
+	}
+}
+
+func TestDeletedFileCountsUntilClosed(t *testing.T) {
+	r, dir := newRig(t), fop.NewGFID()
+	r.want(0)(r.Mkdir(ctx, &fop.MkdirReq{Req: program, Parent: limited, Name: "d", GFID: dir}))
+	other, _ := r.file(limited, "other", 1)
+	c, err := r.Create(ctx, &fop.CreateReq{Req: program, Parent: dir, Name: "f", GFID: fop.NewGFID(),
+		Flags: syscall.O_RDWR})
+	r.want(0)(c, err)
+	r.want(0)(c.File.Writev(ctx, upTo(4)))
+	r.want(0)(r.Unlink(ctx, &fop.UnlinkReq{Req: program, Parent: dir, Name: "f"}))
+	r.want(0)(r.Rmdir(ctx, &fop.RmdirReq{Req: program, Parent: limited, Name: "d"}))
+	posix.Quota(r.brick, true)
+	r.want(0)(c.File.Writev(ctx, upTo(9)))
+	r.want(syscall.EDQUOT)(c.File.Writev(ctx, upTo(10)))
+	c.File.Close()
+	r.want(0)(other.Writev(ctx, upTo(10)))
+}
+
+func TestByteLimitBoundsInodes(t *testing.T) {
+	r := newRig(t)
+	symlink := func(i int) error {
+		_, err := r.Symlink(ctx, &fop.SymlinkReq{Req: program, Parent: limited, Name: fmt.Sprint(i),
+			GFID: fop.NewGFID(), Target: "data"})
+		return err
+	}
+	if n := r.untilRefused(2000, symlink); n != 1023 {
+		t.Errorf("%d symlinks were created, want 1023 beside the directory", n)
+	}
+}

@@ -30,6 +30,8 @@ const (
 	idleTime = 5 * time.Second
 	// patience is how long a change waits for space that is reserved but not used.
 	patience = 10 * time.Second
+	// closeTime is how long it waits for the space of deleted files, which bricks close a little after applications do.
+	closeTime = 2 * time.Second
 	// A client reserves growth times what it has spent since the last renewal, but at most 1/share of what is left. To
 	// get started it takes minBytes and minInodes, but at most 1/startShare.
 	growth     = 4
@@ -52,6 +54,7 @@ type account struct {
 	balance
 	others    fop.Space // reserved by other clients
 	migrating bool      // used may include a file twice
+	unlinked  bool      // used includes deleted files that are still open
 	partial   bool      // a subvolume is offline
 	offline   fop.Space // the part of used that disappeared with it
 
@@ -88,10 +91,24 @@ func (a *account) conclude(posted, pending fop.Space, r fop.QuotaAccount, partia
 	} else if !a.partial {
 		a.offline = a.used.Minus(r.Used.Space())
 	}
-	a.limit = fop.Space{Bytes: cmp.Or(r.Limit.Bytes, unlimited), Inodes: cmp.Or(r.Limit.Inodes, unlimited)}
 	a.used, a.others, a.migrating, a.partial = r.Used.Space().Plus(a.offline), r.Others, r.Used.Migrating > 0, partial
+	a.limit, a.unlinked = effective(r.Limit, a.used), r.Used.Unlinked > 0
 	a.left = posted.Min(a.limit.Minus(a.used).Minus(a.others)).Minus(pending).Minus(a.spent)
 	a.low = fop.Space{Bytes: a.left.Bytes / 2, Inodes: a.left.Inodes / 2}
+}
+
+// effective returns what a configured limit allows. Names, symlinks and small xattrs count for no bytes, but could
+// hold any amount of data. So a limit on bytes implies one on inodes unless that is set, and allows no new inodes while
+// it is exceeded.
+func effective(limit, used fop.Space) fop.Space {
+	if limit.Bytes == 0 {
+		return fop.Space{Bytes: unlimited, Inodes: cmp.Or(limit.Inodes, unlimited)}
+	}
+	limit.Inodes = cmp.Or(limit.Inodes, max(limit.Bytes/fop.QuotaInodeBytes, minInodes))
+	if used.Bytes > limit.Bytes {
+		limit.Inodes = min(limit.Inodes, used.Inodes)
+	}
+	return limit
 }
 
 // reservations keeps the accounts of a client.
@@ -275,7 +292,7 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 		if c, err := r.await(ctx, limits, need); c != nil || err != nil {
 			return c, err
 		}
-		switch fits, mayFit := r.prospects(limits, need); {
+		switch fits, mayFit := r.prospects(limits, need, time.Since(flushed) < closeTime); {
 		case fits: // the next renewal will post it
 		case flushed.IsZero(): // our own buffered changes may free space, or be counted twice
 			if _, err := r.bricks.Quota(ctx, &fop.QuotaReq{Req: own(), Of: limits[0], Flush: true}); err != nil {
@@ -291,8 +308,9 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 	}
 }
 
-// prospects reports whether there is unreserved space for need, and if not, whether waiting could help.
-func (r *reservations) prospects(limits []fop.GFID, need fop.Space) (fits, mayFit bool) {
+// prospects reports whether there is unreserved space for need, and if not, whether waiting could help. early says
+// that the change has not waited for closeTime yet.
+func (r *reservations) prospects(limits []fop.GFID, need fop.Space, early bool) (fits, mayFit bool) {
 	shrinking := time.Since(r.truncated.Get()) < r.truncateDelay
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -300,7 +318,8 @@ func (r *reservations) prospects(limits []fop.GFID, need fop.Space) (fits, mayFi
 	for _, dir := range limits {
 		a := r.account(dir)
 		fits = fits && a.unreserved().Covers(need)
-		mayFit = mayFit && (a.limit.Minus(a.used).Covers(need) || a.limit.Covers(need) && (a.migrating || shrinking))
+		mayFall := a.migrating || shrinking || a.unlinked && early
+		mayFit = mayFit && (a.limit.Minus(a.used).Covers(need) || a.limit.Covers(need) && mayFall)
 	}
 	return fits, mayFit
 }
