@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
@@ -19,7 +16,7 @@ import (
 )
 
 const (
-	// DefaultCredential is the file in which a machine outside the pool keeps its key, and what it knows of the pool.
+	// DefaultCredential is the file in which a machine outside the pool keeps its key, and what it knows of pools.
 	DefaultCredential = "/var/lib/gofs/client.json"
 	// serverCredential is what a server shows while its daemon is away, as early in a boot.
 	serverCredential = "/var/lib/gofs/" + mgmt.ServerCredential
@@ -29,7 +26,7 @@ const (
 // client of another, so it uses its own credential only for its own pool, or if it has no other. Naming a key file
 // that does not exist yet is how a user asks to start without a pool.
 func (o *Options) identify(ctx context.Context) (*identity.Self, error) {
-	invited, err := loadSelf(o.credentialFile())
+	invited, err := o.asClient()
 	if o.Credential != "" && !errors.Is(err, fs.ErrNotExist) {
 		return invited, err
 	}
@@ -39,6 +36,15 @@ func (o *Options) identify(ctx context.Context) (*identity.Self, error) {
 		return server, nil
 	}
 	return invited, err
+}
+
+// asClient is what this machine shows as an invited client of the mount's pool.
+func (o *Options) asClient() (*identity.Self, error) {
+	k, err := loadKeyFile(o.credentialFile())
+	if err != nil {
+		return nil, err
+	}
+	return k.credentialFor(o.Servers).Self()
 }
 
 // asServer is what this machine shows as a server of a pool; nil: it is none.
@@ -97,7 +103,7 @@ func (o *Options) dial(ctx context.Context, host, addr string) (*mgmt.Client, er
 // learnTrust notes the pool's present authority and servers, if this machine was invited. Else a detached server could
 // pass for one of the pool. What fails here is done with the next connection.
 func (o *Options) learnTrust(ctx context.Context, daemon *mgmt.Client, host string) {
-	c, err := identity.Load(o.credentialFile())
+	k, err := loadKeyFile(o.credentialFile())
 	if err != nil {
 		return
 	}
@@ -108,40 +114,25 @@ func (o *Options) learnTrust(ctx context.Context, daemon *mgmt.Client, host stri
 	if err != nil {
 		return
 	}
-	now.Servers = slices.Compact(slices.Sorted(slices.Values(slices.Concat(now.Servers, c.Servers, []string{host}))))
-	if !reflect.DeepEqual(*now, c.Trust) {
-		o.changeCredential(func(c *identity.Credential) error {
-			c.Trust = *now
-			return nil
-		})
+	learn := func(k *keyFile) (changed bool) {
+		p := k.choose(o.Servers)
+		return p != nil && k.update(p, *now, host)
+	}
+	if learn(k) {
+		changeKeyFile(o.credentialFile(), func(k *keyFile) error { learn(k); return nil })
 	}
 }
 
-// changeCredential changes this machine's credential, which is made if it has none. Mounts take turns: two new keys at
-// once would leave one mount with a key that the pool does not know.
-func (o *Options) changeCredential(change func(*identity.Credential) error) error {
-	file := o.credentialFile()
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	turn, err := os.OpenFile(file+".lock", os.O_CREATE|os.O_RDONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer turn.Close()
-	if err := syscall.Flock(int(turn.Fd()), syscall.LOCK_EX); err != nil {
-		return err
-	}
-	c, err := identity.Load(file)
-	if err != nil { // a damaged file has nothing to keep
-		if c, err = identity.NewGuest(); err != nil {
+// getAdmitted has a server note this machine's key, and records its pool beside those that the machine knows already.
+func (o *Options) getAdmitted(server string, present func(*identity.Credential) error) error {
+	return changeKeyFile(o.credentialFile(), func(k *keyFile) error {
+		c := k.Credential
+		if err := present(&c); err != nil {
 			return err
 		}
-	}
-	if err := change(c); err != nil {
-		return err
-	}
-	return c.Save(file)
+		k.admittedBy(c.Trust, server)
+		return nil
+	})
 }
 
 // certifyPause is how many seconds pass before a certificate is shown again. Each time the pool's log grows.
@@ -157,7 +148,7 @@ func (o *Options) showCertificate(ctx context.Context, server string) (shown boo
 	}
 	ctx, cancel := context.WithTimeout(ctx, bricksTimeout)
 	defer cancel()
-	err = o.changeCredential(func(c *identity.Credential) error { return own.Certify(ctx, o.address(server), c) })
+	err = o.getAdmitted(server, func(c *identity.Credential) error { return own.Certify(ctx, o.address(server), c) })
 	if err != nil {
 		return false, mgmt.Errorf("the certificate in %s was not accepted (%v): see the daemon log on %s, or run "+
 			"'gofs client invite' there to mount without a certificate", own, err, server)
@@ -168,12 +159,10 @@ func (o *Options) showCertificate(ctx context.Context, server string) (shown boo
 // acceptInvitation has the server that made the invitation note this machine's key.
 func (o *Options) acceptInvitation(ctx context.Context) (err error) {
 	for _, server := range o.Servers {
-		err = o.changeCredential(func(c *identity.Credential) error {
+		err = o.getAdmitted(server, func(c *identity.Credential) error {
 			ctx, cancel := context.WithTimeout(ctx, bricksTimeout) // the pool has to agree
 			defer cancel()
-			err := c.Accept(ctx, o.address(server), o.Invitation)
-			c.Servers = append(c.Servers, server)
-			return err
+			return c.Accept(ctx, o.address(server), o.Invitation)
 		})
 		if err == nil {
 			return nil

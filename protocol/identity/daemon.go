@@ -100,7 +100,8 @@ func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Sta
 	if s.requiresProof(me, nc) {
 		nc.Close()
 		return nil, Unproven, fmt.Errorf("%w: the server at %s cannot prove that it belongs to this machine's pool; "+
-			"to mount from another pool, name a separate key file with -o credential=FILE", mgmt.ErrConnection, host)
+			"if it is in another pool, mount with an invitation from that one, or if it admits this machine by "+
+			"address, name an unused key file with -o credential=FILE", mgmt.ErrConnection, host)
 	}
 	return s.clientOn(nc, Unproven)
 }

@@ -317,6 +317,23 @@ func TestOwnAuthority(t *testing.T) {
 	p.wantRefusedLater()
 }
 
+// Accepting a second pool's invitation leaves the machine's access to the first one alone.
+func TestInvitedByTwoPools(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 2)
+	for _, n := range p.nodes {
+		n.must("volume", "create", "v", n.addr+":"+n.path("bricks/v"), "force")
+		n.must("volume", "start", "v")
+		line := strings.Fields(n.must("client", "invite", "laptop"))
+		p.mountWith(n.addr+":/v", ","+line[slices.Index(line, "-o")+1])
+		p.sh("echo %s >%s/f && umount %[2]s", n.addr, p.mnt)
+	}
+	for _, n := range p.nodes {
+		p.mountWith(n.addr+":/v", ",retry=0")
+		p.sh("grep -x %s %s/f && umount %[2]s", n.addr, p.mnt)
+	}
+}
+
 func TestInvitedOnly(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)

@@ -1,0 +1,134 @@
+package mount
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// A keyFile is the content of a client's credential file: its key, and how it recognizes each pool that has invited it.
+// A mount trusts only one of these pools, which it chooses by the names of its servers. Otherwise any of them could
+// pose as another.
+type keyFile struct {
+	// Credential has the key. Its Trust repeats that of the first pool, and is all that earlier versions wrote.
+	identity.Credential
+	Pools []knownPool `json:"pools,omitempty"` // oldest first
+}
+
+type knownPool struct {
+	mgmt.Trust
+	// Names are those under which this machine has reached the pool. No two pools share one. They take precedence over
+	// Trust.Servers, because two sites may both call a server s1.
+	Names []string `json:"names,omitempty"`
+}
+
+func loadKeyFile(file string) (*keyFile, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	k := &keyFile{}
+	if err := json.Unmarshal(text, k); err != nil {
+		return nil, fmt.Errorf("%s cannot be read: %w", file, err)
+	}
+	if len(k.Pools) == 0 && k.Authority != nil {
+		k.Pools = []knownPool{{Trust: k.Trust}}
+	}
+	return k, nil
+}
+
+// choose returns the pool for a mount of these servers: the first one unless a name says otherwise, or nil if there is
+// none.
+func (k *keyFile) choose(servers []string) *knownPool {
+	anyOf := func(names []string) bool {
+		return slices.ContainsFunc(names, func(name string) bool {
+			return slices.ContainsFunc(servers, func(s string) bool { return strings.EqualFold(s, name) })
+		})
+	}
+	i := slices.IndexFunc(k.Pools, func(p knownPool) bool { return anyOf(p.Names) })
+	if i < 0 {
+		i = slices.IndexFunc(k.Pools, func(p knownPool) bool { return anyOf(p.Servers) })
+	}
+	if len(k.Pools) == 0 {
+		return nil
+	}
+	return &k.Pools[max(i, 0)]
+}
+
+// credentialFor returns the key together with the pool for a mount of these servers.
+func (k *keyFile) credentialFor(servers []string) *identity.Credential {
+	c := k.Credential
+	if p := k.choose(servers); p != nil {
+		c.Trust = p.Trust
+	}
+	return &c
+}
+
+// admittedBy records a pool that has admitted this machine through host. The pool may be known already.
+func (k *keyFile) admittedBy(trust mgmt.Trust, host string) {
+	i := slices.IndexFunc(k.Pools, func(p knownPool) bool {
+		return bytes.Equal(p.Authority, trust.Authority) || p.Pool != "" && p.Pool == trust.Pool
+	})
+	if i < 0 {
+		i, k.Pools = len(k.Pools), append(k.Pools, knownPool{})
+	}
+	k.update(&k.Pools[i], trust, host)
+}
+
+// update replaces the trust of p with what its server at host has said, and reports whether that changed anything.
+func (k *keyFile) update(p *knownPool, trust mgmt.Trust, host string) (changed bool) {
+	servers := slices.Concat(trust.Servers, p.Servers, []string{host})
+	trust.Servers = slices.Compact(slices.Sorted(slices.Values(servers)))
+	isHost := func(name string) bool { return strings.EqualFold(name, host) }
+	if reflect.DeepEqual(trust, p.Trust) && slices.ContainsFunc(p.Names, isHost) {
+		return false
+	}
+	for i := range k.Pools {
+		k.Pools[i].Names = slices.DeleteFunc(k.Pools[i].Names, isHost)
+	}
+	p.Trust, p.Names = trust, append(p.Names, host)
+	k.Trust = k.Pools[0].Trust
+	return true
+}
+
+// changeKeyFile changes a credential file, which is created if there is none. Mounts take turns: two new keys at once
+// would leave one mount with a key that its pool does not know.
+func changeKeyFile(file string, change func(*keyFile) error) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	turn, err := os.OpenFile(file+".lock", os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer turn.Close()
+	if err := syscall.Flock(int(turn.Fd()), syscall.LOCK_EX); err != nil {
+		return err
+	}
+	k, err := loadKeyFile(file)
+	if err != nil { // a damaged file has nothing to keep
+		c, err := identity.NewGuest()
+		if err != nil {
+			return err
+		}
+		k = &keyFile{Credential: *c}
+	}
+	if err := change(k); err != nil {
+		return err
+	}
+	text, err := json.Marshal(k)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(file, text, 0o600)
+}

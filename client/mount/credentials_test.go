@@ -1,0 +1,47 @@
+package mount
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+func TestKeyFileKeepsPoolsApart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "client.json")
+	old, _ := identity.NewGuest() // as an earlier version wrote it
+	old.Trust = mgmt.Trust{Authority: []byte("home"), Servers: []string{"s1", "s2"}}
+	if err := old.Save(file); err != nil {
+		t.Fatal(err)
+	}
+	admit := func(host, authority, pool string, want map[string]string) {
+		t.Helper()
+		trust := mgmt.Trust{Authority: []byte(authority), Pool: pool, Servers: []string{"s1", "far2"}}
+		if err := changeKeyFile(file, func(k *keyFile) error { k.admittedBy(trust, host); return nil }); err != nil {
+			t.Fatal(err)
+		}
+		k, _ := loadKeyFile(file)
+		for server, authority := range want {
+			if got := k.credentialFor([]string{server}).Authority; string(got) != authority {
+				t.Errorf("a mount of %s trusts %s, want %s", server, got, authority)
+			}
+		}
+	}
+	admit("s1.far", "far", "B", map[string]string{"s1": "home", "S1.far": "far", "far2": "far", "alias": "home"})
+	admit("far2", "rekeyed", "B", map[string]string{"s1": "home", "s1.far": "rekeyed"})
+	admit("s2", "rekeyed", "B", map[string]string{"s1": "home", "s2": "rekeyed"}) // s2 has changed pools
+}
+
+func FuzzKeyFile(f *testing.F) {
+	f.Add(`{"authority":"YQ==","pools":[{"names":["s1"]}]}`)
+	file := filepath.Join(f.TempDir(), "client.json")
+	f.Fuzz(func(_ *testing.T, text string) {
+		os.WriteFile(file, []byte(text), 0o600)
+		if k, err := loadKeyFile(file); err == nil {
+			k.credentialFor([]string{"s1"}).Self()
+			k.admittedBy(mgmt.Trust{}, "s1")
+		}
+	})
+}
