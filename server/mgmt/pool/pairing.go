@@ -64,8 +64,8 @@ func judgeProbe(from netip.AddrPort, networks []net.Addr, invitedOnly bool, age 
 		return mgmt.Errorf("that node accepts probes only from private or directly connected networks, and this one "+
 			"came from %s: %s", ip, invite)
 	case from.Port() > highestProbePort:
-		return mgmt.Errorf("that node accepts probes only from privileged ports, and this one came from port %d, "+
-			"perhaps through NAT: %s", from.Port(), invite)
+		return mgmt.Errorf("that node accepts probes only from privileged ports, and NAT may have changed that of "+
+			"this one: %s", invite)
 	case age.Abs() > pairingTime:
 		return mgmt.Errorf("that node has been in a pool, or was first started more than an hour ago: run "+
 			"'gofs peer accept' on it and probe again. On a network that you do not trust, %s", invite)
