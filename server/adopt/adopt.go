@@ -17,6 +17,7 @@ import (
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -157,18 +158,18 @@ func (c *crew) checkClients(volume string, old *usage, r *Report) {
 	}
 	options := c.nodes[0].State.Volumes[volume].Options
 	trickling := options["performance.write-behind-trickling-writes"]
-	tls := isOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
+	tls := volgen.IsOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
 	switch {
 	case tls && names != nil:
 		r.add(Blocks, "The gateway does not speak TLS, so these clients of volume %s have to unmount, and to come "+
 			"back with 'mount -t gofs': %s", volume, list(names))
-	case tls && !isOn(options["server.ssl"]):
+	case tls && !volgen.IsOn(options["server.ssl"]):
 		r.add(Risk, "Volume %s is protected by TLS on glusterd's port alone, so afterwards only auth.allow would keep "+
 			"machines out. Turn server.ssl and client.ssl on", volume)
 	case tls:
 		r.add(Differs, "Volume %s needs 'mount -t gofs', because the gateway does not speak TLS", volume)
 	case names == nil:
-	case trickling != "" && !isOn(trickling):
+	case trickling != "" && !volgen.IsOn(trickling):
 		r.add(Blocks, "Idle clients of volume %s may keep writes buffered, and would lose them. Reset its "+
 			"performance.write-behind-trickling-writes, and remount them", volume)
 	default:

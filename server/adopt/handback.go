@@ -132,7 +132,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 		switch value, set := now[key]; {
 		case value == before[key], key == volgen.GlusterClients, key == writeBack, key == "client.ssl":
 		case key == "server.ssl":
-			if isOn(value) != isOn(before[key]) {
+			if volgen.IsOn(value) != volgen.IsOn(before[key]) {
 				r.add(Blocks, "Volume %s: server.ssl has changed since the adoption, and GlusterFS cannot use gofs's "+
 					"certificates. Check auth.allow, and change it back", v.Name)
 			}
@@ -142,11 +142,11 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 			delete(options, key)
 		}
 	}
-	if v.Sharded && !isOn(options["features.shard"]) {
+	if v.Sharded && !volgen.IsOn(options["features.shard"]) {
 		options["features.shard"] = "on"
 		r.add(Differs, "Volume %s gets features.shard on, without which GlusterFS would corrupt sharded files", v.Name)
 	}
-	if isOn(options[volgen.Bitrot]) || isOn(before[volgen.Bitrot]) {
+	if volgen.IsOn(options[volgen.Bitrot]) || volgen.IsOn(before[volgen.Bitrot]) {
 		options[volgen.Bitrot], options[volgen.Scrub] = "off", "Inactive"
 		r.add(Differs, "Volume %s: bitrot detection is turned off. Remove the trusted.bit-rot xattrs from the bricks "+
 			"before you enable it, or GlusterFS takes the files that have changed for corrupt", v.Name)
@@ -176,7 +176,7 @@ func (h *handback) returnQuota(next *glusterd.Volume, v *store.Volume, r *Report
 		}
 	}
 	const deem = "features.quota-deem-statfs"
-	if value, _ := v.Option(deem); !isOn(value) {
+	if value, _ := v.Option(deem); !volgen.IsOn(value) {
 		h.Commands = append(h.Commands, []string{"volume", "set", v.Name, deem, "off"})
 	}
 	next.Options["features.quota"], next.Options["features.inode-quota"] = "off", "off"

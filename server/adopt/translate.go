@@ -25,8 +25,6 @@ var statuses = []store.Status{store.Created, store.Started, store.Stopped}
 
 const writeBack = "performance.write-back"
 
-func isOn(value string) bool { on, _ := volgen.Bool(value); return on }
-
 func hasPrefix(key string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
@@ -219,10 +217,10 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 		r.add(Differs, "Volume %s: the servers are added to auth.allow, since GlusterFS admits them anyway", v.Name)
 	} else if rejected := options["auth.reject"]; rejected != "" {
 		r.add(Carries, "Volume %s goes on refusing %s (auth.reject), and no other address", v.Name, rejected)
-	} else if !isOn(options["server.ssl"]) {
+	} else if !volgen.IsOn(options["server.ssl"]) {
 		r.add(Carries, "Volume %s stays open to every machine (auth.allow *)", v.Name)
 	}
-	if isOn(options["features.quota"]) {
+	if volgen.IsOn(options["features.quota"]) {
 		v.EnableQuota()
 		v.Quota.Inherit = strconv.Itoa(old.Header.Int("quota-version"))
 		delete(options, "features.quota")
@@ -230,12 +228,12 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 		r.add(Differs, "Volume %s: its quota limits apply again once gofs has counted the files, in the background. "+
 			"Sparse files then count with their full size", v.Name)
 	}
-	if isOn(options[volgen.Bitrot]) {
+	if volgen.IsOn(options[volgen.Bitrot]) {
 		r.add(Differs, "Volume %s: gofs ignores GlusterFS's bitrot signatures, and computes its own checksums", v.Name)
 	} else {
 		delete(options, volgen.Bitrot) // doctor recommends checksums until they are declined in gofs
 	}
-	if isOn(options["server.root-squash"]) || isOn(options["server.all-squash"]) {
+	if volgen.IsOn(options["server.root-squash"]) || volgen.IsOn(options["server.all-squash"]) {
 		r.add(Differs, "Volume %s: squashing also applies to mounts on the servers", v.Name)
 	}
 	var idle []string

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -51,7 +52,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 	})
 	// The job can arrive before the volfile that turns the checksums on.
 	for asked := time.Now(); s.files.Report() == nil; {
-		if sleep(ctx, 100*time.Millisecond) != nil || time.Since(asked) > fetchTimeout {
+		if sleep.For(ctx, 100*time.Millisecond) != nil || time.Since(asked) > fetchTimeout {
 			return fmt.Errorf("brick %s keeps no checksums; see its log", b.cfg.Path)
 		}
 	}
@@ -145,17 +146,9 @@ func (p *pace) rest(ctx context.Context, mode string) error {
 	case mode == "aggressive" || !p.busy():
 		return ctx.Err()
 	case mode == "normal":
-		return sleep(ctx, worked)
+		return sleep.For(ctx, worked)
 	}
-	return sleep(ctx, 9*worked)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
+	return sleep.For(ctx, 9*worked)
 }
 
 // scrubUrgent scrubs the files that should not wait for the next job, until ctx ends.

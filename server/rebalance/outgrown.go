@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -26,7 +27,7 @@ func MakeRoom(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
 	// A set is usable as soon as it has a quorum, but a set of two also needs the brick that is still connecting.
 	for begin := time.Now(); ; {
 		err := m.MakeRoom(ctx, g, need)
-		if !fop.IsDown(err) || time.Since(begin) > patience || sleep(ctx, connecting) != nil {
+		if !fop.IsDown(err) || time.Since(begin) > patience || sleep.For(ctx, connecting) != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/shard"
@@ -42,7 +43,7 @@ func PurgeShards(ctx context.Context, cfg Config) error {
 	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: own, GFID: fop.RootGFID}); err != nil { // waits for a quorum
 		return err
 	}
-	if err := sleep(ctx, stragglers); err != nil {
+	if err := sleep.For(ctx, stragglers); err != nil {
 		return err
 	}
 	files, err := shard.Purge(ctx, sharder)

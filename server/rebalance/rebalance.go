@@ -22,6 +22,7 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/xlators/graph"
@@ -108,7 +109,7 @@ const (
 // after an order that could not reach us.
 func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
 	var heard time.Time
-	for was := false; ctx.Err() == nil; sleep(ctx, askDaemon) {
+	for was := false; ctx.Err() == nil; sleep.For(ctx, askDaemon) {
 		if p.daemonAttends(ctx) {
 			heard = time.Now()
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/mem"
@@ -30,7 +31,7 @@ func running(t *testing.T, dir string, f func(*mgmt.Client)) {
 			t.Error(err)
 		}
 	}()
-	for sleep(ctx, time.Millisecond) == nil {
+	for sleep.For(ctx, time.Millisecond) == nil {
 		if c, err := mgmt.Dial(ctx, cfg.Socket); err == nil {
 			defer c.Close()
 			f(c)

@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -84,7 +85,7 @@ func (w *walker) walk(ctx context.Context) error {
 		w.state.count(func(p *mgmt.RebalanceProgress) {
 			p.Waiting = fmt.Sprintf("%d files could not be moved yet, such as %s", files, last)
 		})
-		if err := sleep(ctx, betweenPasses); err != nil {
+		if err := sleep.For(ctx, betweenPasses); err != nil {
 			return err
 		}
 		w.state.nextPass()
@@ -107,7 +108,7 @@ func (w *walker) awaitAll(ctx context.Context) error {
 		if len(away) == 0 {
 			return nil
 		}
-		if err := sleep(ctx, connecting); err != nil {
+		if err := sleep.For(ctx, connecting); err != nil {
 			return err
 		}
 	}
@@ -318,20 +319,9 @@ func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, d
 				p.Waiting = w.notConnected(away)
 			}
 		})
-		if err := sleep(ctx, patience); err != nil {
+		if err := sleep.For(ctx, patience); err != nil {
 			return err
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -449,7 +439,7 @@ func (w *walker) awaitBricks(ctx context.Context, file string) bool {
 		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
 			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
 	})
-	sleep(ctx, patience)
+	sleep.For(ctx, patience)
 	w.pace.awaitResume(ctx)
 	return ctx.Err() == nil
 }

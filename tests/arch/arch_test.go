@@ -75,6 +75,7 @@ var laws = []law{
 		why: "only posix sees every change of a file"},
 	{of: "internal/tally", not: "...", unless: "xlators/fop", why: "the books of quotas are pure"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
+	{of: "internal/sleep", not: "...", why: "anything may have to wait"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab internal/project", not: "...", why: "they speak to the operating system only"},
 	{of: "internal/tuning", not: "...", why: "work-arounds know nothing of what they speed up"},

@@ -29,7 +29,7 @@ func IsAccess(key string) bool {
 func (v *Volume) Proves() bool { return v.Options["client.ssl"] != "" }
 
 func (v *Volume) squashes() bool {
-	return isOn(v.Options["server.root-squash"]) || isOn(v.Options["server.all-squash"])
+	return IsOn(v.Options["server.root-squash"]) || IsOn(v.Options["server.all-squash"])
 }
 
 // An Allowance is one part of auth.allow: "ADDRESS", which is for the whole volume, or "/DIR(ADDRESS|ADDRESS)".
@@ -107,7 +107,7 @@ func Access(v *Volume) *volfile.Node {
 	} else if _, ok := v.Options["auth.allow"]; ok {
 		n.Set("servers", v.hosts()) // are let in all the same
 	}
-	if isOn(v.Options["features.read-only"]) {
+	if IsOn(v.Options["features.read-only"]) {
 		n.Set("read-only", "on")
 	}
 	var invited []string
@@ -128,7 +128,7 @@ func Access(v *Volume) *volfile.Node {
 
 // checkAccess is CheckTogether for these options.
 func checkAccess(v *Volume) error {
-	if isOn(v.Options["server.ssl"]) && !isOn(v.Options["client.ssl"]) {
+	if IsOn(v.Options["server.ssl"]) && !IsOn(v.Options["client.ssl"]) {
 		return errors.New(
 			"with server.ssl on and client.ssl off, no client could mount the volume; set client.ssl first")
 	}
@@ -145,7 +145,7 @@ func OpenNote(v *Volume) string {
 	switch allow := v.Options["auth.allow"]; {
 	case allow == AllowNone:
 		return ""
-	case isOn(v.Options["server.ssl"]):
+	case IsOn(v.Options["server.ssl"]):
 		return "server.ssl is on: machines in auth.allow need an invitation or a certificate, too"
 	}
 	return "warning: any user on a machine that has, or spoofs, an address in auth.allow can access the volume as " +

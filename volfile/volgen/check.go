@@ -37,7 +37,7 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if !isBool(value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not a valid boolean value", a.opt, value, value)
 		}
-		if a.key == "features.shard" && isOn(value) {
+		if a.key == "features.shard" && IsOn(value) {
 			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
 	case number, count:
@@ -148,12 +148,13 @@ func validAddress(s string) bool {
 	})
 }
 
-func isBool(s string) bool { return isOn(s) || slices.Contains(alwaysOff, strings.ToLower(s)) }
+func isBool(s string) bool { return IsOn(s) || slices.Contains(alwaysOff, strings.ToLower(s)) }
 
-func isOn(s string) bool { return slices.Contains(alwaysOn, strings.ToLower(s)) }
+// IsOn reports whether the value of an option means on.
+func IsOn(s string) bool { return slices.Contains(alwaysOn, strings.ToLower(s)) }
 
 // Bool reads a boolean as options have them; ok is false for anything else.
-func Bool(s string) (value, ok bool) { return isOn(s), isBool(s) }
+func Bool(s string) (value, ok bool) { return IsOn(s), isBool(s) }
 
 // LogLevels are the names of levels of logs.
 func LogLevels() []string { return slices.Clone(logLevels) }

@@ -65,7 +65,7 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 	case "cluster.max-op-version":
 		return "", "", errors.New("Not a valid option to set")
 	case "cluster.max-bricks-per-process":
-		if !isOn(set["cluster.brick-multiplex"]) {
+		if !IsOn(set["cluster.brick-multiplex"]) {
 			return "", "", errors.New("Brick-multiplexing is not enabled. Please enable brick multiplexing before " +
 				"trying to set this option.")
 		}
@@ -90,7 +90,7 @@ func (g *global) checkPlain(value string) error {
 	switch {
 	case g.def == "disable" && !isBool(value):
 		return fmt.Errorf("%s is not a valid boolean value. %s expects a valid boolean value.", value, g.key)
-	case g.off && isOn(value):
+	case g.off && IsOn(value):
 		return fmt.Errorf("option %s does not apply to gofs: %s", g.key, g.why)
 	case g.def == "disable":
 		return nil

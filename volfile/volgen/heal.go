@@ -67,7 +67,7 @@ func HealGraph(vols []HealVolume) *volfile.Graph {
 }
 
 // off tells whether a switch is set to off.
-func off(value string) bool { return value != "" && !isOn(value) }
+func off(value string) bool { return value != "" && !IsOn(value) }
 
 // HealSwitch returns the option that turns the heal daemon on or off for a volume with this Redundancy.
 func HealSwitch(redundancy int) string {

@@ -65,7 +65,7 @@ func isMoot(key string) bool {
 // asks for nothing special.
 func usual(key, value string) bool {
 	def := defaultOf(key)
-	return def != unset && (value == def || isSwitch(def) && isBool(value) && isOn(value) == isOn(def))
+	return def != unset && (value == def || isSwitch(def) && isBool(value) && IsOn(value) == IsOn(def))
 }
 
 // defaultOf returns the default of an option of the table.

@@ -118,7 +118,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
-	if full == "features.quota-deem-statfs" && isOn(value) && v.Quota.Version == 0 {
+	if full == "features.quota-deem-statfs" && IsOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {

@@ -63,10 +63,10 @@ func isQuotaSwitch(key string) bool { return key == "features.quota" || key == "
 func checkQuota(v *Volume) error {
 	switch paths, set := v.Options["storage.gfid2path"]; {
 	case v.Quota.Version == 0:
-	case !isOn(v.Options["features.quota"]) || !isOn(v.Options["features.inode-quota"]):
+	case !IsOn(v.Options["features.quota"]) || !IsOn(v.Options["features.inode-quota"]):
 		return fmt.Errorf("quota is enabled; to turn it off and delete all limits, run gofs volume quota %s disable",
 			v.Name)
-	case set && !isOn(paths):
+	case set && !IsOn(paths):
 		return errors.New("quota needs storage.gfid2path to be on, to know which directory a file is in")
 	}
 	return nil

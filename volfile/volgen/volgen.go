@@ -233,7 +233,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		apply(v, last, side{})
 	}
 	last = addQuota(g, v, last)
-	if isOn(v.Options["features.read-only"]) {
+	if IsOn(v.Options["features.read-only"]) {
 		last = g.Add(&volfile.Node{Name: v.Name + "-read-only", Type: "features/read-only",
 			Subvolumes: []string{last.Name}})
 		apply(v, last, side{})

@@ -116,8 +116,3 @@ func expired(s *store.Session, rounds []*store.Snapshot) (ids []uint64) {
 	}
 	return ids
 }
-
-func isOn(value string) bool {
-	on, _ := volgen.Bool(value)
-	return on
-}

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -78,7 +80,7 @@ const notice = 3 * time.Second
 // preserve ends the role Demoting. It keeps the volume's files in a snapshot that only a user will delete.
 func (e end) preserve(ctx context.Context, kind string, next store.Role, r *mgmt.GeoReply) (end, error) {
 	e.announce(ctx)
-	sleep(ctx, notice)
+	sleep.For(ctx, notice)
 	t, hasFiles, err := e.inspect(ctx, e.v)
 	if err != nil {
 		return e, err
@@ -262,7 +264,7 @@ func (e end) promote(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) erro
 	if e, _ = e.latest(); checkStarted(e.v) != nil {
 		r.Note += fmt.Sprintf("But %v\n", checkStarted(e.v))
 	}
-	if value, _ := e.v.Option("features.read-only"); isOn(value) {
+	if value, _ := e.v.Option("features.read-only"); volgen.IsOn(value) {
 		r.Note += fmt.Sprintf("It stays read-only until you run: gofs volume set %s features.read-only off\n", e.v.Name)
 	}
 	return err

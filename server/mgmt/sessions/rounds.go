@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
@@ -81,15 +82,8 @@ func (c *coordinator) run(ctx context.Context, began end, job string) {
 			return !due && now.Checkpoint.Set.Equal(e.Checkpoint.Set) &&
 				now.Options["sync_interval"] == e.Options["sync_interval"]
 		})
-		sleep(waiting, rest)
+		sleep.For(waiting, rest)
 		stop()
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -205,7 +199,7 @@ func (c *coordinator) send(ctx context.Context, w *worker) error {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		if sleep(ctx, 3*geo.Silence); ctx.Err() == nil && w.Problem != "" {
+		if sleep.For(ctx, 3*geo.Silence); ctx.Err() == nil && w.Problem != "" {
 			_ = w.set(ctx, func(change *store.ChangeSession) { change.Problem = "" }) // the commit does it too
 		}
 	})

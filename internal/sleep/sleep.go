@@ -1,0 +1,16 @@
+// Package sleep is time.Sleep for code that has a context.
+package sleep
+
+import (
+	"context"
+	"time"
+)
+
+// For waits for d, or until ctx ends. It returns ctx.Err().
+func For(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err()
+}
