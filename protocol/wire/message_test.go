@@ -69,7 +69,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Fence", "Binding",
 		"Acknowledged"},
-	reflect.TypeFor[fop.Caller]():        {"Client", "Mount"},
+	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.LkReq]():         {"Check"},
