@@ -134,7 +134,9 @@ func TestQuotaLimits(t *testing.T) {
 		c.waitFor(time.Minute, c.unclean) // the bricks have seen no refusal, and a stale one would still count d/f
 		fill("d/f", 9<<20)
 		run("rm d/f d/same; mv free/tree d")
+		run(`exec 3>d/deleted; rm d/deleted; head -c 3M /dev/zero >&3; sync -f .; refused truncate -s 2M d/tree/g`)
 		fill("d/tree/g", 4<<20)
+		run(`refused setfattr -n user.a -v $(printf %02000d) d/old; setfattr -n user.a -v small d/old`)
 		run("mv d/inner free; echo more >>d/old; refused truncate -s 3M free/inner/f")
 		c.awaitQuotaCounts(m, 2)
 
