@@ -160,6 +160,7 @@ func (t *trial) createVolume() {
 // createSecondary starts geo-replication to a pool of one server.
 func (t *trial) createSecondary() {
 	far := t.join(4)
+	t.sh("mkdir %s", far.path(""))
 	far.ownDisk("1G")
 	far.start()
 	t.secondary = &site{node: far, nodes: []*node{far}, volume: "copy"}

@@ -14,6 +14,10 @@ import (
 // file is just migrating: the brick waits for the acknowledgement then, and the file stays.
 const openPatience = 250 * time.Millisecond
 
+// openWithin is how long a file may stay open without the bricks knowing. Until then it depends on this client to
+// answer a recall in time, or another client's unlink takes the file away. Most files are closed much sooner.
+const openWithin = 250 * time.Millisecond
+
 // opener is the caller for opening a file on the bricks: the program was allowed to open it.
 var opener = fop.Caller{Role: fop.Translator}
 
@@ -26,6 +30,8 @@ type file struct {
 	turn   turn        // held while the file is opened on the bricks
 	child  xlator.File // guarded by turn; nil: it is not open there
 	closed bool        // guarded by turn
+	// due opens it there after openWithin, and counts in memory.opening until then. It is nil if Open has done that.
+	due *time.Timer
 }
 
 // A turn is held by one goroutine at a time. It is no mutex, since its holder waits for bricks.
@@ -35,7 +41,7 @@ func newTurn() turn    { return make(turn, 1) }
 func (t turn) take()   { t <- struct{}{} }
 func (t turn) giveUp() { <-t }
 
-// Open implements xlator.Xlator. A file that is only read is opened on the bricks when that is needed.
+// Open implements xlator.Xlator. A file that is only read is opened on the bricks when that is needed, or soon.
 func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	t := c.ask(&q.Req)
 	f := &file{c: c, gfid: q.GFID, flags: q.Flags, turn: newTurn()}
@@ -43,6 +49,11 @@ func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 		if a, ok := c.openLater(t, f); ok {
 			// The recall at the end of an epoch may just have missed f, and no brick would call back for it.
 			if epoch, _ := c.source.Promised(); epoch == t.epoch {
+				c.opening.Add(1)
+				f.due = time.AfterFunc(openWithin, func() {
+					defer c.opening.Done()
+					f.opened(context.Background()) // an error comes again when the file is read
+				})
 				return &xlator.OpenReply{File: f, OpenAnswer: fop.OpenAnswer{Iatt: a}}, nil
 			}
 			if err := f.Close(); err != nil {
@@ -317,6 +328,9 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 
 // Close closes the file where it is open.
 func (f *file) Close() error {
+	if f.due != nil && f.due.Stop() {
+		f.c.opening.Done()
+	}
 	f.turn.take()
 	defer f.turn.giveUp()
 	f.closed = true

@@ -193,3 +193,23 @@ func TestOpenWhileEpochEnds(t *testing.T) {
 		t.Error("the bricks do not know that the file is open")
 	}
 }
+
+// A file that has been open for a while survives its removal, although its client misses the recall.
+func TestRemovedWhileClientSleeps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, brick := t.Context(), newBrick(t)
+		reader, link := connect(t, brick, 1)
+		other, _ := connect(t, brick, 2)
+		g := mknod(t, other, "f")
+		seen(ctx, reader, fop.RootGFID, fop.GFID{}, "f")
+		f := must(reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})).File
+		defer f.Close()
+		time.Sleep(time.Second)
+		link.SetRule(func(fop.Fop, any) faults.Action { return faults.Action{Err: syscall.ENOTCONN} })
+		must(other.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}))
+		link.SetRule(nil)
+		if _, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)}); err != nil {
+			t.Errorf("reading the open file: %v", err)
+		}
+	})
+}
