@@ -299,7 +299,7 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	}
 	if h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
 		if b.closeWaits() || len(b.locks.On(h.node.gfid)) > 0 { // the next holder must see the writes
-			b.awaitWrites(h, &in.InHeader, in.LockOwner)
+			b.awaitWrites(h, &in.InHeader)
 		}
 		if err := b.journal.closing(h.node); err != nil {
 			return status(err)

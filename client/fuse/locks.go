@@ -48,7 +48,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	holder := lockHolder{in.Owner, q.Flock}
 	if q.Type != fop.LkWrite {
 		b.writeBack(h.node, holder, q)
-		b.awaitWrites(h, &in.InHeader, in.Owner)
+		b.awaitWrites(h, &in.InHeader)
 		if err := b.journal.admit(h.node.gfid.Head()); err != nil { // the lock stays until the writes have arrived
 			return nil, status(err)
 		}

@@ -49,11 +49,11 @@ func (b *Bridge) laterWrite(n *node, c *unsentChange, data []byte) fop.Later {
 }
 
 // awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.
-func (b *Bridge) awaitWrites(h *fileHandle, in *gofuse.InHeader, owner uint64) {
+func (b *Bridge) awaitWrites(h *fileHandle, in *gofuse.InHeader) {
 	if !h.node.buffered.TryLock() {
 		// The request has the writes sent now. Its answer proves nothing, because after a change of the volume they may
 		// be queued in the previous graph.
-		h.file.Flush(background, &fop.FlushReq{Req: b.req(in), Owner: fop.LkOwner(owner), NoLocks: true})
+		h.file.Flush(background, &fop.FlushReq{Req: b.req(in), NoLocks: true}) // owner 0 has none
 		h.node.buffered.Lock()
 	}
 	h.node.buffered.Unlock()

@@ -25,12 +25,36 @@ func (s *graphSwitch) changing(gfid fop.GFID) *sync.RWMutex {
 
 // takeLocks takes the locks that programs have through f on the handle to as well. If the volume has the same bricks as
 // before, these know the locks. If not, they are copied from the handle that has them.
+//
+// If neither can vouch for them, they are lost. That is no error, since the file has to move all the same: the bricks
+// may never admit the old generation again.
 func (f *openFile) takeLocks(ctx context.Context, from, to *handle) error {
 	held := f.s.held.Of(f.gfid, f.number)
-	if xlator.ReclaimLocks(ctx, to.file, held) == nil {
+	if f.checkLocks() != nil {
 		return nil
 	}
-	return xlator.CopyLocks(ctx, from.file, to.file, held)
+	refusal := xlator.ReclaimLocks(ctx, to.file, held)
+	if refusal == nil {
+		return nil
+	}
+	err := xlator.CopyLocks(ctx, from.file, to.file, held)
+	if err != nil && fop.Errno(refusal) == syscall.EBADFD && xlator.CheckLocks(ctx, from.file) != nil {
+		f.lostLocks.Store(true)
+		return nil
+	}
+	return err
+}
+
+// checkLocks returns EBADFD if the file has lost locks in a move, until its program has given them all up.
+func (f *openFile) checkLocks() error {
+	if !f.lostLocks.Load() {
+		return nil
+	}
+	if len(f.s.held.Of(f.gfid, f.number)) > 0 {
+		return syscall.EBADFD
+	}
+	f.lostLocks.Store(false)
+	return nil
 }
 
 // unmoving does a request that changes locks where the file is. It does not move meanwhile.
@@ -64,8 +88,12 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return f.awaitLock(ctx, q)
 	}
 	return unmoving(ctx, f, func(p *handle) (*fop.LkReply, error) {
+		lost := f.checkLocks()
+		if lost != nil && q.Type != fop.LkUnlock {
+			return nil, lost
+		}
 		r, err := p.file.Lk(ctx, q)
-		if err == nil || q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
+		if err = cmp.Or(lost, err); err == nil || q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
 			f.s.held.Record(f.gfid, f.number, q)
 		}
 		return r, err
@@ -77,6 +105,10 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 func (f *openFile) awaitLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	for {
 		p := f.use(ctx)
+		if err := f.checkLocks(); err != nil {
+			f.release(p)
+			return nil, err
+		}
 		wait, stop := context.WithCancel(ctx)
 		f.mu.Lock()
 		unwatch, unwatchEnd := context.AfterFunc(p.current, stop), context.AfterFunc(f.s.ctx, stop)
@@ -114,5 +146,5 @@ func (f *openFile) endWait(ctx context.Context, p *handle, q *fop.LkReq, err err
 	if at == p {
 		return err
 	}
-	return cmp.Or(err, f.takeLocks(ctx, p, at))
+	return cmp.Or(err, f.takeLocks(ctx, p, at), f.checkLocks())
 }

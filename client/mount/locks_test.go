@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"context"
 	"sync"
 	"syscall"
 	"testing"
@@ -51,4 +52,32 @@ func TestWaiterKeepsItsReadLock(t *testing.T) {
 		}
 		waiter.Wait()
 	})
+}
+
+// cutOff is a graph that the bricks no longer admit.
+type cutOff struct{ xlator.File }
+
+func (*cutOff) Lk(context.Context, *fop.LkReq) (*fop.LkReply, error) { return nil, syscall.ENOTCONN }
+
+// A mount is frozen while the volume changes, and loses a lock. Its file moves to the new graph all the same.
+func TestLostLockMoves(t *testing.T) {
+	brick := newBrick(t)
+	s := newGraphSwitch(on(brick), quiet())
+	defer s.Close()
+	f, _ := create(t, s, "f")
+	defer f.Close()
+	must(t, lk(t, f, 1, fop.LkSet, fop.LkWrite, 0, 10))
+	old := f.(*openFile).at
+	must(t, lk(t, old.file, 1, fop.LkSet, fop.LkUnlock, 0, 10))
+	old.file = &cutOff{old.file}
+	s.install(on(brick))
+	s.moving.Wait()
+	write := func() error {
+		_, err := f.Writev(t.Context(), &fop.WritevReq{Req: asRoot, Data: []byte("x")})
+		return err
+	}
+	if w, u := write(), lk(t, f, 1, fop.LkSet, fop.LkUnlock, 0, 10); w != syscall.EBADFD || u != syscall.EBADFD {
+		t.Errorf("write: %v, unlock: %v; want EBADFD", w, u)
+	}
+	must(t, write())
 }

@@ -3,6 +3,7 @@ package mount
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -18,6 +19,8 @@ type openFile struct {
 	gfid   fop.GFID
 	flags  uint32
 	number uint64
+
+	lostLocks atomic.Bool // see checkLocks
 
 	mu     sync.Mutex // guards the fields below
 	at     *handle    // where it is open
@@ -199,6 +202,10 @@ func onFile[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 	error) {
 	p := f.use(ctx)
 	defer f.release(p)
+	if err := f.checkLocks(); err != nil {
+		var none R
+		return none, err
+	}
 	return do(p.file, ctx, q)
 }
 
@@ -244,7 +251,7 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 	from, to := f.use(ctx), d.use(ctx)
 	defer f.release(from)
 	defer d.release(to)
-	if from.g != to.g {
+	if from.g != to.g || f.checkLocks() != nil || d.checkLocks() != nil { // reads and writes report the loss
 		return nil, syscall.EXDEV
 	}
 	if _, readOnly := to.file.(*readOnlyFile); readOnly {

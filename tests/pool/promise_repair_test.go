@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -70,7 +71,8 @@ func (t *trial) isApplicable(command string) bool {
 	has := func(any ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(any, w) })
 	}
-	if words[0] != "gofs" || has("watch", "status", "info", "list") || command != strings.ToLower(command) {
+	if words[0] != "gofs" || has("watch", "status", "info", "list") ||
+		regexp.MustCompile(` [A-Z]{2}`).MatchString(command) {
 		return false
 	}
 	return !has("replace-brick", "reset-brick", "remove-brick") || slices.ContainsFunc(t.emptied, func(n *node) bool {
