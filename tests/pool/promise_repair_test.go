@@ -47,7 +47,7 @@ func (t *trial) repair() {
 }
 
 func (t *trial) healInfo() string {
-	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info")
+	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info", "summary")
 	return out
 }
 

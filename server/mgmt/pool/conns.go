@@ -40,14 +40,14 @@ func newPeerConns(dial func(context.Context, string) (*mgmt.Client, error)) *pee
 }
 
 // use calls f with the connection to a node, made if there is none. The error is f's, or has mgmt.ErrConnection in its
-// chain. If f got no answer before ctx ended, the connection may be dead: the next call gets a new one.
+// chain. If f got no answer by ctx's deadline, the connection may be dead: the next call gets a new one.
 func (p *peerConns) use(ctx context.Context, node string, f func(*mgmt.Client) error) error {
 	c, err := p.acquire(ctx, node)
 	if err != nil {
 		return err
 	}
 	defer p.release(c)
-	if err = f(c.Client); err != nil && ctx.Err() != nil && !refusedBy(err) {
+	if err = f(c.Client); err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !refusedBy(err) {
 		p.retire(node, c)
 	}
 	return err

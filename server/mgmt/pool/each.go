@@ -84,6 +84,9 @@ func callWithin[Q, R any](
 			return err
 		})
 	}
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // our caller has given up, which says nothing of the node
+		return r, err
+	}
 	silent := errors.Is(err, mgmt.ErrConnection) || err != nil && ctx.Err() != nil && !refusedBy(err)
 	p.peers.noteSilent(node, silent)
 	if silent {
