@@ -3,12 +3,78 @@ package pool
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
+
+// ownDisk gives a node a disk for its bricks.
+func (n *node) ownDisk(size string) {
+	n.p.t.Helper()
+	n.p.sh("truncate -s %[1]s %[2]s.img && mkfs.xfs -q %[2]s.img && mkdir -p %[2]s && mount -o loop %[2]s.img %[2]s",
+		size, n.path("bricks"))
+	n.p.t.Cleanup(func() {
+		exec.Command("fsfreeze", "-u", n.path("bricks")).Run() // if the test ended too early
+		exec.Command("umount", "-l", n.path("bricks")).Run()
+	})
+}
+
+// copies are the bricks of a volume that create made.
+func (p *pool) copies(vol string) (out []brickdiff.Brick) {
+	for i, n := range p.nodes {
+		out = append(out, brickdiff.Brick{Dir: n.path("bricks/" + vol), Arbiter: i == 2})
+	}
+	return out
+}
+
+// brickPid is the process of the node's brick; 0: there is none.
+func (n *node) brickPid() int {
+	if pids := gofsd.Running(n.path("run/vols/vol/*.pid")); len(pids) == 1 {
+		return pids[0]
+	}
+	return 0
+}
+
+// losePower takes the power from the node's brick and its disk, and mounts the disk again: what
+// was not on it is gone. The daemon sleeps meanwhile, since it would start the brick.
+func (n *node) losePower() {
+	n.p.t.Helper()
+	n.freeze()
+	defer n.thaw()
+	if pid := n.brickPid(); pid != 0 {
+		syscall.Kill(pid, syscall.SIGSTOP)
+		n.p.sh("xfs_io -x -c shutdown %s", n.path("bricks")) // without writing the log
+		syscall.Kill(pid, syscall.SIGKILL)
+	}
+	n.p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
+}
+
+// fill leaves no room on the disk of the node's brick.
+func (n *node) fill() {
+	n.p.t.Helper()
+	f, err := os.Create(n.path("bricks/filler"))
+	if err != nil {
+		n.p.t.Fatal(err)
+	}
+	defer f.Close()
+	for size := int64(64 << 20); size >= 4096; {
+		st, err := f.Stat()
+		if err != nil {
+			n.p.t.Fatal(err)
+		}
+		if unix.Fallocate(int(f.Fd()), 0, st.Size(), size) != nil {
+			size /= 2
+		}
+	}
+}
 
 // TestStateDiskFull: a node whose disk with the state is full keeps nobody from changing the
 // configuration, and follows when there is room again.

@@ -126,6 +126,10 @@ func (t *trial) check() {
 	for _, e := range history {
 		if e.Wrong {
 			t.broke(noWrongByte, "", "%v", e)
+		} else if e.Err != "" && e.Step != "move" { // only one of two moves can succeed
+			if hit := t.clients[e.Client].hitAt; hit.IsZero() || e.Ended.Before(hit) {
+				t.broke(contained, "", "a call has failed although the client had a quorum all the time: %v", e)
+			}
 		}
 	}
 	t.checkCounters(history)

@@ -47,6 +47,9 @@ func hazards() []*hazard {
 	return []*hazard{
 		{"stop", hitsServer, keepsData, short, (*trial).stopServer},
 		{"cut-server", hitsServer, keepsData, 10 * time.Second, (*trial).cutServer},
+		{"kill-bricks", hitsServer, keepsData, 0, (*trial).killBricks},
+		{"freeze-server", hitsServer, keepsData, 10 * time.Second, (*trial).freezeServer},
+		{"hung-disk", hitsServer, keepsData, 15 * time.Second, (*trial).hangDisk},
 		{"full", hitsServer, keepsData, 6 * time.Second, (*trial).fillDisk},
 		{"power", hitsServer, dropsUnsynced, short, (*trial).cutPower},
 		{"dead-disk", hitsServer, dropsUnsynced, 10 * time.Second, (*trial).unplugDisk},
@@ -95,6 +98,24 @@ func (t *trial) stopServer(i int) func() {
 func (t *trial) cutServer(i int) func() {
 	t.link(t.nodes[i], "down")
 	return func() { t.link(t.nodes[i], "up") }
+}
+
+// killBricks leaves it to the daemon to start them again.
+func (t *trial) killBricks(i int) func() {
+	for _, pid := range t.nodes[i].brickPids() {
+		unix.Kill(pid, unix.SIGKILL)
+	}
+	return nil
+}
+
+func (t *trial) freezeServer(i int) func() {
+	t.signalAll(t.nodes[i], "STOP")
+	return func() { t.signalAll(t.nodes[i], "CONT") }
+}
+
+func (t *trial) hangDisk(i int) func() {
+	t.sh("fsfreeze -f %s", t.nodes[i].path("bricks"))
+	return func() { t.sh("fsfreeze -u %s", t.nodes[i].path("bricks")) }
 }
 
 func (t *trial) fillDisk(i int) func() {
@@ -210,8 +231,7 @@ func (t *trial) stranger(int) func() {
 	script := ""
 	for _, n := range t.nodes {
 		script += fmt.Sprintf(`for port in 24007 24010 49152 49153; do for i in $(seq 80); do
-			exec {fd}<>/dev/tcp/%s/$port && printf gofs >&$fd || break; done; done 2>/dev/null &&`, n.addr)
-		script += " true\n"
+			exec {fd}<>/dev/tcp/%s/$port && printf gofs >&$fd || break; done; done; `, n.addr)
 	}
 	cmd := in(t.t.Context(), t.outsider.ns, "bash", "-c", "trap '' PIPE\n"+script+"exec sleep 600")
 	if err := cmd.Start(); err != nil {

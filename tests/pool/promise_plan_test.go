@@ -35,7 +35,7 @@ var volumeKinds = map[string]struct {
 }
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
-var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary"}
+var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -76,10 +76,10 @@ func (e episode) exceeds(with effect) bool {
 	return len(e.servers()) > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
 }
 
-// spares reports whether the episode leaves a client with all that it needs to go on working.
+// spares reports whether the episode leaves a client with all that it needs to go on working without an error.
 func (e episode) spares(client int) bool {
 	return len(e.servers()) <= 1 && !slices.ContainsFunc(e.faults, func(f fault) bool {
-		return f.hits == hitsClient && f.target == client || f.name == "full"
+		return f.hits == hitsClient && f.target == client
 	})
 }
 

@@ -417,6 +417,27 @@ const archiveFiles, archiveSize = 6, 96 << 10
 
 func archiveFile(i int) string { return fmt.Sprint("/archive/", i) }
 
+const page = 4096
+
+// wrong says in which pages a file is not as it should be.
+func wrong(has, want []byte) string {
+	var pages []string
+	for off := 0; off < max(len(want), len(has)); off += page {
+		part := func(b []byte) []byte { return b[min(off, len(b)):min(off+page, len(b))] }
+		switch h := part(has); {
+		case bytes.Equal(h, part(want)):
+		case len(bytes.Trim(h, "\x00")) == 0:
+			pages = append(pages, fmt.Sprintf("%d: %d zeros", off, len(h)))
+		default:
+			pages = append(pages, fmt.Sprintf("%d: other bytes", off))
+		}
+	}
+	if len(pages) > 6 {
+		pages = append(pages[:6], fmt.Sprintf("and %d pages more", len(pages)-6))
+	}
+	return fmt.Sprintf("%d bytes of %d, wrong %q", len(has), len(want), pages)
+}
+
 // checkContent reads a whole file from the bricks, and compares it with content.
 func checkContent(mount, name string, size int) error {
 	return withFile(mount+name, os.O_RDONLY|unix.O_DIRECT, func(f *os.File) error {

@@ -36,17 +36,17 @@ var (
 // Each of these is the worst day of some features. They are separate tests so that the runner can spread them out.
 
 func TestPromisesOfArbiter(t *testing.T) {
-	runTrial(t, "arbiter write-back quota: stop 0 + power 1, cut-client 0 around snapshot, "+
-		"lost-disk 1 + kill-mount 1, power 0 + power 1 + power 2")
+	runTrial(t, "arbiter write-back quota slow-link: lost-disk 1 + kill-mount 1, cut-client 0 around snapshot, "+
+		"stop 0 + power 1, power 0 + power 1 + power 2")
 }
 
 func TestPromisesOfSeveralSets(t *testing.T) {
-	runTrial(t, "replica3 sets=2 ext4 shard: freeze-client 1 around grow, rot 1 + stranger + snapshot, "+
+	runTrial(t, "replica3 sets=2 ext4 shard: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
 		"full 0 + dead-disk 2")
 }
 
 func TestPromisesOfDispersal(t *testing.T) {
-	runTrial(t, "2+1 write-back secondary: stop 2 + power 0, rot 0 + crash-client 1, cut-client 0 around set-option")
+	runTrial(t, "2+1 write-back secondary: rot 0 + crash-client 1, cut-client 0 around set-option, stop 2 + power 0")
 }
 
 // TestSoak is "make soak".
@@ -97,7 +97,9 @@ type forgetting struct {
 // A clientMachine has a mount, and programs that use it.
 type clientMachine struct {
 	*node
-	boot     int
+	boot int
+	// hitAt is when the first episode began that did not spare it. Errors can be reported long after their cause.
+	hitAt    time.Time
 	programs *exec.Cmd // nil while the machine is off
 }
 
@@ -179,6 +181,9 @@ func (t *trial) startClients() {
 		c := &clientMachine{node: t.join(101 + i)}
 		t.clients = append(t.clients, c)
 		t.sh("mkdir -p %s %s", c.mountPoint(), c.path("log"))
+		if t.plan.has("slow-link") {
+			t.sh("tc -n %s qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", c.ns)
+		}
 		line := strings.Fields(t.nodes[0].must("client", "invite", fmt.Sprint("client", i)))
 		t.mountOn(c, "vol", ","+line[slices.Index(line, "-o")+1])
 	}
@@ -259,6 +264,11 @@ func (t *trial) switchOff(c *clientMachine) {
 func (t *trial) cause(e episode) {
 	const gap = 3 * time.Second // between two steps
 	t.episode, t.destroyed = e, t.destroyed || e.exceeds(destroysData)
+	for i, c := range t.clients {
+		if !e.spares(i) && c.hitAt.IsZero() {
+			c.hitAt = time.Now()
+		}
+	}
 	var ends []func()
 	for _, f := range e.faults {
 		t.note("%v begins", f)
@@ -329,7 +339,7 @@ func (t *trial) tearDown() {
 	}
 	for _, n := range t.nodes {
 		t.signalAll(n, "KILL")
-		t.sh("umount -l %s; true", n.path("bricks"))
+		t.sh("fsfreeze -u %s; umount -l %[1]s; true", n.path("bricks"))
 	}
 }
 

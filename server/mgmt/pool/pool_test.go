@@ -1,8 +1,10 @@
 package pool
 
 import (
+	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -126,5 +128,23 @@ func TestCrashWhileChangingPools(t *testing.T) {
 				return nil
 			})
 		})
+	}
+}
+
+// Only a call that runs out of time casts doubt on the connection.
+func TestCancelledCallKeepsConnection(t *testing.T) {
+	dials := 0
+	conns := newPeerConns(func(context.Context, string) (*mgmt.Client, error) {
+		dials++
+		ours, _ := net.Pipe()
+		return mgmt.NewMember(ours), nil
+	})
+	defer conns.closeAll()
+	for range 2 {
+		ctx, cancel := context.WithCancel(t.Context())
+		conns.use(ctx, "node", func(*mgmt.Client) error { cancel(); return ctx.Err() })
+	}
+	if dials != 1 {
+		t.Errorf("%d connections were made", dials)
 	}
 }
