@@ -68,7 +68,7 @@ func (*Shortfall) Unwrap() error { return syscall.EIO }
 func (r *Reader) Read(ctx context.Context, buf []byte, off int64) (*fop.ReadvReply, error) {
 	off = min(off, r.MaxSize())
 	start, end := r.Down(off), off+min(int64(len(buf)), r.MaxSize()-off)
-	g := &gathering{Reader: r, off: r.Length(start), length: r.Length(end - start)}
+	g := &gathering{Reader: r, off: r.Length(start), length: r.Length(end - start), want: r.Data}
 	defer g.free()
 	agreeing := g.run(ctx)
 	if agreeing.Len() < r.Data {
@@ -101,10 +101,11 @@ func (r *Reader) Read(ctx context.Context, buf []byte, off int64) (*fop.ReadvRep
 	return reply, nil
 }
 
-// A gathering collects the same range of K fragments. Each brick's elements belong to its goroutine until that ends.
+// A gathering collects the same range of some fragments. Each brick's elements belong to its goroutine until that ends.
 type gathering struct {
 	*Reader
 	off, length int64
+	want        int // how many fragments to collect: K, or one more to check them
 	held        []*xlator.Buf
 	fragments   code.Fragments
 	replies     [quorum.MaxBricks]*fop.ReadvReply
@@ -117,7 +118,7 @@ func (g *gathering) free() {
 	}
 }
 
-// run asks K bricks, and one more for each that fails, disagrees or lags. It returns the largest group that agrees.
+// run asks want bricks, and one more for each that fails, disagrees or lags. It returns the largest group that agrees.
 func (g *gathering) run(ctx context.Context) (agreeing set) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -126,8 +127,8 @@ func (g *gathering) run(ctx context.Context) (agreeing set) {
 	var asked, waiting, late, answered set
 	var lag <-chan time.Time
 	done, began := make(chan int, g.Bricks), time.Now()
-	for agreeing.Len() < g.Data {
-		for agreeing.Len()+(waiting&^late).Len() < g.Data && asked != g.From {
+	for agreeing.Len() < g.want {
+		for agreeing.Len()+(waiting&^late).Len() < g.want && asked != g.From {
 			i, buf := g.pick(g.From&^asked), g.buffers.Get(int(g.length))
 			asked, waiting = asked|quorum.Of(i), waiting|quorum.Of(i)
 			g.held, g.fragments[i] = append(g.held, buf), buf.B
@@ -192,7 +193,8 @@ func (g *gathering) ask(ctx context.Context, i int) (*fop.ReadvReply, error) {
 }
 
 // Whole decodes a small file from the fragments that came with lookups or opens. replies is indexed by brick, may
-// contain nils, and must include fop.FragmentVersionXattr. The content is nil unless K bricks have sent one version.
+// contain nils, and must include fop.FragmentVersionXattr. The content is nil unless K bricks have sent one version,
+// and any further fragments of it fit.
 func (c *Codec) Whole(replies []*fop.LookupReply) (content []byte, agreeing set) {
 	var fragments code.Fragments
 	var versions [quorum.MaxBricks]fop.Version
@@ -205,7 +207,7 @@ func (c *Codec) Whole(replies []*fop.LookupReply) (content []byte, agreeing set)
 		}
 	}
 	agreeing = complete.LargestSide(func(i, k int) bool { return versions[i] == versions[k] })
-	if agreeing.Len() < c.Data {
+	if agreeing.Len() < c.Data || !c.Consistent(&fragments, agreeing) {
 		return nil, 0
 	}
 	v := versions[agreeing.Lowest()]

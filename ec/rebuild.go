@@ -3,6 +3,7 @@ package ec
 import (
 	"bytes"
 	"context"
+	"errors"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -10,15 +11,24 @@ import (
 // block is the unit in which a brick's filesystem allocates space.
 const block = 4096
 
+// ErrContradiction says that fragments of one version do not fit together, so at least one of them is corrupt.
+var ErrContradiction = errors.New("the fragments contradict each other")
+
 // Rebuild returns the update that gives the bricks in to, of which there must be some, their share of a span of
-// r.Version. Blocks of zeros become holes. The only error is a *Shortfall.
+// r.Version. Blocks of zeros become holes. The error is a *Shortfall or ErrContradiction.
+//
+// It checks the K fragments against a spare one if there is any. Otherwise one corrupt fragment would become two that
+// confirm each other, and these could outvote a good one.
 func (r *Reader) Rebuild(ctx context.Context, s fop.Span, to set) (*Update, error) {
 	s = fop.Span{Off: r.Down(s.Off), End: r.Up(min(s.End, r.Version.Size))}
-	g := &gathering{Reader: r, off: r.Length(s.Off), length: r.Length(max(s.End-s.Off, 0))}
+	g := &gathering{Reader: r, off: r.Length(s.Off), length: r.Length(max(s.End-s.Off, 0)), want: r.Data + 1}
 	defer g.free()
 	sources := g.run(ctx)
 	if sources.Len() < r.Data {
 		return nil, &Shortfall{g.errs[:r.Bricks]}
+	}
+	if !r.Consistent(&g.fragments, sources) {
+		return nil, ErrContradiction
 	}
 	u := &Update{Change: fop.Change{Prev: r.Version.Number, Next: *r.Version}}
 	var writes fop.Spans

@@ -279,19 +279,32 @@ func (c *copier) zero(ctx context.Context, i int, off, n int64) {
 
 // write copies at most one window. If dense is set and a block is all zeros, it writes nothing and returns false.
 func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bool {
+	if to&c.to == 0 {
+		return true
+	}
+	done, err := c.relay(ctx, to, off, n, dense)
+	if fop.IsRotten(err) {
+		c.salvage(ctx, to, off, n)
+	} else if err != nil {
+		c.fail(c.t.from, err)
+	}
+	return done
+}
+
+// relay is write, but returns the source's error.
+func (c *copier) relay(ctx context.Context, to set, off, n int64, dense bool) (bool, error) {
 	buf := buffers.Get().(*[window]byte)
 	defer buffers.Put(buf)
 	r, err := c.t.files[c.t.from].Readv(ctx, &fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n]})
 	if err != nil {
-		c.fail(c.t.from, err)
-		return true
+		return true, err
 	}
 	data := buf[:r.N]
 	switch {
 	case len(data) == 0:
-		return true // the file has shrunk, and the sinks will follow
+		return true, nil // the file has shrunk, and the sinks will follow
 	case dense && sparse(data):
-		return false
+		return false, nil
 	}
 	to &= c.to
 	got := on(to, func(i int) (*fop.WritevReply, error) {
@@ -304,7 +317,7 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 		}
 		c.written += int64(len(data))
 	}
-	return true
+	return true, nil
 }
 
 // sparse reports whether some block is all zeros.

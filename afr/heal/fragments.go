@@ -1,7 +1,9 @@
 package heal
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -26,8 +28,9 @@ type rebuild struct {
 	c          *copies // as of the last look
 	states     *ec.States
 	version    fop.Version
-	sources    set // the bricks that have version
-	corrupt    set // those whose bytes contradict the others
+	sources    set      // the bricks that have version
+	corrupt    set      // those whose bytes contradict the others
+	suspects   evidence // where they do, by offsets in the fragments
 }
 
 // fragments is job.data for a dispersed set.
@@ -43,6 +46,14 @@ func (j *job) fragments(ctx context.Context, l *lock, c *copies, done repair) er
 		if ok, err := r.traverse(ctx, &done, r.verify); !ok {
 			return err
 		}
+	} else if r.isUnsettled() {
+		j.out.Note(healing.SplitBrain, "the fragments contradict each other, and too few are online to check again")
+		j.recordAndUnlock(ctx, l, done)
+		return nil
+	}
+	if !j.keepEvidence(ctx, l, &r.suspects) {
+		j.recordAndUnlock(ctx, l, done)
+		return nil
 	}
 	if r.to = r.states.Answered &^ r.sources; r.to != 0 && r.begin(ctx) {
 		if ok, err := r.traverse(ctx, &done, r.fill); !ok {
@@ -251,18 +262,21 @@ func (r *rebuild) fill(ctx context.Context, l *lock, s fop.Span) bool {
 		if to == 0 {
 			return l == r.l // there is no point in locking further stretches
 		}
-		for _, w := range xlator.Each(len(some), func(k int) ([]xlator.Result[*fop.WritevReply], error) {
-			return r.fillWindow(ctx, l, reader, some[k])
+		for k, w := range xlator.Each(len(some), func(k int) (*filling, error) {
+			f := &filling{rebuild: r, l: l, reader: reader}
+			return f, f.span(ctx, some[k])
 		}) {
-			if w.Err != nil {
+			if w.Err == ec.ErrContradiction {
+				r.contradicted(ctx, l, some[k])
+				return false
+			} else if w.Err != nil {
 				r.j.out.Note(healing.Partly, w.Err.Error())
 				return false
 			}
+			r.j.out.BytesWritten += w.Reply.written
 			for i := range to.Each {
-				if a := w.Reply[i]; a.Err == nil {
-					r.j.out.BytesWritten += int64(a.Reply.N)
-				} else if r.to.Has(i) {
-					r.lose(i, "writing a fragment", a.Err)
+				if err := w.Reply.errs[i]; err != nil && r.to.Has(i) {
+					r.lose(i, "writing a fragment", err)
 				}
 			}
 		}
@@ -270,19 +284,55 @@ func (r *rebuild) fill(ctx context.Context, l *lock, s fop.Span) bool {
 	return true
 }
 
-func (r *rebuild) fillWindow(ctx context.Context, l *lock, from *ec.Reader,
-	s fop.Span) ([]xlator.Result[*fop.WritevReply], error) {
-	u, err := from.Rebuild(ctx, s, r.to)
-	if err != nil {
-		return nil, err
+// A filling rebuilds one window, in parallel with others.
+type filling struct {
+	*rebuild
+	l       *lock
+	reader  *ec.Reader
+	written int64
+	errs    [quorum.MaxBricks]error // of the sinks
+}
+
+// span rebuilds s, in halves if too many sources have corrupt blocks in it. A single block that cannot be decoded is
+// listed as corrupt on the sinks too, so that the rest of the file still gets its redundancy back.
+func (f *filling) span(ctx context.Context, s fop.Span) error {
+	u, err := f.reader.Rebuild(ctx, s, f.to)
+	if err == nil {
+		f.write(ctx, u)
+		return nil
 	}
+	short, _ := errors.AsType[*ec.Shortfall](err)
+	if short == nil || !slices.ContainsFunc(short.Errs, fop.IsRotten) || slices.ContainsFunc(short.Errs, fop.IsDown) {
+		return err
+	}
+	unit := fop.ChecksumBlock * int64(f.codec.Data)
+	first, end := s.Off/unit, (s.End+unit-1)/unit
+	if end-first > 1 {
+		middle := (first + end) / 2 * unit
+		if err := f.span(ctx, fop.Span{Off: s.Off, End: middle}); err != nil {
+			return err
+		}
+		return f.span(ctx, fop.Span{Off: middle, End: s.End})
+	}
+	for i := range f.to.Each {
+		f.errs[i] = cmp.Or(f.errs[i], f.j.condemn(ctx, f.l, i, first*fop.ChecksumBlock))
+	}
+	return nil
+}
+
+func (f *filling) write(ctx context.Context, u *ec.Update) {
 	defer u.Free()
-	if !r.c.iatt[r.from].HasHoles() {
+	if !f.c.iatt[f.from].HasHoles() {
 		u.Allocate = u.Zero
 	}
-	return on(r.to, func(i int) (*fop.WritevReply, error) {
-		return r.files[i].Writev(ctx, &fop.WritevReq{Req: l.Req(i), Change: &u.Change, Data: u.Fragments[i]})
-	}), nil
+	got := on(f.to, func(i int) (*fop.WritevReply, error) {
+		return f.files[i].Writev(ctx, &fop.WritevReq{Req: f.l.Req(i), Change: &u.Change, Data: u.Fragments[i]})
+	})
+	for i := range f.to.Each {
+		if f.errs[i] = cmp.Or(f.errs[i], got[i].Err); got[i].Err == nil {
+			f.written += int64(got[i].Reply.N)
+		}
+	}
 }
 
 // verify checks that the sources' fragments of a span fit together, which they may not after bit rot or a write that
@@ -290,49 +340,93 @@ func (r *rebuild) fillWindow(ctx context.Context, l *lock, from *ec.Reader,
 func (r *rebuild) verify(ctx context.Context, l *lock, s fop.Span) bool {
 	for w := range r.windows(s.Off, min(s.End, r.size)-s.Off) {
 		var fragments code.Fragments
-		among, off := r.sources&r.peers&^r.corrupt, r.codec.Length(r.codec.Down(w.Off))
-		for i, a := range on(among, func(i int) (*fop.ReadvReply, error) {
-			fragments[i] = make([]byte, r.codec.Length(w.End)-off)
-			return r.files[i].Readv(ctx, &fop.ReadvReq{Req: l.Req(i), Off: off, Buf: fragments[i], Version: &r.version})
-		}) {
-			if a.Err != nil {
-				r.j.out.Finding = "the fragment on " + r.j.h.Names[i] + " cannot be read: " + a.Err.Error()
-				if among &^= only(i); fop.IsDown(a.Err) || !r.j.h.Quorum.Met(among) {
-					r.j.refused(i, "comparing data", a.Err)
-					return false
-				}
-				r.corrupt |= only(i)
-			}
+		share := fop.Span{Off: r.codec.Length(r.codec.Down(w.Off)), End: r.codec.Length(w.End)}
+		among, ok := r.readShares(ctx, l, share, &fragments)
+		if !ok {
+			return false
 		}
 		r.j.out.BytesCompared += w.End - w.Off
-		if among.Len() <= r.codec.Data || r.codec.Consistent(&fragments, among) {
+		if among.Len() <= r.codec.Data && !r.isUnsettled() ||
+			among.Len() > r.codec.Data && r.codec.Consistent(&fragments, among) {
 			continue
 		}
-		i := r.codec.Outlier(&fragments, among)
-		if i < 0 {
+		wrong := r.outvoted(&fragments, among)
+		if wrong == 0 || !r.j.h.Quorum.Met(r.sources&^r.corrupt&^wrong) {
 			r.contradicted(ctx, l, w)
 			return false
 		}
-		r.corrupt |= only(i)
-		r.j.out.Finding = "the fragment on " + r.j.h.Names[i] +
-			" contradicts the others and will be rebuilt; check that disk"
+		r.corrupt |= wrong
+		for i := range wrong.Each {
+			r.suspects[i].Add(share)
+			r.j.out.Finding = "the fragment on " + r.j.h.Names[i] + " contradicts the others and will be rebuilt; " +
+				"check that disk, which keeps the old bytes in " + evidenceDir
+		}
 	}
 	return true
 }
 
-// contradicted reports fragments that do not fit together, when nothing says which are wrong. They are all kept. The
-// file stays in the list of pending heals, and is verified again, until it has been overwritten or deleted.
-func (r *rebuild) contradicted(ctx context.Context, l *lock, s fop.Span) {
-	r.j.out.Finding = fmt.Sprintf("the fragments contradict each other between bytes %d and %d, so reads there may "+
-		"return wrong data; restore the file from a backup", s.Off, s.End)
-	r.j.out.Note(healing.Failed, r.j.out.Finding)
-	if isTorn(r.c) {
-		return
+// readShares reads a range of the fragments, and returns the bricks that have supplied it. That includes those that
+// are corrupt elsewhere. It returns false if healing cannot go on.
+func (r *rebuild) readShares(ctx context.Context, l *lock, share fop.Span, into *code.Fragments) (set, bool) {
+	among := (r.sources | r.corrupt) & r.peers
+	for i, a := range on(among, func(i int) (*fop.ReadvReply, error) {
+		into[i] = make([]byte, share.End-share.Off)
+		return r.files[i].Readv(ctx, &fop.ReadvReq{Req: l.Req(i), Off: share.Off, Buf: into[i], Version: &r.version})
+	}) {
+		if a.Err == nil {
+			continue
+		}
+		// Blocks that fail their checksums are repaired one by one (rot.go), which may need the rest of this fragment.
+		if among &^= only(i); fop.IsRotten(a.Err) || r.corrupt.Has(i) {
+			continue
+		}
+		r.j.out.Finding = "the fragment on " + r.j.h.Names[i] + " cannot be read: " + a.Err.Error()
+		if fop.IsDown(a.Err) || !r.j.h.Quorum.Met(r.sources&r.peers&^r.corrupt&^only(i)) {
+			r.j.refused(i, "comparing data", a.Err)
+			return 0, false
+		}
+		r.corrupt |= only(i)
 	}
-	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{changes.Data: torn}.Bytes()}
-	if err := l.addMarks(ctx, r.j.gfid, r.sources, []fop.Xattr{mark}); err != nil {
+	return among, true
+}
+
+// outvoted returns the fragments that are to be rebuilt so that the rest fit together, or none if that would be a
+// guess. An administrator who resolves the file accepts a guess.
+func (r *rebuild) outvoted(fragments *code.Fragments, among set) set {
+	if i := r.codec.Outlier(fragments, among); i >= 0 {
+		return only(i)
+	} else if r.j.source < 0 {
+		return 0
+	}
+	return among &^ r.codec.Enough(r.j.gfid, among&^r.corrupt)
+}
+
+// contradicted reports fragments that do not fit together, when nothing says which are wrong. They are all kept, and
+// their bricks stop serving them. The file is in split-brain, and is verified again by each heal, until it has been
+// overwritten, deleted or resolved.
+func (r *rebuild) contradicted(ctx context.Context, l *lock, s fop.Span) {
+	r.j.out.Finding = fmt.Sprintf("the fragments contradict each other between bytes %d and %d, so the file cannot "+
+		"be read; restore it from a backup, or see gofs doctor", s.Off, s.End)
+	r.j.out.Note(healing.SplitBrain, r.j.out.Finding)
+	unmarked := (r.sources | r.corrupt) & r.c.m.Replied &^ disputed(r.c)
+	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{changes.Data: fop.Disputed + torn}.Bytes()}
+	if err := l.addMarks(ctx, r.j.gfid, unmarked, []fop.Xattr{mark}); err != nil {
 		r.j.refused(r.from, "marking a damaged file", err)
 	}
+	l.Sync(ctx, unmarked)
+}
+
+// isUnsettled reports whether the fragments were found to contradict each other, and nobody has accepted that.
+func (r *rebuild) isUnsettled() bool { return disputed(r.c)&r.sources != 0 && r.j.source < 0 }
+
+// disputed returns the bricks that have the mark fop.Disputed.
+func disputed(c *copies) (s set) {
+	for i := range c.m.Replied.Each {
+		if int32(c.m.Dirty[i][changes.Data]) >= fop.Disputed {
+			s |= only(i)
+		}
+	}
+	return s
 }
 
 // torn is the dirty count that asks for a file's fragments to be verified, even though their versions agree.

@@ -84,6 +84,9 @@ func (h *Healer) inode(ctx context.Context, g fop.GFID, full bool, source int) (
 	if err == nil && j.out.Kind <= healing.Healed && c.blamesAny(c.missing|h.unheard(c)) {
 		j.out.Note(healing.Partly, "the bricks that need healing do not have it or are offline")
 	}
+	if full && j.out.Kind == healing.Partly && !c.marked() && c.m.Replied == h.all() {
+		j.out.Unrecorded = true // the comparison was interrupted
+	}
 	return j.out, err
 }
 

@@ -86,6 +86,8 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	switch d := c.m.Direct(k); {
 	case !c.m.Marked(k):
 		return Clean
+	case k == changes.Data && h.Codec != nil && disputed(c).Len() > h.Codec.Bricks-h.Codec.Data:
+		return Split
 	case active:
 		return Changing
 	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.Codec == nil):

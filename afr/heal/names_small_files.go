@@ -343,6 +343,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.job.out.NamesMade++
+		d.job.out.FilesCopied++
 		if i != d.h.Arbiter {
 			d.job.out.BytesWritten += int64(len(n.content))
 		}

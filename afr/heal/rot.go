@@ -72,10 +72,14 @@ func (r *restoration) tell(ctx context.Context, q fop.RotReq) (*fop.RotReply, er
 
 // begin locks the file against writers, and opens the other copies.
 func (r *restoration) begin(ctx context.Context) error {
-	h, g := r.h, r.l.GFID
 	if err := r.l.Take(ctx, fop.LockWait); err != nil {
 		return err
 	}
+	return r.openOthers(ctx)
+}
+
+func (r *restoration) openOthers(ctx context.Context) error {
+	h, g := r.h, r.l.GFID
 	c := h.look(ctx, r.l, g)
 	if !c.m.Replied.Has(r.child) || !h.Quorum.Met(c.m.Replied) {
 		return errDown
@@ -101,11 +105,15 @@ func (r *restoration) begin(ctx context.Context) error {
 }
 
 func (r *restoration) end(ctx context.Context) {
+	r.closeOthers()
+	r.l.Release(ctx)
+}
+
+func (r *restoration) closeOthers() {
 	for i := range r.open.Each {
 		_ = r.files[i].Close() // it was only read
 	}
 	r.open = 0
-	r.l.Release(ctx)
 }
 
 // repair replaces a span, in smaller parts if no source has all of it.
@@ -180,4 +188,73 @@ func (r *restoration) encoded(ctx context.Context, s fop.Span) (data []byte, ok 
 		return nil, false
 	}
 	return c.Split(buf[:a.N], only(r.child))[r.child], true
+}
+
+// salvage copies a range in which the source has corrupt blocks. Each is first repaired if any brick can supply it,
+// since even a sink may have it intact. Otherwise it is listed as corrupt on the sinks too, so that the rest of the
+// file still gets its redundancy back.
+func (c *copier) salvage(ctx context.Context, to set, off, n int64) {
+	const unit = fop.ChecksumBlock
+	first, end := off/unit, (off+n+unit-1)/unit
+	if end-first > 1 {
+		middle := (first + end) / 2 * unit
+		c.copy(ctx, part{off, middle - off, to})
+		c.copy(ctx, part{middle, off + n - middle, to})
+		return
+	}
+	r := &restoration{h: c.t.j.h, child: c.t.from, l: c.l}
+	defer r.closeOthers()
+	err := r.openOthers(ctx)
+	if err == nil {
+		err = r.repair(ctx, fop.Span{Off: first * unit, End: end * unit})
+	}
+	if err == nil && r.open&c.to != c.to {
+		err = errDown // a sink that may have the block could not be asked
+	}
+	if err == nil {
+		_, err = c.relay(ctx, to, off, n, false)
+	}
+	if !fop.IsRotten(err) {
+		if err != nil {
+			c.fail(c.t.from, err)
+		}
+		return
+	}
+	for i := range (to & c.to).Each {
+		if err := c.t.j.condemn(ctx, c.l, i, first*unit); err != nil {
+			c.fail(i, err)
+		}
+	}
+}
+
+// condemn has sink i list the block at off as corrupt.
+func (j *job) condemn(ctx context.Context, l *lock, i int, off int64) error {
+	_, err := j.h.children[i].Brick().Rot(ctx, &fop.RotReq{Req: l.Req(i), GFID: j.gfid, Step: fop.RotCondemn,
+		Span: fop.Span{Off: off, End: off + fop.ChecksumBlock}})
+	return err
+}
+
+// evidenceDir is where a brick keeps the bytes that a repair has replaced.
+const evidenceDir = fop.HiddenDir + "/" + fop.EvidenceDir
+
+// evidence lists, for each child, where its copy has been outvoted.
+type evidence [quorum.MaxBricks]fop.Spans
+
+// keepEvidence has the children save bytes that are about to be overwritten on the word of the others, which could be
+// wrong. It reports whether healing may go on.
+func (j *job) keepEvidence(ctx context.Context, l *lock, e *evidence) bool {
+	const most = 64 << 20 // for one request, which must not time out
+	for i := range j.h.children {
+		for _, s := range e[i].All() {
+			for ; s.Off < s.End; s.Off += most {
+				_, err := j.h.children[i].Brick().Rot(ctx, &fop.RotReq{Req: l.Req(i), GFID: j.gfid, Step: fop.RotKeep,
+					Span: fop.Span{Off: s.Off, End: min(s.End, s.Off+most)}})
+				if err != nil {
+					j.refused(i, "keeping the bytes that differ as evidence", err)
+					return false
+				}
+			}
+		}
+	}
+	return true
 }

@@ -21,6 +21,7 @@ type comparison struct {
 	among   set
 	differs [quorum.MaxBricks]set // for each copy, those that it differs from
 	errs    [quorum.MaxBricks]error
+	where   fop.Spans // the windows in which any two differ
 }
 
 // separate records the pairs of copies for which same is false.
@@ -124,7 +125,11 @@ func (v *comparison) compareRange(ctx context.Context, t *transfer, l *lock, off
 		})
 		v.separate(func(i, k int) bool {
 			a, b := got[i], got[k]
-			return a.Err == nil && b.Err == nil && a.Reply.N == b.Reply.N && a.Reply.SHA256 == b.Reply.SHA256
+			same := a.Err == nil && b.Err == nil && a.Reply.N == b.Reply.N && a.Reply.SHA256 == b.Reply.SHA256
+			if !same {
+				v.where.Add(w)
+			}
+			return same
 		})
 	}
 	t.j.out.BytesCompared += n
@@ -134,11 +139,16 @@ func (v *comparison) compareRange(ctx context.Context, t *transfer, l *lock, off
 func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparison) bool {
 	if good := v.largestGroup(); 2*good.Len() > j.h.stores().Len() {
 		var names []string
+		var doomed evidence
 		for i := range (v.among &^ good).Each {
-			names = append(names, j.h.Names[i])
+			names, doomed[i] = append(names, j.h.Names[i]), v.where
+		}
+		if !j.keepEvidence(ctx, l, &doomed) {
+			j.out.Finding = j.out.Why
+			return false
 		}
 		j.out.Finding = "the contents on " + strings.Join(names, ", ") + " differ from the majority and will be " +
-			"replaced; check that disk"
+			"replaced; check that disk, which keeps the old bytes in " + evidenceDir
 		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changes.One(changes.Data), v.among&^good))
 		if err != nil {
 			j.out.Note(healing.Failed, "marking a damaged copy: "+err.Error())

@@ -3,6 +3,7 @@ package heal_test
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -71,6 +72,9 @@ func TestFullHealFollowsMajority(t *testing.T) {
 				t.Errorf("full heal: %v, %v", o.Kind, err)
 			}
 			r.wantCopies(c.good, c.good, c.good)
+			if kept, _ := filepath.Glob(r.dirs[c.brick] + "/.glusterfs/gofs-evidence/*"); kept == nil {
+				t.Error("the outvoted bytes were not kept")
+			}
 			r.wantEqual()
 		})
 	}

@@ -27,6 +27,7 @@ type Outcome struct {
 	BytesWritten  int64 // to all sinks
 	NamesMade     int64
 	NamesRemoved  int64
+	FilesCopied   int64 // of NamesMade: small files that were created with their contents, and need no heal of their own
 	// Made are the directories that were created on some brick, and need healing next.
 	Made []fop.GFID
 	// First are names to heal before retrying, because a waiting inode belongs at or below them. It may be truncated.
@@ -47,6 +48,7 @@ func (o *Outcome) Add(p Outcome) {
 	o.BytesCompared += p.BytesCompared
 	o.BytesWritten += p.BytesWritten
 	o.NamesMade += p.NamesMade
+	o.FilesCopied += p.FilesCopied
 	o.NamesRemoved += p.NamesRemoved
 	o.Made = append(o.Made, p.Made...)
 	o.First = append(o.First, p.First...)

@@ -40,7 +40,14 @@ type HealInfo struct {
 	Healing int         `json:"healing"` // of Total: being healed, or perhaps only being changed
 	// More tells that Entries does not hold all.
 	More bool `json:"more,omitempty"`
+	// Stuck counts the entries, other than those in split-brain, that the heal daemon keeps failing to heal.
+	Stuck int `json:"stuck,omitempty"`
+	// Problems has up to MaxProblems entries in split-brain, and as many that are stuck.
+	Problems []HealEntry `json:"problems,omitempty"`
 }
+
+// MaxProblems bounds HealInfo.Problems.
+const MaxProblems = 5
 
 // HealEntry is one inode that is pending.
 type HealEntry struct {
@@ -48,6 +55,7 @@ type HealEntry struct {
 	Path    string `json:"path"` // in the volume, or <gfid:UUID>
 	Split   bool   `json:"split,omitempty"`
 	Healing bool   `json:"healing,omitempty"`
+	Why     string `json:"why,omitempty"` // it is stuck; only in HealInfo.Problems
 }
 
 // Crawl is one pass over a brick's index or names.

@@ -115,6 +115,7 @@ type VolumeHealth struct {
 	SelfHeal   bool        `json:"selfHeal"`       // heal daemons work for it
 	Pending    int         `json:"pending"`        // entries to heal, not counting Split
 	Split      int         `json:"split"`          // entries in split-brain
+	Stuck      int         `json:"stuck"`          // of Pending: those that the heal daemons keep failing to heal
 	Sets       []SetHealth `json:"sets"`
 	Mounts     []Mount     `json:"mounts,omitempty"`
 	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim

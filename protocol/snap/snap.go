@@ -131,6 +131,10 @@ var (
 	Read = method[Query, []byte]("read", long)
 	// Import adds to a snapshot that is being rebuilt, or begins that if it has no inodes.
 	Import = method[Imports, mgmt.None]("import", long)
+	// ListCorrupt returns the old versions in which the brick has found rot, all in one page.
+	ListCorrupt = method[Step, []Corrupt]("corrupt", brief)
+	// Repair offers data for a corrupt block, which the brick accepts only if it matches the checksum.
+	Repair = method[Block, mgmt.None]("repair", long)
 )
 
 // MostRead bounds a Read, in bytes.
@@ -177,6 +181,21 @@ type Difference struct {
 type Imports struct {
 	ID, Next fop.SnapshotID
 	Inodes   []fop.Import
+}
+
+// Corrupt has the byte ranges of a file or fragment in snapshot ID that fail their checksums.
+type Corrupt struct {
+	ID     fop.SnapshotID
+	Inode  fop.GFID
+	Ranges []fop.Span
+}
+
+// A Block is up to fop.ChecksumBlock bytes of a file or fragment in snapshot ID, at byte offset Off.
+type Block struct {
+	ID    fop.SnapshotID
+	Inode fop.GFID
+	Off   int64
+	Data  []byte
 }
 
 // A Task is work on a brick that is not running. "gofs brick --task" reads one from standard input, and stops when that

@@ -31,15 +31,27 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 		return nil, mgmt.Errorf("The brick cannot determine its pending heals: %s", why)
 	}
 	r := &mgmt.BlameReport{Inodes: []mgmt.Blame{}}
-	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.IndexPending})
-	if err != nil {
+	err := b.addBlamed(ctx, r, fop.IndexPending, q.Bricks)
+	if err == nil && b.xlators.geometry.Valid() { // disputed fragments are only dirty
+		err = b.addBlamed(ctx, r, fop.IndexDirty, q.Bricks)
+	}
+	if err != nil && !errors.Is(err, errEnough) {
 		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
 	}
+	return r, nil
+}
+
+// addBlamed adds the inodes of one index to r.
+func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, bricks []string) error {
+	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: index})
+	if err != nil {
+		return err
+	}
 	defer o.Dir.Close()
-	err = xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
+	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
 		for i := range es {
 			g := es[i].Iatt.GFID
-			ids, err := b.blamed(ctx, g, q.Bricks)
+			ids, err := b.blamed(ctx, g, bricks)
 			switch {
 			case err != nil:
 				return err
@@ -53,10 +65,6 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
-	}
-	return r, nil
 }
 
 // errEnough ends a listing.
@@ -70,6 +78,10 @@ func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out 
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the pending counters of %s: %w", g, err)
+	}
+	dirty, _ := fop.XattrOf(x.Xattrs, changelog.DirtyKey)
+	if n, _ := changes.Parse(dirty); int32(n[changes.Data]) >= fop.Disputed {
+		return bricks, nil // any fragment may be the corrupt one
 	}
 	for _, id := range bricks {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)

@@ -1,6 +1,7 @@
 package brick
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -61,6 +62,21 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 	for first := int(s.from[0]); first < 256 && err == nil; first++ {
 		s.files.Sweep(byte(first))
 		err = s.remaining(byte(first), func(g fop.GFID, off int64, _ uint64) error { return s.file(ctx, g, off) })
+	}
+	if err != nil || b.xlators.snapshots == nil {
+		return err
+	}
+	return s.oldVersions(ctx)
+}
+
+// oldVersions scrubs what the brick keeps for snapshots. A run that is interrupted here repeats only this part.
+func (s *scrub) oldVersions(ctx context.Context) error {
+	last := fop.GFID(bytes.Repeat([]byte{0xff}, len(fop.GFID{})))
+	rotten, skipped, err := s.b.xlators.snapshots.Scrub(ctx, func(n int64) error {
+		return s.advance(ctx, last, -1, uint64(n), func(p *mgmt.RebalanceProgress) { p.Bytes += uint64(n) })
+	})
+	if err == nil {
+		s.part.update(func(p *mgmt.RebalanceProgress) { p.Failed, p.Skipped = p.Failed+rotten, p.Skipped+skipped })
 	}
 	return err
 }

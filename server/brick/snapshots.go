@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +25,7 @@ import (
 	"github.com/gofs/gofs/xlators/fragment"
 	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/locks"
+	"github.com/gofs/gofs/xlators/posix/checksum"
 	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -89,6 +91,8 @@ func (s *snapshots) addRoutes(r mgmt.Routes) {
 	snap.Compare.Answer(r, s.compare)
 	snap.Read.Answer(r, s.read)
 	snap.Import.Answer(r, mgmt.Done(s.importInodes))
+	snap.ListCorrupt.Answer(r, s.listCorrupt)
+	snap.Repair.Answer(r, mgmt.Done(s.repair))
 	snap.Checksums.Answer(r, func(ctx context.Context, q *snap.Query) ([]uint32, error) {
 		return s.store.Checksums(ctx, q.From, q.Inode, q.Length, q.Span)
 	})
@@ -309,6 +313,20 @@ func (s *snapshots) importInodes(ctx context.Context, q *snap.Imports) error {
 		return errors.New("the brick still counts its copy of the snapshot as complete")
 	}
 	return s.begun(q.ID, m.Begin(ctx))
+}
+
+func (s *snapshots) listCorrupt(context.Context, *snap.Step) (list []snap.Corrupt, _ error) {
+	for of, ranges := range s.store.Corrupt() {
+		const most = 128 // for each file, to bound the answer; the next one has the rest
+		list = append(list, snap.Corrupt{ID: of.ID, Inode: of.GFID, Ranges: ranges[:min(len(ranges), most)]})
+	}
+	return list, nil
+}
+
+func (s *snapshots) repair(_ context.Context, q *snap.Block) error {
+	return s.store.Repair(snapshot.OldVersion{ID: q.ID, GFID: q.Inode}, q.Off, q.Data, func(f *os.File, bad fop.Span) {
+		checksum.KeepSample(filepath.Join(s.b.cfg.Path, fop.HiddenDir), q.Inode, f, bad)
+	})
 }
 
 // begun notes that this process has created a snapshot's layer, unless that has failed with err.

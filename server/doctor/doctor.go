@@ -18,8 +18,8 @@ import (
 // checks are the values of Finding.Check. Findings of one severity come in this order.
 var checks = []string{"set-quorum", "split-brain", "rot-lost", "pool-quorum", "node-away", "brick-down", "disk-full",
 	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",
-	"heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits", "device-strays",
-	"same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
+	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
+	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
 	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
 	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
 	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned"}
@@ -69,7 +69,7 @@ func sumUp(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
-		var pending, split int
+		var pending, split, stuck int
 		var used uint64
 		for _, b := range set.Bricks {
 			if b.State == mgmt.BrickOnline || !set.Quorum { // an offline brick may have missed deletions
@@ -77,9 +77,10 @@ func sumUp(v *mgmt.VolumeHealth) {
 			}
 			if b.Heal != nil { // each good copy lists the same entries
 				pending, split = max(pending, b.Heal.Total-b.Heal.Split), max(split, b.Heal.Split)
+				stuck = max(stuck, b.Heal.Stuck)
 			}
 		}
-		v.Pending, v.Split = v.Pending+pending, v.Split+split
+		v.Pending, v.Split, v.Stuck = v.Pending+pending, v.Split+split, v.Stuck+stuck
 		if v.Size > 0 {
 			v.Used += scale * used
 		} else if b := fullest(set); !counted[diskOf(&b)] {

@@ -55,6 +55,7 @@ func TestExamine(t *testing.T) {
 		{"worst first", "critical split-brain, warning clock, notice heal-pending",
 			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
 		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
+		{"stuck", "warning heal-stuck", func(s scene) { s.b[0].Heal = &mgmt.HealInfo{Total: 1, Stuck: 1} }},
 		{"no healer", "warning healer-down", func(s scene) { s.b[0].Heal, s.Nodes[0].Healer = nil, false }},
 		{"no count", "notice heal-unknown", func(s scene) { s.b[0].Heal = nil }},
 		{"a disk is named once", "warning disk-full",

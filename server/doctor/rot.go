@@ -58,10 +58,9 @@ func (e *exam) rotOfBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, status mgmt
 	}
 	if b.Rot.InSnapshots != nil {
 		e.find(mgmt.Warning, "rot-snapshot", at, brick+" has corrupt blocks in the versions of "+
-			some(b.Rot.InSnapshots)+" that it keeps for snapshots. They are read from other bricks where possible, "+
-			"but are not repaired in place.", disk,
-			remedy("A new brick gets intact copies", "gofs volume replace-brick %s %s HOST:/PATH commit force", v.Name,
-				b.Name()))
+			some(b.Rot.InSnapshots)+" that it keeps for snapshots. They are read from other bricks, and repaired "+
+			"within minutes if one of those has them intact and self-heal is enabled.", disk,
+			remedy("If this stays, see on "+b.Host+" why", "grep 'repair a snapshot' /var/log/gofs/gofsd.log"))
 	}
 	if b.Rot.Evidence > 0 {
 		e.find(mgmt.Warning, "rot-repaired", at,

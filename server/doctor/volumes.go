@@ -173,20 +173,61 @@ func blockedByOffline(set mgmt.SetHealth) bool {
 		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Heal != nil && b.Heal.Total > 0 })
 }
 
+// examples names some entries that are in split-brain, or else some that are stuck, as the end of a sentence.
+func examples(v *mgmt.VolumeHealth, split bool) string {
+	var list, seen []string
+	for _, set := range v.Sets {
+		for _, b := range set.Bricks {
+			for _, p := range cmp.Or(b.Heal, &mgmt.HealInfo{}).Problems {
+				if p.Split != split || slices.Contains(seen, p.GFID) {
+					continue
+				}
+				text := fmt.Sprintf("%.200q", p.Path)
+				if !split {
+					text += " (" + p.Why + ")"
+				}
+				list, seen = append(list, text), append(seen, p.GFID)
+			}
+		}
+	}
+	if list == nil {
+		return ""
+	}
+	return ", including " + strings.Join(list[:min(len(list), mgmt.MaxProblems)], ", ")
+}
+
+// splitBrain reports files whose copies contradict each other. Which version to give up is not doctor's choice, so the
+// commands have placeholders.
+func (e *exam) splitBrain(v *mgmt.VolumeHealth) {
+	remedies := []mgmt.Remedy{remedy("List them", "gofs volume heal %s info split-brain", v.Name)}
+	if v.Redundancy > 0 {
+		remedies = append(remedies, remedy("On a mount, restore each from a backup", "cp BACKUP FILE"),
+			remedy("Or make it readable again, although some of its bytes may be wrong",
+				"gofs volume heal %s split-brain latest-mtime FILE", v.Name))
+	} else {
+		remedies = append(remedies, remedy("Choose a version, and keep the other beside it",
+			"gofs volume heal %s split-brain keep-both BRICK FILE", v.Name))
+	}
+	e.find(mgmt.Critical, "split-brain", about{volume: v.Name},
+		fmt.Sprintf("Volume %s has %s in split-brain%s: applications get I/O errors on access.", v.Name,
+			count(v.Split, "entry", "entries"), examples(v, true)), remedies...)
+}
+
 func (e *exam) healing(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
 	if v.Split > 0 {
-		e.find(mgmt.Critical, "split-brain", at,
-			fmt.Sprintf("Volume %s has %s in split-brain: applications get I/O errors on access.", v.Name,
-				count(v.Split, "entry", "entries")),
-			remedy("List them", "gofs volume heal %s info split-brain", v.Name),
-			remedy("Choose a version, and keep the other beside it",
-				"gofs volume heal %s split-brain keep-both BRICK FILE", v.Name))
+		e.splitBrain(v)
 	}
-	if v.Pending == 0 {
+	if v.Stuck > 0 {
+		e.find(mgmt.Warning, "heal-stuck", at, fmt.Sprintf("Volume %s has %s that cannot be healed%s.", v.Name,
+			count(v.Stuck, "entry", "entries"), examples(v, false)),
+			remedy("Remove the cause, or restore the files from a backup; then try again", "gofs volume heal %s", v.Name),
+			remedy("To list all entries", "gofs volume heal %s info", v.Name))
+	}
+	if v.Pending <= v.Stuck {
 		return
 	}
-	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending, "entry", "entries"))
+	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending-v.Stuck, "entry", "entries"))
 	switch {
 	case !v.SelfHeal:
 		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",

@@ -3,6 +3,7 @@ package heald
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -124,11 +125,14 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	}
 	if !q.Entries && !c.s.passive && total > lookedAt {
 		c.mu.Lock()
-		defer c.mu.Unlock()
-		split := min(len(c.splits), total)
-		return &mgmt.HealInfo{Total: total, Split: split, Healing: min(len(c.busy), total-split)}, nil
+		split, splits := min(len(c.splits), total), slices.Collect(maps.Keys(c.splits))
+		r := &mgmt.HealInfo{Total: total, Split: split, Healing: min(len(c.busy), total-split)}
+		c.mu.Unlock()
+		c.addProblems(ctx, r, splits, func(fop.GFID) bool { return true })
+		return r, nil
 	}
 	r := &mgmt.HealInfo{}
+	var splits []fop.GFID
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
 		worst := c.condition(ctx, g)
@@ -141,6 +145,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 		switch {
 		case worst == heal.Split:
 			r.Split++
+			splits = append(splits, g)
 		case healing:
 			r.Healing++
 		}
@@ -158,6 +163,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, err
 	}
+	c.addProblems(ctx, r, splits, func(g fop.GFID) bool { return seen[g] })
 	return r, nil
 }
 

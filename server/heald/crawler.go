@@ -42,11 +42,12 @@ type crawler struct {
 
 	healed, written atomic.Int64 // since the start: inodes, bytes
 
-	mu     sync.Mutex
-	full   bool              // guarded by mu; the next crawl is of all names; of a closed set: one is still due
-	crawls []mgmt.Crawl      // guarded by mu; the last ones, oldest first; the last may be running
-	busy   map[fop.GFID]bool // guarded by mu; being healed now
-	splits map[fop.GFID]bool // guarded by mu; found in split-brain by the last crawl
+	mu       sync.Mutex
+	full     bool                 // guarded by mu; the next crawl is of all names; of a closed set: one is still due
+	crawls   []mgmt.Crawl         // guarded by mu; the last ones, oldest first; the last may be running
+	busy     map[fop.GFID]bool    // guarded by mu; being healed now
+	splits   map[fop.GFID]bool    // guarded by mu; found in split-brain by the last crawl
+	setbacks map[fop.GFID]setback // guarded by mu; as of the last crawl
 }
 
 func newCrawler(s *set, child int) *crawler {
@@ -163,7 +164,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 		c.crawls = c.crawls[1:]
 	}
 	c.mu.Unlock()
-	t := &tally{splits: map[fop.GFID]bool{}}
+	t := &tally{splits: map[fop.GFID]bool{}, setbacks: map[fop.GFID]setback{}}
 	var err error
 	if full {
 		err = c.walk(ctx, t)
@@ -184,6 +185,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	defer c.mu.Unlock()
 	c.crawls[len(c.crawls)-1] = r
 	c.splits = t.splits
+	c.rememberSetbacks(t)
 	c.full = c.full || full && ctx.Err() != nil // for set.takeOver
 	if full && !c.full {
 		c.fullHasEnded()
@@ -219,7 +221,15 @@ type tally struct {
 	healed, split, failed, left int
 	others                      int // that another crawler was at
 	splits                      map[fop.GFID]bool
-	revisit                     []fop.GFID // directories in which a full heal has left work that no mark records
+	revisit                     []fop.GFID // inodes on which a full heal has left work that no mark records
+	setbacks                    map[fop.GFID]setback
+	skipped                     []fop.GFID // the first of those that somebody else was working on
+}
+
+func (t *tally) skip(g fop.GFID) {
+	if len(t.skipped) < keptSplits {
+		t.skipped = append(t.skipped, g)
+	}
 }
 
 // each heals the inodes that list yields, several at once, and what is in directories that
@@ -273,6 +283,7 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.others++
+		t.skip(g)
 		return nil
 	}
 	c.mu.Lock()
@@ -306,8 +317,12 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 // count counts what came of healing an inode.
 func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	c.written.Add(r.BytesWritten)
+	c.healed.Add(r.FilesCopied)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if c.noteSetback(t, g, r, err); r.Kind == healing.Busy {
+		t.skip(g)
+	}
 	switch {
 	case r.Kind == healing.SplitBrain:
 		t.split++
@@ -320,7 +335,7 @@ func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	case r.Kind == healing.Healed:
 		t.healed++
 		c.healed.Add(1)
-	case r.Unrecorded:
+	case r.Unrecorded && len(t.revisit) < keptSplits:
 		t.revisit = append(t.revisit, g)
 	case r.Kind == healing.Partly || r.Kind == healing.Busy:
 		t.left++
@@ -364,8 +379,8 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 // revisits is how often a full heal returns to a directory. The pauses before that double, starting with a second.
 const revisits = 6
 
-// revisit compares the directories again in which the walk could not heal every entry. Typically a client, or the full
-// heal of another brick, had locked a file that one brick lacks.
+// revisit returns to the inodes that the walk could not finish. Typically a brick reconnected during a comparison, or a
+// client or the full heal of another brick had locked a file that one brick lacks.
 func (c *crawler) revisit(ctx context.Context, t *tally) error {
 	for n := 0; n < revisits && len(t.revisit) > 0; n++ {
 		select {
@@ -381,7 +396,7 @@ func (c *crawler) revisit(ctx context.Context, t *tally) error {
 	}
 	for _, g := range t.revisit {
 		t.failed++
-		c.s.log.Warn("some entries of a directory could not be healed yet; run the full heal again",
+		c.s.log.Warn("a file, or some entries of a directory, could not be healed yet; run the full heal again",
 			"path", c.s.path(ctx, c.child, g), "gfid", g)
 	}
 	return nil

@@ -186,13 +186,13 @@ func (d *Daemon) serves(ctx context.Context, crawlers ...*crawler) bool {
 // awake is crawler for a command that needs connections.
 func (d *Daemon) awake(ctx context.Context, q *mgmt.HealBrick) *crawler {
 	c := d.crawler(q)
-	if c == nil || len(d.all()) <= alwaysAwake && !c.s.rests() {
+	if c == nil || c.s.rests() && !d.serves(ctx, c) {
 		return c
 	}
-	if c.s.rests() && !d.serves(ctx, c) {
-		return c
+	if len(d.all()) > alwaysAwake || c.s.rests() {
+		d.restOrWake(c.s.name, false)
 	}
-	d.restOrWake(c.s.name, false)
+	// A set is also made anew when an option changes, as by volume heal enable.
 	for c = d.crawler(q); c != nil && time.Since(c.s.made) < connecting; time.Sleep(connecting / 100) {
 		if _, all := c.s.connected(c.child); all == len(c.s.children) {
 			break

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -192,6 +193,132 @@ func TestRotBeyondRedundancy(t *testing.T) {
 	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, 2) })
 	t.Run("arbiter", func(t *testing.T) { tier.All(t); test(t, arbiter, 2) })
 	t.Run("one copy", func(t *testing.T) { tier.All(t); test(t, layout{bricks: 1, set: 1}, 1) })
+}
+
+// replace gives a brick a new, empty directory.
+func (c rotting) replace(brick int) error {
+	old := c.brickNames()[brick]
+	_, err := c.try("volume", "replace-brick", "v", old, old+"new", "commit", "force")
+	if err == nil {
+		c.bricks[brick] += "new"
+	}
+	return err
+}
+
+// awaitDoctor waits until the output of gofs doctor matches a regular expression.
+func (c rotting) awaitDoctor(pattern string) {
+	c.t.Helper()
+	c.waitFor(2*time.Minute, func() error {
+		time.Sleep(300 * time.Millisecond)
+		if out, _ := c.try("doctor"); !regexp.MustCompile(pattern).MatchString(out) {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// A block that no surviving brick can supply is listed as lost on the new brick too, and the rest is rebuilt.
+func TestRebuildPassesLostBlock(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, lay layout) {
+		c := startRotting(t, lay, "cat $R $R $R >large; head -c 10001 $R >small")
+		c.flip(0, "large", 100)
+		c.flip(0, "small", map[bool]int{true: 5000, false: 10000}[lay.redundancy > 0]) // in the last block
+		if err := c.replace(1); err != nil {
+			t.Fatal(err)
+		}
+		c.must("volume", "heal", "v", "enable")
+		c.waitFor(time.Minute, c.unclean)
+		c.awaitDoctor(`CRITICAL: .*"/large"`)
+		release := c.hold(0)
+		c.compareFile("large", 8192)
+		c.sh("dd if=%s iflag=direct bs=8k count=1 | cmp -n 8192 %s/twin/small", c.m.path("small"), c.dir)
+		release()
+		c.waitOnline()
+		c.awaitRepairs(4)
+		for _, name := range []string{"large", "small"} {
+			if _, err := readAll(c.m.path(name)); !errors.Is(err, syscall.EIO) {
+				t.Errorf("reading the lost block of %s: %v", name, err)
+			}
+		}
+	}
+	t.Run("arbiter", func(t *testing.T) { test(t, arbiter) })
+	t.Run("2+1", func(t *testing.T) { test(t, dispersed3) })
+}
+
+// Without checksums, nothing says which of K+1 fragments is the corrupt one. The file is then neither served nor
+// rebuilt, and no further brick may be given up, until somebody has decided.
+func TestContradictingFragments(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, lay layout, notice func(rotting)) {
+		lay.options = []string{"features.bitrot", "off"}
+		c := rotting{startTwinned(t, lay)}
+		c.both("cp $R large; head -c 3000 $R >small")
+		c.waitFor(time.Minute, c.unclean)
+		c.flip(0, "large", 100)
+		c.flip(0, "small", 100)
+		notice(c)
+		c.awaitDoctor(`CRITICAL: .* 2 entries in split-brain.*"/large"`)
+		c.m.remount()
+		for _, name := range []string{"large", "small"} {
+			if _, err := readAll(c.m.path(name)); !errors.Is(err, syscall.EIO) {
+				t.Errorf("reading %s: %v, want EIO", name, err)
+			}
+		}
+		if err := c.replace(2); err == nil || !strings.Contains(err.Error(), "only good copy") {
+			t.Errorf("replacing another brick: %v", err)
+		}
+		c.both("cp $R large")
+		c.waitFor(time.Minute, func() error {
+			_, err := c.try("volume", "heal", "v", "split-brain", "latest-mtime", "/small")
+			return err
+		})
+		c.sh("ls %s/d*/b*/.glusterfs/gofs-evidence/* && cat %s", c.dir, c.m.path("small"))
+		c.must("volume", "heal", "v")
+		c.waitFor(2*time.Minute, c.unclean)
+		c.compareFile("large", 0)
+	}
+	t.Run("2+1, full heal", func(t *testing.T) {
+		test(t, dispersed3, func(c rotting) {
+			c.must("volume", "heal", "v", "enable")
+			c.must("volume", "heal", "v", "full")
+		})
+	})
+	t.Run("4+2, rebuild", func(t *testing.T) {
+		test(t, dispersed6, func(c rotting) {
+			if err := c.replace(1); err != nil {
+				t.Fatal(err)
+			}
+			c.must("volume", "heal", "v", "enable")
+		})
+	})
+}
+
+// A scrub finds rot in versions that only a snapshot has, and they are repaired in place.
+func TestOldVersionsAreScrubbed(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, lay layout, copies int) {
+		c := startRotting(t, lay, "cp $R deleted; head -c 9000 $R >small")
+		c.must("snapshot", "create", "s", "v")
+		c.both("rm deleted; echo new >small; sync -f .")
+		saved := strings.Fields(c.sh("cd %s; ls .glusterfs/gofs-snapshots/*/data/*", c.bricks[0]))
+		for i, name := range saved {
+			c.sh("cp %s/%s %s/saved%d", c.bricks[i%copies], name, c.dir, i)
+			c.flip(i%copies, name, 4100)
+		}
+		c.scrub()
+		c.awaitDoctor(`(?s)/deleted.*/small|/small.*/deleted`)
+		c.must("volume", "heal", "v", "enable")
+		for i, name := range saved {
+			c.waitFor(2*time.Minute, func() error {
+				_, err := shell(time.Minute, "cmp %s/%s %s/saved%d", c.bricks[i%copies], name, c.dir, i)
+				return err
+			})
+		}
+		c.awaitDoctor("which were repaired")
+	}
+	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2) })
+	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, 3) })
 }
 
 func (c rotting) compareFile(name string, from int) {

@@ -397,26 +397,49 @@ func TestSlowBrickIsReadAround(t *testing.T) {
 }
 
 func TestFullHealFindsRottenFragments(t *testing.T) {
-	for rotten, want := range map[quorum.Set]healing.Kind{0b000100: healing.Healed, 0b000111: healing.Failed} {
+	for rotten, want := range map[quorum.Set]healing.Kind{0b000100: healing.Healed, 0b000111: healing.SplitBrain} {
 		withImage(t, 0, 9000, func(m *image) {
 			for i := range rotten.Each {
-				o, err := m.bricks[i].journal.Open(ctx, &fop.OpenReq{Req: req(), GFID: m.g, Flags: syscall.O_RDWR})
-				m.must(err)
-				o.File.Writev(ctx, &fop.WritevReq{Req: req(), Off: 600, Data: []byte("rot")})
-				o.File.Close()
+				m.corrupt(i)
 			}
 			if o, err := m.confirmer.Compare(ctx, m.g); err != nil || o.Kind != want || o.Finding == "" {
 				m.t.Fatalf("%+v, %v; want %v with a finding", o, err, want)
 			}
-			if want == healing.Failed {
+			if want == healing.SplitBrain {
 				if o, _ := m.confirmer.Inode(ctx, m.g); o.Kind != want {
 					m.t.Errorf("the next heal forgets the damage: %+v", o)
 				}
-				m.must(m.put(0, 9000))
+				m.wantUnreadable()
+				m.restore()
 			}
 			m.checkHealed()
 		})
 	}
+}
+
+// corrupt changes some bytes of a brick's fragment behind its back.
+func (m *image) corrupt(brick int) {
+	o, err := m.bricks[brick].journal.Open(ctx, &fop.OpenReq{Req: req(), GFID: m.g, Flags: syscall.O_RDWR})
+	m.must(err)
+	o.File.Writev(ctx, &fop.WritevReq{Req: req(), Off: 600, Data: []byte("rot")})
+	o.File.Close()
+}
+
+func (m *image) wantUnreadable() {
+	m.t.Helper()
+	if _, err := m.f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 9000)}); fop.Errno(err) != syscall.EIO {
+		m.t.Errorf("reading fragments that contradict each other: %v, want EIO", err)
+	}
+}
+
+// restore overwrites the file as cp does, with writes that have to read their stripes.
+func (m *image) restore() {
+	m.resize(0)
+	_, err := m.c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: m.g})
+	m.must(err)
+	m.must(m.put(0, 1000))
+	m.rest()
+	m.must(m.put(1000, 8000))
 }
 
 func TestInterruptedCreationWithContent(t *testing.T) {

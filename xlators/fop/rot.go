@@ -22,6 +22,10 @@ const (
 	MaxRepair = 128 << 10
 )
 
+// Disputed is added to the dirty count for data of fragments that contradict each other, when nothing says which of
+// them is wrong. A brick then serves its fragment only to healers, until the file is emptied or healed.
+const Disputed = 1 << 28
+
 // ErrRotten is a brick's answer to a read that includes a corrupt block. The rest of the copy can still be read.
 // Applications get EIO instead.
 const ErrRotten = syscall.EBADMSG
@@ -47,6 +51,11 @@ const (
 	RotRepair
 	// RotLost says that all bricks were asked, and none can supply what is still corrupt.
 	RotLost
+	// RotCondemn lists Span as corrupt in a copy that is being healed, because no source can supply it. The rest of the
+	// copy can then be completed, and the brick refuses to serve these blocks until they are repaired or overwritten.
+	RotCondemn
+	// RotKeep copies Span to EvidenceDir, durably, before a healer overwrites it. It works without checksums too.
+	RotKeep
 )
 
 // RotReq is a step in repairing one brick's copy of a file.

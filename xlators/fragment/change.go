@@ -60,6 +60,9 @@ func (in *inode) change(ctx context.Context, f xlator.File, q *fop.WritevReq) (*
 	if err != nil {
 		return nil, err
 	}
+	if q.Change.Next.Size == 0 && in.disputed.Load() {
+		in.endDispute(ctx)
+	}
 	reply.Post, reply.Commit = *w.disk, in.exceeds(1)
 	in.describe(&reply.Post)
 	return reply, nil

@@ -234,7 +234,10 @@ func (in *inode) tidy(ctx context.Context, changed []fop.Xattr) {
 
 // Xattrop takes the inode's lock, so that neither a commit nor tidy acts on counters that have changed.
 func (x *store) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
-	_, release := x.acquire(q.GFID, shared)
+	in, release := x.acquire(q.GFID, shared)
 	defer release()
+	if hasDispute(q.Deltas) {
+		in.disputed.Store(true)
+	}
 	return x.Child.Xattrop(ctx, q)
 }

@@ -45,6 +45,9 @@ func use[R any](ctx context.Context, f *file, how access, do func(*inode) (*R, e
 // Readv reads the fragment as of q.Version, or of the newest version.
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	return use(ctx, f, shared, func(in *inode) (*fop.ReadvReply, error) {
+		if !q.ByHealer() && in.isDisputed(ctx) {
+			return nil, syscall.EIO
+		}
 		v, _ := in.newest()
 		if q.Version != nil {
 			v = *q.Version

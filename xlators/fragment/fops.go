@@ -48,7 +48,7 @@ func (x *store) reap(ctx context.Context, g fop.GFID) bool {
 // contentLimit returns how much of the fragment to send to a client that wants the file if it has at most limit bytes.
 // The client learns the version from the xattr, so that must be the newest.
 func (in *inode) contentLimit(limit uint32) uint32 {
-	if len(in.records) > 0 || in.oldest() > 0 || in.base.Size > int64(limit) {
+	if len(in.records) > 0 || in.oldest() > 0 || in.base.Size > int64(limit) || in.disputed.Load() {
 		return 0
 	}
 	return uint32(in.x.Length(int64(limit)))

@@ -23,8 +23,9 @@ type inode struct {
 	gfid fop.GFID
 	refs int // guarded by store.mu
 
-	logged atomic.Bool // it may have a log
-	loaded atomic.Bool // state matches the disk; cleared after an error that leaves this in doubt
+	logged   atomic.Bool // it may have a log
+	disputed atomic.Bool // its dirty count may include fop.Disputed; see isDisputed
+	loaded   atomic.Bool // state matches the disk; cleared after an error that leaves this in doubt
 
 	lock *semaphore.Weighted // guards the fields below, the fragment, its log and its marks
 	state
@@ -115,7 +116,7 @@ func (in *inode) load(ctx context.Context) error {
 	if in.loaded.Load() {
 		return nil
 	}
-	a, err := in.lookup(ctx, fop.FragmentXattr, fop.FragmentSizeXattr, fop.FragmentVersionXattr)
+	a, err := in.lookup(ctx, fop.FragmentXattr, fop.FragmentSizeXattr, fop.FragmentVersionXattr, fop.DirtyXattr)
 	switch {
 	case err != nil:
 		return err
@@ -127,6 +128,7 @@ func (in *inode) load(ctx context.Context) error {
 	if in.x.readOnly { // its logs cannot be listed
 		in.logged.Store(in.x.logs.ReadAt(in.gfid, make([]byte, 1), 0) != io.EOF)
 	}
+	in.disputed.Store(hasDispute(a.Xattrs))
 	config, _ := fop.XattrOf(a.Xattrs, fop.FragmentXattr)
 	number := fop.PairOf(a.Xattrs, fop.FragmentVersionXattr).Data
 	size := fop.PairOf(a.Xattrs, fop.FragmentSizeXattr).Data
@@ -256,6 +258,28 @@ func dirtyData(xs []fop.Xattr) uint32 {
 		return 1
 	}
 	return c[changes.Data]
+}
+
+// hasDispute reports whether the dirty count among xattrs or deltas includes fop.Disputed.
+func hasDispute(xs []fop.Xattr) bool { return int32(dirtyData(xs)) >= fop.Disputed }
+
+// isDisputed reports whether a healer has found that the file's fragments contradict each other, and none has settled
+// that yet. Any K of them would decode without an error, and possibly to wrong bytes.
+func (in *inode) isDisputed(ctx context.Context) bool {
+	if !in.disputed.Load() {
+		return false
+	}
+	a, err := in.lookup(ctx, fop.DirtyXattr)
+	return err != nil || hasDispute(a.Xattrs)
+}
+
+// endDispute lets a file that has been emptied be read again, so that it can be restored in place.
+func (in *inode) endDispute(ctx context.Context) {
+	if a, err := in.lookup(ctx, fop.DirtyXattr); err == nil && hasDispute(a.Xattrs) {
+		less := changes.Counters{changes.Data: changes.Back(fop.Disputed)}
+		_, _ = in.x.Child.Xattrop(ctx, &fop.XattropReq{Req: own(), GFID: in.gfid, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: fop.DirtyXattr, Value: less.Bytes()}}}) // otherwise the next heal does it
+	}
 }
 
 func (in *inode) ensureDirty(ctx context.Context) error {

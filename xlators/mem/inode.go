@@ -184,6 +184,14 @@ type control struct {
 // Brick implements xlator.Xlator.
 func (b *brick) Brick() xlator.Brick { return control{xlator.BareBrick{}, b} }
 
+// Rot accepts fop.RotKeep, although nobody could look at evidence in memory.
+func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	if q.Step == fop.RotKeep {
+		return &fop.RotReply{}, nil
+	}
+	return c.Brick.Rot(ctx, q)
+}
+
 func (c control) Grant(_ context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	if c.b.full {
 		return nil, syscall.ENODATA

@@ -258,6 +258,9 @@ func partly(n int, err error) error {
 
 func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	b, r := c.b, &fop.RotReply{}
+	if q.Step == fop.RotKeep {
+		return r, b.keepEvidence(q.GFID, q.Span)
+	}
 	b.sums.gate.RLock()
 	defer b.sums.gate.RUnlock()
 	s := b.sums.store.Load()
@@ -277,6 +280,8 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 		r.Rotten = s.Rotten(q.GFID)
 	case q.Step == fop.RotLost:
 		s.MarkLost(q.GFID)
+	case q.Step == fop.RotCondemn && in.typ == fop.TypeReg:
+		err = b.sumsOf(in).Condemn(q.Span)
 	case q.Step == fop.RotRepair && in.typ == fop.TypeReg:
 		err = b.sumsOf(in).Repair(q, unnoticed)
 		in.changed()
@@ -285,6 +290,24 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 		err = syscall.EINVAL
 	}
 	return r, err
+}
+
+// keepEvidence performs fop.RotKeep.
+func (b *brick) keepEvidence(g fop.GFID, s fop.Span) error {
+	in, err := b.get(g)
+	if err != nil {
+		return err
+	}
+	defer b.put(in)
+	if in.typ != fop.TypeReg || s.Off < 0 || s.End <= s.Off {
+		return syscall.EINVAL
+	}
+	data, err := summedInode{b, in}.Open(syscall.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer data.Close()
+	return checksum.KeepEvidence(b.dotPath, g, data, s, true)
 }
 
 // unnoticed calls write, and then restores the file's mtime and the capabilities that writing takes away.

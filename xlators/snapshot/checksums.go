@@ -239,22 +239,19 @@ func (s *Store) readSaved(f *os.File, id fop.SnapshotID, g fop.GFID, b []byte, o
 	}
 	n, err := sums.read(b, off)
 	if err == fop.ErrRotten {
-		if known, _ := s.rotten.ContainsOrAdd(g, id); !known {
-			s.log.Error("a snapshot's file is corrupt on this brick; check its disk", "file", f.Name(), "offset", off)
-		}
+		s.noteCorrupt(f, OldVersion{id, g}, sums.corrupt(off, int64(len(b))))
 	}
 	return n, err
 }
 
-// Rotten returns the paths, as of their snapshots, of some old versions that reads have found to be corrupt since the
-// brick started.
+// Rotten returns the paths, as of their snapshots, of some of the old versions that Corrupt lists.
 func (s *Store) Rotten(ctx context.Context) (paths []string) {
-	for _, g := range s.rotten.Keys() {
-		id, _ := s.rotten.Peek(g)
-		if !slices.Contains(s.IDs(), id) {
-			s.rotten.Remove(g)
-			continue
+	const most = 32
+	for of := range s.Corrupt() {
+		if len(paths) == most {
+			break
 		}
+		id, g := of.ID, of.GFID
 		path := ""
 		for g != fop.RootGFID && len(path) < unix.PathMax {
 			in, err := s.Inode(ctx, id, g)
@@ -266,5 +263,6 @@ func (s *Store) Rotten(ctx context.Context) (paths []string) {
 		}
 		paths = append(paths, path)
 	}
-	return paths
+	slices.Sort(paths)
+	return slices.Compact(paths)
 }

@@ -64,7 +64,8 @@ type Store struct {
 	listings *lru.Cache[listingKey, []fop.Binding]
 	changes  *lru.Cache[listingKey, []fop.GFID]
 
-	rotten *lru.Cache[fop.GFID, fop.SnapshotID] // see Rotten
+	rotten   *lru.Cache[OldVersion, fop.Spans] // see Corrupt
+	rottenMu sync.Mutex                        // held while one of its entries is updated
 }
 
 // stripes is the number of locks of each kind.
@@ -97,7 +98,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	s.Child, s.dir = s.disk, s.brick+layersDir
 	s.listings, _ = lru.New[listingKey, []fop.Binding](32) // fails only for a size below 1
 	s.changes, _ = lru.New[listingKey, []fop.GFID](4)
-	s.rotten, _ = lru.New[fop.GFID, fop.SnapshotID](32)
+	s.rotten, _ = lru.New[OldVersion, fop.Spans](1024)
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("cannot read the snapshots in %s: %w", s.dir, err)
 	}

@@ -43,6 +43,8 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 			j.State, j.Waiting = mgmt.RebalanceWaits, "self-heal is disabled"
 		} else if slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }) {
 			j.State, j.Waiting = mgmt.RebalanceWaits, "a brick is not online"
+		} else if v.Stuck == left {
+			j.State, j.Waiting = mgmt.RebalanceWaits, "the remaining entries cannot be healed; see gofs doctor"
 		}
 		top := before[v.Name]
 		if left >= top.entries || j.Waiting != "" {

@@ -40,6 +40,7 @@ func (ss *Snapshots) Run(ctx context.Context) {
 		{"restore a snapshot", ss.restoreIsDue, ss.restoreBricks, 0},
 		{"take a scheduled snapshot", ss.scheduleIsDue, ss.runSchedules, 0},
 		{"rebuild a snapshot", ss.mayRebuild, ss.rebuildBricks, time.Minute},
+		{"repair a snapshot", ss.mayRepair, ss.repairBricks, time.Minute},
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -115,7 +115,8 @@ func (f *File) prepare(p *plan) (err error) {
 	if d != nil && d.wrongLength {
 		size = math.MaxInt64
 	}
-	if p.off%blockSize != 0 && (p.data != nil || p.off-p.off%blockSize < size) {
+	listed := d != nil && covers(&d.blocks, one(p.blocks.Off)) // Condemn can list a block before the file reaches it
+	if p.off%blockSize != 0 && (p.data != nil || p.off-p.off%blockSize < size || listed) {
 		p.ends[0], err = f.merged(p, p.blocks.Off)
 		p.whole.Off++
 	}

@@ -178,7 +178,7 @@ type RottenFile struct {
 
 // Report returns the present state.
 func (s *Store) Report() *Report {
-	r := &Report{Found: s.found.Load(), Repaired: s.repaired.Load(), Evidence: s.countEvidence()}
+	r := &Report{Found: s.found.Load(), Repaired: s.repaired.Load(), Evidence: countEvidence(s.cfg.Dir)}
 	s.damage.mu.RLock()
 	defer s.damage.mu.RUnlock()
 	for _, g := range slices.SortedFunc(maps.Keys(s.damage.files), fop.GFID.Compare) {

@@ -60,11 +60,28 @@ func (f *File) Repair(q *fop.RotReq, unnoticed func(fd int, write func() error) 
 	return err
 }
 
+// Condemn performs fop.RotCondemn. The bytes stay as they are, but lose their checksums, which may be those of stale
+// data.
+func (f *File) Condemn(bytes fop.Span) error {
+	if bytes.Off < 0 || bytes.End <= bytes.Off || bytes.End-bytes.Off > fop.MaxRepair {
+		return syscall.EINVAL
+	}
+	s := blocksOf(bytes.Off, bytes.End)
+	l, size, err := f.lock(s, true)
+	if err != nil {
+		return err
+	}
+	defer f.unlock(l)
+	err = f.store.damage.update(f.inode.GFID(), true, func(d *damage) { d.blocks.Add(s) })
+	if s.End = min(s.End, blocksum.Count(size)); err != nil || s.End <= s.Off {
+		return err
+	}
+	return f.vouch(s, make([]uint32, s.End-s.Off))
+}
+
 // restore writes data that matches the checksums. It needs no intent and no sync, since the checksums stay as they are.
 func (f *File) restore(data *os.File, q *fop.RotReq) error {
-	if f.store.countEvidence() < maxEvidence {
-		_ = f.keepEvidence(data, q.Span, false) // the old bytes are certainly wrong, and only help to find the cause
-	}
+	KeepSample(f.store.cfg.Dir, f.inode.GFID(), data, q.Span)
 	if _, err := data.WriteAt(q.Data, q.Span.Off); err != nil {
 		return err
 	}
@@ -78,7 +95,7 @@ func (f *File) replace(data *os.File, q *fop.RotReq, size int64) error {
 		old.End = max(old.End, size)
 	}
 	if old.Off < size {
-		if err := f.keepEvidence(data, old, true); err != nil {
+		if err := KeepEvidence(f.store.cfg.Dir, f.inode.GFID(), data, old, true); err != nil {
 			return fmt.Errorf("cannot keep the corrupt bytes as evidence: %w", err)
 		}
 	}
@@ -97,14 +114,21 @@ func (f *File) replace(data *os.File, q *fop.RotReq, size int64) error {
 	})
 }
 
-// keepEvidence copies a range of bytes to GFID.OFFSET.TIME, as far as the disk can still read them.
-func (f *File) keepEvidence(data *os.File, bytes fop.Span, sync bool) error {
-	dir := filepath.Join(f.store.cfg.Dir, fop.EvidenceDir)
+// KeepSample is KeepEvidence for bytes that are certainly wrong, and only help to find the cause. It may do nothing.
+func KeepSample(hidden string, g fop.GFID, data *os.File, bytes fop.Span) {
+	if countEvidence(hidden) < maxEvidence {
+		_ = KeepEvidence(hidden, g, data, bytes, false)
+	}
+}
+
+// KeepEvidence copies a range of file g to GFID.OFFSET.TIME in fop.EvidenceDir, as far as the disk can still read it.
+// hidden is the brick's .glusterfs.
+func KeepEvidence(hidden string, g fop.GFID, data *os.File, bytes fop.Span, sync bool) error {
+	dir := filepath.Join(hidden, fop.EvidenceDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	path := fmt.Sprintf("%s/%v.%d.%s", dir, f.inode.GFID(), bytes.Off,
-		time.Now().UTC().Format("20060102T150405.000000"))
+	path := fmt.Sprintf("%s/%v.%d.%s", dir, g, bytes.Off, time.Now().UTC().Format("20060102T150405.000000"))
 	to, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -135,8 +159,8 @@ func (s salvaged) ReadAt(buf []byte, off int64) (n int, err error) {
 }
 
 // countEvidence counts up to maxEvidence files. Administrators delete them, so the number cannot be kept in memory.
-func (s *Store) countEvidence() int {
-	dir, err := os.Open(filepath.Join(s.cfg.Dir, fop.EvidenceDir))
+func countEvidence(hidden string) int {
+	dir, err := os.Open(filepath.Join(hidden, fop.EvidenceDir))
 	if err != nil {
 		return 0
 	}

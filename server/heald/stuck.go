@@ -1,0 +1,75 @@
+package heald
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A list of pending heals does not show whether they will ever end. So a crawler remembers the inodes on which it makes
+// no progress, and doctor reports those instead of saying that healing is automatic.
+
+// A setback is the last of a series of attempts to heal an inode that achieved nothing.
+type setback struct {
+	why    string
+	failed bool // with an error; otherwise it was waiting for something
+	crawls int  // the length of the series
+}
+
+// isStuck reports whether the series is too long to be explained by a passing error or a race.
+func (s setback) isStuck() bool { return s.failed && s.crawls >= 2 || s.crawls >= 5 }
+
+// noteSetback records the outcome for g if it is a setback. t.mu is held.
+func (c *crawler) noteSetback(t *tally, g fop.GFID, r healing.Outcome, err error) {
+	s := setback{why: r.Why, failed: err != nil || r.Kind == healing.Failed}
+	if err != nil {
+		s.why = err.Error()
+	}
+	_, online := c.s.connected(c.child)
+	waits := r.Kind == healing.Partly && r.NamesMade+r.NamesRemoved == 0 && online == len(c.s.children)
+	if (s.failed || waits) && !fop.IsDown(err) && err != syscall.EINTR && len(t.setbacks) < keptSplits {
+		t.setbacks[g] = s
+	}
+}
+
+// rememberSetbacks continues the series with those of a crawl that has ended. Waiting does not count as long as other
+// inodes are being healed, since one of them may be a parent directory. c.mu is held.
+func (c *crawler) rememberSetbacks(t *tally) {
+	for g, s := range t.setbacks {
+		if s.failed || t.healed == 0 {
+			s.crawls = c.setbacks[g].crawls + 1
+		}
+		t.setbacks[g] = s
+	}
+	for _, g := range t.skipped {
+		if s, ok := c.setbacks[g]; ok {
+			t.setbacks[g] = s
+		}
+	}
+	c.setbacks = t.setbacks
+}
+
+// addProblems completes r with the inodes that will not heal by themselves. splits are those in split-brain.
+func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splits []fop.GFID, pending func(fop.GFID) bool) {
+	c.mu.Lock()
+	setbacks := c.setbacks // it is replaced, never changed
+	c.mu.Unlock()
+	var stuck []fop.GFID
+	for g, s := range setbacks {
+		if s.isStuck() && pending(g) {
+			stuck = append(stuck, g)
+		}
+	}
+	r.Stuck = min(len(stuck), r.Total-r.Split)
+	for k, list := range [][]fop.GFID{splits, stuck} {
+		slices.SortFunc(list, fop.GFID.Compare)
+		for _, g := range list[:min(len(list), mgmt.MaxProblems)] {
+			r.Problems = append(r.Problems,
+				mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g), Split: k == 0, Why: setbacks[g].why})
+		}
+	}
+}
