@@ -244,7 +244,10 @@ func (c *cli) command(ctx context.Context, words []string) int {
 		defer cancel()
 	}
 	if !cmd.local {
-		if err := c.connect(ctx); err != nil {
+		if err := c.connect(ctx); errors.Is(err, os.ErrPermission) {
+			fmt.Fprintf(c.stderr, "Permission denied: only root may use %s. Run the command with sudo.\n", c.socket)
+			return 1
+		} else if err != nil {
 			fmt.Fprintln(c.stdout, "Connection failed. Please check if gofs daemon is operational.")
 			return 1
 		}

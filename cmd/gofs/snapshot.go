@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -188,10 +189,12 @@ func (c *cli) snapshotDelete(ctx context.Context, args []string) error {
 	if len(list) > 0 && !c.ask(fmt.Sprintf("This deletes %d snapshot(s). Do you want to continue?", len(list))) {
 		return nil
 	}
-	for i := 0; i < len(list) && err == nil; i++ {
-		var r *mgmt.SnapshotReply
-		if r, err = mgmt.SnapshotDelete.Call(ctx, c.conn, &mgmt.VolumeReq{Name: list[i].Name}); err != nil {
-			break
+	for i := range list {
+		r, failed := mgmt.SnapshotDelete.Call(ctx, c.conn, &mgmt.VolumeReq{Name: list[i].Name})
+		if failed != nil && !refused(failed) {
+			return failed
+		} else if err = errors.Join(err, failed); failed != nil {
+			continue // one that may not be deleted is no reason to keep the others
 		}
 		if list[i] = r.Snapshot; !c.xml && !c.json {
 			fmt.Fprintf(c.stdout, "snapshot delete: %s: snap removed successfully\n", r.Name)

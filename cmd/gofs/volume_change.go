@@ -21,6 +21,9 @@ func (c *cli) changed(good, bad string, result func() *xmlText, r *mgmt.VolumeRe
 	}
 	fmt.Fprintln(c.stdout, good)
 	fmt.Fprint(c.stderr, r.Warning)
+	if r.Note != "" {
+		fmt.Fprintln(c.stderr, r.Note)
+	}
 	return nil
 }
 
@@ -85,7 +88,7 @@ func (c *cli) volumeAddBrick(ctx context.Context, args []string) error {
 	if err := c.checkNew(ctx, q.Bricks); err != nil {
 		return err
 	}
-	if q.Replica == 2 && !q.Force && !c.ask(replica2Warning) {
+	if q.Replica == 2 && q.Arbiter == 0 && !q.Force && !c.ask(replica2Warning) {
 		return usage{}
 	}
 	r, err := mgmt.VolumeAddBrick.Call(ctx, c.conn, q)
@@ -115,7 +118,7 @@ func parseAdd(args []string) (*mgmt.AddReq, error) {
 		}
 		q.Replica, args = n, args[2:]
 		if len(args) > 1 && args[0] == "arbiter" {
-			if args[1] != "1" || n != 3 {
+			if args[1] != "1" || n > 3 {
 				return nil, usage{"For arbiter configuration, replica count must be 3 and arbiter count must be 1. " +
 					"The 3rd brick of the replica will be the arbiter"}
 			}
@@ -169,9 +172,8 @@ func (c *cli) volumeRemoveBrick(ctx context.Context, args []string) error {
 	return nil
 }
 
-// commitText is what GlusterFS says of removed bricks. gofs has looked already.
-const commitText = "Check the removed bricks to ensure all files are migrated.\nIf files with data are found on the " +
-	"brick path, copy them via a gluster mount point before re-purposing the removed brick. "
+// commitText replaces GlusterFS's advice to look for files that were left behind: gofs refuses the commit if any are.
+const commitText = "No files are left on the removed bricks, so their directories can be deleted."
 
 // removalXML is the XML of volume remove-brick; j is nil if the command has no job to show.
 func removalXML(what string, j *mgmt.Job) *xmlText {

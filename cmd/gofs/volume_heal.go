@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -366,7 +367,7 @@ const watching = time.Second
 func (c *cli) healWatch(ctx context.Context, vol string) error {
 	var healed, written int64
 	begin := time.Now()
-	first := -1
+	first, peak, peaked := true, 0, begin
 	for {
 		info, err := mgmt.VolumeHeal.Call(ctx, c.conn, &mgmt.HealReq{Name: vol, What: "info"})
 		if err != nil {
@@ -376,10 +377,10 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 		if err != nil {
 			return c.healFailed(err)
 		}
-		pending := 0
+		pending, hopeful := 0, 0
 		for _, b := range info.Bricks {
 			if b.Connected {
-				pending = max(pending, b.Info.Total)
+				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.Split-b.Info.Stuck)
 			}
 		}
 		var h, w int64
@@ -388,12 +389,18 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 				h, w = h+b.Stats.Healed, w+b.Stats.Written
 			}
 		}
-		if first < 0 {
-			first, healed, written = pending, h, w
+		if first {
+			first, healed, written = false, h, w
 		}
-		c.printProgress(pending, h-healed, w-written, time.Since(begin))
+		if pending >= peak { // healing a directory reveals its entries
+			peak, peaked = pending, time.Now()
+		}
+		left := healTimeLeft(peak, pending, time.Since(peaked))
+		c.printProgress(pending, h-healed, w-written, time.Since(begin), left)
 		if pending == 0 {
 			return nil
+		} else if hopeful == 0 {
+			return errors.New("The remaining entries cannot be healed; see gofs doctor")
 		}
 		select {
 		case <-ctx.Done():
@@ -403,11 +410,16 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 	}
 }
 
-func (c *cli) printProgress(pending int, healed, written int64, took time.Duration) {
-	left := "unknown"
-	if rate := float64(healed) / took.Seconds(); healed > 0 && rate > 0 {
-		left = (time.Duration(float64(pending)/rate) * time.Second).String()
+// healTimeLeft extrapolates from how the pending entries have fallen since their peak. The first seconds say too
+// little, since healing starts with directories and is slow to get going.
+func healTimeLeft(peak, pending int, since time.Duration) string {
+	if pending > 0 && (since < 5*time.Second || pending == peak) {
+		return "unknown"
 	}
+	return mgmt.TimeLeft(since, uint64(peak-pending), uint64(peak)).Round(time.Second).String()
+}
+
+func (c *cli) printProgress(pending int, healed, written int64, took time.Duration, left string) {
 	fmt.Fprintf(c.stdout, "%d entries pending, %d healed, %s written, %.0f entries/s, %s/s, time left %s\n",
 		pending, healed, human(uint64(written)), float64(healed)/took.Seconds(),
 		human(uint64(float64(written)/max(took.Seconds(), 0.001))), left)

@@ -326,7 +326,7 @@ func TestProbeAndDetach(t *testing.T) {
 		t.Errorf("probe of itself = %+v, %v", r, err)
 	}
 	if _, err := a.probe("127.255.255.1"); err == nil ||
-		err.Error() != "Probe returned with Transport endpoint is not connected" {
+		!strings.HasPrefix(err.Error(), "no daemon is listening on port") {
 		t.Errorf("probe of nobody = %v", err)
 	}
 	mustProbe(t, a, b, c)
@@ -339,11 +339,11 @@ func TestProbeAndDetach(t *testing.T) {
 	if err := other.create("o", 1, other.brick("o")); err != nil {
 		t.Fatal(err)
 	}
-	want := other.host + " is either already part of another cluster or having volumes configured"
+	want := other.host + " is either already part of another cluster or has volumes configured"
 	if _, err := a.probe(other.host); err == nil || err.Error() != want {
 		t.Errorf("probe of a node with volumes = %v", err)
 	}
-	want = a.host + " is either already part of another cluster or having volumes configured"
+	want = a.host + " is either already part of another cluster or has volumes configured"
 	if _, err := other.probe(a.host); err == nil || err.Error() != want {
 		t.Errorf("probe of a node with peers = %v", err)
 	}
@@ -499,7 +499,7 @@ func TestProbeWithoutMajority(t *testing.T) {
 		return ""
 	})
 	for _, c := range [][2]*testNode{{n[0], n[4]}, {n[3], n[1]}} {
-		want := c[1].host + " is either already part of another cluster or having volumes configured"
+		want := c[1].host + " is either already part of another cluster or has volumes configured"
 		if _, err := c[0].probe(c[1].host); err == nil || err.Error() != want {
 			t.Errorf("probe of a member of another pool = %v", err)
 		}

@@ -313,7 +313,7 @@ func TestOneCopyToThree(t *testing.T) {
 	}
 	w.await(20)
 	b := c.bricks
-	c.bricks = []string{b[0], b[2], b[4], b[1], b[3], b[5]}
+	c.bricks = []string{b[0], b[2], b[3], b[1], b[4], b[5]}
 	c.layout.bricks, c.layout.set = 6, 3
 	c.waitOnline()
 	w.await(20)

@@ -88,7 +88,7 @@ func TestHealWords(t *testing.T) {
 	c.must("volume", "stop", c.vol)
 	expect("v", "Launching heal operation to perform index self heal on volume v has been unsuccessful:\nVolume v is "+
 		"not started.\n[exit 1]\n")
-	expect("v info", "v: Not able to fetch volfile from glusterd\nVolume heal failed.\n[exit 251]\n")
+	expect("v info", "v: the volume is not started\nVolume heal failed.\n[exit 251]\n")
 	c.split("f", [2]string{"first's version", "second's"})
 	c.split("g", [2]string{"one", "two"})
 	c.split("h", [2]string{"three", "four!"})

@@ -219,3 +219,21 @@ func outgrowWithoutNode(p *pool, dead int) {
 		}
 	}
 }
+
+// One command, without any question, turns a volume on one server into the layout of the README.
+func TestOneServerToArbiter(t *testing.T) {
+	p := newPool(t, 3)
+	first := p.nodes[0]
+	brick := func(n *node) string { return n.addr + ":" + n.path("bricks/vol") }
+	first.must("volume", "create", "vol", brick(first), "force")
+	first.must("volume", "start", "vol")
+	p.probeAll()
+	p.mount("vol")
+	p.sh("cd %s && mkdir d && seq 99999 >d/f && sync -f .", p.mnt)
+	first.must("volume", "add-brick", "vol", "replica", "2", "arbiter", "1", brick(p.nodes[1]), brick(p.nodes[2]),
+		"force")
+	p.sh("timeout 60 sh -c 'until [ -e %s/d/f ]; do sleep 0.2; done'", p.nodes[2].path("bricks/vol"))
+	p.healed("vol")
+	first.end()
+	p.sh("cd %s && seq 99999 | cmp d/f && echo more >>d/f && test ! -s %s/d/f", p.mnt, p.nodes[2].path("bricks/vol"))
+}

@@ -176,6 +176,19 @@ func seconds(s string) (float64, bool) {
 	return float64(n) * unit, err == nil
 }
 
+// plainUnit turns a size such as 1GiB into 1GB, which means the same to GlusterFS and the translators. Anything else is
+// returned unchanged.
+func plainUnit(s string) string {
+	for _, end := range []string{"iB", "IB", "i", "I"} {
+		if p, ok := strings.CutSuffix(s, end); ok && strings.ContainsAny(p[max(len(p)-1, 0):], "KMGTP") {
+			if _, ok := size(p); ok {
+				return p + "B"
+			}
+		}
+	}
+	return s
+}
+
 // size reads a number of bytes with GlusterFS's units, exactly as the translators do.
 func size(s string) (float64, bool) {
 	unit := 1.0
@@ -194,9 +207,9 @@ func size(s string) (float64, bool) {
 	return n * unit, err == nil && n >= 0 && n*unit < 1<<63
 }
 
-// Size reads a number of bytes as options have them, such as 50MB.
+// Size reads a number of bytes as options have them, such as 50MB or 1.5TiB.
 func Size(s string) (n uint64, ok bool) {
-	f, ok := size(s)
+	f, ok := size(plainUnit(s))
 	return uint64(f), ok
 }
 

@@ -118,6 +118,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
+	value = plainUnit(value)
 	if full == "features.quota-deem-statfs" && IsOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}
@@ -215,9 +216,9 @@ func Helps() []Help {
 }
 
 // Lasting tells whether an option survives a reset of all options: those that volume
-// create sets for every volume, those that only volume quota changes, and Bitrot, whose checksums would be lost.
+// create sets for every volume, those that volume quota enable sets, and Bitrot, whose checksums would be lost.
 func Lasting(key string) bool {
-	return key == Bitrot || isQuotaSwitch(key) ||
+	return key == Bitrot || isQuotaSwitch(key) || key == "features.quota-deem-statfs" ||
 		slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
 }
 

@@ -249,12 +249,12 @@ func (p *prepared) directory(b *store.Brick, force bool) error {
 	err := os.Mkdir(b.Path, 0o755)
 	p.made = err == nil
 	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return mgmt.Errorf("Failed to create brick directory for brick %s:%s. Reason : %s ", b.Host, b.Path,
+		return mgmt.Errorf("Failed to create brick directory for brick %s:%s. Reason: %s", b.Host, b.Path,
 			reason(err))
 	}
 	var dir, parent, root unix.Stat_t
 	if err := unix.Lstat(b.Path, &dir); err != nil {
-		return mgmt.Errorf("lstat failed on %s. Reason : %s", b.Path, reason(err))
+		return mgmt.Errorf("lstat failed on %s. Reason: %s", b.Path, reason(err))
 	}
 	if dir.Mode&unix.S_IFMT != unix.S_IFDIR {
 		return mgmt.Errorf("The provided path %s which is already present, is not a directory", b.Path)
@@ -263,7 +263,7 @@ func (p *prepared) directory(b *store.Brick, force bool) error {
 		return nil
 	}
 	if err := errors.Join(unix.Lstat(filepath.Dir(b.Path), &parent), unix.Lstat("/", &root)); err != nil {
-		return mgmt.Errorf("lstat failed on %s. Reason : %s", filepath.Dir(b.Path), reason(err))
+		return mgmt.Errorf("lstat failed on %s. Reason: %s", filepath.Dir(b.Path), reason(err))
 	}
 	const override = "Or use 'force' at the end of the command if you want to override this behavior."
 	switch {
@@ -324,7 +324,7 @@ func (p *prepared) checkSame(force bool) error {
 	name, _, _ = strings.Cut(name, "#")
 	switch {
 	case !force && (found != "" || id != nil):
-		return mgmt.Errorf("Brick not available.It may be containing or be contained by an existing brick.Use " +
+		return mgmt.Errorf("Brick not available. It may contain or be contained by an existing brick. Use " +
 			"'force' option to override this.")
 	case found == "":
 		return p.toBeFilled()
@@ -516,16 +516,16 @@ func CheckRoot(v *store.Volume, host, dir string) error {
 		if err == nil {
 			err = syscall.ENOTDIR
 		}
-		return mgmt.Errorf("Failed to find brick directory %s for volume %s. Reason : %s", dir, v.Name, reason(err))
+		return mgmt.Errorf("Failed to find brick directory %s for volume %s. Reason: %s", dir, v.Name, reason(err))
 	}
 	got, err := xattr.LGet(dir, fop.VolumeIDXattr)
 	if errors.Is(err, xattr.ENOATTR) {
-		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s. If its disk is not "+
+		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason: %s. If its disk is not "+
 			"mounted, mount it; to rebuild a new or emptied disk, use volume start force and volume reset-brick",
 			fop.VolumeIDXattr, dir, reason(err))
 	}
 	if err != nil {
-		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason : %s", fop.VolumeIDXattr, dir,
+		return mgmt.Errorf("Failed to get extended attribute %s for brick dir %s. Reason: %s", fop.VolumeIDXattr, dir,
 			reason(err))
 	}
 	if want, _ := fop.ParseGFID(v.ID); !bytes.Equal(got, want[:]) {

@@ -43,7 +43,7 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 // checkEmpty refuses a node that would lose something by joining a pool. The error refers to it as who.
 func checkEmpty(s *store.State, who string) error {
 	if len(s.Nodes) > 1 || len(s.Volumes) > 0 {
-		return mgmt.Errorf("%s is either already part of another cluster or having volumes configured", who)
+		return mgmt.Errorf("%s is either already part of another cluster or has volumes configured", who)
 	}
 	if inUse(s) {
 		return errInUse(who)

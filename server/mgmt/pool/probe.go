@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -69,8 +70,18 @@ func (p *Pool) greeting(ctx context.Context, _ *mgmt.None) (*mgmt.Greeting, erro
 // localhost answers a probe of the node itself.
 var localhost = mgmt.ProbeReply{Code: 1, Message: "Probe on localhost not needed"}
 
-// unreachable is what a probe of a host without a daemon returns, in GlusterFS's words.
-var unreachable = mgmt.Error{Code: mgmt.CodeOffline, Message: "Probe returned with Transport endpoint is not connected"}
+// unreachable explains why a probe has got no answer from a daemon at host.
+func (p *Pool) unreachable(host string, err error) error {
+	text := fmt.Sprintf("%s does not answer on port %d; check that it is up, and that no firewall is in between", host,
+		p.cfg.Port)
+	if errors.As(err, new(*net.DNSError)) {
+		text = fmt.Sprintf("the name %s cannot be resolved; check its spelling, DNS and /etc/hosts", host)
+	} else if errors.Is(err, syscall.ECONNREFUSED) {
+		text = fmt.Sprintf("no daemon is listening on port %d of %s; run 'systemctl enable --now gofsd' there",
+			p.cfg.Port, host)
+	}
+	return &mgmt.Error{Code: mgmt.CodeOffline, Message: text}
+}
 
 // probe answers mgmt.PeerProbe.
 func (p *Pool) probe(ctx context.Context, q *mgmt.NameReq) (*mgmt.ProbeReply, error) {
@@ -95,7 +106,7 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	raw, err := p.dialToProbe(ctx, host)
 	if err != nil {
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, &unreachable
+		return nil, p.unreachable(host, err)
 	}
 	nc, peer, err := p.beginSecure(ctx, raw)
 	if errors.Is(err, errNotSecure) {
@@ -112,14 +123,14 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	}
 	target, err := mgmt.NewClient(nc)
 	if err != nil {
-		return nil, &unreachable
+		return nil, p.unreachable(host, err)
 	}
 	defer target.Close()
 	g, err := mgmt.PeerGreeting.Call(ctx, target, nil)
 	switch {
 	case err != nil:
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, &unreachable
+		return nil, p.unreachable(host, err)
 	case g.UUID == p.uuid:
 		return &localhost, nil
 	case g.State != mgmt.Version:
@@ -145,7 +156,7 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 		return r, err
 	}
 	if !g.Fresh() {
-		return nil, mgmt.Errorf("%s is either already part of another cluster or having volumes configured", host)
+		return nil, mgmt.Errorf("%s is either already part of another cluster or has volumes configured", host)
 	}
 	if g.InUse {
 		return nil, errInUse(host)

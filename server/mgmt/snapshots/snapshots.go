@@ -105,9 +105,26 @@ func (ss *Snapshots) current(ctx context.Context, name string) (*store.Volume, e
 func Find(s *store.State, name string) (*store.Volume, *store.Snapshot, error) {
 	v, n := s.SnapshotCalled(name)
 	if n == nil || n.Owner != "" {
-		return nil, nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "Snapshot (" + name + ") does not exist"}
+		return nil, nil, &mgmt.Error{Code: mgmt.CodeNoVolume,
+			Message: "Snapshot (" + name + ") does not exist" + withTimestamp(s, name)}
 	}
 	return v, n, nil
+}
+
+// withTimestamp suggests the latest snapshot that was created under a name, to which create has appended the time.
+func withTimestamp(s *store.State, name string) string {
+	latest := ""
+	for _, v := range s.Volumes {
+		for _, n := range v.Listed() {
+			if strings.HasPrefix(n.Name, name+"_GMT-") {
+				latest = max(latest, n.Name)
+			}
+		}
+	}
+	if latest == "" {
+		return ""
+	}
+	return ". Did you mean " + latest + "?"
 }
 
 // find is Find in the state of the whole pool.

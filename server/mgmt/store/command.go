@@ -260,7 +260,7 @@ func (s *State) remove(c *VolumeChange) (*State, error) {
 		return nil, err
 	}
 	if v.Status == Started {
-		return nil, refuse("Volume %s has been started.Volume needs to be stopped before deletion.", v.Name)
+		return nil, refuse("Volume %s has been started. Volume needs to be stopped before deletion.", v.Name)
 	}
 	return s.destroy(v)
 }

@@ -27,6 +27,9 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 	if len(q.Bricks) == 0 {
 		return nil, mgmt.BadRequest("specify the bricks to add")
 	}
+	if q.Arbiter == 1 && q.Replica == 2 { // as in volume create
+		q.Replica = 3
+	}
 	if q.Arbiter != 0 && (q.Arbiter != 1 || q.Replica != 3) {
 		return nil, mgmt.BadRequest("an arbiter is the third brick of a replica set; use replica 3 arbiter 1")
 	}
@@ -124,7 +127,8 @@ func (vs *Volumes) addSubvolumes(
 		vs.awaitClients(ctx, v.Name)
 	}
 	postHooks()
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
+	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning,
+		Note: "Existing directories use the new bricks only after: gofs volume rebalance " + v.Name + " start"}, nil
 }
 
 // nextClient is the number of the next brick that a volume gets: one more than the highest that
@@ -143,14 +147,13 @@ func nextClient(v *store.Volume) int {
 	return next
 }
 
-// raised is the list of bricks with added in the sets, behind what each has, in turn.
+// raised is the list of bricks with added in the sets, behind what each has. The first set gets all its new bricks
+// first, as in GlusterFS.
 func raised(v *store.Volume, replica int, added []store.Brick) (out []store.Brick) {
-	sets, more := len(v.Bricks)/v.Replica, replica-v.Replica
-	for k := range sets {
+	more := replica - v.Replica
+	for k := range len(v.Bricks) / v.Replica {
 		out = append(out, v.Bricks[k*v.Replica:(k+1)*v.Replica]...)
-		for j := range more {
-			out = append(out, added[k+j*sets])
-		}
+		out = append(out, added[k*more:(k+1)*more]...)
 	}
 	return out
 }
@@ -165,15 +168,10 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 		return mgmt.Errorf("Cannot convert replica 3 volume to arbiter volume.")
 	case q.Replica < v.Replica:
 		return mgmt.Errorf("Incorrect replica count (%d) supplied. Volume already has (%d)", q.Replica, v.Replica)
-	case q.Arbiter > 0 && (q.Arbiter != 1 || q.Replica != 3):
-		return mgmt.Errorf("For arbiter configuration, replica count must be 3 and arbiter count must be 1. The 3rd " +
-			"brick of the replica will be the arbiter")
-	case q.Arbiter > 0 && v.Replica != 2:
-		return mgmt.Errorf("An arbiter requires two data copies; raise the replica count to 2 first")
 	case len(q.Bricks) != sets*(q.Replica-v.Replica):
 		return mgmt.Errorf("Incorrect number of bricks (%d) supplied for replica count (%d).", len(q.Bricks), q.Replica)
 	case v.Status != store.Started:
-		return mgmt.Errorf("Volume must not be in stopped state when replica-count needs  to be increased.")
+		return mgmt.Errorf("Volume must not be in stopped state when replica-count needs to be increased.")
 	}
 	return checkOptions(v, q.Replica)
 }

@@ -156,7 +156,7 @@ func checkSpread(v *store.Volume) error {
 			if v.Bricks[j].Node == v.Bricks[i].Node {
 				return mgmt.Errorf("Multiple bricks of a %s volume are present on the same server. This setup "+
 					"is not optimal. Bricks should be on different nodes to have best fault tolerant configuration. "+
-					"Use 'force' at the end of the command if you want to override this behavior. ", kind)
+					"Use 'force' at the end of the command if you want to override this behavior.", kind)
 			}
 		}
 	}

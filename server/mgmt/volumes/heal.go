@@ -22,7 +22,7 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 	switch {
 	case v.Status != store.Started && info:
 		return nil, &mgmt.Error{Code: mgmt.CodeNotStarted, Message: v.Name +
-			": Not able to fetch volfile from glusterd"}
+			": the volume is not started"}
 	case v.Status != store.Started:
 		return nil, mgmt.Errorf("Volume %s is not started.", v.Name)
 	case v.Replica < 2 && info:

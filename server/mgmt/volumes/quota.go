@@ -151,7 +151,7 @@ func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (strin
 		return "", mgmt.Errorf("No brick of volume %s could look up %s; check gofs volume status", v.Name, at)
 	}
 	return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: fmt.Sprintf("Failed to get trusted.gfid attribute on path "+
-		"%s. Reason : %s\nplease enter the path relative to the volume", at, why)}
+		"%s. Reason: %s\nplease enter the path relative to the volume", at, why)}
 }
 
 // await waits until the limits that have been set are in force or, if there are none, until the bricks have counted.
