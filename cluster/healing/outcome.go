@@ -27,7 +27,7 @@ type Outcome struct {
 	BytesWritten  int64 // to all sinks
 	NamesMade     int64
 	NamesRemoved  int64
-	FilesCopied   int64 // of NamesMade: small files that were created with their contents, and need no heal of their own
+	FilesCopied   int64 // of NamesMade: small files created with their contents, which need no heal of their own
 	// Made are the directories that were created on some brick, and need healing next.
 	Made []fop.GFID
 	// First are names to heal before retrying, because a waiting inode belongs at or below them. It may be truncated.

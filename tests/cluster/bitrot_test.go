@@ -230,8 +230,9 @@ func TestRebuildPassesLostBlock(t *testing.T) {
 		c.must("volume", "heal", "v", "enable")
 		c.waitFor(time.Minute, c.unclean)
 		c.awaitDoctor(`CRITICAL: .*"/large"`)
+		c.m.remount()
 		release := c.hold(0)
-		c.compareFile("large", 8192)
+		c.sh("cmp -i 8192 %s/twin/large %s", c.dir, c.m.path("large"))
 		c.sh("dd if=%s iflag=direct bs=8k count=1 | cmp -n 8192 %s/twin/small", c.m.path("small"), c.dir)
 		release()
 		c.waitOnline()
@@ -301,6 +302,7 @@ func TestOldVersionsAreScrubbed(t *testing.T) {
 		c := startRotting(t, lay, "cp $R deleted; head -c 9000 $R >small")
 		c.must("snapshot", "create", "s", "v")
 		c.both("rm deleted; echo new >small; sync -f .")
+		c.waitFor(time.Minute, c.unclean) // until then, fragments have the change only in their logs
 		saved := strings.Fields(c.sh("cd %s; ls .glusterfs/gofs-snapshots/*/data/*", c.bricks[0]))
 		for i, name := range saved {
 			c.sh("cp %s/%s %s/saved%d", c.bricks[i%copies], name, c.dir, i)
