@@ -80,6 +80,19 @@ func TestRotFollowsTheData(t *testing.T) {
 	})
 }
 
+// A stale copy's block that is lost in the present is still right for the snapshots that the brick took part in.
+func TestCondemnedBlockStaysInSnapshot(t *testing.T) {
+	s := openWithChecksums(t, mkfs(t, "xfs")+"/b")
+	g, f := newFile(s, "f", 20000)
+	check(cmp.Or(f.Close(), s.Take(1)))
+	must(s.Brick().Rot(t.Context(), &fop.RotReq{Req: own(), GFID: g, Step: fop.RotCondemn,
+		Span: fop.Span{Off: blockSize, End: 2 * blockSize}}))
+	live, old := rottenBlocks(t, s, g), rottenBlocks(t, NewView(s, 1, nil), g)
+	if !slices.Equal(live, []int64{1}) || old != nil {
+		t.Errorf("the corrupt blocks are %v now and %v in the snapshot", live, old)
+	}
+}
+
 func FuzzSavedChecksums(f *testing.F) {
 	file := must(os.Open("checksums.go"))
 	defer file.Close()

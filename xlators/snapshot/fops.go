@@ -250,3 +250,13 @@ func (c control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 	}
 	return c.Brick.Grant(ctx, q)
 }
+
+// Rot saves a file before a healer condemns a block of it. That block may be right for a snapshot, and is going to be
+// replaced with the present data without passing through here.
+func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
+	var err error
+	if q.Step == fop.RotCondemn {
+		err = c.s.beforeChange(ctx, q.Caller, q.GFID, fop.DataStream, q.Span.Off, 0)
+	}
+	return unless(ctx, err, c.Brick.Rot, q)
+}
