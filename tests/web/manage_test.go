@@ -14,6 +14,7 @@ func TestManageVolume(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	p := demo.Start(t, gofs, 27)
+	p.Run(t, "volume", "bitrot", "demo", "disable")
 	b.open("https://" + p.Hosts[0] + ":24010/#volumes/demo")
 	b.logIn(p.Token)
 	b.sees("demo healthy", "Checksums are off")
