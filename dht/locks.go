@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"syscall"
 
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -233,7 +232,7 @@ func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, err
 		}
 		return r, err
 	}, q)
-	if q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
+	if err != nil && q.IsInEffect(err) {
 		locks.held.Record(f.gfid, f.number, q)
 	}
 	return r, err

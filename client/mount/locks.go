@@ -93,7 +93,7 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 			return nil, lost
 		}
 		r, err := p.file.Lk(ctx, q)
-		if err = cmp.Or(lost, err); err == nil || q.Type == fop.LkUnlock && (fop.IsDown(err) || fop.Errno(err) == syscall.EBADFD) {
+		if err = cmp.Or(lost, err); q.IsInEffect(err) {
 			f.s.held.Record(f.gfid, f.number, q)
 		}
 		return r, err

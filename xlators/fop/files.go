@@ -235,6 +235,12 @@ type LkReply struct {
 // failed with err. It does so in order to wait (EAGAIN). After a signal (EINTR) the layers above take it for given up.
 func CostsFlock(err error) bool { return Errno(err) == syscall.EAGAIN || Errno(err) == syscall.EINTR }
 
+// IsInEffect reports whether the owner's locks have changed as q asks, given its result. An unlock takes effect even
+// if the bricks are offline or the lock was lost, since the lock must not be reclaimed afterwards.
+func (q *LkReq) IsInEffect(err error) bool {
+	return err == nil || q.Type == LkUnlock && (IsDown(err) || Errno(err) == syscall.EBADFD)
+}
+
 // Undo lists the requests that take a granted lock back, so that its owner has what it had before. What was held comes
 // first. Else another program could take it between the two.
 func (q *LkReq) Undo(granted *LkReply) []LkReq {
