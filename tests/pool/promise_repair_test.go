@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/brickdiff"
 )
 
 // harmless are the findings that are right about a trial's pool at the best of times.
@@ -42,13 +43,30 @@ func (t *trial) repair() {
 		t.note("doctor still finds %+v", findings)
 		return
 	}
-	t.broke(repairable, "", "doctor's commands have not helped: %+v\n%s", findings, t.healInfo())
+	t.broke(repairable, "", "doctor's commands have not helped: %+v%s", findings, t.healInfo())
 	t.t.FailNow()
 }
 
-func (t *trial) healInfo() string {
-	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info", "summary")
-	return out
+// healInfo describes the first few entries that wait to be healed, with their counters on each brick.
+func (t *trial) healInfo() (text string) {
+	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info")
+	var paths []string
+	for line := range strings.Lines(out) {
+		if path := strings.Fields(line + " -")[0]; path[0] == '/' && len(paths) < 5 && !slices.Contains(paths, path) {
+			paths = append(paths, path)
+		}
+	}
+	for _, path := range paths {
+		for _, b := range slices.Concat(t.bricks()...) {
+			text += "\n" + strings.TrimPrefix(b.Dir, t.dir) + path
+			for _, name := range brickdiff.XattrNames(b.Dir + path) {
+				if strings.HasPrefix(name, "trusted.afr.") || name == "trusted.ec.version" {
+					text += fmt.Sprintf(" %s=%x", name, brickdiff.Xattr(b.Dir+path, name))
+				}
+			}
+		}
+	}
+	return text
 }
 
 // askDoctor returns the findings that are not harmless. A busy volume always has a few changes under way, but doctor
