@@ -16,9 +16,10 @@
 //
 // # Lock order
 //
-// Names come first, ordered by subvolume, directory and name; then fences, ordered by subvolume; then a directory's
-// layout or attributes. A repair that needs a lock out of order waits only briefly (subvols.Patiently), and the
-// operation that depends on it retries. Package handover describes the locks of a migration.
+// The tree lock comes first; then names, ordered by subvolume, directory and name; then fences, ordered by subvolume;
+// then a directory's layout or attributes. A repair that needs a lock out of order waits only briefly
+// (subvols.Patiently), and the operation that depends on it retries. Package handover describes the locks of a
+// migration.
 //
 // Volfile:
 //

@@ -15,10 +15,10 @@ import (
 // Rename locks and looks up both names, and leaves the rest to package intent for a file, or package directory.
 func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.RenameReply, err error) {
 	if !d.vol.Single() {
-		r, err = (&renaming{d: d, q: q}).run(ctx)
+		r, err = (&renaming{d: d, q: q, isDir: q.Was.IsDir()}).run(ctx)
 	} else {
 		r, err = onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName},
-			func(i int) (*fop.RenameReply, error) { return d.vol.Subs[i].Rename(ctx, q) })
+			func(int) (*fop.RenameReply, error) { return d.renameSingle(ctx, q) })
 		if err == nil && r.Iatt.IsDir() {
 			d.vol.Inodes.Set(r.Iatt.GFID, &subvols.Inode{Parent: q.NewParent, Name: q.NewName})
 			subvols.ShowDir(&r.Iatt)
@@ -31,12 +31,65 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.Renam
 	return r, err
 }
 
+// treeDomain is the lock domain of the tree lock, on the root.
+const treeDomain = "dht.tree"
+
+// lockTree takes the tree lock, which lets only one directory of the volume change its parent at a time, as Linux does
+// within one machine. It returns q with guards that fail with EREMCHG once the lock is lost.
+func (d *distribute) lockTree(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameReq, unlock func(), err error) {
+	lock := fop.InodelkReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID, Domain: treeDomain,
+		Owner: d.vol.NewOwner(), Cmd: fop.LockWait, Type: fop.LkWrite}
+	r, err := d.lockEverywhere(ctx, &lock)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i := range r.Guards {
+		r.Guards[i].Err = syscall.EREMCHG
+	}
+	guarded := *q
+	guarded.Guards = slices.Concat(q.Guards, r.Guards)
+	lock.Cmd = fop.LockUnlock
+	return &guarded, func() { d.lockEverywhere(ctx, &lock) }, nil
+}
+
+// renameSingle renames on the only subvolume. That needs the tree lock too: the bricks of a set could receive two
+// conflicting renames in different orders, and each accept another one.
+func (d *distribute) renameSingle(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	sub := d.vol.Subs[0]
+	if q.OldParent == q.NewParent {
+		return sub.Rename(ctx, q)
+	}
+	was := &q.Was
+	if !was.Known() {
+		r, err := sub.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.OldParent, Name: q.OldName})
+		if err != nil {
+			return nil, err
+		}
+		was = &r.Iatt
+	}
+	if !was.IsDir() && q.Flags != fop.RenameExchange {
+		return sub.Rename(ctx, q)
+	}
+	for range subvols.RaceTries {
+		guarded, unlock, err := d.lockTree(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		r, err := sub.Rename(ctx, guarded)
+		if unlock(); !fop.IsMoved(err) || guarded.Guards.Err() == nil {
+			return r, err
+		}
+	}
+	return nil, syscall.ENOTCONN
+}
+
 // A renaming is a rename on a volume with several subvolumes. An attempt is repeated only if it has had no effect.
 type renaming struct {
 	d *distribute
 	q *fop.RenameReq
 	// everywhere is set when a stray copy of a directory was in the way, which only a lookup on all subvolumes moves.
 	everywhere bool
+	isDir      bool // the old name was a directory when last seen
 }
 
 func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
@@ -69,6 +122,14 @@ func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 
 func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	d, q := m.d, m.q
+	if m.isDir && q.OldParent != q.NewParent {
+		guarded, unlock, err := d.lockTree(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		defer unlock()
+		q = guarded
+	}
 	from := &intent.Name{Link: fop.Link{Parent: q.OldParent, Name: q.OldName}}
 	to := &intent.Name{Link: fop.Link{Parent: q.NewParent, Name: q.NewName}, Vol: d.vol,
 		Own: subvols.UnnoticedFor(&q.Req)}
@@ -80,6 +141,10 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	src, err := m.find(ctx, from.Link, op)
 	if err != nil {
 		return nil, err
+	}
+	if src.Iatt.IsDir() && !m.isDir && q.OldParent != q.NewParent { // the tree lock comes before the names
+		m.isDir = true
+		return nil, intent.ErrRace
 	}
 	op.Everywhere = m.everywhere || src.Iatt.IsDir()
 	dst, err := m.find(ctx, to.Link, op)

@@ -32,7 +32,7 @@ func rebalanceFlags(cfg *rebalance.Config) (f *flag.FlagSet, port *int, subvolum
 	f.StringVar(&cfg.Job, "job", "", "`UUID` of the job")
 	f.StringVar(&cfg.Throttle.Mode, "throttle", "normal", "lazy, normal or aggressive")
 	f.Uint64Var(&cfg.Throttle.BytesPerSecond, "limit", 0, "maximum `bytes` to move per second; 0 for no limit")
-	f.StringVar((*string)(&cfg.Kind), "kind", string(mgmt.Rebalance), "fix-layout, rebalance or drain")
+	f.StringVar((*string)(&cfg.Kind), "kind", string(mgmt.Rebalance), "fix-layout, rebalance, drain or tree-check")
 	subvolumes = f.String("subvolumes", "", "comma-separated `names` of the subvolumes to move files from")
 	f.StringVar(&cfg.Directory, "directory", "", "rebalance only the directory at this `path` in the volume")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "change nothing, and count what would move")

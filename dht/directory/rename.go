@@ -65,11 +65,16 @@ func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, has
 // Rename renames the directory src, replacing the empty directory dst if that is not nil. op has locked and looked up
 // both names. The commit point is the rename of the copy on the new name's hashed subvolume. From then on the rename
 // only goes forward: if a copy stays behind, Rename returns ENOTCONN, and a lookup of either name moves it.
+//
+// If the parent changes, the caller holds the tree lock, whose guards are in q.
 func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operation, oldHashed, newHashed int,
 	src *fop.LookupReply, dst *fop.Iatt) (r *fop.RenameReply, err error) {
 	g := src.Iatt.GFID
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
 	if err := t.checkMovable(g, q.NewParent); err != nil {
+		return nil, err
+	}
+	if err := t.checkAncestors(ctx, q, op, g); err != nil {
 		return nil, err
 	}
 	// The old name's subvolume gets the record too, because listings take the old name from there.
@@ -80,7 +85,12 @@ func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operatio
 		return nil, err
 	}
 	commit := func() (err error) {
-		r, err = t.commitRename(ctx, fop.With(q, op.Locks.On(q.Req, newHashed)), newHashed, g)
+		if err := q.Guards.Err(); err != nil { // from here on, the name's lock is lost whenever the tree lock is
+			return err
+		}
+		h := op.Locks.On(q.Req, newHashed)
+		h.Guards = slices.Concat(h.Guards, q.Guards)
+		r, err = t.commitRename(ctx, fop.With(q, h), newHashed, g)
 		return err
 	}
 	if dst == nil {
@@ -156,11 +166,17 @@ func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 	case err != nil:
 		return err
 	case home != here && home.Name != "":
-		_, err := t.lookupName(ctx, home, op)
-		if c := t.vol.Inodes.Get(m.Reply.Iatt.GFID); err == nil && c != nil {
+		moved, err := t.lookupName(ctx, home, op)
+		c := t.vol.Inodes.Get(m.Reply.Iatt.GFID)
+		if err != nil || c == nil {
+			return cmp.Or[error](subvols.UnlessGone(err), syscall.EAGAIN)
+		}
+		if fop.Errno(c.Why) != syscall.EINVAL || !t.isBelow(ctx, home.Parent, m.Reply.Iatt.GFID) {
 			return unhealed(c) // it matters only if a copy is still here
 		}
-		return cmp.Or[error](subvols.UnlessGone(err), syscall.EAGAIN)
+		if err := t.takeBack(ctx, m, moved, here); err != nil {
+			return err
+		}
 	case m.clash:
 		return syscall.EIO
 	}

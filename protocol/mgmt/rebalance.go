@@ -19,6 +19,9 @@ const (
 	Rebalance RebalanceKind = "rebalance"
 	// Drain moves everything away from the subvolumes that the volfile's decommissioned-bricks lists.
 	Drain RebalanceKind = "drain"
+	// TreeCheck finds the directories that are not in the same place on all subvolumes, and repairs them. It is the
+	// part of heal full that spans sets.
+	TreeCheck RebalanceKind = "tree-check"
 )
 
 // Throttle is how much a rebalance may disturb programs.

@@ -1,5 +1,5 @@
 // Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
-// that has outgrown its brick. It also deletes the shards of removed files.
+// that has outgrown its brick. It also deletes the shards of removed files, and compares the sets' trees.
 //
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
 // files up to date (walk.go). The processes of different nodes walk the volume concurrently.
@@ -171,6 +171,9 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator,
 		error) {
 		moving := xlator.Options{dht.MoverOption: "on"}
+		if cfg.Kind == mgmt.TreeCheck { // unlike a drain, it may outlast remove-brick commit
+			clear(moving)
+		}
 		maps.Copy(moving, opts)
 		x, err := dht.New(env, moving, subvols)
 		if err == nil {
@@ -198,10 +201,15 @@ func (p *process) walkWith(ctx context.Context, text string) {
 	}
 	defer top.Close()
 	w := &walker{process: p, volume: m, top: top}
-	switch err := w.walk(ctx); {
+	if p.cfg.Kind == mgmt.TreeCheck {
+		err = w.checkTree(ctx, m.Tree)
+	} else {
+		err = w.walk(ctx)
+	}
+	switch {
 	case err == nil:
 		p.state.complete()
-		p.cfg.Log.Info("rebalance completed", "files", p.state.progress().Files)
+		p.cfg.Log.Info("rebalance completed", "kind", p.cfg.Kind, "files", p.state.progress().Files)
 	case ctx.Err() == nil:
 		p.state.fail(err)
 		p.cfg.Log.Error("rebalance cannot continue", "error", err)

@@ -52,15 +52,16 @@ func jobIDs(s *store.State) (out []string) {
 	return out
 }
 
-// parts are the processes that do this node's parts of the volume's job.
+// parts are the processes that do this node's parts of the volume's jobs.
 func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
-	j := s.Rebalance(v.Name)
-	if j == nil || v.Status != store.Started {
-		return nil
-	}
-	for i := range j.Parts {
-		if j.Parts[i].Node == b.pool.Self() && j.Runs(i) {
-			out = append(out, part(v, j, i))
+	for _, j := range []*store.Job{s.Rebalance(v.Name), s.Job(v.Name, string(mgmt.TreeCheck), "")} {
+		if j == nil || v.Status != store.Started {
+			continue
+		}
+		for i := range j.Parts {
+			if j.Parts[i].Node == b.pool.Self() && j.Runs(i) {
+				out = append(out, part(v, j, i))
+			}
 		}
 	}
 	return out

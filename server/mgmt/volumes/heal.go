@@ -42,6 +42,9 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 	case "index":
 		return askHealers(ctx, vs, v, q.Brick, mgmt.AskHeal, &mgmt.HealAsk{}, index), nil
 	case "full":
+		if err := vs.startTreeCheck(ctx, v); err != nil {
+			vs.log.Warn("this full heal will not compare the sets' directories", "volume", v.Name, "error", err)
+		}
 		return askHealers(ctx, vs, v, "", mgmt.AskHeal, &mgmt.HealAsk{Full: true}, index), nil
 	case "info":
 		return askHealers(ctx, vs, v, q.Brick, mgmt.AskHealInfo, &q.Info,
@@ -57,6 +60,17 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 		return r, nil
 	}
 	return nil, mgmt.Errorf("unknown heal operation %s", q.What)
+}
+
+// startTreeCheck has the sets of v compared with each other, unless that is in progress. A heal daemon sees only one
+// set at a time.
+func (vs *Volumes) startTreeCheck(ctx context.Context, v *store.Volume) error {
+	j := vs.pool.State().Job(v.Name, string(mgmt.TreeCheck), "")
+	if len(v.Bricks) == v.Replica || j != nil && j.Active() {
+		return nil
+	}
+	_, err := vs.startJob(ctx, v, &store.Job{Kind: string(mgmt.TreeCheck)})
+	return err
 }
 
 func putHealed(b *mgmt.HealedBrick, list []mgmt.Healed) { b.Healed = list }

@@ -36,6 +36,8 @@ func (vs *Volumes) workersOf(j *store.Job) workers {
 		return movers{vs}
 	} else if j.Kind == store.JobGeo {
 		return coordinators{vs}
+	} else if j.Kind == string(mgmt.TreeCheck) {
+		return treeCheckers{coordinators{vs}}
 	}
 	return brickWorkers{vs}
 }
