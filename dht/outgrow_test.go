@@ -16,6 +16,7 @@ import (
 
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -500,5 +501,27 @@ func TestDeadMoversCopyGoes(t *testing.T) {
 	}
 	if copies == 0 {
 		t.Error("no mover has left a copy")
+	}
+}
+
+func TestAbortedMoveLeavesNoLinkto(t *testing.T) {
+	subs := newSmallSubs(t, "100000", "10000000")
+	c := connect(t, subs, 1)
+	name, g, f := fileOn(t, c.distribute, fop.RootGFID, 0, "f", 0)
+	must(t, write(f, 0, "data"))
+	writes := 0
+	c.links[1].SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpWritev {
+			writes, a.Err = writes+1, syscall.ENOSPC
+		}
+		return a
+	})
+	if err := c.mover().MakeRoom(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
+		t.Fatalf("the move returns %v after %d writes", err, writes)
+	}
+	_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})
+	must(t, err)
+	if left := list(t, subs[1], fop.RootGFID); len(left) > 0 {
+		t.Errorf("the target still has %v", left)
 	}
 }

@@ -49,6 +49,7 @@ type job struct {
 	// displaced is set if the target was chosen for its free space, whatever the names hash to.
 	displaced bool
 	streams   map[*handover.File]*stream
+	created   []fop.Link // the linkto files that prepare has given the target
 }
 
 func (m *Mover) newJob(from, to int, files ...*handover.File) *job {
@@ -74,7 +75,9 @@ func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 		if s := j.streams[f]; s != nil {
 			s.close()
 		}
-		if f.State != handover.Idle && f.State != handover.Done {
+		if f.State == handover.Idle {
+			j.removeCreated(ctx, f)
+		} else if f.State != handover.Done {
 			j.Vol.Log.Warn("a migration was interrupted; the next client to access the file concludes it",
 				"gfid", f.GFID, "op_errno", fop.Errno(f.Err))
 		}

@@ -65,6 +65,7 @@ func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) erro
 				v.Abandon(ctx, j.To, l)
 				continue
 			}
+			j.created = append(j.created, l)
 		case r.Iatt.GFID == f.GFID:
 			return v.PointLinkto(ctx, &j.own, j.To, f.GFID, []fop.Xattr{v.LinktoXattr(j.From)})
 		case intent.Is(r): // only the rename's recovery may remove it
@@ -83,6 +84,16 @@ func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) erro
 		}
 	}
 	return syscall.EAGAIN
+}
+
+// removeCreated removes the linkto files of an aborted migration, unless their names hash to the target. Nothing leads
+// to the others, so they would outlive the file. If this fails, the next rebalance or rmdir does it.
+func (j *job) removeCreated(ctx context.Context, f *handover.File) {
+	for _, l := range j.created {
+		if hashed, err := j.Vol.Hashed(ctx, l); err == nil && hashed != j.To && f.CheckLocks() == nil {
+			j.Vol.DropLinkto(ctx, new(f.On(j.To)), j.To, l.Parent, l.Name, f.GFID)
+		}
+	}
 }
 
 // complete makes the target's inode ready for the commit of a frozen file.

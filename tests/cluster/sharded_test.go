@@ -24,20 +24,13 @@ func sharded(lay layout) layout {
 func (c *cluster) awaitNoShards() {
 	c.t.Helper()
 	c.waitFor(3*time.Minute, func() error {
-		orphans := 0
 		for _, b := range c.bricks {
 			for _, pattern := range []string{"/.shard/*-*", "/.shard/.remove_me/*"} {
-				left, _ := filepath.Glob(b + pattern)
-				for _, name := range left {
-					// A shard that could not be moved off a full brick leaves an empty linkto file on the target.
-					if st, err := os.Stat(name); err == nil && (st.Mode() != os.ModeSticky || st.Size() > 0) {
-						return fmt.Errorf("%s is left, with mode %v and %d bytes", name, st.Mode(), st.Size())
-					}
-					orphans++
+				if left, _ := filepath.Glob(b + pattern); len(left) > 0 {
+					return fmt.Errorf("%s is left", left[0])
 				}
 			}
 		}
-		c.t.Log(orphans, "orphaned linkto files are left")
 		return nil
 	})
 }
