@@ -13,6 +13,9 @@ import (
 
 // Create creates a file on its hashed subvolume, or on another one if that is full.
 func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	if fop.IsReserved(q.Name) {
+		return nil, syscall.EPERM
+	}
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Create(ctx, q)
 		if err == nil {
@@ -77,6 +80,9 @@ const newFileRoom = 1 << 20
 
 // Mknod creates an inode. If a file with the GFID exists, that file gets another name instead.
 func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryReply, err error) {
+	if fop.IsReserved(q.Name) {
+		return nil, syscall.EPERM
+	}
 	if d.vol.Single() {
 		return d.entryReply(d.vol.Subs[0].Mknod(ctx, q))
 	}
@@ -99,6 +105,9 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryRe
 }
 
 func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.EntryReply, err error) {
+	if fop.IsReserved(q.Name) {
+		return nil, syscall.EPERM
+	}
 	if d.vol.Single() {
 		return d.entryReply(d.vol.Subs[0].Symlink(ctx, q))
 	}
@@ -112,6 +121,9 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.Ent
 
 // Link creates a hard link, on the subvolume with the file's data.
 func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	if fop.IsReserved(q.Name) {
+		return nil, syscall.EPERM
+	}
 	if d.vol.Single() {
 		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
 			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) }))
@@ -213,6 +225,7 @@ type newName struct {
 	moved     int  // attempts that were refused with EREMCHG
 	taken     int  // attempts that met a name which a lookup then did not find
 	full      bool // an attempt ran out of space
+	relieved  bool // the directory's layout was changed because of that
 	maybeMade bool // an attempt that failed may have created the name
 }
 
@@ -224,9 +237,6 @@ func (n *newName) lookup(ctx context.Context) (*fop.LookupReply, error) {
 // checkFree returns EEXIST if the name exists without its hashed subvolume knowing, as it can in a directory that is
 // not arranged. The result holds for one layout version, which the brick checks when it creates the name.
 func (n *newName) checkFree(ctx context.Context) error {
-	if subvols.Hidden(n.name) || n.name == missingNames {
-		return syscall.EPERM
-	}
 	tree := n.d.tree
 	tree.ReconcileReturned(ctx, n.q, n.parent)
 	sum := n.d.vol.Munger.Hash(n.name)
@@ -266,6 +276,9 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 		if err := n.d.tree.MakeAllCopies(ctx, n.q, n.parent); err != nil {
 			return err
 		}
+		return n.checkFree(ctx)
+	case e == syscall.ENOSPC && !n.relieved && !fop.IsHalfDone(err) && n.d.tree.Relieve(ctx, n.parent, n.name):
+		n.relieved, n.full = true, false
 		return n.checkFree(ctx)
 	case e == syscall.EEXIST: // perhaps a stale linkto file, which a lookup removes
 		there, found := n.lookup(ctx)

@@ -15,6 +15,9 @@ import (
 
 // MakeFiles implements xlator.FileMaker.
 func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
+	if slices.ContainsFunc(qs, func(q *fop.MknodReq) bool { return fop.IsReserved(q.Name) }) {
+		return xlator.Each(len(qs), func(k int) (*fop.EntryReply, error) { return d.Mknod(ctx, qs[k]) })
+	}
 	if d.vol.Single() || len(qs) == 0 {
 		made := d.vol.Subs[0].MakeFiles(ctx, qs)
 		for k := range made {
@@ -87,7 +90,7 @@ func (d *distribute) takePlace(g fop.GFID) int {
 // atHashed returns the subvolume that decides about a name by itself, or -1, and a header that it refuses if the layout
 // has changed. lay comes from ArrangedLayout.
 func (d *distribute) atHashed(lay layout.Layout, h fop.Req, name string) (int, fop.Req) {
-	if lay == nil || subvols.Hidden(name) || name == missingNames {
+	if lay == nil || fop.IsReserved(name) {
 		return -1, h
 	}
 	h.Hash = d.vol.HashOf(name)

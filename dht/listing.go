@@ -54,7 +54,7 @@ type dir struct {
 // missingNames ends a listing that is incomplete because a subvolume is offline. Looking it up always fails with
 // ENOTCONN, so a program that examines each entry gets an error, and rsync deletes nothing. A program that only wants
 // names carries on. The entry has a type, because many programs would otherwise stat it just for that.
-const missingNames = ".gofs-names-are-missing"
+const missingNames = fop.MissingNames
 
 const (
 	// afterMissing is the offset after missingNames. No subvolume uses offsets this large.

@@ -1,6 +1,10 @@
 package dht
 
 import (
+	"context"
+	"maps"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -44,5 +48,66 @@ func TestFull(t *testing.T) {
 		if _, err := New(xlator.Env{}, xlator.Options{"min-free-inodes": v}, []xlator.Xlator{m}); err == nil {
 			t.Errorf("min-free-inodes %s was taken", v)
 		}
+	}
+}
+
+// A starvedSet refuses new inodes once starved is set.
+type starvedSet struct {
+	xlator.Xlator
+	starved atomic.Bool
+}
+
+func (s *starvedSet) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
+	r, err := s.Xlator.Statfs(ctx, q)
+	if err == nil && s.starved.Load() {
+		r.Files, r.Ffree, r.Favail = 1000, 0, 0
+	}
+	return r, err
+}
+
+func (s *starvedSet) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	if s.starved.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return s.Xlator.Mknod(ctx, q)
+}
+
+func (s *starvedSet) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	if s.starved.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return s.Xlator.Mkdir(ctx, q)
+}
+
+func TestNamesAvoidSetWithoutInodes(t *testing.T) {
+	for _, op := range []string{"create", "mkdir", "link", "rename"} {
+		t.Run(op, func(t *testing.T) {
+			m, err := mem.New(xlator.Env{}, nil, nil)
+			must(t, err)
+			set := &starvedSet{Xlator: m}
+			subs := append(newSubs(t, 2), brickOver(t, set))
+			d, want := newDHT(t, subs), tree{}
+			dir := dirs(t, d, fop.RootGFID, "dir")
+			name, there, elsewhere := nameOn(d, dir, 2, "new"), nameOn(d, dir, 2, "old"), nameOn(d, dir, 0, "other")
+			for _, n := range []string{there, elsewhere} {
+				want[n] = fop.NewGFID()
+				make1(t, d, dir, n, want[n], false)
+			}
+			set.starved.Store(true)
+			switch want[name] = want[elsewhere]; op {
+			case "link":
+				_, err = d.Link(ctx, &fop.LinkReq{Req: req(), GFID: want[name], Parent: dir, Name: name})
+			case "rename":
+				err = move1(d, dir, elsewhere, name)
+				delete(want, elsewhere)
+			default:
+				want[name] = fop.NewGFID()
+				make1(t, d, dir, name, want[name], op == "mkdir")
+			}
+			must(t, err)
+			if got := look(t, newDHT(t, subs), dir, name, there, elsewhere); !maps.Equal(got, want) {
+				t.Errorf("another client finds %v, want %v", got, want)
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"context"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/subvols"
@@ -10,6 +11,9 @@ import (
 
 // Mkdir creates a directory on all subvolumes.
 func (d *distribute) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	if fop.IsReserved(q.Name) {
+		return nil, syscall.EPERM
+	}
 	if d.vol.Single() {
 		lay := d.tree.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, d.tree.NewCommit(), nil)
 		r, err := d.vol.Subs[0].Mkdir(ctx, directory.CopyRequest(q, lay[0], true))

@@ -14,6 +14,9 @@ import (
 
 // Rename locks and looks up both names, and leaves the rest to package intent for a file, or package directory.
 func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.RenameReply, err error) {
+	if fop.IsReserved(q.NewName) {
+		return nil, syscall.EPERM
+	}
 	if !d.vol.Single() {
 		r, err = (&renaming{d: d, q: q, isDir: q.Was.IsDir()}).run(ctx)
 	} else {
@@ -90,11 +93,12 @@ type renaming struct {
 	// everywhere is set when a stray copy of a directory was in the way, which only a lookup on all subvolumes moves.
 	everywhere bool
 	isDir      bool // the old name was a directory when last seen
+	relieved   bool // as in newName
 }
 
 func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 	d, q := m.d, m.q
-	if subvols.Hidden(q.OldName) || subvols.Hidden(q.NewName) || q.NewName == missingNames {
+	if subvols.Hidden(q.OldName) {
 		return nil, syscall.EPERM
 	}
 	parents := slices.Compact([]fop.GFID{q.OldParent, q.NewParent})
@@ -113,6 +117,9 @@ func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 			}
 		case fop.Errno(err) == syscall.EISDIR && !m.everywhere:
 			m.everywhere = true
+		case fop.Errno(err) == syscall.ENOSPC && !m.relieved && !fop.IsHalfDone(err) &&
+			d.tree.Relieve(ctx, q.NewParent, q.NewName):
+			m.relieved = true
 		case err != intent.ErrRace:
 			return r, err
 		}

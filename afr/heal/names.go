@@ -25,7 +25,7 @@ const (
 	// manyNames is the size of a batch, or fewNames while applications are active.
 	manyNames, fewNames = 256, 128
 	// parkPrefix starts the temporary name of an inode that is waiting to be moved into place on a sink.
-	parkPrefix = ".gofs-heal-"
+	parkPrefix = fop.HealerPrefix
 )
 
 // Parked reports whether a name is reserved for the healer and hidden from applications.

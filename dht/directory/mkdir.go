@@ -18,7 +18,8 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	for i := range up {
 		up[i] = t.vol.IsUp(i)
 	}
-	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), up)
+	able := t.vol.WithInodes(t.vol.Room(ctx, &q.Req), up)
+	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), able)
 	ups := t.vol.Ups.Load()
 	lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
 	if err != nil {

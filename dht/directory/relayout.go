@@ -50,7 +50,7 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 				"or an xattr too large for its disk: %w", syscall.EAGAIN)
 		}
 	}
-	want, err := t.WantedLayout(ctx, &own, dir, known)
+	want, err := t.WantedLayout(ctx, &own, dir, known, nil)
 	if err == nil && t.isFixed(known.Layout) && !known.Layout.SameRanges(want) {
 		err = ErrFixed
 	}
@@ -58,7 +58,7 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 		return err
 	}
 	if err = t.healDirectories(ctx, &own, dir); err == nil {
-		err = t.changeLayout(ctx, own, dir)
+		err = t.changeLayout(ctx, own, dir, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("the layout of directory %v: %w", dir, err)
@@ -66,9 +66,26 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	return nil
 }
 
-// WantedLayout returns the balanced layout for a directory that moves the fewest names.
-func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, known *subvols.Inode) (layout.Layout,
-	error) {
+// Relieve answers ENOSPC for a new name. If the name's hashed subvolume is short of inodes, it takes the directory's
+// range away from there, and reports true. No file moves; the next rebalance gives the range back.
+func (t *Tree) Relieve(ctx context.Context, dir fop.GFID, name string) bool {
+	own := subvols.Unnoticed()
+	hashed, err := t.HashedOf(ctx, &own, dir, name)
+	if err != nil || !t.vol.AllUp() {
+		return false
+	}
+	able := t.vol.WithInodes(t.vol.AskRoom(ctx, &own), t.vol.Stays)
+	if able[hashed] || !t.vol.Stays[hashed] {
+		return false
+	}
+	defer t.Outdate(dir) // another client may have been first
+	return t.changeLayout(ctx, own, dir, able) == nil
+}
+
+// WantedLayout returns the balanced layout for a directory that moves the fewest names. If able is not nil, only those
+// subvolumes get a range.
+func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, known *subvols.Inode,
+	able []bool) (layout.Layout, error) {
 	var stats []*fop.StatfsReply
 	if t.weighted {
 		// With one size missing all would count as equal, and files would move back and forth.
@@ -79,7 +96,7 @@ func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, kno
 			return nil, syscall.ENOTCONN
 		}
 	}
-	return known.Layout.Moved(t.shares(stats, nil), t.rotation(dir, known.Parent, known.Name), t.spread), nil
+	return known.Layout.Moved(t.shares(stats, able), t.rotation(dir, known.Parent, known.Name), t.spread), nil
 }
 
 // Changes reports whether a layout has to be changed.
@@ -141,8 +158,8 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) 
 	return nil
 }
 
-// changeLayout does steps 1 to 3, unless another client already has.
-func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) error {
+// changeLayout does steps 1 to 3, unless another client already has. able is as for WantedLayout.
+func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, able []bool) error {
 	ctx = context.WithoutCancel(ctx)
 	var locks subvols.NameLocks
 	defer func() { locks.Unlock(ctx) }()
@@ -176,7 +193,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID) erro
 	}
 	now := *known
 	now.Layout = m.Layout
-	want, err := t.WantedLayout(ctx, &own, dir, &now)
+	want, err := t.WantedLayout(ctx, &own, dir, &now, able)
 	if err != nil || !t.Changes(m.Layout, want) {
 		return err
 	}

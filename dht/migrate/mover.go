@@ -70,7 +70,7 @@ func (m *Mover) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes 
 		return nil, false, syscall.ENOTCONN
 	}
 	want, err := m.Tree.WantedLayout(ctx, &own, dir,
-		&subvols.Inode{Layout: now.Layout, Parent: fop.RootGFID, Name: path})
+		&subvols.Inode{Layout: now.Layout, Parent: fop.RootGFID, Name: path}, nil)
 	if err != nil {
 		return nil, false, err
 	}

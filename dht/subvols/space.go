@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -84,7 +85,24 @@ func (v *Volume) Full(s *fop.StatfsReply) bool {
 	if v.minFree > 0 && float64(s.Bavail) < v.minFree*float64(s.Blocks) {
 		return true
 	}
-	return s.Files > 0 && float64(s.Favail) < v.minInodes*float64(s.Files)
+	return v.lacksInodes(s)
+}
+
+func (v *Volume) lacksInodes(s *fop.StatfsReply) bool {
+	return s != nil && s.Files > 0 && float64(s.Favail) < v.minInodes*float64(s.Files)
+}
+
+// WithInodes returns which of the able subvolumes should get a hash range. Every name in a range takes an inode there,
+// if only for a linkto file. So those that are short of inodes are left out, unless all of them are.
+func (v *Volume) WithInodes(stats []*fop.StatfsReply, able []bool) []bool {
+	with := slices.Clone(able)
+	for i, s := range stats {
+		with[i] = able[i] && v.Stays[i] && !v.lacksInodes(s)
+	}
+	if !slices.Contains(with, true) {
+		return able
+	}
+	return with
 }
 
 // FullWith reports whether a subvolume would be full after storing n more bytes.

@@ -1,6 +1,9 @@
 package fop
 
-import "path/filepath"
+import (
+	"path/filepath"
+	"strings"
+)
 
 // The names on a brick's disk that several packages use. docs/disk-format.md has the layouts of their values.
 // TestDiskNames (tests/arch) keeps other packages from spelling them again.
@@ -30,10 +33,20 @@ const (
 	LinktoXattr = LayoutXattr + ".linkto"
 	// HiddenPrefix begins the names that gofs's distribution keeps on bricks, and that programs do not see.
 	HiddenPrefix = ".gofs-dht-"
+	// HealerPrefix starts the temporary names of the healer.
+	HealerPrefix = ".gofs-heal-"
+	// MissingNames ends a listing that lacks the entries of an offline set.
+	MissingNames = ".gofs-names-are-missing"
 )
 
 // HandlePath returns the path of g's handle in the brick whose root is the directory brick.
 func HandlePath(brick string, g GFID) string {
 	s := g.String()
 	return filepath.Join(brick, HiddenDir, s[:2], s[2:4], s)
+}
+
+// IsReserved reports whether applications may not create a name. That holds for every kind of volume, since any of them
+// may get more bricks, or be geo-replicated to another kind.
+func IsReserved(name string) bool {
+	return strings.HasPrefix(name, HiddenPrefix) || strings.HasPrefix(name, HealerPrefix) || name == MissingNames
 }
