@@ -63,6 +63,9 @@ type Options struct {
 	Hard          bool
 	Connections   *Connections
 
+	// ManySets is true while the volume has more than one set. It may be nil.
+	ManySets *atomic.Bool
+
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
 

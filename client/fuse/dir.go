@@ -28,6 +28,7 @@ type dirHandle struct {
 	clock   uint64    // nodeTable.clock then
 	ahead   *part     // what follows entries, if it was asked for already; nil: it was not
 	asking  sync.WaitGroup
+	offsets narrowOffsets // only with Options.Ino32
 }
 
 // A part of a listing is asked for while the kernel still takes the one before it. So bricks and this machine work at
@@ -102,7 +103,7 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 		}
 		// Node id 0 says nothing about the inode: for "." and "..", and where the
 		// attributes are not known, or not any more.
-		if e.Iatt.Nlink > 0 && e.Off != fop.AfterDot && e.Off != fop.AfterDotDot && h.current(b, e) {
+		if e.Iatt.Nlink > 0 && e.Name != "." && e.Name != ".." && h.current(b, e) {
 			b.nodes.noticeRollback(&e.Iatt, h.asked)
 			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
 			b.noteEntry(entry, h.node, e.Name)
@@ -123,6 +124,13 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	off := in.Offset
+	if b.opts.Ino32 {
+		var known bool
+		if off, known = h.offsets.widen(off); !known {
+			return gofuse.EINVAL
+		}
+		add = h.offsets.narrowing(add)
+	}
 	dot := fop.Dirent{Name: ".", Off: fop.AfterDot, Iatt: fop.Iatt{GFID: h.node.gfid, Type: fop.TypeDir}}
 	if off == 0 {
 		if !add(&dot) {

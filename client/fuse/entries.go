@@ -345,10 +345,13 @@ func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Sta
 // renameWhiteout leaves a whiteout, a character device 0:0, under the old name: overlays so remember that a name of a
 // lower layer is gone. It is made first, under a name of its own, and gets its place right after the file has left. A
 // crash between the two leaves the file renamed, and the old name free.
+//
+// An overlay also has to exchange directories, which several sets cannot do atomically. It does not test for that when
+// it is mounted, but it does for whiteouts, so we refuse those there.
 func (b *Bridge) renameWhiteout(in *gofuse.RenameIn, from *node, oldName, newName string) gofuse.Status {
 	plain := *in
 	plain.Flags &^= unix.RENAME_WHITEOUT
-	if plain.Flags&fop.RenameExchange != 0 {
+	if plain.Flags&fop.RenameExchange != 0 || b.opts.ManySets != nil && b.opts.ManySets.Load() {
 		return gofuse.EINVAL
 	}
 	q := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}

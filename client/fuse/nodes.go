@@ -466,6 +466,9 @@ func (b *Bridge) Forget(id, count uint64) {
 	}
 }
 
+// Holds reports whether the kernel knows an inode.
+func (b *Bridge) Holds(g fop.GFID) bool { return b.nodes.find(g) != nil }
+
 // Nodes returns how many inodes the kernel knows.
 func (b *Bridge) Nodes() int {
 	b.nodes.mu.RLock()

@@ -52,7 +52,7 @@ func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error)
 	}
 	o.takeOptions(text, log)
 	graphs := newGraphSwitch(first, log)
-	top := snapdir.Over(freeze.Over(graphs, &o.gate), catalog{o, o.name, log}, &o.snapdir)
+	top := snapdir.Over(freeze.Over(graphs, &o.gate), catalog{o, o.name, log}, &o.snapdir, o.kernelHolds)
 	if snapshotIn(text) != "" {
 		o.Flags |= syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV // they may have been removed for a reason
 	}

@@ -91,6 +91,8 @@ type Options struct {
 	stats      iostats.Stats
 	gate       freeze.Gate // closed while a snapshot is taken
 	snapdir    atomic.Pointer[snapdir.Settings]
+	bridge     atomic.Pointer[fuse.Bridge] // nil unless the graph is mounted
+	manySets   atomic.Bool                 // for fuse.Options
 }
 
 // bootRetry is how long a mount with _netdev is tried unless retry says otherwise. With the

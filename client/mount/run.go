@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -114,15 +115,21 @@ func (o *Options) serve(ctx context.Context, ready func()) error {
 	return o.attach(ctx, g.Xlator, g.root, log, ready)
 }
 
+func (o *Options) kernelHolds(g fop.GFID) bool {
+	b := o.bridge.Load()
+	return b != nil && b.Holds(g)
+}
+
 // attach mounts the graph and waits for the end of the mount.
 func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
 	opts, at := o.Fuse, o.Attach
 	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &o.squashes, &o.closeWaits
-	opts.MostNodes, opts.Connections = o.mostNodes(), &o.everyConn
+	opts.MostNodes, opts.Connections, opts.ManySets = o.mostNodes(), &o.everyConn, &o.manySets
 	at.Source, at.Flags = o.Source, o.Flags
 	at.Barriers = o.WriteBack != "never" && o.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
+	o.bridge.Store(b)
 	m, err := o.mount(b, at, log)
 	if err != nil {
 		log.Error("cannot mount", "reason", err)
@@ -284,6 +291,8 @@ func (o *Options) takeOptions(text string, log *slog.Logger) {
 	}
 	_, squashes := g.Top().Get("squashes")
 	o.squashes.Store(squashes)
+	o.manySets.Store(slices.ContainsFunc(g.Nodes,
+		func(n *volfile.Node) bool { return n.Type == "cluster/distribute" && len(n.Subvolumes) > 1 }))
 	o.snapdir.Store(snapdirSettings(g.Top()))
 	if o.LogLevel == "" {
 		name, _ := g.Top().Get("log-level")

@@ -68,7 +68,7 @@ func mountMapped(dir, to string, id int) error {
 // TestOverlay: a volume can be the upper directory of an overlay, as images and containers want it.
 func TestOverlay(t *testing.T) {
 	t.Parallel()
-	for _, lay := range []layout{arbiter, plain3} {
+	for _, lay := range []layout{arbiter, dispersed3} {
 		c := start(t, lay)
 		m := c.mount("")
 		c.sh("cd %s && mkdir lower merged m0/upper m0/work && mkdir lower/d && for i in 1 2 3; do echo $i >lower/$i; "+
@@ -88,14 +88,24 @@ func TestOverlay(t *testing.T) {
 		if got := c.sh("cd %s && cat d/3 d/three hard new two | xargs", merged); got != "3 x 3 new new 2\n" {
 			t.Errorf("mounted again, the overlay has %s", got)
 		}
-		c.sh("umount %s", merged)
+		c.sh("cd %s && rm -r d && mkdir d && rmdir d && cd / && umount %[1]s", merged)
 	}
+}
+
+// TestOverlayRefusesSeveralSets: there, it could not remove a directory of its lower layer.
+func TestOverlayRefusesSeveralSets(t *testing.T) {
+	t.Parallel()
+	c := start(t, plain3)
+	c.mount("")
+	defer syscall.Unmount(c.dir+"/merged", unix.MNT_DETACH)
+	c.sh("cd %s && mkdir lower merged m0/upper m0/work && "+
+		"! mount -t overlay overlay -o lowerdir=lower,upperdir=m0/upper,workdir=m0/work merged", c.dir)
 }
 
 // TestWhiteout: RENAME_WHITEOUT leaves a character device 0:0 where the file was.
 func TestWhiteout(t *testing.T) {
 	t.Parallel()
-	c := start(t, plain3)
+	c := start(t, arbiter)
 	m := c.mount("")
 	c.sh("cd %s && mkdir d e && echo old >e/there && for i in $(seq 10); do echo $i >d/$i; done", m.dir)
 	for _, to := range []string{"d/new", "e/new", "e/there"} {

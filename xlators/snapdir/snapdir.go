@@ -20,8 +20,6 @@ import (
 	"syscall"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -50,7 +48,7 @@ type snapdir struct {
 	xlator.Pass
 	settings *atomic.Pointer[Settings]
 	graphs   graphs
-	inodes   *lru.Cache[fop.GFID, inode] // by virtual GFID
+	inodes   *inodeTable
 }
 
 // An inode is what a virtual GFID stands for.
@@ -64,18 +62,14 @@ type inode struct {
 	shown time.Time // when a reply last mentioned it
 }
 
-const (
-	// mostInodes bounds the table. The kernel looks a path up again if an inode has dropped out.
-	mostInodes = 1 << 18
-	// virtualVersion is in the place of a UUID's version, which is 4 in real GFIDs.
-	virtualVersion = 0xe0
-)
+// virtualVersion is in the place of a UUID's version, which is 4 in real GFIDs.
+const virtualVersion = 0xe0
 
-// Over creates the translator above child. settings must never be nil.
-func Over(child xlator.Xlator, c Catalog, settings *atomic.Pointer[Settings]) xlator.Xlator {
-	x := &snapdir{Pass: xlator.Pass{Child: child}, settings: settings, graphs: graphs{catalog: c}}
-	x.inodes, _ = lru.New[fop.GFID, inode](mostInodes) // fails only for a size below 1
-	return x
+// Over creates the translator above child. settings must never be nil. inUse reports whether the kernel holds an inode,
+// for which it will send a Forget; it must not call the translator.
+func Over(child xlator.Xlator, c Catalog, settings *atomic.Pointer[Settings], inUse func(fop.GFID) bool) xlator.Xlator {
+	return &snapdir{Pass: xlator.Pass{Child: child}, settings: settings, graphs: graphs{catalog: c},
+		inodes: newInodeTable(inUse)}
 }
 
 func (x *snapdir) Close() error {
@@ -90,7 +84,7 @@ func (x *snapdir) virtual(in inode, real fop.GFID) fop.GFID {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(slices.Concat(in.under[:], real[:]), in.snapshot.ID))
 	g := fop.GFID(sum[:16])
 	g[6], in.real, in.shown = virtualVersion|g[6]&0x0f, real, time.Now()
-	x.inodes.Add(g, in)
+	x.inodes.add(g, in)
 	return g
 }
 
@@ -99,7 +93,7 @@ func (x *snapdir) resolve(g fop.GFID) (inode, bool) {
 	if g[6]&0xf0 != virtualVersion {
 		return inode{}, false
 	}
-	return x.inodes.Get(g)
+	return x.inodes.get(g)
 }
 
 func (x *snapdir) isVirtual(g fop.GFID) bool {
@@ -251,11 +245,10 @@ func (x *snapdir) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, 
 	return r, err
 }
 
-// Forget keeps an inode that was shown a moment ago, since the kernel may have looked it up again meanwhile.
 func (x *snapdir) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
 	for _, g := range q.GFIDs {
-		if in, virtual := x.resolve(g); virtual && time.Since(in.shown) > time.Minute {
-			x.inodes.Remove(g)
+		if x.isVirtual(g) {
+			x.inodes.forget(g)
 		}
 	}
 	return x.Child.Forget(ctx, q)

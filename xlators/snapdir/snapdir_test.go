@@ -43,7 +43,7 @@ func (c counted) Close() error {
 func enabled(c Catalog) xlator.Xlator {
 	var settings atomic.Pointer[Settings]
 	settings.Store(&Settings{Name: ".snaps"})
-	return Over(newVolume(), c, &settings)
+	return Over(newVolume(), c, &settings, func(fop.GFID) bool { return false })
 }
 
 func TestConformance(t *testing.T) {
@@ -73,4 +73,23 @@ func TestIdleGraphIsClosedAndReopened(t *testing.T) {
 		expect(err, 0, 1)
 		expect(x.Close(), 0, 0)
 	})
+}
+
+func TestInodeStaysWhileTheKernelHoldsIt(t *testing.T) {
+	var settings atomic.Pointer[Settings]
+	var held fop.GFID
+	x := Over(newVolume(), nil, &settings, func(g fop.GFID) bool { return g == held }).(*snapdir)
+	cwd, listed := x.hiddenDir(fop.NewGFID()).GFID, x.hiddenDir(fop.NewGFID()).GFID
+	held = cwd
+	for range recentInodes {
+		x.hiddenDir(fop.NewGFID())
+	}
+	if !x.isVirtual(cwd) || x.isVirtual(listed) {
+		t.Errorf("the inode in use is known: %v; the unused one: %v", x.isVirtual(cwd), x.isVirtual(listed))
+	}
+	held = fop.GFID{}
+	x.Forget(t.Context(), &fop.ForgetReq{Req: fop.Req{Caller: &fop.Caller{}}, GFIDs: []fop.GFID{cwd}})
+	if x.isVirtual(cwd) {
+		t.Error("the inode is still known after the kernel has forgotten it")
+	}
 }
