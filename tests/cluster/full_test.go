@@ -158,3 +158,11 @@ func TestOutgrowBrick(t *testing.T) {
 		}
 	}
 }
+
+// XFS allocates ahead of a growing file, and statfs counts that as used.
+func TestFreeSpaceCanBeUsed(t *testing.T) {
+	t.Parallel()
+	c := start(t, layout{bricks: 1, set: 1, size: "400M"})
+	c.sh("cd %s && fallocate -l $(($(df --output=avail . | tail -1) - 38000))K filler", c.disks[0])
+	c.sh("dd if=/dev/zero of=%s/fits bs=1M count=28 conv=fsync", c.mount("").dir)
+}

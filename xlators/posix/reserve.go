@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -98,7 +99,7 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 	if exempt(c) {
 		kept = reserve{}
 	}
-	for n := amountsFor(need); ; {
+	for n, trimmed := amountsFor(need), false; ; {
 		s, blocks, err := b.statDisk(kept)
 		if err != nil {
 			return nil // the health check is for that
@@ -117,6 +118,11 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 			if short = diskInodes; n[diskInodes] <= free[diskInodes] || exempt(c) {
 				return nil
 			}
+		}
+		if short == diskBytes && s.Type == unix.XFS_SUPER_MAGIC && !trimmed {
+			trimmed = true
+			b.trimPreallocation()
+			continue
 		}
 		if b.grants.recall(short, n[short]-free[short]) {
 			continue
@@ -137,3 +143,14 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 
 // Room is room for a translator that stores files of its own on the brick's disk.
 func (b *brick) Room(c *fop.Caller, need fop.Space) error { return b.room(c, need) }
+
+// trimPreallocation has XFS free what it has speculatively allocated beyond the end of files. That is up to as much
+// again as a growing file has, and statfs counts it as used. XFS does the same before it returns ENOSPC itself.
+func (b *brick) trimPreallocation() {
+	const freeEOFBlocks, evenIfDirty = 0x8080583a, 1 // XFS_IOC_FREE_EOFBLOCKS and XFS_EOF_FLAGS_SYNC
+	q := struct {
+		version, flags uint32
+		_              [120]byte
+	}{version: 1, flags: evenIfDirty}
+	unix.Syscall(unix.SYS_IOCTL, uintptr(b.dot), freeEOFBlocks, uintptr(unsafe.Pointer(&q))) // needs CAP_SYS_ADMIN
+}

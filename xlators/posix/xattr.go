@@ -171,7 +171,7 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 	return b.changeXattrs(q.GFID, q.Caller, which, func(in *inode) error {
 		for _, x := range q.Xattrs {
 			x.Name = onDisk(x.Name, q.Internal)
-			if !q.Internal && q.ByProgram() && b.crowdsOutCounters(in, x) {
+			if !q.Internal && q.ByProgram() && (b.crowdsOutCounters(in, x) || b.exceedsLimits(in, x)) {
 				return syscall.E2BIG
 			}
 			err := b.setx(in, x.Name, x.Value, int(q.Flags))
@@ -196,6 +196,37 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 		}
 		return nil
 	})
+}
+
+// Limits on the xattrs that applications give one inode, in bytes. XFS stores any number, but Linux lists no more than
+// 64 KiB of names, ours included. An inode whose xattrs cannot be listed, or do not fit into a message, can be neither
+// healed, migrated, kept in a snapshot nor geo-replicated.
+const (
+	maxXattrNames  = 32 << 10
+	maxXattrValues = 1 << 20
+)
+
+// exceedsLimits reports whether setting x would take an inode beyond maxXattrNames or maxXattrValues, or further so.
+func (b *brick) exceedsLimits(in *inode, x fop.Xattr) bool {
+	if in.loaded && in.bare {
+		return false
+	}
+	all, err := b.listx(in)
+	if err != nil {
+		return err == syscall.E2BIG // setting x reports any other problem
+	}
+	names, values, replaced := len(x.Name)+1, len(x.Value), -1
+	for _, name := range all {
+		if !forClients(name) {
+			continue
+		}
+		if old, _ := b.getx(in, name, nil); name == x.Name {
+			replaced = len(old)
+		} else {
+			names, values = names+len(name)+1, values+len(old)
+		}
+	}
+	return names > maxXattrNames && replaced < 0 || values > maxXattrValues && len(x.Value) > replaced
 }
 
 // crowdsOutCounters reports whether setting x would leave too little space for gofs's own xattrs. On ext4 all xattrs of
