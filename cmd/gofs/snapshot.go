@@ -45,8 +45,8 @@ func snapshotCommands() []command {
 		{pattern: "snapshot list [<VOLNAME>]",
 			help: "list the names of snapshots", run: (*cli).snapshotList,
 			examples: []string{"snapshot list vol"}},
-		{pattern: "snapshot restore <SNAPNAME>",
-			help: "take a stopped volume back to a snapshot", long: true, run: (*cli).snapshotRestore,
+		{pattern: "snapshot restore {<SNAPNAME> [force] | volume <VOLNAME> cancel}",
+			help: "take a stopped volume back to a snapshot, or undo that", long: true, run: (*cli).snapshotRestore,
 			examples: []string{"snapshot restore before-upgrade"}},
 		{pattern: "snapshot schedule delete <VOLNAME> <NAME>",
 			help: "end a schedule, and keep its snapshots", run: (*cli).scheduleDelete,
@@ -144,13 +144,26 @@ func (c *cli) snapshotDeactivate(ctx context.Context, args []string) error {
 }
 
 func (c *cli) snapshotRestore(ctx context.Context, args []string) error {
-	if len(args) != 1 {
+	force := len(args) == 2 && args[1] == "force"
+	if len(args) == 3 && args[0] == "volume" && args[2] == "cancel" {
+		return c.snapshotCancelRestore(ctx, args[1])
+	} else if len(args) != 1 && !force {
 		return usage{}
 	} else if !c.ask("This discards all changes to the volume that are not in a snapshot. Do you want to continue?") {
 		return nil
 	}
-	r, err := mgmt.SnapshotRestore.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0]})
+	r, err := mgmt.SnapshotRestore.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0], Force: force})
 	return c.snapshotChanged("restore", "snapRestore", "Snapshot restore: %s: Snap restored successfully", r, err)
+}
+
+func (c *cli) snapshotCancelRestore(ctx context.Context, volume string) error {
+	r, err := mgmt.SnapshotCancelRestore.Call(ctx, c.conn, &mgmt.VolumeReq{Name: volume})
+	return c.snapshotResult("snapshot restore", r, err, func(x *xmlText) {
+		x.within("snapRestore", func() { x.record("volume", "name", r.Volume, "uuid", r.VolumeID) })
+	}, func() {
+		fmt.Fprintf(c.stdout, "Snapshot restore: volume %s is back in its state from before the restore\n", volume)
+		fmt.Fprint(c.stderr, r.Warning)
+	})
 }
 
 func (c *cli) snapshotClone(ctx context.Context, args []string) error {

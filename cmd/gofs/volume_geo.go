@@ -291,6 +291,12 @@ func (c *cli) printGeoSummary(s *mgmt.GeoSession) {
 	if s.Problem != "" {
 		fmt.Fprintln(w, "  Problem:", s.Problem)
 	}
+	for _, path := range s.SplitBrain {
+		fmt.Fprintf(w, "  Left out: \"%s\" is in split-brain\n", path)
+	}
+	for _, line := range s.LeftOut {
+		fmt.Fprintln(w, "  Left out:", line)
+	}
 	if s.Differences > 0 {
 		fmt.Fprintf(w, "  Problem: verify has found %d differences; run resync\n", s.Differences)
 	}

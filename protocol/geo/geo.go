@@ -112,6 +112,7 @@ type Task struct {
 	Resumed         bool   // the volume has seen an interrupted attempt
 	Helpers         bool   // other nodes could take a share
 	Files           []Copy
+	Split           []fop.GFID // in split-brain in the snapshot
 }
 
 // A Page is a part of a list, in the order of the bricks' GFIDs. Next is zero on the last one.
@@ -142,11 +143,15 @@ func (c *Copy) Size() (n int64) {
 	return n
 }
 
+// MostLeftOut is how many files are named that cannot be replicated.
+const MostLeftOut = 10
+
 // Progress is what a worker has done.
 type Progress struct {
 	Files, Bytes uint64 // examined
 	Differences  uint64
 	Examples     []string // of the differences
+	LeftOut      []string // up to MostLeftOut paths with what the secondary lacks of them, other than Task.Split
 	Error        string
 	// Diverged says that the secondary is not in the state of the base, so that only SendAll can succeed.
 	Diverged bool

@@ -41,7 +41,8 @@ const (
 	Punch
 	// Bookmark makes everything durable, and then stores Data with the file.
 	Bookmark
-	// SetAttrs gives an inode its owner, mode, times and xattrs.
+	// SetAttrs gives an inode its owner, mode, times and xattrs. Like Bind, it sets Differs if the volume cannot store
+	// all user xattrs.
 	SetAttrs
 	// Check says in Differs how the name At and its attributes differ, and CheckHole the same of Len zeros at Off.
 	Check

@@ -68,6 +68,10 @@ type GeoSession struct {
 	Receiving   bool   `json:"receiving,omitempty"`   // the secondary has part of a later round
 	Differences uint64 `json:"differences,omitempty"` // found by the last verify
 	Sent        uint64 `json:"sent"`                  // bytes on the network, apart from the current round
+	// SplitBrain has the paths that the last round has left out for that reason. LeftOut has some others, each with
+	// the reason, until the next resync. Both are escaped for display.
+	SplitBrain []string `json:"splitBrain,omitempty"`
+	LeftOut    []string `json:"leftOut,omitempty"`
 
 	Checkpoint          time.Time `json:"checkpoint,omitzero"`
 	CheckpointCompleted time.Time `json:"checkpointCompleted,omitzero"`

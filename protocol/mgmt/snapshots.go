@@ -14,6 +14,8 @@ var (
 	SnapshotDeactivate = Method[VolumeReq, *SnapshotReply]{"snapshot deactivate", Root}
 	SnapshotDelete     = Method[VolumeReq, *SnapshotReply]{"snapshot delete", Root}
 	SnapshotRestore    = Method[VolumeReq, *SnapshotReply]{"snapshot restore", Root}
+	// SnapshotCancelRestore takes the name of a volume.
+	SnapshotCancelRestore = Method[VolumeReq, *SnapshotReply]{"snapshot cancel-restore", Root}
 	// SnapshotClone is VolumeClone with a snapshot as the Source.
 	SnapshotClone      = Method[CloneReq, *Volume]{"snapshot clone", Root}
 	SnapshotDiff       = Method[DiffReq, *DiffReply]{"snapshot diff", Root}
@@ -38,6 +40,7 @@ type RestoreReq struct {
 	Index  uint64 `json:"index"`
 	Volume string `json:"volume"`
 	ID     uint64 `json:"id"`
+	Force  bool   `json:"force,omitempty"`
 }
 
 // SnapshotVolfile returns the ID of the volfile that mounts a snapshot. For AnySnapshot, the daemon answers with a line
@@ -139,6 +142,7 @@ type SnapshotHealth struct {
 	Newest    time.Time  `json:"newest,omitzero"`
 	Degraded  int        `json:"degraded"`            // how many are lacking on some brick
 	Restoring []string   `json:"restoring,omitempty"` // bricks that have yet to be restored
+	MayCancel bool       `json:"mayCancel,omitempty"` // the last restore can still be cancelled
 	Schedules []Schedule `json:"schedules,omitempty"`
 }
 

@@ -72,6 +72,8 @@ const (
 var (
 	// Survey returns the IDs of the bricks that this one blames.
 	Survey = method[Step, []string]("survey", long)
+	// Blames is Survey for each inode. It is needed only if too few bricks of a set are blamed for nothing.
+	Blames = method[Step, BlameList]("blames", brief)
 	// Gather has mounts send their buffered changes, and stop buffering. It returns true if one is unresponsive.
 	Gather = method[Step, bool]("gather", 30*time.Second)
 	// Pause has mounts finish their changes in flight, and hold back new ones. It returns the same.
@@ -89,6 +91,17 @@ var (
 type Step struct {
 	ID   fop.SnapshotID
 	Keep bool
+	// Split are the inodes of which too few bricks have a good copy. The snapshot keeps their blame.
+	Split []fop.GFID
+}
+
+// MostBlames bounds a BlameList.
+const MostBlames = 1000
+
+// A BlameList has the IDs of the bricks that each inode blames. It is empty if More than MostBlames need healing.
+type BlameList struct {
+	Inodes map[fop.GFID][]string
+	More   bool
 }
 
 // Frozen describes a frozen brick.
@@ -149,6 +162,7 @@ type Status struct {
 	Inodes, Bytes uint64           // see snapshot.Store.Usage
 	DiskSize      uint64           // in bytes
 	DiskFree      uint64
+	Paths         map[fop.GFID]string // from Sync: of those in Step.Split that the brick has, escaped for display
 }
 
 // A Query has the parameters of the questions.
@@ -205,6 +219,10 @@ type Task struct {
 	Volfile string         // of the brick
 	ID      fop.SnapshotID // the state that it is to have; 0 empties it
 	Blame   []string       // the IDs of the bricks of its set that start out empty
+	// Undo, if not 0, is the ID under which a Restore first keeps the brick's present state.
+	Undo fop.SnapshotID
+	// Force tells a CheckRestore that the restore will not keep the present state.
+	Force bool
 	// A clone reads from the brick with SourceVolfile, through Socket if that brick is running.
 	SourceVolfile, Socket string
 }
@@ -217,6 +235,8 @@ const (
 	Clone        TaskKind = "clone"
 	CheckRestore TaskKind = "check"
 	Restore      TaskKind = "restore"
+	// CancelRestore goes back to the state Undo, unless the Restore never began.
+	CancelRestore TaskKind = "cancel"
 )
 
 // CloningMarker exists in a brick's .glusterfs while a Clone fills it.

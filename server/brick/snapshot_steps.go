@@ -38,6 +38,16 @@ func (s *snapshots) blamed() ([]string, error) {
 	return keys, nil
 }
 
+func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameList, err error) {
+	list.Inodes, list.More, err = s.b.xlators.index.Blames(ctx, snap.MostBlames)
+	for _, keys := range list.Inodes {
+		for i := range keys {
+			keys[i] = strings.TrimPrefix(keys[i], fop.MarkPrefix)
+		}
+	}
+	return list, err
+}
+
 func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
 	return s.b.xlators.upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
 }
@@ -75,7 +85,7 @@ func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
 	if !x.gate.Pin(q.ID) {
 		err = errors.New("it did not stay frozen until all other bricks were")
 	} else if q.Keep {
-		err = s.begun(q.ID, s.store.Take(q.ID))
+		err = s.begun(q.ID, s.store.Take(q.ID, q.Split...))
 	}
 	x.gate.Thaw(q.ID)
 	x.upcall.HoldEarly(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
@@ -92,5 +102,12 @@ func (s *snapshots) sync(ctx context.Context, q *snap.Step) (snap.Status, error)
 	if !fresh {
 		return snap.Status{}, errors.New("the brick has restarted meanwhile")
 	}
-	return s.status(), xlator.SyncFS(ctx, s.store, asDaemon)
+	st := s.status()
+	st.Paths = map[fop.GFID]string{}
+	for _, g := range q.Split {
+		if path := pathOf(s.b.cfg.Path, g); strings.HasPrefix(path, "/") {
+			st.Paths[g] = shownPath(path, "")
+		}
+	}
+	return st, xlator.SyncFS(ctx, s.store, asDaemon)
 }

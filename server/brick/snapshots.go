@@ -79,6 +79,7 @@ func (s *snapshots) addRoutes(r mgmt.Routes) {
 		return
 	}
 	snap.Survey.Answer(r, s.survey)
+	snap.Blames.Answer(r, s.blames)
 	snap.Gather.Answer(r, s.gather)
 	snap.Pause.Answer(r, s.pause)
 	snap.Freeze.Answer(r, s.freeze)

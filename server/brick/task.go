@@ -38,18 +38,24 @@ func RunTask(ctx context.Context, t *snap.Task, report func(snap.Progress)) (err
 		return err
 	}
 	defer target.top.Close()
+	target.wanted.kept = append(target.wanted.kept, t.Undo)
 	if err := target.wanted.prune(ctx, target.snapshots); err != nil {
 		return err
 	}
 	b := &snapshot.Builder{Source: target.snapshots, ID: t.ID, Target: target.snapshots, Top: target.top}
 	switch {
 	case t.Kind == snap.CheckRestore:
-		return b.CheckRestore(ctx)
+		return b.CheckRestore(ctx, !t.Force)
+	case t.Kind == snap.CancelRestore:
+		return target.cancelRestore(ctx, b, t.Undo)
 	case t.Kind != snap.Restore:
 		return fmt.Errorf("unknown task %q", t.Kind)
 	}
 	// Open files and unfinished operations belong to the state that is being abandoned.
 	posix.ReleaseNameless(target.posix)
+	if err := target.keepPresent(ctx, t.Undo); err != nil {
+		return err
+	}
 	newJournalFile(target.dir, nil).Replace(nil)
 	if t.ID == 0 {
 		err = b.Empty(ctx)
@@ -104,6 +110,42 @@ func (b *idleBrick) open(ctx context.Context) (err error) {
 		}
 	}
 	return ctx.Err()
+}
+
+// keepPresent makes the brick's state the snapshot undo, unless that is 0 or an earlier attempt has done so. It is not
+// one of the volume's, so the brick deletes it when it next starts.
+func (b *idleBrick) keepPresent(ctx context.Context, undo fop.SnapshotID) error {
+	if undo == 0 || slices.Contains(b.snapshots.IDs(), undo) {
+		return nil
+	}
+	b.copyJournal(fop.JournalFile, journalBeforeRestore)
+	if err := b.snapshots.Take(undo, snapshot.EveryInode()); err != nil {
+		return err
+	}
+	return xlator.SyncFS(ctx, b.top, asDaemon)
+}
+
+func (b *idleBrick) cancelRestore(ctx context.Context, builder *snapshot.Builder, undo fop.SnapshotID) error {
+	if !slices.Contains(b.snapshots.IDs(), undo) {
+		return nil
+	}
+	builder.ID = undo
+	if err := builder.Restore(ctx); err != nil {
+		return err
+	}
+	b.copyJournal(journalBeforeRestore, fop.JournalFile)
+	return xlator.SyncFS(ctx, b.top, asDaemon)
+}
+
+// journalBeforeRestore keeps the namespace journal that belongs to the snapshot of keepPresent.
+const journalBeforeRestore = "gofs-journal-before-restore"
+
+// copyJournal takes two paths below .glusterfs. A journal that cannot be written is lost, as on a running brick.
+func (b *idleBrick) copyJournal(from, to string) {
+	log := slog.New(slog.DiscardHandler)
+	source, target := journalFile{path: b.hidden(from), log: log}, journalFile{path: b.hidden(to), log: log}
+	defer target.close()
+	target.Replace(source.read())
 }
 
 // finish blames the bricks that start out empty, as replace-brick does, and syncs.

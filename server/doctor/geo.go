@@ -31,6 +31,15 @@ func (e *exam) sessions(v *mgmt.VolumeHealth) {
 			e.find(mgmt.Warning, "geo-lag", at, fmt.Sprintf("%s is %v behind, which is what a failover would lose.",
 				called, s.Lag.Round(time.Second)), status)
 		}
+		if len(s.SplitBrain) > 0 {
+			e.find(mgmt.Warning, "geo-differs", at,
+				fmt.Sprintf("%s leaves out what is in split-brain: %s.", called, some(s.SplitBrain)),
+				remedy("Resolve that, and the next round sends it", "gofs volume heal %s info split-brain", v.Name))
+		}
+		if len(s.LeftOut) > 0 {
+			e.find(mgmt.Warning, "geo-differs", at, fmt.Sprintf("%s is incomplete: %s.", called, some(s.LeftOut)),
+				remedy("Change these files on a mount, and then", command+"%s resync", v.Name, s.Peer))
+		}
 		if s.Differences > 0 {
 			e.find(mgmt.Warning, "geo-differs", at, fmt.Sprintf("%s has %d files that differ.", called, s.Differences),
 				remedy("Repair the secondary", command+"%s resync", v.Name, s.Peer))

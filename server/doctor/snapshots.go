@@ -13,9 +13,14 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 	s, at := &v.Snapshots, about{volume: v.Name}
 	status := remedy("See their state and size", "gofs snapshot status volume %s", v.Name)
 	if len(s.Restoring) > 0 {
+		remedies := []mgmt.Remedy{remedy("Check that the nodes are connected", "gofs pool list")}
+		if s.MayCancel {
+			remedies = append(remedies, remedy("Or go back to the state before the restore",
+				"gofs snapshot restore volume %s cancel", v.Name))
+		}
 		e.find(mgmt.Warning, "snapshot-restore", at, fmt.Sprintf("Volume %s is being restored to a snapshot, and "+
 			"is still waiting for %s. A daemon that cannot restore its brick logs why.", v.Name, some(s.Restoring)),
-			remedy("Check that the nodes are connected", "gofs pool list"))
+			remedies...)
 	}
 	if s.Degraded > 0 {
 		e.find(mgmt.Warning, "snapshot-degraded", at, fmt.Sprintf("Some bricks of volume %s lack %d of its "+

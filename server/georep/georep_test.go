@@ -293,3 +293,41 @@ func FuzzReceive(f *testing.F) {
 		_ = cmp.Or(replay(t, 1, frame), replay(t, 1, data))
 	})
 }
+
+// A smallXattrs volume has bricks like ext4.
+type smallXattrs struct{ xlator.Xlator }
+
+func (v smallXattrs) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	if len(q.Xattrs[0].Value) > 4096 {
+		return nil, syscall.E2BIG
+	}
+	return v.Xlator.Setxattr(ctx, q)
+}
+
+func TestOneFileDoesNotStopARound(t *testing.T) {
+	ctx, from, to := t.Context(), emptyVolume(), emptyVolume()
+	add := func(dir fop.GFID, name string) fop.GFID {
+		return must(from.Mknod(ctx, &fop.MknodReq{Req: asRoot(), Parent: dir, Name: name, GFID: fop.NewGFID(),
+			Type: fop.TypeReg})).Iatt.GFID
+	}
+	for round, mode := range []geo.Mode{geo.SendAll, geo.SendChanges} {
+		old, n := from.state(ctx), fmt.Sprint(round)
+		reserved := must(from.Mkdir(ctx, &fop.MkdirReq{Req: asRoot(), Parent: fop.RootGFID, Name: ".gofs-dht-" + n,
+			GFID: fop.NewGFID()})).Iatt.GFID
+		add(reserved, "below")
+		must(from.Setxattr(ctx, &fop.SetxattrReq{Req: asRoot(), GFID: add(fop.RootGFID, "xattr"+n),
+			Xattrs: []fop.Xattr{{Name: "user.large", Value: make([]byte, 5000)}}}))
+		task := geo.Task{Mode: mode, Ticket: geo.Ticket{Epoch: 1}, Split: []fop.GFID{add(fop.RootGFID, "split"+n)}}
+		add(fop.RootGFID, "plain"+n)
+		got, err := attempt(ctx, task, from, smallXattrs{to}, delta(old, from.state(ctx)))
+		slices.Sort(got.LeftOut)
+		if want := []string{`"/.gofs-dht-` + n + `" has a reserved name`,
+			`"/xattr` + n + `" has xattrs that the secondary's bricks cannot store`}; err != nil ||
+			!slices.Equal(got.LeftOut, want) {
+			t.Fatalf("round %d leaves out %q: %v", round, got.LeftOut, err)
+		}
+		if names := to.state(ctx).names; len(names) != 2*(round+1) {
+			t.Errorf("after round %d the secondary has %v", round, names)
+		}
+	}
+}

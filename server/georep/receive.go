@@ -8,7 +8,6 @@ import (
 	"hash/maphash"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -139,7 +138,7 @@ func (r *receiver) validate(q *geo.Request) error {
 	case !is(geo.Lookup, geo.Purge) && isInternal(q.GFID), changesName && q.GFID == fop.RootGFID:
 		why = "a reserved GFID"
 	case (changesName || q.At.Name != "") && (isInternal(q.At.Parent) || fop.CheckName(q.At.Name) != nil),
-		changesName && (q.At == r.trashAt || strings.HasPrefix(q.At.Name, fop.HiddenPrefix)):
+		changesName && (q.At == r.trashAt || fop.IsReserved(q.At.Name)):
 		why = fmt.Sprintf("the invalid or reserved name %.300q", q.At.Name)
 	case q.Op != geo.List && (q.Off < 0 || q.Len < 0 || q.Size < 0 || q.Off+max(q.Len, int64(len(q.Data))) < 0),
 		len(q.Data) > geo.Chunk, q.Op == geo.Compare && q.Len > geo.Chunk:

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -40,7 +41,7 @@ func (l *lane) changeInode(ctx context.Context, q *geo.Request, reply *geo.Reply
 	case err != nil || !a.Known():
 		return cmp.Or(err, errMissing)
 	case q.Op == geo.SetAttrs:
-		return l.setAttributes(ctx, &a, &q.Inode)
+		return l.setAttributes(ctx, &a, &q.Inode, reply)
 	case reply.Off != q.Size:
 		_, err = l.Truncate(ctx, &fop.TruncateReq{Req: asRoot(), GFID: q.GFID, Size: uint64(q.Size)})
 	case l.task.Resumed && q.Size >= leastLarge: // without a bookmark, the sender only has more to compare
@@ -54,7 +55,7 @@ func (l *lane) changeInode(ctx context.Context, q *geo.Request, reply *geo.Reply
 
 // setAttributes begins with the owner, whose change removes capabilities, and ends with the mode, which both the owner
 // and an ACL affect.
-func (l *lane) setAttributes(ctx context.Context, a *fop.Iatt, want *geo.Inode) error {
+func (l *lane) setAttributes(ctx context.Context, a *fop.Iatt, want *geo.Inode, reply *geo.Reply) error {
 	set := func(what fop.SetattrValid) error {
 		_, err := l.Setattr(ctx, &fop.SetattrReq{Req: asRoot(), GFID: want.GFID, Valid: what, Mode: want.Mode,
 			UID: want.UID, GID: want.GID, Atime: want.Atime, Mtime: want.Mtime})
@@ -78,6 +79,10 @@ func (l *lane) setAttributes(ctx context.Context, a *fop.Iatt, want *geo.Inode) 
 	for _, x := range want.Xattrs {
 		if old, ok := fop.XattrOf(have.Xattrs, x.Name); err == nil && (doubtful || !ok || !bytes.Equal(old, x.Value)) {
 			_, err = l.Setxattr(ctx, &fop.SetxattrReq{Req: asRoot(), GFID: want.GFID, Xattrs: []fop.Xattr{x}})
+			// Other xattrs, such as ACLs, decide who may read the file.
+			if fop.Errno(err) == syscall.E2BIG && strings.HasPrefix(x.Name, "user.") {
+				reply.Differs, err = "has other xattrs", nil
+			}
 		}
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func (l *lane) create(ctx context.Context, q *geo.Request, reply *geo.Reply) (er
 	} else if q.Type == fop.TypeDir || q.Size > int64(len(q.Data)) {
 		return nil // SetAttrs follows
 	}
-	return l.setAttributes(ctx, &made.Iatt, &q.Inode)
+	return l.setAttributes(ctx, &made.Iatt, &q.Inode, reply)
 }
 
 func (l *lane) rename(ctx context.Context, from, to fop.Link) error {

@@ -110,7 +110,7 @@ func (s *sender) parallel(ctx context.Context, produce func(starter) error) erro
 		do := func() {
 			if err := work(ctx); errors.As(err, new(pathError)) {
 				cancel(err)
-			} else if err != nil {
+			} else if err != nil && err != errLeftOut {
 				cancel(pathError{fmt.Errorf("%s: %w", s.src.path(ctx, at), err)})
 			}
 		}
@@ -150,6 +150,9 @@ func (s *sender) eachEntry(ctx context.Context, dir fop.GFID, depth int, visit v
 		return s.src.list(ctx, dir, 0, func(page []fop.Dirent) (err error) {
 			for i := 0; i < len(page) && err == nil; i++ {
 				at := fop.Link{Parent: dir, Name: page[i].Name}
+				if s.refusesName(ctx, at) {
+					continue
+				}
 				err = start(at, func(ctx context.Context) error { return visit(ctx, at, &page[i].Iatt, depth+1) })
 			}
 			s.locked(func() { s.progress.Files += uint64(len(page)) })
@@ -167,7 +170,7 @@ func (s *sender) eachStray(ctx context.Context, dir fop.GFID,
 			for i := 0; err == nil && i < len(r.Entries); i++ {
 				at := fop.Link{Parent: dir, Name: r.Entries[i].Name}
 				err = start(at, func(ctx context.Context) error {
-					if a, err := s.src.named(ctx, at); err != nil || a.Known() {
+					if a, err := s.src.named(ctx, at); err != nil || a.Known() || fop.IsReserved(at.Name) {
 						return err
 					}
 					return f(ctx, at, r.Entries[i])
@@ -206,7 +209,7 @@ func (s *sender) bind(ctx context.Context, at fop.Link, a *fop.Iatt) (created bo
 		}
 		seeded = r.Off > 0
 	}
-	if q.Inode, err = s.src.describe(ctx, a); err != nil {
+	if q.Inode, err = s.describe(ctx, a); err != nil {
 		return false, err
 	}
 	q.Create, q.Fresh, q.Seed = true, a.Nlink == 1, seeded
@@ -219,6 +222,7 @@ func (s *sender) bind(ctx context.Context, at fop.Link, a *fop.Iatt) (created bo
 	if err != nil || !r.Created {
 		return false, err
 	}
+	s.noteUnstored(ctx, a.GFID, r)
 	s.locked(func() {
 		if s.task.Mode == geo.SendChanges && len(s.created) < mostCreated {
 			s.created[a.GFID] = true
@@ -339,9 +343,13 @@ func (s *sender) sendName(ctx context.Context, at fop.Link) error {
 	a, err := s.src.named(ctx, at)
 	if err != nil {
 		return err
+	} else if a.Known() && s.refusesName(ctx, at) {
+		return errLeftOut
 	} else if a.Known() {
 		_, err := s.bind(ctx, at, &a)
 		return err
+	} else if fop.IsReserved(at.Name) {
+		return nil
 	}
 	r, err := s.call(ctx, geo.Request{Op: geo.Lookup, At: at})
 	if err != nil || len(r.Entries) == 0 {
@@ -365,7 +373,11 @@ func (s *sender) sendChange(ctx context.Context, c *geo.Change, a *fop.Iatt) err
 	for _, r := range c.Ranges {
 		ranges = append(ranges, fop.Span{Off: c.Shard*length + r.Off, End: c.Shard*length + min(r.End, length)})
 	}
-	return s.update(ctx, a, ranges)
+	err := s.update(ctx, a, ranges)
+	if err == errDiverged && s.isBelowReserved(ctx, a.GFID) {
+		return nil
+	}
+	return err
 }
 
 const (
@@ -383,7 +395,7 @@ func (s *sender) update(ctx context.Context, a *fop.Iatt, ranges []fop.Span) err
 		}
 	}
 	c := within(a.GFID, &set, int64(a.Size))
-	if c.Size() >= leastLarge && s.leaveForLater(&c) {
+	if c.Size() >= leastLarge && !slices.Contains(s.task.Split, a.GFID) && s.leaveForLater(&c) {
 		return nil
 	}
 	return s.sendInode(ctx, a, &c)
@@ -436,7 +448,7 @@ func (s *sender) sendFiles(ctx context.Context, files []geo.Copy) error {
 			if err == nil {
 				err = s.sendInode(ctx, &a.Iatt, c)
 			}
-			if err != nil {
+			if err != nil && !(err == errDiverged && s.isBelowReserved(ctx, c.GFID)) {
 				return fmt.Errorf("%s: %w", s.src.path(ctx, fop.Link{Parent: c.GFID}), err)
 			}
 			return nil

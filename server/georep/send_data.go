@@ -31,14 +31,18 @@ func (s *sender) readSmall(ctx context.Context, in *geo.Inode) ([]byte, error) {
 
 // sendInode sets the attributes last, because writing changes the mtime and removes file capabilities.
 func (s *sender) sendInode(ctx context.Context, a *fop.Iatt, c *geo.Copy) error {
-	in, err := s.src.describe(ctx, a)
+	in, err := s.describe(ctx, a)
 	if err == nil && in.Type == fop.TypeReg {
 		err = s.sendData(ctx, c, in.Size)
 	}
 	if err != nil {
 		return err
 	}
-	return s.do(ctx, geo.Request{Op: geo.SetAttrs, Inode: in})
+	r, err := s.call(ctx, geo.Request{Op: geo.SetAttrs, Inode: in})
+	if err == nil {
+		s.noteUnstored(ctx, a.GFID, r)
+	}
+	return err
 }
 
 // bookmarkEvery is how often a long transfer records its position, before which the next attempt need not compare.
@@ -164,7 +168,7 @@ func (s *sender) compare(ctx context.Context, q geo.Request) ([]fop.Span, error)
 
 // verify reports the differences at and below a name.
 func (s *sender) verify(ctx context.Context, at fop.Link, a *fop.Iatt, depth int) error {
-	in, err := s.src.describe(ctx, a)
+	in, err := s.describe(ctx, a)
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,7 @@ func operations() []*operation {
 		op("POST /snapshots/{name}/activate", mgmt.SnapshotActivate, "Activate snapshot"),
 		op("POST /snapshots/{name}/deactivate", mgmt.SnapshotDeactivate, "Deactivate snapshot"),
 		op("POST /snapshots/{name}/restore", mgmt.SnapshotRestore, "Restore snapshot"),
+		op("POST /volumes/{name}/cancel-restore", mgmt.SnapshotCancelRestore, "Cancel snapshot restore"),
 		op("POST /snapshots/{source}/clone", mgmt.SnapshotClone, "Clone snapshot"),
 		op("POST /snapshots/{from}/diff", mgmt.SnapshotDiff, "Compare snapshots"), // not GET: it shows file names
 		op("GET /snapshot-config?name", mgmt.SnapshotShowConfig, "Show snapshot settings"),

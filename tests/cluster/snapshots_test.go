@@ -438,3 +438,49 @@ func TestSnapshotsOfPostgreSQL(t *testing.T) {
 		h.run("volume stop of-%s", name)
 	}
 }
+
+// A restore that fails half way is cancelled, and the volume is as it was.
+func TestFailedRestoreIsCancelled(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, arbiter)
+	h.both("mkdir d; echo old | tee d/changed d/deleted stuck >moved")
+	h.take()
+	h.both("echo new | tee d/changed stuck >added; rm d/deleted; mv moved d/")
+	h.trees["present"] = snapshot(t, h.dir+"/twin")
+	h.m.umount()
+	h.run("volume stop v")
+	h.sh("chattr +i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
+	h.refuses("gofs snapshot restore volume v cancel", "snapshot restore s0")
+	h.refuses("has not been restored yet", "volume start v")
+	h.try("snapshot", "restore", "volume", "v", "cancel") // the bricks follow as soon as they can
+	h.sh("chattr -i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
+	h.insist("volume start v")
+	h.refuses("no restore that can be cancelled", "snapshot restore volume v cancel")
+	h.waitOnline()
+	m := h.mountOther("v")
+	h.expect("present", m.dir)
+	h.expect("s0", m.path(".snaps/s0"))
+	h.checkClean()
+}
+
+// A file in split-brain is named, and stays one in the snapshot and after a restore.
+func TestSnapshotWithSplitBrain(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, replica2)
+	h.both("echo good | tee good >split")
+	h.m.umount()
+	h.run("volume stop v")
+	h.split("split", [2]string{"first", "second"})
+	h.run("volume start v")
+	if out := h.run("snapshot create s v no-timestamp"); !strings.Contains(out, `"/split" is in split-brain`) {
+		t.Errorf("the command says: %s", out)
+	}
+	const check = "cd %s && grep good good && cat split 2>&1 | grep 'Input/output error'"
+	h.sh(check, h.mountOther("snaps/s/v").dir)
+	h.sh("rm %s/split", h.mountOther("v").dir)
+	h.run("volume stop v")
+	h.run("snapshot restore s")
+	h.run("volume start v")
+	h.sh(check, h.mountOther("v").dir)
+	h.sh("grep first %s/split && grep second %s/split", h.bricks[0], h.bricks[1])
+}

@@ -139,6 +139,36 @@ func (x *Index) SurveyBlame(ctx context.Context) error {
 	}
 }
 
+// Blames returns the keys of the counters that are not zero, for each pending inode. If there are more than most of
+// these inodes, it returns only that.
+func (x *Index) Blames(ctx context.Context, most int) (keys map[fop.GFID][]string, more bool, _ error) {
+	s := x.sets[Pending]
+	keys = map[fop.GFID][]string{}
+	for cursor, seen := uint64(0), 0; ; {
+		inodes, next, err := s.list(ctx, cursor, 1024)
+		if seen += len(inodes); err != nil || seen > most {
+			return nil, err == nil, err
+		}
+		for _, g := range inodes {
+			q := &fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g, Internal: true}
+			r, err := x.Child.Getxattr(ctx, q)
+			if fop.IsGone(err) {
+				continue
+			} else if err != nil {
+				return nil, false, err
+			}
+			for i := range r.Xattrs {
+				if !s.zeros(r.Xattrs[i : i+1]) {
+					keys[g] = append(keys[g], r.Xattrs[i].Name)
+				}
+			}
+		}
+		if cursor = next; next == 0 {
+			return keys, false, nil
+		}
+	}
+}
+
 // SurveyedBlame is xlator.Brick.Blamed, but falls back on the last survey instead of answering fop.AllBlamed.
 func (x *Index) SurveyedBlame() []string {
 	s := x.sets[Pending]

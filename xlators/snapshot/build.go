@@ -142,7 +142,7 @@ func (b *Builder) setAttributes(ctx context.Context, in *fop.InodeState) error {
 		Mode: in.Mode, Atime: in.Atime, Mtime: in.Mtime, Ctime: in.Ctime}
 	_, err := b.Top.Setattr(ctx, q)
 	if err == nil {
-		err = b.setXattrs(ctx, in.GFID, in.Xattrs)
+		err = b.setXattrs(ctx, in.GFID, withFullHeal(in))
 	}
 	if q.Valid = fop.SetMode | fop.SetAtime | fop.SetMtime | fop.SetCtime; err == nil {
 		_, err = b.Top.Setattr(ctx, q)
@@ -150,15 +150,27 @@ func (b *Builder) setAttributes(ctx context.Context, in *fop.InodeState) error {
 	return err
 }
 
+// withFullHeal returns an inode's xattrs. Where a directory blames a brick for entries, it also does so for data. That
+// has the healer compare all names, rather than those in the heal index, which a snapshot does not keep.
+func withFullHeal(in *fop.InodeState) []fop.Xattr {
+	xs := slices.Clone(in.Xattrs)
+	for i, x := range xs {
+		if in.IsDir() && isBlame(x) && len(x.Value) == 12 && isZero(x.Value[:4]) && !isZero(x.Value[8:]) {
+			xs[i].Value = slices.Concat([]byte{0, 0, 0, 1}, x.Value[4:])
+		}
+	}
+	return xs
+}
+
 // setXattrs replaces an inode's xattrs. Marks go through Xattrop, which keeps the heal index up to date.
 func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) error {
-	now, err := b.Top.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Internal: true})
+	now, err := b.Target.liveXattrs(ctx, g)
 	if err != nil {
 		return err
 	}
 	var marks, others []fop.Xattr
 	var extra []string
-	for _, x := range slices.DeleteFunc(now.Xattrs, isRedundant) {
+	for _, x := range now {
 		if _, wanted := fop.XattrOf(want, x.Name); !wanted {
 			if extra = append(extra, x.Name); isMark(x) {
 				marks = append(marks, fop.Xattr{Name: x.Name, Value: make([]byte, len(x.Value))})

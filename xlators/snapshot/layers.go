@@ -26,6 +26,8 @@ import (
 //	data/GFID         the data
 //	logs/GFID         the redo log of a fragment
 //
+// An empty directory blamed/GFID is not a key. It says that this one snapshot keeps the inode's blame (Store.Take).
+//
 // Attributes and names are stored as the targets of symlinks. A symlink appears atomically, and is metadata, as is a
 // reflink. XFS and ext4 commit metadata in order, so invariant 1 holds there without waiting for the disk. Whatever has
 // to be written into a file is synced instead, and on other filesystems everything is.
@@ -38,6 +40,7 @@ type layer struct {
 const (
 	inodesDir = "/inodes/"
 	namesDir  = "/names/"
+	blamedDir = "/blamed/"
 	tempDir   = "/tmp/" // next to the layers
 
 	// absent is the value of an inode or name that did not exist.
@@ -54,6 +57,11 @@ func streamDir(of fop.Stream) string             { return [...]string{"/data/", 
 func streamKey(g fop.GFID, of fop.Stream) string { return streamDir(of) + g.String() }
 func inodeKey(g fop.GFID) string                 { return inodesDir + g.String() }
 func nameKey(at fop.Link) string                 { return namesDir + at.Parent.String() + "/" + at.Name }
+
+// keepsBlame reports whether the layer's snapshot shows whom an inode blames.
+func (l layer) keepsBlame(g fop.GFID) bool {
+	return exists(l.dir+blamedDir+g.String()) || exists(l.dir+blamedDir+EveryInode().String())
+}
 
 // A chain lists layers, oldest first, and is never modified. Load it after taking the lock of the key in question.
 type chain []layer
@@ -208,8 +216,8 @@ func (s *Store) putFile(path string, fill func(*os.File) (reflinked bool, err er
 
 func (s *Store) tempPath() string { return fmt.Sprint(s.dir, tempDir, s.temporary.Add(1)) }
 
-// addLayer creates an empty layer right before that of snapshot next.
-func (s *Store) addLayer(id, next fop.SnapshotID) error {
+// addLayer creates an empty layer right before that of snapshot next. blamed is as for Take.
+func (s *Store) addLayer(id, next fop.SnapshotID, blamed ...fop.GFID) error {
 	s.edit.Lock()
 	defer s.edit.Unlock()
 	c := *s.chain.Load()
@@ -229,7 +237,11 @@ func (s *Store) addLayer(id, next fop.SnapshotID) error {
 	}
 	l, temp := layer{id: id, dir: fmt.Sprint(s.dir, "/", id)}, s.tempPath()
 	defer os.RemoveAll(temp)
-	for _, sub := range []string{"", inodesDir, namesDir, streamDir(fop.DataStream), streamDir(fop.LogStream)} {
+	subdirs := []string{"", inodesDir, namesDir, streamDir(fop.DataStream), streamDir(fop.LogStream), blamedDir}
+	for _, g := range blamed {
+		subdirs = append(subdirs, blamedDir+g.String())
+	}
+	for _, sub := range subdirs {
 		if err := cmp.Or(os.Mkdir(temp+sub, 0o700), s.order(temp+"/")); err != nil {
 			return err
 		}

@@ -26,11 +26,11 @@ func (s *Store) liveInode(ctx context.Context, g fop.GFID) (*fop.InodeState, err
 	} else if err != nil {
 		return nil, err
 	}
-	xs, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: h, GFID: g, Internal: true})
+	xs, err := s.liveXattrs(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	in := &fop.InodeState{Iatt: st.Iatt, Xattrs: slices.DeleteFunc(xs.Xattrs, isRedundant)}
+	in := &fop.InodeState{Iatt: st.Iatt, Xattrs: xs}
 	slices.SortFunc(in.Xattrs, func(a, b fop.Xattr) int { return cmp.Compare(a.Name, b.Name) })
 	if in.Type == fop.TypeLink {
 		link, err := s.disk.Readlink(ctx, &fop.ReadlinkReq{Req: h, GFID: g})
@@ -46,9 +46,37 @@ func (s *Store) liveInode(ctx context.Context, g fop.GFID) (*fop.InodeState, err
 		}
 		in.LogSize = log.Size
 	}
-	in.Links, err = xlator.AskLinks(ctx, s.disk, h.Caller, g)
+	if in.Links, err = xlator.AskLinks(ctx, s.disk, h.Caller, g); tooManyXattrs(err) {
+		err = nil
+	}
 	slices.SortFunc(in.Links, fop.Link.Compare)
 	return in, err
+}
+
+// liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS or an older gofs may have more
+// than can be listed. It loses all but the essential ones, so that it can still be read, restored and deleted.
+func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ error) {
+	all, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Internal: true})
+	if err == nil {
+		return slices.DeleteFunc(all.Xattrs, isRedundant), nil
+	} else if !tooManyXattrs(err) {
+		return nil, err
+	}
+	s.log.Warn("a file has too many xattrs, so snapshots and geo-replication keep only its ACLs", "gfid", g)
+	for _, name := range []string{fop.ACLAccess, fop.ACLDefault, fop.LayoutXattr, fop.LinktoXattr, fop.FragmentXattr,
+		fop.ShardXattr, fop.ShardSizeXattr} {
+		one, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Name: name, Internal: true})
+		if err == nil {
+			xs = append(xs, one.Xattrs...)
+		} else if fop.Errno(err) != syscall.ENODATA {
+			return nil, err
+		}
+	}
+	return xs, nil
+}
+
+func tooManyXattrs(err error) bool {
+	return fop.Errno(err) == syscall.E2BIG || fop.Errno(err) == syscall.EMSGSIZE
 }
 
 // isRedundant reports whether a brick derives an xattr by itself, or would not miss it.
@@ -144,15 +172,14 @@ func reading[R any](s *Store, id fop.SnapshotID, g fop.GFID, f func(chain) (R, e
 	return f(c)
 }
 
-// Inode returns an inode as of a snapshot. Only bricks that have missed nothing take part in a snapshot, so its inodes
-// blame nobody. Snapshot 0 has no inodes at all.
+// Inode returns an inode as of a snapshot, normally without its blame (see Take). Snapshot 0 has no inodes at all.
 func (s *Store) Inode(ctx context.Context, id fop.SnapshotID, g fop.GFID) (*fop.InodeState, error) {
 	if id == 0 {
 		return noInode(g), nil
 	}
 	return reading(s, id, g, func(c chain) (*fop.InodeState, error) {
 		in, _, err := s.inodeIn(ctx, c, g)
-		if err == nil && id != fop.Present {
+		if err == nil && id != fop.Present && slices.ContainsFunc(in.Xattrs, isBlame) && !c[0].keepsBlame(g) {
 			in.Xattrs = slices.DeleteFunc(in.Xattrs, isBlame)
 		}
 		return in, err

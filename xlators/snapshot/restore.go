@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -20,33 +19,6 @@ func (b *Builder) Restore(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// CheckRestore changes nothing, and returns an error if Restore would find the snapshot damaged or the disk too full.
-func (b *Builder) CheckRestore(ctx context.Context) error {
-	s, need := b.Target, fop.Space{}
-	err := b.eachChanged(ctx, func(ctx context.Context, in *fop.InodeState) error {
-		need.Inodes++
-		if in.IsDir() {
-			_, err := s.ChangedNames(ctx, b.ID, fop.Present, in.GFID)
-			return err
-		} else if in.Length(fop.DataStream) == 0 {
-			return nil
-		}
-		if !s.reflinks {
-			need.Bytes += int64(in.Blocks) * 512
-		}
-		_, err := s.readAt(b.ID, in, fop.DataStream, make([]byte, 1), int64(in.Size)-1)
-		if err == fop.ErrRotten { // it is repaired once the volume runs again
-			return nil
-		}
-		return err
-	})
-	if err == nil && s.disk.Room(own().Caller, need) != nil {
-		return fmt.Errorf("its disk lacks the space for %d inodes and %d bytes; delete other snapshots first: %w",
-			need.Inodes, need.Bytes, syscall.ENOSPC)
-	}
-	return err
 }
 
 // eachChanged calls f with the snapshot's inodes that may have changed since.

@@ -62,7 +62,7 @@ func TestModel(t *testing.T) {
 				check(b.Empty(t.Context()))
 				fallthrough
 			default:
-				check(b.CheckRestore(t.Context()))
+				check(b.CheckRestore(t.Context(), false))
 				b.Restore(&interrupted{t.Context(), w.IntN(150)})
 				check(b.Restore(t.Context()))
 				h[some].expect(t, "restored brick", s)
@@ -229,7 +229,7 @@ func TestSparseFileLeavesRoomForARestore(t *testing.T) {
 	for off, data := int64(0), strings.Repeat("x", 1<<18); write(f, off, data) == nil; {
 		off += int64(len(data))
 	}
-	check(cmp.Or((&Builder{Target: s, ID: 1}).CheckRestore(t.Context()), write(f, 0, "takes no space")))
+	check(cmp.Or((&Builder{Target: s, ID: 1}).CheckRestore(t.Context(), false), write(f, 0, "takes no space")))
 }
 
 func TestCostFollowsTheChanges(t *testing.T) {
@@ -304,4 +304,70 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("%+v does not survive encoding", in)
 		}
 	})
+}
+
+func TestFileWithTooManyXattrs(t *testing.T) {
+	s := open(t, mkfs(t, "xfs")+"/b")
+	g, f := newFile(s, "f", 10)
+	f.Close()
+	set := func(i int, internal bool) error {
+		_, err := s.Setxattr(t.Context(), &fop.SetxattrReq{Req: user(), GFID: g, Internal: internal,
+			Xattrs: []fop.Xattr{{Name: fmt.Sprintf("user.%0245d", i)}}})
+		return err
+	}
+	for i := range 130 {
+		check(set(i, false))
+	}
+	if err := set(130, false); err != syscall.E2BIG {
+		t.Errorf("an xattr beyond 32 KiB of names: %v, want E2BIG", err)
+	}
+	for i := range 300 { // as GlusterFS would have allowed
+		check(set(i, true))
+	}
+	check(s.Take(1))
+	must(s.Inode(t.Context(), 1, g))
+	unlink(s, "f")
+	check((&Builder{Source: s, ID: 1, Target: s, Top: s}).Restore(t.Context()))
+	if a := must(s.liveName(t.Context(), fop.Link{Parent: fop.RootGFID, Name: "f"})); a.GFID != g || a.Size != 10 {
+		t.Errorf("the file is restored as %+v", a)
+	}
+}
+
+// Without reflinks, truncating a log takes a copy of it if a newer snapshot has the longer version.
+func TestRestoreThatWouldNotFitIsRefused(t *testing.T) {
+	mnt := mkfs(t, "ext4")
+	s := open(t, mnt+"/b")
+	_, log := newFile(s, "log", 10)
+	g, unchanged := newFile(s, "unchanged", 8<<20)
+	check(cmp.Or(s.Take(1), write(log, 10, strings.Repeat("x", 8<<20)), log.Close(), unchanged.Close()))
+	must(s.Setattr(t.Context(), &fop.SetattrReq{Req: user(), GFID: g, Valid: fop.SetMode, Mode: 0o600}))
+	sh("sync -f %s; fallocate -l $(($(stat -f -c '%%a*%%S' %[1]s) - 6000000)) %[1]s/filler", mnt)
+	b := &Builder{Target: s, ID: 1}
+	if err := b.CheckRestore(t.Context(), false); err != nil {
+		t.Errorf("a restore that only frees space: %v", err)
+	}
+	if err := b.CheckRestore(t.Context(), true); !fop.IsFull(err) {
+		t.Errorf("the same with a way back: %v, want ENOSPC", err)
+	}
+	check(s.Take(2))
+	if err := b.CheckRestore(t.Context(), false); !fop.IsFull(err) {
+		t.Errorf("the same with a newer snapshot: %v, want ENOSPC", err)
+	}
+}
+
+func TestSnapshotKeepsBlameOnRequest(t *testing.T) {
+	s := open(t, mkfs(t, "xfs")+"/b")
+	g, f := newFile(s, "f", 10)
+	f.Close()
+	blame := fop.Xattr{Name: fop.MarkPrefix + "v-client-1", Value: []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0}}
+	must(s.Xattrop(t.Context(), &fop.XattropReq{Req: own(), GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{blame}}))
+	check(cmp.Or(s.Take(1), s.Take(2, g), s.Take(3, EveryInode())))
+	must(s.Setattr(t.Context(), &fop.SetattrReq{Req: user(), GFID: g, Valid: fop.SetMode}))
+	for id, want := range map[fop.SnapshotID]bool{1: false, 3: true, 2: true} {
+		b := &Builder{Source: s, ID: id, Target: s, Top: s}
+		check(b.Restore(t.Context()))
+		if _, got := fop.XattrOf(must(s.liveXattrs(t.Context(), g)), blame.Name); got != want {
+			t.Errorf("restored to snapshot %d, the file has its blame: %v", id, got)
+		}
+	}
 }

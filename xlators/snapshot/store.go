@@ -158,7 +158,15 @@ func (s *Store) examineDisk() error {
 
 // Take makes the brick's current state a snapshot, whose ID must be higher than all others. The caller must keep all
 // changes away from the Store meanwhile. The snapshot is durable only after a sync of the whole brick.
-func (s *Store) Take(id fop.SnapshotID) error { return s.addLayer(id, fop.Present) }
+//
+// Only bricks that have missed nothing take part in a snapshot, so its inodes blame nobody. The exceptions are listed
+// in blamed: inodes in split-brain, whose copies must not pass for equal.
+func (s *Store) Take(id fop.SnapshotID, blamed ...fop.GFID) error {
+	return s.addLayer(id, fop.Present, blamed...)
+}
+
+// EveryInode stands for all inodes in a call of Take.
+func EveryInode() fop.GFID { return fop.GFID{} }
 
 // IDs returns the brick's snapshots, oldest first.
 func (s *Store) IDs() (ids []fop.SnapshotID) {

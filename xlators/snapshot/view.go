@@ -145,11 +145,18 @@ func (v *view) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, err
 	if err != nil {
 		return nil, err
 	}
-	if _, corrupt := fop.XattrOf(in.Xattrs, fop.BadFileXattr); corrupt {
+	if _, corrupt := fop.XattrOf(in.Xattrs, fop.BadFileXattr); corrupt || v.isSplit(q.GFID) {
 		return nil, syscall.EIO
 	}
 	return &xlator.OpenReply{OpenAnswer: fop.OpenAnswer{Iatt: in.Iatt, Xattrs: wanted(in, q.Want)},
 		File: &oldFile{v, &fop.InodeState{Iatt: in.Iatt}}}, nil
+}
+
+// isSplit reports whether clients must not read a file, because it was in split-brain. The daemons' view, which has no
+// served, does show it, so that the snapshot can be rebuilt.
+func (v *view) isSplit(g fop.GFID) bool {
+	c, _ := v.s.chain.Load().from(v.id)
+	return v.served != nil && len(c) > 0 && c[0].keepsBlame(g)
 }
 
 func (v *view) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {

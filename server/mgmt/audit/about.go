@@ -43,7 +43,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
 		mgmt.VolumeLogRotate.Name, mgmt.VolumeSync.Name, mgmt.JobControl.Name, mgmt.VolumeBitrot.Name,
 		mgmt.SnapshotCreate.Name, mgmt.SnapshotActivate.Name, mgmt.SnapshotDeactivate.Name, mgmt.SnapshotDelete.Name,
-		mgmt.SnapshotRestore.Name, mgmt.SnapshotClone.Name, mgmt.SnapshotSetConfig.Name, mgmt.ScheduleSet.Name,
+		mgmt.SnapshotRestore.Name, mgmt.SnapshotCancelRestore.Name,
+		mgmt.SnapshotClone.Name, mgmt.SnapshotSetConfig.Name, mgmt.ScheduleSet.Name,
 		mgmt.ScheduleDelete.Name, mgmt.GeoControl.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:

@@ -207,9 +207,9 @@ func describe(s *store.State, v *store.Volume, e *store.Session) mgmt.GeoSession
 	d := mgmt.GeoSession{Volume: v.Name, Peer: e.Peer, Primary: e.Role == store.Primary, Synced: e.Synced,
 		Round: e.Last, Receiving: e.Receiving.Round != "", Differences: e.Differences, Sent: e.Sent,
 		Checkpoint: e.Checkpoint.Set, CheckpointCompleted: e.Checkpoint.Completed, NodeID: runner(j),
-		PeerVolumeID: e.PeerVolumeID}
+		PeerVolumeID: e.PeerVolumeID, LeftOut: e.LeftOut}
 	if n := v.Round(e, e.Last); n != nil {
-		d.Snapshot = n.Name
+		d.Snapshot, d.SplitBrain = n.Name, n.SplitPaths()
 	}
 	if !e.Synced.IsZero() {
 		d.Lag = max(time.Since(e.Synced), 0)

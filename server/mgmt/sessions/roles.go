@@ -43,6 +43,7 @@ func (e end) advance(ctx context.Context, to store.Role, f func(*store.ChangeSes
 		}
 		c.Role, c.Fence = to, true
 		c.Problem, c.Resync, c.Differences, c.Hold, c.Checkpoint = "", 0, 0, "", store.Checkpoint{}
+		c.LeftOut = nil
 		f(c)
 		return nil
 	})
@@ -285,7 +286,7 @@ func (e end) restore(ctx context.Context, next store.Role, r *mgmt.GeoReply) err
 	volume := &mgmt.VolumeReq{Name: e.v.Name, Force: true}
 	_, err := mgmt.VolumeStop.Here(ctx, e.routes, volume)
 	if err == nil {
-		_, err = mgmt.SnapshotRestore.Here(ctx, e.routes, &mgmt.VolumeReq{Name: n.Name})
+		_, err = mgmt.SnapshotRestore.Here(ctx, e.routes, &mgmt.VolumeReq{Name: n.Name, Force: true})
 	}
 	ctx = context.WithoutCancel(ctx)
 	if err == nil {

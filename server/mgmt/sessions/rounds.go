@@ -251,6 +251,10 @@ func (e end) delta(ctx context.Context, v *store.Volume, from, to *store.Snapsho
 func (e end) reader(mode geo.Mode, n *store.Snapshot) *worker {
 	w := &worker{end: e, Task: geo.Task{Mode: mode}, snapshot: n, answers: mgmt.Routes{}}
 	w.Round, _ = fop.ParseGFID(n.Round.ID) // it was checked or made here
+	for text := range n.Split {
+		g, _ := fop.ParseGFID(text)
+		w.Split = append(w.Split, g)
+	}
 	return w
 }
 
@@ -286,7 +290,12 @@ func (c *coordinator) commit(ctx context.Context, e end, n *store.Snapshot, epoc
 		change.Last, change.Synced, change.Problem = q.Round, q.Time, ""
 		change.Sent, change.Drop = e.Sent+w.sent.Load(), e.sentExcept(q.Round, e.Hold)
 		if w.Mode == geo.SendAll && n.ID >= e.Resync {
-			change.Resync, change.Differences = 0, 0
+			change.Resync, change.Differences, change.LeftOut = 0, 0, nil
+		}
+		for _, line := range w.report().LeftOut {
+			if len(change.LeftOut) < geo.MostLeftOut && !slices.Contains(change.LeftOut, line) {
+				change.LeftOut = append(slices.Clip(change.LeftOut), line)
+			}
 		}
 		if mark := &change.Checkpoint; mark.IsPending() && n.ID > mark.After {
 			mark.Completed = time.Now().UTC()

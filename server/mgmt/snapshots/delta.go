@@ -33,6 +33,7 @@ type witness struct {
 	// partial says that another holder of the older snapshot cannot be asked. Whatever was being changed at that time
 	// then counts as wholly different.
 	partial bool
+	split   map[string]string // of the older snapshot
 }
 
 // Delta finds the bricks that can compare two snapshots. Without from, everything differs.
@@ -49,7 +50,8 @@ func (ss *Snapshots) Delta(ctx context.Context, v *store.Volume, from, to *store
 		}
 		data := set[:len(set)-v.Arbiter]
 		for i := range r.sources.Each {
-			d.witnesses = append(d.witnesses, witness{r, i, r.sources.Len() < len(data)-len(from.Lacking(data))})
+			partial := r.sources.Len() < len(data)-len(from.Lacking(data))
+			d.witnesses = append(d.witnesses, witness{r, i, partial, from.Split})
 		}
 	}
 	return d, nil
@@ -114,7 +116,8 @@ func (d *Delta) page(ctx context.Context, after fop.GFID, question func(witness)
 
 // isInternal reports whether a name is one that mounts do not show.
 func (d *Delta) isInternal(l fop.Link) bool {
-	return isHidden(l) || fop.IsBricksOwn(l.Parent, l.Name, nil) || l.Parent == fop.ShardDir ||
+	hidden := isHidden(l) && len(d.v.Bricks) > d.v.Replica // with one set, an application may once have created it
+	return hidden || fop.IsBricksOwn(l.Parent, l.Name, nil) || l.Parent == fop.ShardDir ||
 		l.Parent == fop.ShardQueue || d.v.Sharded && l == fop.Link{Parent: fop.RootGFID, Name: fop.ShardDirName}
 }
 
@@ -184,9 +187,10 @@ func holdsData(in *snap.Inode) bool {
 	return in.Type == fop.TypeReg && !(linkto && in.Mode == syscall.S_ISVTX && in.Size == 0 && in.LogSize == 0)
 }
 
+// doubts reports whether a mount may have seen something else of an inode than this copy, or nothing at all.
 func (w witness) doubts(old *snap.Inode) bool {
 	_, dirty := fop.DirtyMark(old.Xattrs)
-	return dirty && w.partial
+	return dirty && w.partial || w.split[old.GFID.String()] != ""
 }
 
 // Names answers geo.Names.

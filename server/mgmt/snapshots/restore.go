@@ -25,17 +25,13 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 	if err != nil {
 		return nil, err
 	}
-	c := &store.Command{ChangeSnapshot: &store.ChangeSnapshot{VolumeID: v.ID, ID: n.ID, Restore: true}}
+	c := &store.Command{ChangeSnapshot: &store.ChangeSnapshot{VolumeID: v.ID, ID: n.ID, Restore: true,
+		Force: q.Force}}
 	if err := ss.pool.State().Fits(c); err != nil {
 		return nil, err
 	}
-	var nodes []string
-	for _, b := range v.Bricks {
-		if !slices.Contains(nodes, b.Node) {
-			nodes = append(nodes, b.Node)
-		}
-	}
-	order := &mgmt.RestoreReq{Index: ss.pool.Index(), Volume: v.Name, ID: n.ID}
+	nodes := nodesOf(v)
+	order := &mgmt.RestoreReq{Index: ss.pool.Index(), Volume: v.Name, ID: n.ID, Force: q.Force}
 	_, errs := pool.Each(ctx, ss.pool, nodes, longWork, mgmt.MemberCheckRestore, order)
 	if err := ss.pool.FirstRefusal(nodes, errs.Reached(), pool.Staging); err != nil {
 		return nil, mgmt.Errorf("%v. Nothing was restored; if a disk has failed, start the volume with force and "+
@@ -53,21 +49,53 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 			return nil, mgmt.Errorf("Too few nodes with the snapshot are connected in the set of %s", set[0].Name())
 		}
 	}
-	if order.Index, err = ss.pool.Commit(ctx, c); err != nil {
-		return nil, err
-	}
 	r := &mgmt.SnapshotReply{Snapshot: describe(v, n)}
 	if len(v.Quota.Dirs) > 0 {
 		r.Warning = fmt.Sprintf("Quota limits were not restored, and those of newer directories no longer apply; "+
 			"check them with gofs volume quota %s list\n", v.Name)
 	}
-	_, errs = pool.Each(ctx, ss.pool, nodes, longWork, mgmt.MemberRestore, order)
+	return ss.sendBack(ctx, v, c, r)
+}
+
+// cancelRestore takes a volume back to the state from before its restore, whether or not that has succeeded.
+func (ss *Snapshots) cancelRestore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.SnapshotReply, error) {
+	v, err := ss.current(ctx, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	c := &store.Command{ChangeSnapshot: &store.ChangeSnapshot{VolumeID: v.ID, CancelRestore: true}}
+	return ss.sendBack(ctx, v, c, &mgmt.SnapshotReply{Snapshot: mgmt.Snapshot{Volume: v.Name, VolumeID: v.ID}})
+}
+
+func nodesOf(v *store.Volume) (nodes []string) {
+	for _, b := range v.Bricks {
+		if !slices.Contains(nodes, b.Node) {
+			nodes = append(nodes, b.Node)
+		}
+	}
+	return nodes
+}
+
+// sendBack commits a restore or its cancellation, waits for the bricks to follow, and adds its warnings to r.
+func (ss *Snapshots) sendBack(ctx context.Context, v *store.Volume, c *store.Command,
+	r *mgmt.SnapshotReply) (*mgmt.SnapshotReply, error) {
+	index, err := ss.pool.Commit(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	nodes := nodesOf(v)
+	_, errs := pool.Each(ctx, ss.pool, nodes, longWork, mgmt.MemberRestore,
+		&mgmt.RestoreReq{Index: index, Volume: v.Name})
 	for _, node := range nodes {
 		if errors.Is(errs[node], mgmt.ErrConnection) {
 			r.Warning += ss.pool.NameOf(node) + " is not connected; its bricks will be restored before they start\n"
 		}
 	}
 	if err := ss.pool.FirstRefusal(nodes, errs.Reached(), pool.Committing); err != nil {
+		if c.ChangeSnapshot.Restore && !c.ChangeSnapshot.Force {
+			return nil, mgmt.Errorf("%v. Its daemon keeps trying. To go back to the state before the restore "+
+				"instead, run: gofs snapshot restore volume %s cancel", err, v.Name)
+		}
 		return nil, mgmt.Errorf("%v; the brick stays offline, and its daemon keeps trying", err)
 	}
 	return r, ss.pool.CatchUp(ctx)
@@ -99,7 +127,10 @@ func (ss *Snapshots) checkRestoreHere(ctx context.Context, q *mgmt.RestoreReq) e
 		if !n.Holds(b) {
 			return nil
 		}
-		return ss.bricks.RunTask(ctx, TaskFor(snap.CheckRestore, v, n, v, i), nil, nil)
+		t := TaskFor(snap.CheckRestore, v, n, v, i)
+		// A check deletes the layers that it is not told of, and a cancellation may still need one.
+		t.Undo, t.Force = cmp.Or(v.Undo, b.Restores), q.Force
+		return ss.bricks.RunTask(ctx, t, nil, nil)
 	})
 }
 
@@ -151,24 +182,30 @@ func (ss *Snapshots) restoreBricks(ctx context.Context, v *store.Volume) error {
 		if i < 0 || v.Bricks[i].Restores == 0 {
 			return nil
 		}
-		n := v.Snapshot(v.Bricks[i].Restores)
-		if err := ss.restoreWhileWanted(ctx, v, n, i); err != nil {
+		id := v.Bricks[i].Restores
+		t, name := TaskFor(snap.CancelRestore, v, &store.Snapshot{}, v, i), "the state before the restore"
+		if t.Undo = id; v.Snapshot(id) != nil {
+			t, name = TaskFor(snap.Restore, v, v.Snapshot(id), v, i), v.Snapshot(id).Name
+			t.Undo = v.Undo
+		}
+		if err := ss.restoreWhileWanted(ctx, v, t, i); err != nil {
 			return err
 		}
-		ss.log.Info("restored a brick to a snapshot", "volume", v.Name, "brick", b.Path, "snapshot", n.Name)
-		return ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Restored: new(v.Bricks[i].Holder())})
+		ss.log.Info("restored a brick to a snapshot", "volume", v.Name, "brick", b.Path, "snapshot", name)
+		return ss.commit(ctx, v, store.ChangeSnapshot{ID: id, Restored: new(v.Bricks[i].Holder())})
 	})
 }
 
 // restoreWhileWanted restores brick i, but stops if the configuration no longer asks for that.
-func (ss *Snapshots) restoreWhileWanted(ctx context.Context, v *store.Volume, n *store.Snapshot, i int) error {
+func (ss *Snapshots) restoreWhileWanted(ctx context.Context, v *store.Volume, t *snap.Task, i int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error)
-	go func() { done <- ss.bricks.RunTask(ctx, TaskFor(snap.Restore, v, n, v, i), nil, nil) }()
+	go func() { done <- ss.bricks.RunTask(ctx, t, nil, nil) }()
 	for {
 		changed := ss.pool.Changed()
-		if b, _ := ss.pool.State().BrickAt(v.ID, v.Bricks[i].Node, v.Bricks[i].Path); b.Restores != n.ID {
+		b, _ := ss.pool.State().BrickAt(v.ID, v.Bricks[i].Node, v.Bricks[i].Path)
+		if b.Restores != v.Bricks[i].Restores {
 			cancel()
 		}
 		select {

@@ -49,6 +49,7 @@ func New(p *pool.Pool, b *bricks.Bricks, routes mgmt.Routes, log *slog.Logger) *
 	mgmt.SnapshotDeactivate.Handle(routes, ss.activation(false))
 	mgmt.SnapshotDelete.Handle(routes, ss.delete)
 	mgmt.SnapshotRestore.Handle(routes, ss.restore)
+	mgmt.SnapshotCancelRestore.Handle(routes, ss.cancelRestore)
 	mgmt.SnapshotDiff.Handle(routes, ss.diff)
 	mgmt.SnapshotShowConfig.Handle(routes, ss.showConfig)
 	mgmt.SnapshotSetConfig.Handle(routes, mgmt.Done(ss.setConfig))
@@ -163,6 +164,7 @@ func describe(v *store.Volume, n *store.Snapshot) mgmt.Snapshot {
 func Health(s *store.State, v *store.Volume) mgmt.SnapshotHealth {
 	h := mgmt.SnapshotHealth{Schedules: describeSchedules(v)}
 	h.HardLimit, _ = s.SnapshotLimits(v)
+	h.MayCancel = v.Undo != 0
 	for _, n := range v.Listed() {
 		if describe(v, n).Lacking != nil {
 			h.Degraded++

@@ -49,7 +49,7 @@ func (ss *Snapshots) take(ctx context.Context, volume string, n store.Snapshot) 
 	}
 	c, err := ss.cut(ctx, v, n.ID)
 	if err == nil {
-		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders()})
+		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders(), Split: c.splitPaths})
 	}
 	if err == nil {
 		t.Volume, err = ss.pool.Volume(volume)
@@ -91,6 +91,9 @@ type cut struct {
 	v       *store.Volume
 	id      fop.SnapshotID
 	members []*member // in the order of v.Bricks
+
+	split      []fop.GFID        // as in snap.Step
+	splitPaths map[string]string // as in store.Snapshot
 }
 
 // A member is a brick's part in a cut.
@@ -101,6 +104,9 @@ type member struct {
 	stale  bool  // it has missed changes, so it only testifies about the others
 	cutOff bool  // it has gone on without a mount
 	copies bool  // as in snap.Status
+
+	blames snap.BlameList
+	paths  map[fop.GFID]string // as in snap.Status
 }
 
 func (m *member) holds() bool { return m.err == nil && !m.stale }
@@ -116,7 +122,9 @@ func (ss *Snapshots) cut(ctx context.Context, v *store.Volume, id fop.SnapshotID
 			return nil, err
 		}
 		if err := c.atOneMoment(ctx); err == nil {
-			step(ctx, c, snap.Sync, (*member).holds, func(m *member, st snap.Status) { m.copies = st.Copies })
+			step(ctx, c, snap.Sync, (*member).holds,
+				func(m *member, st snap.Status) { m.copies, m.paths = st.Copies, st.Paths })
+			c.nameSplit()
 			return c, c.check()
 		} else if time.Since(began) > patience || ctx.Err() != nil {
 			return nil, err
@@ -131,7 +139,7 @@ func step[R any](ctx context.Context, c *cut, method snap.Method[snap.Step, R], 
 		if !to(m) {
 			return
 		}
-		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id})
+		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, Split: c.split})
 		if m.err = err; err == nil && answered != nil {
 			answered(m, r)
 		}
@@ -151,7 +159,7 @@ func (ss *Snapshots) survey(ctx context.Context, v *store.Volume, id fop.Snapsho
 	}
 	step(ctx, c, snap.GetStatus, (*member).takesPart, nil) // fails quickly if a brick hangs
 	step(ctx, c, snap.Survey, (*member).takesPart, func(m *member, blamed []string) { m.Blamed = blamed })
-	c.findStale()
+	c.findHolders(ctx)
 	return c
 }
 
@@ -168,7 +176,7 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 	step(ctx, c, snap.Gather, (*member).takesPart, note)
 	step(ctx, c, snap.Pause, (*member).takesPart, note)
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
-	c.findStale()
+	c.findHolders(ctx)
 	err := c.check()
 	for set := range slices.Chunk(c.members, c.v.Replica) {
 		if err == nil && !namesAgree(set) {
@@ -177,7 +185,7 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 		}
 	}
 	inParallel(asked, func(_ int, m *member) {
-		q := snap.Step{ID: c.id, Keep: err == nil && m.holds()}
+		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), Split: c.split}
 		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
 		m.err = cmp.Or(m.err, failed)
 	})
@@ -257,6 +265,9 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 func (c *cut) warning() (text string) {
 	if slices.ContainsFunc(c.members, func(m *member) bool { return m.cutOff }) {
 		text = "A mount did not respond in time, so the snapshot may lack changes that it had not synced\n"
+	}
+	for _, path := range (&store.Snapshot{Split: c.splitPaths}).SplitPaths() {
+		text += fmt.Sprintf("\"%s\" is in split-brain, and may be unreadable in the snapshot\n", path)
 	}
 	for _, m := range c.members {
 		if !m.holds() && !m.Hidden() {

@@ -65,7 +65,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	numbers := v.SetNumbers()
 	return next.with(v, func(v *Volume) {
 		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
-		v.Options = setOptions(v.Options, c.Options)
+		v.Options, v.Undo = setOptions(v.Options, c.Options), 0
 		if len(c.Sets) > 0 {
 			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))
 		}

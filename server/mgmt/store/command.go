@@ -231,8 +231,11 @@ func (s *State) start(c *VolumeChange) (*State, error) {
 	if v.Status == Started && !c.Force {
 		return nil, refuse("Volume %s already started", v.Name)
 	}
+	if err := v.checkRestored(); err != nil && !c.Force {
+		return nil, err
+	}
 	return s.with(v, func(v *Volume) {
-		v.Status = Started
+		v.Status, v.Undo = Started, 0
 		v.Bricks = slices.Clone(v.Bricks)
 		for i := range v.Bricks {
 			v.Bricks[i].Held = ""

@@ -47,6 +47,8 @@ type Session struct {
 	Differences uint64     `json:"differences,omitempty"` // found by the last verification
 	Checkpoint  Checkpoint `json:"checkpoint,omitzero"`
 	Sent        uint64     `json:"sent,omitempty"` // bytes, over all attempts
+	// LeftOut has geo.Progress.LeftOut of the rounds since the last one that compared everything.
+	LeftOut []string `json:"leftOut,omitempty"`
 }
 
 // A Role is what a volume is to a session. Applications can write to it only while it is Primary.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -25,7 +26,12 @@ type Snapshot struct {
 	// Holders are the bricks that have all of it, durably. There are none while it is being taken. Afterwards, each set
 	// that the volume had at the time always has enough of them to read it.
 	Holders []Holder `json:"holders,omitempty"`
+	// Split maps the GFIDs of the files that were in split-brain to their paths, which are escaped for display.
+	Split map[string]string `json:"split,omitempty"`
 }
+
+// SplitPaths returns the paths in Split, sorted.
+func (n *Snapshot) SplitPaths() []string { return slices.Sorted(maps.Values(n.Split)) }
 
 // A Holder identifies a brick's directory, as opposed to its replacement.
 type Holder struct {
@@ -144,6 +150,11 @@ type ChangeSnapshot struct {
 	Restore  bool      `json:"restore,omitempty"`
 	Restored *Holder   `json:"restored,omitempty"`
 
+	Split map[string]string `json:"split,omitempty"` // goes with Finish
+	Force bool              `json:"force,omitempty"` // goes with Restore, which then cannot be cancelled
+
+	CancelRestore bool `json:"cancelRestore,omitempty"`
+
 	Limit          int       `json:"limit,omitempty"`
 	SetSchedule    *Schedule `json:"setSchedule,omitempty"`
 	RanSchedule    *Schedule `json:"ranSchedule,omitempty"` // updates only Last and Error
@@ -163,6 +174,10 @@ func (s *State) changeSnapshot(c *ChangeSnapshot) (next *State, err error) {
 			v.Snapshots, v.LastSnapshot = append(v.Snapshots, c.Begin), c.Begin.ID
 		case c.Limit != 0:
 			v.SnapshotLimit = c.Limit
+		case c.CancelRestore:
+			err = v.cancelRestore()
+		case c.Restored != nil:
+			err = v.noteRestored(*c.Restored, c.ID)
 		case c.ID == 0:
 			err = v.changeSchedule(c)
 		case i < 0:
@@ -203,7 +218,7 @@ func (s *State) checkBegin(v *Volume, n *Snapshot) error {
 func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error {
 	switch {
 	case c.Finish != nil:
-		if n.Holders = c.Finish; n.Name != "" {
+		if n.Holders, n.Split = c.Finish, c.Split; n.Name != "" {
 			n.Owner = ""
 		}
 		for set := range v.BrickSets() {
@@ -216,16 +231,14 @@ func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error 
 		n.Active = *c.Activate
 		return nil
 	case c.Restore:
-		return s.restore(v, n)
+		return s.restore(v, n, c.Force)
 	}
-	h := *cmp.Or(c.Rebuilt, c.Lost, c.Restored, &Holder{})
+	h := *cmp.Or(c.Rebuilt, c.Lost, &Holder{})
 	i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.Holder() == h })
 	switch {
 	case i < 0:
 		return refuse("The brick has left volume %s", v.Name)
-	case c.Restored != nil && v.Bricks[i].Restores == n.ID:
-		v.Bricks[i].Restores = 0
-	case c.Restored == nil && (v.Status != Started || !v.Bricks[i].Runs()):
+	case v.Status != Started || !v.Bricks[i].Runs():
 		return refuse("The brick has been stopped") // all bricks of a restore must agree on which ones are emptied
 	case c.Rebuilt != nil && !n.Holds(v.Bricks[i]):
 		n.Holders = append(slices.Clip(n.Holders), h)
@@ -239,17 +252,64 @@ func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error 
 }
 
 // restore is the moment at which a volume goes back to a snapshot: no brick runs again before it has followed.
-func (s *State) restore(v *Volume, n *Snapshot) error {
+func (s *State) restore(v *Volume, n *Snapshot, force bool) error {
 	if err := v.checkMayRestore(n); err != nil {
 		return err
 	} else if v.Status == Started {
 		return refuse("Volume (%s) has been started. Volume needs to be stopped before restoring a snapshot.", v.Name)
 	}
-	v.Timeline++
-	for i := range v.Bricks {
-		v.Bricks[i].Restores = n.ID
+	switch i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.Restores != 0 }); {
+	case force:
+		v.Undo = 0
+	case v.Undo != 0: // cancelling goes back to before the first of several restores
+	case i >= 0:
+		return refuse("Brick %s has yet to follow an earlier restore, so this one could not be cancelled; bring its "+
+			"node online, or use force", v.Bricks[i].Name())
+	default:
+		v.LastSnapshot++
+		v.Undo = v.LastSnapshot
 	}
+	v.sendBricksBack(n.ID)
 	return cmp.Or(s.CheckNoJob(v), v.CheckSettled(), v.CheckHeldByQuorum(n))
+}
+
+func (v *Volume) sendBricksBack(id uint64) {
+	v.Timeline, v.Bricks = v.Timeline+1, slices.Clone(v.Bricks)
+	for i := range v.Bricks {
+		v.Bricks[i].Restores = id
+	}
+}
+
+func (v *Volume) cancelRestore() error {
+	if v.Undo == 0 {
+		return refuse("Volume %s has no restore that can be cancelled. That is possible until the volume is started "+
+			"or its bricks are changed, and not after force; restore another snapshot instead", v.Name)
+	}
+	v.sendBricksBack(v.Undo)
+	v.Undo = 0
+	return nil
+}
+
+func (v *Volume) noteRestored(h Holder, id uint64) error {
+	i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.Holder() == h })
+	if i < 0 {
+		return refuse("The brick has left volume %s", v.Name)
+	} else if v.Bricks = slices.Clone(v.Bricks); v.Bricks[i].Restores == id {
+		v.Bricks[i].Restores = 0
+	}
+	return nil
+}
+
+// checkRestored refuses to start a volume while half of a set's bricks or more would wait for a restore.
+func (v *Volume) checkRestored() error {
+	for set := range v.BrickSets() {
+		waiting := slices.DeleteFunc(slices.Clone(set), func(b Brick) bool { return b.Restores == 0 })
+		if 2*len(waiting) >= len(set) {
+			return refuse("Brick %s has not been restored yet; see gofs doctor. With force, the volume starts "+
+				"without it, and the restore can no longer be cancelled", waiting[0].Name())
+		}
+	}
+	return nil
 }
 
 // CheckHeldByQuorum refuses to build a volume from a snapshot if the bricks that lack it, and so would start out empty,

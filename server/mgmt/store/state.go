@@ -147,6 +147,9 @@ type Volume struct {
 	// Timeline counts the restores. Clients and bricks talk only within one, so a brick whose node has not heard of a
 	// restore cannot pass for a good copy.
 	Timeline uint64 `json:"timeline,omitempty"`
+	// Undo, if not 0, is the ID under which the bricks keep their state from before a restore, so that it can be
+	// cancelled. It ends when the volume is started, or its bricks are changed.
+	Undo uint64 `json:"undo,omitempty"`
 
 	Sessions []*Session `json:"sessions,omitempty"` // of geo-replication; each immutable too
 	// Epoch rises with each attempt to receive a round. Bricks cut off the workers of earlier ones.
@@ -219,7 +222,7 @@ type Brick struct {
 	Device string `json:"device,omitempty"`
 	// Size is its part of a provisioned volume in bytes: promised on the device, and the limit of all but arbiters.
 	Size uint64 `json:"size,omitempty"`
-	// Restores, if not 0, is the snapshot to which the brick has to go back before it may run.
+	// Restores, if not 0, is the snapshot or Volume.Undo to which the brick has to go back before it may run.
 	Restores uint64 `json:"restores,omitempty"`
 }
 
