@@ -270,8 +270,8 @@ func TestResetBrick(t *testing.T) {
 	n.want(t, "a v-client-0, b v-client-1, c v-client-2", "a c")
 	wantRefusal(t, n.replace("commit", "b", "d", false),
 		"When destination brick is new, please use gofs volume replace-brick")
-	wantRefusal(t, n.replace("commit", "b", "b", false), "Brick not available.It may be containing or be contained "+
-		"by an existing brick.Use 'force' option to override this.")
+	wantRefusal(t, n.replace("commit", "b", "b", false), "Brick not available. It may contain or be contained "+
+		"by an existing brick. Use 'force' option to override this.")
 	n.kill()
 	n.start()
 	n.use(a)

@@ -22,7 +22,7 @@ func TestNamelessFilesOutlastNewReplicas(t *testing.T) {
 		"1 to 3":               {"create w @0", "add-brick w replica 3 @1 @2"},
 		"two sets":             {"create w @0 @1", "add-brick w replica 2 @2 @3", "add-brick w replica 3 @4 @5"},
 		"1 to arbiter":         {"create w @0", "add-brick w replica 2 @1", "add-brick w replica 3 arbiter 1 @2"},
-		"1 to arbiter at once": {"create w @0", "add-brick w replica 2 arbiter 1 @1 @2"},
+		"1 to arbiter at once": {"create w @0", "add-brick w replica 3 arbiter 1 @1 @2"},
 		"2 to 3":               {"create w replica 2 @0 @1", "add-brick w replica 3 @2"},
 		"3 to 1":               {"create w replica 3 @0 @1 @2", "remove-brick w replica 1 @0 @1"},
 		"replace of 2":         {"create w replica 2 @0 @1", "replace-brick w @0 @2 commit"},
