@@ -83,13 +83,14 @@ func (t *trial) askDoctor() []mgmt.Finding {
 }
 
 // isApplicable reports whether the administrator runs a command. One that gives up a brick's data is for new disks
-// only. One with a word in capitals needs a decision, and one that only shows something cannot help.
+// only, and no server is ever given up. One with a word in capitals needs a decision, and one that only shows
+// something cannot help.
 func (t *trial) isApplicable(command string) bool {
 	words := strings.Fields(command)
 	has := func(any ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(any, w) })
 	}
-	if words[0] != "gofs" || has("watch", "status", "info", "list") ||
+	if words[0] != "gofs" || has("watch", "status", "info", "list", "detach") ||
 		regexp.MustCompile(` [A-Z]{2}`).MatchString(command) {
 		return false
 	}
