@@ -22,3 +22,18 @@ func TestNoInodes(t *testing.T) {
 		t.Errorf("%d files were written and closed without an error, %d are there: %v", made, len(names), err)
 	}
 }
+
+// TestOneSetWithoutInodes: names that hash to it go to the others, in old directories and in new ones.
+func TestOneSetWithoutInodes(t *testing.T) {
+	t.Parallel()
+	c := start(t, layout{words: "replica 2", bricks: 4, set: 2})
+	m := c.mount("")
+	c.sh("cd %s && mkdir old && cd old && seq 10 | xargs touch", m.dir)
+	m.umount()
+	for _, d := range c.disks[2:] {
+		c.sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; seq $(stat -f -c %%d .) | xargs touch 2>/dev/null; true", d)
+	}
+	c.sh("cd %s && for i in $(seq 20); do touch old/f$i && mkdir old/d$i && touch old/d$i/f || exit; done",
+		c.mount("").dir)
+	c.sh("test $(find %s/old -type f -size 0 | wc -l) = 50", c.mount("").dir)
+}
