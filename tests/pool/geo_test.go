@@ -339,7 +339,7 @@ func TestGeoBadInput(t *testing.T) {
 	home.awaitProblem("cannot reach")
 	home.sh("rm %s/big; cd %s; fallocate -l $(($(df --output=avail . | tail -1) - 9000))K filler", mnt,
 		home.path("bricks"))
-	home.until("head -c 20M /dev/zero | dd of=%s/fits bs=1M iflag=fullblock conv=fsync", mnt)
+	home.until("head -c 40M /dev/zero | dd of=%s/fits bs=1M iflag=fullblock conv=fsync", mnt)
 	far.start()
 	home.checkpoint()
 	far.expect("", home.tree(""))
@@ -634,4 +634,39 @@ func TestDisasterRecovery(t *testing.T) {
 	}
 	home.postgres("stop")
 	drill(home, far, "Check")
+}
+
+// One file has different data on two bricks, and one name refers to different files.
+func TestGeoWithSplitBrain(t *testing.T) {
+	home, far := newSites(t, 2, "400M")
+	home.create("replica 2", 1, false)
+	far.create("replica 2", 1, false)
+	home.sh("cd %s; mkdir d; echo old | tee split d/name >good; cd; umount %[1]s", home.mount())
+	home.pairWith(far, "invite")
+	home.checkpoint()
+	home.geo("stop")
+	home.sh("gofs volume set data features.bitrot off; gofs volume stop data") // the changes would count as rot
+	for i, n := range home.nodes {
+		home.sh(`cd %s; gfid() { getfattr -e hex -n trusted.gfid $1 | sed -n 's/.*=0x//p'; }
+			uuid() { gfid $1 | sed -E 's/(.{8})(.{4})(.{4})(.{4})/\1-\2-\3-\4-/'; }
+			blame() { setfattr -n trusted.afr.data-client-%d -v $2 $1; touch .glusterfs/indices/xattrop/$(uuid $1); }
+			echo version %d >split; blame split 0x000000010000000000000000
+			rm $(find . -samefile d/name); echo name %[3]d >d/name; blame d 0x000000000000000000000001
+			setfattr -n trusted.gfid -v 0xaaaa000000004000800000000000000%[3]d d/name
+			mkdir -p .glusterfs/aa/aa; ln d/name .glusterfs/aa/aa/$(uuid d/name)`, n.path("bricks/set1"), 1-i, i)
+	}
+	home.insist("volume start data force")
+	home.sh("echo new >%s/good", home.mount())
+	home.checkpoint()
+	if got := home.status().SplitBrain; !slices.Equal(got, []string{"/d", "/split"}) {
+		t.Errorf("the status names %q", got)
+	}
+	far.sh("cd %s; grep new good; grep old split", far.mount())
+
+	for _, path := range []string{"/split", "/d"} {
+		home.insist("volume heal data split-brain source-brick %s:%s %s", home.addr, home.path("bricks/set1"), path)
+	}
+	home.until("test $(gofs volume heal data info | grep -c 'entries: 0') = 2")
+	home.checkpoint()
+	far.expect("", home.tree(""))
 }
