@@ -126,10 +126,11 @@ func (vs *Volumes) start(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRe
 }
 
 // whichRestoring is a line for each brick of a volume that cannot start until a snapshot has been restored on it.
+// A node that is not connected gets only the usual warning.
 func (vs *Volumes) whichRestoring(name string) (text string) {
 	if v, err := vs.pool.Volume(name); err == nil {
 		for _, b := range v.Bricks {
-			if b.Restores != 0 {
+			if b.Restores != 0 && vs.here(b.Node) {
 				text += "Brick " + b.Name() + " has not been restored to its snapshot yet\n"
 			}
 		}
