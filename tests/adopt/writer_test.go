@@ -63,7 +63,8 @@ func verify(want map[string][]byte) error {
 			return err
 		}
 		got := make([]byte, (len(data)>>16+1)<<16) // large enough to be aligned
-		n, err := f.Read(got)
+		// A read that is interrupted returns what it has so far. A file that is really too short still fails.
+		n, err := io.ReadAtLeast(f, got, len(data))
 		if f.Close(); !bytes.Equal(got[:n], data) {
 			return fmt.Errorf("%s differs: read %d bytes of %d (%v)", name, n, len(data), err)
 		}
