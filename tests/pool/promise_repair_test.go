@@ -90,7 +90,7 @@ func (t *trial) isApplicable(command string) bool {
 	has := func(any ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(any, w) })
 	}
-	if words[0] != "gofs" || has("watch", "status", "info", "list", "detach") ||
+	if !strings.HasPrefix(command, "gofs volume ") || has("watch", "status", "info", "list") ||
 		regexp.MustCompile(` [A-Z]{2}`).MatchString(command) {
 		return false
 	}
