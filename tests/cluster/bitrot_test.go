@@ -24,7 +24,11 @@ type rotting struct{ *twinned }
 func startRotting(t *testing.T, lay layout, script string) rotting {
 	c := rotting{startTwinned(t, lay)}
 	c.waitOnline()
-	c.must("volume", "bitrot", "v", "disable")
+	c.must("volume", "set", "v", "features.bitrot", "off")
+	c.waitFor(time.Minute, func() error { // until the bricks have applied it
+		_, err := shell(time.Minute, "! ls %s/d*/b/.glusterfs/unlink/gofs-checksums", c.dir)
+		return err
+	})
 	c.both("cp $R older") // it gets its checksums from the first scrub
 	c.must("volume", "bitrot", "v", "enable")
 	c.both(script)
