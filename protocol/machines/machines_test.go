@@ -9,7 +9,8 @@ func TestConnectionsShareAnAccount(t *testing.T) {
 		return a
 	}
 	first, second := connect("a"), connect("a")
-	if first != second || connect("a") != nil || connect("b") == nil || connect("") == connect("") {
+	unnamed, otherUnnamed := connect(""), connect("")
+	if first != second || connect("a") != nil || connect("b") == nil || unnamed == otherUnnamed {
 		t.Fatal("connections are not counted by machine")
 	}
 	first.Handles.Take()

@@ -39,8 +39,6 @@ var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
-func (p plan) isDispersed() bool { return strings.Contains(p.kind, "+") }
-
 // An episode is some faults that overlap.
 type episode struct {
 	faults []fault
