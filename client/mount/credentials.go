@@ -74,11 +74,10 @@ func (k *keyFile) credentialFor(servers []string) *identity.Credential {
 	return &c
 }
 
-// admittedBy records a pool that has admitted this machine through host. The pool may be known already.
+// admittedBy records a pool that has admitted this machine through host. A known pool is recognized only by its
+// authority, since any other could claim to be it. One that has a new authority therefore gets a second entry.
 func (k *keyFile) admittedBy(trust mgmt.Trust, host string) {
-	i := slices.IndexFunc(k.Pools, func(p knownPool) bool {
-		return bytes.Equal(p.Authority, trust.Authority) || p.Pool != "" && p.Pool == trust.Pool
-	})
+	i := slices.IndexFunc(k.Pools, func(p knownPool) bool { return bytes.Equal(p.Authority, trust.Authority) })
 	if i < 0 {
 		i, k.Pools = len(k.Pools), append(k.Pools, knownPool{})
 	}

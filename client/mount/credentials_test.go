@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
@@ -16,9 +17,9 @@ func TestKeyFileKeepsPoolsApart(t *testing.T) {
 	if err := old.Save(file); err != nil {
 		t.Fatal(err)
 	}
-	admit := func(host, authority, pool string, want map[string]string) {
+	admit := func(host, authority string, want map[string]string) {
 		t.Helper()
-		trust := mgmt.Trust{Authority: []byte(authority), Pool: pool, Servers: []string{"s1", "far2"}}
+		trust := mgmt.Trust{Authority: []byte(authority), Servers: []string{"s1", "far2"}}
 		if err := changeKeyFile(file, func(k *keyFile) error { k.admittedBy(trust, host); return nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -29,9 +30,27 @@ func TestKeyFileKeepsPoolsApart(t *testing.T) {
 			}
 		}
 	}
-	admit("s1.far", "far", "B", map[string]string{"s1": "home", "S1.far": "far", "far2": "far", "alias": "home"})
-	admit("far2", "rekeyed", "B", map[string]string{"s1": "home", "s1.far": "rekeyed"})
-	admit("s2", "rekeyed", "B", map[string]string{"s1": "home", "s2": "rekeyed"}) // s2 has changed pools
+	admit("s1.far", "far", map[string]string{"s1": "home", "S1.far": "far", "far2": "far", "alias": "home"})
+	admit("far2", "rekeyed", map[string]string{"s1": "home", "s1.far": "far", "far2": "rekeyed"})
+	admit("s2", "rekeyed", map[string]string{"s1": "home", "s2": "rekeyed"}) // s2 has changed pools
+}
+
+// Any daemon tells a stranger its pool's UUID, so nothing that a pool says about itself may select another's entry.
+func TestPoolCannotTakeAnothersPlace(t *testing.T) {
+	k := &keyFile{}
+	for _, host := range []string{"home", "hostile"} {
+		var trust mgmt.Trust
+		if err := json.Unmarshal([]byte(`{"pool": "A", "servers": ["home", "s2"]}`), &trust); err != nil {
+			t.Fatal(err)
+		}
+		trust.Authority = []byte(host)
+		k.admittedBy(trust, host)
+	}
+	for _, server := range []string{"home", "s2", "alias"} {
+		if got := k.credentialFor([]string{server}).Authority; string(got) != "home" {
+			t.Errorf("a mount of %s trusts the %s pool", server, got)
+		}
+	}
 }
 
 func FuzzKeyFile(f *testing.F) {

@@ -72,8 +72,6 @@ type Admitted struct {
 // Trust is how the servers of a pool are recognized.
 type Trust struct {
 	Authority []byte `json:"authority"` // the public key of the pool's authority
-	// Pool is the pool's UUID, which outlasts its authority; "" while it has only ever had one server.
-	Pool string `json:"pool,omitempty"`
 	// Servers are names and addresses of the pool's servers. The daemons there can prove that they are of the pool.
 	Servers []string `json:"servers,omitempty"`
 }

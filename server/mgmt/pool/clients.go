@@ -46,7 +46,7 @@ func (p *Pool) trust() (*mgmt.Trust, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &mgmt.Trust{Authority: me.Authority(), Pool: p.saved.now().Pool, Servers: p.provable()}, nil
+	return &mgmt.Trust{Authority: me.Authority(), Servers: p.provable()}, nil
 }
 
 // trustFor answers mgmt.ClientTrust.
