@@ -3,6 +3,7 @@ package dht
 import (
 	"fmt"
 	"maps"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -92,20 +94,25 @@ func TestRenameCrossesInterruptedRename(t *testing.T) {
 	checkOneTree(t, subs)
 }
 
-// Each subvolume has committed one of the renames.
+// newLoop returns two subvolumes, each of which has committed one of the crossing renames.
+func newLoop(t *testing.T, aOn, dOn int) []xlator.Xlator {
+	subs := newSubs(t, 2)
+	moves, moved := crossingRenames(t, newDHT(t, subs), aOn, dOn)
+	for i, q := range moves {
+		record := layout.Rename{}.Next(fop.Link{Parent: q.NewParent, Name: q.NewName})
+		_, err := subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: moved[i],
+			Internal: true, Xattrs: []fop.Xattr{record.Xattr()}})
+		must(t, err)
+		_, err = subs[i].Rename(ctx, q)
+		must(t, err)
+	}
+	return subs
+}
+
 func TestCompareRepairsLoop(t *testing.T) {
 	for hashes := range 4 {
 		t.Run(fmt.Sprint(hashes), func(t *testing.T) {
-			subs := newSubs(t, 2)
-			moves, moved := crossingRenames(t, newDHT(t, subs), hashes/2, hashes%2)
-			for i, q := range moves {
-				record := layout.Rename{}.Next(fop.Link{Parent: q.NewParent, Name: q.NewName})
-				_, err := subs[i].Setxattr(ctx, &fop.SetxattrReq{Req: subvols.Unnoticed(), GFID: moved[i],
-					Internal: true, Xattrs: []fop.Xattr{record.Xattr()}})
-				must(t, err)
-				_, err = subs[i].Rename(ctx, q)
-				must(t, err)
-			}
+			subs := newLoop(t, hashes/2, hashes%2)
 			found := 0
 			must(t, newDHT(t, subs).tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
 				if found++; d.Err != nil {
@@ -117,5 +124,52 @@ func TestCompareRepairsLoop(t *testing.T) {
 			}
 			checkOneTree(t, subs)
 		})
+	}
+}
+
+func TestCompareEndsInLoopThatStays(t *testing.T) {
+	c, requests := connect(t, newLoop(t, 0, 1), 1), atomic.Int32{}
+	for _, l := range c.links {
+		l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			if requests.Add(1) > 5000 {
+				a.Err = syscall.ELOOP
+			} else if op == fop.OpSetxattr || op == fop.OpRename {
+				a.Err = syscall.EROFS
+			}
+			return a
+		})
+	}
+	left := 0
+	must(t, c.tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
+		if d.Err != nil {
+			left++
+		}
+	}))
+	if left == 0 {
+		t.Error("no difference was reported")
+	}
+}
+
+// The tree lock is on the root, and the walk from the destination ends there too.
+func TestLimitedClientMovesDirectory(t *testing.T) {
+	confined := rootSquash
+	confined.Dirs = []string{"/home/ann"}
+	for _, rights := range []permit.Rights{rootSquash, {Dirs: confined.Dirs}, confined} {
+		for width := 1; width <= 2; width++ {
+			subs := newSubs(t, width)
+			server := newDHT(t, subs)
+			home := dirs(t, server, fop.RootGFID, "home")
+			ann := dirs(t, server, home, "ann")
+			from, to := dirs(t, server, ann, "from"), dirs(t, server, ann, "to")
+			g := dirs(t, server, from, "d")
+			if giveToRoot(t, server, home, 0o711); rights.Dirs != nil {
+				giveToRoot(t, server, home, 0o700)
+			}
+			_, err := newLimited(t, subs, rights).Rename(ctx,
+				&fop.RenameReq{Req: req(), OldParent: from, OldName: "d", NewParent: to, NewName: "d"})
+			if err != nil || look(t, newDHT(t, subs), to, "d")["d"] != g {
+				t.Errorf("%+v on %d subvolumes: %v", rights, width, err)
+			}
+		}
 	}
 }

@@ -2,6 +2,7 @@ package dht
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"sync/atomic"
 	"syscall"
@@ -109,5 +110,30 @@ func TestNamesAvoidSetWithoutInodes(t *testing.T) {
 				t.Errorf("another client finds %v, want %v", got, want)
 			}
 		})
+	}
+}
+
+// The set that takes over the range was added a moment ago, and has no copies of the subdirectories yet.
+func TestRelievedDirectoryKeepsItsSubdirectories(t *testing.T) {
+	m, err := mem.New(xlator.Env{}, nil, nil)
+	must(t, err)
+	set := &starvedSet{Xlator: m}
+	subs := append([]xlator.Xlator{brickOver(t, set)}, newSubs(t, 2)...)
+	before, want := newDHT(t, subs[:2]), tree{}
+	dir := dirs(t, before, fop.RootGFID, "dir")
+	for i := range 20 {
+		want[fmt.Sprint(i)] = dirs(t, before, dir, fmt.Sprint(i))
+	}
+	set.starved.Store(true)
+	late := nameOn(before, dir, 1, "late") // it has no copy on the starved set, and needs none
+	want[late] = dirs(t, before, dir, late)
+	d := newDHT(t, subs)
+	d.tree.Optimize = false // otherwise they are missing only until the directory has been arranged
+	look(t, d, fop.RootGFID, "dir")
+	name := nameOn(d, dir, 0, "new")
+	want[name] = fop.NewGFID()
+	make1(t, d, dir, name, want[name], false)
+	if got := list(t, d, dir); !maps.Equal(got, want) {
+		t.Errorf("%d of %d names are listed", len(got), len(want))
 	}
 }

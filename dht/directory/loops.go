@@ -92,6 +92,13 @@ type Difference struct {
 //
 // Lookups and listings are not enough for this, since they trust a name's hashed subvolume to have it.
 func (t *Tree) Compare(ctx context.Context, dir fop.GFID, dirPath string, found func(Difference)) error {
+	return t.compareBelow(ctx, []fop.GFID{dir}, dirPath, found)
+}
+
+// compareBelow is Compare for the last directory of a path. The walk takes its steps from all subvolumes, so a loop
+// that could not be repaired would lead it back onto that path.
+func (t *Tree) compareBelow(ctx context.Context, walked []fop.GFID, dirPath string, found func(Difference)) error {
+	dir := walked[len(walked)-1]
 	defer t.vol.Inodes.Drop(dir)
 	subdirs, differing, err := t.listSubdirs(ctx, dir)
 	if err == nil && len(differing) > 0 {
@@ -101,8 +108,8 @@ func (t *Tree) Compare(ctx context.Context, dir fop.GFID, dirPath string, found 
 		subdirs, _, err = t.listSubdirs(ctx, dir)
 	}
 	for _, d := range subdirs {
-		if err == nil && !subvols.Hidden(d.name) {
-			err = t.Compare(ctx, d.gfid, path.Join(dirPath, d.name), found)
+		if err == nil && !subvols.Hidden(d.name) && !slices.Contains(walked, d.gfid) {
+			err = t.compareBelow(ctx, append(walked, d.gfid), path.Join(dirPath, d.name), found)
 		}
 	}
 	return err

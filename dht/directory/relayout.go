@@ -57,7 +57,7 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	if err != nil || !t.Changes(known.Layout, want) {
 		return err
 	}
-	if err = t.healDirectories(ctx, &own, dir); err == nil {
+	if err = t.healDirectories(ctx, &own, dir, nil); err == nil {
 		err = t.changeLayout(ctx, own, dir, nil)
 	}
 	if err != nil {
@@ -79,7 +79,7 @@ func (t *Tree) Relieve(ctx context.Context, dir fop.GFID, name string) bool {
 		return false
 	}
 	defer t.Outdate(dir) // another client may have been first
-	return t.changeLayout(ctx, own, dir, able) == nil
+	return t.healDirectories(ctx, &own, dir, able) == nil && t.changeLayout(ctx, own, dir, able) == nil
 }
 
 // WantedLayout returns the balanced layout for a directory that moves the fewest names. If able is not nil, only those
@@ -116,8 +116,8 @@ func (t *Tree) isFixed(l layout.Layout) bool {
 }
 
 // healDirectories heals the subdirectories of dir whose copies differ. Healing trusts a name's hashed subvolume, so it
-// has to happen before that changes.
-func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) error {
+// has to happen before that changes. able is as for WantedLayout; the other subvolumes may go without copies.
+func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, able []bool) error {
 	on := make([]map[string]fop.GFID, len(t.vol.Subs))
 	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
 		on[i] = map[string]fop.GFID{}
@@ -146,6 +146,9 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID) 
 			return err
 		}
 		for i, a := range t.vol.LookupAll(ctx, q) {
+			if fop.IsGone(a.Err) && able != nil && !able[i] {
+				continue
+			}
 			if c := t.vol.Inodes.Get(r.Iatt.GFID); fop.IsGone(a.Err) && c != nil && fop.IsFull(c.Why) {
 				return fmt.Errorf("%s has no free space or inodes for a copy of %q; delete some of its files: %w",
 					t.vol.Names[i], name, syscall.EAGAIN)
