@@ -142,6 +142,18 @@ func split(t *testing.T, r *rig) fop.GFID {
 	return g
 }
 
+// Only a brick that does not answer is offline. One that has another file under the name lacks this GFID.
+func TestResolveOfNameConflict(t *testing.T) {
+	r := newRig(t, 2, false, nil)
+	var g fop.GFID
+	r.without(1, func() { g = create(t, r.client, fop.RootGFID, "f", "first") })
+	r.without(0, func() { create(t, r.client, fop.RootGFID, "f", "second") })
+	err := r.healer.Resolve(ctx, g, heal.Resolution{How: heal.SourceChild})
+	if err == nil || !strings.Contains(err.Error(), "directory") {
+		t.Errorf("Resolve = %v, want advice to name the directory", err)
+	}
+}
+
 func TestSplitBrain(t *testing.T) {
 	for _, c := range []struct {
 		how    heal.Resolution

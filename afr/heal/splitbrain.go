@@ -35,6 +35,9 @@ var (
 	ErrUseSource    = errors.New("Use source-brick option to heal metadata split-brain")
 	ErrNoSuchSource = errors.New("the source brick does not have the file")
 	ErrNoWholeCopy  = errors.New("no brick of a dispersed volume has a whole copy; use latest-mtime")
+	// ErrNameConflict is for an inode that some brick lacks, which no choice among its copies can change.
+	ErrNameConflict = errors.New("not every brick has this file; if they have different files under its name, " +
+		"run this command for its directory, which chooses for all such names there")
 	// ErrAway means that a brick, which may have the good copy, is unreachable.
 	ErrAway = errors.New("all bricks of the replica set must be up")
 )
@@ -44,8 +47,10 @@ var (
 // only choice is LatestMtime, which accepts the newest version of a file that can still be decoded.
 func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error {
 	c := h.lookUnlocked(ctx, g)
-	if c.m.Replied != h.all() {
+	if h.unheard(c) != 0 {
 		return ErrAway
+	} else if c.missing != 0 {
+		return ErrNameConflict
 	}
 	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.Split
 	meta := c.m.Direct(changes.Metadata).Doubt == changelog.Split
