@@ -62,3 +62,17 @@ func TestFullHealComparesSets(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Without redundancy there is no heal daemon, but the directories still have a copy on every brick.
+func TestFullHealWithoutRedundancy(t *testing.T) {
+	t.Parallel()
+	c := start(t, layout{bricks: 2, set: 1})
+	m := c.mount("")
+	c.sh("mkdir -p %s/top/lost", m.dir)
+	m.umount()
+	c.must("volume", "stop", "v")
+	c.sh("cd %s && rmdir top/lost && find .glusterfs -xtype l -delete", c.bricks[1])
+	c.must("volume", "start", "v")
+	c.must("volume", "heal", "v", "full")
+	c.waitFor(time.Minute, func() error { _, err := os.Stat(c.bricks[1] + "/top/lost"); return err })
+}

@@ -31,6 +31,8 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 				" is not of type replicate/disperse"}
 	case v.Redundancy > 0 && q.What == "resolve" && q.Brick != "":
 		return nil, mgmt.Errorf("Volume %s is dispersed, so no brick has a whole copy that could be chosen", v.Name)
+	case v.Replica < 2 && len(v.Bricks) > 1 && q.What == "full": // only its directories have several copies
+		return &mgmt.HealReply{}, vs.startTreeCheck(ctx, v)
 	case !withoutHealing && !volfiles.Healed(v):
 		return nil, mgmt.Errorf("Self-heal-daemon is disabled. Heal will not be triggered on volume %s", v.Name)
 	}
