@@ -31,7 +31,8 @@ func TestOneSetWithoutInodes(t *testing.T) {
 	c.sh("cd %s && mkdir old && cd old && seq 10 | xargs touch", m.dir)
 	m.umount()
 	for _, d := range c.disks[2:] {
-		c.sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; seq $(stat -f -c %%d .) | xargs touch 2>/dev/null; true", d)
+		c.sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; "+
+			"seq $(stat -f -c %%d .) | xargs touch 2>/dev/null; true", d)
 	}
 	c.sh("cd %s && for i in $(seq 20); do touch old/f$i && mkdir old/d$i && touch old/d$i/f || exit; done",
 		c.mount("").dir)
