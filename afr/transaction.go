@@ -477,7 +477,7 @@ func (t *transaction) answering() (child int, current bool) {
 // exclude takes replicas out of the leases: they miss the change.
 func (t *transaction) exclude(missed set) {
 	for _, l := range t.leases {
-		l.Exclude(missed)
+		t.r.leases.Exclude(l, missed)
 	}
 }
 

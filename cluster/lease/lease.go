@@ -193,10 +193,10 @@ func (l *Lease) Undecided(c changes.Class) bool {
 }
 
 // Exclude takes children out of the lease: they miss a change under it.
-func (l *Lease) Exclude(missed set) {
+func (t *Table) Exclude(l *Lease, missed set) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	l.complete &^= missed
+	t.keepOnly(l, l.complete&^missed)
 }
 
 // LeaveToHealer keeps the dirty marks and ends the lease after its present users: a change may have happened on some

@@ -42,7 +42,7 @@ func (t *Table) markDirty(ctx context.Context, l *Lease, class changes.Class, on
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	l.dirty[class]++
-	l.complete &^= on &^ ok
+	t.keepOnly(l, l.complete&^(on&^ok))
 	return ok, err
 }
 

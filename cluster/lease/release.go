@@ -91,10 +91,7 @@ func (t *Table) syncAll() set {
 func (t *Table) blameLost(l *Lease, durable set) {
 	v := t.group.View()
 	l.in.mu.Lock()
-	if copies, changed := l.copies(); changed && !t.group.HoldData(copies&l.members(v)&durable) {
-		t.unsynced.add(copies)
-	}
-	l.complete = l.members(v) & durable
+	t.keepOnly(l, l.members(v)&durable)
 	complete, changed, blamed := l.complete, l.changed, l.blamed
 	l.in.mu.Unlock()
 	lost := l.granted &^ complete

@@ -12,7 +12,8 @@ import (
 //
 // So the client remembers which good copies have each unsynced change. That a brick is online says nothing about it.
 
-// unsynced has the copies of changes whose lease has ended before they could be synced. The zero value is ready.
+// unsynced has the copies of changes whose lease has ended, or lost those copies, before they could be synced. The zero
+// value is ready.
 type unsynced struct {
 	mu sync.Mutex
 	// copies has each set of bricks that has some of those changes, with the count of additions when it was last added.
@@ -47,15 +48,25 @@ func (t *Table) beginSync() (end func(durable set)) {
 	}
 }
 
-// copies returns the good copies that have all changes that were made under the lease. in.mu is held.
-func (l *Lease) copies() (copies set, changed bool) {
-	copies = l.complete
-	for class, ok := range l.changed {
-		if ok {
-			copies, changed = copies&l.good[class], true
+// copies yields, for each class that has changed under the lease, the good copies that have all of those changes.
+// in.mu is held.
+func (l *Lease) copies(yield func(set) bool) {
+	for class, changed := range l.changed {
+		if changed && !yield(l.complete&l.good[class]) {
+			return
 		}
 	}
-	return copies, changed
+}
+
+// keepOnly takes all children but those in keep out of the lease. If the others were needed for what has been
+// acknowledged so far, the table remembers them: one may have dropped out because it has lost power. in.mu is held.
+func (t *Table) keepOnly(l *Lease, keep set) {
+	for copies := range l.copies {
+		if t.group.HoldData(copies) && !t.group.HoldData(copies&keep) {
+			t.unsynced.add(copies)
+		}
+	}
+	l.complete &= keep
 }
 
 // LostPower notes that child i has forgotten its unsynced changes. It reports whether that may have cost one that this
@@ -66,8 +77,9 @@ func (t *Table) LostPower(i int) (lost bool) {
 	for _, s := range t.reaper.all() { // first, since a lease that ends moves to t.unsynced
 		s.in.mu.Lock()
 		if l := s.lease; l != nil {
-			copies, changed := l.copies()
-			lost = lost || changed && lacks(copies)
+			for copies := range l.copies {
+				lost = lost || lacks(copies)
+			}
 			l.complete &^= quorum.Of(i)
 		}
 		s.in.mu.Unlock()

@@ -30,6 +30,11 @@ func TestLostPower(t *testing.T) {
 		{arbiter, "down0 write release power1", false},
 		{arbiter, "write power0 up0 power1", true},
 		{arbiter, "write power0 up0 release power1", false},
+		{arbiter, "down0 write down1 refused1 up0 power1", true}, // the next change finds it gone
+		{arbiter, "down0 write down1 refused1 release up0 power1", true},
+		{arbiter, "down0 write down1 refused1 release up0 up1 sync power1", false},
+		{arbiter, "stale1 write chmod0 power0", true}, // 0 has the only good data, and 1 the only good mode
+		{dispersed, "down0 write down1 refused1 up0 power1", true},
 		{nil, "down0 write up0 power1", false},
 		{nil, "down0 write down1 down2 release up0 up2 power1 up1 power2", true},
 		{dispersed, "write power1", false},
@@ -56,13 +61,15 @@ func TestLostPower(t *testing.T) {
 			case "stale":
 				good &^= quorum.Of(i)
 			case "refused":
-				s.lease.Exclude(quorum.Of(i))
+				table.Exclude(s.lease, quorum.Of(i))
 			case "write":
 				v := g.View()
 				s.in, s.lease = in, &Lease{in: in, granted: v.Up, complete: v.Up, connections: v.Connections}
 				s.lease.changed[changes.Data], s.lease.good[changes.Data] = true, good
 				s.lease.blamed[changes.Data] = g.All() // so that the release has nothing to send
 				table.reaper.held[s] = struct{}{}
+			case "chmod": // the brick has stale attributes
+				s.lease.changed[changes.Metadata], s.lease.good[changes.Metadata] = true, g.All()&^quorum.Of(i)
 			case "release":
 				table.blameLost(s.lease, g.View().Up)
 				delete(table.reaper.held, s)
