@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,13 +28,17 @@ import (
 type crashMarker struct {
 	dir string // the brick's
 	now string // what the file says while this process serves
-	// crash is a random number if begin has found a crash, and otherwise 0.
+	// crash is a random number that stands for the brick's last crash, or 0 if it has had none. begin sets it.
 	crash uint64
 }
 
 // servesFile is the file's name in .glusterfs. GlusterFS ignores names there that it does not know. The daemon does not
 // take a directory for used because of names that begin with brickid.File (server/mgmt/bricks).
 const servesFile = brickid.ServesFile
+
+// crashFile is beside it, and has crashMarker.crash in hexadecimal. A client may be offline for longer than the process
+// that has found the crash lives.
+const crashFile = brickid.File + "-crash"
 
 // bootIDFile has another content after each start of the kernel.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"
@@ -71,6 +76,25 @@ func (m *crashMarker) crashed() (crashed, recorded bool) {
 	text, err := io.ReadAll(io.LimitReader(f, int64(len(m.now)+1)))
 	same := err == nil && string(text) == m.now
 	return !same, same
+}
+
+// numberCrash sets m.crash. After a new crash it draws a number, and stores it for the processes that follow.
+func (m *crashMarker) numberCrash(crashed bool) error {
+	path := filepath.Join(m.dir, fop.HiddenDir, crashFile)
+	if crashed {
+		m.crash = rand.Uint64() | 1
+		return durable.WriteFile(path, fmt.Appendf(nil, "%x\n", m.crash), 0o600)
+	}
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = fmt.Fscanf(f, "%16x", &m.crash)
+	return err
 }
 
 // write notes, durably, that the brick serves now.

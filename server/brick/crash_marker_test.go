@@ -112,3 +112,24 @@ func FuzzLost(f *testing.F) {
 		}
 	})
 }
+
+// A client may be cut off until the brick has been restarted once more. It must still hear of the power loss.
+func TestCrashOutlastsRestart(t *testing.T) {
+	dir := newDir(t)
+	start := func(mount string) (*crashMarker, uint64) {
+		m, _ := startUnder(t, dir, mount, false)
+		return m, m.crash
+	}
+	_, never := start("1")
+	_, first := start("2")
+	m, killed := start("2")
+	if err := m.remove(); err != nil {
+		t.Fatal(err)
+	}
+	_, stopped := start("3")
+	_, second := start("4")
+	if never != 0 || first == 0 || killed != first || stopped != first || second == first || second == 0 {
+		t.Errorf("the numbers are %x at first, %x after a crash, %x after a kill, %x after a stop, %x after a crash",
+			never, first, killed, stopped, second)
+	}
+}

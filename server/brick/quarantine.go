@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -27,8 +26,9 @@ const (
 // forgotten as much as now.
 func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*quarantine.Quarantine, error) {
 	crashed, recorded := m.crashed()
-	if crashed {
-		m.crash = rand.Uint64() | 1
+	if err := m.numberCrash(crashed); err != nil {
+		log.Warn("cannot keep a record of the last power loss; a client that was offline then may not learn of it",
+			"brick", m.dir, "error", err)
 	}
 	active := crashed && copies
 	write := func() error { return m.writeOrWarn(log) }
