@@ -39,6 +39,7 @@ func (b *Bridge) syncFS() error {
 		b.syncedAt.Set(began)
 	}
 	if losses := b.losses.count.Load(); b.syncedLosses.Swap(losses) != losses {
+		b.losses.tell(fop.GFID{}) // that of rolledBack, which the mount's next process would report again
 		return unix.EIO
 	}
 	return nil

@@ -32,7 +32,7 @@ type fileHandle struct {
 	uncached bool
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
 	knownLoss, closedWithLoss atomic.Uint64
-	// lostLock is set once a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
+	// lostLock is set while a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
 	lostLock atomic.Bool
 	// appendsAt is the size that the file had before the first attempt at the latest append.
 	appendsAt atomic.Int64
@@ -290,8 +290,8 @@ func (b *Bridge) Writev(c <-chan struct{}, in *gofuse.WriteIn, data [][]byte) (u
 	return b.Write(c, in, data[0])
 }
 
-// Flush is close(2). It drops the process's POSIX locks and, waits for the file's buffered writes unless the
-// mount has full write-back and the file is not locked.
+// Flush is close(2). It drops the process's POSIX locks. It waits for the file's buffered writes, unless the mount has
+// full write-back and the file is not locked. A reader waits only if it may be giving up a lock.
 func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	h := b.file(in.Fh)
 	if h == nil {
@@ -302,6 +302,10 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 			b.awaitWrites(h, &in.InHeader)
 		}
 		if err := b.journal.closing(h.node); err != nil {
+			return status(err)
+		}
+	} else if b.mayEndLock(h, in) {
+		if err := b.deliverWrites(h, &in.InHeader); err != nil {
 			return status(err)
 		}
 	}
@@ -333,6 +337,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	}
 	b.losses.released(h)
 	if len(b.locks.Of(h.node.gfid, in.Fh)) > 0 {
+		b.awaitWrites(h, &in.InHeader)
 		b.journal.unlocked(h.node.gfid)
 	}
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
@@ -365,7 +370,9 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 		return gofuse.EBADF
 	}
 	began := time.Now()
-	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
+	// node.synced stands for attributes too, so the first fdatasync after a change of them has to be an fsync.
+	datasync := in.FsyncFlags&1 != 0 && !h.node.attrsSet.Get().After(h.node.synced.Get())
+	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: datasync})
 	if err == nil {
 		h.node.synced.Set(began)
 	}

@@ -70,7 +70,7 @@ func newVolumeOn(t testing.TB, opts fuse.Options, bottom func(t testing.TB, env 
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	v.addr = ln.Addr().String()
 	go v.srv.Serve(context.Background(), ln) // until srv is closed
-	v.top = must(client.NewDialer(v.dial)(env, xlator.Options{}, nil))
+	v.top = must(client.NewDialer(v.dial)(env, xlator.Options{"mount": dir}, nil))
 	v.events = make(chan xlator.EventKind, 100)
 	v.top.Watch(func(e xlator.Event) { v.events <- e.Kind })
 	v.wait(xlator.ChildUp)

@@ -3,6 +3,7 @@ package fuse
 import (
 	"context"
 	"maps"
+	"slices"
 	"syscall"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -48,8 +49,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	holder := lockHolder{in.Owner, q.Flock}
 	if q.Type != fop.LkWrite {
 		b.writeBack(h.node, holder, q)
-		b.awaitWrites(h, &in.InHeader)
-		if err := b.journal.admit(h.node.gfid.Head()); err != nil { // the lock stays until the writes have arrived
+		if err := b.deliverWrites(h, &in.InHeader); err != nil {
 			return nil, status(err)
 		}
 	}
@@ -63,6 +63,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	r, err := h.lk(ctx, in.Fh, q)
 	switch {
 	case err == nil && q.Type != fop.LkUnlock:
+		h.lostLock.Store(false) // no lock is granted while one is lost
 		h.node.holds(holder, in.Fh, q)
 		b.lockGranted(h.node)
 		b.rememberLock(h.node, in.Fh, q)
@@ -76,13 +77,29 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	return r, status(err)
 }
 
+// deliverWrites is called before a lock is given up, since the next holder must see the file's writes. It fails if they
+// have not arrived, and the lock has to stay then.
+func (b *Bridge) deliverWrites(h *fileHandle, in *gofuse.InHeader) error {
+	b.awaitWrites(h, in)
+	return b.journal.admit(h.node.gfid.Head())
+}
+
+// mayEndLock reports whether a close may give up a lock: one of its process, or one that ends with the open file.
+func (b *Bridge) mayEndLock(h *fileHandle, in *gofuse.FlushIn) bool {
+	return slices.ContainsFunc(b.locks.On(h.node.gfid), func(l fop.HeldLock) bool {
+		return l.Handle == in.Fh || !l.Flock && l.Owner == fop.LkOwner(in.LockOwner)
+	})
+}
+
 // checkLocks is xlator.CheckLocks for the open file fh of the inode g.
 func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
-	if len(b.locks.Of(g, fh)) == 0 {
-		return nil
-	}
 	h := b.file(fh)
 	if h == nil {
+		return nil
+	}
+	h.borrowed.RLock() // the replay may overlap Release, which forgets the locks before it closes the file
+	defer h.borrowed.RUnlock()
+	if len(b.locks.Of(g, fh)) == 0 {
 		return nil
 	}
 	err := xlator.CheckLocks(background, h.file)

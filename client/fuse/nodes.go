@@ -58,9 +58,9 @@ type node struct {
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
-	// written is when it was last changed without a sync, and synced when the last successful fsync began. See
-	// rollback.go.
-	written, synced xlator.Instant
+	// written is when it was last changed without a sync, attrsSet the same for attributes alone, and synced when the
+	// last successful fsync began. See rollback.go.
+	written, attrsSet, synced xlator.Instant
 	// mapped is set once the kernel wrote pages that programs had changed in a mapping.
 	mapped atomic.Bool
 	acl    atomic.Pointer[knownACL]

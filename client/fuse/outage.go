@@ -231,7 +231,7 @@ func (d *device) attempt(q, out []byte) (int, error) {
 			return 0, nil
 		}
 	case opInit, opForget, opBatchForget, opRelease, opReleasedir: // they cannot fail
-	case opFlush: // it waits only if the file is open for writing
+	case opFlush: // it waits only if the file is open for writing, or locked
 	default:
 		if err := b.admit(h); err != nil {
 			return replyWith(h, out, err), nil

@@ -24,6 +24,12 @@ func (b *Bridge) noteUnsynced(n *node) {
 	b.written.Set(now)
 }
 
+// noteUnsyncedAttrs is noteUnsynced for a change that fdatasync need not cover.
+func (b *Bridge) noteUnsyncedAttrs(n *node) {
+	n.attrsSet.Set(time.Now())
+	b.noteUnsynced(n)
+}
+
 // rolledBack handles xlator.Rollback for bricks that were lost at the given time.
 func (b *Bridge) rolledBack(lost time.Time) {
 	mayBeLost := func(at time.Time) bool { return at.After(lost.Add(-flushedWithin)) && at.After(b.syncedAt.Get()) }
