@@ -46,9 +46,10 @@ func (*rottenFile) Seek(context.Context, *fop.SeekReq) (*fop.SeekReply, error) {
 
 type rig struct {
 	*Gateway
-	t     *testing.T
-	file  fop.GFID
-	conns sync.WaitGroup
+	t      *testing.T
+	file   fop.GFID
+	volume lockLoser
+	conns  sync.WaitGroup
 }
 
 func withGateway(t *testing.T, test func(*rig)) {
@@ -62,7 +63,8 @@ func withGateway(t *testing.T, test func(*rig)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Gateway = New(func(context.Context, string) (Graph, error) { return memGraph{top}, nil },
+		r.volume.Xlator = top
+		r.Gateway = New(func(context.Context, string) (Graph, error) { return memGraph{&r.volume}, nil },
 			slog.New(slog.DiscardHandler))
 		rules, _ := admission.Parse(&volfile.Node{})
 		r.Export(Exports{"v": rules})

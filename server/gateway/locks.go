@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
@@ -9,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // GlusterFS sends flock(2) as a POSIX lock on the whole file, whereas gofs keeps the two kinds apart as Linux does. We
@@ -54,9 +56,10 @@ func (s *session) countLocks(g fop.GFID, change func()) {
 
 func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	r, err := h.file.Lk(ctx, lk)
-	if err != nil {
+	if !lk.IsInEffect(err) {
 		return err
-	} else if q.out.Lock = *r; lk.Cmd == fop.LkGet {
+	} else if lk.Cmd == fop.LkGet {
+		q.out.Lock = *r
 		return nil
 	}
 	record := func(lk *fop.LkReq) { q.countLocks(h.gfid, func() { q.held.Record(h.gfid, uint64(q.FD), lk) }) }
@@ -68,13 +71,25 @@ func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error 
 	}
 	flock := *lk
 	flock.Flock, flock.Start, flock.End = true, 0, math.MaxInt64
-	if _, err = h.file.Lk(ctx, &flock); err != nil && lk.Type != fop.LkUnlock {
+	_, flockErr := h.file.Lk(ctx, &flock)
+	if flockErr != nil && lk.Type != fop.LkUnlock {
 		for _, undo := range lk.Undo(r) {
 			h.file.Lk(context.WithoutCancel(ctx), &undo) // if this fails, the lock has gone with the bricks
 			record(&undo)
 		}
 	}
-	return err
+	return cmp.Or(err, flockErr)
+}
+
+// checkLocks is for a change that does not go through the open file.
+func (q *request) checkLocks(ctx context.Context, h *handle) error {
+	q.mu.Lock()
+	locks := h.locks
+	q.mu.Unlock()
+	if !locks {
+		return nil
+	}
+	return xlator.CheckLocks(ctx, h.file)
 }
 
 // unlockAll releases an owner's locks on a file, as close(2) does.

@@ -1,0 +1,67 @@
+package gateway
+
+import (
+	"context"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// lockLoser is a volume whose locks can be lost. As on a replica set, an unlock then takes effect, and fails.
+type lockLoser struct {
+	xlator.Xlator
+	lost atomic.Bool
+}
+
+func (l *lockLoser) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	r, err := l.Xlator.Open(ctx, q)
+	if err == nil {
+		r.File = &lockLoserFile{r.File, l}
+	}
+	return r, err
+}
+
+type lockLoserFile struct {
+	xlator.File
+	volume *lockLoser
+}
+
+func (f *lockLoserFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if !f.volume.lost.Load() {
+		return f.File.Lk(ctx, q)
+	}
+	if q.Type == fop.LkUnlock {
+		f.File.Lk(ctx, q)
+	}
+	return nil, syscall.EBADFD
+}
+
+// A lock on the whole file is two locks. Both have to go, or the descriptor would stay unusable.
+func TestUnlockOfLostLock(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		c := r.mount(1)
+		fd := c.open(0)
+		c.lock(0, fd, fop.LkWrite, 0, 0)
+		r.volume.lost.Store(true)
+		c.lock(syscall.EBADFD, fd, fop.LkUnlock, 0, 0)
+		held, err := r.volume.Brick().ProgramLocks(r.t.Context(), &fop.ProgramLocksReq{Req: asGateway(), GFID: r.file})
+		if err != nil || len(held.Locks) > 0 {
+			r.t.Errorf("after the unlock the volume has %+v, %v", held, err)
+		}
+	})
+}
+
+func TestFtruncateNeedsItsLock(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		c := r.mount(1)
+		fd := c.open(0)
+		c.lock(0, fd, fop.LkWrite, 0, 0)
+		c.call(0, gluster.Fops, gluster.Ftruncate, r.file, fd, int64(0), noDict())
+		r.volume.lost.Store(true)
+		c.call(syscall.EBADFD, gluster.Fops, gluster.Ftruncate, r.file, fd, int64(0), noDict())
+	})
+}
