@@ -26,7 +26,7 @@ import (
 // lock would outlast a reboot of one server after another (TestLockOutlastsRollingOutages).
 
 // checkLocks returns an error unless all locks that were taken through the file are valid. Only a reconnect loses
-// locks, so we ask the children once after each.
+// locks, so we ask the children once after each change of the view.
 func (f *file) checkLocks(ctx context.Context) error {
 	g := f.r.group
 	v := g.View()

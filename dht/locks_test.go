@@ -12,8 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/locks"
+	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -113,6 +116,30 @@ func TestLockNotBrought(t *testing.T) {
 	}
 	if at := holder(t, subs, g); !slices.Equal(at, []int{0}) {
 		t.Errorf("the file is on subvolumes %v", at)
+	}
+}
+
+// A client is offline while a file migrates. The target has restarted at some time, and lets that client reclaim what
+// nobody has locked there since. But it knows nothing of what has happened on the source.
+func TestNoReclaimAfterMigration(t *testing.T) {
+	const mount = 7
+	subs := newSubs(t, 2)
+	disk, err := mem.New(xlator.Env{}, nil, nil)
+	must(t, err)
+	restarted, err := locks.NewListing(xlator.Env{}, []xlator.Xlator{disk}, nil, []uint64{mount})
+	must(t, err)
+	subs[1] = guard.Over(restarted)
+	d := newDHT(t, subs)
+	dir := dirs(t, d, fop.RootGFID, "dir")
+	name, g := leaves(t, d, dir)
+	if moved, _, err := d.Migrate(ctx, dir, name, nil); !moved {
+		t.Fatalf("migrating: %v", err)
+	}
+	f := open(t, subs[1], g)
+	defer f.Close()
+	if _, err := f.Lk(ctx, &fop.LkReq{Req: fop.Req{Caller: &fop.Caller{Mount: mount}}, Cmd: fop.LkSet,
+		Type: fop.LkWrite, Reclaim: true}); err != syscall.ENOLCK {
+		t.Errorf("the reclaim gives %v, want ENOLCK", err)
 	}
 }
 

@@ -30,7 +30,11 @@ func (s *graphSwitch) changing(gfid fop.GFID) *sync.RWMutex {
 // may never admit the old generation again.
 func (f *openFile) takeLocks(ctx context.Context, from, to *handle) error {
 	held := f.s.held.Of(f.gfid, f.number)
-	if f.checkLocks() != nil {
+	if f.checkLocks() != nil || len(held) == 0 {
+		return nil
+	}
+	if fop.Errno(xlator.CheckLocks(ctx, from.file)) == syscall.EBADFD { // bricks forget that when they restart
+		f.lostLocks.Store(true)
 		return nil
 	}
 	refusal := xlator.ReclaimLocks(ctx, to.file, held)

@@ -81,3 +81,27 @@ func TestLostLockMoves(t *testing.T) {
 	}
 	must(t, write())
 }
+
+// lockRefused is a file whose lock the bricks have refused to give back.
+type lockRefused struct{ xlator.File }
+
+func (*lockRefused) Lk(context.Context, *fop.LkReq) (*fop.LkReply, error) {
+	return nil, syscall.EBADFD
+}
+
+// Bricks that have restarted since may grant a reclaim that they once refused. A new graph does not undo the loss.
+func TestLostLockStaysLost(t *testing.T) {
+	brick := newBrick(t)
+	s := newGraphSwitch(on(brick), quiet())
+	defer s.Close()
+	f, _ := create(t, s, "f")
+	defer f.Close()
+	must(t, lk(t, f, 1, fop.LkSet, fop.LkWrite, 0, 10))
+	old := f.(*openFile).at
+	old.file = &lockRefused{old.file}
+	s.install(on(brick))
+	s.moving.Wait()
+	if _, err := f.Writev(t.Context(), &fop.WritevReq{Req: asRoot, Data: []byte("x")}); err != syscall.EBADFD {
+		t.Errorf("write: %v, want EBADFD", err)
+	}
+}

@@ -171,6 +171,8 @@ func (b *Batch) Commit(ctx context.Context) {
 		}
 		return b.awaitLocks(ctx, f, deadline)
 	})
+	// The target must not grant reclaims either, since it does not know who has had a lock on the source.
+	b.Send(ctx, Frozen, b.To, regular(func(f *File) any { return f.callLocks() }), FirstError)
 	b.Each(Frozen, func(f *File) error { return f.CheckLocks() })
 
 	b.advance(Frozen, InDoubt)

@@ -70,6 +70,7 @@ type ProgramLocksReq struct {
 	Req
 	GFID GFID
 	// Migrate also tells the holders that the file is migrating, so that they take their locks on the new subvolume.
+	// From then on the brick refuses to let others reclaim one.
 	Migrate bool
 }
 

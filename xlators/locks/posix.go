@@ -232,13 +232,15 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 	f.locked.Store(true)
 	if k.typ != fop.LkUnlock {
-		if f.l.holders.add(&k); q.Reclaim {
+		if q.Reclaim {
 			was, ok := f.reclaim(k)
 			if !ok {
 				return nil, syscall.ENOLCK
 			}
+			f.l.holders.add(&k) // only now, or the next process would grant what we have refused
 			return granted(q, was), nil
 		}
+		f.l.holders.add(&k)
 	}
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
 	if (w != nil || err != nil) && !k.flock {

@@ -54,7 +54,7 @@ func (h *history) revoke(g fop.GFID, k *plock) {
 	}
 }
 
-// noteNew is called when g gets the new lock k, or with nil when its locks move to other bricks.
+// noteNew is called when g gets the new lock k, or with nil when it migrates from or to this brick.
 func (h *history) noteNew(g fop.GFID, k *plock) {
 	h.revoke(g, k)
 	if len(h.locked) >= mostRemembered {
@@ -112,7 +112,7 @@ type holders struct {
 	mountOf map[uint64]uint64 // guarded by mu; for each connection over which a listed mount has asked for locks
 }
 
-// add is called before a lock is granted.
+// add is called before a client learns that it has a lock.
 func (h *holders) add(k *plock) {
 	if h.list == nil || k.owner.mount == 0 {
 		return

@@ -34,6 +34,7 @@ func TestReclaim(t *testing.T) {
 		"restart restart":                        false,
 		"restart reclaim restart":                true,
 		"cut lapse other unlock restart":         false,
+		"cut lapse other unlock refused restart": false,
 		"restart other unlock restart":           false,
 		"restart reclaim cut lapse other unlock": false,
 	} {
@@ -101,6 +102,8 @@ func TestReclaim(t *testing.T) {
 					start()
 				case "reclaim":
 					err = reclaim()
+				case "refused":
+					reclaim()
 				}
 			}
 			if err := reclaim(); granted && err != nil || !granted && err != syscall.ENOLCK {

@@ -13,7 +13,7 @@ func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Transla
 
 // CheckLocks returns nil if the locks that programs have taken through f are valid, EBADFD if one has been lost, and
 // ENOTCONN if only an offline brick could tell. It is for I/O that relies on them but does not go through f, and sends
-// no request unless a brick has reconnected.
+// no request unless a brick has connected or disconnected.
 func CheckLocks(ctx context.Context, f File) error {
 	q := &fop.LkReq{Req: ownRequest(), Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64, Check: true}
 	_, err := f.Lk(ctx, q)
