@@ -15,6 +15,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// No brick has the lock in between, so this depends on their lists of holders.
+func TestLockOutlastsVolumeRestart(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	f, err := os.Create(c.mount("").path("f"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), f.Sync()); err != nil {
+		t.Fatal(err)
+	}
+	c.must("volume", "stop", c.vol)
+	c.must("volume", "start", c.vol)
+	if err := errors.Join(f.Sync(), unix.Flock(int(f.Fd()), unix.LOCK_UN)); err != nil {
+		t.Errorf("after the restart: %v", err)
+	}
+}
+
 // TestTwoMountsLock: locks exclude between mounts, and go with their holder.
 func TestTwoMountsLock(t *testing.T) {
 	t.Parallel()
