@@ -329,7 +329,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	wg.Wait()
 	b.jobs.wait()
 	err = top.Close()
-	if err == nil {
+	if err == nil && len(fail) == 0 { // a disk that has failed may have lost writes, even if it can be synced now
 		if err := stopInOrder(b.marker, b.quarantine); err != nil {
 			b.cfg.Log.Warn("cannot record a clean shutdown; the next start may be treated as recovery from "+
 				"a power loss", "error", err)

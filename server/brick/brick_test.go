@@ -171,6 +171,9 @@ func TestFailedDisk(t *testing.T) {
 			t.Errorf("Run = %v, want the error of the health check", err)
 		}
 	}
+	if _, err := os.Stat(filepath.Join(cfg.Path, ".glusterfs", servesFile)); err != nil {
+		t.Errorf("the brick has recorded a clean shutdown on a failed disk: %v", err)
+	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}

@@ -69,10 +69,10 @@ func (b *brick) healthIs(err error) {
 //
 // A filesystem that has no space for the file is healthy, and must stay online so that clients can delete something.
 // On btrfs, even overwriting needs space. ENOSPC from the sync is different: the device, such as an exhausted thin
-// pool, has lost a write that the filesystem accepted.
+// pool, has lost a write that the filesystem accepted. A lack of descriptors or memory is not the disk's fault.
 func (b *brick) checkHealth() error {
 	fd, err := unix.Openat(b.dot, "health_check", unix.O_CREAT|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0644)
-	if fop.IsFull(err) {
+	if fop.IsFull(err) || err == unix.EMFILE || err == unix.ENFILE || err == unix.ENOMEM {
 		return nil
 	}
 	if err != nil {

@@ -23,6 +23,26 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
+// A brick exits if the check fails, so clients that use up its descriptors must not make it fail.
+func TestHealthyWithoutDescriptors(t *testing.T) {
+	dir, err := os.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	var limit unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Max: limit.Max}); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Setrlimit(unix.RLIMIT_NOFILE, &limit)
+	if err := (&brick{dot: int(dir.Fd())}).checkHealth(); err != nil {
+		t.Error(err)
+	}
+}
+
 // A check that hangs takes the brick down after its timeout. When it ends after all, the brick is up again.
 func TestHealthTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
