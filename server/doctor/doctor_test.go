@@ -132,6 +132,22 @@ func TestExamine(t *testing.T) {
 	}
 }
 
+// If all bricks were restored from backups, reset-brick refuses. Pasting doctor's commands must not empty them then.
+func TestOldCopyGoesOnlyAfterReset(t *testing.T) {
+	for mountPoint, want := range map[string]string{
+		"/v": "gofs volume reset-brick v a:/v start && find /v -xdev -mindepth 1 -delete",
+		"/":  `gofs volume reset-brick v a:/v start && mv -T /v /v."$(date +%s)"`,
+	} {
+		s := healthy()
+		s.b[0].State, s.b[0].Directory = mgmt.BrickOffline, mgmt.DirectoryOutdated
+		s.b[0].Filesystem.MountPoint = mountPoint
+		Examine(s.Health)
+		if got := s.Findings[0].Remedies; len(got) != 2 || got[0].Command != want {
+			t.Errorf("doctor advises %q, want %q and the commit", got, want)
+		}
+	}
+}
+
 // The commit of a drain is refused while a node of its bricks is away. Other nodes do not matter.
 func TestDrainThatCannotBeCommitted(t *testing.T) {
 	for leaving, want := range map[string]string{

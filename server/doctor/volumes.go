@@ -127,14 +127,10 @@ func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
 	}
 	start := remedy("Once its disk is working", "gofs volume start %s force", v.Name)
 	mount := remedy("On "+b.Host+", if its disk is not mounted; the brick then starts by itself", "mount -a")
-	setAside := remedy("Then, on "+b.Host+", set the old copy aside", `mv -T %s %s."$(date +%%s)"`, b.Path, b.Path)
 	ownDisk := b.Filesystem.MountPoint != "/" && b.Filesystem.MountPoint != ""
-	if b.Filesystem.MountPoint == b.Path {
-		setAside = remedy("Then, on "+b.Host+", delete the old copy", "find %s -mindepth 1 -delete", b.Path)
-	}
 	switch {
 	case b.State == mgmt.BrickReset && b.Directory == mgmt.DirectoryOutdated:
-		return []mgmt.Remedy{setAside, commit("Then")}
+		return []mgmt.Remedy{discardOldCopy(v, b), commit("Then")}
 	case b.State == mgmt.BrickReset:
 		return []mgmt.Remedy{commit("When its disk is ready")}
 	case b.Misaddressed:
@@ -149,9 +145,21 @@ func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
 	case b.Directory == mgmt.DirectoryEmpty:
 		return []mgmt.Remedy{mount, begin("Only to rebuild it on the root filesystem"), commit("Then")}
 	case b.Directory == mgmt.DirectoryOutdated && v.Replica > 1:
-		return []mgmt.Remedy{begin("Rebuild it from the other bricks"), setAside, commit("Then")}
+		return []mgmt.Remedy{discardOldCopy(v, b), commit("Then")}
 	}
 	return append([]mgmt.Remedy{start}, e.giveUp(v, b, "If its disk is lost")...)
+}
+
+// discardOldCopy returns the command that empties an outdated brick for a rebuild. It is one line, so that nothing is
+// touched if reset-brick refuses because the other bricks lack a good copy.
+func discardOldCopy(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) mgmt.Remedy {
+	const begin = "gofs volume reset-brick %s %s start && "
+	if b.Filesystem.MountPoint == b.Path {
+		return remedy("On "+b.Host+", delete the old copy to rebuild it"+losesData,
+			begin+"find %s -xdev -mindepth 1 -delete", v.Name, b.Name(), b.Path)
+	}
+	return remedy("On "+b.Host+", set the old copy aside to rebuild it"+losesData,
+		begin+`mv -T %s %s."$(date +%%s)"`, v.Name, b.Name(), b.Path, b.Path)
 }
 
 // giveUp returns the command that rebuilds a brick elsewhere, or nothing if there is no other copy.
