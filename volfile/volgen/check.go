@@ -32,6 +32,9 @@ const (
 // check validates value and returns the form to store. The words are those of
 // GlusterFS's xlator options.
 func (a *spec) check(v *Volume, value string) (string, error) {
+	if a.kind == byteSize || a.kind == percentOrSize {
+		value = plainUnit(value)
+	}
 	switch a.kind {
 	case boolean:
 		if !isBool(value) {

@@ -118,7 +118,6 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
-	value = plainUnit(value)
 	if full == "features.quota-deem-statfs" && IsOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}
@@ -130,6 +129,9 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 			stored, err := a.check(v, value)
 			return full, stored, err
 		}
+	}
+	if _, isSize := size(defaultOf(full)); isSize {
+		value = plainUnit(value)
 	}
 	if isMoot(full) {
 		return full, value, checkMoot(full, value)
