@@ -46,10 +46,14 @@ func holdsOnlyBricks(dir string) bool {
 }
 
 // protect closes the disk of a new brick to local users, if it is dedicated to bricks. Doctor reports other cases.
+// A directory in which others may create files, such as a /var/tmp that happens to be empty, is not dedicated.
 func (p *prepared) protect() {
 	parent := filepath.Dir(p.path)
 	info, err := os.Stat(parent)
-	if err == nil && p.made && isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
+	if err != nil || !p.made || info.Mode()&0o002 != 0 {
+		return
+	}
+	if isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
 		p.parentMode = info.Mode()
 	}
 }
