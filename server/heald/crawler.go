@@ -376,7 +376,7 @@ func (c *crawler) walk(ctx context.Context, t *tally) error {
 	return c.revisit(ctx, t)
 }
 
-// revisits is how often a full heal returns to a directory. The pauses before that double, starting with a second.
+// revisits is how often a full heal returns to an inode. The pauses before that double, starting with a second.
 const revisits = 6
 
 // revisit returns to the inodes that the walk could not finish. Typically a brick reconnected during a comparison, or a
