@@ -20,6 +20,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -85,11 +86,13 @@ func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 	results := make(chan result)
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	last, spare := readUsage(), false
+	last, spare, inTrial := readUsage(), false, false
 	for running := 0; ; {
-		if len(jobs) > 0 && ctx.Err() == nil && running < s.most && (running < runtime.NumCPU() || spare) {
-			j := jobs[0]
-			jobs, running, spare = jobs[1:], running+1, false
+		next := slices.IndexFunc(jobs, func(j job) bool { return !inTrial || !j.isTrial() })
+		if next >= 0 && ctx.Err() == nil && running < s.most && (running < runtime.NumCPU() || spare) {
+			j := jobs[next]
+			jobs, running, spare = slices.Delete(jobs, next, next+1), running+1, false
+			inTrial = inTrial || j.isTrial()
 			wg.Go(func() { results <- j.run(ctx, s.timeout) })
 			continue
 		}
@@ -99,6 +102,7 @@ func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 		select {
 		case done := <-results:
 			running--
+			inTrial = inTrial && !done.isTrial()
 			r.add(done)
 		case <-tick.C:
 			now := readUsage()

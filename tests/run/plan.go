@@ -20,6 +20,12 @@ const background = "tests/sim"
 // alone is the job that needs the machine to itself: it runs a hundred daemons with their real timeouts.
 const alone = "server/mgmt TestHundredNodes"
 
+// trials begins the names of jobs that run one at a time. Each idles while it builds its pool and then needs most of a
+// processor, so the runner would start them all, and they would starve each other's daemons.
+const trials = "tests/pool TestPromises"
+
+func (j job) isTrial() bool { return strings.HasPrefix(j.name, trials) }
+
 // split lists the packages in which every test is a job of its own. They run in this order and before the remaining
 // packages, whose short jobs then keep the processors busy to the end.
 var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/pool", "tests/adopt", "tests/exchange",
