@@ -179,7 +179,7 @@ func TestNotifyDoesNotBlock(t *testing.T) {
 		go func() { ended <- Serve(t.Context(), there, nil, Anyone, func(c *Conn) { conns <- c }) }()
 		conn := <-conns
 		conn.subscribe(t.Context(), &NameReq{"v"})
-		for range 2 * maxCalls {
+		for range 2 * MaxCalls {
 			conn.Notify("v")
 		}
 		<-conn.ended

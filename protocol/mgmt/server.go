@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// maxCalls is how many requests of one connection are worked on at once; further ones
+// MaxCalls is how many requests of one connection are worked on at once; further ones
 // wait in the socket.
-const maxCalls = 64
+const MaxCalls = 64
 
 // maxSubsSize bounds the bytes in the names of the volfiles that a client outside the pool watches.
 const maxSubsSize = 4 << 10
@@ -120,7 +120,7 @@ func (c *Conn) Notify(volume string) {
 // Serve closes nc and returns when every call has returned. opened, if not nil, is told of the Conn first.
 func Serve(ctx context.Context, nc net.Conn, routes Routes, as Access, opened func(*Conn)) error {
 	ctx, cancel := context.WithCancel(ctx)
-	c := &Conn{as: as, nc: nc, out: make(chan []byte, maxCalls), ended: make(chan struct{}), subs: map[string]bool{}}
+	c := &Conn{as: as, nc: nc, out: make(chan []byte, MaxCalls), ended: make(chan struct{}), subs: map[string]bool{}}
 	own := Routes{} // a subscription belongs to the connection
 	Subscribe.Handle(own, c.subscribe)
 	var wg sync.WaitGroup
@@ -134,9 +134,9 @@ func Serve(ctx context.Context, nc net.Conn, routes Routes, as Access, opened fu
 	if opened != nil {
 		opened(c)
 	}
-	slots := make(chan struct{}, maxCalls)
+	slots := make(chan struct{}, MaxCalls)
 	if c.Calls == nil {
-		c.Calls = make(chan struct{}, maxCalls)
+		c.Calls = make(chan struct{}, MaxCalls)
 	}
 	r := bufio.NewReader(nc)
 	most := uint32(MaxFrame)

@@ -166,8 +166,8 @@ func (p *Pool) commitOnce(ctx context.Context, c *store.Command) *mgmt.CommitRep
 	ctx, cancel := context.WithTimeout(ctx, Attempt)
 	defer cancel()
 	r := &mgmt.CommitReply{NotLeader: true} // unless it is reached
-	p.peers.conns.use(ctx, leader, func(peer *mgmt.Client) (err error) {
-		if r, err = mgmt.MemberCommit.Call(ctx, peer, (*json.RawMessage)(&body)); err != nil {
+	p.peers.conns.use(ctx, leader, func(peer *peerConn) (err error) {
+		if r, err = mgmt.MemberCommit.Call(ctx, peer.Client, (*json.RawMessage)(&body)); err != nil {
 			r = &mgmt.CommitReply{Unknown: err.Error()}
 		}
 		return err

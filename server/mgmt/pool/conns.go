@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -30,8 +31,11 @@ type peerConns struct {
 
 type peerConn struct {
 	*mgmt.Client
-	users   int  // guarded by peerConns.mu
-	retired bool // guarded by peerConns.mu; it is not in peerConns.conns
+	// longCalls admits half as many as the other daemon works on at once. If they took all its places, the pings that
+	// watch over them would wait in the socket, and the node would count as not connected.
+	longCalls *semaphore.Weighted
+	users     int  // guarded by peerConns.mu
+	retired   bool // guarded by peerConns.mu; it is not in peerConns.conns
 }
 
 func newPeerConns(dial func(context.Context, string) (*mgmt.Client, error)) *peerConns {
@@ -41,13 +45,13 @@ func newPeerConns(dial func(context.Context, string) (*mgmt.Client, error)) *pee
 
 // use calls f with the connection to a node, made if there is none. The error is f's, or has mgmt.ErrConnection in its
 // chain. If f got no answer by ctx's deadline, the connection may be dead: the next call gets a new one.
-func (p *peerConns) use(ctx context.Context, node string, f func(*mgmt.Client) error) error {
+func (p *peerConns) use(ctx context.Context, node string, f func(*peerConn) error) error {
 	c, err := p.acquire(ctx, node)
 	if err != nil {
 		return err
 	}
 	defer p.release(c)
-	if err = f(c.Client); err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !refusedBy(err) {
+	if err = f(c); err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) && !refusedBy(err) {
 		p.retire(node, c)
 	}
 	return err
@@ -111,7 +115,7 @@ func (p *peerConns) connect(node string) error {
 		if old := p.conns[node]; old != nil {
 			old.retired = true
 		}
-		p.conns[node] = &peerConn{Client: client}
+		p.conns[node] = &peerConn{Client: client, longCalls: semaphore.NewWeighted(mgmt.MaxCalls / 2)}
 	}
 	p.mu.Unlock()
 	if !stays {

@@ -51,8 +51,8 @@ func slackFor(nodes int) time.Duration {
 
 // call calls a method on another node, through the connection that all calls share.
 func call[Q, R any](ctx context.Context, p *Pool, node string, m mgmt.Method[Q, R], q *Q) (r R, err error) {
-	err = p.peers.conns.use(ctx, node, func(c *mgmt.Client) (err error) {
-		r, err = m.Call(ctx, c, q)
+	err = p.peers.conns.use(ctx, node, func(c *peerConn) (err error) {
+		r, err = m.Call(ctx, c.Client, q)
 		return err
 	})
 	return r, err
@@ -70,14 +70,18 @@ func callWithin[Q, R any](
 	ctx, cancel := context.WithTimeout(ctx, limit+slack)
 	defer cancel()
 	if err = p.checkSilent(ctx, node, slack); err == nil {
-		err = p.peers.conns.use(ctx, node, func(c *mgmt.Client) (err error) {
+		err = p.peers.conns.use(ctx, node, func(c *peerConn) (err error) {
 			ctx := ctx
 			if limit >= pingedFrom {
+				if err := c.longCalls.Acquire(ctx, 1); err != nil {
+					return err
+				}
+				defer c.longCalls.Release(1)
 				var stop func()
-				ctx, stop = whileAnswering(ctx, c, slack)
+				ctx, stop = whileAnswering(ctx, c.Client, slack)
 				defer stop()
 			}
-			r, err = m.Call(ctx, c, q)
+			r, err = m.Call(ctx, c.Client, q)
 			if errors.Is(context.Cause(ctx), mgmt.ErrConnection) {
 				err = errNotConnected
 			}

@@ -9,7 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -142,9 +146,41 @@ func TestCancelledCallKeepsConnection(t *testing.T) {
 	defer conns.closeAll()
 	for range 2 {
 		ctx, cancel := context.WithCancel(t.Context())
-		conns.use(ctx, "node", func(*mgmt.Client) error { cancel(); return ctx.Err() })
+		conns.use(ctx, "node", func(*peerConn) error { cancel(); return ctx.Err() })
 	}
 	if dials != 1 {
 		t.Errorf("%d connections were made", dials)
 	}
+}
+
+// Pings share the connection with the long calls that they watch over, and must not have to queue behind them.
+func TestManyLongCallsDoNotSilenceANode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		routes := mgmt.Routes{}
+		mgmt.MemberPing.Handle(routes, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
+		mgmt.MemberAskBricks.Handle(routes, func(context.Context, *mgmt.BrickAsk) ([]mgmt.BrickAnswer, error) {
+			time.Sleep(3 * Attempt)
+			return nil, nil
+		})
+		var server, calls sync.WaitGroup
+		defer server.Wait()
+		p := &Pool{}
+		p.peers = newPeers(p)
+		p.peers.conns.dial = func(context.Context, string) (*mgmt.Client, error) {
+			ours, theirs := net.Pipe()
+			server.Go(func() { mgmt.Serve(t.Context(), theirs, routes, mgmt.Members, nil) })
+			return mgmt.NewMember(ours), nil
+		}
+		defer p.peers.conns.closeAll()
+		var failed atomic.Int32
+		for range 3 * mgmt.MaxCalls {
+			calls.Go(func() {
+				_, errs := Each(t.Context(), p, []string{"node"}, time.Hour, mgmt.MemberAskBricks, &mgmt.BrickAsk{})
+				failed.Add(int32(len(errs)))
+			})
+		}
+		if calls.Wait(); failed.Load() > 0 {
+			t.Errorf("%d calls have failed", failed.Load())
+		}
+	})
 }
