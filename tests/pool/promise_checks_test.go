@@ -110,12 +110,33 @@ func (t *trial) mayBeForgotten(e event) bool {
 	})
 }
 
-// wasReported reports whether the client's log says that a change to this path was lost, or kept in a conflict file.
+// wasReported reports whether the client has since logged a change to this path as lost, or as kept in a conflict file.
 func (t *trial) wasReported(e event) bool {
 	log, _ := os.ReadFile(t.clients[e.Client].path("log/mount.log"))
 	return slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
-		return strings.Contains(line, "ERROR") &&
-			(strings.Contains(line, "path="+e.Path+" ") || strings.Contains(line, "path="+e.Path+".tmp "))
+		words := strings.Fields(line + " -")
+		at, _ := time.Parse("time="+time.RFC3339, words[0])
+		return at.Add(time.Millisecond).After(e.Began) && slices.Contains(words, "level=ERROR") &&
+			(slices.Contains(words, "path="+e.Path) || slices.Contains(words, "path="+e.Path+".tmp"))
+	})
+}
+
+// mayFail reports whether an episode explains a step's error. An error can be reported long after its cause, but not
+// once the same calls have succeeded again.
+func (t *trial) mayFail(e event, history []event) bool {
+	var last period
+	for _, hit := range t.clients[e.Client].hits {
+		if hit.began.Before(e.Ended) {
+			last = hit
+		}
+	}
+	if last.began.IsZero() || t.destroyed {
+		return t.destroyed
+	}
+	return !slices.ContainsFunc(succeeded(history, e.Step), func(good event) bool {
+		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" ||
+			e.Step == "sync" && good.N%2 == e.N%2
+		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
 }
 
@@ -126,10 +147,8 @@ func (t *trial) check() {
 	for _, e := range history {
 		if e.Wrong {
 			t.broke(noWrongByte, "", "%v", e)
-		} else if e.Err != "" && e.Step != "move" { // only one of two moves can succeed
-			if hit := t.clients[e.Client].hitAt; hit.IsZero() || e.Ended.Before(hit) {
-				t.broke(contained, "", "a call has failed although the client had a quorum all the time: %v", e)
-			}
+		} else if e.Err != "" && e.Step != "move" && !t.mayFail(e, history) { // only one of two moves can succeed
+			t.broke(contained, "", "a call has failed although the client had a quorum: %v", e)
 		}
 	}
 	t.checkCounters(history)
@@ -161,6 +180,9 @@ func (t *trial) summarize(history []event) {
 	text := "steps that succeeded:"
 	for _, step := range slices.Sorted(maps.Keys(all)) {
 		text += fmt.Sprintf(" %s %d of %d,", step, good[step], all[step])
+		if good[step] == 0 && !t.destroyed {
+			t.broke(contained, "", "no %s has succeeded", step)
+		}
 	}
 	t.t.Log(strings.TrimSuffix(text, ","))
 }
@@ -277,14 +299,14 @@ func (t *trial) bricks() (sets [][]brickdiff.Brick) {
 	return slices.Collect(slices.Chunk(all, len(t.nodes)*volumeKinds[t.plan.kind].perServer))
 }
 
-// checkCopies checks that the bricks of each set become equal. The programs have read the whole archive after any rot.
+// checkCopies checks that the bricks of each set become equal, except for the contents of fragments.
 func (t *trial) checkCopies() {
 	if t.destroyed {
 		return
 	}
 	if err := gofsd.Eventually(patience, func() (err error) {
 		for _, set := range t.bricks() {
-			err = errors.Join(err, brickdiff.Differ(set, false))
+			err = errors.Join(err, brickdiff.Differ(set, !strings.Contains(t.plan.kind, "+")))
 		}
 		return err
 	}); err != nil {
@@ -359,7 +381,7 @@ func (t *trial) checkSecondary(history []event) {
 	far.sh("umount %s", mount)
 	for round := range strings.FieldsSeq(far.insist("snapshot list copy")) {
 		far.sh("gofs snapshot activate %s || true; mount -t gofs %s:/snaps/%[1]s/copy %[3]s", round, far.addr, mount)
-		if _, err := os.Stat(mount + chainLink(chainLinks-1)); err == nil { // the first rounds precede the files
+		if st, err := os.Stat(mount + chainLink(chainLinks-1)); err == nil && st.Size() > 0 { // or it precedes them
 			t.checkChain(mount, "round "+round)
 		}
 		far.sh("umount %s", mount)

@@ -178,8 +178,10 @@ func (t *trial) unmountDisk(n *node) {
 	}
 }
 
+const rotten = "rot!"
+
 // rot changes a few bytes in each file of the archive, on one brick of each set. Each server's rot hits its own part of
-// the files, so that what was rotten earlier and has not been read since is still within the redundancy.
+// the files.
 func (t *trial) rot(i int) func() {
 	files, _ := filepath.Glob(t.nodes[i].path("bricks/set*-0/archive/*"))
 	for _, path := range files {
@@ -188,8 +190,7 @@ func (t *trial) rot(i int) func() {
 			continue
 		}
 		if err := withFile(path, os.O_WRONLY, func(f *os.File) error {
-			return inOrder(func() error { return writeAt(f, []byte("rot!"), 100+2*page*i) },
-				f.Sync)
+			return inOrder(func() error { return writeAt(f, []byte(rotten), 100+2*page*i) }, f.Sync)
 		}); err != nil {
 			t.t.Fatal(err)
 		}
@@ -240,7 +241,7 @@ func (t *trial) stranger(int) func() {
 	return func() { cmd.Process.Kill(); cmd.Wait() }
 }
 
-// command runs a command on a server that is not in trouble. Any command may be refused in the middle of an episode.
+// command runs a command on a server that is not in trouble. It may be refused if another one is, or for a rebalance.
 func (t *trial) command(words ...string) (string, bool) {
 	healthy := 0
 	for slices.Contains(t.episode.servers(), healthy) && healthy < len(t.nodes)-1 {
@@ -248,6 +249,9 @@ func (t *trial) command(words ...string) (string, bool) {
 	}
 	out, _, err := t.nodes[healthy].try(words...)
 	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
+	if err != nil && len(t.episode.servers()) == 0 && !t.grown {
+		t.broke(contained, "", "a command has failed although all servers are well")
+	}
 	return out, err == nil
 }
 
@@ -269,6 +273,7 @@ func (t *trial) takeSnapshot(int) func() {
 func (t *trial) grow(int) func() {
 	if _, ok := t.command(slices.Concat([]string{"volume", "add-brick", "vol"}, t.newSet(), []string{"force"})...); ok {
 		t.command("volume", "rebalance", "vol", "start")
+		t.grown = true
 	}
 	return nil
 }

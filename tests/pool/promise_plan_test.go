@@ -142,6 +142,9 @@ func drawPlan(seed uint64) string {
 		if a.hits == b.hits && a.target == b.target { // a machine that is off cannot be frozen as well
 			continue
 		}
+		if a.name == "lost-disk" && b.name == "lost-disk" { // no volume would be left to check
+			continue
+		}
 		episodes = append(episodes, a.String()+[]string{" + ", " around "}[r.IntN(2)]+b.String())
 		if e.exceeds(destroysData) { // what follows could not be judged
 			break

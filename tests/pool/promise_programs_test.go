@@ -377,9 +377,11 @@ func (p *programs) moveDirectories() {
 			})
 		}
 		time.Sleep(time.Until(at) - 300*time.Millisecond)
-		_, err := os.Stat(p.Mount + name + "/a/c") // so that neither has to look anything up first
-		if err == nil {
-			_, err = os.Stat(p.Mount + name + "/b/d/e")
+		var err error
+		for _, path := range []string{"/b/d/y", "/b/d/e", "/a/c"} { // so that neither has to look anything up first
+			if err == nil {
+				_, err = os.Stat(p.Mount + name + path)
+			}
 		}
 		if time.Sleep(time.Until(at)); err == nil {
 			move := [][2]string{{"/a", "/b/d/e/a"}, {"/b/d", "/a/c/d"}}[p.Client]

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +17,28 @@ import (
 
 // harmless are the findings that are right about a trial's pool at the best of times.
 var harmless = []string{"brick-exposed", "same-node", "conflict-files", "rot-repaired", "state-disk-full"}
+
+// scrub does not wait for the monthly scrub after an episode with rot, since programs read only some of the copies.
+func (t *trial) scrub() {
+	if t.destroyed || !slices.ContainsFunc(t.episode.faults, func(f fault) bool { return f.name == "rot" }) {
+		return
+	}
+	var left []byte
+	var asked time.Time
+	if !t.await(func() bool {
+		if time.Since(asked) > 20*time.Second {
+			out, _, err := t.nodes[0].try("volume", "bitrot", "vol", "scrub", "ondemand")
+			asked = time.Now()
+			t.note("scrub: %v: %s", err, out)
+		}
+		time.Sleep(time.Second)
+		files, _ := filepath.Glob(t.dir + "/*/bricks/*/archive/*")
+		left, _ = exec.Command("grep", append([]string{"-lsF", rotten}, files...)...).Output()
+		return len(left) == 0
+	}) {
+		t.broke(repairable, "", "a scrub has left rot in\n%s", left)
+	}
+}
 
 // repair is an administrator who knows nothing but which disks are new, and pastes what gofs doctor prints. It returns
 // when doctor is content.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -80,6 +81,7 @@ type trial struct {
 
 	episode   episode // the current or last one
 	sets      int     // how many have been given names
+	grown     bool    // a rebalance may be running
 	emptied   []*node // servers with a new disk, whose bricks have yet to be replaced
 	snapshots []snapshot
 	forgot    []forgetting
@@ -97,11 +99,12 @@ type forgetting struct {
 // A clientMachine has a mount, and programs that use it.
 type clientMachine struct {
 	*node
-	boot int
-	// hitAt is when the first episode began that did not spare it. Errors can be reported long after their cause.
-	hitAt    time.Time
+	boot     int
+	hits     []period  // the episodes that did not spare it, each with its repairs
 	programs *exec.Cmd // nil while the machine is off
 }
+
+type period struct{ began, ended time.Time }
 
 func (c *clientMachine) mountPoint() string { return c.path("mnt") }
 
@@ -120,6 +123,7 @@ func runTrial(test *testing.T, text string) {
 	t.startClients()
 	for _, e := range plan.episodes {
 		t.cause(e)
+		t.scrub()
 		t.repair()
 		t.resume()
 	}
@@ -226,8 +230,8 @@ func (t *trial) createFiles(mount string) {
 	for i := range archiveFiles {
 		files[archiveFile(i)] = content(archiveFile(i), archiveSize)
 	}
-	for name, data := range files {
-		if err := os.WriteFile(mount+name, data, 0o644); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if err := os.WriteFile(mount+name, files[name], 0o644); err != nil {
 			t.t.Fatal(err)
 		}
 	}
@@ -265,8 +269,8 @@ func (t *trial) cause(e episode) {
 	const gap = 3 * time.Second // between two steps
 	t.episode, t.destroyed = e, t.destroyed || e.exceeds(destroysData)
 	for i, c := range t.clients {
-		if !e.spares(i) && c.hitAt.IsZero() {
-			c.hitAt = time.Now()
+		if !e.spares(i) {
+			c.hits = append(c.hits, period{began: time.Now()})
 		}
 	}
 	var ends []func()
@@ -295,6 +299,9 @@ func (t *trial) cause(e episode) {
 // resume starts the clients that have crashed, and waits until all programs work again.
 func (t *trial) resume() {
 	for i, c := range t.clients {
+		if !t.episode.spares(i) {
+			c.hits[len(c.hits)-1].ended = time.Now()
+		}
 		if c.programs == nil {
 			t.mountOn(c, "vol", "")
 			t.startPrograms(i)
