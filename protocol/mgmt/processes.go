@@ -347,6 +347,8 @@ type BlameReport struct {
 	Inodes []Blame `json:"inodes"`
 	// More tells that there are further ones.
 	More bool `json:"more,omitempty"`
+	// Corrupt are the GFIDs of the brick's own copies that wait for another brick to repair some of their blocks.
+	Corrupt []string `json:"corrupt,omitempty"`
 }
 
 // Blame is an inode, and which of the bricks that BlameAsk names have missed changes of it.

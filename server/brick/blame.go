@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -37,6 +38,13 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 	}
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
+	}
+	if found := posix.ScrubberOf(b.xlators.posix).Report(); found != nil {
+		for _, f := range found.Files {
+			if !f.Lost && len(r.Corrupt) < maxBlamed {
+				r.Corrupt = append(r.Corrupt, f.GFID.String())
+			}
+		}
 	}
 	return r, nil
 }

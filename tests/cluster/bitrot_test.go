@@ -251,6 +251,23 @@ func TestRebuildPassesLostBlock(t *testing.T) {
 	t.Run("2+1", func(t *testing.T) { test(t, dispersed3) })
 }
 
+// A brick stays until it has repaired what the others are known to need from it.
+func TestLastIntactCopyIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	c := startRotting(t, arbiter, "cp $R large")
+	c.flip(0, "large", 100)
+	c.must("volume", "bitrot", "v", "scrub", "ondemand")
+	c.waitFor(time.Minute, func() error {
+		if s, sum := c.rot(); sum.Corrupt != 1 {
+			return fmt.Errorf("the bricks report %+v", s.Nodes)
+		}
+		return nil
+	})
+	if err := c.replace(1); err == nil || !strings.Contains(err.Error(), "corrupt blocks") {
+		t.Errorf("replacing the brick with the intact copy: %v", err)
+	}
+}
+
 // Without checksums, nothing says which of K+1 fragments is the corrupt one. The file is then neither served nor
 // rebuilt, and no further brick may be given up, until somebody has decided.
 func TestContradictingFragments(t *testing.T) {

@@ -24,7 +24,7 @@ func (b blames) add(r *mgmt.BlameReport) {
 
 // checkCopies refuses if the bricks at leaving, which are to leave v or to be emptied, may have the only good copy of
 // something. That is so if all other copies of an inode in the set have missed changes. A brick that does not run does
-// not count as a copy.
+// not count as a copy. Neither does a corrupt copy, as long as a brick that is leaving runs and might yet repair it.
 func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []int) error {
 	if err := checkSnapshots(v, leaving); err != nil {
 		return err
@@ -41,6 +41,7 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 	}
 	answers := ask(ctx, vs, v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: stay})
 	reports := make([]*mgmt.BlameReport, len(answers))
+	canRepair := map[int]bool{} // by set
 	for i, a := range answers {
 		if !a.Online {
 			continue
@@ -52,6 +53,8 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 		reports[i] = a.Reply
 		if slices.Contains(stay, a.ID) {
 			sets[i/v.Replica] = append(sets[i/v.Replica], a.ID)
+		} else if !v.IsArbiter(i) {
+			canRepair[i/v.Replica] = true
 		}
 	}
 	for k, good := range sets {
@@ -63,9 +66,22 @@ func (vs *Volumes) checkCopies(ctx context.Context, v *store.Volume, leaving []i
 			return mgmt.Errorf("No other data brick of the replica set is running, so the only copy would be lost; "+
 				"start them first: gofs volume start %s force", v.Name)
 		}
-		if n, more := onlyCopies(reports[k*v.Replica:(k+1)*v.Replica], good, v.DataBricks()); n > 0 || more {
+		set := reports[k*v.Replica : (k+1)*v.Replica]
+		if n, more := onlyCopies(set, good, v.DataBricks()); n > 0 || more {
 			return mgmt.Errorf("The only good copy of %d or more files would be lost, because the remaining bricks "+
 				"are out of date; wait until they are healed: gofs volume heal %s info", max(n, 1), v.Name)
+		}
+		for i, r := range set {
+			if r != nil && canRepair[k] {
+				for _, g := range r.Corrupt {
+					r.Inodes = append(r.Inodes, mgmt.Blame{GFID: g, Bricks: []string{v.Bricks[k*v.Replica+i].ID}})
+				}
+			}
+		}
+		if n, _ := onlyCopies(set, good, v.DataBricks()); n > 0 {
+			return mgmt.Errorf("The only good copy of %d files would be lost, because the remaining bricks have "+
+				"corrupt blocks; wait until the self-heal daemon has repaired them: gofs volume bitrot %s scrub status",
+				n, v.Name)
 		}
 	}
 	return nil
