@@ -116,7 +116,11 @@ cut_short 2 first
 crash
 [ $WHO = gofs ] || second_phase $(moving_on_all | head -1)
 
-BRICKS=$(bricks 0 1 2); ${other}_up; show >$W/2
+BRICKS=$(bricks 0 1 2); ${other}_up
+# The crash can leave a file dirty. While GlusterFS heals it, it can show the disk's mtime instead of the xattr's.
+settled() { show | cmp - $W/1; }
+[ $other = gofs ] || eventually settled || true
+show >$W/2
 same "$other, after a rebalance that was cut short," $W/1 $W/2
 finish other; show >$W/3
 same "$other, after it finished the rebalance," $W/1 $W/3
