@@ -195,15 +195,22 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 		}
 		post = r.Iatt
 	}
-	// The kernel leaves it to us (HANDLE_KILLPRIV_V2) to clear these bits.
-	if in.Valid&gofuse.FATTR_KILL_SUIDGID != 0 || in.Valid&(gofuse.FATTR_UID|gofuse.FATTR_GID) != 0 &&
-		in.Valid&gofuse.FATTR_MODE == 0 {
+	if b.setattrKillsPrivileges(in, &post) {
 		if err := b.killPrivileges(n, &post, in.Pid); err != nil {
 			return status(err)
 		}
 	}
 	b.attrOut(n, &post, out)
 	return gofuse.OK
+}
+
+// setattrKillsPrivileges reports whether we have to clear the set-user-id and set-group-id bits in a, the attributes
+// after the request. With HANDLE_KILLPRIV_V2 the kernel leaves that to us. Without it, the kernel clears them itself,
+// but overlooks a set-group-id bit on a file that its group may not execute.
+func (b *Bridge) setattrKillsPrivileges(in *gofuse.SetAttrIn, a *fop.Iatt) bool {
+	chown := in.Valid&(gofuse.FATTR_UID|gofuse.FATTR_GID) != 0 && in.Valid&gofuse.FATTR_MODE == 0
+	return chown || in.Valid&gofuse.FATTR_KILL_SUIDGID != 0 ||
+		b.lastPageAtRisk && in.Valid&gofuse.FATTR_SIZE != 0 && losesSetgid(a, in.Pid)
 }
 
 // attrsOf translates what is to be set, except the size.
