@@ -59,6 +59,7 @@ func (j job) run(ctx context.Context, timeout time.Duration) result {
 	if j.dir == background {
 		// Where the scheduler groups processes by session, nice alone would only count within this job.
 		cmd.Args = append(cmd.Args, "sh", "-c", `echo 19 2>/dev/null >/proc/self/autogroup; nice -n 19 "$@"`, "sh")
+		timeout *= 3 // it may have to wait until all other jobs have ended
 	}
 	cmd.Args = append(cmd.Args, j.binary, "-test.v", "-test.paniconexit0", "-test.timeout", timeout.String(),
 		"-test.run", j.pattern)
