@@ -433,9 +433,9 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 		return 0, status(err)
 	}
 	defer b.end(dst.node, b.begin(dst.node), nil)
-	r, err := src.file.CopyFileRange(background,
+	r, err := usable(src.file).CopyFileRange(background,
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
-			Len: int64(min(in.Len, copyAtOnce))}, dst.file)
+			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.file))
 	if err != nil {
 		return 0, status(err)
 	}

@@ -67,7 +67,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		h.node.holds(holder, in.Fh, q)
 		b.lockGranted(h.node)
 		b.rememberLock(h.node, in.Fh, q)
-	case err != nil && q.Flock && cmd == fop.LkWait: // it gave up what it had while it waited
+	case err != nil && q.Flock && cmd == fop.LkWait && !refusesIO(h.file): // it gave up what it had while it waited
 		none := *q
 		none.Type = fop.LkUnlock
 		b.rememberLock(h.node, in.Fh, &none)

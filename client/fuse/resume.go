@@ -201,7 +201,8 @@ func (b *Bridge) reopen(number uint64) error {
 
 // reopenFile opens a file and reclaims its locks.
 func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error) {
-	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: l.gfid, Flags: b.openFlags(l.flags)})
+	open := &fop.OpenReq{Req: q, GFID: l.gfid, Flags: b.openFlags(l.flags)}
+	r, err := b.top.Open(background, open)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +212,11 @@ func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error
 		if fop.IsDown(err) {
 			return nil, err
 		}
-		return nil, fmt.Errorf("a lock held on it was lost (%v): %w", err, syscall.EBADFD)
+		b.log.Warn("a lock on an open file was lost", "gfid", l.gfid.String(), "reason", err)
+		if r, err = b.top.Open(background, open); err != nil {
+			return nil, err
+		}
+		r.File = &lostLocksFile{File: r.File, isHeld: func() bool { return len(b.locks.Of(l.gfid, l.number)) > 0 }}
 	}
 	for _, k := range held {
 		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.number, &k)

@@ -29,14 +29,19 @@ type survivor struct {
 // brick is one in memory that can be away.
 type brick struct {
 	xlator.Pass
-	away atomic.Bool
+	away      atomic.Bool
+	forgetful atomic.Bool // refuses to give locks back
 }
 
 func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if b.away.Load() {
 		return nil, syscall.ENOTCONN
 	}
-	return b.Pass.Open(ctx, q)
+	r, err := b.Pass.Open(ctx, q)
+	if err == nil && b.forgetful.Load() {
+		r.File = forgetfulFile{r.File}
+	}
+	return r, err
 }
 
 func (b *brick) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
@@ -324,4 +329,53 @@ func TestPagesOfLastProcess(t *testing.T) {
 	if s.ok("lock", s.SetLk(nil, s.lk(open, fh, 1, syscall.F_RDLCK, 0))); !dropped {
 		t.Error("a lock keeps the pages")
 	}
+}
+
+// A lock that the next process cannot reclaim makes its file fail, but only until the program has unlocked all of it.
+func TestUnlockEndsLossAfterRestart(t *testing.T) {
+	for name, flags := range map[string]uint32{"fcntl": 0, "flock": gofuse.LK_FLOCK} {
+		t.Run(name, func(t *testing.T) {
+			s := newSurvivor(t)
+			node, fh := s.create("f", syscall.O_RDWR)
+			set := func(typ uint32, at uint64) gofuse.Status {
+				in := s.lk(node, fh, 1, typ, at)
+				in.LkFlags = flags
+				return s.SetLkw(nil, in)
+			}
+			write := func() gofuse.Status {
+				_, st := s.Write(nil, &gofuse.WriteIn{InHeader: s.ask(node), Fh: fh, Size: 1}, []byte("x"))
+				return st
+			}
+			wantLost := func(what string, st gofuse.Status) {
+				t.Helper()
+				if st != gofuse.Status(syscall.EBADFD) {
+					t.Errorf("%s: %v, want EBADFD", what, st)
+				}
+			}
+			s.ok("lock", set(syscall.F_WRLCK, 0))
+			s.top.forgetful.Store(true)
+			s.next()
+			wantLost("write", write())
+			wantLost("lock", set(syscall.F_WRLCK, 0))
+			wantLost("write after the refused lock", write())
+			if flags == 0 {
+				wantLost("unlock of another range", set(syscall.F_UNLCK, 1))
+				wantLost("write after that", write())
+			}
+			wantLost("unlock", set(syscall.F_UNLCK, 0))
+			s.ok("new lock", set(syscall.F_WRLCK, 0))
+			s.ok("write under the new lock", write())
+			s.ok("its unlock", set(syscall.F_UNLCK, 0))
+		})
+	}
+}
+
+// forgetfulFile is on a brick that cannot vouch for any lock that is reclaimed.
+type forgetfulFile struct{ xlator.File }
+
+func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if q.Reclaim {
+		return nil, syscall.ENOLCK
+	}
+	return f.File.Lk(ctx, q)
 }
