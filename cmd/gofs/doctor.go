@@ -11,7 +11,7 @@ import (
 // doctor prints what is wrong with the pool. It exits as a plugin of Nagios does: 1 for a warning, 2 if critical.
 func (c *cli) doctor(ctx context.Context, args []string) error {
 	if len(args) > 0 {
-		return usage{}
+		return usage{fmt.Sprintf("Unexpected argument %q: doctor always checks the whole pool.", args[0])}
 	}
 	h, refusal := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true})
 	done, err := c.report(h, refusal, func() error { return c.findingsXML(h.Findings) })

@@ -120,7 +120,8 @@ func parseAdd(args []string) (*mgmt.AddReq, error) {
 		if len(args) > 1 && args[0] == "arbiter" {
 			if args[1] != "1" || n > 3 {
 				return nil, usage{"For arbiter configuration, replica count must be 3 and arbiter count must be 1. " +
-					"The 3rd brick of the replica will be the arbiter"}
+					"The 3rd brick of the replica will be the arbiter\n" +
+					"Use 'replica 2 arbiter 1' or 'replica 3 arbiter 1'; both mean two copies and an arbiter."}
 			}
 			q.Arbiter, args = 1, args[2:]
 		}

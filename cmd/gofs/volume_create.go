@@ -162,8 +162,8 @@ func checkName(name string) error {
 	}
 	for _, r := range name {
 		if r != '-' && r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') {
-			return usage{fmt.Sprintf("Volume name should not contain \"%c\" character.\nVolume names can onlycontain "+
-				"alphanumeric, '-' and '_' characters.", r)}
+			return usage{fmt.Sprintf("Volume name should not contain \"%c\" character.\nVolume names can only "+
+				"contain alphanumeric, '-' and '_' characters.", r)}
 		}
 	}
 	return nil

@@ -343,7 +343,7 @@ func (c *cli) printResolved(r *mgmt.HealReply, q *mgmt.HealReq) error {
 		fmt.Fprintf(c.stdout, "Status: Connected\nNumber of healed entries: %d\n\n", done)
 	}
 	switch {
-	case done > 0:
+	case done > 0 && (failed == nil || q.Resolve.File != ""):
 		return nil
 	case failed != nil && strings.Contains(failed.Error, "no such file"):
 		fmt.Fprintf(c.stdout, "Lookup failed on %s:No such file or directory.\nVolume heal failed.\n", failed.File)

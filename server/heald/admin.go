@@ -3,6 +3,7 @@ package heald
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -194,6 +195,11 @@ func (c *crawler) resolve(ctx context.Context, how, file string) ([]mgmt.Healed,
 			err = c.s.engine.Resolve(ctx, g, way)
 		}
 		return []mgmt.Healed{healed(file, err)}, nil
+	}
+	for i, brick := range c.s.bricks { // a split-brain may show only with all copies
+		if up, _ := c.s.connected(i); !up {
+			return nil, fmt.Errorf("%w, and %s is not", heal.ErrAway, brick)
+		}
 	}
 	out := []mgmt.Healed{}
 	err := c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {

@@ -160,7 +160,7 @@ func raised(v *store.Volume, replica int, added []store.Brick) (out []store.Bric
 
 // checkRaise refuses what is not a higher replica count.
 func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
-	sets := len(v.Bricks) / v.Replica
+	needed := len(v.Bricks) / v.Replica * (q.Replica - v.Replica)
 	switch {
 	case v.Arbiter > 0:
 		return mgmt.Errorf("Increasing replica count for arbiter volumes is not supported.")
@@ -168,8 +168,12 @@ func checkRaise(v *store.Volume, q *mgmt.AddReq) error {
 		return mgmt.Errorf("Cannot convert replica 3 volume to arbiter volume.")
 	case q.Replica < v.Replica:
 		return mgmt.Errorf("Incorrect replica count (%d) supplied. Volume already has (%d)", q.Replica, v.Replica)
-	case len(q.Bricks) != sets*(q.Replica-v.Replica):
-		return mgmt.Errorf("Incorrect number of bricks (%d) supplied for replica count (%d).", len(q.Bricks), q.Replica)
+	case len(q.Bricks) != needed && q.Arbiter > 0: // the user may have typed either replica count
+		return mgmt.Errorf("Incorrect number of bricks (%d) supplied for two copies and an arbiter. Specify %d.",
+			len(q.Bricks), needed)
+	case len(q.Bricks) != needed:
+		return mgmt.Errorf("Incorrect number of bricks (%d) supplied for replica count (%d). Specify %d.",
+			len(q.Bricks), q.Replica, needed)
 	case v.Status != store.Started:
 		return mgmt.Errorf("Volume must not be in stopped state when replica-count needs to be increased.")
 	}

@@ -59,6 +59,9 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 		if q.Brick != "" && q.Resolve.File != "" {
 			vs.explainMissing(ctx, v, q, r)
 		}
+		if q.Resolve.File == "" && len(r.Bricks) == 1 && r.Bricks[0].Error != "" {
+			return nil, mgmt.Errorf("Cannot heal from %s: %s", q.Brick, r.Bricks[0].Error)
+		}
 		return r, nil
 	}
 	return nil, mgmt.Errorf("unknown heal operation %s", q.What)
