@@ -124,6 +124,7 @@ type Bridge struct {
 
 	writeback      bool // the kernel collects writes; set by Mount
 	lastPageAtRisk bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
+	inherited      inheritedFiles
 	resumed        bool // the kernel may have pages that an earlier process gave it; set by takeOver
 
 	places   int64        // MountOptions.MaxBackground; set by Mount

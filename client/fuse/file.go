@@ -317,6 +317,7 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
 		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
 	}
+	b.judgeInherited(h.node.gfid, false)
 	if e := b.losses.tellAtClose(h); e != 0 {
 		return gofuse.Status(e)
 	}
@@ -376,6 +377,7 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if err == nil {
 		h.node.synced.Set(began)
 	}
+	b.judgeInherited(h.node.gfid, err == nil && !datasync)
 	if e := b.losses.tellThrough(h); e != 0 {
 		return gofuse.Status(e)
 	}

@@ -4,12 +4,14 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -49,6 +51,9 @@ type Memory struct {
 	opened map[uint64]int     // guarded by mu: records of open files and directories, by number
 	locks  map[fop.GFID][]int // guarded by mu: records of locks
 	losses map[fop.GFID]int   // guarded by mu: records of losses
+	bricks map[fop.GFID]int   // guarded by mu: records of bricks
+
+	sawCrash atomic.Bool // this process has met a brick that has lost power since the mount last met it
 }
 
 const (
@@ -74,10 +79,11 @@ const (
 	recordFile = iota + 1
 	recordDir
 	recordLock
-	recordLoss // of which no program has heard
+	recordLoss  // of which no program has heard
+	recordBrick // its GFID is a hash of the brick's name, and its number that of the brick's last crash
 )
 
-// record is an open file, an open directory, a lock, or a loss.
+// record is an open file, an open directory, a lock, a loss, or a brick.
 type record struct {
 	kind   uint32
 	flags  uint32
@@ -131,7 +137,8 @@ func privateMemory() (m *Memory) {
 
 // loadMemory reads a mapping, which then belongs to the Memory.
 func loadMemory(data []byte) (m *Memory, err error) {
-	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{}}
+	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{},
+		bricks: map[fop.GFID]int{}}
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
 		rand.Read(data[16:32])
@@ -152,6 +159,8 @@ func loadMemory(data []byte) (m *Memory, err error) {
 			m.locks[r.gfid] = append(m.locks[r.gfid], m.top)
 		case recordLoss:
 			m.losses[r.gfid] = m.top
+		case recordBrick:
+			m.bricks[r.gfid] = m.top
 		default:
 			m.free = append(m.free, m.top)
 		}
@@ -361,6 +370,25 @@ func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
 		if i := m.add(&record{kind: recordLoss, flags: uint32(errno), gfid: g}); i >= 0 {
 			m.losses[g] = i
 		}
+	}
+}
+
+// NoteCrash records the number of a brick's last crash, as xlator.Env.NoteCrash gets it. By that number, the mount's
+// next process recognizes a power failure that this one did not live to see.
+func (m *Memory) NoteCrash(brick string, crash uint64) {
+	hash := sha256.Sum256([]byte(brick))
+	key := fop.GFID(hash[:])
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch i, known := m.bricks[key]; {
+	case m.data == nil:
+	case !known:
+		if i := m.add(&record{kind: recordBrick, number: crash, gfid: key}); i >= 0 {
+			m.bricks[key] = i
+		}
+	case crash != 0 && crash != m.read(i).number:
+		m.sawCrash.Store(true)
+		binary.NativeEndian.PutUint64(m.at(i)[8:], crash)
 	}
 }
 

@@ -1,7 +1,10 @@
 package fuse
 
 import (
+	"maps"
 	"path"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -46,10 +49,70 @@ func (b *Bridge) rolledBack(lost time.Time) {
 	}
 	b.nodes.mu.RUnlock()
 	for _, n := range affected {
-		b.log.Error("the servers lost power, and may have lost unsynced changes", "path", n.lastPath(),
-			"gfid", n.gfid.String())
-		b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+		b.reportRollback(n)
 	}
+}
+
+func (b *Bridge) reportRollback(n *node) {
+	b.log.Error("the servers lost power, and may have lost unsynced changes", "path", n.lastPath(),
+		"gfid", n.gfid.String())
+	b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+}
+
+// A process that takes the mount up knows neither what its predecessor has left unsynced nor which bricks have it. So
+// it syncs each file that is open for writing. If it meets a brick that has lost power before that has succeeded, the
+// file counts as having lost a change.
+
+// inheritedFiles are those files, until they are synced or reported.
+type inheritedFiles struct {
+	mu   sync.Mutex
+	left map[fop.GFID]bool // guarded by mu
+}
+
+// judgeInherited is called before a program hears whether g has lost a change. synced says that g has just been synced.
+func (b *Bridge) judgeInherited(g fop.GFID, synced bool) {
+	b.inherited.mu.Lock()
+	defer b.inherited.mu.Unlock()
+	if b.inherited.left[g] && b.memory.sawCrash.Load() {
+		b.reportRollback(b.nodes.ensure(g))
+	} else if !synced {
+		return
+	}
+	delete(b.inherited.left, g)
+}
+
+// syncInherited returns when no inherited file is left, or at the unmount.
+func (b *Bridge) syncInherited() {
+	for b.mounted.Err() == nil {
+		b.inherited.mu.Lock()
+		left := slices.Collect(maps.Keys(b.inherited.left))
+		b.inherited.mu.Unlock()
+		if len(left) == 0 {
+			return
+		}
+		for _, g := range left {
+			if b.mounted.Err() == nil {
+				b.judgeInherited(g, !fop.IsDown(b.syncInode(g)))
+			}
+		}
+		select {
+		case <-b.mounted.Done():
+		case <-time.After(reopenPause):
+		}
+	}
+}
+
+func (b *Bridge) syncInode(g fop.GFID) error {
+	q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
+	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
+	if err != nil {
+		return err
+	}
+	defer r.File.Close()
+	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: q}); err != nil && !fop.IsDown(err) {
+		b.lose(&unsentChange{GFID: g}, err) // a disk reports its failure only once
+	}
+	return err
 }
 
 // lastPath returns the path that the lastName of n and of its ancestors make up.

@@ -37,6 +37,7 @@ func (o *Options) named(make xlator.New) xlator.New {
 		opts["mount"] = o.name
 		if memory != nil {
 			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", o.name, env.Name, graph)
+			env.NoteCrash = func(crash uint64) { memory.NoteCrash(env.Name, crash) }
 		}
 		x, err := make(env, opts, subvols)
 		if err == nil {

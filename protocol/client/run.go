@@ -38,6 +38,9 @@ func (c *client) run(ctx context.Context) {
 			if !lost.IsZero() && s.crash != 0 && s.crash != crash {
 				c.watchers.Tell(xlator.Event{Kind: xlator.Rollback, Lost: lost})
 			}
+			if c.env.NoteCrash != nil {
+				c.env.NoteCrash(s.crash)
+			}
 			err = c.serve(ctx, s)
 			crash, lost = s.crash, time.Now()
 			if time.Since(began) > maxBackoff {

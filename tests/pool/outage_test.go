@@ -271,3 +271,28 @@ func TestPowerLossIsReported(t *testing.T) {
 	}
 	p.sh("cd %s && sync synced && ! sync unsynced && grep 'lost power.*path=/unsynced' %s/mnt.log", p.mnt, p.dir)
 }
+
+// The mount's next process reports a power failure that the one before it did not live to see.
+func TestPowerLossIsReportedAfterRestart(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.ownDisk("400M")
+	n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
+	n.must("volume", "start", "vol")
+	p.mountWith(n.addr+":/vol", p.invite()+",write-back=never,hard")
+	f, err := os.Create(p.mnt + "/f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	p.sh("sync -f %[1]s && sync %[1]s/f && echo unsynced >>%[1]s/f", p.mnt)
+	p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
+	n.end()
+	p.sh("kill -9 $(pgrep -nf '^%s/mount.gofs ')", p.dir) // the newer of the mount's two processes serves
+	p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
+	n.start()
+	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("fsync: %v, want EIO", err)
+	}
+}
