@@ -326,6 +326,10 @@ func (c *conn) enter(q *request) {
 
 // send sends a reply, together with the replies of other calls that are nearly done.
 func (c *conn) send(h wire.Header, head *xlator.Buf, payload []byte) {
+	if c.s.ctx.Err() != nil { // the server is stopping, and the reply may be an EINTR that the client has not asked for
+		head.Free()
+		return
+	}
 	c.mu.Lock()
 	others := c.inFlight > 1
 	c.mu.Unlock()

@@ -277,6 +277,34 @@ func TestCancel(t *testing.T) {
 	}
 }
 
+// slowToClose widens the moment in which a server has cancelled its calls and not yet closed its connections.
+type slowToClose struct{ net.Listener }
+
+func (l slowToClose) Close() error {
+	time.Sleep(100 * time.Millisecond)
+	return l.Listener.Close()
+}
+
+// EINTR would reach a program that has had no signal. To those who wait, a brick that stops is simply offline.
+func TestStopEndsWaitsAsOffline(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	top := newStub()
+	l := serveOn(t, slowToClose{ln}, top, server.Config{})
+	p := connect(t, l, nil)
+	p.wait(t, xlator.ChildUp)
+	ended := make(chan error)
+	go func() {
+		_, err := p.Inodelk(t.Context(), &fop.InodelkReq{Req: root, GFID: fop.RootGFID, Cmd: fop.LockWait})
+		ended <- err
+	}()
+	<-top.entered
+	l.srv.Close()
+	wantErrno(t, "waiting lock", <-ended, syscall.ENOTCONN)
+}
+
 func TestLimitHoldsBack(t *testing.T) {
 	top := newStub()
 	l := serve(t, top, server.Config{MaxInFlight: 2})

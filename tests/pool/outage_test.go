@@ -281,18 +281,13 @@ func TestPowerLossIsReportedAfterRestart(t *testing.T) {
 	n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
 	n.must("volume", "start", "vol")
 	p.mountWith(n.addr+":/vol", p.invite()+",write-back=never,hard")
-	f, err := os.Create(p.mnt + "/f")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	p.sh("sync -f %[1]s && sync %[1]s/f && echo unsynced >>%[1]s/f", p.mnt)
+	p.sh(`cd %s && exec 3>>f && sync . f && echo unsynced >&3
+		sleep 600 >/dev/null 2>&1 & echo $! >%s/holder`, p.mnt, p.dir)
+	defer p.sh("kill $(cat %s/holder)", p.dir)
 	p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
 	n.end()
 	p.sh("kill -9 $(pgrep -nf '^%s/mount.gofs ')", p.dir) // the newer of the mount's two processes serves
 	p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
 	n.start()
-	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Errorf("fsync: %v, want EIO", err)
-	}
+	p.sh("sync %s/f 2>&1 | grep 'Input/output error'", p.mnt)
 }
