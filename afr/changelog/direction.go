@@ -92,7 +92,8 @@ const Restarted = 1 << 16
 
 // Diverged is the count with which each copy blames itself when a full heal finds a difference that neither marks nor a
 // majority can decide. One such mark is enough for a split-brain. With an ordinary count, a healer that was interrupted
-// after marking the first copy would have made the second one the source.
+// after marking the first copy would have made the second one the source. An arbiter carries it for a file whose latest
+// data was lost with a brick.
 const Diverged = 1<<20 + 1
 
 // HasDiverged reports whether a copy carries the Diverged mark for class k.

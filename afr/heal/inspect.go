@@ -90,7 +90,8 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 		return Split
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.Codec == nil):
+	case d.Doubt == changelog.Split && (!h.allEmpty(c, k) || h.changesLost(c)) &&
+		(k != changes.Data || h.Codec == nil):
 		return Split
 	}
 	return Needs

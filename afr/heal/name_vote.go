@@ -36,12 +36,26 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
+	n.giveUpLostFile(ctx)
 	n.keepFileWithData(ctx)
 	n.chooseType(ctx)
 	n.keepModified(ctx)
 	n.keepLastName(ctx)
 	n.giveUpSingleCopy(ctx)
 	return n.keepUsed(ctx)
+}
+
+// giveUpLostFile removes the name of a file that only the arbiter has, if the user has chosen a data brick as the
+// source of the directory. Until then the name is the only trace of what was lost.
+func (n *nameHealing) giveUpLostFile(ctx context.Context) {
+	source, stores := n.dir.job.source, n.h.stores()
+	if source < 0 || n.h.Arbiter < 0 || !stores.Has(source) || n.decision.GFID.IsZero() ||
+		n.decision.Type != fop.TypeReg {
+		return
+	}
+	if stores&^n.copiesOf(ctx, n.decision.GFID).missing == 0 {
+		n.decision, n.removes = changelog.Decision{}, true
+	}
 }
 
 // keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file has no content and is
@@ -170,14 +184,14 @@ func (n *nameHealing) hasUnseenChanges(ctx context.Context, i int, s changelog.S
 }
 
 // contentLost reports whether a file's content is unrecoverable: a data copy is gone, and the rest are stale or on the
-// arbiter. When merging directories, even stale content is worth keeping.
+// arbiter. When merging directories, or if the user is to choose, even stale content is worth keeping.
 func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	if s.Type != fop.TypeReg {
 		return n.hasNoPossibleSource(ctx, s.GFID)
 	}
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
-	if n.dir.direction.Doubt != changelog.Split {
+	if n.dir.direction.Doubt != changelog.Split && !n.h.changesLost(c) {
 		has &^= c.m.Blamed(changes.Data)
 	}
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0

@@ -54,7 +54,8 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	}
 	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.Split
 	meta := c.m.Direct(changes.Metadata).Doubt == changelog.Split
-	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
+	entry := c.typ() == fop.TypeDir && (c.m.Direct(changes.Entry).Doubt == changelog.Split ||
+		h.Arbiter >= 0 && c.voters() == only(h.Arbiter)) // see giveUpLostFile
 	source, err := h.chosen(c, how)
 	switch {
 	case h.Codec != nil && how.How != LatestMtime:
@@ -73,6 +74,13 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 		err = errors.New(o.Why)
 	}
 	return err
+}
+
+// changesLost reports whether the arbiter has marked a file because its latest data was lost with a brick. Only the
+// user may then make a stale copy the source.
+func (h *Healer) changesLost(c *copies) bool {
+	a := h.Arbiter
+	return a >= 0 && c.m.Replied.Has(a) && c.m.Pending[a][a][changes.Data] == changelog.Diverged
 }
 
 // chosen returns the child whose copy is wanted.

@@ -24,6 +24,8 @@ type brickChange struct {
 	vs    *Volumes
 	v     *store.Volume // as it is now
 	token string        // of Brick.Held: this node's UUID, "/" and a UUID of its own
+
+	losesChanges bool // the administrator has given up what only the leaving brick has; see checkReplaceable
 }
 
 // changesHere are the tokens of the changes that this daemon carries out.
@@ -126,7 +128,7 @@ func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err e
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
-	return warning == "" && err == nil, c.vs.checkCopies(ctx, c.v, indexes)
+	return warning == "" && err == nil, c.checkCopies(ctx, indexes)
 }
 
 // stopping is how long hold waits for a brick to end. Its daemon kills it before that.

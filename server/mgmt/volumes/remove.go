@@ -148,7 +148,7 @@ func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (wa
 	if err := c.vs.pool.State().CheckNoJob(c.v); err != nil {
 		return "", mgmt.Errorf("%v", err)
 	}
-	if err := c.vs.checkCopies(ctx, c.v, leaving); err != nil {
+	if err := c.checkCopies(ctx, leaving); err != nil {
 		return "", err
 	}
 	gone, err := c.hold(ctx, leaving)

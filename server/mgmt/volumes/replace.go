@@ -84,7 +84,7 @@ func (c *brickChange) replace(ctx context.Context, i int, q *mgmt.ReplaceReq) (w
 		return "", err
 	}
 	b.Stage = old.Stage
-	if err := vs.checkCopies(ctx, c.v, []int{i}); err != nil {
+	if err := c.checkReplaceable(ctx, i); err != nil {
 		return "", err
 	}
 	fresh := only(c.v, b)
@@ -106,6 +106,9 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	if err != nil {
 		return 0, err
 	}
+	if err := c.markLost(ctx, i); err != nil {
+		return 0, err
+	}
 	if !c.v.Bricks[i].Waits { // else that is done when it joins
 		if err := c.vs.markMissed(ctx, c.v, mates(c.v, i), b.ID, false); err != nil {
 			return 0, err
@@ -117,6 +120,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	b.Joins, b.Waits = !gone || c.v.Bricks[i].Joins, c.v.Bricks[i].Waits
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
+		c.useConsent(q)
 		if !gone {
 			q.Graph++
 		}
@@ -128,15 +132,18 @@ func (c *brickChange) resetStart(ctx context.Context, i int) error {
 	if c.v.Bricks[i].Held == store.HeldReset {
 		return nil
 	}
-	if err := c.vs.checkCopies(ctx, c.v, []int{i}); err != nil {
+	if err := c.checkReplaceable(ctx, i); err != nil {
 		return err
 	}
 	if _, err := c.hold(ctx, []int{i}); err != nil {
 		return err
 	}
+	if err := c.markLost(ctx, i); err != nil {
+		return err
+	}
 	after := slices.Clone(c.v.Bricks)
 	after[i].Held = store.HeldReset
-	_, err := c.commit(ctx, after, nil)
+	_, err := c.commit(ctx, after, c.useConsent)
 	return err
 }
 
