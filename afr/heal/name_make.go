@@ -45,9 +45,8 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	case !c.missing.Has(i):
 		n.dir.postpone("an inode was created or removed during the heal")
 		return false, nil
-	case c.typ() == fop.TypeReg && n.h.stores()&^c.missing == 0:
-		n.dir.postpone(fmt.Sprintf("no data brick has its file %q; to give up such files, run gofs volume heal VOL "+
-			"split-brain source-brick with a data brick and this directory", name))
+	case n.h.onlyOnArbiter(c):
+		n.dir.postpone(fmt.Sprintf("no data brick has its file %q; %s and this directory", name, howToGiveUp))
 		return false, nil
 	case c.typ() == fop.TypeReg && holders&n.h.stores() == 0:
 		n.dir.postpone("no online data brick has the file for an entry; an offline brick may have it")

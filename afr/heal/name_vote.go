@@ -48,12 +48,8 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 // giveUpLostFile removes the name of a file that only the arbiter has, if the user has chosen a data brick as the
 // source of the directory. Until then the name is the only trace of what was lost.
 func (n *nameHealing) giveUpLostFile(ctx context.Context) {
-	source, stores := n.dir.job.source, n.h.stores()
-	if source < 0 || n.h.Arbiter < 0 || !stores.Has(source) || n.decision.GFID.IsZero() ||
-		n.decision.Type != fop.TypeReg {
-		return
-	}
-	if stores&^n.copiesOf(ctx, n.decision.GFID).missing == 0 {
+	source, g := n.dir.job.source, n.decision.GFID
+	if source >= 0 && source != n.h.Arbiter && !g.IsZero() && n.h.onlyOnArbiter(n.copiesOf(ctx, g)) {
 		n.decision, n.removes = changelog.Decision{}, true
 	}
 }

@@ -83,6 +83,14 @@ func (h *Healer) changesLost(c *copies) bool {
 	return a >= 0 && c.m.Replied.Has(a) && c.m.Pending[a][a][changes.Data] == changelog.Diverged
 }
 
+// onlyOnArbiter reports whether all data bricks have said that they lack a regular file which the arbiter has.
+func (h *Healer) onlyOnArbiter(c *copies) bool {
+	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0
+}
+
+// howToGiveUp is the advice for such a file, up to the directory to name.
+const howToGiveUp = "to give it up, run gofs volume heal VOL split-brain source-brick with a data brick"
+
 // chosen returns the child whose copy is wanted.
 func (h *Healer) chosen(c *copies, how Resolution) (int, error) {
 	if how.How == SourceChild {
