@@ -106,6 +106,17 @@ func (m *Matrix) HasDiverged(k changes.Class) bool {
 	return false
 }
 
+// ChangesLost reports whether the arbiter has marked a file because its latest data was lost with a brick. Only the
+// user may then make a stale copy the source.
+func (m *Matrix) ChangesLost() bool {
+	for i := range (m.Replied &^ m.Superseded &^ m.holders(changes.Data)).Each {
+		if m.Pending[i][i][changes.Data] == Diverged {
+			return true
+		}
+	}
+	return false
+}
+
 // BlameBySources returns 1 for each class in which a source blames child j. A new copy must start with this blame, or
 // it could form a quorum with j in which j's stale copy looks good.
 func (m *Matrix) BlameBySources(j int) (c changes.Counters) {

@@ -90,7 +90,7 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 		return Split
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && (!h.allEmpty(c, k) || h.changesLost(c)) &&
+	case d.Doubt == changelog.Split && (!h.allEmpty(c, k) || c.m.ChangesLost()) &&
 		(k != changes.Data || h.Codec == nil):
 		return Split
 	}

@@ -187,7 +187,7 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	}
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
-	if n.dir.direction.Doubt != changelog.Split && !n.h.changesLost(c) {
+	if n.dir.direction.Doubt != changelog.Split && !c.m.ChangesLost() {
 		has &^= c.m.Blamed(changes.Data)
 	}
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0

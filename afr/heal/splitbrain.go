@@ -76,13 +76,6 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	return err
 }
 
-// changesLost reports whether the arbiter has marked a file because its latest data was lost with a brick. Only the
-// user may then make a stale copy the source.
-func (h *Healer) changesLost(c *copies) bool {
-	a := h.Arbiter
-	return a >= 0 && c.m.Replied.Has(a) && c.m.Pending[a][a][changes.Data] == changelog.Diverged
-}
-
 // onlyOnArbiter reports whether all data bricks have said that they lack a regular file which the arbiter has.
 func (h *Healer) onlyOnArbiter(c *copies) bool {
 	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0

@@ -81,6 +81,9 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 	}
 	if data == 0 {
 		data = chosen
+		if old := chosen & s.Marks.PossibleSources(changes.Data); old != 0 && s.Marks.ChangesLost() {
+			data = old // the new brick's copy is empty
+		}
 	}
 	if meta == 0 {
 		meta = chosen

@@ -46,7 +46,8 @@ func (c *crawler) rememberSetbacks(t *tally) {
 		t.setbacks[g] = s
 	}
 	for _, g := range t.skipped {
-		if s, ok := c.setbacks[g]; ok {
+		_, tried := t.setbacks[g] // a crawl comes to an inode once for each index that lists it
+		if s, ok := c.setbacks[g]; ok && !tried {
 			t.setbacks[g] = s
 		}
 	}

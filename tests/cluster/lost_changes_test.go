@@ -76,7 +76,7 @@ func settleLostChanges(c *cluster) {
 	// doctor heals until the report has everything in want and nothing in unwanted.
 	doctor := func(want, unwanted []string) {
 		c.t.Helper()
-		c.waitFor(40*time.Second, func() error {
+		c.waitFor(25*time.Second, func() error {
 			time.Sleep(300 * time.Millisecond)
 			c.try("volume", "heal", "v") // refused until the heal daemon runs
 			out, _ := c.try("doctor")    // it fails if it finds problems
@@ -88,7 +88,7 @@ func settleLostChanges(c *cluster) {
 			return nil
 		})
 	}
-	doctor([]string{"in split-brain", `"/a/`, `"/b" (no data brick has its file "created"`},
+	doctor([]string{"in split-brain", `"/a/`, `"/b/created" (no data brick has it`},
 		[]string{"Healing is automatic"})
 	m := c.mount("")
 	wantOld := func(names ...string) {
