@@ -78,7 +78,7 @@ func callWithin[Q, R any](
 				}
 				defer c.longCalls.Release(1)
 				var stop func()
-				ctx, stop = whileAnswering(ctx, c.Client, slack)
+				ctx, stop = whileAnswering(ctx, c.Client, pingTime(limit)+slack)
 				defer stop()
 			}
 			r, err = m.Call(ctx, c.Client, q)
@@ -115,9 +115,18 @@ func (p *Pool) checkSilent(ctx context.Context, node string, slack time.Duration
 	return err
 }
 
+// pingTime is how long a node may take for a ping during a call with this limit. Commands should not wait long for a
+// frozen node. But calls that may take an hour belong to background work, which is costly to begin again.
+func pingTime(limit time.Duration) time.Duration {
+	if limit >= time.Hour {
+		return 5 * Attempt
+	}
+	return Attempt
+}
+
 // whileAnswering returns a context that ends, with errNotConnected as its cause, when the daemon behind c no longer
-// answers pings. stop must be called.
-func whileAnswering(ctx context.Context, c *mgmt.Client, slack time.Duration) (_ context.Context, stop func()) {
+// answers pings within the given time. stop must be called.
+func whileAnswering(ctx context.Context, c *mgmt.Client, within time.Duration) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -127,7 +136,7 @@ func whileAnswering(ctx context.Context, c *mgmt.Client, slack time.Duration) (_
 				return
 			case <-time.After(Attempt / 4):
 			}
-			ping, done := context.WithTimeout(ctx, Attempt+slack)
+			ping, done := context.WithTimeout(ctx, within)
 			err := mgmt.MemberPing.Do(ping, c, nil)
 			done()
 			if err != nil && ctx.Err() == nil {

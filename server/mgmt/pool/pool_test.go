@@ -159,7 +159,7 @@ func TestManyLongCallsDoNotSilenceANode(t *testing.T) {
 		routes := mgmt.Routes{}
 		mgmt.MemberPing.Handle(routes, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
 		mgmt.MemberAskBricks.Handle(routes, func(context.Context, *mgmt.BrickAsk) ([]mgmt.BrickAnswer, error) {
-			time.Sleep(3 * Attempt)
+			time.Sleep(2 * pingTime(time.Hour))
 			return nil, nil
 		})
 		var server, calls sync.WaitGroup
