@@ -29,7 +29,13 @@ func TestLockOutlastsVolumeRestart(t *testing.T) {
 	}
 	c.must("volume", "stop", c.vol)
 	c.must("volume", "start", c.vol)
-	if err := errors.Join(f.Sync(), unix.Flock(int(f.Fd()), unix.LOCK_UN)); err != nil {
+	c.waitFor(time.Minute, func() error { // this mount does not pause while it reconnects
+		if err = f.Sync(); errors.Is(err, unix.ENOTCONN) {
+			return err
+		}
+		return nil
+	})
+	if err := errors.Join(err, unix.Flock(int(f.Fd()), unix.LOCK_UN)); err != nil {
 		t.Errorf("after the restart: %v", err)
 	}
 }
