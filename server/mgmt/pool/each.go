@@ -14,7 +14,8 @@ import (
 type Errors map[string]error
 
 // Each calls a method on nodes, all at once, and returns the answers and the errors by node. Other nodes have limit to
-// answer. On a node that stops answering short calls before that, the call is given up. This node has no limit but ctx.
+// answer, and some slack (see slackFor). On a node that stops answering pings before that, the call is given up. This
+// node has no limit but ctx.
 func Each[Q, R any](
 	ctx context.Context, p *Pool, nodes []string, limit time.Duration, m mgmt.Method[Q,
 		R], q *Q) (map[string]R, Errors) {
@@ -26,7 +27,8 @@ func Each[Q, R any](
 			if id == p.uuid {
 				answers[i], errs[i] = m.Here(ctx, p.cfg.Routes, q)
 			} else {
-				answers[i], errs[i] = callWithin(ctx, p, id, limit, slackFor(len(nodes)), m, q)
+				alive, _ := p.Alive(id)
+				answers[i], errs[i] = callWithin(ctx, p, id, limit, slackFor(len(nodes), alive), m, q)
 			}
 		})
 	}
@@ -42,11 +44,26 @@ func Each[Q, R any](
 	return out, failed
 }
 
-// slackFor is how much later each of so many nodes may answer. All calls, and the handshakes before them, share this
-// node's processors. In a large pool a node that is well would otherwise count as not connected.
-func slackFor(nodes int) time.Duration {
+// A slack is how much later than a call's limit a node may answer without counting as not connected.
+type slack struct {
+	// crowd allows for this node's processors, which all calls to a large pool and their handshakes share.
+	crowd time.Duration
+	// busy allows for the other node's load.
+	busy time.Duration
+}
+
+// busyTime is the slack of a node that gossip takes for alive. Gossip needs about as long to notice a dead one, so only
+// the commands of the first few seconds after a failure wait for it.
+const busyTime = 4 * time.Second
+
+// slackFor returns the slack for one of so many nodes that are called at once.
+func slackFor(nodes int, alive bool) slack {
 	const few, each = 10, 100 * time.Millisecond
-	return time.Duration(max(0, nodes-few)) * each
+	s := slack{crowd: time.Duration(max(0, nodes-few)) * each}
+	if alive {
+		s.busy = busyTime
+	}
+	return s
 }
 
 // call calls a method on another node, through the connection that all calls share.
@@ -63,13 +80,15 @@ var errNotConnected = errors.Join(errors.New("not connected"), mgmt.ErrConnectio
 // pingedFrom is from which limit on a call is long: the node is pinged meanwhile.
 const pingedFrom = 2500 * time.Millisecond
 
-// callWithin is call with a limit, to which slack is added. It remembers a node that does not answer.
-func callWithin[Q, R any](
-	ctx context.Context, p *Pool, node string, limit, slack time.Duration, m mgmt.Method[Q, R], q *Q) (r R, err error) {
+// callWithin is call with a limit. It remembers a node for which it has waited in vain. A refused connection, or a call
+// that was in a hurry, is no reason to be impatient with the next one (TestOnlyALongWaitSilencesANode).
+func callWithin[Q, R any](ctx context.Context, p *Pool, node string, limit time.Duration, s slack,
+	m mgmt.Method[Q, R], q *Q) (r R, err error) {
 
-	ctx, cancel := context.WithTimeout(ctx, limit+slack)
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, limit+s.crowd+s.busy)
 	defer cancel()
-	if err = p.checkSilent(ctx, node, slack); err == nil {
+	if err = p.checkSilent(ctx, node, s.crowd); err == nil {
 		err = p.peers.conns.use(ctx, node, func(c *peerConn) (err error) {
 			ctx := ctx
 			if limit >= pingedFrom {
@@ -78,7 +97,7 @@ func callWithin[Q, R any](
 				}
 				defer c.longCalls.Release(1)
 				var stop func()
-				ctx, stop = whileAnswering(ctx, c.Client, pingTime(limit)+slack)
+				ctx, stop = whileAnswering(ctx, c.Client, Attempt+s.crowd+s.busy)
 				defer stop()
 			}
 			r, err = m.Call(ctx, c.Client, q)
@@ -91,37 +110,31 @@ func callWithin[Q, R any](
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) { // our caller has given up, which says nothing of the node
 		return r, err
 	}
-	silent := errors.Is(err, mgmt.ErrConnection) || err != nil && ctx.Err() != nil && !refusedBy(err)
-	p.peers.noteSilent(node, silent)
-	if silent {
-		err = errNotConnected
+	unanswered := errors.Is(err, mgmt.ErrConnection) || err != nil && ctx.Err() != nil && !refusedBy(err)
+	if !unanswered {
+		p.peers.noteSilent(node, false)
+		return r, err
 	}
-	return r, err
+	if time.Since(began) >= Attempt {
+		p.peers.noteSilent(node, true)
+	}
+	return r, errNotConnected
 }
 
 // checkSilent pings a node that did not answer a moment ago. A command of several steps would otherwise wait for a
 // frozen node at each of them.
-func (p *Pool) checkSilent(ctx context.Context, node string, slack time.Duration) error {
+func (p *Pool) checkSilent(ctx context.Context, node string, extra time.Duration) error {
 	if !p.peers.wasSilent(node) {
 		return nil
 	}
 	const limit = 200 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, limit+slack)
+	ctx, cancel := context.WithTimeout(ctx, limit+extra)
 	defer cancel()
 	_, err := call(ctx, p, node, mgmt.MemberPing, nil)
 	if err != nil && ctx.Err() != nil {
 		return errNotConnected
 	}
 	return err
-}
-
-// pingTime is how long a node may take for a ping during a call with this limit. Commands should not wait long for a
-// frozen node. But calls that may take an hour belong to background work, which is costly to begin again.
-func pingTime(limit time.Duration) time.Duration {
-	if limit >= time.Hour {
-		return 5 * Attempt
-	}
-	return Attempt
 }
 
 // whileAnswering returns a context that ends, with errNotConnected as its cause, when the daemon behind c no longer

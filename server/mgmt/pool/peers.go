@@ -150,7 +150,8 @@ func admitAll(string, uint64) error { return nil }
 
 // dialCalls makes a connection for calls to a node of the pool.
 func (ps *peers) dialCalls(ctx context.Context, node string) (*mgmt.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, Attempt)
+	alive, _ := ps.p.Alive(node)
+	ctx, cancel := context.WithTimeout(ctx, Attempt+slackFor(1, alive).busy)
 	defer cancel()
 	nc, err := ps.open(ctx, mgmt.KindPeer, node, ps.admit)
 	if err != nil {

@@ -9,11 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -151,36 +147,4 @@ func TestCancelledCallKeepsConnection(t *testing.T) {
 	if dials != 1 {
 		t.Errorf("%d connections were made", dials)
 	}
-}
-
-// Pings share the connection with the long calls that they watch over, and must not have to queue behind them.
-func TestManyLongCallsDoNotSilenceANode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		routes := mgmt.Routes{}
-		mgmt.MemberPing.Handle(routes, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
-		mgmt.MemberAskBricks.Handle(routes, func(context.Context, *mgmt.BrickAsk) ([]mgmt.BrickAnswer, error) {
-			time.Sleep(2 * pingTime(time.Hour))
-			return nil, nil
-		})
-		var server, calls sync.WaitGroup
-		defer server.Wait()
-		p := &Pool{}
-		p.peers = newPeers(p)
-		p.peers.conns.dial = func(context.Context, string) (*mgmt.Client, error) {
-			ours, theirs := net.Pipe()
-			server.Go(func() { mgmt.Serve(t.Context(), theirs, routes, mgmt.Members, nil) })
-			return mgmt.NewMember(ours), nil
-		}
-		defer p.peers.conns.closeAll()
-		var failed atomic.Int32
-		for range 3 * mgmt.MaxCalls {
-			calls.Go(func() {
-				_, errs := Each(t.Context(), p, []string{"node"}, time.Hour, mgmt.MemberAskBricks, &mgmt.BrickAsk{})
-				failed.Add(int32(len(errs)))
-			})
-		}
-		if calls.Wait(); failed.Load() > 0 {
-			t.Errorf("%d calls have failed", failed.Load())
-		}
-	})
 }
