@@ -13,30 +13,37 @@ import (
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
+// dispersedClient returns the client of a new dispersed set.
+func dispersedClient(t *testing.T, bricks, redundancy int) *client {
+	opts := xlator.Options{"bricks": fmt.Sprint(bricks), "redundancy": fmt.Sprint(redundancy)}
+	build := func(create xlator.New, below ...xlator.Xlator) xlator.Xlator {
+		x, err := create(xlator.Env{Name: "v"}, opts, below)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return x
+	}
+	c := &client{}
+	var links []xlator.Xlator
+	for range bricks {
+		opts["log-directory"] = t.TempDir()
+		link := build(faults.New, journal.Over(build(locks.New, build(fragment.New, build(mem.New))), nil, nil))
+		link.(*faults.Faults).SetClient(1)
+		links, c.links = append(links, link), append(c.links, link.(*faults.Faults))
+	}
+	c.Xlator = build(NewDisperse, links...)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
 func TestDispersedConformance(t *testing.T) {
 	for _, c := range []struct{ bricks, redundancy, offline int }{{3, 1, 0}, {5, 2, 2}, {6, 2, 0}} {
 		open := func(t *testing.T) xlator.Xlator {
-			opts := xlator.Options{"bricks": fmt.Sprint(c.bricks), "redundancy": fmt.Sprint(c.redundancy)}
-			build := func(create xlator.New, below ...xlator.Xlator) xlator.Xlator {
-				x, err := create(xlator.Env{Name: "v"}, opts, below)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return x
+			x := dispersedClient(t, c.bricks, c.redundancy)
+			for _, link := range x.links[:c.offline] {
+				link.SetDown(true)
 			}
-			var links []xlator.Xlator
-			for range c.bricks {
-				opts["log-directory"] = t.TempDir()
-				link := build(faults.New, journal.Over(build(locks.New, build(fragment.New, build(mem.New))), nil, nil))
-				link.(*faults.Faults).SetClient(1)
-				links = append(links, link)
-			}
-			x := build(NewDisperse, links...)
-			t.Cleanup(func() { x.Close() })
-			for _, link := range links[:c.offline] {
-				link.(*faults.Faults).SetDown(true)
-			}
-			return x
+			return x.Xlator
 		}
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			xlatortest.Run(t, open, append(without, xlatortest.Checksums)...)

@@ -214,8 +214,10 @@ func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 
 // Release forwards the request to every online child. A sync has to succeed on a quorum.
 func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
-	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply,
-		error) {
+	if q.SyncsAll() {
+		return r.syncFS(ctx, q)
+	}
+	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
 		return r.group.Children[i].Release(ctx, q)
 	})
 	ok := answers.OK()
@@ -225,17 +227,32 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if q.Binding && !r.group.Quorum.Binds(ok) {
 		return nil, fop.ErrDegraded
 	}
-	if q.SyncsAll() {
-		if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {
-			return nil, err
-		}
-	}
 	if q.Sync {
 		for _, it := range q.Items {
 			if err := r.leases.BlameUnsynced(ctx, it.GFID, ok); err != nil {
 				return nil, err
 			}
 		}
+	}
+	return answers.Of(ok.Lowest()), nil
+}
+
+// syncFS has the online children sync everything. Those that do have to be a quorum, and to have all of this client's
+// changes.
+func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	end := r.leases.BeginSyncFS()
+	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
+		return r.group.Children[i].Release(ctx, q)
+	})
+	ok := answers.OK()
+	if haveAll := end(ok); !haveAll || !r.group.Quorum.Met(ok) {
+		return nil, members.Worst([]error{answers.Worst(), members.ErrDown})
+	}
+	if q.Binding && !r.group.Quorum.Binds(ok) {
+		return nil, fop.ErrDegraded
+	}
+	if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {
+		return nil, err
 	}
 	return answers.Of(ok.Lowest()), nil
 }

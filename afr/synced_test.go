@@ -73,3 +73,44 @@ func TestSyncFSBlamesDurably(t *testing.T) {
 		}
 	})
 }
+
+// strandWrite writes to a new file while brick 0 is offline. Then brick 1 goes offline, and brick 0 returns.
+func strandWrite(t *testing.T, c *client) {
+	f, _ := create(t, c, "f")
+	defer f.Close()
+	time.Sleep(time.Minute)
+	c.links[0].SetDown(true)
+	write(t, f, 0, "x")
+	c.links[1].SetDown(true)
+	c.links[0].SetDown(false)
+}
+
+// A quorum that lacks a change cannot make it durable, whether or not its lease has ended.
+func TestSyncFSWaitsForTheOnlyCopy(t *testing.T) {
+	for kind, want := range map[string]syscall.Errno{"arbiter": syscall.ENOTCONN, "2+1": syscall.ENOTCONN, "three": 0} {
+		for _, pause := range []time.Duration{0, time.Minute} {
+			t.Run(kind+"/"+pause.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					var c *client
+					switch kind {
+					case "arbiter":
+						c = newBricks(t, 3).client(t, 1, xlator.Options{"arbiter-count": "1"})
+					case "2+1":
+						c = dispersedClient(t, 3, 1)
+					default:
+						c = newBricks(t, 3).client(t, 1, nil)
+					}
+					strandWrite(t, c)
+					time.Sleep(pause)
+					for i, want := range []syscall.Errno{want, 0, 0} { // offline, back, and offline again
+						c.links[1].SetDown(i != 1)
+						if err := xlator.SyncFS(ctx, c, req()); fop.Errno(err) != want {
+							t.Errorf("sync %d: %v, want %v", i, err, want)
+						}
+						time.Sleep(time.Minute)
+					}
+				})
+			})
+		}
+	}
+}

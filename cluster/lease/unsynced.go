@@ -12,8 +12,8 @@ import (
 //
 // So the client remembers which good copies have each unsynced change. That a brick is online says nothing about it.
 
-// unsynced has the copies of changes whose lease has ended, or lost those copies, before they could be synced. The zero
-// value is ready.
+// unsynced has the copies of changes whose lease has ended, or lost those copies, before they could be synced, and of
+// those that a SyncFS is waiting for. The zero value is ready.
 type unsynced struct {
 	mu sync.Mutex
 	// copies has each set of bricks that has some of those changes, with the count of additions when it was last added.
@@ -45,6 +45,35 @@ func (t *Table) beginSync() (end func(durable set)) {
 				delete(u.copies, copies)
 			}
 		}
+	}
+}
+
+// BeginSyncFS is beginSync for xlator.SyncFS, which also stands for the changes under the present leases. end reports
+// whether the children that have synced have all changes. A quorum need not: the arbiter and a stale brick are one.
+func (t *Table) BeginSyncFS() (end func(durable set) bool) {
+	u := &t.unsynced
+	for _, s := range t.reaper.all() {
+		s.in.mu.Lock()
+		if l := s.lease; l != nil {
+			for copies := range l.copies {
+				if t.group.HoldData(copies) { // otherwise keepOnly or LostPower has dealt with them
+					u.add(copies)
+				}
+			}
+		}
+		s.in.mu.Unlock()
+	}
+	synced := t.beginSync()
+	return func(durable set) bool {
+		synced(durable)
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		for copies := range u.copies {
+			if !t.group.HoldData(copies & durable) {
+				return false
+			}
+		}
+		return true
 	}
 }
 
