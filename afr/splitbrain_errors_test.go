@@ -104,6 +104,33 @@ func TestSplitBrainErrors(t *testing.T) {
 	}
 }
 
+// The kernel does not read a file whose size is 0, so a split-brain has to show the size of a copy that is not empty.
+func TestSplitBrainDoesNotLookEmpty(t *testing.T) {
+	for empty := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			bs := newBricks(t, 2)
+			c := bs.client(t, 1, xlator.Options{"read-subvolume-index": fmt.Sprint(empty)})
+			f, g := create(t, c, "f")
+			write(t, f, 0, "text")
+			f.Close()
+			time.Sleep(3 * time.Second)
+			if _, err := bs[empty].Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g}); err != nil {
+				t.Fatal(err)
+			}
+			bs.blameOn(t, 0, 1, g, changes.Data)
+			bs.blameOn(t, 1, 0, g, changes.Data)
+			r := c.Xlator.(*replicate)
+			r.leases.Forget(g)
+			for chosen, want := range map[int]uint64{-1: 4, empty: 0} {
+				r.reader.Chosen.Choose(g, chosen)
+				if a, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil || a.Iatt.Size != want {
+					t.Errorf("copy %d is empty, %d is chosen: %+v, %v; want %d bytes", empty, chosen, a, err, want)
+				}
+			}
+		})
+	}
+}
+
 // TestRenameBetweenStaleCopies: each brick was away while a name was made in one of two directories. No brick is right
 // about both, though all are up. They are healed, and then a file is moved from one to the other.
 func TestRenameBetweenStaleCopies(t *testing.T) {

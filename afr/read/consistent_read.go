@@ -84,11 +84,23 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 		if old := chosen & s.Marks.PossibleSources(changes.Data); old != 0 && s.Marks.ChangesLost() {
 			data = old // the new brick's copy is empty
 		}
+		// The kernel does not read a file that looks empty, so no program would get EIO.
+		data = cmp.Or(s.notEmpty(data&r.group.Storing()), data)
 	}
 	if meta == 0 {
 		meta = chosen
 	}
 	return data, meta, nil
+}
+
+// notEmpty returns the children in among whose copy has a size.
+func (s *Survey) notEmpty(among set) (found set) {
+	for i := range among.Each {
+		if s.Replies[i].Iatt.Size > 0 {
+			found |= quorum.Of(i)
+		}
+	}
+	return found
 }
 
 // readConsistent returns the reply of the preferred child in good, asking it again unless they all agree. If it fails,
