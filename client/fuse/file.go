@@ -188,6 +188,12 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if e := b.losses.tellThrough(h); e != 0 {
 		return 0, gofuse.Status(e)
 	}
+	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
+		if err := b.checkOtherWriteLocks(h.node.gfid, in.Fh); err != nil {
+			h.node.mixed.Store(true) // the kernel keeps the pages that it could not write
+			return 0, status(err)
+		}
+	}
 	known := h.node.newest()
 	if b.killsPrivileges(in, &known) {
 		if err := b.killCurrentPrivileges(h.node, &in.InHeader); err != nil {

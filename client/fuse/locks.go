@@ -109,6 +109,19 @@ func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
 	return err
 }
 
+// checkOtherWriteLocks is checkLocks for each open file of g, other than fh, that has an exclusive lock. The kernel
+// writes pages back through any file that has mapped them, and does not say which program changed them.
+func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
+	for _, l := range b.locks.On(g) {
+		if l.Handle != fh && l.Type == fop.LkWrite {
+			if err := b.checkLocks(g, l.Handle); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // rememberLock keeps what a program did to its locks for the next process.
 func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
 	b.locks.Record(n.gfid, fh, q)

@@ -172,3 +172,23 @@ func TestNewLockEndsLoss(t *testing.T) {
 		t.Error("the lock still counts as lost")
 	}
 }
+
+// The kernel writes a mapping back through any descriptor that has mapped the file, not just the one with the lock.
+func TestMappingNeedsItsLock(t *testing.T) {
+	h := newHolder(t, syscall.O_RDWR, false)
+	in := &gofuse.WriteIn{InHeader: header(h.n), Fh: h.openAs(h.n, syscall.O_RDWR, 10), WriteFlags: gofuse.WRITE_CACHE}
+	writeBack := func() gofuse.Status {
+		_, st := h.b.Write(nil, in, []byte("ours"))
+		return st
+	}
+	h.lost.Store(true)
+	h.ok(writeBack()) // a reader's lock protects no write
+	h.lost.Store(false)
+	h.ok(h.setLock(syscall.F_WRLCK))
+	h.ok(writeBack())
+	h.another(h.n, "theirs")
+	h.lost.Store(true)
+	if st, got := writeBack(), h.contentOf(h.a, "f"); st != gofuse.Status(syscall.EBADFD) || got != "theirs" {
+		t.Errorf("write-back: %v, and the file has %q; want EBADFD", st, got)
+	}
+}
