@@ -245,7 +245,7 @@ func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 		return r.group.Children[i].Release(ctx, q)
 	})
 	ok := answers.OK()
-	if haveAll := end(ok); !haveAll || !r.group.Quorum.Met(ok) {
+	if haveAll := end(ok); !haveAll || !r.group.Quorum.Met(ok) || q.EveryBrick && ok != r.group.All() {
 		return nil, members.Worst([]error{answers.Worst(), members.ErrDown})
 	}
 	if q.Binding && !r.group.Quorum.Binds(ok) {

@@ -67,6 +67,9 @@ func TestSyncFSBlamesDurably(t *testing.T) {
 		if err := xlator.SyncFS(ctx, c, req()); err != nil || !synced.Load() {
 			t.Errorf("SyncFS: %v; the blame for the file and its name is synced: %v", err, synced.Load())
 		}
+		if _, err := c.Release(ctx, &fop.ReleaseReq{Req: req(), Sync: true, EveryBrick: true}); !fop.IsDown(err) {
+			t.Errorf("a sync of every brick: %v, want ENOTCONN", err)
+		}
 		c.links[1].SetDown(true)
 		if err := xlator.SyncFS(ctx, c, req()); fop.Errno(err) != syscall.ENOTCONN {
 			t.Errorf("without a quorum: %v, want ENOTCONN", err)

@@ -217,7 +217,7 @@ func (d *distribute) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 		return it.Entry
 	})) {
 		for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.ReleaseReply, error) {
-			return d.vol.Subs[i].Release(ctx, &fop.ReleaseReq{Req: q.Req, Sync: true})
+			return d.vol.Subs[i].Release(ctx, &fop.ReleaseReq{Req: q.Req, Sync: true, EveryBrick: q.EveryBrick})
 		}) {
 			if a.Err != nil {
 				failed = a.Err

@@ -154,7 +154,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	}
 	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
-	defer b.noteUnsyncedAttrs(n)
+	defer b.unsynced.addAttrs(n.gfid)
 	var post fop.Iatt
 	if in.Valid&gofuse.FATTR_SIZE != 0 {
 		t := &fop.TruncateReq{Req: b.reqForData(&in.InHeader, n), GFID: n.gfid, Size: in.Size}

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // sync, syncfs and umount are barriers: they return when the bricks have everything that was acknowledged before.
@@ -25,18 +24,13 @@ import (
 // that is never read, and that the kernel frees at the unmount. Older kernels do not send SYNCFS even then, which is
 // why a throwaway filesystem tries it first.
 
-// syncFS is syncfs(2). It has the bricks flush their disks, unless this mount has changed nothing since the last time.
+// syncFS is syncfs(2).
 func (b *Bridge) syncFS() error {
-	began, changes := time.Now(), b.nodes.clock.Load()
 	if err := b.journal.await(); err != nil {
 		return err
 	}
-	if changes != b.synced.Load() {
-		if err := xlator.SyncFS(background, b.top, fop.Req{Caller: &fop.Caller{}}); err != nil {
-			return err
-		}
-		b.synced.Store(changes)
-		b.syncedAt.Set(began)
+	if err := b.syncBricks(); err != nil {
+		return err
 	}
 	if losses := b.losses.count.Load(); b.syncedLosses.Swap(losses) != losses {
 		b.losses.tell(fop.GFID{}) // that of rolledBack, which the mount's next process would report again

@@ -91,7 +91,7 @@ func DefaultOptions() Options {
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are
 // called concurrently.
 //
-// Lock order: losses.mu and journal.mu before Memory.mu and nodeTable.mu.
+// Lock order: losses.mu, unsyncedList.mu and journal.mu before Memory.mu and nodeTable.mu.
 // Otherwise none of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu,
 // which is held across Readdirp: the kernel reads one open directory at a time. node.accessing, node.buffered and
 // fileHandle.borrowed exist to be held across fops, and come before all others.
@@ -112,19 +112,17 @@ type Bridge struct {
 	unopened unopenedTable
 	locks    fop.LockTable // of programs, for memory
 	losses   losses
+	unsynced unsyncedList
 	journal  journal
 	pauses   pauses
-	// synced and syncedLosses are nodeTable.clock and losses.count as of the last syncFS.
+	// synced and syncedLosses are nodeTable.clock as of the last syncBricks, and losses.count as of the last syncFS.
 	synced, syncedLosses atomic.Uint64
-	syncedAt             xlator.Instant // when that began
-	written              xlator.Instant // the latest node.written
-	unmounting           atomic.Bool    // this process has unmounted the filesystem itself
+	unmounting           atomic.Bool // this process has unmounted the filesystem itself
 
 	accesses accessSet
 
 	writeback      bool // the kernel collects writes; set by Mount
 	lastPageAtRisk bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
-	inherited      inheritedFiles
 	resumed        bool // the kernel may have pages that an earlier process gave it; set by takeOver
 
 	places   int64        // MountOptions.MaxBackground; set by Mount
@@ -171,7 +169,10 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.groups.init(opts.GroupsTimeout)
 	b.notices.init()
 	b.accesses.at = map[*node]fop.Time{}
+	b.unsynced.init(b.memory)
+	b.memory.watchCrashes(func() { b.rolledBack(isInherited) })
 	top.Watch(b.event)
+	b.lists.Go(b.keepSyncing)
 	b.wg.Go(b.sendNotices)
 	b.wg.Go(b.pruneNodes)
 	b.wg.Go(b.keepReplaying)

@@ -259,10 +259,10 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	began := time.Now()
+	_, last := b.unsynced.get(h.node.gfid)
 	_, err := h.dir.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
 	if err == nil {
-		h.node.synced.Set(began)
+		b.unsynced.remove(last, h.node.gfid)
 	}
 	if e := b.losses.tell(h.node.gfid); e != 0 {
 		return gofuse.Status(e)

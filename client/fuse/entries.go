@@ -122,7 +122,7 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 	}
 	done := do()
 	for _, at := range names {
-		b.noteUnsynced(at.dir)
+		b.unsynced.add(at.dir.gfid)
 	}
 	if done.fileLinks {
 		b.renamed.files.Add(1)

@@ -249,7 +249,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			"gfid", h.node.gfid.String(), "reason", err)
 	}
 	if (h.flags|q.Flags)&syscall.O_DSYNC == 0 {
-		b.noteUnsynced(h.node)
+		b.unsynced.add(h.node.gfid)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
@@ -323,7 +323,6 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
 		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
 	}
-	b.judgeInherited(h.node.gfid, false)
 	if e := b.losses.tellAtClose(h); e != 0 {
 		return gofuse.Status(e)
 	}
@@ -376,14 +375,13 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	began := time.Now()
-	// node.synced stands for attributes too, so the first fdatasync after a change of them has to be an fsync.
-	datasync := in.FsyncFlags&1 != 0 && !h.node.attrsSet.Get().After(h.node.synced.Get())
+	unsynced, last := b.unsynced.get(h.node.gfid)
+	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
+	datasync := in.FsyncFlags&1 != 0 && unsynced.attrs == 0
 	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: datasync})
 	if err == nil {
-		h.node.synced.Set(began)
+		b.unsynced.remove(last, h.node.gfid)
 	}
-	b.judgeInherited(h.node.gfid, err == nil && !datasync)
 	if e := b.losses.tellThrough(h); e != 0 {
 		return gofuse.Status(e)
 	}
@@ -400,7 +398,7 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
-	defer b.noteUnsynced(h.node)
+	defer b.unsynced.add(h.node.gfid)
 	_, err := h.file.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
@@ -447,7 +445,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	if err != nil {
 		return 0, status(err)
 	}
-	b.noteUnsynced(dst.node)
+	b.unsynced.add(dst.node.gfid)
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

@@ -11,7 +11,6 @@ import (
 	"math"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -28,7 +27,8 @@ import (
 //	0  magic                                     40   how many records were ever used
 //	8  length of the kernel's first request      48   the kernel's first request
 //	16 key of GFIDs                              1024 exchanges of names
-//	32 number of the newest graph                4088 the filesystem's device number
+//	32 number of the newest graph                4080 1 if a brick's crash is still to be handled
+//	                                             4088 the filesystem's device number
 //
 // Records of recordSize bytes follow:
 //
@@ -53,7 +53,7 @@ type Memory struct {
 	losses map[fop.GFID]int   // guarded by mu: records of losses
 	bricks map[fop.GFID]int   // guarded by mu: records of bricks
 
-	sawCrash atomic.Bool // this process has met a brick that has lost power since the mount last met it
+	onCrash func() // guarded by mu: see watchCrashes
 }
 
 const (
@@ -70,6 +70,8 @@ const (
 	recordSize      = 64
 	// memoryRecords bounds what is remembered; files and locks beyond it are lost with the process.
 	memoryRecords = 1 << 20
+	// memoryCrashed is where a crash is noted until the function of watchCrashes has returned.
+	memoryCrashed = memoryHead - 16
 	// memoryDev is where the device number is; 0: an earlier version made the mount.
 	memoryDev = memoryHead - 8
 )
@@ -79,11 +81,12 @@ const (
 	recordFile = iota + 1
 	recordDir
 	recordLock
-	recordLoss  // of which no program has heard
-	recordBrick // its GFID is a hash of the brick's name, and its number that of the brick's last crash
+	recordLoss     // of which no program has heard
+	recordBrick    // its GFID is a hash of the brick's name, and its number that of the brick's last crash
+	recordUnsynced // an inode on the unsyncedList
 )
 
-// record is an open file, an open directory, a lock, a loss, or a brick.
+// record is an open file, an open directory, a lock, a loss, a brick, or an unsynced inode.
 type record struct {
 	kind   uint32
 	flags  uint32
@@ -161,6 +164,7 @@ func loadMemory(data []byte) (m *Memory, err error) {
 			m.losses[r.gfid] = m.top
 		case recordBrick:
 			m.bricks[r.gfid] = m.top
+		case recordUnsynced:
 		default:
 			m.free = append(m.free, m.top)
 		}
@@ -378,6 +382,7 @@ func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
 func (m *Memory) NoteCrash(brick string, crash uint64) {
 	hash := sha256.Sum256([]byte(brick))
 	key := fop.GFID(hash[:])
+	defer m.handleCrash()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch i, known := m.bricks[key]; {
@@ -387,9 +392,70 @@ func (m *Memory) NoteCrash(brick string, crash uint64) {
 			m.bricks[key] = i
 		}
 	case crash != 0 && crash != m.read(i).number:
-		m.sawCrash.Store(true)
+		m.data[memoryCrashed] = 1
 		binary.NativeEndian.PutUint64(m.at(i)[8:], crash)
 	}
+}
+
+// watchCrashes has f called when a brick turns out to have crashed. If that has happened already, it calls f now: a
+// process connects before it has a Bridge, and may die in between.
+func (m *Memory) watchCrashes(f func()) {
+	m.mu.Lock()
+	m.onCrash = f
+	m.mu.Unlock()
+	m.handleCrash()
+}
+
+// handleCrash calls the function of watchCrashes, if there is one and a crash is noted.
+func (m *Memory) handleCrash() {
+	m.mu.Lock()
+	f, noted := m.onCrash, m.data != nil && m.data[memoryCrashed] != 0
+	m.mu.Unlock()
+	if f != nil && noted {
+		f()
+		m.setCrashed(0)
+	}
+}
+
+// setCrashed writes the byte at memoryCrashed.
+func (m *Memory) setCrashed(to byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data != nil {
+		m.data[memoryCrashed] = to
+	}
+}
+
+// addUnsynced records an unsynced inode. It returns the record's place, or -1 if there is none.
+func (m *Memory) addUnsynced(g fop.GFID) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data == nil {
+		return -1
+	}
+	return m.add(&record{kind: recordUnsynced, gfid: g})
+}
+
+// dropUnsynced takes a result of addUnsynced, and frees that record.
+func (m *Memory) dropUnsynced(i int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data != nil && i >= 0 {
+		m.drop(i)
+	}
+}
+
+// unsynced returns the unsynced inodes with the places of their records.
+func (m *Memory) unsynced() map[fop.GFID]int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := map[fop.GFID]int{}
+	for i := range m.top {
+		if r := m.read(i); r.kind == recordUnsynced {
+			all[r.gfid] = i
+		}
+	}
+	return all
 }
 
 // untold returns the losses of which no program has heard.
@@ -403,7 +469,7 @@ func (m *Memory) untold() map[fop.GFID]syscall.Errno {
 	return all
 }
 
-// left returns what the last process had open, and the locks of programs.
+// left returns what is open, and the locks of programs. At first, that is what the last process has left.
 func (m *Memory) left() (open, locks []record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -58,9 +58,6 @@ type node struct {
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
-	// written is when it was last changed without a sync, attrsSet the same for attributes alone, and synced when the
-	// last successful fsync began. See rollback.go.
-	written, attrsSet, synced xlator.Instant
 	// mapped is set once the kernel wrote pages that programs had changed in a mapping.
 	mapped atomic.Bool
 	acl    atomic.Pointer[knownACL]
@@ -441,28 +438,29 @@ func (t *nodeTable) add(gfid fop.GFID) *node {
 	return n
 }
 
-// forget takes back count lookups; gone: the kernel does not know the node any more.
-func (t *nodeTable) forget(id, count uint64) (gfid fop.GFID, gone bool) {
+// forget takes back count lookups. It returns the node if the kernel does not know it any more.
+func (t *nodeTable) forget(id, count uint64) *node {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.byID[id]
 	if n == nil || id == gofuse.FUSE_ROOT_ID {
-		return gfid, false
+		return nil
 	}
 	n.lookups -= min(count, n.lookups)
 	if n.lookups > 0 {
-		return gfid, false
+		return nil
 	}
 	delete(t.byID, id)
 	delete(t.renumbered, n.gfid)
 	t.lost = max(t.lost, n.changes.Load())
-	return n.gfid, true
+	return n
 }
 
 // Forget is the kernel dropping an inode from its cache.
 func (b *Bridge) Forget(id, count uint64) {
-	if gfid, gone := b.nodes.forget(id, count); gone {
-		b.notices.addForgotten(gfid)
+	if n := b.nodes.forget(id, count); n != nil {
+		b.unsynced.forgotten(n)
+		b.notices.addForgotten(n.gfid)
 	}
 }
 

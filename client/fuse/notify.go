@@ -143,7 +143,7 @@ func (q *noticeQueue) take() (forgets []fop.GFID, invalid map[fop.GFID]struct{})
 func (b *Bridge) event(e xlator.Event) {
 	switch e.Kind {
 	case xlator.Rollback:
-		b.rolledBack(e.Lost)
+		b.rolledBack(anyInode)
 	case xlator.Invalidate:
 		if n := b.nodes.find(e.GFID); n != nil {
 			n.stale()

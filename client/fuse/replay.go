@@ -157,11 +157,12 @@ func (r *replay) try(batch []*pending) error {
 		}
 		r.b.lose(&p.unsentChange, err) // first, so that a crash leaves either the change or its loss
 	}
-	r.b.written.Set(time.Now()) // even if the kernel has forgotten the inodes
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
 		if n := r.b.nodes.find(g); n != nil {
 			n.stale() // a listing from before the change may still be around
-			r.b.noteUnsynced(n)
+		}
+		if !g.IsZero() {
+			r.b.unsynced.addAttrs(g)
 		}
 	}
 	for _, p := range batch {

@@ -75,11 +75,7 @@ func (b *Bridge) takeOver() {
 	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
 	open, locks := b.memory.left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
-	b.inherited.left = map[fop.GFID]bool{}
 	for _, r := range open {
-		if r.kind == recordFile && r.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-			b.inherited.left[r.gfid] = true
-		}
 		b.unopened.numbers[r.gfid] = append(b.unopened.numbers[r.gfid], r.number)
 		b.unopened.left[r.number] = &unopened{record: r}
 	}
@@ -490,6 +486,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	if m.device, err = resume(file, b, opts); err != nil {
 		return nil, fmt.Errorf("resuming the mount on %s: %w", dir, err)
 	}
-	b.lists.Go(func() { b.reopenAll(); b.syncInherited() })
+	b.lists.Go(b.reopenAll)
+	b.lists.Go(b.retrySyncInherited)
 	return m, nil
 }

@@ -30,12 +30,17 @@ type survivor struct {
 type brick struct {
 	xlator.Pass
 	away      atomic.Bool
+	degraded  atomic.Bool // stands for a set of which one brick is offline
+	exhausted atomic.Bool // has no descriptors left
 	forgetful atomic.Bool // refuses to give locks back
 }
 
 func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if b.away.Load() {
 		return nil, syscall.ENOTCONN
+	}
+	if b.exhausted.Load() {
+		return nil, syscall.EMFILE
 	}
 	r, err := b.Pass.Open(ctx, q)
 	if err == nil && b.forgetful.Load() {
@@ -49,6 +54,13 @@ func (b *brick) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opendir
 		return nil, syscall.ENOTCONN
 	}
 	return b.Pass.Opendir(ctx, q)
+}
+
+func (b *brick) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if b.away.Load() || b.degraded.Load() && q.EveryBrick {
+		return nil, syscall.ENOTCONN
+	}
+	return b.Pass.Release(ctx, q)
 }
 
 func newSurvivor(t *testing.T) *survivor {

@@ -1,124 +1,176 @@
 package fuse
 
 import (
-	"maps"
+	"cmp"
 	"path"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Bricks that lose power forget unsynced changes that have already left the journal. If no other brick has them, a
 // program that was only paused meanwhile would carry on, and get success from close and fsync for a file with a hole in
-// it. So each file and directory that this mount changed shortly before counts as having lost a change (losses.go). We
-// know neither which changes had reached the disks nor which set a file is on, so some of them are in fact intact.
+// it. So after such a rollback each inode on the unsyncedList counts as having lost a change (losses.go). We know
+// neither which changes had reached the disks nor which set a file is on, so some of them are in fact intact.
+//
+// Age proves nothing, since this machine may have slept through the power failure. So the mount keeps the list short by
+// syncing.
+//
+// The replica sets do not know which bricks have the changes of the mount's previous process. Until these inherited
+// changes are synced, any brick's crash therefore counts as their rollback.
 
-// flushedWithin is how long a write is assumed to stay in a server's page cache at most. Linux starts to write after 30
-// s.
-const flushedWithin = 2 * time.Minute
+// syncPeriod is how often the mount looks for inodes that have stayed unsynced. Linux starts to write after 30 s, so
+// the bricks have little left to do for them.
+const syncPeriod = time.Minute
 
-// noteUnsynced is called after a change of n that is not durable yet.
-func (b *Bridge) noteUnsynced(n *node) {
-	now := time.Now()
-	n.written.Set(now)
-	b.written.Set(now)
-}
-
-// noteUnsyncedAttrs is noteUnsynced for a change that fdatasync need not cover.
-func (b *Bridge) noteUnsyncedAttrs(n *node) {
-	n.attrsSet.Set(time.Now())
-	b.noteUnsynced(n)
-}
-
-// rolledBack handles xlator.Rollback for bricks that were lost at the given time.
-func (b *Bridge) rolledBack(lost time.Time) {
-	mayBeLost := func(at time.Time) bool { return at.After(lost.Add(-flushedWithin)) && at.After(b.syncedAt.Get()) }
-	if mayBeLost(b.written.Get()) {
-		b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs, which also stands for inodes that the kernel has forgotten
-	}
-	var affected []*node
-	b.nodes.mu.RLock()
-	for _, n := range b.nodes.byID {
-		if at := n.written.Get(); mayBeLost(at) && at.After(n.synced.Get()) {
-			n.written.Clear()
-			affected = append(affected, n)
-		}
-	}
-	b.nodes.mu.RUnlock()
-	for _, n := range affected {
-		b.reportRollback(n)
-	}
-}
-
-func (b *Bridge) reportRollback(n *node) {
-	b.log.Error("the servers lost power, and may have lost unsynced changes", "path", n.lastPath(),
-		"gfid", n.gfid.String())
-	b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
-}
-
-// A process that takes the mount up knows neither what its predecessor has left unsynced nor which bricks have it. So
-// it syncs each file that is open for writing. If it meets a brick that has lost power before that has succeeded, the
-// file counts as having lost a change.
-
-// inheritedFiles are those files, until they are synced or reported.
-type inheritedFiles struct {
-	mu   sync.Mutex
-	left map[fop.GFID]bool // guarded by mu
-}
-
-// judgeInherited is called before a program hears whether g has lost a change. synced says that g has just been synced.
-func (b *Bridge) judgeInherited(g fop.GFID, synced bool) {
-	b.inherited.mu.Lock()
-	defer b.inherited.mu.Unlock()
-	if b.inherited.left[g] && b.memory.sawCrash.Load() {
-		b.reportRollback(b.nodes.ensure(g))
-	} else if !synced {
+// rolledBack reports the unsynced inodes that match as having lost a change. It does not block.
+func (b *Bridge) rolledBack(matches func(unsyncedInode) bool) {
+	affected, last := b.unsynced.find(matches)
+	if len(affected) == 0 {
 		return
 	}
-	delete(b.inherited.left, g)
+	b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
+	for _, g := range affected {
+		if g.IsZero() {
+			b.log.Error("the servers lost power, and may have lost unsynced changes of more files than can be named")
+			continue
+		}
+		u, _ := b.unsynced.get(g)
+		b.log.Error("the servers lost power, and may have lost unsynced changes",
+			"path", lastPath(cmp.Or(b.nodes.find(g).lastName(), u.name)), "gfid", g.String())
+		b.lose(&unsentChange{GFID: g}, syscall.EIO)
+	}
+	b.unsynced.remove(last, affected...)
 }
 
-// syncInherited returns when no inherited file is left, or at the unmount.
-func (b *Bridge) syncInherited() {
-	for b.mounted.Err() == nil {
-		b.inherited.mu.Lock()
-		left := slices.Collect(maps.Keys(b.inherited.left))
-		b.inherited.mu.Unlock()
-		if len(left) == 0 {
-			return
-		}
-		for _, g := range left {
-			if b.mounted.Err() == nil {
-				b.judgeInherited(g, !fop.IsDown(b.syncInode(g)))
-			}
-		}
-		select {
-		case <-b.mounted.Done():
-		case <-time.After(reopenPause):
-		}
-	}
-}
-
-func (b *Bridge) syncInode(g fop.GFID) error {
-	q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
-	if err != nil {
-		return err
-	}
-	defer r.File.Close()
-	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: q}); err != nil && !fop.IsDown(err) {
-		b.lose(&unsentChange{GFID: g}, err) // a disk reports its failure only once
-	}
-	return err
-}
-
-// lastPath returns the path that the lastName of n and of its ancestors make up.
-func (n *node) lastPath() (p string) {
-	for at := n.lastName(); at != nil && len(p) < syscall.PathMax; at = at.dir.lastName() {
+// lastPath returns the path that a name and the lastName of its ancestors make up.
+func lastPath(at *entry) (p string) {
+	for ; at != nil && len(p) < syscall.PathMax; at = at.dir.lastName() {
 		p = path.Join("/", at.name, p)
 	}
 	return p
 }
+
+// keepSyncing syncs the bricks whenever an inode has been left unsynced for a whole syncPeriod, or many are unsynced.
+// It returns at the unmount.
+func (b *Bridge) keepSyncing() {
+	var before uint64 // the number of the latest change one period ago
+	for {
+		select {
+		case <-b.mounted.Done():
+			return
+		case <-b.unsynced.crowded:
+		case <-time.After(syncPeriod):
+			old, last := b.unsynced.find(func(u unsyncedInode) bool { return u.change <= before })
+			if before = last; len(old) == 0 {
+				continue
+			}
+		}
+		if err := b.syncBricks(); isDiskFailure(err) {
+			b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
+		}
+	}
+}
+
+// isDiskFailure reports whether a sync may have failed for lost data. A later one would not say so again.
+func isDiskFailure(err error) bool { return fop.Errno(err) == syscall.EIO || fop.IsFull(err) }
+
+// syncBricks has the bricks flush their disks, unless this mount has changed nothing since the last time. It does not
+// wait for retained changes, whose inodes the replay lists again.
+func (b *Bridge) syncBricks() error {
+	if err := b.syncInherited(); err != nil {
+		return err
+	}
+	changes := b.nodes.clock.Load()
+	inodes, last := b.unsynced.find(anyInode)
+	if len(inodes) == 0 && changes == b.synced.Load() {
+		return nil
+	}
+	if err := xlator.SyncFS(b.mounted, b.top, fop.Req{Caller: &fop.Caller{}}); err != nil {
+		return err
+	}
+	b.synced.Store(changes)
+	b.unsynced.remove(last, inodes...)
+	return nil
+}
+
+// retrySyncInherited calls syncInherited ever more rarely, until that succeeds or keepSyncing is just as quick. The
+// first pause lets the remaining bricks connect.
+func (b *Bridge) retrySyncInherited() {
+	for pause := reconnectTime; pause < syncPeriod; pause *= 2 {
+		select {
+		case <-b.mounted.Done():
+			return
+		case <-time.After(pause):
+		}
+		if b.syncInherited() == nil {
+			return
+		}
+	}
+}
+
+// syncInherited makes the inherited changes durable. One sync does that if it reaches every brick. While it does not,
+// we sync the inodes themselves, since that fails for those whose good copies are offline.
+func (b *Bridge) syncInherited() error {
+	inodes, last := b.unsynced.find(isInherited)
+	for some := range slices.Chunk(inodes, reopening) {
+		_, err := b.top.Release(b.mounted, &fop.ReleaseReq{Req: ownRequest(), Sync: true, EveryBrick: true})
+		if err == nil {
+			b.unsynced.remove(last, inodes...)
+			return nil
+		}
+		if err := cmp.Or(b.mounted.Err(), b.syncEach(some, last)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// syncEach syncs inodes in parallel, whose changes are numbered up to last. It fails if one of them stays unsynced.
+func (b *Bridge) syncEach(inodes []fop.GFID, last uint64) (err error) {
+	for i, r := range xlator.Each(len(inodes), func(i int) (struct{}, error) {
+		return struct{}{}, unlessGone(b.syncInode(inodes[i]))
+	}) {
+		if err = cmp.Or(err, r.Err); r.Err == nil {
+			b.unsynced.remove(last, inodes[i])
+		}
+	}
+	return err
+}
+
+// syncInode makes an inode of any type durable.
+func (b *Bridge) syncInode(g fop.GFID) error {
+	if g.IsZero() { // see unsyncedList.shorten
+		return xlator.SyncFS(b.mounted, b.top, ownRequest())
+	}
+	r, err := b.top.Stat(background, &fop.StatReq{Req: ownRequest(), GFID: g}) // it needs a good copy
+	switch {
+	case err != nil:
+		return err
+	case r.Iatt.Type == fop.TypeReg:
+		return b.syncFile(g)
+	case r.Iatt.IsDir():
+		return syncDir(background, b.top, ownRequest(), g)
+	}
+	return xlator.SyncFS(b.mounted, b.top, ownRequest()) // it cannot be opened
+}
+
+// syncFile returns nil if it has made a regular file durable, or has noted for programs that the disks failed to.
+func (b *Bridge) syncFile(g fop.GFID) error {
+	r, err := b.top.Open(background, &fop.OpenReq{Req: ownRequest(), GFID: g})
+	if err != nil {
+		return err
+	}
+	defer r.File.Close()
+	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: ownRequest()}); isDiskFailure(err) {
+		b.lose(&unsentChange{GFID: g}, err)
+		return nil
+	}
+	return err
+}
+
+// ownRequest returns the header of a request that no program has made.
+func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }

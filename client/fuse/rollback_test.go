@@ -2,9 +2,12 @@ package fuse
 
 import (
 	"context"
+	"log/slog"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -25,7 +28,7 @@ func TestRollbackOfDirectories(t *testing.T) {
 	s.mknod(s.a, "unsynced")
 	s.mknod(s.z, "synced")
 	s.ok(s.fsyncDir(s.z))
-	s.b.rolledBack(time.Now())
+	s.b.rolledBack(anyInode)
 	got := [...]gofuse.Status{s.fsyncDir(s.a), s.fsyncDir(s.a), s.fsyncDir(s.z), status(s.b.syncFS()),
 		status(s.b.syncFS())}
 	if want := [...]gofuse.Status{gofuse.EIO, 0, 0, gofuse.EIO, 0}; got != want {
@@ -37,7 +40,7 @@ func TestRollbackSparesWhatIsSynced(t *testing.T) {
 	s := newSite(t)
 	s.mknod(s.a, "f")
 	s.ok(status(s.b.syncFS()))
-	s.b.rolledBack(time.Now())
+	s.b.rolledBack(anyInode)
 	s.ok(s.fsyncDir(s.a))
 	s.ok(status(s.b.syncFS()))
 }
@@ -83,7 +86,7 @@ func TestRollbackOfReplayedChange(t *testing.T) {
 		t.Fatal("the file is not forgotten")
 	}
 	s.b.sendUnsent()
-	s.b.rolledBack(time.Now())
+	s.b.rolledBack(anyInode)
 	if err := s.b.syncFS(); fop.Errno(err) != syscall.EIO {
 		t.Errorf("syncfs: %v, want EIO", err)
 	}
@@ -92,12 +95,118 @@ func TestRollbackOfReplayedChange(t *testing.T) {
 // syncfs reports a power loss once, in whichever process of the mount.
 func TestRollbackOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
-	s.written.Set(time.Now())
-	s.rolledBack(time.Now())
+	s.unsynced.add(fop.GFID{})
+	s.rolledBack(anyInode)
 	for _, want := range []syscall.Errno{syscall.EIO, 0} {
 		s.next()
 		if err := s.syncFS(); fop.Errno(err) != want {
 			t.Errorf("syncfs: %v, want %v", err, want)
 		}
+	}
+}
+
+// fsync opens a file in the root by its name, and syncs it.
+func (s *survivor) fsync(name string) gofuse.Status {
+	var found gofuse.EntryOut
+	var opened gofuse.OpenOut
+	s.ok("lookup", s.Lookup(nil, new(s.ask(1)), name, &found))
+	s.ok("open", s.Open(nil, &gofuse.OpenIn{InHeader: s.ask(found.NodeId)}, &opened))
+	return s.Fsync(nil, &gofuse.FsyncIn{InHeader: s.ask(found.NodeId), Fh: opened.Fh})
+}
+
+// save creates a file in the root, writes to it and closes it.
+func (s *survivor) save(name string) (node uint64) {
+	node, fh := s.create(name, syscall.O_WRONLY)
+	_, st := s.Write(nil, &gofuse.WriteIn{InHeader: s.ask(node), Fh: fh}, []byte("x"))
+	s.ok("write", st)
+	s.Release(nil, &gofuse.ReleaseIn{InHeader: s.ask(node), Fh: fh})
+	return node
+}
+
+// A failed open during the outage is enough to make the kernel forget a file.
+func TestRollbackOfForgottenFile(t *testing.T) {
+	s := newSurvivor(t)
+	var log strings.Builder
+	s.log = slog.New(slog.NewTextHandler(&log, nil))
+	s.Forget(s.save("f"), 1)
+	s.rolledBack(anyInode)
+	if st := s.fsync("f"); st != gofuse.EIO || !strings.Contains(log.String(), "path=/f ") {
+		t.Errorf("fsync: %v, want EIO, and the path in the log:\n%s", st, &log)
+	}
+}
+
+// The mount syncs by itself. If it cannot, a change is reported however old it is.
+func TestRollbackOfOldChange(t *testing.T) {
+	for offline, want := range map[bool]gofuse.Status{false: gofuse.OK, true: gofuse.EIO} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSurvivor(t)
+			s.save("f")
+			s.top.away.Store(offline)
+			time.Sleep(5*syncPeriod + time.Second)
+			s.rolledBack(anyInode)
+			s.top.away.Store(false)
+			if st := s.fsync("f"); st != want {
+				t.Errorf("offline %v: fsync: %v, want %v", offline, st, want)
+			}
+		})
+	}
+}
+
+// noteCrash has a brick turn out to have crashed.
+func noteCrash(m *Memory) { m.NoteCrash("b", 0); m.NoteCrash("b", 1) }
+
+// A file was closed before the mount's process restarted. Any crash counts as its rollback, until it is really synced.
+func TestRollbackOfInheritedChange(t *testing.T) {
+	for _, c := range []struct {
+		degraded, exhausted bool
+		syncFS, fsync       syscall.Errno
+	}{{false, true, 0, 0}, {true, false, 0, 0}, {true, true, syscall.EMFILE, syscall.EIO}} {
+		s := newSurvivor(t)
+		s.save("f")
+		s.next()
+		s.top.degraded.Store(c.degraded)
+		s.top.exhausted.Store(c.exhausted)
+		err := s.syncFS()
+		s.top.exhausted.Store(false)
+		s.save("new")
+		noteCrash(s.memory)
+		if st := s.fsync("f"); fop.Errno(err) != c.syncFS || st != gofuse.Status(c.fsync) {
+			t.Errorf("%+v: syncfs: %v; fsync after the crash: %v", c, err, st)
+		}
+		s.ok("fsync of a file whose set has told of no rollback", s.fsync("new"))
+	}
+}
+
+// A process may meet the crashed brick, and die before it has a Bridge.
+func TestCrashWaitsForABridge(t *testing.T) {
+	s := newSurvivor(t)
+	s.save("f")
+	s.memory.watchCrashes(nil)
+	noteCrash(s.memory)
+	s.next()
+	s.save("later")
+	s.next()
+	if f, later := s.fsync("f"), s.fsync("later"); f != gofuse.EIO || !later.Ok() {
+		t.Errorf("fsync: %v, want EIO; of a file from after the crash: %v", f, later)
+	}
+}
+
+// A list that no sync shortens keeps the open files, and remembers that it is incomplete.
+func TestUnsyncedListIsBounded(t *testing.T) {
+	m, open := privateMemory(), fop.NewGFID()
+	defer m.Close()
+	m.remember(record{kind: recordFile, gfid: open})
+	var l unsyncedList
+	l.init(m)
+	l.add(open)
+	for range mostUnsynced {
+		l.add(fop.NewGFID())
+	}
+	all, _ := l.find(anyInode)
+	if len(all) >= mostUnsynced || len(m.unsynced()) != len(all) || len(l.crowded) == 0 {
+		t.Errorf("%d inodes, %d records, %d requests for a sync", len(all), len(m.unsynced()), len(l.crowded))
+	}
+	if !slices.Contains(all, open) || !slices.Contains(all, fop.GFID{}) {
+		t.Error("the open file or the zero GFID is missing")
 	}
 }

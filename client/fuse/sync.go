@@ -28,15 +28,21 @@ type syncedDirs struct{ xlator.Pass }
 func (s *syncedDirs) after(ctx context.Context, q *fop.Req, err error, dirs ...fop.GFID) error {
 	own := fop.Req{Caller: &fop.Caller{Time: q.Caller.Time}} // the program may not be allowed to read them
 	for _, g := range slices.Compact(dirs) {
-		var r *xlator.OpendirReply
 		if err == nil {
-			r, err = s.Child.Opendir(ctx, &fop.OpendirReq{Req: own, GFID: g})
-		}
-		if err == nil {
-			_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: own})
-			r.Dir.Close()
+			err = syncDir(ctx, s.Child, own, g)
 		}
 	}
+	return err
+}
+
+// syncDir opens the directory g, and syncs it.
+func syncDir(ctx context.Context, x xlator.Xlator, q fop.Req, g fop.GFID) error {
+	r, err := x.Opendir(ctx, &fop.OpendirReq{Req: q, GFID: g})
+	if err != nil {
+		return err
+	}
+	defer r.Dir.Close()
+	_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: q})
 	return err
 }
 

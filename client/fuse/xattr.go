@@ -116,7 +116,7 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
-	defer b.noteUnsyncedAttrs(n)
+	defer b.unsynced.addAttrs(n.gfid)
 	if name == fop.ACLAccess { // it sets the mode like chmod, but the brick does it with root's rights
 		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
 		if err == nil && losesSetgid(&r.Iatt, in.Pid) {
@@ -156,7 +156,7 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
-	defer b.noteUnsyncedAttrs(n)
+	defer b.unsynced.addAttrs(n.gfid)
 	_, err := b.top.Removexattr(background, &fop.RemovexattrReq{Req: b.req(h), GFID: n.gfid, Names: []string{name}})
 	if resent(h) && fop.Errno(err) == syscall.ENODATA {
 		return gofuse.OK // an earlier process removed it

@@ -29,20 +29,19 @@ func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
 	backoff := firstBackoff
 	said := ""
-	var crash uint64   // what the brick said in the previous session
-	var lost time.Time // when that ended
+	var crash uint64 // what the brick said in the previous session
 	for ctx.Err() == nil {
 		s, err := c.connect(ctx)
 		if err == nil {
 			began := time.Now()
-			if !lost.IsZero() && s.crash != 0 && s.crash != crash {
-				c.watchers.Tell(xlator.Event{Kind: xlator.Rollback, Lost: lost})
+			if s.id > 1 && s.crash != 0 && s.crash != crash {
+				c.watchers.Tell(xlator.Event{Kind: xlator.Rollback})
 			}
 			if c.env.NoteCrash != nil {
 				c.env.NoteCrash(s.crash)
 			}
 			err = c.serve(ctx, s)
-			crash, lost = s.crash, time.Now()
+			crash = s.crash
 			if time.Since(began) > maxBackoff {
 				backoff = firstBackoff
 			}

@@ -84,11 +84,11 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},
-	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations"},
+	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "EveryBrick"},
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},
-	reflect.TypeFor[xlator.Event]():      {"Lost", "Session", "Client", "Local", "Refused", "Before", "KeepNames"},
+	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames"},
 	reflect.TypeFor[fop.OpendirReq]():    {"SyncOnly"},
 }
 

@@ -281,7 +281,7 @@ func TestPowerLossIsReportedAfterRestart(t *testing.T) {
 	n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
 	n.must("volume", "start", "vol")
 	p.mountWith(n.addr+":/vol", p.invite()+",write-back=never,hard")
-	p.sh(`cd %s && exec 3>>f && sync . f && echo unsynced >&3
+	p.sh(`cd %s && exec 3>>f && touch closed && sync . f closed && echo unsynced | tee closed >&3
 		sleep 600 >/dev/null 2>&1 & echo $! >%s/holder`, p.mnt, p.dir)
 	defer p.sh("kill $(cat %s/holder)", p.dir)
 	p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
@@ -290,4 +290,5 @@ func TestPowerLossIsReportedAfterRestart(t *testing.T) {
 	p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
 	n.start()
 	p.sh("sync %s/f 2>&1 | grep 'Input/output error'", p.mnt)
+	p.sh("sync %s/closed 2>&1 | grep 'Input/output error'", p.mnt)
 }

@@ -188,6 +188,8 @@ type ReleaseReq struct {
 	// Delegations has this graph give up its write delegations for good, and wait until the bricks have everything that
 	// it buffered. It is not combined with the other fields, and not sent.
 	Delegations bool
+	// EveryBrick makes a request that SyncsAll fail unless all bricks of each set take part. It is not sent.
+	EveryBrick bool
 }
 
 // SyncsAll reports whether the request asks for everything to be made durable, as syncfs(2) does.

@@ -21,7 +21,6 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -172,10 +171,9 @@ const (
 // Event is what a translator reports to those above it.
 type Event struct {
 	Kind    EventKind
-	Session uint64    // ChildUp
-	Local   bool      // ChildUp: the brick is on this machine
-	Refused bool      // ChildDown: the brick does not admit this client
-	Lost    time.Time // Rollback: when the connection was lost
+	Session uint64 // ChildUp
+	Local   bool   // ChildUp: the brick is on this machine
+	Refused bool   // ChildDown: the brick does not admit this client
 	GFID    fop.GFID
 	Domain  string
 	Entry   bool // Contention about an entrylk
