@@ -377,23 +377,40 @@ func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
 	}
 }
 
-// NoteCrash records the number of a brick's last crash, as xlator.Env.NoteCrash gets it. By that number, the mount's
-// next process recognizes a power failure that this one did not live to see.
-func (m *Memory) NoteCrash(brick string, crash uint64) {
+// brickKey returns the GFID of a brick's record.
+func brickKey(brick string) fop.GFID {
 	hash := sha256.Sum256([]byte(brick))
-	key := fop.GFID(hash[:])
-	defer m.handleCrash()
+	return fop.GFID(hash[:])
+}
+
+// CrashNumber implements xlator.CrashStore.
+func (m *Memory) CrashNumber(brick string) (number uint64, known bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i, known := m.bricks[brickKey(brick)]; known && m.data != nil {
+		return m.read(i).number, true
+	}
+	return 0, false
+}
+
+// SetCrashNumber implements xlator.CrashStore. By that number, the mount's next process recognizes a power failure that
+// this one did not live to see.
+func (m *Memory) SetCrashNumber(brick string, number uint64, crashed bool) {
+	if crashed {
+		m.setCrashed(1)
+		m.handleCrash()
+	}
+	key := brickKey(brick)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch i, known := m.bricks[key]; {
 	case m.data == nil:
-	case !known:
-		if i := m.add(&record{kind: recordBrick, number: crash, gfid: key}); i >= 0 {
+	case known:
+		binary.NativeEndian.PutUint64(m.at(i)[8:], number)
+	default:
+		if i := m.add(&record{kind: recordBrick, number: number, gfid: key}); i >= 0 {
 			m.bricks[key] = i
 		}
-	case crash != 0 && crash != m.read(i).number:
-		m.data[memoryCrashed] = 1
-		binary.NativeEndian.PutUint64(m.at(i)[8:], crash)
 	}
 }
 

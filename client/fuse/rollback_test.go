@@ -152,9 +152,6 @@ func TestRollbackOfOldChange(t *testing.T) {
 	}
 }
 
-// noteCrash has a brick turn out to have crashed.
-func noteCrash(m *Memory) { m.NoteCrash("b", 0); m.NoteCrash("b", 1) }
-
 // A file was closed before the mount's process restarted. Any crash counts as its rollback, until it is really synced.
 func TestRollbackOfInheritedChange(t *testing.T) {
 	for _, c := range []struct {
@@ -169,7 +166,7 @@ func TestRollbackOfInheritedChange(t *testing.T) {
 		err := s.syncFS()
 		s.top.exhausted.Store(false)
 		s.save("new")
-		noteCrash(s.memory)
+		s.memory.SetCrashNumber("b", 1, true)
 		if st := s.fsync("f"); fop.Errno(err) != c.syncFS || st != gofuse.Status(c.fsync) {
 			t.Errorf("%+v: syncfs: %v; fsync after the crash: %v", c, err, st)
 		}
@@ -182,7 +179,7 @@ func TestCrashWaitsForABridge(t *testing.T) {
 	s := newSurvivor(t)
 	s.save("f")
 	s.memory.watchCrashes(nil)
-	noteCrash(s.memory)
+	s.memory.SetCrashNumber("b", 1, true)
 	s.next()
 	s.save("later")
 	s.next()

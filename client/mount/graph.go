@@ -44,6 +44,9 @@ func (o *Options) Connect(ctx context.Context, log *slog.Logger) (*Graph, error)
 		return nil, err
 	}
 	o.closeWaits.Store(true) // until we know whether the mount has barriers
+	if o.Fuse.Memory != nil {
+		o.crashes.Store = o.Fuse.Memory
+	}
 	o.conns = newConnections()
 	first, err := graph.Build(text, o.types(o.conns), log)
 	if err != nil {

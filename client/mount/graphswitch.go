@@ -332,7 +332,8 @@ func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 }
 
 // flush waits until a replaced generation has sent its buffered changes, or ctx ends. Its bricks may have left the
-// volume, so only the newest generation decides whether the sync has succeeded.
+// volume, so only the newest generation decides whether the sync has succeeded. It learns through afr.Unsynced which
+// bricks it needs for that.
 func (g *generation) flush(ctx context.Context, q fop.Req) {
 	for n := g.refs.Load(); n > 0; n = g.refs.Load() {
 		if g.refs.CompareAndSwap(n, n+1) {

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/identity"
@@ -84,6 +85,8 @@ type Options struct {
 	closeWaits atomic.Bool // see fuse.Options.CloseWaits
 	mode       writeBackMode
 	everyConn  fuse.Connections // of all graphs
+	crashes    xlator.Crashes   // likewise
+	unsynced   afr.Unsynced     // likewise
 	bricks     brickReports
 	conns      *connections  // of the graph in use
 	name       string        // by which bricks know all connections of the mount

@@ -34,10 +34,9 @@ func (o *Options) named(make xlator.New) xlator.New {
 	}
 	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 		opts = maps.Clone(opts)
-		opts["mount"] = o.name
+		opts["mount"], env.Crashes = o.name, &o.crashes
 		if memory != nil {
 			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", o.name, env.Name, graph)
-			env.NoteCrash = func(crash uint64) { memory.NoteCrash(env.Name, crash) }
 		}
 		x, err := make(env, opts, subvols)
 		if err == nil {
@@ -51,7 +50,11 @@ func (o *Options) named(make xlator.New) xlator.New {
 // time count into its statistics; conns follows this one's connections.
 func (o *Options) types(conns *connections) map[string]xlator.New {
 	toBrick := client.Reporting(client.New(o.resolve, o.toBricks), &o.closeWaits)
-	return o.typesWith(conns.watch(o.named(client.Pausing(toBrick, &o.gate, snap.HoldTime))))
+	types := o.typesWith(conns.watch(o.named(client.Pausing(toBrick, &o.gate, snap.HoldTime))))
+	for _, set := range []string{"cluster/replicate", "cluster/disperse"} {
+		types[set] = o.unsynced.Sharing(types[set])
+	}
+	return types
 }
 
 // typesWith is types with a given protocol/client.

@@ -19,7 +19,7 @@ type Table struct {
 	owners      atomic.Uint64 // the last lock owner given out
 	shards      [64]shard
 	reaper      reaper
-	unsynced    unsynced
+	unsynced    atomic.Pointer[Unsynced]
 }
 
 type shard struct {
@@ -59,6 +59,7 @@ func NewTable(g *members.Group, ledger Ledger, postOpDelay time.Duration) *Table
 	for i := range t.shards {
 		t.shards[i].inodes = map[fop.GFID]*Inode{}
 	}
+	t.UseUnsynced(&Unsynced{})
 	t.reaper.start(t)
 	return t
 }

@@ -12,16 +12,16 @@ import (
 //
 // So the client remembers which good copies have each unsynced change. That a brick is online says nothing about it.
 
-// unsynced has the copies of changes whose lease has ended, or lost those copies, before they could be synced, and of
+// Unsynced has the copies of changes whose lease has ended, or lost those copies, before they could be synced, and of
 // those that a SyncFS is waiting for. The zero value is ready.
-type unsynced struct {
+type Unsynced struct {
 	mu sync.Mutex
 	// copies has each set of bricks that has some of those changes, with the count of additions when it was last added.
 	copies map[set]uint64 // guarded by mu
 	added  uint64         // guarded by mu
 }
 
-func (u *unsynced) add(copies set) {
+func (u *Unsynced) add(copies set) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.copies == nil {
@@ -31,9 +31,12 @@ func (u *unsynced) add(copies set) {
 	u.copies[copies] = u.added
 }
 
+// UseUnsynced has the table share u with others for the same bricks. It is called before the first change.
+func (t *Table) UseUnsynced(u *Unsynced) { t.unsynced.Store(u) }
+
 // beginSync is called before the bricks sync everything. The caller passes those that did to end.
 func (t *Table) beginSync() (end func(durable set)) {
-	u := &t.unsynced
+	u := t.unsynced.Load()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	began := u.added
@@ -51,7 +54,7 @@ func (t *Table) beginSync() (end func(durable set)) {
 // BeginSyncFS is beginSync for xlator.SyncFS, which also stands for the changes under the present leases. end reports
 // whether the children that have synced have all changes. A quorum need not: the arbiter and a stale brick are one.
 func (t *Table) BeginSyncFS() (end func(durable set) bool) {
-	u := &t.unsynced
+	u := t.unsynced.Load()
 	for _, s := range t.reaper.all() {
 		s.in.mu.Lock()
 		if l := s.lease; l != nil {
@@ -92,7 +95,7 @@ func (l *Lease) copies(yield func(set) bool) {
 func (t *Table) keepOnly(l *Lease, keep set) {
 	for copies := range l.copies {
 		if t.group.HoldData(copies) && !t.group.HoldData(copies&keep) {
-			t.unsynced.add(copies)
+			t.unsynced.Load().add(copies)
 		}
 	}
 	l.complete &= keep
@@ -113,7 +116,7 @@ func (t *Table) LostPower(i int) (lost bool) {
 		}
 		s.in.mu.Unlock()
 	}
-	u := &t.unsynced
+	u := t.unsynced.Load()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for copies, added := range u.copies {

@@ -49,6 +49,7 @@ func TestLostPower(t *testing.T) {
 			g.Follow(i, xlator.Event{Kind: xlator.ChildUp})
 		}
 		table := &Table{group: g, postOpDelay: time.Hour, reaper: reaper{held: map[*slot]struct{}{}}}
+		table.UseUnsynced(&Unsynced{})
 		in, good, lost := &Inode{gfid: fop.NewGFID()}, g.All(), false
 		s := &in.contents
 		for step := range strings.FieldsSeq(c.steps) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,19 +30,14 @@ func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
 	backoff := firstBackoff
 	said := ""
-	var crash uint64 // what the brick said in the previous session
+	crashes := cmp.Or(c.env.Crashes, &xlator.Crashes{})
+	defer crashes.Watch(c.env.Name, &c.watchers)()
 	for ctx.Err() == nil {
 		s, err := c.connect(ctx)
 		if err == nil {
 			began := time.Now()
-			if s.id > 1 && s.crash != 0 && s.crash != crash {
-				c.watchers.Tell(xlator.Event{Kind: xlator.Rollback})
-			}
-			if c.env.NoteCrash != nil {
-				c.env.NoteCrash(s.crash)
-			}
+			crashes.Note(c.env.Name, s.crash)
 			err = c.serve(ctx, s)
-			crash = s.crash
 			if time.Since(began) > maxBackoff {
 				backoff = firstBackoff
 			}

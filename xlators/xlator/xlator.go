@@ -202,8 +202,8 @@ type Ejector interface {
 type Env struct {
 	Name string // of the volume in the volfile
 	Log  *slog.Logger
-	// NoteCrash, if not nil, is told by protocol/client of each session's wire.HelloReply.Crash, before its first fop.
-	NoteCrash func(crash uint64)
+	// Crashes is the table that protocol/client uses. If it is nil, each has its own.
+	Crashes *Crashes
 }
 
 // New makes a translator. opts are those of its volfile stanza.
