@@ -50,5 +50,6 @@
 // # Lock order
 //
 // The healers' lock comes before the clients' locks. These are tried on all bricks, and on contention taken in brick
-// order (xlator.LockOn). A second directory is locked only without blocking, or with a timeout.
+// order (xlator.LockOn). Like clients, the healer locks inodes before entries, and each kind by GFID. Out of that order
+// it waits only briefly, and then starts again in order (name_locks.go).
 package heal

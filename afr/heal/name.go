@@ -195,12 +195,19 @@ func (n *nameHealing) markUnreadable(ctx context.Context, i int, err error) {
 
 // fixAll applies the decision on the children in s.
 func (n *nameHealing) fixAll(ctx context.Context, s set) {
-	on(s, func(i int) (struct{}, error) {
+	fix := func(i int) (struct{}, error) {
 		if err := n.fix(ctx, i); err != nil {
 			n.dir.lose(i, "name "+n.name, err)
 		}
 		return struct{}{}, nil
-	})
+	}
+	if len(n.dir.inOrder) == 0 {
+		on(s, fix)
+		return
+	}
+	for i := range s.Each { // the fixes share those locks, which therefore do not keep them apart
+		fix(i)
+	}
 }
 
 // isFixedOn reports whether the name refers to what was decided on all children in s.
@@ -352,12 +359,11 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 		if p == n.dir.gfid || k == 1 && p == from.Parent {
 			continue
 		}
-		other := n.h.newLock(p)
-		other.Entry = true
-		if other.Take(ctx, fop.LockTry) != nil {
+		other, free := n.lockAlso(ctx, lockID{p, true}, fop.LockTry)
+		if other == nil {
 			return false, nil
 		}
-		defer other.Release(ctx)
+		defer free()
 	}
 	x := n.h.children[i]
 	r, err := x.Lookup(ctx, &fop.LookupReq{Req: n.dir.held.Req(i), Parent: from.Parent, Name: from.Name})

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -13,9 +12,6 @@ import (
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
-
-// holdOff is how long we wait for a client to release an inode. It is short because the directory is locked.
-const holdOff = 50 * time.Millisecond
 
 // makeInode creates an empty copy of the inode under name on child i:
 //
@@ -109,25 +105,22 @@ func (n *nameHealing) makeAnew(ctx context.Context, i int) error {
 // look deleted, so a good copy has to blame i too.
 func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link) (free func(), ok bool) {
 	locks := map[fop.GFID]*lock{n.dir.gfid: n.dir.held}
+	var frees []func()
 	free = func() {
-		for _, at := range links {
-			if l := locks[at.Parent]; l != nil && at.Parent != n.dir.gfid {
-				l.Release(ctx)
-				delete(locks, at.Parent)
-			}
+		for _, f := range frees {
+			f()
 		}
 	}
 	blamers := map[fop.GFID]set{n.dir.gfid: n.reference(i)}
 	for _, at := range links {
 		l := locks[at.Parent]
 		if l == nil {
-			l = n.h.newLock(at.Parent)
-			l.Entry = true
-			if l.Take(ctx, fop.LockTry) != nil {
+			var freeOne func()
+			if l, freeOne = n.lockAlso(ctx, lockID{at.Parent, true}, fop.LockTry); l == nil {
 				n.dir.busy("a client is modifying another directory that links to the same inode")
 				return free, false
 			}
-			locks[at.Parent] = l
+			locks[at.Parent], frees = l, append(frees, freeOne)
 			m := &n.h.look(ctx, l, at.Parent).m
 			if m.Direct(changes.Entry).Sources&^quorum.Of(i) == 0 {
 				n.dir.postpone("another directory that links to the same inode has only one good copy")
@@ -175,17 +168,15 @@ func (h *Healer) neverHad(c *copies, lacking set) (s set) {
 
 // lockInode takes the locks under which clients change an inode. free releases them.
 func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free func(), ok bool) {
-	inode := n.h.newLock(s.GFID)
-	names := n.h.newLock(s.GFID)
-	names.Entry = true
-	free = func() {
-		inode.Release(ctx)
-		names.Release(ctx)
+	inode, freeInode := n.lockAlso(ctx, lockID{s.GFID, false}, fop.LockWait)
+	if inode == nil || s.Type != fop.TypeDir {
+		return freeInode, inode != nil
 	}
-	soon, cancel := context.WithTimeout(ctx, holdOff)
-	defer cancel()
-	ok = inode.Take(soon, fop.LockWait) == nil && (s.Type != fop.TypeDir || names.Take(soon, fop.LockWait) == nil)
-	return free, ok
+	names, freeNames := n.lockAlso(ctx, lockID{s.GFID, true}, fop.LockWait)
+	return func() {
+		freeInode()
+		freeNames()
+	}, names != nil
 }
 
 // blameNewCopy has the existing copies blame child i's unfinished one, and reports whether all stored that. Stale

@@ -45,6 +45,8 @@ type dirHealing struct {
 	copies    *copies
 	direction changelog.Direction
 	voters    set // children that are asked about names: the sources, or in a split-brain all
+	// inOrder are the further locks that healInOrder holds for its name.
+	inOrder map[lockID]*lock
 
 	// What was seen at the beginning. In a split-brain, changes are the names that each child has recorded as missed by
 	// others, and complete are the children that have recorded all of them.
@@ -67,12 +69,14 @@ type dirHealing struct {
 	conflict   bool            // some name is in split-brain
 	recorded   []string        // names that healing entered in the index itself
 	unfinished map[string]bool // names to resume in a later batch
+	// contended are the locks that lockAlso did not get, by name.
+	contended map[string][]lockID
 }
 
 // directory begins the healing of names in the job's inode.
 func (j *job) directory() *dirHealing {
 	return &dirHealing{h: j.h, gfid: j.gfid, job: j, moves: make(chan struct{}, 1), indexing: make(chan struct{}, 1),
-		unfinished: map[string]bool{}}
+		unfinished: map[string]bool{}, inOrder: map[lockID]*lock{}, contended: map[string][]lockID{}}
 }
 
 // names heals a directory's names.
@@ -265,7 +269,7 @@ func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error
 			return false, err
 		}
 	}
-	return true, nil
+	return d.healContended(ctx)
 }
 
 // healSideBySide heals names in parallel.

@@ -128,12 +128,19 @@ func TestMissingFileInUse(t *testing.T) {
 	if _, err := r.links[0].Inodelk(ctx, lock); err != nil {
 		t.Fatal(err)
 	}
+	r.hlinks[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+		if q, ok := q.(*fop.InodelkReq); ok && q.GFID == g && q.Cmd == fop.LockWait {
+			a.Err = syscall.EINTR // as when the healer has waited for its whole minute
+		}
+		return a
+	})
 	if _, err := r.healer.Inode(ctx, dir); err != nil {
 		t.Fatal(err)
 	}
 	if gs := r.pending(); len(gs) == 0 {
 		t.Error("a file was healed under somebody else's lock")
 	}
+	r.hlinks[0].SetRule(nil)
 	lock.Cmd = fop.LockUnlock
 	if _, err := r.links[0].Inodelk(ctx, lock); err != nil {
 		t.Fatal(err)
