@@ -216,6 +216,24 @@ func TestServerFinishesShardedTruncation(t *testing.T) {
 	})
 }
 
+// A volume has no /.shard until its first shard is written.
+func TestSyncOfImageWithoutShards(t *testing.T) {
+	script(t, kind("replica 3"), func(base *sim) {
+		base.sharded = true
+		s := &shardScene{sim: base, a: base.connect(0), b: base.connect(1)}
+		defer s.a.Close()
+		defer s.b.Close()
+		r, err := createSharded(s.a, "f")
+		s.ok(r, err)
+		defer r.File.Close()
+		s.g = r.Iatt.GFID
+		s.ok(s.resize(s.a, 100))
+		f := s.open(s.b, syscall.O_RDWR)
+		defer f.Close()
+		s.ok(f.Fsync(ctx, &fop.FsyncReq{Req: req()}))
+	})
+}
+
 // With shards of 16 bytes, none of this would ever end if it looked at each possible shard.
 func TestShardedSparseFile(t *testing.T) {
 	shardScript(t, func(s *shardScene) {

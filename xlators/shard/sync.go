@@ -100,7 +100,7 @@ func (f *file) sync(ctx context.Context, q *fop.FsyncReq, u unsynced) error {
 		return unlessGone(err)
 	}
 	_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: h})
-	return cmp.Or(err, r.Dir.Close())
+	return cmp.Or(unlessGone(err), r.Dir.Close()) // with SyncOnly, the open may not notice that there is no /.shard
 }
 
 // syncInode makes one inode durable without opening it.
