@@ -348,6 +348,9 @@ type BlameReport struct {
 	Inodes []Blame `json:"inodes"`
 	// More tells that there are further ones.
 	More bool `json:"more,omitempty"`
+	// Unfilled are those of the bricks whose copy of some directory has yet to be filled, as during a rebuild. They may
+	// lack files that Inodes does not list.
+	Unfilled []string `json:"unfilled,omitempty"`
 	// Corrupt are the GFIDs of the brick's own copies that wait for another brick to repair some of their blocks.
 	Corrupt []string `json:"corrupt,omitempty"`
 }

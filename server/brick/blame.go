@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -60,7 +61,8 @@ func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.
 	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
 		for i := range es {
 			g := es[i].Iatt.GFID
-			ids, err := b.blamed(ctx, g, bricks)
+			ids, unfilled, err := b.blamed(ctx, g, bricks)
+			r.Unfilled = slices.Compact(slices.Sorted(slices.Values(append(r.Unfilled, unfilled...))))
 			switch {
 			case err != nil:
 				return err
@@ -80,25 +82,30 @@ func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.
 var errEnough = errors.New("enough")
 
 // blamed returns which of bricks this one blames for an inode. A mark that cannot be read counts as blame.
-func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out []string, err error) {
+// unfilled are those that may lack any name in a directory, which blame for both its entries and its data says.
+func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out, unfilled []string, err error) {
 	x, err := b.below.Getxattr(ctx, &fop.GetxattrReq{Req: asDaemon, GFID: g, Internal: true})
 	if fop.IsGone(err) {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the pending counters of %s: %w", g, err)
+		return nil, nil, fmt.Errorf("cannot read the pending counters of %s: %w", g, err)
 	}
 	dirty, _ := fop.XattrOf(x.Xattrs, changelog.DirtyKey)
 	if n, _ := changes.Parse(dirty); int32(n[changes.Data]) >= fop.Disputed {
-		return bricks, nil // any fragment may be the corrupt one
+		return bricks, nil, nil // any fragment may be the corrupt one
 	}
 	for _, id := range bricks {
 		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)
-		if n, err := changes.Parse(v); err != nil || !n.IsZero() {
+		n, err := changes.Parse(v)
+		if err != nil || !n.IsZero() {
 			out = append(out, id)
 		}
+		if n[changes.Data] != 0 && n[changes.Entry] != 0 {
+			unfilled = append(unfilled, id)
+		}
 	}
-	return out, nil
+	return out, unfilled, nil
 }
 
 // blameForAll blames the brick with this ID for everything, by a mark on the root. The mark is on the disk when this

@@ -49,7 +49,7 @@ func TestBlame(t *testing.T) {
 				t.Errorf("inode %s, want %s", in.GFID, file)
 			}
 		}
-		if got != c.want || r.More {
+		if got != c.want || r.More || r.Unfilled != nil {
 			t.Errorf("of %v: %+v, want %s", c.bricks, r, c.want)
 		}
 	}
@@ -60,8 +60,8 @@ func TestBlameForAll(t *testing.T) {
 	run(t, cfg)
 	mustAsk(t, cfg, mgmt.AskMissed, mgmt.MissedAsk{Brick: "v-client-1"})
 	r := mustAsk(t, cfg, mgmt.AskBlame, mgmt.BlameAsk{Bricks: []string{"v-client-1"}})
-	if len(r.Inodes) != 1 || r.Inodes[0].GFID != fop.RootGFID.String() {
-		t.Errorf("what healing will find: %+v, want the root", r)
+	if len(r.Inodes) != 1 || r.Inodes[0].GFID != fop.RootGFID.String() || len(r.Unfilled) != 1 {
+		t.Errorf("what healing will find: %+v, want the root of an unfilled brick", r)
 	}
 	if _, err := askBrick(t, cfg, mgmt.AskMissed,
 		mgmt.MissedAsk{Brick: "w-client-1"}); mgmt.ErrorCode(err) != mgmt.CodeBadRequest {

@@ -31,6 +31,7 @@ type asked struct {
 	silent bool                    // guarded by mu; nobody says which clients there are
 	marks  []string                // guarded by mu; "a v-client-2": a was told that v-client-2 has nothing
 	blame  bool                    // guarded by mu; who is told so blames it from then on
+	empty  []string                // guarded by mu; the bricks that all report as unfilled
 }
 
 func (a *asked) answer(path, method string, args json.RawMessage) (json.RawMessage, error) {
@@ -39,7 +40,7 @@ func (a *asked) answer(path, method string, args json.RawMessage) (json.RawMessa
 	name := filepath.Base(path)
 	switch method {
 	case mgmt.AskBlame.Name:
-		return json.Marshal(mgmt.BlameReport{Inodes: a.blames[name]})
+		return json.Marshal(mgmt.BlameReport{Inodes: a.blames[name], Unfilled: a.empty})
 	case mgmt.AskMissed.Name:
 		if a.refuse != "" {
 			return nil, mgmt.Errorf("%s", a.refuse)
@@ -180,6 +181,21 @@ func wantRefusal(t *testing.T, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Errorf("got %v, want %q", err, text)
+	}
+}
+
+// Brick b is being rebuilt. Nothing blames it for the files that healing has not reached, and yet it lacks them.
+func TestUnfilledBrickIsNoCopy(t *testing.T) {
+	n, a := changing(t, 31, 3, 0)
+	a.set(func() {
+		a.empty = []string{"v-client-1"}
+		a.blames["a"] = []mgmt.Blame{{GFID: "dir", Bricks: a.empty}, {GFID: "file", Bricks: []string{"v-client-2"}}}
+	})
+	wantRefusal(t, n.replace("replace", "a", "new", true), "only good copy")
+	wantRefusal(t, n.remove(2, "a"), "only good copy")
+	a.set(func() { a.blames["a"] = a.blames["a"][:1] })
+	if err := n.replace("replace", "a", "new", true); err != nil {
+		t.Errorf("with a good copy of everything on c: %v", err)
 	}
 }
 

@@ -151,6 +151,10 @@ func onlyCopies(reports []*mgmt.BlameReport, stay []string, need int) (n int, mo
 		if r != nil {
 			more = more || r.More
 			missed.add(r)
+			// An unfilled brick may lack any of these inodes without being blamed for it.
+			stay = slices.DeleteFunc(slices.Clone(stay), func(id string) bool {
+				return slices.Contains(r.Unfilled, id)
+			})
 		}
 	}
 	for _, by := range missed {
