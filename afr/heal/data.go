@@ -36,6 +36,8 @@ type transfer struct {
 	session [quorum.MaxBricks]uint64 // under which it began
 	regions *fop.Spans               // what is to be compared; nil: all. See dirtyRegions
 	took    time.Duration            // by the last stretch, with the wait for its lock
+	// keeping are the copies that were outvoted, and have to keep as evidence what is overwritten or cut off.
+	keeping set
 }
 
 // data heals a regular file's data and times, and releases l, which locks the whole inode. done is what has already
@@ -117,7 +119,7 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	if !c.m.Marked(changes.Data) {
 		return nil
 	}
-	t := &transfer{j: j, trusted: d.Sources}
+	t := &transfer{j: j, trusted: d.Sources, keeping: c.outvoted()}
 	if d.Sources != 0 {
 		// As a sink, the arbiter would inherit the blame again on every heal (marksAfter).
 		t.trusted |= c.m.Replied &^ j.h.stores() &^ c.m.Blamed(changes.Data)
@@ -532,6 +534,9 @@ func (t *transfer) restoreCapabilities(ctx context.Context, l *lock, source *fop
 func (t *transfer) resize(ctx context.Context, l *lock, i int, size uint64) error {
 	x := t.j.h.children[i]
 	r, err := x.Stat(ctx, &fop.StatReq{Req: l.Req(i), GFID: t.j.gfid})
+	if err == nil && t.keeping.Has(i) {
+		err = t.j.keepEvidence(ctx, l, i, fop.Span{Off: int64(size), End: int64(r.Iatt.Size)})
+	}
 	if err == nil && r.Iatt.Size != size {
 		_, err = x.Truncate(ctx, &fop.TruncateReq{Req: l.Req(i), GFID: t.j.gfid, Size: size})
 	}

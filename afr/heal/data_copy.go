@@ -120,6 +120,14 @@ func (c *copier) window(ctx context.Context, off, n int64) {
 	if fresh != 0 {
 		parts = []part{{off, n, fresh | union(parts)}}
 	}
+	for i := range (c.t.keeping & union(parts)).Each {
+		if off > c.t.old[i] {
+			continue
+		}
+		if err := c.t.j.keepEvidence(ctx, c.l, i, fop.Span{Off: off, End: off + n}); err != nil {
+			c.fail(i, err)
+		}
+	}
 	for _, p := range parts {
 		c.copy(ctx, p)
 	}

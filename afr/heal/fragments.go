@@ -51,7 +51,7 @@ func (j *job) fragments(ctx context.Context, l *lock, c *copies, done repair) er
 		j.recordAndUnlock(ctx, l, done)
 		return nil
 	}
-	if !j.keepEvidence(ctx, l, &r.suspects) {
+	if !r.keepSuspects(ctx) {
 		j.recordAndUnlock(ctx, l, done)
 		return nil
 	}
@@ -408,7 +408,32 @@ func (r *rebuild) contradicted(ctx context.Context, l *lock, s fop.Span) {
 	r.j.out.Finding = fmt.Sprintf("the fragments contradict each other between bytes %d and %d, so the file cannot "+
 		"be read; restore it from a backup, or see gofs doctor", s.Off, s.End)
 	r.j.out.Note(healing.SplitBrain, r.j.out.Finding)
-	unmarked := (r.sources | r.corrupt) & r.c.m.Replied &^ disputed(r.c)
+	r.dispute(ctx, l, r.sources|r.corrupt)
+}
+
+// keepSuspects has the outvoted fragments keep their old bytes as evidence, and reports whether they may be rebuilt. If
+// not, they are disputed until then. Blame would not do, since readers use any fragment that has the current version.
+func (r *rebuild) keepSuspects(ctx context.Context) bool {
+	// A disputed fragment that has become stale cannot be compared any more, so any part of it may be wrong.
+	for i := range (disputed(r.c) & r.states.Answered &^ r.sources &^ r.corrupt).Each {
+		r.corrupt |= only(i)
+		if len(r.states.Of[i].Versions) > 0 { // otherwise its rebuild has begun
+			r.suspects[i].Add(fop.Span{End: r.codec.Length(int64(r.c.iatt[i].Size))})
+		}
+	}
+	for i := range r.corrupt.Each {
+		if err := r.j.keepEvidence(ctx, r.l, i, r.suspects[i].All()...); err != nil {
+			r.j.refused(i, "rebuilding an outvoted fragment", err)
+			r.dispute(ctx, r.l, r.corrupt)
+			return false
+		}
+	}
+	return true
+}
+
+// dispute has the bricks in s stop serving their fragments, and each later heal verify them.
+func (r *rebuild) dispute(ctx context.Context, l *lock, s set) {
+	unmarked := s & r.c.m.Replied &^ disputed(r.c)
 	mark := fop.Xattr{Name: changelog.DirtyKey, Value: changes.Counters{changes.Data: fop.Disputed + torn}.Bytes()}
 	if err := l.addMarks(ctx, r.j.gfid, unmarked, []fop.Xattr{mark}); err != nil {
 		r.j.refused(r.from, "marking a damaged file", err)

@@ -3,6 +3,7 @@ package heal
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 
@@ -240,21 +241,17 @@ const evidenceDir = fop.HiddenDir + "/" + fop.EvidenceDir
 // evidence lists, for each child, where its copy has been outvoted.
 type evidence [quorum.MaxBricks]fop.Spans
 
-// keepEvidence has the children save bytes that are about to be overwritten on the word of the others, which could be
-// wrong. It reports whether healing may go on.
-func (j *job) keepEvidence(ctx context.Context, l *lock, e *evidence) bool {
+// keepEvidence has child i save bytes that are about to be overwritten on the word of the others, which could be wrong.
+func (j *job) keepEvidence(ctx context.Context, l *lock, i int, spans ...fop.Span) error {
 	const most = 64 << 20 // for one request, which must not time out
-	for i := range j.h.children {
-		for _, s := range e[i].All() {
-			for ; s.Off < s.End; s.Off += most {
-				_, err := j.h.children[i].Brick().Rot(ctx, &fop.RotReq{Req: l.Req(i), GFID: j.gfid, Step: fop.RotKeep,
-					Span: fop.Span{Off: s.Off, End: min(s.End, s.Off+most)}})
-				if err != nil {
-					j.refused(i, "keeping the bytes that differ as evidence", err)
-					return false
-				}
+	for _, s := range spans {
+		for ; s.Off < s.End; s.Off += most {
+			_, err := j.h.children[i].Brick().Rot(ctx, &fop.RotReq{Req: l.Req(i), GFID: j.gfid, Step: fop.RotKeep,
+				Span: fop.Span{Off: s.Off, End: min(s.End, s.Off+most)}})
+			if err != nil {
+				return fmt.Errorf("cannot keep the old bytes in %s: %w", evidenceDir, err)
 			}
 		}
 	}
-	return true
+	return nil
 }

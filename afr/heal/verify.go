@@ -21,7 +21,6 @@ type comparison struct {
 	among   set
 	differs [quorum.MaxBricks]set // for each copy, those that it differs from
 	errs    [quorum.MaxBricks]error
-	where   fop.Spans // the windows in which any two differ
 }
 
 // separate records the pairs of copies for which same is false.
@@ -125,31 +124,38 @@ func (v *comparison) compareRange(ctx context.Context, t *transfer, l *lock, off
 		})
 		v.separate(func(i, k int) bool {
 			a, b := got[i], got[k]
-			same := a.Err == nil && b.Err == nil && a.Reply.N == b.Reply.N && a.Reply.SHA256 == b.Reply.SHA256
-			if !same {
-				v.where.Add(w)
-			}
-			return same
+			return a.Err == nil && b.Err == nil && a.Reply.N == b.Reply.N && a.Reply.SHA256 == b.Reply.SHA256
 		})
 	}
 	t.j.out.BytesCompared += n
+}
+
+// outvotedCount is the blame for a copy that the majority contradicts. Like any blame it keeps readers away. It also
+// tells every later heal to keep the old bytes as evidence, and so to wait while the brick has no space for them.
+const outvotedCount = 1 << 27
+
+// outvoted returns the copies that another blames with outvotedCount.
+func (c *copies) outvoted() (s set) {
+	for i := range c.m.Replied.Each {
+		for k := range (c.m.Replied &^ only(i)).Each {
+			if int32(c.m.Pending[i][k][changes.Data]) >= outvotedCount {
+				s |= only(k)
+			}
+		}
+	}
+	return s
 }
 
 // recordVerdict turns a comparison that found a difference into marks, and reports whether healing may continue.
 func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparison) bool {
 	if good := v.largestGroup(); 2*good.Len() > j.h.stores().Len() {
 		var names []string
-		var doomed evidence
 		for i := range (v.among &^ good).Each {
-			names, doomed[i] = append(names, j.h.Names[i]), v.where
-		}
-		if !j.keepEvidence(ctx, l, &doomed) {
-			j.out.Finding = j.out.Why
-			return false
+			names = append(names, j.h.Names[i])
 		}
 		j.out.Finding = "the contents on " + strings.Join(names, ", ") + " differ from the majority and will be " +
 			"replaced; check that disk, which keeps the old bytes in " + evidenceDir
-		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changes.One(changes.Data), v.among&^good))
+		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changes.Counters{changes.Data: outvotedCount}, v.among&^good))
 		if err != nil {
 			j.out.Note(healing.Failed, "marking a damaged copy: "+err.Error())
 		}

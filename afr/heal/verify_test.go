@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // corrupt replaces the contents of file "f" directly on a brick. The times that clients see stay the same.
@@ -77,6 +78,31 @@ func TestFullHealFollowsMajority(t *testing.T) {
 			}
 			r.wantEqual()
 		})
+	}
+}
+
+// An outvoted copy is neither read nor overwritten while its brick cannot keep the old bytes.
+func TestOutvotedCopyWaitsForEvidence(t *testing.T) {
+	for _, bad := range []string{"gold", "goodness"} {
+		r := newRig(t, 3, false, xlator.Options{"read-subvolume-index": "0"})
+		g := create(t, r.client, fop.RootGFID, "f", "good")
+		r.corrupt(0, bad)
+		evidence := r.dirs[0] + "/.glusterfs/gofs-evidence"
+		must(t, os.WriteFile(evidence, nil, 0o600)) // in the directory's way
+		if o, err := r.healer.Compare(ctx, g); err != nil || o.Kind != healing.Failed {
+			t.Errorf("full heal: %+v, %v; want a failure", o, err)
+		}
+		ok[healing.Outcome](t)(r.healer.Inode(ctx, g))
+		r.remount()
+		r.wantContent(g, "good")
+		r.wantCopies(bad)
+
+		must(t, os.Remove(evidence))
+		r.healAll()
+		r.wantCopies("good", "good", "good")
+		if kept, _ := filepath.Glob(evidence + "/*"); kept == nil {
+			t.Error("the outvoted bytes were not kept")
+		}
 	}
 }
 

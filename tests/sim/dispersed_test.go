@@ -417,6 +417,37 @@ func TestFullHealFindsRottenFragments(t *testing.T) {
 	}
 }
 
+// An outvoted fragment is neither read nor rebuilt while its brick cannot keep the old bytes, even if it becomes stale.
+func TestOutvotedFragmentWaitsForEvidence(t *testing.T) {
+	for _, stale := range []bool{false, true} {
+		withImage(t, 0, 9000, func(m *image) {
+			m.corrupt(2)
+			m.bricks[2].disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpRot {
+					a.Err = syscall.ENOSPC
+				}
+				return a
+			})
+			m.confirmer.Compare(ctx, m.g)
+			m.without(0b11, func() {
+				if got, err := m.contents(9000); err == nil && !bytes.Equal(got, m.want) {
+					m.t.Error("the outvoted fragment is served")
+				}
+			})
+			if m.check(); stale {
+				m.without(0b100, func() { m.must(m.put(8500, 10)) })
+			}
+			m.rest()
+			if o, _ := m.confirmer.Inode(ctx, m.g); o.Kind != healing.Failed || o.BytesWritten != 0 {
+				m.t.Errorf("a heal without evidence: %+v", o)
+			}
+			m.check()
+			m.bricks[2].disk.SetRule(nil)
+			m.checkHealed()
+		})
+	}
+}
+
 // corrupt changes some bytes of a brick's fragment behind its back.
 func (m *image) corrupt(brick int) {
 	o, err := m.bricks[brick].journal.Open(ctx, &fop.OpenReq{Req: req(), GFID: m.g, Flags: syscall.O_RDWR})

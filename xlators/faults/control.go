@@ -98,5 +98,5 @@ func (c control) Fragment(ctx context.Context, q *fop.FragmentReq) (*fop.Fragmen
 }
 
 func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
-	return connected(ctx, c.x, c.child.Rot, q)
+	return inject(c.x, fop.OpRot, c.child.Rot, ctx, q)
 }

@@ -41,6 +41,7 @@ const (
 	OpFsyncdir
 	OpJournal
 	OpFragment
+	OpRot
 	// OpCount is the number of Fop values.
 	OpCount
 )
@@ -83,6 +84,7 @@ var fopNames = [OpCount]string{
 	OpFsyncdir:      "FSYNCDIR",
 	OpJournal:       "JOURNAL",
 	OpFragment:      "FRAGMENT",
+	OpRot:           "ROT",
 }
 
 // String returns the name as GlusterFS's profile output writes it.

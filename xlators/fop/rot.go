@@ -23,7 +23,8 @@ const (
 )
 
 // Disputed is added to the dirty count for data of fragments that contradict each other, when nothing says which of
-// them is wrong. A brick then serves its fragment only to healers, until the file is emptied or healed.
+// them is wrong, or of the wrong one while it cannot be rebuilt. A brick then serves its fragment only to healers,
+// until the file is emptied or healed.
 const Disputed = 1 << 28
 
 // ErrRotten is a brick's answer to a read that includes a corrupt block. The rest of the copy can still be read.
