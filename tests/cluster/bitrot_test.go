@@ -316,6 +316,31 @@ func TestContradictingFragments(t *testing.T) {
 	})
 }
 
+// Without checksums a snapshot cannot be repaired, so it is read from the bricks whose copies were not outvoted.
+func TestSnapshotOfOutvotedCopies(t *testing.T) {
+	t.Parallel()
+	lay := replica3
+	lay.options = []string{"features.bitrot", "off"}
+	h := startHistory(t, lay)
+	c := rotting{h.twinned}
+	c.both("for i in 0 1 2 3 4 5 6 7 8; do echo good >f$i; done; sync -f .")
+	c.waitFor(time.Minute, c.unclean)
+	h.run("snapshot create s v no-timestamp")
+	for i := range 9 {
+		c.flip(i%3, fmt.Sprint("f", i), 0)
+	}
+	h.run("volume heal v enable")
+	c.waitFor(2*time.Minute, func() error {
+		_, err := shell(time.Minute, "for f in %s/d*/b/f?; do grep good $f || exit; done", c.dir)
+		if err != nil {
+			c.try("volume", "heal", "v", "full") // refused until the heal daemon has connected
+			time.Sleep(time.Second)
+		}
+		return err
+	})
+	h.sh("for f in %s/f?; do grep good $f || exit; done", h.mountOther("snaps/s/v").dir)
+}
+
 // A scrub finds rot in versions that only a snapshot has, and they are repaired in place.
 func TestOldVersionsAreScrubbed(t *testing.T) {
 	t.Parallel()

@@ -167,6 +167,12 @@ func (s *Store) beforeCounters(ctx context.Context, by *fop.Caller, g fop.GFID, 
 }
 
 func (s *Store) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
+	if q.Op == fop.XattropAdd32 && hasDispute(q.Deltas) {
+		if err := s.markSuspect(q.GFID); err != nil { // the live file needs its mark all the same
+			s.log.Error("cannot mark a disputed file in the snapshots, where it may read wrong", "gfid", q.GFID,
+				"error", err)
+		}
+	}
 	return unless(ctx, s.beforeCounters(ctx, q.Caller, q.GFID, q.Deltas), s.disk.Xattrop, q)
 }
 
@@ -253,10 +259,14 @@ func (c control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 
 // Rot saves a file before a healer condemns a block of it. That block may be right for a snapshot, and is going to be
 // replaced with the present data without passing through here.
+//
+// A healer asks for evidence when the copy has been outvoted. With checksums, snapshots find the bad blocks themselves.
 func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	var err error
 	if q.Step == fop.RotCondemn {
 		err = c.s.beforeChange(ctx, q.Caller, q.GFID, fop.DataStream, q.Span.Off, 0)
+	} else if q.Step == fop.RotKeep && !c.s.disk.KeepsChecksums() {
+		err = c.s.markSuspect(q.GFID)
 	}
 	return unless(ctx, err, c.Brick.Rot, q)
 }

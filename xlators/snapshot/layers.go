@@ -27,6 +27,7 @@ import (
 //	logs/GFID         the redo log of a fragment
 //
 // An empty directory blamed/GFID is not a key. It says that this one snapshot keeps the inode's blame (Store.Take).
+// Likewise, suspect/GFID says that its data may be wrong (markSuspect).
 //
 // Attributes and names are stored as the targets of symlinks. A symlink appears atomically, and is metadata, as is a
 // reflink. XFS and ext4 commit metadata in order, so invariant 1 holds there without waiting for the disk. Whatever has
@@ -38,10 +39,11 @@ type layer struct {
 }
 
 const (
-	inodesDir = "/inodes/"
-	namesDir  = "/names/"
-	blamedDir = "/blamed/"
-	tempDir   = "/tmp/" // next to the layers
+	inodesDir  = "/inodes/"
+	namesDir   = "/names/"
+	blamedDir  = "/blamed/"
+	suspectDir = "/suspect/"
+	tempDir    = "/tmp/" // next to the layers
 
 	// absent is the value of an inode or name that did not exist.
 	absent = "-"
