@@ -195,6 +195,7 @@ type Difference struct {
 type Imports struct {
 	ID, Next fop.SnapshotID
 	Inodes   []fop.Import
+	Split    []fop.GFID // as in Step, in the request without Inodes that begins the import
 }
 
 // Corrupt has the byte ranges of a file or fragment in snapshot ID that fail their checksums.

@@ -484,3 +484,24 @@ func TestSnapshotWithSplitBrain(t *testing.T) {
 	h.sh(check, h.mountOther("v").dir)
 	h.sh("grep first %s/split && grep second %s/split", h.bricks[0], h.bricks[1])
 }
+
+// A brick that gets a snapshot later does not serve the one version that it was sent of a file in split-brain.
+func TestRebuiltSnapshotWithSplitBrain(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, replica2)
+	h.both("echo good | tee good >split")
+	h.m.umount()
+	h.run("volume stop v")
+	h.split("split", [2]string{"first", "second"})
+	h.run("volume start v")
+	h.run("snapshot create s v no-timestamp")
+	h.sh("rm %s/split", h.mountOther("v").dir)
+	h.run("volume heal v enable")
+	for i := range 2 { // the second is refused until the first has the snapshot
+		h.waitFor(3*time.Minute, func() error {
+			time.Sleep(500 * time.Millisecond)
+			return rotting{h.twinned}.replace(i)
+		})
+	}
+	h.sh("cd %s && grep good good && cat split 2>&1 | grep 'Input/output error'", h.mountOther("snaps/s/v").dir)
+}

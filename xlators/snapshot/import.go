@@ -21,14 +21,14 @@ type Importer struct {
 	ID, Next fop.SnapshotID
 }
 
-// Begin discards whatever the brick has under the ID, and creates the empty layer.
-func (m Importer) Begin(ctx context.Context) error {
+// Begin discards whatever the brick has under the ID, and creates the empty layer. blamed is as for Store.Take.
+func (m Importer) Begin(ctx context.Context, blamed ...fop.GFID) error {
 	if err := cmp.Or(m.Store.Delete(m.ID), m.Store.Sweep(ctx)); err != nil {
 		return err
 	}
 	m.Store.upkeep.Lock()
 	defer m.Store.upkeep.Unlock()
-	return m.Store.addLayer(m.ID, m.Next)
+	return m.Store.addLayer(m.ID, m.Next, blamed...)
 }
 
 // Add imports inodes, each of them once. They are durable only after a sync of the whole brick. After an error, which

@@ -76,7 +76,7 @@ func (ss *Snapshots) rebuild(ctx context.Context, volume string, b store.Brick, 
 	if err != nil {
 		return err
 	}
-	if err := (&transfer{reader: r, target: slices.Index(set, b)}).run(ctx); err != nil {
+	if err := (&transfer{reader: r, target: slices.Index(set, b), split: n.Split}).run(ctx); err != nil {
 		return fmt.Errorf("snapshot %s: %w", n.Name, err)
 	}
 	ss.log.Info("rebuilt a snapshot", "volume", v.Name, "brick", b.Path, "snapshot", n.Name)
@@ -96,8 +96,9 @@ func nextHeld(v *store.Volume, id fop.SnapshotID, b store.Brick) *store.Snapshot
 // A transfer sends the older snapshot of a reader to a brick that has the newer one.
 type transfer struct {
 	*reader
-	target int        // its position in the set
-	code   *code.Code // nil in a replica set
+	target int               // its position in the set
+	code   *code.Code        // nil in a replica set
+	split  map[string]string // as in store.Snapshot
 	queue  []fop.Import
 	queued int // in bytes
 }
@@ -108,7 +109,7 @@ func (t *transfer) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := t.flush(ctx); err != nil { // an empty request begins the import
+	if err := t.begin(ctx); err != nil {
 		return err
 	}
 	inodes, err := t.changes(ctx, fop.GFID{})
@@ -123,6 +124,20 @@ func (t *transfer) run(ctx context.Context) (err error) {
 	if err == nil {
 		_, err = ask(ctx, t.ss, t.v, t.set[t.target], snap.Sync, snap.Step{ID: t.from})
 	}
+	return err
+}
+
+// begin has the target create the snapshot, empty but for the marks of the files that were in split-brain.
+func (t *transfer) begin(ctx context.Context) error {
+	q := snap.Imports{ID: t.from, Next: t.to}
+	for text := range t.split {
+		g, err := fop.ParseGFID(text)
+		if err != nil {
+			return err
+		}
+		q.Split = append(q.Split, g)
+	}
+	_, err := ask(ctx, t.ss, t.v, t.set[t.target], snap.Import, q)
 	return err
 }
 
