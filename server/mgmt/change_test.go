@@ -199,6 +199,26 @@ func TestUnfilledBrickIsNoCopy(t *testing.T) {
 	}
 }
 
+// Only a, which is offline, and the lost disk of b can have known whether c is stale.
+func TestUnfilledBrickKnowsNoBlame(t *testing.T) {
+	n, a := changing(t, 32, 3, 0)
+	a.set(func() { a.empty = []string{"v-client-1"} })
+	n.bricks.mu.Lock()
+	answer := n.bricks.answer
+	n.bricks.answer = func(path, method string, args json.RawMessage) (json.RawMessage, error) {
+		if filepath.Base(path) == "a" {
+			return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick is not running"}
+		}
+		return answer(path, method, args)
+	}
+	n.bricks.mu.Unlock()
+	wantRefusal(t, n.replace("replace", "a", "new", true), "is being rebuilt")
+	a.set(func() { a.empty = nil })
+	if err := n.replace("replace", "a", "new", true); err != nil {
+		t.Errorf("once b is filled: %v", err)
+	}
+}
+
 func TestReplaceBrick(t *testing.T) {
 	n, a := changing(t, 20, 3, 0)
 	if err := n.replace("replace", "b", "new", true); err != nil {

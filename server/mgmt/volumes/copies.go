@@ -128,6 +128,11 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 				n, v.Name)
 		}
 	}
+	for _, i := range leaving {
+		if err := c.checkBlameKnown(ctx, i); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

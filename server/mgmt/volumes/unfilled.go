@@ -1,0 +1,49 @@
+package volumes
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// checkBlameKnown refuses to give up brick i if it is offline, and may be the only one left to know which copies are
+// stale. Every change is recorded on a majority of the set, but a brick that is being rebuilt has lost its records.
+//
+// A dispersed set needs no such check, since its fragments have versions. Nor does a brick that a command has stopped,
+// since it was asked before.
+func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
+	v := c.v
+	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) || v.Bricks[i].Held != "" {
+		return nil
+	}
+	var ids, offline, unfilled, rebuilding []string
+	for _, b := range v.SetOf(i) {
+		if b.ID != v.Bricks[i].ID { // what it has missed would fill the reports
+			ids = append(ids, b.ID)
+		}
+	}
+	answers := ask(ctx, c.vs, only(v, v.SetOf(i)...), "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: ids})
+	for _, a := range answers {
+		if !a.Online {
+			offline = append(offline, a.Name())
+		} else if a.Err != nil {
+			return mgmt.Errorf("Cannot get the pending heals of brick %s: %v", a.Name(), a.Err)
+		} else {
+			unfilled = append(unfilled, a.Reply.Unfilled...)
+		}
+	}
+	for _, a := range answers {
+		if a.Online && slices.Contains(unfilled, a.ID) {
+			rebuilding = append(rebuilding, a.Name())
+		}
+	}
+	if !slices.Contains(offline, v.Bricks[i].Name()) || rebuilding == nil ||
+		2*(len(offline)+len(rebuilding)) <= v.Replica {
+		return nil
+	}
+	return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
+		"while %s is being rebuilt. Bring it back if you can. Otherwise accept the risk, and replace it: gofs volume "+
+		"set %s user.lose-changes %s", v.Bricks[i].Name(), rebuilding[0], v.Name, strings.Join(offline, ","))
+}
