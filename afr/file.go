@@ -125,7 +125,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		// and may be the only one with good data.
 		err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
 	}
-	if err == nil && s.Marks.ChangesLost() && q.ByProgram() && r.reader.Chosen.Of(q.GFID) == 0 {
+	if err == nil && s.Marks.ChangesLost() && r.reader.Chosen.Of(q.GFID) == 0 {
 		g.LogSplit(q.GFID, changes.Data)
 		err = syscall.EIO // the kernel does not ask before it reports the end of an empty file
 	}

@@ -150,7 +150,7 @@ func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 // split-brain, however, all copies are readable, since healing merges them.
 func (m *Matrix) Readable(k changes.Class) quorum.Set {
 	good := m.Replied &^ m.Blamed(k)
-	if _, blind := m.unknowing(); blind {
+	if _, blind := m.unknowing(); blind || k == changes.Data && m.ChangesLost() {
 		good = 0
 	}
 	if good&m.holders(k) != 0 {

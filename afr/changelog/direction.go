@@ -35,13 +35,13 @@ const (
 //     they may have acknowledged changes that all others missed.
 //  4. For entries, the copies of blamedInDoubt are sources too. If different bricks decided the two names of an
 //     unrecorded, interrupted rename, both could be removed (TestDenseFaults).
-//  5. There are no sources once a full heal has marked the copies as Diverged.
+//  5. There are no sources once a full heal has marked the copies as Diverged, or for the data of a Lost file.
 //
 // TestDirectionKeepsWhatWasAcknowledged checks with random changes that no source lacks one.
 func (m *Matrix) Direct(k changes.Class) Direction {
 	src := m.Replied & m.holders(k) &^ m.Blamed(k)
 	switch _, blind := m.unknowing(); {
-	case blind, m.HasDiverged(k):
+	case blind, m.HasDiverged(k), k == changes.Data && m.ChangesLost():
 		src = 0
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
@@ -92,8 +92,7 @@ const Restarted = 1 << 16
 
 // Diverged is the count with which each copy blames itself when a full heal finds a difference that neither marks nor a
 // majority can decide. One such mark is enough for a split-brain. With an ordinary count, a healer that was interrupted
-// after marking the first copy would have made the second one the source. An arbiter carries it for a file whose latest
-// data was lost with a brick.
+// after marking the first copy would have made the second one the source.
 const Diverged = 1<<20 + 1
 
 // HasDiverged reports whether a copy carries the Diverged mark for class k.
@@ -106,16 +105,22 @@ func (m *Matrix) HasDiverged(k changes.Class) bool {
 	return false
 }
 
-// ChangesLost reports whether the arbiter has marked a file because its latest data was lost with a brick. Only the
-// user may then make a stale copy the source.
-func (m *Matrix) ChangesLost() bool {
-	for i := range (m.Replied &^ m.Superseded &^ m.holders(changes.Data)).Each {
-		if m.Pending[i][i][changes.Data] == Diverged {
-			return true
+// Lost is added to the count with which each copy blames its own data, when a file's latest data has gone with a dead
+// disk. Only the user may then make a stale copy the source.
+const Lost = 1 << 28
+
+// MarkedLost returns the copies that carry the Lost mark.
+func (m *Matrix) MarkedLost() (s quorum.Set) {
+	for i := range m.Replied.Each {
+		if int32(m.Pending[i][i][changes.Data]) >= Lost {
+			s |= quorum.Of(i)
 		}
 	}
-	return false
+	return s
 }
+
+// ChangesLost reports whether a copy of the current generation carries the Lost mark.
+func (m *Matrix) ChangesLost() bool { return m.MarkedLost()&^m.Superseded != 0 }
 
 // BlameBySources returns 1 for each class in which a source blames child j. A new copy must start with this blame, or
 // it could form a quorum with j in which j's stale copy looks good.

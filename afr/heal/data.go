@@ -169,7 +169,7 @@ func largest(c *copies, among set) int {
 // splitSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user or the
 // policy, or -1.
 func (j *job) splitSource(ctx context.Context, l *lock, c *copies, stored set) int {
-	if j.source < 0 && c.m.ChangesLost() { // copies that agree are no less stale
+	if j.source < 0 && c.isLost() { // copies that agree are no less stale
 		return -1
 	}
 	if j.identical(ctx, l, c, stored) {

@@ -45,7 +45,8 @@
 // # Entry points
 //
 // Inode and Compare serve the heal daemon, and Want an application that is waiting. Inspect reports what needs healing,
-// Resolve ends a split-brain, and Confirm ends a brick's quarantine after a power failure.
+// Resolve ends a split-brain, and Confirm ends a brick's quarantine after a power failure. MarkLost prepares for the
+// replacement of a disk that had the only good copy of some files (lost.go).
 //
 // # Lock order
 //

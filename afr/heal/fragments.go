@@ -67,6 +67,10 @@ func (j *job) fragments(ctx context.Context, l *lock, c *copies, done repair) er
 
 // choose determines the current version and its sources under l, and reports whether there are enough.
 func (r *rebuild) choose(ctx context.Context, l *lock) bool {
+	if r.c.isLost() && r.j.source < 0 {
+		r.j.out.Note(healing.SplitBrain, "its latest data was lost with a disk")
+		return false
+	}
 	r.states = ec.Query(r.codec.Geometry, r.c.m.Replied|r.c.missing, func(i int,
 		step fop.FragmentStep) (*fop.FragmentState, error) {
 		return r.step(ctx, l, i, step, fop.Version{})
@@ -83,7 +87,8 @@ func (r *rebuild) choose(ctx context.Context, l *lock) bool {
 	if r.sources == 0 && r.j.source >= 0 {
 		r.version, r.sources = earlier, decodable
 	}
-	if r.sources == 0 && r.states.NeverWritten() && r.j.h.Quorum.Met(r.states.Answered) && l == r.l {
+	givenUp := r.c.m.ChangesLost() && r.states.Complete()
+	if r.sources == 0 && (givenUp || r.states.NeverWritten()) && r.j.h.Quorum.Met(r.states.Answered) && l == r.l {
 		r.sources = r.makeEmpty(ctx)
 	}
 	suspect := r.states.Where(func(s *fop.FragmentState) bool { return s.Suspect }) &^ good

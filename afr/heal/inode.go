@@ -137,9 +137,6 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 		return false, nil
 	case !h.Quorum.Met(c.m.Replied) || !j.full && c.waits():
 		h.markParents(ctx, j.gfid, c, c.missing)
-		if h.onlyOnArbiter(c) {
-			j.out.Note(healing.Partly, "no data brick has it; "+howToGiveUp+" and its directory")
-		}
 		j.out.Note(healing.Partly, "it must be created on other bricks first")
 		return false, nil
 	}

@@ -26,6 +26,8 @@ type State struct {
 	Type                  fop.FileType // TypeUnknown: no child has it
 	// Gone is set if no reachable child has the inode.
 	Gone bool
+	// Lost is set if the data is in split-brain because its latest version went with a dead disk.
+	Lost bool
 	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
 	Unheard quorum.Set
 }
@@ -46,7 +48,7 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 		}
 		return State{}, errDown
 	}
-	s := State{Type: c.typ(), Unheard: h.unheard(c)}
+	s := State{Type: c.typ(), Lost: c.isLost(), Unheard: h.unheard(c)}
 	// The last copy of an unlinked file cannot be healed, and would be listed until it is closed.
 	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isUnlinked() && (last || c.waits()) {
 		return s, nil
@@ -86,12 +88,13 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	switch d := c.m.Direct(k); {
 	case !c.m.Marked(k):
 		return Clean
+	case k == changes.Data && c.isLost():
+		return Split
 	case k == changes.Data && h.Codec != nil && disputed(c).Len() > h.Codec.Bricks-h.Codec.Data:
 		return Split
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && (!h.allEmpty(c, k) || c.m.ChangesLost()) &&
-		(k != changes.Data || h.Codec == nil):
+	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.Codec == nil):
 		return Split
 	}
 	return Needs

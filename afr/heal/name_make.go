@@ -2,7 +2,6 @@ package heal
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"syscall"
 	"time"
@@ -46,8 +45,10 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 		n.dir.postpone("an inode was created or removed during the heal")
 		return false, nil
 	case n.h.onlyOnArbiter(c):
-		n.dir.postpone(fmt.Sprintf("no data brick has its file %q; %s and this directory", name, howToGiveUp))
-		return false, nil
+		if n.dir.held.markLost(ctx, n.decision.GFID, c) != nil {
+			n.dir.postpone("a file that no data brick has could not be marked as lost")
+			return false, nil
+		}
 	case c.typ() == fop.TypeReg && holders&n.h.stores() == 0:
 		n.dir.postpone("no online data brick has the file for an entry; an offline brick may have it")
 		return false, nil
@@ -205,7 +206,11 @@ func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 // blame, in a directory for all names since we do not know which were missed. A file also blames those whom its
 // predecessor may have blamed (changelog.LostBlame).
 func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
-	xs := []fop.Xattr{{Name: h.Keys[i], Value: h.blameOfNew(i, c.typ()).Bytes()}}
+	own := h.blameOfNew(i, c.typ())
+	if c.m.ChangesLost() {
+		own[changes.Data] += changelog.Lost
+	}
+	xs := []fop.Xattr{{Name: h.Keys[i], Value: own.Bytes()}}
 	for j, key := range h.Keys {
 		if j == i {
 			continue

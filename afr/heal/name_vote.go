@@ -36,22 +36,12 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	}
 	n.decision = v.Decide()
 	n.removes = n.decision.GFID.IsZero() && !n.decision.Conflict
-	n.giveUpLostFile(ctx)
 	n.keepFileWithData(ctx)
 	n.chooseType(ctx)
 	n.keepModified(ctx)
 	n.keepLastName(ctx)
 	n.giveUpSingleCopy(ctx)
-	return n.keepUsed(ctx)
-}
-
-// giveUpLostFile removes the name of a file that only the arbiter has, if the user has chosen a data brick as the
-// source of the directory. Until then the name is the only trace of what was lost.
-func (n *nameHealing) giveUpLostFile(ctx context.Context) {
-	source, g := n.dir.job.source, n.decision.GFID
-	if source >= 0 && source != n.h.Arbiter && !g.IsZero() && n.h.onlyOnArbiter(n.copiesOf(ctx, g)) {
-		n.decision, n.removes = changelog.Decision{}, true
-	}
+	return n.keepUsed(ctx) || n.keepReplacedFile(ctx)
 }
 
 // keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file has no content and is
@@ -180,17 +170,18 @@ func (n *nameHealing) hasUnseenChanges(ctx context.Context, i int, s changelog.S
 }
 
 // contentLost reports whether a file's content is unrecoverable: a data copy is gone, and the rest are stale or on the
-// arbiter. When merging directories, or if the user is to choose, even stale content is worth keeping.
+// arbiter. When merging directories, even stale content is worth keeping. A file that is marked as lost is left to the
+// administrator.
 func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	if s.Type != fop.TypeReg {
 		return n.hasNoPossibleSource(ctx, s.GFID)
 	}
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
-	if n.dir.direction.Doubt != changelog.Split && !c.m.ChangesLost() {
+	if n.dir.direction.Doubt != changelog.Split {
 		has &^= c.m.Blamed(changes.Data)
 	}
-	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0
+	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0 && !c.m.ChangesLost()
 }
 
 // hasNoPossibleSource is contentLost for other file types: the only remaining copy blames itself, so copies of it would

@@ -25,6 +25,7 @@ const (
 type Resolution struct {
 	How   How
 	Child int
+	Force bool // accepts a lost file although no older version of it is left
 }
 
 // Errors of Resolve.
@@ -49,13 +50,14 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	c := h.lookUnlocked(ctx, g)
 	if h.unheard(c) != 0 {
 		return ErrAway
+	} else if c.missing != 0 && c.isLost() {
+		return ErrNotCreated
 	} else if c.missing != 0 {
 		return ErrNameConflict
 	}
 	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.Split
 	meta := c.m.Direct(changes.Metadata).Doubt == changelog.Split
-	entry := c.typ() == fop.TypeDir && (c.m.Direct(changes.Entry).Doubt == changelog.Split ||
-		h.Arbiter >= 0 && c.voters() == only(h.Arbiter)) // see giveUpLostFile
+	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
 	source, err := h.chosen(c, how)
 	switch {
 	case h.Codec != nil && how.How != LatestMtime:
@@ -69,20 +71,17 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	case err != nil:
 		return err
 	}
+	if c.isLost() {
+		if err := h.checkRemains(ctx, g, c, source, how.Force); err != nil {
+			return err
+		}
+	}
 	o, err := h.inode(ctx, g, false, source)
 	if err == nil && o.Kind > healing.Healed {
 		err = errors.New(o.Why)
 	}
 	return err
 }
-
-// onlyOnArbiter reports whether all data bricks have said that they lack a regular file which the arbiter has.
-func (h *Healer) onlyOnArbiter(c *copies) bool {
-	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0
-}
-
-// howToGiveUp is the advice for such a file, up to the directory to name.
-const howToGiveUp = "to give it up, run gofs volume heal VOL split-brain source-brick with a data brick"
 
 // chosen returns the child whose copy is wanted.
 func (h *Healer) chosen(c *copies, how Resolution) (int, error) {

@@ -24,6 +24,9 @@ func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.
 	if err == nil && q.ByProgram() {
 		reply.Iatt.Nlink = r.linkCount(ctx, s, reply.Iatt.Nlink)
 	}
+	if err == nil && s.Marks.ChangesLost() {
+		reply.Content, reply.HasContent = nil, false
+	}
 	return reply, err
 }
 
@@ -81,7 +84,7 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 	}
 	if data == 0 {
 		data = chosen
-		if old := chosen & s.Marks.PossibleSources(changes.Data); old != 0 && s.Marks.ChangesLost() {
+		if old := chosen & r.group.Storing() & s.notEmpty(); old != 0 && s.Marks.ChangesLost() {
 			data = old // the new brick's copy is empty
 		}
 	}
@@ -135,6 +138,16 @@ func withWanted(q *fop.LookupReq, a *fop.LookupReply) *fop.LookupReply {
 		}
 	}
 	return &out
+}
+
+// notEmpty returns the children whose copy has a size.
+func (s *Survey) notEmpty() (found set) {
+	for i := range s.Present.Each {
+		if s.Replies[i].Iatt.Size > 0 {
+			found |= quorum.Of(i)
+		}
+	}
+	return found
 }
 
 // sameData reports whether children i and k agree on mtime and file size.

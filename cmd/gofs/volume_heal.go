@@ -14,8 +14,8 @@ import (
 
 const healPattern = "volume heal <VOLNAME> [enable | disable | full |statistics [heal-count [replica " +
 	"<HOSTNAME:BRICKNAME>]] |info [summary | split-brain] |split-brain {bigger-file <FILE> | latest-mtime <FILE> " +
-	"|source-brick <HOSTNAME:BRICKNAME> [<FILE>] |keep-both <HOSTNAME:BRICKNAME> <FILE>} |granular-entry-heal " +
-	"{enable | disable} |watch]"
+	"|source-brick <HOSTNAME:BRICKNAME> [<FILE>] |keep-both <HOSTNAME:BRICKNAME> <FILE>} [force] " +
+	"|granular-entry-heal {enable | disable} |watch]"
 
 // volumeHeal runs the forms of volume heal.
 func (c *cli) volumeHeal(ctx context.Context, args []string) error {
@@ -301,6 +301,9 @@ func (c *cli) printCrawl(w *mgmt.Crawl) {
 // healSplit ends split-brains.
 func (c *cli) healSplit(ctx context.Context, vol string, args []string) error {
 	q := &mgmt.HealReq{Name: vol, What: "resolve", Resolve: mgmt.ResolveAsk{How: args[0]}}
+	if last := len(args) - 1; last > 1 && args[last] == "force" {
+		q.Resolve.Force, args = true, args[:last]
+	}
 	switch {
 	case (args[0] == "bigger-file" || args[0] == "latest-mtime") && len(args) == 2:
 		q.Resolve.File = args[1]

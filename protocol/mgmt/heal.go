@@ -9,6 +9,7 @@ var (
 	AskHealInfo    = Method[HealInfoAsk, *HealInfo]{"heal info", Root}
 	AskHealStats   = Method[HealAsk, *HealStats]{"heal stats", Root}
 	AskHealResolve = Method[ResolveAsk, []Healed]{"heal resolve", Root}
+	AskHealLost    = Method[LostAsk, None]{"heal lost", Root}
 	// AskHealFind looks for ResolveAsk.File only. The one Healed has an error if the brick lacks the file.
 	AskHealFind = Method[ResolveAsk, []Healed]{"heal find", Root}
 )
@@ -82,6 +83,17 @@ type ResolveAsk struct {
 	// How is bigger-file, latest-mtime or source-brick: the last means Brick.
 	How  string `json:"how"`
 	File string `json:"file"` // path in the volume or gfid:UUID; "": all that are in split-brain
+	// Force accepts what is left of a lost file, even if that is nothing, or the file is sharded.
+	Force bool `json:"force,omitempty"`
+}
+
+// LoseChanges is the volume option that lists the dead bricks whose changes the administrator gives up.
+const LoseChanges = "user.lose-changes"
+
+// LostAsk asks to mark the files in Brick's index whose latest data is lost with some bricks of its set.
+type LostAsk struct {
+	HealBrick
+	Dead []string `json:"dead"` // their names
 }
 
 // Healed is what came of a ResolveAsk for one file.

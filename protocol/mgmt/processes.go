@@ -18,7 +18,8 @@ var (
 	AskRotate  = Method[None, None]{"log rotate", Root}
 	AskBlame   = Method[BlameAsk, *BlameReport]{"blame", Root}
 	AskMissed  = Method[MissedAsk, None]{"missed all", Root}
-	AskLost    = Method[LostAsk, None]{"changes lost", Root}
+	// AskPaths returns a path, by GFID, for each of the inodes that the brick has.
+	AskPaths = Method[PathsAsk, map[string]string]{"paths", Root}
 	// AskUnlinked lists the first few deleted files that a brick keeps because they are still open.
 	AskUnlinked = Method[None, []UnlinkedFile]{"unlinked", Root}
 	AskGraph    = Method[GraphAsk, *GraphReport]{"graph", Root}
@@ -363,11 +364,9 @@ type MissedAsk struct {
 	Brick string `json:"brick"` // its ID
 }
 
-// LostAsk tells an arbiter that the data which one brick has missed is lost, because the other data brick is. The
-// arbiter marks those files as in split-brain, on its disk.
-type LostAsk struct {
-	Stale string `json:"stale"` // the ID of the data brick that remains
-	Self  string `json:"self"`  // the arbiter's ID
+// PathsAsk asks a brick where inodes are.
+type PathsAsk struct {
+	GFIDs []string `json:"gfids"`
 }
 
 // GraphAsk asks which clients have a graph from before a change of the volume's bricks.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -123,63 +122,19 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 	return nil
 }
 
-// markLost marks the files for whose data this brick blames q.Stale as changelog.Diverged. The marks are on the disk
-// when this returns. Repeating it does no harm.
-func (b *process) markLost(ctx context.Context, q *mgmt.LostAsk) error {
-	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.IndexPending})
-	if err != nil {
-		return err
-	}
-	defer o.Dir.Close()
-	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
-		var marked []fop.GFID
-		for i := range es {
-			g := es[i].Iatt.GFID
-			if lost, err := b.markIfLost(ctx, g, q); err != nil && !fop.IsGone(err) {
-				return fmt.Errorf("cannot mark %s: %w", g, err)
-			} else if lost {
-				marked = append(marked, g)
-			}
+// paths answers mgmt.AskPaths.
+func (b *process) paths(_ context.Context, q *mgmt.PathsAsk) (map[string]string, error) {
+	found := map[string]string{}
+	for _, text := range q.GFIDs {
+		g, err := fop.ParseGFID(text)
+		if err != nil {
+			return nil, err
 		}
-		for _, g := range marked { // afterwards, so that they share one commit of the filesystem's journal
-			if err := b.syncFile(ctx, g); err != nil && !fop.IsGone(err) {
-				return fmt.Errorf("cannot sync the mark of %s to disk: %w", g, err)
-			}
+		if p := pathOf(b.cfg.Path, g); strings.HasPrefix(p, "/") {
+			found[text] = p
 		}
-		return nil
-	})
-}
-
-// markIfLost is markLost for one inode, without the sync. It reports whether the inode has the mark.
-func (b *process) markIfLost(ctx context.Context, g fop.GFID, q *mgmt.LostAsk) (bool, error) {
-	r, err := b.below.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g})
-	if err != nil || r.Iatt.Type != fop.TypeReg {
-		return false, err
 	}
-	x, err := b.below.Getxattr(ctx, &fop.GetxattrReq{Req: asDaemon, GFID: g, Internal: true})
-	if err != nil {
-		return false, err
-	}
-	missed := func(id string) uint32 {
-		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)
-		n, _ := changes.Parse(v) // the healer deals with a mark that cannot be read
-		return n[changes.Data]
-	}
-	if missed(q.Stale) == 0 {
-		return false, nil
-	}
-	err = b.addMark(ctx, g, changelog.KeyPrefix+q.Self,
-		changes.Counters{changes.Data: changelog.Diverged - missed(q.Self)})
-	return err == nil, err
-}
-
-func (b *process) syncFile(ctx context.Context, g fop.GFID) error {
-	o, err := b.below.Open(ctx, &fop.OpenReq{Req: asDaemon, GFID: g, Flags: syscall.O_RDONLY})
-	if err != nil {
-		return err
-	}
-	_, err = o.File.Fsync(ctx, &fop.FsyncReq{Req: asDaemon})
-	return errors.Join(err, o.File.Close())
+	return found, nil
 }
 
 // addMark adds to the counters under one key of an inode.

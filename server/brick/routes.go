@@ -41,7 +41,7 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {
 		return b.blameForAll(ctx, q.Brick)
 	}))
-	mgmt.AskLost.Handle(r, mgmt.Done(b.markLost))
+	mgmt.AskPaths.Handle(r, b.paths)
 	mgmt.AskConflicts.Handle(r, b.conflicts)
 	mgmt.AskUnlinked.Handle(r, b.unlinked)
 	mgmt.AskRot.Handle(r, b.rot)

@@ -8,8 +8,10 @@ import (
 	"net"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/xlators/fop"
@@ -63,8 +65,9 @@ func (d *Daemon) routes() mgmt.Routes {
 		if err != nil {
 			return nil, err
 		}
-		return c.resolve(ctx, q.How, q.File)
+		return c.resolve(ctx, q)
 	})
+	mgmt.AskHealLost.Handle(r, mgmt.Done(d.markLost))
 	mgmt.AskHealFind.Handle(r, func(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Healed, error) {
 		c, err := d.connected(ctx, &q.HealBrick)
 		if err != nil {
@@ -179,9 +182,9 @@ func (c *crawler) condition(ctx context.Context, g fop.GFID) heal.Condition {
 }
 
 // resolve ends split-brains: of one file, or of all that the index lists.
-func (c *crawler) resolve(ctx context.Context, how, file string) ([]mgmt.Healed, error) {
-	way := heal.Resolution{Child: c.child}
-	switch how {
+func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Healed, error) {
+	file, way := q.File, heal.Resolution{Child: c.child, Force: q.Force}
+	switch q.How {
 	case "bigger-file":
 		way.How = heal.BiggerFile
 	case "latest-mtime":
@@ -209,6 +212,34 @@ func (c *crawler) resolve(ctx context.Context, how, file string) ([]mgmt.Healed,
 		return ctx.Err()
 	})
 	return out, err
+}
+
+// reconnecting is how long markLost waits to be connected to bricks that the daemon has seen running.
+const reconnecting = 30 * time.Second
+
+// markLost answers mgmt.AskHealLost.
+func (d *Daemon) markLost(ctx context.Context, q *mgmt.LostAsk) error {
+	c := d.awake(ctx, &q.HealBrick)
+	if c == nil {
+		return errNoBrick
+	}
+	soon, cancel := context.WithTimeout(ctx, reconnecting)
+	defer cancel()
+	var survivors quorum.Set
+	for i, brick := range c.s.bricks {
+		if slices.Contains(q.Dead, brick) {
+			continue
+		}
+		survivors |= quorum.Of(i)
+		for up, _ := c.s.connected(i); !up; up, _ = c.s.connected(i) {
+			select {
+			case <-soon.Done():
+				return fmt.Errorf("it is not connected to %s", brick)
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}
+	return c.s.engine.MarkLost(ctx, c.child, survivors)
 }
 
 func healed(file string, err error) mgmt.Healed {

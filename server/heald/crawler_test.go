@@ -237,11 +237,12 @@ func TestCrawler(t *testing.T) {
 		if err != nil || len(list.Entries) != 1 || list.Entries[0].GFID != gfid(3).String() {
 			t.Errorf("split-brains = %+v, %v", list, err)
 		}
-		done, err := c.resolve(t.Context(), "source-brick", "")
+		done, err := c.resolve(t.Context(), &mgmt.ResolveAsk{How: "source-brick"})
 		if err != nil || len(done) != 1 || done[0].Error != "" {
 			t.Errorf("resolved = %+v, %v", done, err)
 		}
-		if done, _ := c.resolve(t.Context(), "bigger-file", "gfid:"+gfid(4).String()); len(done) != 1 ||
+		one := &mgmt.ResolveAsk{How: "bigger-file", File: "gfid:" + gfid(4).String()}
+		if done, _ := c.resolve(t.Context(), one); len(done) != 1 ||
 			done[0].Error != heal.ErrNotSplit.Error() {
 			t.Errorf("resolving what is not split = %+v", done)
 		}
@@ -400,3 +401,5 @@ func TestJournalIsSweptWithAllBricksUp(t *testing.T) {
 		}
 	})
 }
+
+func (*index) MarkLost(context.Context, int, quorum.Set) error { return nil }

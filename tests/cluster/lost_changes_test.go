@@ -1,43 +1,110 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
 
-// A disk dies with changes that the other data brick has missed. It is replaced only with the administrator's consent.
-// Then the intact files have two copies again, and the others cannot be read until they are given up or rolled back.
+// In these tests the disk of brick 0 dies with changes that brick 1 has missed. It is replaced only with the
+// administrator's consent. The intact files then get their redundancy back, and the others give EIO until they are
+// deleted or rolled back.
+
 func TestLostChanges(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{"reset-brick", "replace-brick"} {
-		t.Run(command, func(t *testing.T) {
-			t.Parallel()
-			c := start(t, arbiter)
-			loseDisk(c)
-			replaceLostDisk(c, command)
-			settleLostChanges(c)
-		})
+	lay := arbiter
+	lay.options = []string{"features.uss", "on"}
+	c := start(t, lay)
+	c.loseDisk("mkdir a b && : >a/empty && for f in a/intact a/f a/g b/intact b/f b/saved; do echo old >$f; done",
+		"mkdir c && for f in a/empty a/f a/g b/f b/created b/tmp c/f; do echo new >>$f; done && mv b/tmp b/saved")
+	c.replaceLostDisk("reset-brick")
+	lost := []string{"a/empty", "a/f", "a/g", "b/f", "b/created", "b/saved", "c/f"}
+	m := c.awaitLost(len(lost))
+	m.wantEIO("", lost...)
+	m.wantContent("old\n", "a/intact", "b/intact")
+	c.sh("echo old >%s && sync -f %[1]s", m.path("b/later"))
+
+	c.must("snapshot", "create", "s", "v", "no-timestamp")
+	c.try("snapshot", "activate", "s") // it may be active already
+	c.waitFor(time.Minute, func() error { _, err := os.Stat(m.path(".snaps/s/b/intact")); return err })
+	m.wantEIO(".snaps/s/", lost...)
+
+	fresh, survivor := c.brickNames()[0], c.brickNames()[1]
+	c.wantUnresolved("another brick has an older version", "source-brick", fresh, "/a/f", "force")
+	c.wantUnresolved("none of its data is left", "source-brick", survivor, "/b/created")
+	for _, name := range []string{"/a/f", "/b/f", "/b/saved"} {
+		c.resolveLost("source-brick", survivor, name)
 	}
+	c.resolveLost("source-brick", survivor, "/b/created", "force")
+	m.wantContent("old\n", "a/f", "b/f", "b/saved")
+	m.wantContent("", "b/created")
+
+	release := c.hold(2)
+	got, err := os.ReadFile(m.path("a/g"))
+	if release(); err == nil {
+		t.Errorf("without the arbiter, a lost file reads as %q", got)
+	}
+	c.waitOnline()
+	m.remount()
+	c.sh("cd %s && rm -r a/empty a/g c && sync -f .", m.dir)
+	c.awaitLost(0)
 }
 
-// loseDisk leaves brick 1 stale and brick 0 dead. In a only data has changed, and in b names too.
-func loseDisk(c *cluster) {
+func TestLostFragments(t *testing.T) {
+	t.Parallel()
+	c := start(t, dispersed3)
+	c.loseDisk(": >empty && for f in intact f g; do echo old >$f; done",
+		"for f in empty f g created; do echo new >>$f; done")
+	c.replaceLostDisk("replace-brick")
+	m := c.awaitLost(4)
+	m.wantEIO("", "empty", "f", "g", "created")
+	m.wantContent("old\n", "intact")
+	c.wantUnresolved("none of its data is left", "latest-mtime", "/created")
+	c.resolveLost("latest-mtime", "/created", "force")
+	c.resolveLost("latest-mtime", "/empty", "force")
+	m.wantContent("", "created", "empty")
+	c.sh("cd %s && rm f g && sync -f .", m.dir)
+	c.awaitLost(0)
+}
+
+func TestLostShards(t *testing.T) {
+	t.Parallel()
+	lay := arbiter
+	lay.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
+	c := start(t, lay)
+	const write = "echo data | dd of=%s bs=4M seek=%d conv=notrunc"
+	c.loseDisk(fmt.Sprintf(write+" && "+write, "image", 2, "other", 2),
+		fmt.Sprintf(write+" && "+write, "image", 1, "other", 2))
+	c.replaceLostDisk("replace-brick")
+	m := c.awaitLost(2)
+	m.wantEIO("", "image", "other")
+	survivor := c.brickNames()[1]
+	c.wantUnresolved("part of a sharded file", "source-brick", survivor)
+	c.sh("rm %s && sync -f %s", m.path("other"), m.dir)
+	c.awaitLost(1)
+	c.resolveLost("source-brick", survivor, "force")
+	m.wantContent(strings.Repeat("\x00", 8<<20)+"data\n", "image")
+	c.awaitLost(0)
+}
+
+// loseDisk runs one script on a mount with all bricks, and another without brick 1. Then brick 0 loses its disk.
+func (c *cluster) loseDisk(before, missed string) {
 	m := c.mount("")
-	c.sh("cd %s && mkdir a b && : >a/empty && for f in a/intact a/f a/g b/intact b/f b/g; do echo old >$f; done && "+
-		"sync -f .", m.dir)
+	c.sh("cd %s && %s && sync -f .", m.dir, before)
 	m.remount()
-	c.waitFor(20*time.Second, c.unclean)
+	c.waitFor(time.Minute, c.unclean)
 	pid := c.pid(0)
 	release := c.hold(1)
-	c.sh("cd %s && for f in a/empty a/f a/g b/f b/g b/created; do echo new >>$f; done && sync -f .", m.dir)
+	c.sh("cd %s && %s && sync -f .", m.dir, missed)
 	m.umount()
 	c.killAll(pid)
 	c.sh("rm -rf %s", c.bricks[0])
 	release()
-	c.waitFor(30*time.Second, func() error {
+	c.waitFor(time.Minute, func() error {
 		if s := c.status(); s[0].Online || !s[1].Online || !ours(s[1].Pid) {
 			return fmt.Errorf("the bricks are %+v", s)
 		}
@@ -45,76 +112,79 @@ func loseDisk(c *cluster) {
 	})
 }
 
-func replaceLostDisk(c *cluster, command string) {
+// replaceLostDisk gives brick 0 an empty directory, with the consent that the refusal asks for.
+func (c *cluster) replaceLostDisk(command string) {
 	dead := c.brickNames()[0]
 	words := []string{"volume", command, "v", dead, "start"}
 	if command == "replace-brick" {
 		c.bricks[0] += "new"
 		words = append(words[:4], c.brickNames()[0], "commit", "force")
 	}
-	if out, err := c.try(words...); err == nil || !strings.Contains(out, "gofs volume set v user.lose-changes yes") {
+	consent := "volume set v user.lose-changes " + dead
+	if out, err := c.try(words...); err == nil || !strings.Contains(out, consent) {
 		c.t.Fatalf("without consent: %v: %s", err, out)
 	}
-	c.must("volume", "set", "v", "user.lose-changes", "yes")
-	// Nothing would be left to say which files are stale.
-	out, err := c.try("volume", "remove-brick", "v", "replica", "1", dead, c.brickNames()[2], "force")
-	if err == nil || !strings.Contains(out, "only good copy") {
-		c.t.Fatalf("remove-brick: %v: %s", err, out)
-	}
+	c.must(strings.Fields(consent)...)
 	c.must(words...)
 	if command == "reset-brick" {
 		c.must("volume", command, "v", dead, dead, "commit")
 	}
-	if info := c.must("volume", "info", "v"); !strings.Contains(info, "user.lose-changes: no") {
-		c.t.Errorf("the consent outlasts its use:\n%s", info)
-	}
 	c.waitOnline()
-	c.must("volume", "set", "v", "cluster.self-heal-daemon", "on")
 }
 
-func settleLostChanges(c *cluster) {
-	// doctor heals until the report has everything in want and nothing in unwanted.
-	doctor := func(want, unwanted []string) {
-		c.t.Helper()
-		c.waitFor(25*time.Second, func() error {
-			time.Sleep(300 * time.Millisecond)
-			c.try("volume", "heal", "v") // refused until the heal daemon runs
-			out, _ := c.try("doctor")    // it fails if it finds problems
-			for i, s := range append(want, unwanted...) {
-				if strings.Contains(out, s) != (i < len(want)) {
-					return fmt.Errorf("doctor is wrong about %q:\n%s%s", s, out, c.must("volume", "heal", "v", "info"))
-				}
-			}
-			return nil
-		})
+// awaitLost heals until nothing but n entries in split-brain are left on each brick, and returns a new mount.
+func (c *cluster) awaitLost(n int) *mounted {
+	c.t.Helper()
+	c.must("volume", "heal", "v", "enable")
+	c.waitFor(time.Minute, func() error {
+		time.Sleep(300 * time.Millisecond)
+		c.try("volume", "heal", "v") // refused until the heal daemon runs
+		out, _ := c.try("volume", "heal", "v", "info")
+		if strings.Count(out, fmt.Sprintf("Number of entries: %d\n", n)) != len(c.bricks) ||
+			strings.Count(out, "Is in split-brain") != n*len(c.bricks) {
+			return fmt.Errorf("want %d entries in split-brain:\n%s", n, out)
+		}
+		return nil
+	})
+	return c.mount("")
+}
+
+// resolveLost runs a split-brain command, again if the heal daemon happens to be looking at the file.
+func (c *cluster) resolveLost(words ...string) {
+	c.t.Helper()
+	c.waitFor(time.Minute, func() error {
+		_, err := c.try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
+		return err
+	})
+}
+
+func (c *cluster) wantUnresolved(why string, words ...string) {
+	c.t.Helper()
+	out, err := c.try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
+	if err == nil || !strings.Contains(out, why) {
+		c.t.Errorf("%v: %v: %s", words, err, out)
 	}
-	doctor([]string{"in split-brain", `"/a/`, `"/b/created" (no data brick has it`},
-		[]string{"Healing is automatic"})
-	m := c.mount("")
-	wantOld := func(names ...string) {
-		c.t.Helper()
-		for _, name := range names {
-			for _, dir := range []string{m.dir, c.bricks[0], c.bricks[1]} {
-				if got, err := os.ReadFile(dir + "/" + name); err != nil || string(got) != "old\n" {
-					c.t.Errorf("%s/%s has %q, %v", dir, name, got, err)
-				}
-			}
+}
+
+func (m *mounted) wantEIO(dir string, names ...string) {
+	m.c.t.Helper()
+	for _, name := range names {
+		if got, err := os.ReadFile(m.path(dir + name)); !errors.Is(err, syscall.EIO) {
+			m.c.t.Errorf("%s%s has lost changes, but reads as %.20q, %v", dir, name, got, err)
 		}
 	}
-	wantOld("a/intact", "b/intact")
-	for _, name := range []string{"a/empty", "a/f", "a/g", "b/f", "b/g", "b/created"} {
-		if got, err := os.ReadFile(m.path(name)); err == nil {
-			c.t.Errorf("%s has lost changes, but reads as %q", name, got)
-		}
-	}
-	for _, name := range []string{"/b", "/a/empty", "/a/f", "/b/f"} {
-		c.waitFor(10*time.Second, func() error { // the heal daemon may be looking at it
-			_, err := c.try("volume", "heal", "v", "split-brain", "source-brick", c.brickNames()[1], name)
+}
+
+// wantContent waits out errors, which the mount may remember for a moment, but no wrong bytes.
+func (m *mounted) wantContent(want string, names ...string) {
+	m.c.t.Helper()
+	for _, name := range names {
+		m.c.waitFor(time.Minute, func() error {
+			got, err := os.ReadFile(m.path(name))
+			if err == nil && string(got) != want {
+				m.c.t.Errorf("%s has %.20q", name, got)
+			}
 			return err
 		})
 	}
-	c.sh("cd %s && rm a/g b/g && echo old >b/created && sync -f .", m.dir)
-	wantOld("a/f", "b/f", "b/created")
-	doctor(nil, []string{"split-brain", "to heal", "cannot be healed", "offline"})
-	c.waitFor(20*time.Second, c.unclean)
 }

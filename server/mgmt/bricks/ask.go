@@ -21,8 +21,10 @@ const AnswerTime = 2 * time.Second
 func Limit(q *mgmt.BrickAsk) time.Duration {
 	switch q.Method {
 	case mgmt.AskDump.Name, mgmt.AskTop.Name, mgmt.AskBlame.Name, mgmt.AskHealInfo.Name,
-		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name:
+		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name, mgmt.AskHealLost.Name:
 		return 10 * time.Minute // they read or write files
+	case mgmt.AskPaths.Name:
+		return 10 * time.Second // it reads directories, and a brick that misses it counts as dead
 	case mgmt.AskDirectory.Name:
 		return 10 * time.Second // a client may have to be recalled first
 	case mgmt.AskClear.Name:
@@ -89,7 +91,7 @@ func (b *Bricks) askOne(
 
 	switch q.Method {
 	case mgmt.AskHeal.Name, mgmt.AskHealInfo.Name, mgmt.AskHealStats.Name,
-		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name:
+		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name, mgmt.AskHealLost.Name:
 	default:
 		return b.procs.Ask(ctx, brick.Path, q.Method, q.Args)
 	}

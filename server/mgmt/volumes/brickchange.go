@@ -25,7 +25,9 @@ type brickChange struct {
 	v     *store.Volume // as it is now
 	token string        // of Brick.Held: this node's UUID, "/" and a UUID of its own
 
-	losesChanges bool // the administrator has given up what only the leaving brick has; see checkReplaceable
+	// Set by checkReplaceable, if the leaving brick does not run.
+	dead         []string // the offline bricks of its set
+	losesChanges bool     // the administrator has given up what only they have
 }
 
 // changesHere are the tokens of the changes that this daemon carries out.

@@ -22,46 +22,6 @@ func (b blames) add(r *mgmt.BlameReport) {
 	}
 }
 
-// loseChanges is the option with which the administrator gives up the changes that only a dead brick had. It needs an
-// arbiter, which knows the files that had them.
-const loseChanges = "user.lose-changes"
-
-// checkReplaceable is checkCopies for brick i, whose place an empty one is to take. If it does not run, the
-// administrator may have accepted the loss. That is decided here, before hold stops the brick, so that the consent
-// never applies to one that could still be healed from.
-func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
-	v, consent := c.v, store.Option{Key: loseChanges, Value: "yes"}
-	if v.Arbiter > 0 && !v.IsArbiter(i) && slices.Contains(v.Options, consent) {
-		answers := ask(ctx, c.vs, v, v.Bricks[i].Name(), mgmt.AskBlame, &mgmt.BlameAsk{})
-		c.losesChanges = len(answers) == 1 && !answers[0].Online
-	}
-	return c.checkCopies(ctx, []int{i})
-}
-
-// markLost has the arbiter put the files in split-brain whose changes are lost with brick i, if that was accepted.
-// Otherwise healing would pass off the stale copies as good, since the new brick does not blame them.
-func (c *brickChange) markLost(ctx context.Context, i int) error {
-	if !c.losesChanges {
-		return nil
-	}
-	others := mates(c.v, i)
-	stale, arbiter := others[0], others[len(others)-1]
-	q := &mgmt.LostAsk{Stale: stale.ID, Self: arbiter.ID}
-	for _, a := range ask(ctx, c.vs, c.v, arbiter.Name(), mgmt.AskLost, q) {
-		if a.Err != nil {
-			return mgmt.Errorf("The arbiter %s could not mark the files whose changes are lost: %v", a.Name(), a.Err)
-		}
-	}
-	return nil
-}
-
-// useConsent withdraws loseChanges along with the change that it has allowed. It is good for one brick.
-func (c *brickChange) useConsent(q *store.ChangeBricks) {
-	if c.losesChanges {
-		q.Options = append(q.Options, store.Option{Key: loseChanges, Value: "no"})
-	}
-}
-
 // checkCopies refuses if the bricks at leaving, which are to leave the volume or to be emptied, may have the only
 // good copy of something. That is so if all other copies of an inode in the set have missed changes. A brick that does
 // not run does not count as a copy. Neither does a corrupt copy, as long as a brick that is leaving runs and might yet
@@ -113,7 +73,7 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 		}
 		set := reports[k*v.Replica : (k+1)*v.Replica]
 		if n, more := onlyCopies(set, good, v.DataBricks()); n > 0 || more {
-			return c.outOfDate(max(n, 1), leaving, canRepair[k])
+			return c.outOfDate(max(n, 1))
 		}
 		for i, r := range set {
 			if r != nil && canRepair[k] {
@@ -131,17 +91,13 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 	return nil
 }
 
-// outOfDate is the refusal to give up the only good copy of n files. runs: a leaving brick with data is running.
-func (c *brickChange) outOfDate(n int, leaving []int, runs bool) error {
+// outOfDate is the refusal to give up the only good copy of n files.
+func (c *brickChange) outOfDate(n int) error {
 	const lost = "The only good copy of %d or more files would be lost, because the remaining bricks are out of date"
-	v := c.v
-	i := slices.IndexFunc(leaving, func(i int) bool { return !v.IsArbiter(i) })
-	if runs || i < 0 || v.Arbiter == 0 || v.Bricks[leaving[i]].Held == c.token {
-		return mgmt.Errorf(lost+"; wait until they are healed: gofs volume heal %s info", n, v.Name)
+	if c.dead == nil {
+		return mgmt.Errorf(lost+"; wait until they are healed: gofs volume heal %s info", n, c.v.Name)
 	}
-	return mgmt.Errorf(lost+", and the brick to heal them from is not running. Bring it back if you can. If its disk "+
-		"is lost for good, accept the loss with 'gofs volume set %s %s yes', and then use replace-brick or "+
-		"reset-brick", n, v.Name, loseChanges)
+	return mgmt.Errorf(lost+"; gofs volume heal %s info lists them. %s", n, c.v.Name, c.howToConsent())
 }
 
 // onlyCopies counts the inodes for which fewer than need bricks in stay are up to date. more: there may be others.

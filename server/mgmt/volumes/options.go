@@ -29,6 +29,9 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if c.Options, err = CheckSet(ctx, v, q.Options); err != nil {
 		return nil, err
 	}
+	if err := vs.checkConsent(ctx, v, c.Options); err != nil {
+		return nil, err
+	}
 	commit := func() error { return vs.pool.Spread(ctx, &store.Command{SetOptions: c}) }
 	if err := hooks.Around(ctx, vs.pool, vs.log, hooks.OnSet(q), commit); err != nil {
 		return nil, err

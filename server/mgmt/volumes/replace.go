@@ -120,7 +120,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	b.Joins, b.Waits = !gone || c.v.Bricks[i].Joins, c.v.Bricks[i].Waits
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
-		c.useConsent(q)
+		c.useConsent(q, i)
 		if !gone {
 			q.Graph++
 		}
@@ -143,7 +143,7 @@ func (c *brickChange) resetStart(ctx context.Context, i int) error {
 	}
 	after := slices.Clone(c.v.Bricks)
 	after[i].Held = store.HeldReset
-	_, err := c.commit(ctx, after, c.useConsent)
+	_, err := c.commit(ctx, after, nil)
 	return err
 }
 
@@ -190,7 +190,7 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 	if err == nil {
 		after := slices.Clone(c.v.Bricks)
 		after[i] = b
-		index, err = c.commit(ctx, after, nil)
+		index, err = c.commit(ctx, after, func(q *store.ChangeBricks) { c.useConsent(q, i) })
 	}
 	if err != nil {
 		vs.unprepare(fresh, c.token)

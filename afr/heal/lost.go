@@ -1,0 +1,178 @@
+package heal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/ec"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A lost file is one whose latest data went with a dead disk. That disk's blame went too, so the stale copies would
+// look good beside an empty brick. Every copy therefore carries the mark changelog.Lost. The file's names and
+// attributes are healed as usual, with empty copies where there are none, so that it holds up nothing else. Its data is
+// in split-brain until the administrator deletes it or accepts what is left.
+
+// Errors of Resolve for a lost file.
+var (
+	ErrNotCreated = errors.New("it has yet to be created on the new brick; run gofs volume heal VOL, and try again")
+	ErrEmptyCopy  = errors.New("the chosen copy is empty, while another brick has an older version; choose that one " +
+		"with source-brick")
+	ErrNothingLeft = errors.New("none of its data is left; delete it, or add force to keep it as an empty file")
+	ErrLostShard   = errors.New("it is part of a sharded file, which would get old data or zeros in the middle of " +
+		"new data; delete that file, or add force to accept this")
+)
+
+// MarkLost marks the files in child's index that are lost if only the survivors remain. The marks are on disk when it
+// returns, and it may be repeated. It needs neither locks nor a quorum, since nobody can write to such a file.
+func (h *Healer) MarkLost(ctx context.Context, child int, survivors quorum.Set) error {
+	err := h.Pending(ctx, child, func(g fop.GFID) error {
+		l := h.newLock(g)
+		l.Held = survivors
+		c := h.look(ctx, l, g)
+		if silent := survivors & h.unheard(c); silent != 0 {
+			return fmt.Errorf("%s does not answer for gfid:%s", h.Names[silent.Lowest()], g)
+		}
+		if !h.lacksData(ctx, g, c) {
+			return nil
+		}
+		return l.markLost(ctx, g, c)
+	})
+	if err == nil {
+		_, err = h.syncAll(ctx, survivors)
+	}
+	return err
+}
+
+// lacksData reports whether the children that have answered cannot supply a file's latest data. If none of them is
+// blamed, it is merely being created or removed.
+func (h *Healer) lacksData(ctx context.Context, g fop.GFID, c *copies) bool {
+	blamed := c.m.Blamed(changes.Data) & (c.m.Replied | c.missing)
+	switch {
+	case c.typ() != fop.TypeReg || blamed&h.stores() == 0:
+		return false
+	case h.Codec == nil:
+		return c.m.Direct(changes.Data).Sources == 0
+	case h.Quorum.Met(c.m.Replied &^ blamed):
+		return false
+	}
+	_, holders := h.versions(ctx, g, c).Choose(c.m.Readable(changes.Data))
+	return holders == 0
+}
+
+// versions asks the bricks of a dispersed set what they have of a file, without a lock.
+func (h *Healer) versions(ctx context.Context, g fop.GFID, c *copies) *ec.States {
+	ask := func(i int, step fop.FragmentStep) (*fop.FragmentState, error) {
+		return h.children[i].Brick().Fragment(ctx,
+			&fop.FragmentReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g, Step: step})
+	}
+	return ec.Query(h.Codec.Geometry, c.m.Replied|c.missing, ask)
+}
+
+// markLost gives changelog.Lost to the copies of g that lack it, and enters that in c.
+func (l *lock) markLost(ctx context.Context, g fop.GFID, c *copies) error {
+	for i := range (c.m.Replied &^ c.m.MarkedLost()).Each {
+		err := l.addMarks(ctx, g, only(i), l.h.blameDeltas(changes.Counters{changes.Data: changelog.Lost}, only(i)))
+		if err != nil && !fop.IsGone(err) {
+			return fmt.Errorf("%s cannot mark gfid:%s: %w", l.h.Names[i], g, err)
+		}
+		c.m.Pending[i][i][changes.Data] += changelog.Lost
+	}
+	return nil
+}
+
+// isLost reports whether a file waits for the administrator's decision. A linkto file does not, having no data to lose.
+func (c *copies) isLost() bool {
+	for i := range c.m.Replied.Each {
+		if a := &c.iatt[i]; a.Mode != syscall.S_ISVTX || a.Size > 0 {
+			return c.m.ChangesLost()
+		}
+	}
+	return false
+}
+
+// withData returns the copies of a file that are not empty.
+func (h *Healer) withData(c *copies) (s set) {
+	for i := range (c.m.Replied & h.stores()).Each {
+		if c.iatt[i].Size > 0 {
+			s |= only(i)
+		}
+	}
+	return s
+}
+
+// onlyOnArbiter reports whether all data bricks have said that they lack a regular file which the arbiter has.
+func (h *Healer) onlyOnArbiter(c *copies) bool {
+	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0
+}
+
+// keepReplacedFile overrules a vote for a lost file of which nothing is left, if a stale brick still has the file that
+// it replaced. To the user that is the older version, so it keeps the name and becomes the lost file. It returns true
+// if the name has to wait.
+func (n *nameHealing) keepReplacedFile(ctx context.Context) (mustWait bool) {
+	if n.decision.Type != fop.TypeReg || n.h.Codec != nil {
+		return false
+	}
+	for i := range (n.wrong() & n.h.stores()).Each {
+		old := n.seen[i]
+		if old.Type != fop.TypeReg || n.iatt[i].Size == 0 {
+			continue
+		}
+		c := n.copiesOf(ctx, n.decision.GFID)
+		if !c.isLost() && !n.h.onlyOnArbiter(c) || n.h.withData(c) != 0 || n.isNeeded(ctx, old.GFID, 0, 0) {
+			continue
+		}
+		if n.h.unheard(c) != 0 {
+			n.dir.postpone("an offline brick may have the data of a lost file")
+			return true
+		}
+		replaced := n.h.look(ctx, n.dir.held, old.GFID)
+		if !replaced.m.Replied.Has(i) || n.dir.held.markLost(ctx, old.GFID, replaced) != nil {
+			n.dir.postpone("the older version of a lost file could not be marked")
+			return true
+		}
+		n.decision = changelog.Decision{Seen: old, From: i}
+		break
+	}
+	return false
+}
+
+// checkRemains refuses to resolve a lost file from source unless that yields an older version of it. force accepts
+// less, but never overwrites such a version with an empty copy.
+func (h *Healer) checkRemains(ctx context.Context, g fop.GFID, c *copies, source int, force bool) error {
+	empty := !h.withData(c).Has(source)
+	if h.Codec != nil {
+		v, _ := h.versions(ctx, g, c).Decodable()
+		empty = v.Size == 0
+	} else if empty && h.withData(c) != 0 {
+		return ErrEmptyCopy
+	}
+	switch {
+	case force:
+	case h.isShard(ctx, g, c):
+		return ErrLostShard
+	case empty:
+		return ErrNothingLeft
+	}
+	return nil
+}
+
+// isShard reports whether an inode holds only a part of a file.
+func (h *Healer) isShard(ctx context.Context, g fop.GFID, c *copies) bool {
+	inShardDir := func(l fop.Link) bool { return l.Parent == fop.ShardDir }
+	for i := range c.m.Replied.Each {
+		shard, file := c.iatt[i].ShardSizes()
+		if file > shard || slices.ContainsFunc(xlator.LinksOn(ctx, h.children[i], healing.Caller(), g), inShardDir) {
+			return true
+		}
+	}
+	return false
+}

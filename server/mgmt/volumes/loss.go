@@ -1,0 +1,117 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// Nobody but the administrator knows that a disk will never come back. So a brick that has the only good copy of
+// something is replaced only if mgmt.LoseChanges names it, and every other offline brick of its set, which might have
+// a good copy too.
+
+// nobody is the value of mgmt.LoseChanges that names no brick.
+const nobody = "none"
+
+// GivenUp returns the bricks that mgmt.LoseChanges names.
+func GivenUp(v *store.Volume) []string {
+	value, _ := v.Option(mgmt.LoseChanges)
+	return splitConsent(value)
+}
+
+// splitConsent parses a value of mgmt.LoseChanges.
+func splitConsent(value string) []string {
+	if value == "" || value == nobody {
+		return nil
+	}
+	return strings.Split(value, ",")
+}
+
+// offline returns the names of the bricks in the set of brick i that do not answer.
+func (vs *Volumes) offline(ctx context.Context, v *store.Volume, i int) (names []string) {
+	for _, a := range ask(ctx, vs, only(v, v.SetOf(i)...), "", mgmt.AskPaths, &mgmt.PathsAsk{}) {
+		if !a.Online {
+			names = append(names, a.Name())
+		}
+	}
+	return names
+}
+
+// checkConsent refuses a value of mgmt.LoseChanges among options that names anything but offline bricks of v.
+func (vs *Volumes) checkConsent(ctx context.Context, v *store.Volume, options []store.Option) error {
+	for _, o := range options {
+		if o.Key != mgmt.LoseChanges {
+			continue
+		}
+		for _, name := range splitConsent(o.Value) {
+			if i := v.BrickCalled(name); i < 0 {
+				return mgmt.Errorf("%s takes the dead bricks, separated by commas, and %s is not a brick of volume "+
+					"%s; gofs doctor prints the command", o.Key, name, v.Name)
+			} else if !slices.Contains(vs.offline(ctx, v, i), name) {
+				return mgmt.Errorf("Brick %s is running, so its changes need not be lost; wait until they are "+
+					"healed: gofs volume heal %s info", name, v.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkReplaceable is checkCopies for brick i, whose place an empty one is to take. If it does not run, the
+// administrator may have accepted the loss. That is decided here, before hold stops the brick, so that the consent
+// never applies to one that could still be healed from.
+func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
+	v := c.v
+	if offline := c.vs.offline(ctx, v, i); slices.Contains(offline, v.Bricks[i].Name()) {
+		c.dead = offline
+		c.losesChanges = !slices.ContainsFunc(offline, func(b string) bool { return !slices.Contains(GivenUp(v), b) })
+	}
+	if err := c.checkCopies(ctx, []int{i}); err != nil || c.losesChanges || v.Arbiter == 0 || v.IsArbiter(i) {
+		return err
+	}
+	if arbiter := v.SetOf(i)[v.Replica-1]; !arbiter.Hidden() && slices.Contains(c.dead, arbiter.Name()) {
+		return mgmt.Errorf("Only the arbiter %s knows whether the remaining brick is up to date; without it, stale "+
+			"files would pass for good. %s", arbiter.Name(), c.howToConsent())
+	}
+	return nil
+}
+
+// howToConsent ends a refusal to replace a brick that does not run.
+func (c *brickChange) howToConsent() string {
+	return "Bring back " + strings.Join(c.dead, " or ") + " if you can. Otherwise accept the loss, and repeat this " +
+		"command: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(c.dead, ",")
+}
+
+// markLost has the heal daemons mark the files whose data is lost with brick i, if that was accepted. Otherwise healing
+// would pass off the stale copies as good, since the new brick does not blame them.
+func (c *brickChange) markLost(ctx context.Context, i int) error {
+	if !c.losesChanges {
+		return nil
+	}
+	for _, b := range mates(c.v, i) {
+		if slices.Contains(c.dead, b.Name()) || b.Hidden() {
+			continue
+		}
+		for _, a := range ask(ctx, c.vs, c.v, b.Name(), mgmt.AskHealLost, &mgmt.LostAsk{Dead: c.dead}) {
+			if a.Err != nil {
+				return mgmt.Errorf("The heal daemon of brick %s could not mark the files whose changes are lost: %v; "+
+					"see gofs doctor, and try again", a.Name(), a.Err)
+			}
+		}
+	}
+	return nil
+}
+
+// useConsent takes brick i out of mgmt.LoseChanges along with the change that gives it a new disk, to which the consent
+// must not apply.
+func (c *brickChange) useConsent(q *store.ChangeBricks, i int) {
+	names := GivenUp(c.v)
+	left := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == c.v.Bricks[i].Name() })
+	if len(left) < len(names) {
+		value := cmp.Or(strings.Join(left, ","), nobody)
+		q.Options = append(q.Options, store.Option{Key: mgmt.LoseChanges, Value: value})
+	}
+}
