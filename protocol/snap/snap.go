@@ -101,6 +101,7 @@ const MostBlames = 1000
 // A BlameList has the IDs of the bricks that each inode blames. It is empty if More than MostBlames need healing.
 type BlameList struct {
 	Inodes map[fop.GFID][]string
+	Dirs   []fop.GFID // those of them that are directories
 	More   bool
 }
 

@@ -40,7 +40,12 @@ func (s *snapshots) blamed() ([]string, error) {
 
 func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameList, err error) {
 	list.Inodes, list.More, err = s.b.xlators.index.Blames(ctx, snap.MostBlames)
-	for _, keys := range list.Inodes {
+	for g, keys := range list.Inodes {
+		// An inode that cannot be looked up may be a directory too.
+		r, err := s.b.xlators.index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g})
+		if err != nil || r.Iatt.IsDir() {
+			list.Dirs = append(list.Dirs, g)
+		}
 		for i := range keys {
 			keys[i] = strings.TrimPrefix(keys[i], fop.MarkPrefix)
 		}

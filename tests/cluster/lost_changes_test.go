@@ -22,6 +22,9 @@ func TestLostChanges(t *testing.T) {
 	c.loseDisk("mkdir a b && : >a/empty && for f in a/intact a/f a/g b/intact b/f b/saved; do echo old >$f; done",
 		"mkdir c && for f in a/empty a/f a/g b/f b/created b/tmp c/f; do echo new >>$f; done && mv b/tmp b/saved")
 	c.replaceLostDisk("reset-brick")
+	if out, err := c.try("snapshot", "create", "early", "v"); err == nil || !strings.Contains(out, "up to date") {
+		t.Errorf("a snapshot while only the arbiter has some names: %v: %s", err, out)
+	}
 	lost := []string{"a/empty", "a/f", "a/g", "b/f", "b/created", "b/saved", "c/f"}
 	m := c.awaitLost(len(lost))
 	m.wantEIO("", lost...)

@@ -50,7 +50,7 @@ func (c *cut) disregardSplit(set []*member) {
 	for g, ids := range blamed {
 		good := slices.DeleteFunc(slices.Clone(set[:len(set)-c.v.Arbiter]),
 			func(m *member) bool { return slices.Contains(ids, m.ID) })
-		if len(good) < c.v.DataBricks() {
+		if len(good) < c.v.DataBricks() && !isHealableDir(set, g, ids) {
 			split = append(split, g)
 		}
 	}
@@ -69,6 +69,14 @@ func (c *cut) disregardSplit(set []*member) {
 			}
 		}
 	}
+}
+
+// isHealableDir reports whether g is a directory with a copy that is not blamed. One is enough to heal it, even the
+// arbiter's. Until then the others lack names, and so would the snapshot.
+func isHealableDir(set []*member, g fop.GFID, blamed []string) bool {
+	return slices.ContainsFunc(set, func(m *member) bool {
+		return slices.Contains(m.blames.Dirs, g) && !slices.Contains(blamed, m.ID)
+	})
 }
 
 // nameSplit sets c.splitPaths from the members' answers.
