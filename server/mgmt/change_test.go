@@ -27,6 +27,7 @@ type asked struct {
 	older  []string                // guarded by mu; clients of every brick that have an old graph
 	graph  uint64                  // guarded by mu; that all bricks have heard of
 	wanted uint64                  // guarded by mu; the highest graph for whose clients a brick was asked
+	dead   []string                // guarded by mu; bricks that do not answer
 	refuse string                  // guarded by mu; why nothing is marked
 	silent bool                    // guarded by mu; nobody says which clients there are
 	marks  []string                // guarded by mu; "a v-client-2": a was told that v-client-2 has nothing
@@ -37,7 +38,12 @@ func (a *asked) answer(path, method string, args json.RawMessage) (json.RawMessa
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	name := filepath.Base(path)
+	if slices.Contains(a.dead, name) {
+		return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick is not running"}
+	}
 	switch method {
+	case mgmt.AskHealLost.Name:
+		return json.RawMessage("{}"), nil
 	case mgmt.AskBlame.Name:
 		return json.Marshal(mgmt.BlameReport{Inodes: a.blames[name]})
 	case mgmt.AskMissed.Name:
@@ -258,6 +264,36 @@ func TestOnlyGoodCopy(t *testing.T) {
 	}
 	wantRefusal(t, n.replace("start", "b", "b", false),
 		"No other data brick of the replica set is running")
+}
+
+// A loss is accepted for named bricks that do not run, and for one disk each.
+func TestConsentToLoseChanges(t *testing.T) {
+	n, a := changing(t, 187, 3, 1)
+	ok := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dead := func(names ...string) { a.set(func() { a.dead = names }) }
+	const only = "The only good copy of 1 or more files would be lost"
+	a.set(func() { a.blames["c"] = []mgmt.Blame{{GFID: "g", Bricks: []string{"v-client-0"}}} })
+	wantRefusal(t, n.set("v", mgmt.LoseChanges, "yes"), "user.lose-changes takes the dead bricks")
+	wantRefusal(t, n.set("v", mgmt.LoseChanges, n.brick("b")), "Brick "+n.brick("b")+" is running")
+	dead("b")
+	ok(n.set("v", mgmt.LoseChanges, n.brick("b")))
+	wantRefusal(t, n.remove(1, "b", "c"), only) // nothing would say which files are stale
+	dead()
+	wantRefusal(t, n.replace("start", "b", "", false), only)
+	dead("b", "c")
+	wantRefusal(t, n.replace("start", "b", "", false), "Only the arbiter")
+	dead("b")
+	ok(n.replace("start", "b", "", false))
+	ok(n.replace("commit", "b", "b", true))
+	wantRefusal(t, n.replace("start", "b", "", false), only)
+	dead("b", "c")
+	ok(n.set("v", mgmt.LoseChanges, n.brick("b")+","+n.brick("c")))
+	ok(n.replace("start", "b", "", false))
 }
 
 func TestResetBrick(t *testing.T) {
