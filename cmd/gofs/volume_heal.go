@@ -174,6 +174,9 @@ func (c *cli) printHealInfo(b *mgmt.HealedBrick, kind string) {
 			case e.Healing:
 				end = " - Possibly undergoing heal"
 			}
+			if e.ShardOf != "" {
+				end += fmt.Sprintf(" (part of %q)", e.ShardOf)
+			}
 			fmt.Fprintln(c.stdout, e.Path+end)
 		}
 		if b.Info.More {

@@ -57,6 +57,10 @@ type HealEntry struct {
 	Split   bool   `json:"split,omitempty"`
 	Healing bool   `json:"healing,omitempty"`
 	Why     string `json:"why,omitempty"` // it is stuck; only in HealInfo.Problems
+	// Lost is set if its latest data went with a dead disk (in HealInfo.Problems), or would (in OnlyCopy).
+	Lost bool `json:"lost,omitempty"`
+	// ShardOf is the path of the file that a shard belongs to. It is not set for those that are merely pending.
+	ShardOf string `json:"shardOf,omitempty"`
 }
 
 // Crawl is one pass over a brick's index or names.

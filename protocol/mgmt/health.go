@@ -119,6 +119,8 @@ type VolumeHealth struct {
 	Sets       []SetHealth `json:"sets"`
 	Mounts     []Mount     `json:"mounts,omitempty"`
 	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
+	// GivenUp are the bricks that option LoseChanges names.
+	GivenUp []string `json:"givenUp,omitempty"`
 
 	Conflicts Conflicts      `json:"conflicts,omitzero"`
 	Snapshots SnapshotHealth `json:"snapshots"`
@@ -158,6 +160,17 @@ type SetHealth struct {
 	Quorum  bool          `json:"quorum"`  // enough bricks serve for its files to be used
 	Missing int           `json:"missing"` // bricks that should serve and are not known to
 	Bricks  []BrickHealth `json:"bricks"`
+	// OnlyCopy is nil unless the online bricks are known to depend on the offline ones.
+	OnlyCopy *OnlyCopy `json:"onlyCopy,omitempty"`
+}
+
+// OnlyCopy is what a set would lose with its offline bricks.
+type OnlyCopy struct {
+	Bricks    []string    `json:"bricks"`         // the offline ones
+	Entries   int         `json:"entries"`        // files and directories that too few of the others have up to date
+	More      bool        `json:"more,omitempty"` // not all were counted
+	Examples  []HealEntry `json:"examples,omitempty"`
+	Snapshots []string    `json:"snapshots,omitempty"`
 }
 
 // States of a BrickHealth.

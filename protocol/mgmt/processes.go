@@ -342,6 +342,8 @@ type FopMetric struct {
 // BlameAsk asks a brick of which inodes it knows that one of the bricks has missed changes.
 type BlameAsk struct {
 	Bricks []string `json:"bricks"` // their IDs
+	// Sample, if not 0, is how many entries of an index are looked at.
+	Sample int `json:"sample,omitempty"`
 }
 
 // BlameReport lists these inodes.

@@ -32,9 +32,9 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 		return nil, mgmt.Errorf("The brick cannot determine its pending heals: %s", why)
 	}
 	r := &mgmt.BlameReport{Inodes: []mgmt.Blame{}}
-	err := b.addBlamed(ctx, r, fop.IndexPending, q.Bricks)
+	err := b.addBlamed(ctx, r, fop.IndexPending, q)
 	if err == nil && b.xlators.geometry.Valid() { // disputed fragments are only dirty
-		err = b.addBlamed(ctx, r, fop.IndexDirty, q.Bricks)
+		err = b.addBlamed(ctx, r, fop.IndexDirty, q)
 	}
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
@@ -50,16 +50,21 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 }
 
 // addBlamed adds the inodes of one index to r.
-func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, bricks []string) error {
+func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, q *mgmt.BlameAsk) error {
 	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: index})
 	if err != nil {
 		return err
 	}
 	defer o.Dir.Close()
+	seen := 0
 	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
 		for i := range es {
+			if seen++; q.Sample > 0 && seen > q.Sample {
+				r.More = true
+				return errEnough
+			}
 			g := es[i].Iatt.GFID
-			ids, err := b.blamed(ctx, g, bricks)
+			ids, err := b.blamed(ctx, g, q.Bricks)
 			switch {
 			case err != nil:
 				return err

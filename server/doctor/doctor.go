@@ -16,7 +16,8 @@ import (
 )
 
 // checks are the values of Finding.Check. Findings of one severity come in this order.
-var checks = []string{"set-quorum", "split-brain", "rot-lost", "pool-quorum", "node-away", "brick-down", "disk-full",
+var checks = []string{"set-quorum", "only-copy", "split-brain", "rot-lost", "pool-quorum", "node-away", "brick-down",
+	"unused-consent", "disk-full",
 	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",
 	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
 	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "no-redundancy",

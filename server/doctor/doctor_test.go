@@ -54,6 +54,11 @@ func TestExamine(t *testing.T) {
 			func(s scene) { s.away(1); s.away(2); s.Quorum = false }},
 		{"worst first", "critical split-brain, warning clock, notice heal-pending",
 			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
+		{"only copy", "critical only-copy, warning brick-down", func(s scene) {
+			s.b[0].State = mgmt.BrickOffline
+			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v"}, Entries: 1, Snapshots: []string{"s"}}
+		}},
+		{"given up and back", "warning unused-consent", func(s scene) { s.v.GivenUp = []string{"a:/v"} }},
 		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
 		{"stuck", "warning heal-stuck", func(s scene) { s.b[0].Heal = &mgmt.HealInfo{Total: 1, Stuck: 1} }},
 		{"no healer", "warning healer-down", func(s scene) { s.b[0].Heal, s.Nodes[0].Healer = nil, false }},

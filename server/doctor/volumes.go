@@ -14,6 +14,8 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		e.setQuorum(v, set)
+		e.onlyCopy(v, set)
+		e.unusedConsent(v, set)
 		e.redundancy(v, set)
 		e.sameNode(v, set)
 		for k := range set.Bricks {
@@ -190,7 +192,7 @@ func examples(v *mgmt.VolumeHealth, split bool) string {
 				if p.Split != split || slices.Contains(seen, p.GFID) {
 					continue
 				}
-				text := fmt.Sprintf("%.200q", p.Path)
+				text := quoted(p)
 				if !split {
 					text += " (" + p.Why + ")"
 				}
@@ -208,7 +210,9 @@ func examples(v *mgmt.VolumeHealth, split bool) string {
 // commands have placeholders.
 func (e *exam) splitBrain(v *mgmt.VolumeHealth) {
 	remedies := []mgmt.Remedy{remedy("List them", "gofs volume heal %s info split-brain", v.Name)}
-	if v.Redundancy > 0 {
+	if slices.ContainsFunc(v.Sets, hasLostFiles) {
+		remedies = append(remedies, settleLost(v)...)
+	} else if v.Redundancy > 0 {
 		remedies = append(remedies, remedy("On a mount, restore each from a backup", "cp BACKUP FILE"),
 			remedy("Or make it readable again, although some of its bytes may be wrong",
 				"gofs volume heal %s split-brain latest-mtime FILE", v.Name))

@@ -69,8 +69,9 @@ func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splits []fo
 	for k, list := range [][]fop.GFID{splits, stuck} {
 		slices.SortFunc(list, fop.GFID.Compare)
 		for _, g := range list[:min(len(list), mgmt.MaxProblems)] {
-			r.Problems = append(r.Problems,
-				mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g), Split: k == 0, Why: setbacks[g].why})
+			state, _ := c.s.engine.Inspect(ctx, g) // if this fails, the entry is listed all the same
+			r.Problems = append(r.Problems, mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
+				Split: k == 0, Lost: state.Lost, Why: setbacks[g].why})
 		}
 	}
 }

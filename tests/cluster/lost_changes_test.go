@@ -85,6 +85,10 @@ func TestLostShards(t *testing.T) {
 	c.replaceLostDisk("replace-brick")
 	m := c.awaitLost(2)
 	m.wantEIO("", "image", "other")
+	c.awaitDoctor(`.1" (part of "/image")`, "lost with a disk")
+	if out := c.must("volume", "heal", "v", "info", "split-brain"); !strings.Contains(out, `.2 (part of "/other")`) {
+		t.Errorf("heal info does not name the file:\n%s", out)
+	}
 	survivor := c.brickNames()[1]
 	c.wantUnresolved("part of a sharded file", "source-brick", survivor)
 	c.sh("rm %s && sync -f %s", m.path("other"), m.dir)
@@ -127,6 +131,7 @@ func (c *cluster) replaceLostDisk(command string) {
 	if out, err := c.try(words...); err == nil || !strings.Contains(out, consent) {
 		c.t.Fatalf("without consent: %v: %s", err, out)
 	}
+	c.awaitDoctor("do not discard", `including "/`, consent)
 	c.must(strings.Fields(consent)...)
 	c.must(words...)
 	if command == "reset-brick" {
@@ -150,6 +155,20 @@ func (c *cluster) awaitLost(n int) *mounted {
 		return nil
 	})
 	return c.mount("")
+}
+
+// awaitDoctor waits until doctor's report has all these texts.
+func (c *cluster) awaitDoctor(texts ...string) {
+	c.t.Helper()
+	c.waitFor(time.Minute, func() error {
+		out, _ := c.try("doctor") // it fails if it finds problems
+		for _, text := range texts {
+			if !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+				return fmt.Errorf("doctor does not say %q:\n%s", text, out)
+			}
+		}
+		return nil
+	})
 }
 
 // resolveLost runs a split-brain command, again if the heal daemon happens to be looking at the file.

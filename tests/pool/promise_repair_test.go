@@ -45,25 +45,26 @@ func (t *trial) scrub() {
 func (t *trial) repair() {
 	var findings []mgmt.Finding
 	tried := map[string]time.Time{}
-	content := t.await(func() bool {
+	t.await(func() bool {
 		findings = t.askDoctor()
 		for _, f := range findings {
 			for _, r := range f.Remedies {
-				if t.isApplicable(r.Command) && time.Since(tried[r.Command]) > 20*time.Second {
+				if t.isApplicable(f, r.Command) && time.Since(tried[r.Command]) > 20*time.Second {
 					tried[r.Command] = time.Now()
 					t.paste(f.Node, r.Command)
 				}
 			}
 		}
 		time.Sleep(time.Second)
-		return len(findings) == 0
+		return len(findings) == 0 || t.destroyed && len(findings) == 1 && findings[0].Check == "split-brain"
 	})
 	t.emptied = nil
-	if content {
+	if len(findings) == 0 {
 		t.note("doctor is content")
 		return
 	}
-	if t.destroyed {
+	// Files may be gone for good, but a dead disk can always be replaced.
+	if t.destroyed && !slices.ContainsFunc(findings, func(f mgmt.Finding) bool { return f.Check == "brick-down" }) {
 		t.note("doctor still finds %+v", findings)
 		return
 	}
@@ -109,7 +110,14 @@ func (t *trial) askDoctor() []mgmt.Finding {
 // isApplicable reports whether the administrator runs a command. One that gives up a brick's data is for new disks
 // only, and no server is ever given up. One with a word in capitals needs a decision, and one that only shows
 // something cannot help.
-func (t *trial) isApplicable(command string) bool {
+func (t *trial) isApplicable(f mgmt.Finding, command string) bool {
+	namesNewDisk := func(text string) bool {
+		return slices.ContainsFunc(t.emptied, func(n *node) bool { return strings.Contains(text, n.path("bricks")) })
+	}
+	if f.Check == "only-copy" { // within the redundancy, no loss has to be accepted
+		return t.destroyed && namesNewDisk(f.Problem) && !strings.Contains(f.Problem, " or ") &&
+			!strings.HasSuffix(command, " info")
+	}
 	words := strings.Fields(command)
 	has := func(any ...string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(any, w) })
@@ -118,9 +126,7 @@ func (t *trial) isApplicable(command string) bool {
 		regexp.MustCompile(` [A-Z]{2}`).MatchString(command) {
 		return false
 	}
-	return !has("replace-brick", "reset-brick", "remove-brick") || slices.ContainsFunc(t.emptied, func(n *node) bool {
-		return strings.Contains(command, n.path("bricks"))
-	})
+	return !has("replace-brick", "reset-brick", "remove-brick") || namesNewDisk(command)
 }
 
 // paste runs a command in root's shell on the named server, or else on the first.

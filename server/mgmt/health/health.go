@@ -1,5 +1,5 @@
 // Package health gathers the facts about a pool that package doctor judges. It asks each node once, however many
-// volumes there are, and only when a command, a page or Prometheus asks.
+// healthy volumes there are, and only when a command, a page or Prometheus asks.
 package health
 
 import (
@@ -80,9 +80,38 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}
+	g.addLosses(ctx, s, h)
 	doctor.Examine(h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
 	return h, nil
+}
+
+// addLosses adds what no single node knows: what only offline bricks have, and whose shards are in split-brain. It asks
+// nothing of a healthy set.
+func (g *gatherer) addLosses(ctx context.Context, s *store.State, h *mgmt.Health) {
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	var wg sync.WaitGroup
+	room := make(chan struct{}, atOnce)
+	for _, described := range h.Volumes {
+		room <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-room }()
+			v := s.Volumes[described.Name]
+			for i := range described.Sets {
+				set := &described.Sets[i]
+				set.OnlyCopy = g.Volumes.OnlyCopy(ctx, v, set)
+				for k := range set.Bricks {
+					if b := &set.Bricks[k]; b.Heal != nil && b.Heal.Split > 0 {
+						b.Heal = new(*b.Heal) // this node's report is shared between callers
+						b.Heal.Problems = slices.Clone(b.Heal.Problems)
+						g.Volumes.NameShards(ctx, v, b.Heal.Problems)
+					}
+				}
+			}
+		})
+	}
+	wg.Wait()
 }
 
 // nodes asks the nodes that are connected. The reports are by UUID.
@@ -149,6 +178,7 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	}
 	_, chosen := v.Option(volgen.Bitrot)
 	h.BitrotUnset = !chosen
+	h.GivenUp = volumes.GivenUp(v)
 	h.Claim, _ = v.Option("user.csi.claim")
 	h.QuorumType, _ = v.Option("cluster.quorum-type")
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")

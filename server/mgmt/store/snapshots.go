@@ -351,6 +351,21 @@ func (v *Volume) changeSchedule(c *ChangeSnapshot) error {
 
 // CheckSnapshotsSurvive refuses to give up the bricks for which leaves returns true, if a snapshot needs them.
 func (v *Volume) CheckSnapshotsSurvive(leaves func(Brick) bool) error {
+	lost := v.SnapshotsLostWith(leaves)
+	for i := range lost {
+		lost[i] = cmp.Or(lost[i], "a temporary one that is in use")
+	}
+	if len(lost) > 3 {
+		lost = append(lost[:3], fmt.Sprintf("and %d more", len(lost)-3))
+	} else if lost == nil {
+		return nil
+	}
+	return refuse("This would destroy snapshots of volume %s (%s), because no other brick has their data; clone or "+
+		"delete them first, or wait if gofs snapshot status shows them being rebuilt", v.Name, strings.Join(lost, ", "))
+}
+
+// SnapshotsLostWith returns the names of the snapshots that need the leaving bricks. A temporary one has the name "".
+func (v *Volume) SnapshotsLostWith(leaves func(Brick) bool) []string {
 	var lost []string
 	for _, n := range v.Snapshots {
 		left := &Snapshot{}
@@ -361,18 +376,12 @@ func (v *Volume) CheckSnapshotsSurvive(leaves func(Brick) bool) error {
 		}
 		for set := range v.BrickSets() {
 			if n.Covers(set) && !v.Readable(left, set) {
-				lost = append(lost, cmp.Or(n.Name, "a temporary one that is in use"))
+				lost = append(lost, n.Name)
 				break
 			}
 		}
 	}
-	if len(lost) > 3 {
-		lost = append(lost[:3], fmt.Sprintf("and %d more", len(lost)-3))
-	} else if lost == nil {
-		return nil
-	}
-	return refuse("This would destroy snapshots of volume %s (%s), because no other brick has their data; clone or "+
-		"delete them first, or wait if gofs snapshot status shows them being rebuilt", v.Name, strings.Join(lost, ", "))
+	return lost
 }
 
 // destroy forgets a volume, unless it has sessions or snapshots. v may be nil.

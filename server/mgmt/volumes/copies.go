@@ -72,8 +72,8 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 			continue
 		}
 		set := reports[k*v.Replica : (k+1)*v.Replica]
-		if n, more := onlyCopies(set, good, v.DataBricks()); n > 0 || more {
-			return c.outOfDate(max(n, 1))
+		if gfids, more := onlyCopies(set, good, v.DataBricks()); len(gfids) > 0 || more {
+			return c.outOfDate(max(len(gfids), 1))
 		}
 		for i, r := range set {
 			if r != nil && canRepair[k] {
@@ -82,10 +82,10 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 				}
 			}
 		}
-		if n, _ := onlyCopies(set, good, v.DataBricks()); n > 0 {
+		if gfids, _ := onlyCopies(set, good, v.DataBricks()); len(gfids) > 0 {
 			return mgmt.Errorf("The only good copy of %d files would be lost, because the remaining bricks have "+
 				"corrupt blocks; wait until the self-heal daemon has repaired them: gofs volume bitrot %s scrub status",
-				n, v.Name)
+				len(gfids), v.Name)
 		}
 	}
 	return nil
@@ -100,8 +100,8 @@ func (c *brickChange) outOfDate(n int) error {
 	return mgmt.Errorf(lost+"; gofs volume heal %s info lists them. %s", n, c.v.Name, c.howToConsent())
 }
 
-// onlyCopies counts the inodes for which fewer than need bricks in stay are up to date. more: there may be others.
-func onlyCopies(reports []*mgmt.BlameReport, stay []string, need int) (n int, more bool) {
+// onlyCopies returns the inodes for which fewer than need bricks in stay are up to date. more: there may be others.
+func onlyCopies(reports []*mgmt.BlameReport, stay []string, need int) (gfids []string, more bool) {
 	missed := blames{}
 	for _, r := range reports {
 		if r != nil {
@@ -109,12 +109,12 @@ func onlyCopies(reports []*mgmt.BlameReport, stay []string, need int) (n int, mo
 			missed.add(r)
 		}
 	}
-	for _, by := range missed {
+	for g, by := range missed {
 		if len(slices.DeleteFunc(slices.Clone(stay), func(id string) bool { return by[id] })) < need {
-			n++
+			gfids = append(gfids, g)
 		}
 	}
-	return n, more
+	return gfids, more
 }
 
 // markMissed has the bricks in set record that brick id, which is new, has nothing. If all is set, each of them must.

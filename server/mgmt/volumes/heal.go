@@ -49,8 +49,10 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 		}
 		return askHealers(ctx, vs, v, "", mgmt.AskHeal, &mgmt.HealAsk{Full: true}, index), nil
 	case "info":
-		return askHealers(ctx, vs, v, q.Brick, mgmt.AskHealInfo, &q.Info,
-			func(b *mgmt.HealedBrick, r *mgmt.HealInfo) { b.Info = r }), nil
+		return askHealers(ctx, vs, v, q.Brick, mgmt.AskHealInfo, &q.Info, func(b *mgmt.HealedBrick, r *mgmt.HealInfo) {
+			b.Info = r
+			vs.NameShards(ctx, v, r.Entries)
+		}), nil
 	case "stats":
 		return askHealers(ctx, vs, v, q.Brick, mgmt.AskHealStats, &mgmt.HealAsk{},
 			func(b *mgmt.HealedBrick, r *mgmt.HealStats) { b.Stats = r }), nil
