@@ -81,7 +81,8 @@ func TestOnlyCopies(t *testing.T) {
 		{"both are, by different bricks", []*mgmt.BlameReport{report(false, x), report(false, y)}, 1, false},
 		{"too many", []*mgmt.BlameReport{report(true, x)}, 0, true},
 	} {
-		if n, more := onlyCopies(c.reports, []string{"x", "y"}, 1); n != c.n || more != c.more {
+		gfids, more := onlyCopies(c.reports, []string{"x", "y"}, 1)
+		if n := len(gfids); n != c.n || more != c.more {
 			t.Errorf("%s: %d, %v", c.name, n, more)
 		}
 	}
