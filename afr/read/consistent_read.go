@@ -24,6 +24,9 @@ func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.
 	if err == nil && q.ByProgram() {
 		reply.Iatt.Nlink = r.linkCount(ctx, s, reply.Iatt.Nlink)
 	}
+	if err == nil && s.Marks.ChangesLost() {
+		reply.Content, reply.HasContent = nil, false
+	}
 	return reply, err
 }
 
@@ -81,9 +84,6 @@ func (r *Reader) readable(s *Survey) (data, meta set, err error) {
 	}
 	if data == 0 {
 		data = chosen
-		if old := chosen & s.Marks.PossibleSources(changes.Data); old != 0 && s.Marks.ChangesLost() {
-			data = old // the new brick's copy is empty
-		}
 		// The kernel does not read a file that looks empty, so no program would get EIO.
 		data = cmp.Or(s.notEmpty(data&r.group.Storing()), data)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -34,9 +33,9 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 		return nil, mgmt.Errorf("The brick cannot determine its pending heals: %s", why)
 	}
 	r := &mgmt.BlameReport{Inodes: []mgmt.Blame{}}
-	err := b.addBlamed(ctx, r, fop.IndexPending, q.Bricks)
+	err := b.addBlamed(ctx, r, fop.IndexPending, q)
 	if err == nil && b.xlators.geometry.Valid() { // disputed fragments are only dirty
-		err = b.addBlamed(ctx, r, fop.IndexDirty, q.Bricks)
+		err = b.addBlamed(ctx, r, fop.IndexDirty, q)
 	}
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
@@ -52,16 +51,21 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 }
 
 // addBlamed adds the inodes of one index to r.
-func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, bricks []string) error {
+func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, q *mgmt.BlameAsk) error {
 	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: index})
 	if err != nil {
 		return err
 	}
 	defer o.Dir.Close()
+	seen := 0
 	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
 		for i := range es {
+			if seen++; q.Sample > 0 && seen > q.Sample {
+				r.More = true
+				return errEnough
+			}
 			g := es[i].Iatt.GFID
-			ids, unfilled, err := b.blamed(ctx, g, bricks)
+			ids, unfilled, err := b.blamed(ctx, g, q.Bricks)
 			r.Unfilled = slices.Compact(slices.Sorted(slices.Values(append(r.Unfilled, unfilled...))))
 			switch {
 			case err != nil:
@@ -130,63 +134,19 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 	return nil
 }
 
-// markLost marks the files for whose data this brick blames q.Stale as changelog.Diverged. The marks are on the disk
-// when this returns. Repeating it does no harm.
-func (b *process) markLost(ctx context.Context, q *mgmt.LostAsk) error {
-	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.IndexPending})
-	if err != nil {
-		return err
-	}
-	defer o.Dir.Close()
-	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: asDaemon, Size: page}, func(es []fop.Dirent) error {
-		var marked []fop.GFID
-		for i := range es {
-			g := es[i].Iatt.GFID
-			if lost, err := b.markIfLost(ctx, g, q); err != nil && !fop.IsGone(err) {
-				return fmt.Errorf("cannot mark %s: %w", g, err)
-			} else if lost {
-				marked = append(marked, g)
-			}
+// paths answers mgmt.AskPaths.
+func (b *process) paths(_ context.Context, q *mgmt.PathsAsk) (map[string]string, error) {
+	found := map[string]string{}
+	for _, text := range q.GFIDs {
+		g, err := fop.ParseGFID(text)
+		if err != nil {
+			return nil, err
 		}
-		for _, g := range marked { // afterwards, so that they share one commit of the filesystem's journal
-			if err := b.syncFile(ctx, g); err != nil && !fop.IsGone(err) {
-				return fmt.Errorf("cannot sync the mark of %s to disk: %w", g, err)
-			}
+		if p := pathOf(b.cfg.Path, g); strings.HasPrefix(p, "/") {
+			found[text] = p
 		}
-		return nil
-	})
-}
-
-// markIfLost is markLost for one inode, without the sync. It reports whether the inode has the mark.
-func (b *process) markIfLost(ctx context.Context, g fop.GFID, q *mgmt.LostAsk) (bool, error) {
-	r, err := b.below.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g})
-	if err != nil || r.Iatt.Type != fop.TypeReg {
-		return false, err
 	}
-	x, err := b.below.Getxattr(ctx, &fop.GetxattrReq{Req: asDaemon, GFID: g, Internal: true})
-	if err != nil {
-		return false, err
-	}
-	missed := func(id string) uint32 {
-		v, _ := fop.XattrOf(x.Xattrs, changelog.KeyPrefix+id)
-		n, _ := changes.Parse(v) // the healer deals with a mark that cannot be read
-		return n[changes.Data]
-	}
-	if missed(q.Stale) == 0 {
-		return false, nil
-	}
-	err = b.addMark(ctx, g, changelog.KeyPrefix+q.Self,
-		changes.Counters{changes.Data: changelog.Diverged - missed(q.Self)})
-	return err == nil, err
-}
-
-func (b *process) syncFile(ctx context.Context, g fop.GFID) error {
-	o, err := b.below.Open(ctx, &fop.OpenReq{Req: asDaemon, GFID: g, Flags: syscall.O_RDONLY})
-	if err != nil {
-		return err
-	}
-	_, err = o.File.Fsync(ctx, &fop.FsyncReq{Req: asDaemon})
-	return errors.Join(err, o.File.Close())
+	return found, nil
 }
 
 // addMark adds to the counters under one key of an inode.
