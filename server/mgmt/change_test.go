@@ -208,20 +208,24 @@ func TestUnfilledBrickIsNoCopy(t *testing.T) {
 // Only a, which is offline, and the lost disk of b can have known whether c is stale.
 func TestUnfilledBrickKnowsNoBlame(t *testing.T) {
 	n, a := changing(t, 32, 3, 0)
-	a.set(func() { a.empty = []string{"v-client-1"} })
-	n.bricks.mu.Lock()
-	answer := n.bricks.answer
-	n.bricks.answer = func(path, method string, args json.RawMessage) (json.RawMessage, error) {
-		if filepath.Base(path) == "a" {
-			return nil, &mgmt.Error{Code: mgmt.CodeOffline, Message: "the brick is not running"}
-		}
-		return answer(path, method, args)
-	}
-	n.bricks.mu.Unlock()
+	a.set(func() { a.empty, a.dead = []string{"v-client-1"}, []string{"a"} })
 	wantRefusal(t, n.replace("replace", "a", "new", true), "is being rebuilt")
 	a.set(func() { a.empty = nil })
 	if err := n.replace("replace", "a", "new", true); err != nil {
 		t.Errorf("once b is filled: %v", err)
+	}
+}
+
+// The last of three replicas does not know what it has missed.
+func TestLastReplicaKnowsNoBlame(t *testing.T) {
+	n, a := changing(t, 188, 3, 0)
+	a.set(func() { a.dead = []string{"a", "b"} })
+	wantRefusal(t, n.replace("replace", "a", "new", true), "Most of the replica set is offline")
+	if err := n.set("v", mgmt.LoseChanges, n.brick("a")+","+n.brick("b")); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.replace("replace", "a", "new", true); err != nil {
+		t.Errorf("with consent: %v", err)
 	}
 }
 
@@ -322,7 +326,7 @@ func TestConsentToLoseChanges(t *testing.T) {
 	dead()
 	wantRefusal(t, n.replace("start", "b", "", false), only)
 	dead("b", "c")
-	wantRefusal(t, n.replace("start", "b", "", false), "Only the arbiter")
+	wantRefusal(t, n.replace("start", "b", "", false), "Most of the replica set is offline")
 	dead("b")
 	ok(n.replace("start", "b", "", false))
 	ok(n.replace("commit", "b", "b", true))

@@ -102,7 +102,7 @@ func (c *brickChange) outOfDate(n int) error {
 	if c.dead == nil {
 		return mgmt.Errorf(lost+"; wait until they are healed: gofs volume heal %s info", n, c.v.Name)
 	}
-	return mgmt.Errorf(lost+"; gofs volume heal %s info lists them. %s", n, c.v.Name, c.howToConsent())
+	return mgmt.Errorf(lost+"; gofs volume heal %s info lists them. %s", n, c.v.Name, c.howToConsent(c.dead))
 }
 
 // onlyCopies returns the inodes for which fewer than need bricks in stay are up to date. more: there may be others.

@@ -69,20 +69,13 @@ func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
 		c.dead = offline
 		c.losesChanges = !slices.ContainsFunc(offline, func(b string) bool { return !slices.Contains(GivenUp(v), b) })
 	}
-	if err := c.checkCopies(ctx, []int{i}); err != nil || c.losesChanges || v.Arbiter == 0 || v.IsArbiter(i) {
-		return err
-	}
-	if arbiter := v.SetOf(i)[v.Replica-1]; !arbiter.Hidden() && slices.Contains(c.dead, arbiter.Name()) {
-		return mgmt.Errorf("Only the arbiter %s knows whether the remaining brick is up to date; without it, stale "+
-			"files would pass for good. %s", arbiter.Name(), c.howToConsent())
-	}
-	return nil
+	return c.checkCopies(ctx, []int{i})
 }
 
-// howToConsent ends a refusal to replace a brick that does not run.
-func (c *brickChange) howToConsent() string {
-	return "Bring back " + strings.Join(c.dead, " or ") + " if you can. Otherwise accept the loss, and repeat this " +
-		"command: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(c.dead, ",")
+// howToConsent ends a refusal to give up one of the offline bricks of a set.
+func (c *brickChange) howToConsent(offline []string) string {
+	return "Bring back " + strings.Join(offline, " or ") + " if you can. Otherwise accept the loss before you " +
+		"replace it: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(offline, ",")
 }
 
 // markLost has the heal daemons mark the files whose data is lost with brick i, if that was accepted. Otherwise healing

@@ -3,7 +3,6 @@ package volumes
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -17,6 +16,10 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	v := c.v
 	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) || v.Bricks[i].Held != "" {
 		return nil
+	}
+	if 2*len(c.dead) > v.Replica {
+		return mgmt.Errorf("Most of the replica set is offline, so nobody can tell whether the rest is up to date, "+
+			"and stale files would pass for good. %s", c.howToConsent(c.dead))
 	}
 	var ids, offline, unfilled, rebuilding []string
 	for _, b := range v.SetOf(i) {
@@ -44,6 +47,5 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 		return nil
 	}
 	return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
-		"while %s is being rebuilt. Bring it back if you can. Otherwise accept the risk, and replace it: gofs volume "+
-		"set %s user.lose-changes %s", v.Bricks[i].Name(), rebuilding[0], v.Name, strings.Join(offline, ","))
+		"while %s is being rebuilt. %s", v.Bricks[i].Name(), rebuilding[0], c.howToConsent(offline))
 }
