@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -89,14 +88,17 @@ func (l *lock) markLost(ctx context.Context, g fop.GFID, c *copies) error {
 	return nil
 }
 
-// isLost reports whether a file waits for the administrator's decision. A linkto file does not, having no data to lose.
-func (c *copies) isLost() bool {
+// isLost reports whether a file waits for the administrator's decision.
+func (c *copies) isLost() bool { return c.m.ChangesLost() && !c.isPlaceholder() }
+
+// isPlaceholder reports whether all copies agree that a file has no data to lose.
+func (c *copies) isPlaceholder() bool {
 	for i := range c.m.Replied.Each {
-		if a := &c.iatt[i]; a.Mode != syscall.S_ISVTX || a.Size > 0 {
-			return c.m.ChangesLost()
+		if !c.iatt[i].IsPlaceholder() {
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // withData returns the copies of a file that are not empty.
@@ -127,7 +129,8 @@ func (n *nameHealing) keepReplacedFile(ctx context.Context) (mustWait bool) {
 			continue
 		}
 		c := n.copiesOf(ctx, n.decision.GFID)
-		if !c.isLost() && !n.h.onlyOnArbiter(c) || n.h.withData(c) != 0 || n.isNeeded(ctx, old.GFID, 0, 0) {
+		lost := c.m.ChangesLost() || n.h.onlyOnArbiter(c)
+		if !lost || c.isPlaceholder() || n.h.withData(c) != 0 || n.isNeeded(ctx, old.GFID, 0, 0) {
 			continue
 		}
 		if n.h.unheard(c) != 0 {

@@ -68,8 +68,10 @@ func TestLostBeforeFilled(t *testing.T) {
 // nothing.
 func TestLostWhileDirty(t *testing.T) {
 	r := newRig(t, 3, true, nil)
+	create(t, r.client, fop.RootGFID, "linkto", "replaced by a file on another set")
 	var f fop.GFID
 	r.without(1, func() {
+		unlink(t, r.client, fop.RootGFID, "linkto")
 		f = create(t, r.client, fop.RootGFID, "f", "synced")
 		ok[*fop.EntryReply](t)(r.client.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: "linkto",
 			GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: syscall.S_ISVTX}))

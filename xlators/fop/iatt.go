@@ -98,6 +98,9 @@ type Iatt struct {
 // HasHoles reports whether a file has fewer blocks than its size takes: a write within it may then need room.
 func (a *Iatt) HasHoles() bool { return a.Blocks*512 < a.Size }
 
+// IsPlaceholder reports whether a is an empty file with the mode of a linkto file, which is meant to have no data.
+func (a *Iatt) IsPlaceholder() bool { return a.Type == TypeReg && a.Mode == 0o1000 && a.Size == 0 }
+
 // Known reports whether a holds anything.
 func (a *Iatt) Known() bool { return a.Type != TypeUnknown }
 
