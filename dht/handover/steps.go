@@ -145,7 +145,7 @@ func (b *Batch) reread(ctx context.Context) {
 		for _, a := range got[1:] {
 			r := a.Reply.(*fop.LookupReply)
 			if r.Iatt.GFID != f.GFID || int(r.Iatt.Nlink) != len(f.Links) ||
-				b.Small && uint64(len(r.Content)) != r.Iatt.Size {
+				b.Small && (!r.HasContent || uint64(len(r.Content)) != r.Iatt.Size) { // a lost file may look empty
 				return syscall.EAGAIN
 			}
 			f.Iatt, f.Content = r.Iatt, r.Content

@@ -98,6 +98,30 @@ func TestLostShards(t *testing.T) {
 	c.awaitLost(0)
 }
 
+// A migration that copied the empty remains of a lost file would leave its mark behind.
+func TestLostFileDoesNotMigrate(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.loseDisk("true", "echo new >f && echo new >g")
+	c.replaceLostDisk("replace-brick")
+	m, b := c.awaitLost(2), c.brickNames()
+	c.must("volume", "add-brick", "v", b[0]+"more", b[1]+"more", b[2]+"more", "force")
+	c.waitFor(time.Minute, func() error { // refused until the new bricks have joined
+		_, err := c.try("volume", "remove-brick", "v", b[0], b[1], b[2], "start")
+		return err
+	})
+	c.waitFor(time.Minute, func() error {
+		time.Sleep(300 * time.Millisecond)
+		out, _ := c.try("volume", "remove-brick", "v", b[0], b[1], b[2], "status", "--xml")
+		if !strings.Contains(out, "<failures>2<") {
+			return fmt.Errorf("want two failures:\n%s", out)
+		}
+		return nil
+	})
+	m.remount()
+	m.wantEIO("", "f", "g")
+}
+
 // loseDisk runs one script on a mount with all bricks, and another without brick 1. Then brick 0 loses its disk.
 func (c *cluster) loseDisk(before, missed string) {
 	m := c.mount("")
