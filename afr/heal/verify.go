@@ -155,7 +155,8 @@ func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparis
 		}
 		j.out.Finding = "the contents on " + strings.Join(names, ", ") + " differ from the majority and will be " +
 			"replaced; check that disk, which keeps the old bytes in " + evidenceDir
-		err := l.addMarks(ctx, j.gfid, good, j.h.blameDeltas(changes.Counters{changes.Data: outvotedCount}, v.among&^good))
+		blame := j.h.blameDeltas(changes.Counters{changes.Data: outvotedCount}, v.among&^good)
+		err := l.addMarks(ctx, j.gfid, good, blame)
 		if err != nil {
 			j.out.Note(healing.Failed, "marking a damaged copy: "+err.Error())
 		}

@@ -145,7 +145,8 @@ func (v *view) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, err
 	if err != nil {
 		return nil, err
 	}
-	if _, corrupt := fop.XattrOf(in.Xattrs, fop.BadFileXattr); corrupt || v.isSplit(q.GFID) || v.isSuspect(ctx, q.GFID) {
+	_, corrupt := fop.XattrOf(in.Xattrs, fop.BadFileXattr)
+	if corrupt || v.isSplit(q.GFID) || v.isSuspect(ctx, q.GFID) {
 		return nil, syscall.EIO
 	}
 	return &xlator.OpenReply{OpenAnswer: fop.OpenAnswer{Iatt: in.Iatt, Xattrs: wanted(in, q.Want)},
