@@ -109,10 +109,11 @@ func (m *Matrix) HasDiverged(k changes.Class) bool {
 // disk. Only the user may then make a stale copy the source.
 const Lost = 1 << 28
 
-// MarkedLost returns the copies that carry the Lost mark.
+// MarkedLost returns the copies that carry the Lost mark. Healers that race may each add it, but a count near the
+// maximum is a damaged counter, and so ordinary blame.
 func (m *Matrix) MarkedLost() (s quorum.Set) {
 	for i := range m.Replied.Each {
-		if int32(m.Pending[i][i][changes.Data]) >= Lost {
+		if n := m.Pending[i][i][changes.Data]; n >= Lost && n < 4*Lost {
 			s |= quorum.Of(i)
 		}
 	}

@@ -79,11 +79,13 @@ func (h *Healer) versions(ctx context.Context, g fop.GFID, c *copies) *ec.States
 // markLost gives changelog.Lost to the copies of g that lack it, and enters that in c.
 func (l *lock) markLost(ctx context.Context, g fop.GFID, c *copies) error {
 	for i := range (c.m.Replied &^ c.m.MarkedLost()).Each {
-		err := l.addMarks(ctx, g, only(i), l.h.blameDeltas(changes.Counters{changes.Data: changelog.Lost}, only(i)))
+		own := &c.m.Pending[i][i][changes.Data]
+		delta := changelog.Lost + *own%changelog.Lost - *own // also right for a damaged counter
+		err := l.addMarks(ctx, g, only(i), l.h.blameDeltas(changes.Counters{changes.Data: delta}, only(i)))
 		if err != nil && !fop.IsGone(err) {
 			return fmt.Errorf("%s cannot mark gfid:%s: %w", l.h.Names[i], g, err)
 		}
-		c.m.Pending[i][i][changes.Data] += changelog.Lost
+		*own += delta
 	}
 	return nil
 }
