@@ -2,7 +2,7 @@
 # The only program of a guest with two empty disks: see TestThinDiskWithQuota. $gofs is the binary.
 [ $$ = 1 ] && [ -b /dev/ubda ] || exit 2 # it formats disks, and powers off
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LVM_SYSTEM_DIR=/run/etc
-trap 'tail -n 20 /run/log/gofsd.log; echo o >/proc/sysrq-trigger' EXIT
+trap 'tail -n 20 /run/log/gofsd.log /run/log/bricks/*.log; echo o >/proc/sysrq-trigger' EXIT
 set -ex
 mount -t proc proc /proc
 mount -t sysfs sys /sys
