@@ -160,7 +160,7 @@ type SetHealth struct {
 	Quorum  bool          `json:"quorum"`  // enough bricks serve for its files to be used
 	Missing int           `json:"missing"` // bricks that should serve and are not known to
 	Bricks  []BrickHealth `json:"bricks"`
-	// OnlyCopy is nil unless the online bricks are known to depend on the offline ones.
+	// OnlyCopy is nil unless the online bricks may depend on the offline ones.
 	OnlyCopy *OnlyCopy `json:"onlyCopy,omitempty"`
 }
 
@@ -171,6 +171,8 @@ type OnlyCopy struct {
 	More      bool        `json:"more,omitempty"` // not all were counted
 	Examples  []HealEntry `json:"examples,omitempty"`
 	Snapshots []string    `json:"snapshots,omitempty"`
+	// Unknown is set if a disk has failed while too few bricks are online to know whether they are up to date.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // States of a BrickHealth.

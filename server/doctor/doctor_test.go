@@ -58,6 +58,9 @@ func TestExamine(t *testing.T) {
 			s.b[0].State = mgmt.BrickOffline
 			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v"}, Entries: 1, Snapshots: []string{"s"}}
 		}},
+		{"perhaps the only copy", "critical only-copy", func(s scene) {
+			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v", "b:/v"}, Unknown: true}
+		}},
 		{"given up and back", "warning unused-consent", func(s scene) { s.v.GivenUp = []string{"a:/v"} }},
 		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
 		{"stuck", "warning heal-stuck", func(s scene) { s.b[0].Heal = &mgmt.HealInfo{Total: 1, Stuck: 1} }},

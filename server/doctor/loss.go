@@ -21,10 +21,13 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		costs = append(costs, changesOf(c))
 		remedies = append(remedies, remedy("To list what is not healed", "gofs volume heal %s info", v.Name))
 	}
-	if names := consent(v, c); c.Entries > 0 && len(names) > len(v.GivenUp) {
-		remedies = append(remedies, remedy("Only if lost for good, accept the loss before you replace a brick; the "+
-			"files then give I/O errors until you delete them or accept older versions", "gofs volume set %s %s %s",
-			v.Name, mgmt.LoseChanges, strings.Join(names, ",")))
+	if c.Unknown {
+		costs = append(costs, "any changes that the rest of the set has missed, whose files then look good but are old")
+	}
+	if names := consent(v, c); len(costs) > 0 && len(names) > len(v.GivenUp) {
+		remedies = append(remedies, remedy("Only if lost for good, accept the loss before you replace a brick; files "+
+			"known to be affected then give I/O errors until you delete them or accept older versions",
+			"gofs volume set %s %s %s", v.Name, mgmt.LoseChanges, strings.Join(names, ",")))
 	}
 	if len(c.Snapshots) > 0 {
 		costs = append(costs, count(len(c.Snapshots), "snapshot", "snapshots")+" ("+some(c.Snapshots)+")")

@@ -122,6 +122,28 @@ func TestLostFileDoesNotMigrate(t *testing.T) {
 	m.wantEIO("", "f", "g")
 }
 
+// Nothing says whether the last of three replicas is stale, so doctor asks for consent, once for both disks.
+func TestTwoLostDisks(t *testing.T) {
+	t.Parallel()
+	c := start(t, replica3)
+	m := c.mount("")
+	c.sh("echo old >%s && sync %[1]s", m.path("f"))
+	m.umount()
+	c.waitFor(time.Minute, c.unclean)
+	dead, pids := c.brickNames()[:2], []int{c.pid(0), c.pid(1)}
+	c.sh("mv %[1]s %[1]s.dead && mv %[2]s %[2]s.dead", c.bricks[0], c.bricks[1])
+	c.killAll(pids...)
+	both := strings.Join(dead, ",")
+	c.awaitDoctor("look good but are old", "volume set v user.lose-changes '"+both+"'")
+	c.must("volume", "set", "v", "user.lose-changes", both)
+	for _, brick := range dead {
+		c.must("volume", "reset-brick", "v", brick, "start")
+		c.must("volume", "reset-brick", "v", brick, brick, "commit", "force")
+	}
+	c.awaitLost(0).wantContent("old\n", "f")
+	c.sh("grep old %s/f && grep old %s/f", c.bricks[0], c.bricks[1])
+}
+
 // loseDisk runs one script on a mount with all bricks, and another without brick 1. Then brick 0 loses its disk.
 func (c *cluster) loseDisk(before, missed string) {
 	m := c.mount("")

@@ -5,19 +5,21 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// checkBlameKnown refuses to give up brick i if it is offline, and may be the only one left to know which copies are
-// stale. Every change is recorded on a majority of the set, but a brick that is being rebuilt has lost its records.
-//
-// A dispersed set needs no such check, since its fragments have versions. Nor does a brick that a command has stopped,
-// since it was asked before.
+// hidesBlame reports whether so many bricks of a set can have taken a change of which the others know nothing. That
+// takes a majority. In a dispersed set it does no harm, since the others are then too few to serve stale data.
+func hidesBlame(v *store.Volume, bricks int) bool { return v.Redundancy == 0 && 2*bricks > v.Replica }
+
+// checkBlameKnown refuses to give up brick i if it is offline, and the bricks that could say which copies are stale are
+// offline too, or have lost their records and are being rebuilt. A brick that a command has stopped was asked before.
 func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	v := c.v
 	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) || v.Bricks[i].Held != "" {
 		return nil
 	}
-	if 2*len(c.dead) > v.Replica {
+	if hidesBlame(v, len(c.dead)) {
 		return mgmt.Errorf("Most of the replica set is offline, so nobody can tell whether the rest is up to date, "+
 			"and stale files would pass for good. %s", c.howToConsent(c.dead))
 	}
@@ -43,7 +45,7 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 		}
 	}
 	if !slices.Contains(offline, v.Bricks[i].Name()) || rebuilding == nil ||
-		2*(len(offline)+len(rebuilding)) <= v.Replica {
+		!hidesBlame(v, len(offline)+len(rebuilding)) {
 		return nil
 	}
 	return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+

@@ -45,7 +45,9 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 	}
 	lost := v.SnapshotsLostWith(func(b store.Brick) bool { return slices.Contains(cost.Bricks, b.Name()) })
 	cost.Snapshots = slices.DeleteFunc(lost, func(name string) bool { return name == "" })
-	if cost.Entries+len(cost.Snapshots) == 0 {
+	cost.Unknown = hidesBlame(v, len(cost.Bricks)) &&
+		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Directory != "" && !b.Arbiter })
+	if cost.Entries+len(cost.Snapshots) == 0 && !cost.Unknown {
 		return nil
 	}
 	return cost
