@@ -169,7 +169,7 @@ func killAndHeal(t *testing.T, b *browser, p *demo.Pool) {
 	for i := range 20 {
 		must(t, os.WriteFile(fmt.Sprintf("%s/mnt/file%d", p.Dir, i), []byte("missed"), 0o644))
 	}
-	const mend = "gofs volume start demo force"
+	mend := "gofs volume reset-brick demo " + brick.Name() + " start" // a missing directory may mean a new disk
 	offline := "Brick " + brick.Name() + " of volume demo is offline"
 	b.sees("1 problem", offline, mend, "demo degraded", "heal of demo waits")
 	doctorSays(t, p, 1, "WARNING: "+offline, mend, "entries to heal")
@@ -181,7 +181,7 @@ func killAndHeal(t *testing.T, b *browser, p *demo.Pool) {
 	b.click("a[href='#volumes/demo']")
 	b.sees(brick.Name() + " offline")
 	must(t, os.Rename(brick.Path+".away", brick.Path))
-	p.Run(t, strings.Fields(mend)[1:]...)
+	p.Run(t, "volume", "start", "demo", "force")
 	b.sees("All is well", "demo healthy", brick.Name()+" online")
 	b.counts(".finding", 0)
 	b.picture("volume", 1200, 680)
