@@ -77,25 +77,29 @@ func (d *disperse) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupRep
 	plain.Content = 0
 	a, err := d.replicate.Lookup(ctx, &plain)
 	if err == nil && q.Content > 0 && a.Iatt.Type == fop.TypeReg && a.Iatt.Size <= uint64(q.Content) {
-		if content := d.content(ctx, q, &a.Iatt); uint64(len(content)) == a.Iatt.Size {
+		if content := d.content(ctx, q, &a.Iatt); content != nil && uint64(len(content)) == a.Iatt.Size {
 			a.Content, a.HasContent = content, true
 		}
 	}
 	return a, err
 }
 
-// content returns the contents of a small file, or nil.
+// content returns the contents of a small file, or nil if they cannot be read. A lost file may look empty, so even then
+// it asks the bricks.
 func (d *disperse) content(ctx context.Context, q *fop.LookupReq, a *fop.Iatt) []byte {
-	if a.Size == 0 {
-		return nil
-	}
 	h := fop.Req{Caller: q.Caller}
-	look := &fop.LookupReq{Req: h, GFID: a.GFID, Content: q.Content, Want: []string{fop.FragmentVersionXattr}}
+	look := &fop.LookupReq{Req: h, GFID: a.GFID, Content: q.Content,
+		Want: append([]string{fop.FragmentVersionXattr}, d.group.Marks...)}
 	answers := members.AskFop(ctx, d.group.Group, d.codec.Enough(a.GFID, d.group.View().Up), xlator.Xlator.Lookup,
 		func(int) *fop.LookupReq { return look })
 	var replies [quorum.MaxBricks]*fop.LookupReply
+	marks := d.group.Matrix()
 	for i := range answers.OK().Each {
 		replies[i] = answers.Of(i)
+		d.group.EnterMarks(&marks, i, replies[i].Xattrs)
+	}
+	if marks.ChangesLost() {
+		return nil
 	}
 	if content, _ := d.codec.Whole(replies[:]); content != nil {
 		return content

@@ -3,8 +3,13 @@ package afr
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/fragment"
 	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/locks"
@@ -48,6 +53,35 @@ func TestDispersedConformance(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			xlatortest.Run(t, open, append(without, xlatortest.Checksums)...)
 			xlatortest.RunProgramLocks(t, open, without...)
+		})
+	}
+}
+
+// A migration copies whatever content a lookup returns, so a lost file must have none, even if it looks empty.
+func TestLostFragmentsHaveNoContent(t *testing.T) {
+	for _, text := range []string{"", "old"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := dispersedClient(t, 3, 1)
+			f, g := create(t, c, "f")
+			write(t, f, 0, text)
+			f.Close()
+			time.Sleep(time.Minute)
+			wantContent := func(want bool) {
+				r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f", Content: 100})
+				if err != nil || r.HasContent != want {
+					t.Errorf("lookup of %q: %+v, %v; want content: %v", text, r, err, want)
+				}
+			}
+			wantContent(true)
+			for i, link := range c.links {
+				mark := fop.Xattr{Name: changelog.KeyPrefix + c.Xlator.(*disperse).group.Names[i],
+					Value: changes.Counters{changes.Data: changelog.Lost}.Bytes()}
+				q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{mark}}
+				if _, err := link.Xattrop(ctx, q); err != nil {
+					t.Fatal(err)
+				}
+			}
+			wantContent(false)
 		})
 	}
 }
