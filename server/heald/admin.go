@@ -217,29 +217,38 @@ func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Heale
 // reconnecting is how long markLost waits to be connected to bricks that the daemon has seen running.
 const reconnecting = 30 * time.Second
 
-// markLost answers mgmt.AskHealLost.
+// markLost answers mgmt.AskHealLost. It looks the set up again while it waits, since a new disk brings a new set.
 func (d *Daemon) markLost(ctx context.Context, q *mgmt.LostAsk) error {
-	c := d.awake(ctx, &q.HealBrick)
-	if c == nil {
-		return errNoBrick
-	}
 	soon, cancel := context.WithTimeout(ctx, reconnecting)
 	defer cancel()
-	var survivors quorum.Set
+	for {
+		c, survivors, err := d.survivors(ctx, q)
+		if err == nil {
+			return c.s.engine.MarkLost(ctx, c.child, survivors)
+		}
+		select {
+		case <-soon.Done():
+			return err
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// survivors returns the crawler of q's brick and the bricks of its set that are not dead, if all are connected.
+func (d *Daemon) survivors(ctx context.Context, q *mgmt.LostAsk) (c *crawler, alive quorum.Set, err error) {
+	if c = d.awake(ctx, &q.HealBrick); c == nil {
+		return nil, 0, errNoBrick
+	}
 	for i, brick := range c.s.bricks {
 		if slices.Contains(q.Dead, brick) {
 			continue
 		}
-		survivors |= quorum.Of(i)
-		for up, _ := c.s.connected(i); !up; up, _ = c.s.connected(i) {
-			select {
-			case <-soon.Done():
-				return fmt.Errorf("it is not connected to %s", brick)
-			case <-time.After(100 * time.Millisecond):
-			}
+		if up, _ := c.s.connected(i); !up {
+			return nil, 0, fmt.Errorf("it is not connected to %s", brick)
 		}
+		alive |= quorum.Of(i)
 	}
-	return c.s.engine.MarkLost(ctx, c.child, survivors)
+	return c, alive, nil
 }
 
 func healed(file string, err error) mgmt.Healed {

@@ -403,3 +403,26 @@ func TestJournalIsSweptWithAllBricksUp(t *testing.T) {
 }
 
 func (*index) MarkLost(context.Context, int, quorum.Set) error { return nil }
+
+// When two dead disks are replaced in turn, the request for the second may arrive before the volfile of the first.
+func TestMarkLostFollowsTheVolfile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &Daemon{}
+		use := func(up ...bool) {
+			s := &set{volume: "v", bricks: []string{"a", "b", "c"}, up: up, engine: &index{}}
+			s.crawlers = []*crawler{{s: s, child: 2}}
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.sets = map[string]*set{"": s}
+		}
+		use(false, false, true)
+		q := &mgmt.LostAsk{HealBrick: mgmt.HealBrick{Volume: "v", Brick: "c"}, Dead: []string{"b"}}
+		if d.markLost(t.Context(), q) == nil {
+			t.Error("files were marked without a surviving brick")
+		}
+		time.AfterFunc(time.Second, func() { use(true, false, true) })
+		if err := d.markLost(t.Context(), q); err != nil {
+			t.Error(err)
+		}
+	})
+}
