@@ -70,6 +70,7 @@ func (b *Bridge) keepSyncing() {
 			}
 		}
 		if err := b.syncBricks(); isDiskFailure(err) {
+			b.log.Error("the servers could not write unsynced changes to their disks", "reason", err)
 			b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
 		}
 	}
@@ -81,11 +82,14 @@ func isDiskFailure(err error) bool { return fop.Errno(err) == syscall.EIO || fop
 // syncBricks has the bricks flush their disks, unless this mount has changed nothing since the last time. It does not
 // wait for retained changes, whose inodes the replay lists again.
 func (b *Bridge) syncBricks() error {
-	if err := b.syncInherited(); err != nil {
-		return err
-	}
+	inherited := b.syncInherited() // one file that fails must not keep all others unsynced
+	return cmp.Or(b.syncOwn(), inherited)
+}
+
+// syncOwn is syncBricks for the changes of this process.
+func (b *Bridge) syncOwn() error {
 	changes := b.nodes.clock.Load()
-	inodes, last := b.unsynced.find(anyInode)
+	inodes, last := b.unsynced.find(func(u unsyncedInode) bool { return !u.inherited })
 	if len(inodes) == 0 && changes == b.synced.Load() {
 		return nil
 	}

@@ -174,6 +174,21 @@ func TestRollbackOfInheritedChange(t *testing.T) {
 	}
 }
 
+func TestInheritedFileKeepsNoOtherUnsynced(t *testing.T) {
+	s := newSurvivor(t)
+	s.save("f")
+	s.next()
+	s.save("new")
+	s.top.degraded.Store(true)
+	s.top.exhausted.Store(true)
+	err := s.syncFS()
+	s.top.exhausted.Store(false)
+	s.rolledBack(anyInode)
+	if f, other := s.fsync("f"), s.fsync("new"); err == nil || f != gofuse.EIO || !other.Ok() {
+		t.Errorf("syncfs: %v; fsync of the file that it failed for: %v, and of another: %v", err, f, other)
+	}
+}
+
 // A process may meet the crashed brick, and die before it has a Bridge.
 func TestCrashWaitsForABridge(t *testing.T) {
 	s := newSurvivor(t)
