@@ -220,7 +220,7 @@ func TestUnfilledBrickKnowsNoBlame(t *testing.T) {
 func TestLastReplicaKnowsNoBlame(t *testing.T) {
 	n, a := changing(t, 188, 3, 0)
 	a.set(func() { a.dead = []string{"a", "b"} })
-	wantRefusal(t, n.replace("replace", "a", "new", true), "Most of the replica set is offline")
+	wantRefusal(t, n.replace("replace", "a", "new", true), "Too much of the replica set is offline")
 	if err := n.set("v", mgmt.LoseChanges, n.brick("a")+","+n.brick("b")); err != nil {
 		t.Fatal(err)
 	}
@@ -326,7 +326,7 @@ func TestConsentToLoseChanges(t *testing.T) {
 	dead()
 	wantRefusal(t, n.replace("start", "b", "", false), only)
 	dead("b", "c")
-	wantRefusal(t, n.replace("start", "b", "", false), "Most of the replica set is offline")
+	wantRefusal(t, n.replace("start", "b", "", false), "Too much of the replica set is offline")
 	dead("b")
 	ok(n.replace("start", "b", "", false))
 	ok(n.replace("commit", "b", "b", true))

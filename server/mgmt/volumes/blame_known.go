@@ -9,8 +9,11 @@ import (
 )
 
 // hidesBlame reports whether so many bricks of a set can have taken a change of which the others know nothing. That
-// takes a majority. In a dispersed set it does no harm, since the others are then too few to serve stale data.
-func hidesBlame(v *store.Volume, bricks int) bool { return v.Redundancy == 0 && 2*bricks > v.Replica }
+// takes a quorum, which half of them can be. A pair is exempt, or each of its disks would need consent. So is a
+// dispersed set, whose other bricks are then too few to serve stale data.
+func hidesBlame(v *store.Volume, bricks int) bool {
+	return v.Redundancy == 0 && bricks > 1 && 2*bricks >= v.Replica
+}
 
 // checkBlameKnown refuses to give up brick i if it is offline, and the bricks that could say which copies are stale are
 // offline too, or have lost their records and are being rebuilt. A brick that a command has stopped was asked before.
@@ -20,7 +23,7 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 		return nil
 	}
 	if hidesBlame(v, len(c.dead)) {
-		return mgmt.Errorf("Most of the replica set is offline, so nobody can tell whether the rest is up to date, "+
+		return mgmt.Errorf("Too much of the replica set is offline to tell whether the rest is up to date, "+
 			"and stale files would pass for good. %s", c.howToConsent(c.dead))
 	}
 	var ids, offline, unfilled, rebuilding []string
