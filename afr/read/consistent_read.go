@@ -26,6 +26,10 @@ func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.
 	}
 	if err == nil && s.Marks.ChangesLost() {
 		reply.Content, reply.HasContent = nil, false
+		// Neither the kernel nor tar reads a file that looks empty, or like one hole, so they would not get EIO.
+		if a := &reply.Iatt; !a.IsPlaceholder() && r.Chosen.Of(a.GFID) == 0 {
+			a.Size, a.Blocks = max(a.Size, 1), max(a.Blocks, 1)
+		}
 	}
 	return reply, err
 }

@@ -40,6 +40,9 @@ func (v *view) inode(ctx context.Context, g fop.GFID) (*fop.InodeState, error) {
 		return nil, syscall.ESTALE
 	}
 	in.Xattrs = slices.DeleteFunc(in.Xattrs, isMark)
+	if in.Type == fop.TypeReg && (in.Size == 0 || in.Blocks == 0) && !in.IsPlaceholder() && v.isSplit(g) {
+		in.Size, in.Blocks = max(in.Size, 1), 1 // or tar would archive it as empty, without opening it
+	}
 	return in, nil
 }
 
