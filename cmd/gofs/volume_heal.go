@@ -333,8 +333,11 @@ func (c *cli) printResolved(r *mgmt.HealReply, q *mgmt.HealReq) error {
 	for _, b := range r.Bricks {
 		for i, h := range b.Healed {
 			if h.Error != "" {
-				// A set that does not have the file knows nothing of why it could not be done.
-				if failed == nil || strings.Contains(failed.Error, "no such file") {
+				if failed != nil && q.Resolve.File == "" { // each is another file
+					c.printUnresolved(failed)
+					failed = nil
+				}
+				if failed == nil || vagueness(h.Error) < vagueness(failed.Error) {
 					failed = &b.Healed[i]
 				}
 				continue
@@ -355,8 +358,8 @@ func (c *cli) printResolved(r *mgmt.HealReply, q *mgmt.HealReq) error {
 		fmt.Fprintf(c.stdout, "Lookup failed on %s:No such file or directory.\nVolume heal failed.\n", failed.File)
 		return failure{22}
 	case failed != nil:
-		fmt.Fprintf(c.stdout, "Healing %s failed: %s.\nVolume heal failed.\n", failed.File,
-			strings.TrimSuffix(failed.Error, "."))
+		c.printUnresolved(failed)
+		fmt.Fprintln(c.stdout, "Volume heal failed.")
 	case q.Resolve.File == "":
 		fmt.Fprintf(c.stdout, "Status: Connected\nNumber of healed entries: 0\n\n")
 		return nil
@@ -364,6 +367,18 @@ func (c *cli) printResolved(r *mgmt.HealReply, q *mgmt.HealReq) error {
 		fmt.Fprintf(c.stdout, "%s\nVolume heal failed.\n", notConnected)
 	}
 	return failure{1}
+}
+
+// printUnresolved prints why a file is still in split-brain.
+func (c *cli) printUnresolved(h *mgmt.Healed) {
+	fmt.Fprintf(c.stdout, "Healing %s failed: %s.\n", h.File, strings.TrimSuffix(h.Error, "."))
+}
+
+// vagueness ranks the answers of several bricks about one file. A brick cannot know the real obstacle if its neighbour
+// was quicker, or if its set has only a linkto file, or nothing.
+func vagueness(answer string) int {
+	return slices.IndexFunc([]string{"another healer", "not in split-brain", "no such file"},
+		func(vague string) bool { return strings.Contains(answer, vague) })
 }
 
 // watching is the pause between two lines of volume heal watch.
