@@ -118,6 +118,16 @@ func (h *Healer) onlyOnArbiter(c *copies) bool {
 	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0
 }
 
+// hasTooFewFragments is onlyOnArbiter for a dispersed set. MarkLost does not find such a file if a disk died while
+// another was being rebuilt, since only its directory is pending then.
+func (h *Healer) hasTooFewFragments(ctx context.Context, g fop.GFID, c *copies) bool {
+	if h.Codec == nil || c.typ() != fop.TypeReg || h.unheard(c) != 0 || c.m.Replied.Len() >= h.Codec.Data {
+		return false
+	}
+	states := h.versions(ctx, g, c)
+	return states.Complete() && !states.Healable()
+}
+
 // keepReplacedFile overrules a vote for a lost file of which nothing is left, if a stale brick still has the file that
 // it replaced. To the user that is the older version, so it keeps the name and becomes the lost file. It returns true
 // if the name has to wait.

@@ -21,7 +21,7 @@ func TestLostChanges(t *testing.T) {
 	c := start(t, lay)
 	c.loseDisk("mkdir a b && : >a/empty && for f in a/intact a/f a/g b/intact b/f b/saved; do echo old >$f; done",
 		"mkdir c && for f in a/empty a/f a/g b/f b/created b/tmp c/f; do echo new >>$f; done && mv b/tmp b/saved")
-	c.replaceLostDisk("reset-brick")
+	c.replaceLostDisk(0, "reset-brick")
 	if out, err := c.try("snapshot", "create", "early", "v"); err == nil || !strings.Contains(out, "up to date") {
 		t.Errorf("a snapshot while only the arbiter has some names: %v: %s", err, out)
 	}
@@ -62,7 +62,7 @@ func TestLostFragments(t *testing.T) {
 	c := start(t, dispersed3)
 	c.loseDisk(": >empty && for f in intact f g; do echo old >$f; done",
 		"for f in empty f g created; do echo new >>$f; done")
-	c.replaceLostDisk("replace-brick")
+	c.replaceLostDisk(0, "replace-brick")
 	m := c.awaitLost(4)
 	m.wantEIO("", "empty", "f", "g", "created")
 	m.wantContent("old\n", "intact")
@@ -74,17 +74,51 @@ func TestLostFragments(t *testing.T) {
 	c.awaitLost(0)
 }
 
+// A disk dies before the rebuild of another has begun, so that no file is pending yet.
+func TestLostDuringRebuild(t *testing.T) {
+	t.Parallel()
+	c := start(t, dispersed3)
+	m := c.mount("")
+	c.sh("cd %s && mkdir d && echo old | tee d/f >d/g && sync -f .", m.dir)
+	m.umount()
+	c.waitFor(time.Minute, c.unclean)
+	old := c.brickNames()[1]
+	c.bricks[1] += "new"
+	c.must("volume", "replace-brick", "v", old, c.brickNames()[1], "commit", "force")
+	c.waitOnline()
+	c.killDisk(0)
+	c.replaceLostDisk(0, "replace-brick")
+	m = c.awaitLost(2)
+	m.wantEIO("d/", "f", "g")
+	c.resolveLost("latest-mtime", "/d/f", "force")
+	m.wantContent("", "d/f")
+}
+
+// Lost files can be settled only with all bricks, so they must not keep a dead arbiter from being replaced.
+func TestLostFileOutlivesArbiter(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	c.loseDisk("echo old >f", "echo new >>f")
+	c.replaceLostDisk(0, "replace-brick")
+	c.awaitLost(1).umount()
+	c.killDisk(2)
+	c.replaceLostDisk(2, "replace-brick")
+	c.awaitLost(1).wantEIO("", "f")
+}
+
 func TestLostShards(t *testing.T) {
 	t.Parallel()
 	lay := arbiter
 	lay.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
 	c := start(t, lay)
 	const write = "echo data | dd of=%s bs=4M seek=%d conv=notrunc"
-	c.loseDisk(fmt.Sprintf(write+" && "+write, "image", 2, "other", 2),
-		fmt.Sprintf(write+" && "+write, "image", 1, "other", 2))
-	c.replaceLostDisk("replace-brick")
-	m := c.awaitLost(2)
-	m.wantEIO("", "image", "other")
+	c.loseDisk(fmt.Sprintf(write+" && "+write, "image", 2, "other", 2)+" && : >empty",
+		fmt.Sprintf(write+" && "+write, "image", 1, "other", 2)+" && echo new | tee empty >created")
+	c.replaceLostDisk(0, "replace-brick")
+	m := c.awaitLost(4)
+	m.wantEIO("", "image", "other", "empty", "created")
+	c.sh("cd %s && rm empty created && sync -f .", m.dir)
+	c.awaitLost(2)
 	c.awaitDoctor(`.1" (part of "/image")`, "lost with a disk")
 	if out := c.must("volume", "heal", "v", "info", "split-brain"); !strings.Contains(out, `.2 (part of "/other")`) {
 		t.Errorf("heal info does not name the file:\n%s", out)
@@ -103,7 +137,7 @@ func TestLostFileDoesNotMigrate(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	c.loseDisk("true", "echo new >f && echo new >g")
-	c.replaceLostDisk("replace-brick")
+	c.replaceLostDisk(0, "replace-brick")
 	m, b := c.awaitLost(2), c.brickNames()
 	c.must("volume", "add-brick", "v", b[0]+"more", b[1]+"more", b[2]+"more", "force")
 	c.waitFor(time.Minute, func() error { // refused until the new bricks have joined
@@ -130,9 +164,9 @@ func TestTwoLostDisks(t *testing.T) {
 	c.sh("echo old >%s && sync %[1]s", m.path("f"))
 	m.umount()
 	c.waitFor(time.Minute, c.unclean)
-	dead, pids := c.brickNames()[:2], []int{c.pid(0), c.pid(1)}
-	c.sh("mv %[1]s %[1]s.dead && mv %[2]s %[2]s.dead", c.bricks[0], c.bricks[1])
-	c.killAll(pids...)
+	dead := c.brickNames()[:2]
+	c.killDisk(0)
+	c.killDisk(1)
 	both := strings.Join(dead, ",")
 	c.awaitDoctor("look good but are old", "volume set v user.lose-changes '"+both+"'")
 	c.must("volume", "set", "v", "user.lose-changes", both)
@@ -165,13 +199,20 @@ func (c *cluster) loseDisk(before, missed string) {
 	})
 }
 
-// replaceLostDisk gives brick 0 an empty directory, with the consent that the refusal asks for.
-func (c *cluster) replaceLostDisk(command string) {
-	dead := c.brickNames()[0]
+// killDisk takes a brick's directory away, and ends its process.
+func (c *cluster) killDisk(i int) {
+	pid := c.pid(i)
+	c.sh("mv %s %[1]s.dead", c.bricks[i])
+	c.killAll(pid)
+}
+
+// replaceLostDisk gives brick i an empty directory, with the consent that the refusal asks for.
+func (c *cluster) replaceLostDisk(i int, command string) {
+	dead := c.brickNames()[i]
 	words := []string{"volume", command, "v", dead, "start"}
 	if command == "replace-brick" {
-		c.bricks[0] += "new"
-		words = append(words[:4], c.brickNames()[0], "commit", "force")
+		c.bricks[i] += "new"
+		words = append(words[:4], c.brickNames()[i], "commit", "force")
 	}
 	consent := "volume set v user.lose-changes " + dead
 	if out, err := c.try(words...); err == nil || !strings.Contains(out, consent) {
@@ -239,6 +280,9 @@ func (m *mounted) wantEIO(dir string, names ...string) {
 	for _, name := range names {
 		if got, err := os.ReadFile(m.path(dir + name)); !errors.Is(err, syscall.EIO) {
 			m.c.t.Errorf("%s%s has lost changes, but reads as %.20q, %v", dir, name, got, err)
+		}
+		if st, err := os.Stat(m.path(dir + name)); err == nil && st.Size() == 0 {
+			m.c.t.Errorf("%s%s looks empty, so tar would archive it without reading it", dir, name)
 		}
 	}
 }

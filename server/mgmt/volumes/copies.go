@@ -100,7 +100,8 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 func (c *brickChange) outOfDate(n int) error {
 	const lost = "The only good copy of %d or more files would be lost, because the remaining bricks are out of date"
 	if c.dead == nil {
-		return mgmt.Errorf(lost+"; wait until they are healed: gofs volume heal %s info", n, c.v.Name)
+		return mgmt.Errorf(lost+"; resolve those in split-brain, and wait until they are healed: gofs volume heal "+
+			"%s info", n, c.v.Name)
 	}
 	return mgmt.Errorf(lost+"; gofs volume heal %s info lists them. %s", n, c.v.Name, c.howToConsent(c.dead))
 }

@@ -20,12 +20,11 @@ const sampled = 2000
 func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetHealth) *mgmt.OnlyCopy {
 	cost := &mgmt.OnlyCopy{}
 	var online []store.Brick
-	var stay, all []string // IDs of data bricks
+	var stay []string // IDs of the online data bricks
 	for _, h := range set.Bricks {
 		b := v.Bricks[v.BrickCalled(h.Name())]
 		switch h.State {
 		case mgmt.BrickJoining, mgmt.BrickStopped:
-			continue
 		case mgmt.BrickOnline:
 			if online = append(online, b); !h.Arbiter {
 				stay = append(stay, b.ID)
@@ -33,11 +32,8 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 		default:
 			cost.Bricks = append(cost.Bricks, b.Name())
 		}
-		if !h.Arbiter {
-			all = append(all, b.ID)
-		}
 	}
-	if len(stay) == len(all) || len(stay) < v.DataBricks() {
+	if cost.Bricks == nil || len(stay) < v.DataBricks() {
 		return nil
 	}
 	if slices.ContainsFunc(set.Bricks, mayBlame) {
