@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // TestVolumeGrowsAndShrinks adds a brick to a distributed volume, rebalances it, and drains a brick, while programs
@@ -28,6 +29,9 @@ func TestVolumeGrowsAndShrinks(t *testing.T) {
 	for name, lay := range map[string]layout{"bricks": pair, "replica sets": one} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if name == "bricks" {
+				tier.All(t)
+			}
 			growAndShrink(t, lay)
 		})
 	}

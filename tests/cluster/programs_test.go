@@ -55,9 +55,9 @@ func testPrograms(t *testing.T, lay layout) {
 	if err := os.Mkdir(local, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// A copy that is not changed meanwhile.
-	c.sh("git clone -q --no-local \"$(git rev-parse --show-toplevel)\" %s && git -C %[1]s config user.email "+
-		"t@example.org && git -C %[1]s config user.name t", src)
+	// A copy that is not changed meanwhile. Its history costs git's CPU time, but adds few files.
+	c.sh("git clone -q --no-local %[2]s \"$(git rev-parse --show-toplevel)\" %[1]s && git -C %[1]s config user.email "+
+		"t@example.org && git -C %[1]s config user.name t", src, tier.Size("--depth 1", ""))
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {
 			if p.name == "postgresql" || p.name == "go" { // a database server, and a build of the standard library
