@@ -70,7 +70,7 @@ func (b *Bridge) keepSyncing() {
 			}
 		}
 		if err := b.syncBricks(); isDiskFailure(err) {
-			b.log.Error("the servers could not write unsynced changes to their disks", "reason", err)
+			b.log.Error("some changes could not be synced, and may be lost", "reason", err)
 			b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
 		}
 	}
@@ -79,11 +79,19 @@ func (b *Bridge) keepSyncing() {
 // isDiskFailure reports whether a sync may have failed for lost data. A later one would not say so again.
 func isDiskFailure(err error) bool { return fop.Errno(err) == syscall.EIO || fop.IsFull(err) }
 
+// worseFailure returns the first error of two syncs, unless the second is a disk failure, which must not get lost.
+func worseFailure(a, b error) error {
+	if a == nil || isDiskFailure(b) {
+		return b
+	}
+	return a
+}
+
 // syncBricks has the bricks flush their disks, unless this mount has changed nothing since the last time. It does not
 // wait for retained changes, whose inodes the replay lists again.
 func (b *Bridge) syncBricks() error {
 	inherited := b.syncInherited() // one file that fails must not keep all others unsynced
-	return cmp.Or(b.syncOwn(), inherited)
+	return worseFailure(b.syncOwn(), inherited)
 }
 
 // syncOwn is syncBricks for the changes of this process.
@@ -138,7 +146,7 @@ func (b *Bridge) syncEach(inodes []fop.GFID, last uint64) (err error) {
 	for i, r := range xlator.Each(len(inodes), func(i int) (struct{}, error) {
 		return struct{}{}, unlessGone(b.syncInode(inodes[i]))
 	}) {
-		if err = cmp.Or(err, r.Err); r.Err == nil {
+		if err = worseFailure(err, r.Err); r.Err == nil {
 			b.unsynced.remove(last, inodes[i])
 		}
 	}
