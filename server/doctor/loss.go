@@ -35,9 +35,12 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	for _, name := range c.Snapshots {
 		remedies = append(remedies, remedy("Only if lost for good", "gofs snapshot delete %s", name))
 	}
-	e.find(mgmt.Critical, "only-copy", about{volume: v.Name}, fmt.Sprintf("Bring back %s if you can, and do not "+
-		"discard any disk yet. Otherwise volume %s loses %s.", strings.Join(c.Bricks, " or "), v.Name,
-		strings.Join(costs, ", and ")), remedies...)
+	problem := fmt.Sprintf("Bring back %s if you can, and do not discard any disk yet. Otherwise volume %s loses %s.",
+		strings.Join(c.Bricks, " or "), v.Name, strings.Join(costs, ", and "))
+	if last := set.Bricks[len(set.Bricks)-1]; last.Arbiter && slices.Equal(c.Bricks, []string{last.Name()}) {
+		problem += " As an arbiter, it has only their names and attributes, and no data."
+	}
+	e.find(mgmt.Critical, "only-copy", about{volume: v.Name}, problem, remedies...)
 }
 
 // consent returns the bricks for mgmt.LoseChanges to name. Each command replaces the option's value, so it includes the
