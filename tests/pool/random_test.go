@@ -18,17 +18,10 @@ var (
 	steps = flag.Int("steps", 25, "steps of the random test")
 )
 
-// The bounds of an order: within them it is done or answered with the reason. They are not
-// measurements but what a person may be made to wait; a machine under load gets some more.
-const (
-	changeBound = 4 * time.Second
-	cutBound    = 8 * time.Second // to say that there is no majority
-	readBound   = 2 * time.Second
-)
-
 // TestRandomFaults gives orders at all nodes while daemons are killed, frozen, cut off
 // and started again, with a program writing in the mount all the time. Afterwards all nodes
-// have the same configuration, and what was said to be done is in it.
+// have the same configuration, and what was said to be done is in it. Every order gets an answer before try gives up;
+// TestFrozenNodeIsAwaitedOnce checks on a virtual clock how long a daemon waits for another.
 func TestRandomFaults(t *testing.T) {
 	s := *seed
 	if s == 0 {
@@ -165,7 +158,7 @@ func (m *model) read() {
 	args := [][]string{{"volume", "info", "vol"}, {"volume", "status", "vol"}, {"peer", "status"},
 		{"volume", "get", "vol", "all"}}[m.r.IntN(4)]
 	out, took, err := n.try(args...)
-	if (err != nil && !starting(out)) || took > readBound {
+	if err != nil && !starting(out) {
 		m.p.t.Errorf("node %d: gofs %s took %v: %v %s", n.number, strings.Join(args, " "), took, err, out)
 	}
 }
@@ -187,21 +180,14 @@ func (m *model) set(two bool) {
 	}
 	wg.Wait()
 	for _, o := range orders {
-		bound := changeBound
-		if o.n == m.hurt {
-			bound = cutBound
-		}
-		m.longest = max(m.longest, o.took*changeBound/bound)
-		if o.took > bound {
-			m.p.t.Errorf("node %d: %s took %v: %v %s", o.n.number, o.key, o.took, o.err, o.out)
-		}
+		m.longest = max(m.longest, o.took)
 		cutOff := o.n == m.hurt
 		switch {
 		case o.err == nil:
 			m.want[o.key], m.unsure[o.key] = o.value, nil
 		case starting(o.out), strings.Contains(o.out, "nothing was changed"):
 			// certainly not done
-		case cutOff, strings.Contains(o.out, "the outcome of the change is unknown"):
+		case cutOff && o.out != "", strings.Contains(o.out, "the outcome of the change is unknown"):
 			m.unsure[o.key] = append(m.unsure[o.key], o.value)
 		default:
 			m.p.t.Errorf("node %d: setting %s: %v %s", o.n.number, o.key, o.err, o.out)
