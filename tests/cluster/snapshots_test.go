@@ -452,8 +452,12 @@ func TestFailedRestoreIsCancelled(t *testing.T) {
 	h.sh("chattr +i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
 	h.refuses("gofs snapshot restore volume v cancel", "snapshot restore s0")
 	h.refuses("has not been restored yet", "volume start v")
+	h.sh("chattr -i %s/stuck", h.bricks[0])
+	h.refuses("gofs snapshot restore volume v cancel", "snapshot restore s0")
+	h.refuses("has not been restored yet", "volume start v") // although a quorum is ready
+
 	h.try("snapshot", "restore", "volume", "v", "cancel") // the bricks follow as soon as they can
-	h.sh("chattr -i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
+	h.sh("chattr -i %s/stuck", h.bricks[1])
 	h.insist("volume start v")
 	h.refuses("no restore that can be cancelled", "snapshot restore volume v cancel")
 	h.waitOnline()

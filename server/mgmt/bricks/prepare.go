@@ -493,7 +493,8 @@ func checkUnused(dir string) error {
 	return nil
 }
 
-// checkStart answers mgmt.MemberCheckStart: it refuses if a brick of this node cannot be the volume's.
+// checkStart answers mgmt.MemberCheckStart: it refuses if a brick of this node cannot be the volume's, or has yet to
+// follow a restore.
 func (b *Bricks) checkStart(ctx context.Context, q *mgmt.AwaitReq) error {
 	if err := b.pool.Await(ctx, q.Index); err != nil {
 		return err
@@ -501,6 +502,11 @@ func (b *Bricks) checkStart(ctx context.Context, q *mgmt.AwaitReq) error {
 	v, err := b.pool.Volume(q.Volume)
 	if err != nil {
 		return err
+	}
+	for _, brick := range v.Bricks {
+		if err := brick.CheckRestored(); err != nil && brick.Node == b.pool.Self() {
+			return mgmt.Errorf("%v", err)
+		}
 	}
 	for _, spec := range b.specs(v, (*store.Brick).Runs) {
 		if err := CheckRoot(v, spec.Host, spec.Path); err != nil {

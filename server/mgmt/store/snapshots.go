@@ -305,11 +305,19 @@ func (v *Volume) checkRestored() error {
 	for set := range v.BrickSets() {
 		waiting := slices.DeleteFunc(slices.Clone(set), func(b Brick) bool { return b.Restores == 0 })
 		if 2*len(waiting) >= len(set) {
-			return refuse("Brick %s has not been restored yet; see gofs doctor. With force, the volume starts "+
-				"without it, and the restore can no longer be cancelled", waiting[0].Name())
+			return waiting[0].CheckRestored()
 		}
 	}
 	return nil
+}
+
+// CheckRestored returns the refusal of "volume start" if the brick has yet to follow a restore or its cancellation.
+func (b *Brick) CheckRestored() error {
+	if b.Restores == 0 {
+		return nil
+	}
+	return refuse("Brick %s has not been restored yet; see gofs doctor. With force, the volume starts without it, "+
+		"and the restore can no longer be cancelled", b.Name())
 }
 
 // CheckHeldByQuorum refuses to build a volume from a snapshot if the bricks that lack it, and so would start out empty,
