@@ -45,7 +45,8 @@ func (r *report) add(done result) {
 	verdict := "ok  "
 	if done.err != nil {
 		verdict = "FAIL"
-		fmt.Fprintf(r.out, "%s%v; the whole output is in %s\n", &details, done.err, done.log)
+		// The heading comes first, because CI keeps the lines that follow the first one of this form.
+		fmt.Fprintf(r.out, "--- FAIL: %s\n%s%v; the whole output is in %s\n", done.name, &details, done.err, done.log)
 		if len(failed) == 0 { // a timeout, or a leak that TestMain found
 			failed = []string{done.name}
 		}
@@ -89,7 +90,7 @@ func (r *report) end() error {
 	return nil
 }
 
-// CI keeps only the last 170 lines of output, so the summary repeats why tests failed, within these bounds.
+// CI keeps only parts of the output, among them its end. So the summary repeats why tests failed, within these bounds.
 const (
 	maxReasonJobs   = 8
 	maxReasonLines  = 100 // for all jobs together
