@@ -63,7 +63,9 @@ func (b *brick) linkName(in, p *inode, name string) error {
 		return syscall.EEXIST
 	}
 	if st.Nlink <= fop.MostLinks+1 {
-		b.addPath(in, p.gfid, name)
+		if err := b.addPath(in, p.gfid, name); err != nil {
+			return err
+		}
 	}
 	if err := unix.Linkat(b.dot, in.rel(), p.fd, name, 0); err != nil {
 		b.delPath(in, p.gfid, name)
@@ -78,15 +80,20 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	return nil
 }
 
-// addPath records a name of in. If that fails, only questions for the inode's paths get a poorer answer.
-func (b *brick) addPath(in *inode, parent fop.GFID, name string) {
+// addPath records a name that in is about to get. Healing and quotas go by these records, and nothing adds a missing
+// one later. So on a full or failing disk the operation has to fail, which gets the brick blamed and healed. An inode
+// that could never hold the record, such as one with many names on ext4, goes without.
+func (b *brick) addPath(in *inode, parent fop.GFID, name string) error {
 	if !b.gfid2path {
-		return
+		return nil
 	}
 	k, v := gfid2path(parent, name)
-	if err := b.setx(in, k, v, 0); err != nil {
-		b.log.Warn("cannot record a name in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
+	err := b.setx(in, k, v, 0)
+	if err == nil || err == syscall.EIO || fop.IsFull(err) && !b.hasFreeBlocks() {
+		return err
 	}
+	b.log.Warn("cannot record a name in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
+	return nil
 }
 
 // fewPaths is how many recorded names of an inode are never given up for room.

@@ -2,7 +2,10 @@ package posix
 
 import (
 	"context"
+	"os"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/tests/tier"
@@ -57,5 +60,36 @@ func TestAskLinks(t *testing.T) {
 			t.Fatal(err)
 		}
 		want(d, fop.Link{Parent: fop.RootGFID, Name: "e"})
+	}
+}
+
+// On a full disk, a link or rename either records the new name or fails. Healing and quotas go by those records.
+func TestFullDiskKeepsRecordsOfNames(t *testing.T) {
+	ctx := t.Context()
+	_, mnt := loopDisk(t, "ext4", "-I", "512") // an inode then has space for the record of a short name only
+	b, long := serve(t, mnt+"/b"), strings.Repeat("x", 250)
+	files := map[string]fop.GFID{"linked": fop.NewGFID(), "renamed": fop.NewGFID()}
+	for name, g := range files {
+		sure(b.Mknod(ctx, &fop.MknodReq{Req: asRoot(), Parent: fop.RootGFID, Name: name, GFID: g, Type: fop.TypeReg}))
+	}
+	filler := sure(os.Create(mnt + "/filler"))
+	defer filler.Close()
+	for size := int64(64 << 20); size >= 4096; {
+		if syscall.Fallocate(int(filler.Fd()), 0, sure(filler.Stat()).Size(), size) != nil {
+			size /= 2
+		}
+	}
+
+	_, linkErr := b.Link(ctx, &fop.LinkReq{Req: asRoot(), GFID: files["linked"], Parent: fop.RootGFID, Name: long})
+	_, renameErr := b.Rename(ctx, &fop.RenameReq{Req: asRoot(), OldParent: fop.RootGFID, OldName: "renamed",
+		NewParent: fop.RootGFID, NewName: long + "2"})
+	if linkErr != syscall.ENOSPC || renameErr != syscall.ENOSPC {
+		t.Errorf("link: %v, rename: %v; want ENOSPC", linkErr, renameErr)
+	}
+	for name, g := range files {
+		got := sure(b.Links(ctx, &fop.LinksReq{Req: asRoot(), GFID: g})).Links
+		if !slices.Equal(got, []fop.Link{{Parent: fop.RootGFID, Name: name}}) {
+			t.Errorf("the recorded names of %s are %v", name, got)
+		}
 	}
 }

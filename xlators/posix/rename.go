@@ -158,8 +158,7 @@ func (b *brick) recordNewName(in, p *inode, name string) error {
 	if in.typ == fop.TypeDir {
 		return b.stageHandle(in.gfid, p.gfid, name)
 	}
-	b.addPath(in, p.gfid, name)
-	return nil
+	return b.addPath(in, p.gfid, name)
 }
 
 // forgetName undoes recordNewName.

@@ -33,7 +33,7 @@ func sure[R any](r R, err error) R {
 }
 
 // loopDisk mounts a filesystem whose image lies in a tmpfs of its own.
-func loopDisk(t *testing.T, fs string) (img, mnt string) {
+func loopDisk(t *testing.T, fs string, mkfsFlags ...string) (img, mnt string) {
 	tier.Root(t)
 	dir := t.TempDir()
 	back, mnt := dir+"/back", dir+"/mnt"
@@ -43,10 +43,9 @@ func loopDisk(t *testing.T, fs string) (img, mnt string) {
 	t.Cleanup(func() { exec.Command("umount", "-l", back).Run() })
 	command(t, "truncate", "-s", "304M", img)
 	if fs == "ext4" {
-		command(t, "mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0", img)
-	} else {
-		command(t, "mkfs.xfs", "-q", img)
+		mkfsFlags = append(mkfsFlags, "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0")
 	}
+	command(t, append([]string{"mkfs." + fs}, append(mkfsFlags, "-q", img)...)...)
 	command(t, "mount", "-o", "loop", img, mnt)
 	t.Cleanup(func() { exec.Command("umount", "-l", mnt).Run() })
 	return img, mnt
