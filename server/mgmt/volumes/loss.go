@@ -17,10 +17,10 @@ import (
 // nobody is the value of mgmt.LoseChanges that names no brick.
 const nobody = "none"
 
-// GivenUp returns the bricks that mgmt.LoseChanges names.
+// GivenUp returns the bricks of v that mgmt.LoseChanges names. The option may also name one that has been removed.
 func GivenUp(v *store.Volume) []string {
 	value, _ := v.Option(mgmt.LoseChanges)
-	return splitConsent(value)
+	return slices.DeleteFunc(splitConsent(value), func(name string) bool { return v.BrickCalled(name) < 0 })
 }
 
 // splitConsent parses a value of mgmt.LoseChanges.

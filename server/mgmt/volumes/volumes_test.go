@@ -37,6 +37,15 @@ func TestSplitBrick(t *testing.T) {
 	}
 }
 
+// Doctor builds its command from these names, and "volume set" refuses one that is not a brick.
+func TestOnlyBricksAreGivenUp(t *testing.T) {
+	v := &store.Volume{Bricks: []store.Brick{{Host: "a", Path: "/b"}},
+		Options: []store.Option{{Key: mgmt.LoseChanges, Value: "removed:/b,a:/b"}}}
+	if got := strings.Join(GivenUp(v), ","); got != "a:/b" {
+		t.Errorf("GivenUp = %s, want a:/b", got)
+	}
+}
+
 func TestCheckSpread(t *testing.T) {
 	volume := func(replica int, nodes ...string) *store.Volume {
 		v := &store.Volume{Replica: replica}
