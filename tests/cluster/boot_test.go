@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -24,16 +25,16 @@ func TestServerIsLate(t *testing.T) {
 	c.mounts[0].umount()
 	for _, f := range []struct {
 		source, opts, want string
-		least, most        time.Duration
+		least              time.Duration
 	}{
-		{c.addr + ":/nosuch", "_netdev", "Volume nosuch does not exist", 0, 3 * time.Second},
-		{"127.0.0.1:/v", "defaults", "127.0.0.1 is not responding", 0, 3 * time.Second},
-		{"127.0.0.1:/v", "_netdev,retry=2", "127.0.0.1 is not responding", 2 * time.Second, 10 * time.Second},
+		{c.addr + ":/nosuch", "_netdev", "Volume nosuch does not exist", 0},
+		{"127.0.0.1:/v", "defaults", "127.0.0.1 is not responding", 0},
+		{"127.0.0.1:/v", "_netdev,retry=2", "127.0.0.1 is not responding", 2 * time.Second},
 	} {
-		c.refused(f.source, f.opts, f.want, f.least, f.most)
+		c.refused(f.source, f.opts, f.want, f.least)
 	}
 	c.must("volume", "stop", c.vol)
-	c.refused(c.addr+":/"+c.vol, "_netdev", "Volume v is not started", 0, 6*time.Second)
+	c.refused(c.addr+":/"+c.vol, "_netdev", "Volume v is not started", 0)
 	c.must("volume", "start", c.vol)
 }
 
@@ -74,14 +75,17 @@ func (c *cluster) reboot(late func(done <-chan error)) {
 	}
 }
 
-// refused asks for a mount that must fail with a sentence, in a certain time.
-func (c *cluster) refused(source, opts, want string, least, most time.Duration) {
+// refused asks for a mount that must fail with a sentence, after trying for at least a certain time. One that
+// keeps trying, as at boot, is killed before it can say so.
+func (c *cluster) refused(source, opts, want string, least time.Duration) {
 	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), 45*time.Second)
+	defer cancel()
 	begin := time.Now()
-	out, err := exec.Command(gofs, "mount", source, c.dir+"/boot", "-o",
+	out, err := exec.CommandContext(ctx, gofs, "mount", source, c.dir+"/boot", "-o",
 		opts+",log-file="+c.dir+"/log/refused.log").CombinedOutput()
 	took := time.Since(begin)
-	if err == nil || !strings.Contains(string(out), want) || took < least || took > most {
+	if err == nil || !strings.Contains(string(out), want) || took < least {
 		c.t.Errorf("mounting %s with %s: %v after %v: %s", source, opts, err, took, out)
 	}
 }

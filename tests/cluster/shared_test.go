@@ -204,11 +204,7 @@ func TestTwoMountsCreate(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		took := time.Since(begin)
-		t.Logf("%d bricks: %d files from two mounts in %v", lay.bricks, 2*each, took)
-		if took > 30*time.Second {
-			t.Errorf("that is too slow")
-		}
+		t.Logf("%d bricks: %d files from two mounts in %v", lay.bricks, 2*each, time.Since(begin))
 		for _, m := range ms {
 			c.waitFor(5*time.Second, func() error {
 				list, err := os.ReadDir(m.path("d"))

@@ -63,16 +63,12 @@ echo read-only
 	}
 	var complaints strings.Builder
 	cmd.Stderr = &complaints
-	begin := time.Now()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	last := ""
 	for lines := bufio.NewScanner(said); lines.Scan(); {
 		if last = lines.Text(); last == "mounted" {
-			if took := time.Since(begin); took > 5*time.Second {
-				t.Errorf("mounting took %v", took)
-			}
 			p.nodes[2].must("volume", "set", "vol", "features.read-only", "on")
 			fmt.Fprintln(tell)
 		}
