@@ -223,9 +223,7 @@ func (s *graphSwitch) unmoved(gfid fop.GFID) *openFile {
 
 func (s *graphSwitch) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	r, err := through(ctx, s, xlator.Xlator.Lookup, q)
-	if err == nil && isLeftover(q.Parent, q.Name, r.Iatt.GFID) {
-		return nil, syscall.ENOENT
-	} else if err == nil {
+	if err == nil {
 		err = s.checkAssembled(&r.Iatt)
 	}
 	return r, err

@@ -91,7 +91,19 @@ func (d *openDir) use(ctx context.Context) error {
 	return nil
 }
 
-// list is Readdirp including leftovers. A directory that was removed since is empty.
+// Readdirp leaves out the attributes of a first shard, so that they have to be looked up and pass checkAssembled.
+func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	r, err := d.list(ctx, q)
+	for i := 0; err == nil && i < len(r.Entries); i++ {
+		if a := &r.Entries[i].Iatt; a.IsFirstShard() {
+			r.Entries = slices.Clone(r.Entries)
+			r.Entries[i].Iatt = fop.Iatt{GFID: a.GFID, Type: a.Type}
+		}
+	}
+	return r, err
+}
+
+// list returns the next entries. A directory that was removed since is empty.
 func (d *openDir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
