@@ -11,29 +11,28 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/iostats"
 )
-
-// DefaultRunDir is where mounts have their admin sockets and write their dumps, and where
-// the daemon of the machine looks for them.
-const DefaultRunDir = "/run/gofs"
 
 // admin lets the machine's daemon ask this mount, and obeys signals: SIGUSR1 makes a
 // dump, SIGHUP opens the log again.
 type admin struct {
-	o       *Options
+	p       *process
+	stats   *iostats.Stats
 	log     *slog.Logger
 	file    *logfile.File // nil: the log is standard error
 	started time.Time
 }
 
 func (a *admin) runDir() string {
-	if a.o.RunDir != "" {
-		return a.o.RunDir
+	if a.p.RunDir != "" {
+		return a.p.RunDir
 	}
-	return DefaultRunDir
+	return volume.DefaultRunDir
 }
 
 // run serves until ctx ends. A mount that cannot have a socket, where it may not write for
@@ -78,11 +77,11 @@ func (a *admin) routes() mgmt.Routes {
 }
 
 func (a *admin) metrics() *mgmt.ProcessMetrics {
-	m := &mgmt.ProcessMetrics{PID: os.Getpid(), Volume: a.o.Volume, Mount: a.o.MountPoint, Serving: true,
+	m := &mgmt.ProcessMetrics{PID: os.Getpid(), Volume: a.p.Volume, Mount: a.p.MountPoint, Serving: true,
 		Started: a.started,
-		Fops:    inspect.Fops(&a.o.stats), Memory: inspect.Memory(), CPU: inspect.CPU()}
-	m.Read, m.Written = a.o.stats.Bytes()
-	m.Open, _, _ = a.o.stats.OpenFiles()
+		Fops:    inspect.Fops(a.stats), Memory: inspect.Memory(), CPU: inspect.CPU()}
+	m.Read, m.Written = a.stats.Bytes()
+	m.Open, _, _ = a.stats.OpenFiles()
 	return m
 }
 
@@ -92,11 +91,11 @@ func (a *admin) dump(parts []string) (string, error) {
 			return
 		}
 		d.Section("mount")
-		d.Put("source", a.o.Source)
-		d.Put("volume", a.o.Volume)
-		d.Put("mountpoint", a.o.MountPoint)
+		d.Put("source", a.p.Source)
+		d.Put("volume", a.p.Volume)
+		d.Put("mountpoint", a.p.MountPoint)
 		d.Put("since", a.started.Format(time.RFC3339))
-		d.Stats(a.o.Volume, &a.o.stats)
+		d.Stats(a.p.Volume, a.stats)
 	})
 }
 
@@ -110,8 +109,8 @@ func (a *admin) obeySignals(ctx context.Context, ch <-chan os.Signal) {
 				file, err := a.dump(nil)
 				a.log.Info("received a signal; wrote a state dump", "file", file, "reason", err)
 			} else if a.file != nil {
-				if a.o.supervised != nil {
-					a.o.reopenOutput()
+				if a.p.supervised != nil {
+					a.p.reopenOutput()
 				}
 				if err := a.file.Reopen(false); err != nil {
 					a.log.Warn("cannot reopen the log", "reason", err)

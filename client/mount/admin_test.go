@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -39,14 +40,15 @@ func TestAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	o := &Options{Volume: "v", MountPoint: "/mnt/v", RunDir: dir}
+	o := Options{Config: volume.Config{Volume: "v", RunDir: dir}, MountPoint: "/mnt/v"}
+	stats := new(iostats.Stats)
 	m, err := mem.New(xlator.Env{}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Two graphs in the course of time, one count.
 	for range 2 {
-		x, err := iostats.Into(&o.stats)(xlator.Env{}, nil, []xlator.Xlator{m})
+		x, err := iostats.Into(stats)(xlator.Env{}, nil, []xlator.Xlator{m})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +65,8 @@ func TestAdmin(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		(&admin{o: o, log: slog.New(slog.DiscardHandler), file: log, started: time.Now()}).run(ctx)
+		(&admin{p: &process{Options: o}, stats: stats, log: slog.New(slog.DiscardHandler), file: log,
+			started: time.Now()}).run(ctx)
 	})
 	socket := filepath.Join(dir, mgmt.MountSocket(os.Getpid()))
 	c := dialWhenUp(t, socket)

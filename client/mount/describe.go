@@ -1,5 +1,7 @@
 package mount
 
+import "github.com/gofs/gofs/client/volume"
+
 // A Described option is one of mount -o with what it does, for the manual page.
 type Described struct{ Form, Text string }
 
@@ -16,7 +18,8 @@ func Describe() []Described {
 			"Servers to try if the first one does not respond. Also backupvolfile-server, backupvolfile-servers."},
 		{"congestion-threshold=N", "Number of outstanding requests at which the kernel considers the mount congested."},
 		{"credential=FILE",
-			"Where this machine stores the credentials from its invitations; by default " + DefaultCredential + "."},
+			"Where this machine stores the credentials from its invitations; by default " +
+				volume.DefaultCredential + "."},
 		{"direct-io-mode=yes|no|auto", "Whether files bypass the kernel's page cache."},
 		{"dirsync", "Directory changes are on the bricks' disks before the call returns."},
 		{"enable-ino32[=yes|no]", "Report 32-bit inode numbers, for legacy applications."},

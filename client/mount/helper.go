@@ -21,9 +21,7 @@ const usageHint = "\nUsage:\nman 8 mount.gofs"
 // SPEC is SERVER[,SERVER...]:[/]VOLUME[/SUBDIR] or the path of a volfile. Its errors are
 // of type *Exit. Nothing is checked that may change until the mount; see Check.
 func ParseHelperArgs(args []string) (*Options, error) {
-	o := &Options{Fuse: fuse.DefaultOptions(), ServerPort: DefaultPort, FetchAttempts: 1, Retry: -1,
-		MemoryLimit: defaultMemory, LRULimit: -1}
-	o.setAtime(fuse.AtimeNone)
+	o := defaultOptions()
 	var words, lists []string
 	for i := 0; i < len(args); i++ {
 		a := args[i]
@@ -94,6 +92,22 @@ func ParseHelperArgs(args []string) (*Options, error) {
 	return o, nil
 }
 
+// ParseOptions reads a SPEC and a list of options, as in ParseHelperArgs, for a program that accepts mount options from
+// its user but mounts nothing. Its errors are of type *Exit.
+func ParseOptions(spec, list string) (*Options, error) {
+	o := defaultOptions()
+	if err := o.spec(spec); err != nil {
+		return nil, err
+	}
+	return o, o.parse(list)
+}
+
+func defaultOptions() *Options {
+	o := &Options{Fuse: fuse.DefaultOptions(), Retry: -1, MemoryLimit: defaultMemory, LRULimit: -1}
+	o.setAtime(fuse.AtimeNone)
+	return o
+}
+
 func (o *Options) letters(flags string) error {
 	for _, c := range flags {
 		switch c {
@@ -120,7 +134,7 @@ func noVolume() error {
 func (o *Options) spec(s string) error {
 	file, _ := absolute(s) // without a working directory it is none
 	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() {
-		o.Volfile, o.Source = file, s
+		o.VolfilePath, o.Source = file, s
 		return nil
 	}
 	// The volume begins behind ":/", or without a slash behind the last colon, as an

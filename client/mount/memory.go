@@ -1,13 +1,5 @@
 package mount
 
-import (
-	"fmt"
-	"maps"
-
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/xlator"
-)
-
 // Of a mount's memory-limit a quarter is for the inodes that the kernel knows, and a quarter for md-cache. The rest is
 // for changes on their way, requests and garbage.
 
@@ -25,11 +17,4 @@ func (o *Options) mostNodes() int {
 		return o.LRULimit
 	}
 	return int(o.quarter() / nodeBytes)
-}
-
-// newCache is mdcache.New with its part of the memory.
-func (o *Options) newCache(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	with := xlator.Options{"cache-bytes": fmt.Sprint(o.quarter())}
-	maps.Copy(with, opts)
-	return mdcache.New(env, with, subvols)
 }

@@ -1,31 +1,23 @@
-// Package mount is the mount process: it fetches the volume's volfile, builds the
-// client's graph and attaches it to a directory, until that is unmounted.
+// Package mount is the mount process: it connects to a volume (client/volume) and attaches it to a directory
+// (client/fuse) until that is unmounted. It has the options, the supervisor, the shutdown and the admin socket.
 //
 // ParseHelperArgs reads what mount(8) gives its helper, with GlusterFS's options,
 // words and exit codes; Run does the rest.
 package mount
 
 import (
-	"log/slog"
+	"os"
 	"path"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
-	"github.com/gofs/gofs/protocol/identity"
-	"github.com/gofs/gofs/xlators/freeze"
-	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
-
-// DefaultPort is where the management daemon listens.
-const DefaultPort = 24007
 
 // Exit codes, as mount.glusterfs has them.
 const (
@@ -42,60 +34,32 @@ type Exit struct {
 
 func (e *Exit) Error() string { return e.Message }
 
-// Options of one mount.
+// Options are the settings of one mount. Run does not change them.
 type Options struct {
+	volume.Config // as far as options set it directly; see VolumeConfig
+
 	// Source is what the mount table shows: the first server and the volume as typed.
-	Source     string
-	Servers    []string // to ask for the volfile, in order; hosts without a port
-	ServerPort int
-	Volume     string
-	Subdir     string // "" or /path in the volume
-	Volfile    string // a file to read instead of asking a server
-	MountPoint string // absolute
+	Source      string
+	VolfilePath string // a file to read instead of asking a server
+	MountPoint  string // absolute
 
 	Flags         uintptr // of mount(2)
 	Fuse          fuse.Options
 	Attach        fuse.MountOptions
-	FetchAttempts int           // rounds through the servers, at least
 	Retry         time.Duration // how long to try, at least; below 0: not said
 	Netdev        bool          // _netdev: an entry of fstab that may be mounted before a server is up
 	OOMScore      int
 	LogFile       string // "" the default
 	LogLevel      string // "": as the volume says, INFO if it says nothing
 	WriteBack     string // auto, always or never; "": as the volume's performance.write-back says
-	RunDir        string // "": DefaultRunDir
 	Invitation    string // the token of an invitation to be used first
-	Credential    string // the file with what an invitation gave this machine; "": DefaultCredential
 	MemoryLimit   int    // MiB; see memory.go
 	LRULimit      int    // fuse.Options.MostNodes; -1: by MemoryLimit
-	SSLDir        string // of an identity.OwnAuthority; "": the default one
-	VolumeName    string // the translator to mount, "": the top one
-	XlatorOptions []XlatorOption
 	Foreground    bool
 	Remount       bool // remount: change Flags of what is mounted there
 	Fake          bool // -f: do everything but mount
 	Version, Help bool // only that was asked for
 	Warnings      []string
-
-	supervised *supervised      // nil: the mount ends with this process
-	deadline   time.Time        // until when attempts that fail are made again
-	self       *identity.Source // what this mount shows to daemons and bricks
-	pool       poolContact
-	squashes   atomic.Bool // see fuse.Options.Squashes
-	closeWaits atomic.Bool // see fuse.Options.CloseWaits
-	mode       writeBackMode
-	everyConn  fuse.Connections // of all graphs
-	crashes    xlator.Crashes   // likewise
-	unsynced   afr.Unsynced     // likewise
-	bricks     brickReports
-	conns      *connections  // of the graph in use
-	name       string        // by which bricks know all connections of the mount
-	level      slog.LevelVar // of the log
-	stats      iostats.Stats
-	gate       freeze.Gate // closed while a snapshot is taken
-	snapdir    atomic.Pointer[snapdir.Settings]
-	bridge     atomic.Pointer[fuse.Bridge] // nil unless the graph is mounted
-	manySets   atomic.Bool                 // for fuse.Options
 }
 
 // bootRetry is how long a mount with _netdev is tried unless retry says otherwise. With the
@@ -113,8 +77,18 @@ func (o *Options) patience() time.Duration {
 	return 0
 }
 
-// XlatorOption overrides an option of the translators whose names match.
-type XlatorOption struct{ Pattern, Key, Value string }
+// VolumeConfig returns o.Config, completed with what follows from the other options. It fails if VolfilePath cannot be
+// read.
+func (o *Options) VolumeConfig() (volume.Config, error) {
+	cfg := o.Config
+	cfg.Patience, cfg.CacheBytes = o.patience(), o.quarter()
+	if o.VolfilePath == "" {
+		return cfg, nil
+	}
+	text, err := os.ReadFile(o.VolfilePath)
+	cfg.Volfile = string(text)
+	return cfg, err
+}
 
 // flagOptions are the options without a value: what they do, nil for nothing.
 var flagOptions = map[string]func(*Options){
@@ -204,7 +178,7 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"invite":                 func(o *Options, v string) bool { o.Invitation = v; return v != "" },
 	"ssl-dir":                func(o *Options, v string) bool { o.SSLDir = v; return path.IsAbs(v) },
 	"credential":             func(o *Options, v string) bool { o.Credential = v; return path.IsAbs(v) },
-	"volume-name":            func(o *Options, v string) bool { o.VolumeName = v; return true },
+	"volume-name":            func(o *Options, v string) bool { o.Top = v; return true },
 	"subdir-mount":           func(o *Options, v string) bool { return o.setSubdir(v) },
 	"xlator-option":          (*Options).addXlatorOption,
 	"backup-volfile-servers": (*Options).addBackups,
@@ -276,7 +250,7 @@ func (o *Options) addXlatorOption(v string) bool {
 	if !ok || dot <= 0 {
 		return false
 	}
-	o.XlatorOptions = append(o.XlatorOptions, XlatorOption{name[:dot], name[dot+1:], value})
+	o.XlatorOptions = append(o.XlatorOptions, volume.XlatorOption{Pattern: name[:dot], Key: name[dot+1:], Value: value})
 	return true
 }
 

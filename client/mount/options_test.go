@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/client/volume"
 )
 
 func TestSpec(t *testing.T) {
@@ -98,13 +100,14 @@ func TestOptions(t *testing.T) {
 		t.Errorf("servers %q", o.Servers)
 	}
 	if o.Source != "server1:/rep3/d" || o.Subdir != "/d" || o.ServerPort != 24008 || o.FetchAttempts != 5 ||
-		o.LogLevel != "DEBUG" || o.VolumeName != "foo" {
+		o.LogLevel != "DEBUG" || o.Top != "foo" {
 		t.Errorf("%+v", o)
 	}
 	if o.Attach.MaxBackground != 5 || o.Attach.CongestionThreshold != 7 || o.OOMScore != -5 {
 		t.Errorf("%+v", o)
 	}
-	if !reflect.DeepEqual(o.XlatorOptions, []XlatorOption{{"*-client-0", "ping-timeout", "5"}}) {
+	if !reflect.DeepEqual(o.XlatorOptions,
+		[]volume.XlatorOption{{Pattern: "*-client-0", Key: "ping-timeout", Value: "5"}}) {
 		t.Errorf("%+v", o.XlatorOptions)
 	}
 	o, err = ParseHelperArgs([]string{"s:/v", "/mnt", "-o", "ro,noatime,nosuid,log-level=FOO,attribute-timeout=abc"})
@@ -145,21 +148,6 @@ func TestCheck(t *testing.T) {
 		if !errors.As(err, &exit) || exit.Code != c.code || !strings.Contains(exit.Message, c.want) {
 			t.Errorf("%s: %v, want %q", c.dir, err, c.want)
 		}
-	}
-}
-
-func TestAmend(t *testing.T) {
-	const text = "volume a-client-0\n    type protocol/client\nend-volume\n\nvolume a\n    type debug/io-stats\n    " +
-		"subvolumes a-client-0\nend-volume\n"
-	o := Options{VolumeName: "a-client-0",
-		XlatorOptions: []XlatorOption{{"*-client-*", "ping-timeout", "7"}, {"b", "x", "y"}}}
-	got, err := o.amend(text)
-	if err != nil || !strings.Contains(got, "option ping-timeout 7") || strings.Contains(got, "io-stats") {
-		t.Errorf("%s %v", got, err)
-	}
-	o.VolumeName = "nosuch"
-	if _, err := o.amend(text); err == nil {
-		t.Error("no error for an unknown volume-name")
 	}
 }
 

@@ -7,25 +7,17 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
-	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
-)
-
-const (
-	// bricksTimeout is how long a mount waits for its bricks at the beginning.
-	bricksTimeout = 10 * time.Second
-	// stoppedTimeout is how long it waits if all daemons say that their bricks do not run.
-	stoppedTimeout = time.Second
 )
 
 // Run mounts as o says. In the foreground it returns when the filesystem is unmounted,
@@ -40,7 +32,7 @@ func Run(ctx context.Context, o *Options) error {
 	case err != nil:
 		return err
 	case s != nil:
-		return o.serveSupervised(ctx, s)
+		return (&process{Options: *o, supervised: s}).serveSupervised(ctx)
 	}
 	for _, w := range o.Warnings {
 		fmt.Fprintln(os.Stderr, w)
@@ -55,27 +47,41 @@ func Run(ctx context.Context, o *Options) error {
 		return nil
 	}
 	if o.Invitation != "" {
-		if err := o.acceptInvitation(ctx); err != nil {
-			return err
+		if err := volume.AcceptInvitation(ctx, o.Config, o.Invitation); err != nil {
+			return &Exit{ExitFailure, err.Error()}
 		}
 	}
 	o.markNetwork()
 	if o.Foreground {
-		return o.serve(ctx, func() {})
+		return (&process{Options: *o}).serve(ctx, func() {})
 	}
 	return o.startBackground(ctx)
 }
 
+// A process is the state of the process that serves a mount.
+type process struct {
+	Options
+	supervised *supervised   // nil: the mount ends with this process
+	level      slog.LevelVar // of the log
+	mode       writeBackMode
+	bridge     atomic.Pointer[fuse.Bridge] // nil until the volume is attached
+
+	// The bridge reads these; see fuse.Options.
+	squashes, closeWaits, manySets atomic.Bool
+	everyConn                      fuse.Connections
+}
+
 // serveSupervised serves a mount that outlives this process.
-func (o *Options) serveSupervised(ctx context.Context, s *supervised) error {
-	o.supervised, o.Fuse.Memory = s, s.memory
+func (p *process) serveSupervised(ctx context.Context) error {
+	s := p.supervised
+	p.Fuse.Memory = s.memory
 	if s.ready == nil {
-		o.Retry = max(o.Retry, 24*time.Hour) // programs wait, and there is no mount command to report a failure to
-		return o.serve(ctx, func() {})
+		p.Retry = max(p.Retry, 24*time.Hour) // programs wait, and there is no mount command to report a failure to
+		return p.serve(ctx, func() {})
 	}
 	defer s.ready.Close()
 	told := false
-	err := o.serve(ctx, func() {
+	err := p.serve(ctx, func() {
 		told = true
 		tellReady(s.ready, nil)
 		s.ready.Close()
@@ -87,65 +93,86 @@ func (o *Options) serveSupervised(ctx context.Context, s *supervised) error {
 }
 
 // serve mounts, calls ready, and serves until the end.
-func (o *Options) serve(ctx context.Context, ready func()) error {
-	log, file, err := o.openLog()
+func (p *process) serve(ctx context.Context, ready func()) error {
+	log, file, err := p.openLog()
 	if err != nil {
-		return o.failed(err)
+		return p.failed(err)
 	}
 	if file != nil {
 		defer file.Close()
 	}
-	if o.OOMScore != 0 {
-		os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(o.OOMScore)), 0)
+	if p.OOMScore != 0 {
+		os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(p.OOMScore)), 0)
 	}
-	wanted, stopWatching := o.whileMounted(ctx)
-	g, err := o.Connect(wanted, log)
-	if stopWatching(); errors.As(err, new(unreachable)) {
+	wanted, stopWatching := p.whileMounted(ctx)
+	v, err := p.connect(wanted, log)
+	if stopWatching(); errors.Is(err, volume.ErrUnreachable) {
 		return &Exit{ExitFailure,
-			fmt.Sprintf("Mount failed. %s. Check the log file %s for more details.", sentence(err), o.logName())}
+			fmt.Sprintf("Mount failed. %s. Check the log file %s for more details.", sentence(err), p.logName())}
 	} else if err != nil {
-		return o.failed(err)
+		return p.failed(err)
 	}
-	defer g.Close()
+	defer v.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	wg.Go(func() { (&admin{o: o, log: log, file: file, started: time.Now()}).run(watching) })
-	return o.attach(ctx, g.Xlator, g.root, log, ready)
+	wg.Go(func() { (&admin{p: p, stats: v.Stats(), log: log, file: file, started: time.Now()}).run(watching) })
+	return p.attach(ctx, v, log, ready)
 }
 
-func (o *Options) kernelHolds(g fop.GFID) bool {
-	b := o.bridge.Load()
+// connect connects to the volume, with this process as its front end.
+func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume, error) {
+	cfg, err := p.VolumeConfig()
+	if err != nil {
+		log.Error("cannot read the volfile", "reason", err)
+		return nil, err
+	}
+	p.closeWaits.Store(true) // until we know whether the mount has barriers
+	cfg.Log = log
+	cfg.FrontEnd = volume.FrontEnd{OnBrick: p.everyConn.Follow, Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
+		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}
+	if p.supervised != nil {
+		cfg.FrontEnd.Memory = p.supervised.memory
+	}
+	return volume.Connect(ctx, cfg)
+}
+
+func (p *process) kernelHolds(g fop.GFID) bool {
+	b := p.bridge.Load()
 	return b != nil && b.Holds(g)
 }
 
 // attach mounts the graph and waits for the end of the mount.
-func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, log *slog.Logger, ready func()) error {
-	opts, at := o.Fuse, o.Attach
-	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &o.squashes, &o.closeWaits
-	opts.MostNodes, opts.Connections, opts.ManySets = o.mostNodes(), &o.everyConn, &o.manySets
-	at.Source, at.Flags = o.Source, o.Flags
-	at.Barriers = o.WriteBack != "never" && o.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
+func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger, ready func()) error {
+	if v.Settings().Snapshot {
+		p.Flags |= syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV // they may have been removed for a reason
+	}
+	top, root := v.Xlator, v.Root()
+	opts, at := p.Fuse, p.Attach
+	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &p.squashes, &p.closeWaits
+	opts.MostNodes, opts.Connections, opts.ManySets = p.mostNodes(), &p.everyConn, &p.manySets
+	at.Source, at.Flags = p.Source, p.Flags
+	at.Barriers = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
-	o.bridge.Store(b)
-	m, err := o.mount(b, at, log)
+	p.bridge.Store(b)
+	m, err := p.mount(b, at, log)
 	if err != nil {
 		log.Error("cannot mount", "reason", err)
-		return o.failed(err)
+		return p.failed(err)
 	}
 	defer context.AfterFunc(ctx, func() {
-		log.Info("shutdown requested, unmounting", "mountpoint", o.MountPoint)
+		log.Info("shutdown requested, unmounting", "mountpoint", p.MountPoint)
 		if err := m.Unmount(); err != nil {
 			log.Error("cannot unmount", "reason", err)
 		}
 	})()
-	ended := o.prepareForShutdown(m.Dev(), log)
-	o.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers, w.scope = true, m.HasBarriers(), inScope() })
-	log.Info("mounted", "source", o.Source, "mountpoint", o.MountPoint)
+	ended := p.prepareForShutdown(m.Dev(), log)
+	p.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers, w.scope = true, m.HasBarriers(), inScope() })
+	log.Info("mounted", "source", p.Source, "mountpoint", p.MountPoint)
 	ready()
-	if o.supervised != nil {
+	if p.supervised != nil {
 		leaving, stay := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		wg.Go(func() { takeNewVersion(leaving, m, top, log) })
@@ -158,97 +185,22 @@ func (o *Options) attach(ctx context.Context, top xlator.Xlator, root fop.GFID, 
 		return &Exit{handOver, ""}
 	}
 	b.Drain()
-	log.Info("unmounted", "mountpoint", o.MountPoint)
+	log.Info("unmounted", "mountpoint", p.MountPoint)
 	return nil
 }
 
 // mount makes the mount, and has the supervisor hold it open, or takes up the one that the supervisor holds.
-func (o *Options) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) (*fuse.Mount, error) {
-	if o.supervised != nil && o.supervised.device != nil {
-		return b.Resume(o.MountPoint, at, o.supervised.device)
+func (p *process) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) (*fuse.Mount, error) {
+	if p.supervised != nil && p.supervised.device != nil {
+		return b.Resume(p.MountPoint, at, p.supervised.device)
 	}
-	m, err := b.Mount(o.MountPoint, at)
-	if err == nil && o.supervised != nil {
-		if err := sendFile(o.supervised.supervisor, m.File()); err != nil {
+	m, err := b.Mount(p.MountPoint, at)
+	if err == nil && p.supervised != nil {
+		if err := sendFile(p.supervised.supervisor, m.File()); err != nil {
 			log.Warn("the mount will not survive a crash of this process", "reason", err)
 		}
 	}
 	return m, err
-}
-
-// reach waits until the volume of the volfile text answers through top, whose connections are conns. It returns the
-// GFID of the directory to mount.
-func (o *Options) reach(ctx context.Context, top xlator.Xlator, conns *connections, text string) (fop.GFID, error) {
-	clients := strings.Count(text, "type protocol/client\n")
-	begin := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, max(bricksTimeout, time.Until(o.deadline)))
-	defer cancel()
-	up := make(chan struct{}, 1)
-	top.Watch(func(e xlator.Event) {
-		if e.Kind == xlator.ChildUp {
-			select {
-			case up <- struct{}{}:
-			default:
-			}
-		}
-	})
-	last := error(syscall.ENOTCONN)
-	for {
-		select {
-		case <-ctx.Done():
-			if _, stopped := o.bricks.down(clients); stopped {
-				return fop.GFID{}, fmt.Errorf("volume %s is not started", o.Volume)
-			}
-			if fop.IsDown(last) && snapshotIn(text) != "" {
-				return fop.GFID{}, errors.New("too few bricks with the snapshot are online; see gofs snapshot status")
-			} else if fop.IsDown(last) {
-				return fop.GFID{}, errors.New("the volume is not started, or none of its bricks can be reached")
-			}
-			return fop.GFID{}, last
-		case <-up:
-		case <-time.After(200 * time.Millisecond): // not every state that matters is an event
-		}
-		gfid, err := o.walk(ctx, top)
-		if err == nil {
-			return gfid, nil
-		}
-		if why := conns.refusal(); why != "" && time.Since(begin) > stoppedTimeout {
-			return fop.GFID{}, errors.New(why)
-		}
-		if down, stopped := o.bricks.down(clients); down && time.Since(begin) > stoppedTimeout && (stopped ||
-			time.Now().After(o.deadline)) {
-			cancel()
-		}
-		if last = err; fop.IsGone(err) && o.Subdir != "" {
-			return fop.GFID{}, fmt.Errorf("directory %s does not exist in volume %s", o.Subdir, o.Volume)
-		}
-	}
-}
-
-// walk looks the directory to mount up, from the root.
-func (o *Options) walk(ctx context.Context, top xlator.Xlator) (fop.GFID, error) {
-	q := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
-	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: q, GFID: fop.RootGFID}); err != nil {
-		return fop.GFID{}, err
-	}
-	gfid := fop.RootGFID
-	for _, name := range strings.Split(o.Subdir, "/") {
-		if name == "" || name == "." {
-			continue
-		}
-		if name == ".." {
-			return fop.GFID{}, syscall.ENOENT
-		}
-		r, err := top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: gfid, Name: name})
-		if err != nil {
-			return fop.GFID{}, err
-		}
-		if !r.Iatt.IsDir() {
-			return fop.GFID{}, syscall.ENOENT
-		}
-		gfid = r.Iatt.GFID
-	}
-	return gfid, nil
 }
 
 // failed is the sentence for a mount that got nowhere: GlusterFS's words, then why.
@@ -272,44 +224,31 @@ func (o *Options) logName() string {
 }
 
 // openLog opens the log; in the foreground without a log-file it is stderr, and the file nil.
-func (o *Options) openLog() (*slog.Logger, *logfile.File, error) {
+func (p *process) openLog() (*slog.Logger, *logfile.File, error) {
 	path := "-"
-	if !o.Foreground || o.LogFile != "" {
-		path = o.logName()
+	if !p.Foreground || p.LogFile != "" {
+		path = p.logName()
 	}
-	level, _ := logfile.Level(o.LogLevel)
-	o.level.Set(level)
-	return logfile.Logger(path, &o.level)
+	level, _ := logfile.Level(p.LogLevel)
+	p.level.Set(level)
+	return logfile.Logger(path, &p.level)
 }
 
-// takeOptions follows what a volfile says to the mount itself. The log gets the level of diagnostics.client-log-level,
+// takeSettings follows what a volfile says to the mount itself. The log gets the level of diagnostics.client-log-level,
 // unless the mount was given one of its own.
-func (o *Options) takeOptions(text string, log *slog.Logger) {
-	g, err := volfile.Parse(text)
-	if err != nil {
-		return // no graph was built of it
+func (p *process) takeSettings(s volume.Settings, log *slog.Logger) {
+	p.squashes.Store(s.Squashes)
+	p.manySets.Store(s.ManySets)
+	if p.LogLevel == "" {
+		level, _ := logfile.Level(s.LogLevel)
+		p.level.Set(level)
 	}
-	_, squashes := g.Top().Get("squashes")
-	o.squashes.Store(squashes)
-	o.manySets.Store(slices.ContainsFunc(g.Nodes,
-		func(n *volfile.Node) bool { return n.Type == "cluster/distribute" && len(n.Subvolumes) > 1 }))
-	o.snapdir.Store(snapdirSettings(g.Top()))
-	if o.LogLevel == "" {
-		name, _ := g.Top().Get("log-level")
-		level, _ := logfile.Level(name)
-		o.level.Set(level)
-	}
-	const strict = "strict-write-ordering"
-	value, _ := g.Top().Get(strict)
-	o.changeMode(log, func(w *writeBackMode) {
-		w.ofVolume, _ = g.Top().Get("write-back")
-		w.strict, _ = xlator.Options{strict: value}.Bool(strict, false) // volume set has validated it
-	})
+	p.changeMode(log, func(w *writeBackMode) { w.ofVolume, w.strict = s.WriteBack, s.StrictWriteOrdering })
 }
 
 // writeBackMode has the facts that decide whether close waits.
 type writeBackMode struct {
-	mu       sync.Mutex // guards the fields below, and serializes changes of Options.closeWaits
+	mu       sync.Mutex // guards the fields below, and serializes changes of process.closeWaits
 	ofVolume string     // performance.write-back
 	strict   bool       // performance.strict-write-ordering, which overrides the mount's own option
 	mounted  bool
@@ -319,15 +258,15 @@ type writeBackMode struct {
 
 // changeMode changes those facts and applies the result. "auto" means write-back wherever that is as safe as a local
 // disk. Of the three conditions in docs/durability.md, only the second depends on the machine.
-func (o *Options) changeMode(log *slog.Logger, change func(*writeBackMode)) {
-	w := &o.mode
+func (p *process) changeMode(log *slog.Logger, change func(*writeBackMode)) {
+	w := &p.mode
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(w)
-	mode := cmp.Or(o.WriteBack, w.ofVolume, "auto")
-	o.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.barriers && w.scope))
+	mode := cmp.Or(p.WriteBack, w.ofVolume, "auto")
+	p.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.barriers && w.scope))
 	if w.mounted {
 		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "systemd-scope", w.scope,
-			"close-waits", o.closeWaits.Load())
+			"close-waits", p.closeWaits.Load())
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
@@ -209,23 +210,22 @@ func TestMount(t *testing.T) {
 
 // endBySignal ends a mount's process with SIGTERM and waits until it said so.
 func TestLogLevel(t *testing.T) {
-	text := "volume demo\n    type debug/io-stats\n    option log-level WARNING\nend-volume\n"
 	for _, c := range []struct {
-		own, text string
-		want      slog.Level
+		own, ofVolume string
+		want          slog.Level
 	}{
-		{"", text, slog.LevelWarn},
-		{"", "volume demo\n    type debug/io-stats\nend-volume\n", slog.LevelInfo},
-		{"DEBUG", text, slog.LevelDebug},
+		{"", "WARNING", slog.LevelWarn},
+		{"", "", slog.LevelInfo},
+		{"DEBUG", "WARNING", slog.LevelDebug},
 	} {
-		o := &Options{LogLevel: c.own, Foreground: true}
-		log, file, err := o.openLog()
+		p := &process{Options: Options{LogLevel: c.own, Foreground: true}}
+		log, file, err := p.openLog()
 		if err != nil || file != nil {
 			t.Fatal(file, err)
 		}
-		o.takeOptions(c.text, quiet())
+		p.takeSettings(volume.Settings{LogLevel: c.ofVolume}, log)
 		if !log.Enabled(t.Context(), c.want) || log.Enabled(t.Context(), c.want-1) {
-			t.Errorf("own %q, %s: the level is %v, want %v", c.own, c.text, o.level.Level(), c.want)
+			t.Errorf("own %q, %s: the level is %v, want %v", c.own, c.ofVolume, p.level.Level(), c.want)
 		}
 	}
 }

@@ -83,15 +83,15 @@ func localInFstab(dir string) bool {
 // prepareForShutdown is called by the serving process once the filesystem with the device number dev is mounted. The
 // caller must call ended as soon as the mount has ended, because the kernel then reuses that number. A mount in the
 // foreground is left to whoever started it.
-func (o *Options) prepareForShutdown(dev uint64, log *slog.Logger) (ended func()) {
-	if o.supervised == nil || !systemd.Present() {
+func (p *process) prepareForShutdown(dev uint64, log *slog.Logger) (ended func()) {
+	if p.supervised == nil || !systemd.Present() {
 		return func() {}
 	}
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, shutdownSignal)
-	dir := resolved(o.MountPoint)
+	dir := resolved(p.MountPoint)
 	network := !localInFstab(dir)
-	if o.supervised.device == nil { // later serving processes inherit the scope from the supervisor
+	if p.supervised.device == nil { // later serving processes inherit the scope from the supervisor
 		if err := enterScope(dir, network); err != nil {
 			log.Warn("cannot create a systemd scope, so the mount will end with the session or service that made it; "+
 				"unmount it before shutting down", "mountpoint", dir, "reason", err)

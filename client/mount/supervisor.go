@@ -186,21 +186,21 @@ func gone(device *os.File) (unmounted bool) {
 // whileMounted returns a context that ends with ctx, or when the mount that this process is to take up is unmounted.
 // Without it a process would wait for ever for servers that are gone, and for a mount that is gone too. stopWatching
 // ends the watch.
-func (o *Options) whileMounted(ctx context.Context) (wanted context.Context, stopWatching func()) {
+func (p *process) whileMounted(ctx context.Context) (wanted context.Context, stopWatching func()) {
 	wanted, stop := context.WithCancel(ctx)
-	if o.supervised == nil || o.supervised.device == nil {
+	if p.supervised == nil || p.supervised.device == nil {
 		return wanted, stop
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for !gone(o.supervised.device) {
+		for !gone(p.supervised.device) {
 			select {
 			case <-wanted.Done():
 				return
 			case <-tick.C:
-				fuse.AnswerBarriers(o.supervised.device, o.supervised.memory)
+				fuse.AnswerBarriers(p.supervised.device, p.supervised.memory)
 			}
 		}
 		stop()

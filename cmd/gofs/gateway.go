@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/client/mount"
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/server/admission"
@@ -55,12 +56,13 @@ func runGateway(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	defer tuning.Mount()()
-	connect := func(ctx context.Context, volume string) (gateway.Graph, error) {
-		o, err := c.mountOptions(volume)
+	connect := func(ctx context.Context, name string) (gateway.Graph, error) {
+		cfg, err := c.volumeConfig(name)
 		if err != nil {
 			return nil, err
 		}
-		return o.Connect(ctx, log)
+		cfg.Log = log
+		return volume.Connect(ctx, cfg)
 	}
 	if g := gateway.New(connect, log); c.Daemon != "" {
 		err = g.ServeNode(ctx, c.Supervision)
@@ -73,18 +75,19 @@ func runGateway(ctx context.Context, args []string) int {
 	return 0
 }
 
-func (c *gatewayConfig) mountOptions(volume string) (*mount.Options, error) {
-	o, err := mount.ParseHelperArgs([]string{c.servers + ":/" + volume, "/", "-o", c.options + ",write-back=never"})
+// volumeConfig says how to reach a volume, according to the flags.
+func (c *gatewayConfig) volumeConfig(name string) (volume.Config, error) {
+	o, err := mount.ParseOptions(c.servers+":/"+name, c.options)
 	switch {
 	case err != nil:
-		return nil, err
-	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(volume, "-"):
-		return nil, errors.New("name whole volumes, after all flags. To limit a gateway to a directory or to " +
-			"reading, give its machine such an invitation, and accept that with a mount")
+		return volume.Config{}, err
+	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(name, "-"):
+		return volume.Config{}, errors.New("name whole volumes, after all flags. To limit a gateway to a directory " +
+			"or to reading, give its machine such an invitation, and accept that with a mount")
 	case c.Daemon != "":
 		o.RunDir = filepath.Dir(c.Daemon)
 	}
-	return o, nil
+	return o.VolumeConfig()
 }
 
 // serve runs a gateway without a daemon.
@@ -95,7 +98,7 @@ func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes [
 	}
 	exports := gateway.Exports{}
 	for _, name := range volumes {
-		if _, err := c.mountOptions(name); err != nil {
+		if _, err := c.volumeConfig(name); err != nil {
 			return err
 		}
 		exports[name] = rules

@@ -12,7 +12,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/gofs/gofs/client/mount"
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -66,13 +66,12 @@ func performGeoTask(ctx context.Context, daemon *mgmt.Client, stream net.Conn) e
 		return err
 	}
 	defer file.Close()
-	o, err := mount.ParseHelperArgs([]string{t.Source, "/", "-o", t.Options})
+	at := t.Local
+	graph, err := volume.Connect(ctx, volume.Config{Servers: []string{at.Server}, ServerPort: at.Port,
+		Volume: at.Volume, RunDir: at.RunDir, Top: at.Top, Log: log,
+		XlatorOptions: []volume.XlatorOption{{Pattern: "*-client-*", Key: "epoch", Value: fmt.Sprint(at.Epoch)}}})
 	if err != nil {
-		return err
-	}
-	graph, err := o.Connect(ctx, log)
-	if err != nil {
-		if err = fmt.Errorf("%s: %w", t.Source, err); t.Mode == geo.Receive {
+		if err = fmt.Errorf("%s:/%s: %w", at.Server, at.Volume, err); t.Mode == geo.Receive {
 			geo.Refuse(stream, err)
 		}
 		return err

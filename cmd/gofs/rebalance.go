@@ -7,18 +7,12 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/gofs/gofs/afr"
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/quota"
-	"github.com/gofs/gofs/xlators/readonly"
-	"github.com/gofs/gofs/xlators/writebehind"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // rebalanceFlags defines the flags of gofs rebalance. Most of them set a field of cfg.
@@ -65,16 +59,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	cfg.Log = log
-	cfg.Types = map[string]xlator.New{
-		"protocol/client":          serverClient(cfg.Daemon, *port),
-		"cluster/replicate":        afr.New,
-		"cluster/disperse":         afr.NewDisperse,
-		"performance/md-cache":     mdcache.New,
-		"performance/write-behind": writebehind.New,
-		"features/quota":           quota.New,
-		"features/read-only":       readonly.New,
-		"debug/io-stats":           iostats.Into(iostats.NewStats()),
-	}
+	cfg.Types = volume.Translators(serverClient(cfg.Daemon, *port))
 	tuning.Data()
 	var g fop.GFID
 	if *purge {

@@ -101,18 +101,27 @@ const (
 	Verify                  // compare the whole tree, and report what differs
 )
 
+// A LocalVolume tells a worker how to reach the volume or snapshot at its own site.
+type LocalVolume struct {
+	Server string // the daemon's host
+	Port   int    // the daemon's port
+	RunDir string // the daemon's run directory
+	Volume string // a volume's name, or mgmt.SnapshotVolfile of a snapshot
+	Top    string // the translator at which the graph ends
+	Epoch  uint64 // the session's, which the worker presents to the bricks; at least 1
+}
+
 // A Task is the work of one worker process.
 type Task struct {
 	Mode Mode
 	Ticket
-	// Source and Options are the arguments with which one would mount the volume or snapshot.
-	Source, Options string
-	LogFile         string
-	Session         string // UUID
-	Resumed         bool   // the volume has seen an interrupted attempt
-	Helpers         bool   // other nodes could take a share
-	Files           []Copy
-	Split           []fop.GFID // in split-brain in the snapshot
+	Local   LocalVolume
+	LogFile string
+	Session string // UUID
+	Resumed bool   // the volume has seen an interrupted attempt
+	Helpers bool   // other nodes could take a share
+	Files   []Copy
+	Split   []fop.GFID // in split-brain in the snapshot
 }
 
 // A Page is a part of a list, in the order of the bricks' GFIDs. Next is zero on the last one.

@@ -43,7 +43,7 @@ type Config struct {
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it changes nothing, and counts what would move
 	Log        *slog.Logger
-	// Types are the translators of a client's graph, without cluster/distribute and features/shard.
+	// Types are the translators of a client's graph. The rebalance replaces cluster/distribute and features/shard.
 	Types map[string]xlator.New
 }
 

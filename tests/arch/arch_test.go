@@ -109,7 +109,9 @@ var laws = []law{
 	{of: "server/mgmt/...",
 		not:    "server/brick xlators/... afr/... dht/... client/... protocol/wire protocol/server protocol/client",
 		unless: "xlators/fop", why: "the daemon starts bricks; it is not one"},
-	{of: "server/...", not: "client/... cmd/...", why: "a server does not mount"},
+	{of: "server/...", not: "client/... cmd/...", unless: "client/volume client/recovery",
+		why: "a server may be a client of a volume, but does not mount"},
+	{of: "client/volume", not: "client/...", why: "every front end builds on it, also those without FUSE"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
 	{of: "afr/... dht/... xlators/... protocol/... server/... client/... volfile/...", not: "tests/...",
 		why: "tests are above everything"},
@@ -206,5 +208,16 @@ func TestPackageDocs(t *testing.T) {
 		if f[1] == "0" && f[2] != "0" {
 			t.Errorf("package %s has no package comment", f[0])
 		}
+	}
+}
+
+// A program that uses a volume without mounting it must not have to link FUSE.
+func TestVolumeNeedsNoFUSE(t *testing.T) {
+	deps, err := exec.Command("go", "list", "-deps", module+"client/volume").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(string(deps), "go-fuse") {
+		t.Error("client/volume depends on go-fuse")
 	}
 }

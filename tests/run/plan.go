@@ -30,7 +30,7 @@ func (j job) isTrial() bool { return strings.HasPrefix(j.name, trials) }
 // packages, whose short jobs then keep the processors busy to the end.
 var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/pool", "tests/adopt", "tests/exchange",
 	"tests/cluster", "tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount",
-	"client/fuse", "server/brick"}
+	"client/volume", "client/fuse", "server/brick"}
 
 // plan builds the test binaries and returns the jobs in the order in which they are to start.
 func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error) {

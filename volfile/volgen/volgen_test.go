@@ -162,7 +162,7 @@ func TestActingOptionsAreRead(t *testing.T) {
 	homes := map[string]string{
 		"cluster/distribute": "dht", "cluster/replicate": "afr", "protocol/client": "protocol/client",
 		"storage/posix": "xlators/posix", "features/read-only": "xlators/readonly",
-		"debug/io-stats": "server/brick", "mount": "client/mount",
+		"debug/io-stats": "server/brick", "mount": "client/volume",
 		"protocol/server": "server/admission", "performance/md-cache": "xlators/mdcache",
 		"features/quota":           "xlators/quota",
 		"performance/write-behind": "xlators/writebehind", "features/shard": "xlators/shard",

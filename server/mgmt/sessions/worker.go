@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -69,10 +68,9 @@ func (w *worker) prepare() mgmt.Routes {
 	}
 	t := w.Task
 	t.Session, t.LogFile = w.ID, filepath.Join(w.cfg.LogDir, w.v.Name+"-geo.log")
-	t.Source = cmp.Or(w.cfg.Address, "localhost") + ":/" + source
-	runDir, _ := filepath.Abs(w.cfg.RunDir) // the worker refuses an empty one
-	t.Options = fmt.Sprintf("server-port=%d,run-dir=%s,volume-name=%s,xlator-option=*-client-*.epoch=%d", w.cfg.Port,
-		runDir, top, max(w.Epoch, 1))
+	runDir, _ := filepath.Abs(w.cfg.RunDir) // the worker would take an empty one for the default
+	t.Local = geo.LocalVolume{Server: cmp.Or(w.cfg.Address, "localhost"), Port: w.cfg.Port, RunDir: runDir,
+		Volume: source, Top: top, Epoch: max(w.Epoch, 1)}
 	routes := mgmt.Routes(maps.Collect(maps.All(w.answers)))
 	geo.GetTask.Answer(routes, func(context.Context, *mgmt.None) (geo.Task, error) { return t, nil })
 	geo.Report.Answer(routes, mgmt.Done(func(_ context.Context, p *geo.Progress) error {

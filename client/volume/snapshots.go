@@ -1,11 +1,10 @@
-package mount
+package volume
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"syscall"
 	"time"
@@ -59,21 +58,17 @@ func snapdirSettings(top *volfile.Node) *snapdir.Settings {
 
 // catalog is a snapdir.Catalog that asks the daemons. The snapshots are not in the volume's volfile, because each new
 // one would then make all mounts replace their graphs.
-type catalog struct {
-	o     *Options
-	mount string // Options.name
-	log   *slog.Logger
-}
+type catalog struct{ v *Volume }
 
 func (c catalog) fetch(ctx context.Context, snapshot string) (string, error) {
-	if len(c.o.Servers) == 0 { // the volfile came from a file
+	if len(c.v.cfg.Servers) == 0 { // the volfile came from a file
 		return "", nil
 	}
-	return c.o.askEach(ctx, mgmt.SnapshotVolfile(snapshot, strings.TrimPrefix(c.o.Volume, "/")))
+	return c.v.askEach(ctx, mgmt.SnapshotVolfile(snapshot, strings.TrimPrefix(c.v.cfg.Volume, "/")))
 }
 
 func (c catalog) failed(err error) error {
-	c.log.Warn("cannot reach the volume's snapshots", "volume", c.o.Volume, "reason", err)
+	c.v.log.Warn("cannot reach the volume's snapshots", "volume", c.v.cfg.Volume, "reason", err)
 	return syscall.EIO
 }
 
@@ -99,12 +94,12 @@ func (c catalog) Open(ctx context.Context, s snapdir.Snapshot) (xlator.Xlator, e
 		return nil, c.failed(err)
 	}
 	// Its connections say nothing about outages of the volume, and are not handed to the mount's next process.
-	connect := client.New(c.o.resolve, c.o.toBricks)
-	types := c.o.typesWith(func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
-		opts["mount"] = c.mount
+	connect := client.New(c.v.resolve, c.v.toBricks)
+	types := c.v.typesWith(func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
+		opts["mount"] = c.v.name
 		return connect(env, opts, subs)
 	})
-	top, err := graph.Build(text, types, c.log.With("snapshot", s.Name))
+	top, err := graph.Build(text, types, c.v.log.With("snapshot", s.Name))
 	if err != nil {
 		return nil, c.failed(err)
 	}

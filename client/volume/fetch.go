@@ -1,16 +1,15 @@
-package mount
+package volume
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
-	"os"
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -27,22 +26,22 @@ const (
 
 // fetch gets the volfile from the first server that has it. If none answers, all are asked
 // again, as often as FetchAttempts says and until the deadline.
-func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
-	if o.Volfile != "" {
-		text, err := os.ReadFile(o.Volfile)
-		return string(text), err
+func (v *Volume) fetch(ctx context.Context) (string, error) {
+	if v.cfg.Volfile != "" {
+		return v.cfg.Volfile, nil
 	}
 	for round := 1; ; round++ {
-		text, err := o.askEach(ctx, strings.TrimPrefix(o.Volume, "/"))
+		text, err := v.askEach(ctx, strings.TrimPrefix(v.cfg.Volume, "/"))
 		var answer *mgmt.Error
 		if err == nil || errors.As(err, &answer) { // one that answers knows as much as the others
 			return text, err
 		}
-		if round >= o.FetchAttempts && !time.Now().Before(o.deadline) {
+		if round >= v.cfg.FetchAttempts && !time.Now().Before(v.deadline) {
 			return "", err
 		}
 		if round == 1 {
-			log.Info("no server is responding yet, retrying", "volume", o.Volume, "until", o.deadline, "reason", err)
+			v.log.Info("no server is responding yet, retrying", "volume", v.cfg.Volume, "until", v.deadline,
+				"reason", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -54,13 +53,13 @@ func (o *Options) fetch(ctx context.Context, log *slog.Logger) (string, error) {
 
 // askEach asks the servers in their order for a volfile, and returns the first answer, or the last error
 // if there is none.
-func (o *Options) askEach(ctx context.Context, id string) (string, error) {
-	return staggered(ctx, o.Servers, func(ctx context.Context, server string) (string, error) {
-		text, err := o.ask(ctx, server, id)
+func (v *Volume) askEach(ctx context.Context, id string) (string, error) {
+	return staggered(ctx, v.cfg.Servers, func(ctx context.Context, server string) (string, error) {
+		text, err := v.ask(ctx, server, id)
 		if mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
-			shown, why := o.showCertificate(ctx, server)
+			shown, why := v.showCertificate(ctx, server)
 			if err = cmp.Or(why, err); shown {
-				text, err = o.ask(ctx, server, id)
+				text, err = v.ask(ctx, server, id)
 			}
 		}
 		var said *mgmt.Error
@@ -73,9 +72,11 @@ func (o *Options) askEach(ctx context.Context, id string) (string, error) {
 
 // staggered asks servers in their order, each a little later than the one before or as soon as
 // that has failed. It returns the first answer, or the last error if there is none. An
-// Error of a daemon is an answer.
+// Error of a daemon is an answer. ask must return promptly when its context ends.
 func staggered(ctx context.Context, servers []string, ask func(context.Context, string) (string, error)) (string,
 	error) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -90,10 +91,10 @@ func staggered(ctx context.Context, servers []string, ask func(context.Context, 
 		select {
 		case <-later:
 			server := servers[asked]
-			go func() {
+			asking.Go(func() {
 				text, err := ask(ctx, server)
 				answers <- answer{text, err}
-			}()
+			})
 			if asked++; asked < len(servers) {
 				later = time.After(askNext)
 			} else {
@@ -113,22 +114,22 @@ func staggered(ctx context.Context, servers []string, ask func(context.Context, 
 	return "", last
 }
 
-func (o *Options) address(host string) string {
-	return net.JoinHostPort(host, strconv.Itoa(o.ServerPort))
+func (v *Volume) address(host string) string {
+	return net.JoinHostPort(host, strconv.Itoa(cmp.Or(v.cfg.ServerPort, DefaultPort)))
 }
 
 // ask asks one server, at each of its addresses.
-func (o *Options) ask(ctx context.Context, server, id string) (string, error) {
+func (v *Volume) ask(ctx context.Context, server, id string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	return staggered(ctx, mgmt.Endpoints(ctx, o.address(server)),
+	return staggered(ctx, mgmt.Endpoints(ctx, v.address(server)),
 		func(ctx context.Context, addr string) (string, error) {
-			c, err := o.dial(ctx, server, addr)
+			c, err := v.dial(ctx, server, addr)
 			if err != nil {
 				return "", err
 			}
 			defer c.Close()
-			q := &mgmt.VolfileReq{Name: id, Dir: path.Join("/", o.Subdir)}
+			q := &mgmt.VolfileReq{Name: id, Dir: path.Join("/", v.cfg.Subdir)}
 			r, err := mgmt.Volfile.Call(ctx, c, q)
 			if err != nil {
 				return "", err

@@ -1,9 +1,8 @@
-package mount
+package volume
 
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"path"
 	"strings"
@@ -21,28 +20,28 @@ const askAgain = time.Second
 
 // resolve asks the daemon beside a brick where the brick is. If that does not answer it
 // may be the daemon that is down and not the brick, which is then still where it was.
-func (o *Options) resolve(ctx context.Context, host, brick string) (client.Place, error) {
+func (v *Volume) resolve(ctx context.Context, host, brick string) (client.Place, error) {
 	limit := askTimeout
-	if _, err := o.bricks.last(host+":"+brick, mgmt.ErrConnection); err == nil {
+	if _, err := v.bricks.last(host+":"+brick, mgmt.ErrConnection); err == nil {
 		limit = askAgain
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	c, err := o.dial(ctx, host, o.address(host))
+	c, err := v.dial(ctx, host, v.address(host))
 	if err != nil {
-		return o.bricks.last(host+":"+brick, err)
+		return v.bricks.last(host+":"+brick, err)
 	}
 	defer c.Close()
 	found, err := mgmt.Portmap.Call(ctx, c, &mgmt.NameReq{Name: brick})
-	o.bricks.setCode(host+":"+brick, mgmt.ErrorCode(err))
+	v.bricks.setCode(host+":"+brick, mgmt.ErrorCode(err))
 	switch {
 	case mgmt.ErrorCode(err) == 0 && err != nil:
-		return o.bricks.last(host+":"+brick, err)
+		return v.bricks.last(host+":"+brick, err)
 	case err != nil:
 		return client.Place{}, err
 	}
 	at := client.Place{Port: found.Port, Socket: found.Socket}
-	o.bricks.setPlace(host+":"+brick, at)
+	v.bricks.setPlace(host+":"+brick, at)
 	return at, nil
 }
 
@@ -95,28 +94,28 @@ func (n *brickReports) down(count int) (down, stopped bool) {
 	return down, stopped
 }
 
-// amend applies the options volume-name and xlator-option to a volfile.
-func (o *Options) amend(text string) (string, error) {
-	if o.VolumeName == "" && len(o.XlatorOptions) == 0 {
+// amend applies Config.Top and Config.XlatorOptions to a volfile.
+func (v *Volume) amend(text string) (string, error) {
+	if v.cfg.Top == "" && len(v.cfg.XlatorOptions) == 0 {
 		return text, nil
 	}
 	g, err := volfile.Parse(text)
 	if err != nil {
 		return "", err
 	}
-	if o.VolumeName != "" {
+	if v.cfg.Top != "" {
 		found := false
 		for i, n := range g.Nodes {
-			if n.Name == o.VolumeName {
+			if n.Name == v.cfg.Top {
 				g.Nodes, found = g.Nodes[:i+1], true
 				break
 			}
 		}
 		if !found {
-			return "", fmt.Errorf("the volfile has no volume %s", o.VolumeName)
+			return "", fmt.Errorf("the volfile has no volume %s", v.cfg.Top)
 		}
 	}
-	for _, x := range o.XlatorOptions {
+	for _, x := range v.cfg.XlatorOptions {
 		for _, n := range g.Nodes {
 			// A brick's path in a name is no path here: "*" matches slashes too.
 			name := strings.ReplaceAll(n.Name, "/", "_")
@@ -131,10 +130,10 @@ func (o *Options) amend(text string) (string, error) {
 // follow replaces the graph whenever the volfile changes, until ctx ends. text is what
 // the present graph was made from. A volfile that cannot be used leaves things as they are, and so does one whose graph
 // does not answer. That one is tried again.
-func (o *Options) follow(ctx context.Context, s *graphSwitch, text string, log *slog.Logger) {
+func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 	var addrs []string
-	for _, host := range o.Servers {
-		addrs = append(addrs, o.address(host))
+	for _, host := range v.cfg.Servers {
+		addrs = append(addrs, v.address(host))
 	}
 	said, failed := "", ""
 	dial := func(ctx context.Context, server, addr string) (*mgmt.Client, error) {
@@ -142,48 +141,49 @@ func (o *Options) follow(ctx context.Context, s *graphSwitch, text string, log *
 		if err != nil {
 			return nil, err
 		}
-		return o.dial(ctx, host, addr)
+		return v.dial(ctx, host, addr)
 	}
-	mgmt.Watch(ctx, dial, addrs, o.Volume, func(next string) (again bool) {
+	mgmt.Watch(ctx, dial, addrs, v.cfg.Volume, func(next string) (again bool) {
 		said = ""
-		next, err := o.amend(next)
+		next, err := v.amend(next)
 		if err == nil {
 			err = checkSameHistory(text, next)
 		}
 		if err == nil && next != text {
-			if err = o.replace(ctx, s, next, log); err == nil {
+			if err = v.replace(ctx, s, next); err == nil {
 				text = next
-				o.takeOptions(text, log)
-				log.Info("the volume has changed, using its new volfile", "volume", o.Volume)
+				v.takeSettings(text)
+				v.log.Info("the volume has changed, using its new volfile", "volume", v.cfg.Volume)
 			}
 			again = err != nil
 		}
 		if err != nil && err.Error() != failed && ctx.Err() == nil {
-			log.Error("the volume has changed, but its new volfile cannot be used", "volume", o.Volume, "reason", err)
+			v.log.Error("the volume has changed, but its new volfile cannot be used", "volume", v.cfg.Volume,
+				"reason", err)
 		}
 		failed = fmt.Sprint(err)
 		return again
 	}, func(err error) {
 		if s := fmt.Sprint(err); s != said { // told once, not at each attempt
 			said = s
-			log.Info("cannot watch any daemon for volume changes", "volume", o.Volume, "reason", s)
+			v.log.Info("cannot watch any daemon for volume changes", "volume", v.cfg.Volume, "reason", s)
 		}
 	})
 }
 
 // replace builds a graph and, once it answers, puts it in the place of the present one.
-func (o *Options) replace(ctx context.Context, s *graphSwitch, text string, log *slog.Logger) error {
+func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error {
 	conns := newConnections()
-	top, err := graph.Build(text, o.types(conns), log)
+	top, err := graph.Build(text, v.types(conns), v.log)
 	if err != nil {
 		return err
 	}
-	if _, err := o.reach(ctx, top, conns, text); err != nil {
+	if _, err := v.reach(ctx, top, conns, text); err != nil {
 		top.Close()
 		return err
 	}
-	conns.catchUp(ctx, o.conns)
-	o.conns = conns
+	conns.catchUp(ctx, v.conns)
+	v.conns = conns
 	s.install(top)
 	return nil
 }

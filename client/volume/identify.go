@@ -1,4 +1,4 @@
-package mount
+package volume
 
 import (
 	"cmp"
@@ -25,32 +25,33 @@ const (
 // identify returns the credential that this mount presents to daemons and bricks. A server of one pool may also be a
 // client of another, so it uses its own credential only for its own pool, or if it has no other. Naming a key file
 // that does not exist yet is how a user asks to start without a pool.
-func (o *Options) identify(ctx context.Context) (*identity.Self, error) {
-	invited, err := o.asClient()
-	if o.Credential != "" && !errors.Is(err, fs.ErrNotExist) {
+func (v *Volume) identify(ctx context.Context) (*identity.Self, error) {
+	invited, err := v.asClient()
+	if v.cfg.Credential != "" && !errors.Is(err, fs.ErrNotExist) {
 		return invited, err
 	}
-	server := o.asServer(ctx)
-	noOther := invited == nil && o.Credential == ""
-	if server != nil && (noOther || o.pool.daemonHere.Load() != nil || slices.ContainsFunc(o.Servers, server.Knows)) {
+	server := v.asServer(ctx)
+	noOther := invited == nil && v.cfg.Credential == ""
+	if server != nil && (noOther || v.pool.daemonHere.Load() != nil ||
+		slices.ContainsFunc(v.cfg.Servers, server.Knows)) {
 		return server, nil
 	}
 	return invited, err
 }
 
 // asClient is what this machine shows as an invited client of the mount's pool.
-func (o *Options) asClient() (*identity.Self, error) {
-	k, err := loadKeyFile(o.credentialFile())
+func (v *Volume) asClient() (*identity.Self, error) {
+	k, err := loadKeyFile(v.credentialFile())
 	if err != nil {
 		return nil, err
 	}
-	return k.credentialFor(o.Servers).Self()
+	return k.credentialFor(v.cfg.Servers).Self()
 }
 
 // asServer is what this machine shows as a server of a pool; nil: it is none.
-func (o *Options) asServer(ctx context.Context) *identity.Self {
-	socket := filepath.Join(cmp.Or(o.RunDir, DefaultRunDir), mgmt.SocketName)
-	for _, daemon := range []*string{o.pool.daemonHere.Load(), &socket} {
+func (v *Volume) asServer(ctx context.Context) *identity.Self {
+	socket := filepath.Join(cmp.Or(v.cfg.RunDir, DefaultRunDir), mgmt.SocketName)
+	for _, daemon := range []*string{v.pool.daemonHere.Load(), &socket} {
 		if daemon != nil {
 			if me, err := identity.FromDaemon(ctx, *daemon); err == nil {
 				return me
@@ -69,7 +70,7 @@ func loadSelf(file string) (*identity.Self, error) {
 	return c.Self()
 }
 
-func (o *Options) credentialFile() string { return cmp.Or(o.Credential, DefaultCredential) }
+func (v *Volume) credentialFile() string { return cmp.Or(v.cfg.Credential, DefaultCredential) }
 
 // poolContact is what the mount has found out from daemons so far.
 type poolContact struct {
@@ -79,53 +80,53 @@ type poolContact struct {
 
 // toBricks is what this mount shows to bricks. A machine that is admitted by its address knows no pool that they could
 // prove to be of.
-func (o *Options) toBricks(ctx context.Context) (*identity.Self, error) {
-	if !o.self.Proven() {
+func (v *Volume) toBricks(ctx context.Context) (*identity.Self, error) {
+	if !v.self.Proven() {
 		return new(identity.Self), nil
 	}
-	return o.self.Self(ctx)
+	return v.self.Self(ctx)
 }
 
 // dial connects to the daemon at addr, an address of host. See identity.Source.Dial.
-func (o *Options) dial(ctx context.Context, host, addr string) (*mgmt.Client, error) {
-	c, is, err := o.self.Dial(ctx, host, addr)
+func (v *Volume) dial(ctx context.Context, host, addr string) (*mgmt.Client, error) {
+	c, is, err := v.self.Dial(ctx, host, addr)
 	switch is {
 	case identity.Here:
-		if o.pool.daemonHere.CompareAndSwap(nil, &addr) {
-			o.self.Self(ctx) // to have it when the daemon is away
+		if v.pool.daemonHere.CompareAndSwap(nil, &addr) {
+			v.self.Self(ctx) // to have it when the daemon is away
 		}
 	case identity.OfThePool:
-		o.learnTrust(ctx, c, host)
+		v.learnTrust(ctx, c, host)
 	}
 	return c, err
 }
 
 // learnTrust notes the pool's present authority and servers, if this machine was invited. Else a detached server could
 // pass for one of the pool. What fails here is done with the next connection.
-func (o *Options) learnTrust(ctx context.Context, daemon *mgmt.Client, host string) {
-	k, err := loadKeyFile(o.credentialFile())
+func (v *Volume) learnTrust(ctx context.Context, daemon *mgmt.Client, host string) {
+	k, err := loadKeyFile(v.credentialFile())
 	if err != nil {
 		return
 	}
 	now, err := mgmt.ClientTrust.Call(ctx, daemon, nil)
 	if mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
-		o.showCertificate(ctx, host) // the one that it came with may have ended, and been renewed
+		v.showCertificate(ctx, host) // the one that it came with may have ended, and been renewed
 	}
 	if err != nil {
 		return
 	}
 	learn := func(k *keyFile) (changed bool) {
-		p := k.choose(o.Servers)
+		p := k.choose(v.cfg.Servers)
 		return p != nil && k.update(p, *now, host)
 	}
 	if learn(k) {
-		changeKeyFile(o.credentialFile(), func(k *keyFile) error { learn(k); return nil })
+		changeKeyFile(v.credentialFile(), func(k *keyFile) error { learn(k); return nil })
 	}
 }
 
 // getAdmitted has a server note this machine's key, and records its pool beside those that the machine knows already.
-func (o *Options) getAdmitted(server string, present func(*identity.Credential) error) error {
-	return changeKeyFile(o.credentialFile(), func(k *keyFile) error {
+func (v *Volume) getAdmitted(server string, present func(*identity.Credential) error) error {
+	return changeKeyFile(v.credentialFile(), func(k *keyFile) error {
 		c := k.Credential
 		if err := present(&c); err != nil {
 			return err
@@ -140,15 +141,15 @@ const certifyPause = 10
 
 // showCertificate has a server note this machine's key for its certificate; see identity.OwnAuthority. It reports
 // whether it did: not if the machine has no certificate, or has just shown it.
-func (o *Options) showCertificate(ctx context.Context, server string) (shown bool, err error) {
-	own := identity.OwnAuthority(cmp.Or(o.SSLDir, identity.DefaultOwnAuthority))
-	last, now := o.pool.certified.Load(), time.Now().Unix()
-	if !own.Exists() || now < last+certifyPause || !o.pool.certified.CompareAndSwap(last, now) {
+func (v *Volume) showCertificate(ctx context.Context, server string) (shown bool, err error) {
+	own := identity.OwnAuthority(cmp.Or(v.cfg.SSLDir, identity.DefaultOwnAuthority))
+	last, now := v.pool.certified.Load(), time.Now().Unix()
+	if !own.Exists() || now < last+certifyPause || !v.pool.certified.CompareAndSwap(last, now) {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, bricksTimeout)
 	defer cancel()
-	err = o.getAdmitted(server, func(c *identity.Credential) error { return own.Certify(ctx, o.address(server), c) })
+	err = v.getAdmitted(server, func(c *identity.Credential) error { return own.Certify(ctx, v.address(server), c) })
 	if err != nil {
 		return false, mgmt.Errorf("the certificate in %s was not accepted (%v): see the daemon log on %s, or run "+
 			"'gofs client invite' there to mount without a certificate", own, err, server)
@@ -156,13 +157,16 @@ func (o *Options) showCertificate(ctx context.Context, server string) (shown boo
 	return true, nil
 }
 
-// acceptInvitation has the server that made the invitation note this machine's key.
-func (o *Options) acceptInvitation(ctx context.Context) (err error) {
-	for _, server := range o.Servers {
-		err = o.getAdmitted(server, func(c *identity.Credential) error {
+// AcceptInvitation redeems a token from "gofs client invite" with the one of cfg.Servers that issued it, and stores the
+// result in cfg.Credential, which it creates if necessary. A token works once, after which Connect needs only that
+// file. Several processes may use the same file at once.
+func AcceptInvitation(ctx context.Context, cfg Config, token string) error {
+	v, err := newVolume(cfg), errors.New("no server is named")
+	for _, server := range v.cfg.Servers {
+		err = v.getAdmitted(server, func(c *identity.Credential) error {
 			ctx, cancel := context.WithTimeout(ctx, bricksTimeout) // the pool has to agree
 			defer cancel()
-			return c.Accept(ctx, o.address(server), o.Invitation)
+			return c.Accept(ctx, v.address(server), token)
 		})
 		if err == nil {
 			return nil
@@ -171,5 +175,5 @@ func (o *Options) acceptInvitation(ctx context.Context) (err error) {
 			break // refused by the server that made it
 		}
 	}
-	return &Exit{ExitFailure, fmt.Sprintf("the invitation cannot be used: %v", err)}
+	return fmt.Errorf("the invitation cannot be used: %w", err)
 }

@@ -1,4 +1,4 @@
-package mount
+package volume
 
 import (
 	"context"
@@ -21,12 +21,12 @@ const (
 )
 
 // askMover returns the dht.AskMover of a graph. It tries the volfile servers first, and then the bricks' servers.
-func (o *Options) askMover(brickHosts *[]string) dht.AskMover {
+func (v *Volume) askMover(brickHosts *[]string) dht.AskMover {
 	return func(ctx context.Context, g fop.GFID, need uint64) error {
 		err := errors.New("the mount has no server to ask")
-		q := &mgmt.OutgrownReq{Volume: strings.TrimPrefix(o.Volume, "/"), GFID: g.String(), Need: need}
-		for _, server := range slices.Concat(o.Servers, *brickHosts) {
-			err = o.askMoverOn(ctx, o.address(server), q)
+		q := &mgmt.OutgrownReq{Volume: strings.TrimPrefix(v.cfg.Volume, "/"), GFID: g.String(), Need: need}
+		for _, server := range slices.Concat(v.cfg.Servers, *brickHosts) {
+			err = v.askMoverOn(ctx, v.address(server), q)
 			if _, refused := errors.AsType[*mgmt.Error](err); err == nil || refused || ctx.Err() != nil {
 				break
 			}
@@ -35,14 +35,14 @@ func (o *Options) askMover(brickHosts *[]string) dht.AskMover {
 	}
 }
 
-func (o *Options) askMoverOn(ctx context.Context, addr string, q *mgmt.OutgrownReq) error {
+func (v *Volume) askMoverOn(ctx context.Context, addr string, q *mgmt.OutgrownReq) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, moverDial)
 	defer cancel()
-	c, err := o.dial(soon, host, addr)
+	c, err := v.dial(soon, host, addr)
 	if err != nil {
 		return err
 	}

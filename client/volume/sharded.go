@@ -1,4 +1,4 @@
-package mount
+package volume
 
 import (
 	"syscall"

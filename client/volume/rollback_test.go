@@ -1,4 +1,4 @@
-package mount
+package volume
 
 import (
 	"context"
@@ -97,9 +97,9 @@ func TestPowerLossIsReportedAfterGraphSwitch(t *testing.T) {
 	}{{1, 7, syscall.ENOTCONN, true}, {1, 0, syscall.ENOTCONN, false}, {0, 7, 0, false}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			bricks, text := crashingSet(t, c.arbiters)
-			o := &Options{}
+			v := newVolume(Config{})
 			build := func() xlator.Xlator {
-				top, err := graph.Build(text, o.types(newConnections()), quiet())
+				top, err := graph.Build(text, v.types(newConnections()), quiet())
 				must(t, err)
 				awaitUp(t, top)
 				return top
@@ -150,4 +150,14 @@ func awaitUp(t *testing.T, top xlator.Xlator) {
 	if <-waiting.Done(); waiting.Err() == context.DeadlineExceeded {
 		t.Fatal("the graph has no quorum")
 	}
+}
+
+func listen(t *testing.T) net.Listener {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { ln.Close() })
+	return ln
 }

@@ -1,4 +1,4 @@
-package mount
+package volume
 
 import (
 	"context"
@@ -67,10 +67,10 @@ func realVolume(t *testing.T, n int) func() xlator.Xlator {
 	resolve := func(_ context.Context, _, brick string) (client.Place, error) {
 		return client.Place{Port: ports[brick]}, nil
 	}
-	o := &Options{}
+	mount := newVolume(Config{})
 	return func() xlator.Xlator {
 		top, err := graph.Build(volgen.ClientGraph(&v).String(), map[string]xlator.New{
-			"protocol/client": o.named(client.New(resolve, nil)), "cluster/replicate": afr.New,
+			"protocol/client": mount.named(client.New(resolve, nil)), "cluster/replicate": afr.New,
 			"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
 			"performance/write-behind": writebehind.New}, quiet())
 		must(t, err)

@@ -1,0 +1,76 @@
+package volume
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+const (
+	// DefaultPort is the TCP port of the management daemons.
+	DefaultPort = 24007
+	// DefaultRunDir is where a machine's daemon and mounts have their sockets.
+	DefaultRunDir = "/run/gofs"
+
+	defaultCacheBytes = 64 << 20
+)
+
+// A Config says which volume to use, and how. Only Servers and Volume are required, or else Volfile. Connect does not
+// modify it, and the caller must not modify its slices afterwards.
+type Config struct {
+	Servers    []string // hosts without a port, which are asked for the volfile in this order
+	ServerPort int      // of all daemons; 0 means DefaultPort
+	Volume     string   // a volume's name, or mgmt.SnapshotVolfile of a snapshot
+	Subdir     string   // a directory such as "/a/b" for Volume.Root; "" means the whole volume
+
+	// Volfile is the text of a volfile to use instead of asking Servers. Changes of the volume are then not followed.
+	Volfile string
+	// Top names the translator at which the graph ends; "" means the volfile's last one.
+	Top string
+	// XlatorOptions override the volfile, in this order.
+	XlatorOptions []XlatorOption
+
+	// While no server responds, Connect tries all of them at least FetchAttempts times and for at least Patience, which
+	// also covers bricks that are not running yet. By default it tries once.
+	FetchAttempts int
+	Patience      time.Duration
+
+	Credential string // the key file that AcceptInvitation writes; "" means DefaultCredential, which needs root
+	SSLDir     string // the directory of an identity.OwnAuthority; "" means the default one
+	RunDir     string // of this machine's daemon, if it has one; "" means DefaultRunDir
+
+	CacheBytes int64        // the size of md-cache; 0 means 64 MiB
+	Log        *slog.Logger // nil discards the log
+	FrontEnd   FrontEnd
+}
+
+// An XlatorOption sets an option of the translators whose names match Pattern. The syntax is that of path.Match, except
+// that "*" also matches slashes.
+type XlatorOption struct{ Pattern, Key, Value string }
+
+// A FrontEnd has the hooks of the code that uses a Volume. Each may be nil. The functions must not block, and may be
+// called from any goroutine, even before Connect returns.
+type FrontEnd struct {
+	// Memory lets another process reclaim this one's open files and locks.
+	Memory Memory
+	// OnBrick is given the protocol/client of each brick of each new graph, except for those under .snaps.
+	OnBrick func(xlator.Xlator)
+	// OnSettings is called for the first volfile and after each graph switch, one call at a time.
+	OnSettings func(Settings)
+	// Holds reports whether the front end still refers to an inode under .snaps. If it is nil, none is held.
+	Holds func(fop.GFID) bool
+	// CloseWaits says whether closing a file waits for the bricks. It is only shown in "volume status"; nil means yes.
+	CloseWaits *atomic.Bool
+}
+
+// Memory is the part of a client's state that outlives its process.
+type Memory interface {
+	xlator.CrashStore
+	// Name identifies the client. It is the same in all of the client's processes.
+	Name() string
+	// NextGraph numbers the graphs. A process's first graph gets the number of its predecessor's last.
+	NextGraph() uint64
+}

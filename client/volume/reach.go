@@ -1,0 +1,95 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+const (
+	// bricksTimeout is how long a mount waits for its bricks at the beginning.
+	bricksTimeout = 10 * time.Second
+	// stoppedTimeout is how long it waits if all daemons say that their bricks do not run.
+	stoppedTimeout = time.Second
+)
+
+// reach waits until the volume of the volfile text answers through top, whose connections are conns. It returns the
+// GFID of the directory to mount.
+func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connections, text string) (fop.GFID, error) {
+	clients := strings.Count(text, "type protocol/client\n")
+	begin := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, max(bricksTimeout, time.Until(v.deadline)))
+	defer cancel()
+	up := make(chan struct{}, 1)
+	top.Watch(func(e xlator.Event) {
+		if e.Kind == xlator.ChildUp {
+			select {
+			case up <- struct{}{}:
+			default:
+			}
+		}
+	})
+	last := error(syscall.ENOTCONN)
+	for {
+		select {
+		case <-ctx.Done():
+			if _, stopped := v.bricks.down(clients); stopped {
+				return fop.GFID{}, fmt.Errorf("volume %s is not started", v.cfg.Volume)
+			}
+			if fop.IsDown(last) && snapshotIn(text) != "" {
+				return fop.GFID{}, errors.New("too few bricks with the snapshot are online; see gofs snapshot status")
+			} else if fop.IsDown(last) {
+				return fop.GFID{}, errors.New("the volume is not started, or none of its bricks can be reached")
+			}
+			return fop.GFID{}, last
+		case <-up:
+		case <-time.After(200 * time.Millisecond): // not every state that matters is an event
+		}
+		gfid, err := v.walk(ctx, top)
+		if err == nil {
+			return gfid, nil
+		}
+		if why := conns.refusal(); why != "" && time.Since(begin) > stoppedTimeout {
+			return fop.GFID{}, errors.New(why)
+		}
+		if down, stopped := v.bricks.down(clients); down && time.Since(begin) > stoppedTimeout && (stopped ||
+			time.Now().After(v.deadline)) {
+			cancel()
+		}
+		if last = err; fop.IsGone(err) && v.cfg.Subdir != "" {
+			return fop.GFID{}, fmt.Errorf("directory %s does not exist in volume %s", v.cfg.Subdir, v.cfg.Volume)
+		}
+	}
+}
+
+// walk looks the directory to mount up, from the root.
+func (v *Volume) walk(ctx context.Context, top xlator.Xlator) (fop.GFID, error) {
+	q := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
+	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: q, GFID: fop.RootGFID}); err != nil {
+		return fop.GFID{}, err
+	}
+	gfid := fop.RootGFID
+	for _, name := range strings.Split(v.cfg.Subdir, "/") {
+		if name == "" || name == "." {
+			continue
+		}
+		if name == ".." {
+			return fop.GFID{}, syscall.ENOENT
+		}
+		r, err := top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: gfid, Name: name})
+		if err != nil {
+			return fop.GFID{}, err
+		}
+		if !r.Iatt.IsDir() {
+			return fop.GFID{}, syscall.ENOENT
+		}
+		gfid = r.Iatt.GFID
+	}
+	return gfid, nil
+}

@@ -1,0 +1,45 @@
+package volume
+
+import (
+	"slices"
+
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Settings are what a volfile says to the front end, as opposed to the translators.
+type Settings struct {
+	Snapshot            bool   // the volfile is that of a snapshot; this never changes
+	Squashes            bool   // the bricks treat root, or all users, as another user
+	ManySets            bool   // files are distributed over more than one set
+	LogLevel            string // diagnostics.client-log-level, or ""
+	WriteBack           string // performance.write-back, or ""
+	StrictWriteOrdering bool   // performance.strict-write-ordering
+}
+
+// takeSettings publishes the settings of a volfile whose graph is now in use.
+func (v *Volume) takeSettings(text string) {
+	g, err := volfile.Parse(text)
+	if err != nil {
+		return // no graph could have been built from it
+	}
+	s := Settings{Snapshot: snapshotIn(text) != ""}
+	_, s.Squashes = g.Top().Get("squashes")
+	s.ManySets = slices.ContainsFunc(g.Nodes,
+		func(n *volfile.Node) bool { return n.Type == "cluster/distribute" && len(n.Subvolumes) > 1 })
+	s.LogLevel, _ = g.Top().Get("log-level")
+	s.WriteBack, _ = g.Top().Get("write-back")
+	strict, _ := g.Top().Get("strict-write-ordering")
+	s.StrictWriteOrdering, _ = xlator.ParseBool(strict) // volume set has validated it
+	v.settings.Store(&s)
+	v.snapdir.Store(snapdirSettings(g.Top()))
+	if tell := v.cfg.FrontEnd.OnSettings; tell != nil {
+		tell(s)
+	}
+}
+
+// Settings returns those of the volfile in use.
+func (v *Volume) Settings() Settings { return *v.settings.Load() }
+
+// Squashes is short for Settings().Squashes.
+func (v *Volume) Squashes() bool { return v.settings.Load().Squashes }

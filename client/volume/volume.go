@@ -1,0 +1,155 @@
+// Package volume connects a client to a volume. Connect authenticates, fetches the volfile and builds the graph. The
+// resulting Volume is a translator that replaces its graph when the volfile changes, while files stay open:
+//
+//	front end → snapdir (.snaps) → freeze → graphSwitch → the volfile's graph → bricks
+//
+// The front end may be a FUSE mount, the gateway or any other program. To bricks, and in the comments here, each Volume
+// is one "mount". It reports an outage at once, and leaves pausing and retrying to the front end.
+//
+// The package needs no privileges, never exits or handles signals, and logs only to Config.Log.
+package volume
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/afr"
+	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/freeze"
+	"github.com/gofs/gofs/xlators/graph"
+	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/snapdir"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A Volume is a connection to a volume that follows the changes of its configuration. It is safe for concurrent use.
+type Volume struct {
+	xlator.Xlator
+
+	// These do not change once Connect has returned.
+	cfg      Config
+	log      *slog.Logger
+	name     string           // by which bricks know all connections of this client
+	deadline time.Time        // the end of Config.Patience
+	self     *identity.Source // what this client presents to daemons and bricks
+	root     fop.GFID
+	volumeID string
+	first    *connections       // of the first graph
+	stop     context.CancelFunc // ends follow
+
+	// All graphs share these, and each does its own locking.
+	pool     poolContact
+	bricks   brickReports
+	crashes  xlator.Crashes
+	unsynced afr.Unsynced
+	stats    iostats.Stats
+	gate     freeze.Gate // closed while a snapshot is taken
+	settings atomic.Pointer[Settings]
+	snapdir  atomic.Pointer[snapdir.Settings]
+
+	following sync.WaitGroup
+	conns     *connections // of the graph in use; only follow uses it
+}
+
+// ErrUnreachable matches the errors of Connect for a volume whose volfile is good: its bricks are offline or refuse
+// this client, or Config.Subdir does not exist.
+var ErrUnreachable = errors.New("the volume cannot be reached")
+
+// unreachable makes an error match ErrUnreachable without changing its message.
+type unreachable struct{ error }
+
+func (u unreachable) Unwrap() []error { return []error{ErrUnreachable, u.error} }
+
+// newVolume returns a Volume that has no graph yet, and needs no Close.
+func newVolume(cfg Config) *Volume {
+	v := &Volume{cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), name: rand.Text(),
+		deadline: time.Now().Add(cfg.Patience), first: newConnections()}
+	v.self, v.conns = identity.NewSource(v.identify), v.first
+	front := &v.cfg.FrontEnd
+	if front.Memory != nil {
+		v.name, v.crashes.Store = front.Memory.Name(), front.Memory
+	}
+	if front.Holds == nil {
+		front.Holds = func(fop.GFID) bool { return false }
+	}
+	if front.CloseWaits == nil {
+		front.CloseWaits = new(atomic.Bool)
+		front.CloseWaits.Store(true)
+	}
+	return v
+}
+
+// Connect fetches the volfile, builds the graph and waits until enough bricks answer. ctx bounds only these steps; the
+// Volume lasts until Close. A daemon's refusal is a *mgmt.Error; see also ErrUnreachable. After an error, no connection
+// or goroutine is left.
+func Connect(ctx context.Context, cfg Config) (*Volume, error) {
+	if cfg.Volfile == "" && (len(cfg.Servers) == 0 || cfg.Volume == "") {
+		return nil, errors.New("need a server and a volume, or a volfile that is not empty")
+	}
+	v := newVolume(cfg)
+	text, err := v.fetch(ctx)
+	if err == nil {
+		text, err = v.amend(text)
+	}
+	if err != nil {
+		v.log.Error("cannot fetch the volfile", "volume", cfg.Volume, "reason", err)
+		return nil, err
+	}
+	first, err := graph.Build(text, v.types(v.first), v.log)
+	if err != nil {
+		v.log.Error("the volfile cannot be used", "volume", cfg.Volume, "reason", err)
+		return nil, err
+	}
+	v.takeSettings(text)
+	graphs := newGraphSwitch(first, v.log)
+	v.Xlator = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
+	if v.root, err = v.reach(ctx, v.Xlator, v.first, text); err != nil {
+		v.Xlator.Close()
+		v.log.Error("the volume cannot be reached", "volume", cfg.Volume, "reason", err)
+		return nil, unreachable{err}
+	}
+	if parsed, err := volfile.Parse(text); err == nil {
+		v.volumeID, _ = parsed.Nodes[0].Get("volume-id")
+	}
+	if ctx, v.stop = context.WithCancel(context.WithoutCancel(ctx)); cfg.Volfile == "" {
+		v.following.Go(func() { v.follow(ctx, graphs, text) })
+	}
+	return v, nil
+}
+
+// AwaitBricks waits until all bricks are connected, ctx ends or 5 s have passed. Connect needs only a quorum, and the
+// others would have to be healed of whatever is changed before they are there.
+func (v *Volume) AwaitBricks(ctx context.Context) {
+	all := newConnections()
+	v.first.mu.Lock()
+	for brick := range v.first.up {
+		all.up[brick] = true
+	}
+	v.first.mu.Unlock()
+	v.first.catchUp(ctx, all)
+}
+
+// VolumeID returns the volume's UUID.
+func (v *Volume) VolumeID() string { return v.volumeID }
+
+// Root returns the GFID of Config.Subdir. It is up to the front end to start its paths there.
+func (v *Volume) Root() fop.GFID { return v.root }
+
+// Stats returns the live counters of all graphs that the Volume has had.
+func (v *Volume) Stats() *iostats.Stats { return &v.stats }
+
+// Close disconnects and waits for the Volume's goroutines. Call it once. Close all files and directories first, because
+// an open one keeps its graph connected until it is closed too.
+func (v *Volume) Close() error {
+	v.stop()
+	v.following.Wait()
+	return v.Xlator.Close()
+}
