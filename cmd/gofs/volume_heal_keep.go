@@ -4,25 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
+	"time"
 
-	"github.com/pkg/xattr"
-
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // healKeepBoth ends a file's split-brain in favour of one brick, after the other versions were copied beside it. It
-// mounts the volume in a directory of its own. There it chooses, copies and decides by extended attributes, as a person
-// would.
-func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) (err error) {
+// chooses and decides through the same virtual xattrs that a person would use on a mount.
+func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) error {
 	text, err := c.conn.Volfile(ctx, vol)
 	if err != nil {
 		return c.healFailed(err)
@@ -36,23 +34,26 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) (err er
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal,
 			Message: fmt.Sprintf("%s is not a brick of volume %s", brick, vol)})
 	}
-	mnt, umount, err := mountPrivately(ctx, text)
+	v, err := volume.Connect(ctx, volume.Config{Volume: vol, Volfile: text})
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot connect to the volume to inspect the file: %w", err)
 	}
-	defer func() { err = errors.Join(err, umount()) }()
-	s := &splitFile{path: filepath.Join(mnt, filepath.Clean("/"+file)), name: file}
-	if err := s.begin(source); err != nil {
+	defer v.Close()
+	v.AwaitBricks(ctx) // a version on a brick that is still connecting would be overlooked
+	s := &splitFile{vol: v, squashes: v.Squashes(), name: file}
+	if err := s.begin(ctx, source); err != nil {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal, Message: err.Error()})
 	}
-	kept, err := s.keepOthers(source)
+	kept, err := s.keepOthers(ctx, source)
 	if err == nil {
-		err = s.set("heal-finalize", source)
+		err = s.set(ctx, "heal-finalize", source)
 	}
 	if err != nil {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal,
 			Message: fmt.Sprintf("%s is still in split-brain: %v", file, err)})
 	}
+	// The copies are durable already. If this fails, a power failure can at worst bring the split-brain back.
+	_ = xlator.SyncFS(ctx, v, s.req())
 	if c.json {
 		return c.printJSON(map[string]any{"file": file, "source": brick, "kept": kept}, nil)
 	}
@@ -75,67 +76,95 @@ func clientOf(g *volfile.Graph, brick string) string {
 	return ""
 }
 
-// mountPrivately mounts the volume of a volfile in a new directory that only root can enter.
-func mountPrivately(ctx context.Context, text string) (dir string, umount func() error, err error) {
-	exe, err := os.Executable()
-	if err != nil {
-		return "", nil, err
-	}
-	top, err := os.MkdirTemp("", "gofs-split")
-	if err != nil {
-		return "", nil, err
-	}
-	vol, mnt := filepath.Join(top, "volfile"), filepath.Join(top, "mnt")
-	err = errors.Join(os.WriteFile(vol, []byte(text), 0o600), os.Mkdir(mnt, 0o700))
-	if err == nil {
-		var out []byte
-		if out, err = exec.CommandContext(ctx, exe, "mount", "-o", "log-file="+filepath.Join(top, "log"), vol,
-			mnt).CombinedOutput(); err != nil {
-			err = fmt.Errorf("cannot mount the volume to inspect the file: %w: %s", err, strings.TrimSpace(string(out)))
-		}
-	}
-	if err != nil {
-		return "", nil, errors.Join(err, os.RemoveAll(top))
-	}
-	return mnt, func() error {
-		if err := syscall.Unmount(mnt, 0); err != nil {
-			return fmt.Errorf("cannot unmount %s: %w", mnt, err)
-		}
-		return os.RemoveAll(top)
-	}, nil
-}
-
-// splitFile is a file in split-brain, in a mount.
+// splitFile is a file in split-brain.
 type splitFile struct {
-	path    string
-	name    string // in the volume, as the user gave it
-	choices []string
+	vol      xlator.Xlator
+	squashes bool   // see volume.Settings
+	name     string // in the volume, as the user gave it
+
+	// These are set by begin.
+	dir, gfid fop.GFID
+	base      string // its name in dir
+	choices   []string
 }
 
-const splitAttr = "replica.split-brain-"
+const (
+	splitAttr = "replica.split-brain-"
+	// maxSymlinks is how many symbolic links a path may lead through, as in Linux.
+	maxSymlinks = 40
+)
 
-func (s *splitFile) set(what, value string) error {
-	if err := xattr.Set(s.path, splitAttr+what, []byte(value)); err != nil {
-		return fmt.Errorf("%s %s: %w", splitAttr+what, value, errors.Unwrap(err)) // without the path in the mount
+// req is a request of root's, made now.
+func (s *splitFile) req() fop.Req {
+	return fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now()), Check: s.squashes}}
+}
+
+func (s *splitFile) set(ctx context.Context, what, value string) error {
+	_, err := s.vol.Setxattr(ctx, &fop.SetxattrReq{Req: s.req(), GFID: s.gfid,
+		Xattrs: []fop.Xattr{{Name: splitAttr + what, Value: []byte(value)}}})
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", splitAttr+what, value, err)
 	}
 	return nil
 }
 
+// find looks the file up as lstat would, and reports whether it is a regular one. A symbolic link that leads out of the
+// volume is EXDEV.
+func (s *splitFile) find(ctx context.Context) (regular bool, err error) {
+	dirs, rest := []fop.GFID{fop.RootGFID}, strings.Split(path.Clean("/"+s.name), "/")
+	for links := 0; len(rest) > 0; {
+		s.dir, s.base, rest = dirs[len(dirs)-1], rest[0], rest[1:]
+		switch s.base {
+		case "", ".":
+			continue
+		case "..":
+			if dirs = dirs[:len(dirs)-1]; len(dirs) == 0 {
+				return false, syscall.EXDEV
+			}
+			continue
+		}
+		r, err := s.vol.Lookup(ctx, &fop.LookupReq{Req: s.req(), Parent: s.dir, Name: s.base})
+		switch {
+		case err != nil:
+			return false, err
+		case len(rest) == 0:
+			s.gfid = r.Iatt.GFID
+			return r.Iatt.Type == fop.TypeReg, nil
+		case r.Iatt.IsDir():
+			dirs = append(dirs, r.Iatt.GFID)
+			continue
+		case r.Iatt.Type != fop.TypeLink:
+			return false, syscall.ENOTDIR
+		}
+		link, err := s.vol.Readlink(ctx, &fop.ReadlinkReq{Req: s.req(), GFID: r.Iatt.GFID})
+		switch links++; {
+		case err != nil:
+			return false, err
+		case links > maxSymlinks:
+			return false, syscall.ELOOP
+		case path.IsAbs(link.Target):
+			return false, syscall.EXDEV
+		}
+		rest = append(strings.Split(link.Target, "/"), rest...)
+	}
+	return false, nil // the root
+}
+
 // begin finds out what there is to choose from.
-func (s *splitFile) begin(source string) error {
-	st, err := os.Lstat(s.path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+func (s *splitFile) begin(ctx context.Context, source string) error {
+	switch regular, err := s.find(ctx); {
+	case fop.IsGone(err):
 		return fmt.Errorf("Lookup failed on %s:No such file or directory.", s.name)
 	case err != nil:
 		return fmt.Errorf("Lookup failed on %s:%w.", s.name, err)
-	case !st.Mode().IsRegular():
+	case !regular:
 		return fmt.Errorf("%s is not a regular file, so keep-both does not apply; use source-brick", s.name)
 	}
-	status, err := xattr.Get(s.path, splitAttr+"status")
+	r, err := s.vol.Getxattr(ctx, &fop.GetxattrReq{Req: s.req(), GFID: s.gfid, Name: splitAttr + "status"})
 	if err != nil {
-		return fmt.Errorf("%s: cannot check whether it is in split-brain: %w", s.name, errors.Unwrap(err))
+		return fmt.Errorf("%s: cannot check whether it is in split-brain: %w", s.name, err)
 	}
+	status, _ := fop.XattrOf(r.Xattrs, splitAttr+"status")
 	_, list, found := strings.Cut(string(status), "Choices:")
 	if !found {
 		return fmt.Errorf("File %s not in split-brain", s.name)
@@ -148,43 +177,72 @@ func (s *splitFile) begin(source string) error {
 }
 
 // keepOthers copies all versions but source's beside the file, and returns their names.
-func (s *splitFile) keepOthers(source string) (kept []string, err error) {
+func (s *splitFile) keepOthers(ctx context.Context, source string) (kept []string, err error) {
 	for _, choice := range s.choices {
 		if choice == source {
 			continue
 		}
-		if err := s.set("choice", choice); err != nil {
+		if err := s.set(ctx, "choice", choice); err != nil {
 			return kept, err
 		}
-		if err := copyBeside(s.path, s.path+"."+choice); err != nil {
-			return kept, err
+		if err := s.copyBeside(ctx, s.base+"."+choice); err != nil {
+			return kept, fmt.Errorf("cannot save %s.%s: %w", s.name, choice, err)
 		}
 		kept = append(kept, s.name+"."+choice)
 	}
-	return kept, s.set("choice", "none")
+	return kept, s.set(ctx, "choice", "none")
 }
 
-// copyBeside copies a file, with its owner and permissions, to a name that is not there yet.
-// What is not whole is removed.
-func copyBeside(from, to string) (err error) {
-	in, err := os.Open(from)
+// copyBeside copies the chosen version to a name that does not exist yet. An incomplete copy is removed.
+func (s *splitFile) copyBeside(ctx context.Context, name string) error {
+	var rolledBack atomic.Bool // fsync succeeds even if bricks have lost the writes before it
+	s.vol.Watch(func(e xlator.Event) { rolledBack.CompareAndSwap(false, e.Kind == xlator.Rollback) })
+	g := fop.NewGFID()
+	out, err := s.vol.Create(ctx, &fop.CreateReq{Req: s.req(), Parent: s.dir, Name: name, GFID: g, Mode: 0o600,
+		Flags: syscall.O_WRONLY | syscall.O_EXCL})
 	if err != nil {
 		return err
 	}
-	defer in.Close()
-	st, err := in.Stat()
+	if err = errors.Join(s.copyTo(ctx, out.File, g), out.File.Close()); err == nil && rolledBack.Load() {
+		err = errors.New("bricks lost power during the copy; run the command again")
+	}
+	if err == nil {
+		return nil
+	}
+	remove := &fop.UnlinkReq{Req: s.req(), Parent: s.dir, Name: name, GFID: g}
+	if _, left := s.vol.Unlink(context.WithoutCancel(ctx), remove); left != nil && !fop.IsGone(left) {
+		return fmt.Errorf("%w; delete the incomplete copy, which could not be removed (%w)", err, left)
+	}
+	return err
+}
+
+// copyTo gives out, whose GFID is g, the content, owner and permissions of the chosen version, and syncs it.
+func (s *splitFile) copyTo(ctx context.Context, out xlator.File, g fop.GFID) error {
+	in, err := s.vol.Open(ctx, &fop.OpenReq{Req: s.req(), GFID: s.gfid, Flags: syscall.O_RDONLY})
 	if err != nil {
 		return err
 	}
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	defer in.File.Close()
+	st, err := s.vol.Stat(ctx, &fop.StatReq{Req: s.req(), GFID: s.gfid})
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, in)
-	sys := st.Sys().(*syscall.Stat_t)
-	err = errors.Join(err, out.Chown(int(sys.Uid), int(sys.Gid)), out.Chmod(st.Mode().Perm()), out.Sync(), out.Close())
-	if err != nil {
-		err = errors.Join(err, os.Remove(to))
+	for buf, off := make([]byte, 128<<10), int64(0); ; {
+		r, err := in.File.Readv(ctx, &fop.ReadvReq{Req: s.req(), Off: off, Buf: buf})
+		if err != nil {
+			return err
+		} else if r.N == 0 {
+			break
+		}
+		if _, err := xlator.WriteAll(ctx, out, &fop.WritevReq{Req: s.req(), Off: off, Data: buf[:r.N]}); err != nil {
+			return err
+		}
+		off += int64(r.N)
+	}
+	_, err = s.vol.Setattr(ctx, &fop.SetattrReq{Req: s.req(), GFID: g, Valid: fop.SetUID | fop.SetGID | fop.SetMode,
+		UID: st.Iatt.UID, GID: st.Iatt.GID, Mode: st.Iatt.Mode & 0o777})
+	if err == nil {
+		_, err = out.Fsync(ctx, &fop.FsyncReq{Req: s.req()})
 	}
 	return err
 }
