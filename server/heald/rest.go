@@ -136,8 +136,7 @@ func (s *set) quiet() bool {
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {
 		indices := filepath.Join(c.dir(), fop.HiddenDir, "indices")
-		return listsInodes(indices+"/xattrop") || listsInodes(indices+"/dirty") ||
-			listsInodes(indices+"/gofs-removed") || listsInodes(c.rottenDir())
+		return listsInodes(indices+"/xattrop") || listsInodes(indices+"/dirty") || listsInodes(c.rottenDir())
 	})
 }
 

@@ -36,7 +36,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -111,9 +110,6 @@ func (x *Index) open(base string, opts xlator.Options) error {
 		return err
 	}
 	x.conflicts = newConflictSet(base, x.Child, x.log)
-	for _, obsolete := range []string{"gofs-removed", "gofs-renames"} { // left by earlier versions
-		_ = os.RemoveAll(filepath.Join(base, obsolete))
-	}
 	return nil
 }
 
