@@ -26,7 +26,7 @@ type knownACL struct {
 
 // aclOf returns the ACL of n, nil if it has none. The error says that its bricks were not reached, or have failed.
 func (b *Bridge) aclOf(n *node) (fop.ACL, error) {
-	if a := n.newest(); b.opts.ACL || n.hasNoXattrs() || a.Known() && a.Flags&fop.IattNoXattrs != 0 {
+	if a := n.Newest(); b.opts.ACL || n.hasNoXattrs() || a.Known() && a.Flags&fop.IattNoXattrs != 0 {
 		return nil, nil
 	}
 	if k := n.acl.Load(); k != nil && time.Since(k.at) < aclAge {
@@ -60,7 +60,7 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 		return gofuse.OK
 	}
 	user, ok := userOf(h.Pid)
-	switch a := n.newest(); {
+	switch a := n.Newest(); {
 	case !ok || user.UID == 0 || a.Known() && user.UID == a.UID:
 		return gofuse.OK // the kernel has checked the owner's bits
 	case err != nil:

@@ -33,7 +33,7 @@ func (b *Bridge) accessed(n *node, flags uint32) {
 		return
 	}
 	now := time.Now()
-	if a := n.newest(); b.opts.Atime == AtimeRelative && a.Known() {
+	if a := n.Newest(); b.opts.Atime == AtimeRelative && a.Known() {
 		old := fop.TimeOf(now.Add(-24 * time.Hour))
 		if a.Mtime.Before(a.Atime) && a.Ctime.Before(a.Atime) && old.Before(a.Atime) {
 			return

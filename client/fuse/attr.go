@@ -119,7 +119,7 @@ func (b *Bridge) statOpenFile(q *gofuse.InHeader, n *node) (iatt fop.Iatt, ok bo
 		return iatt, false
 	}
 	defer h.borrowed.RUnlock()
-	r, err := h.file.Readv(background, &fop.ReadvReq{Req: b.req(q), Buf: make([]byte, 1)})
+	r, err := h.File.Readv(background, &fop.ReadvReq{Req: b.req(q), Buf: make([]byte, 1)})
 	if err != nil {
 		return iatt, false
 	}
@@ -138,7 +138,7 @@ func (b *Bridge) leftOf(n *node) (iatt fop.Iatt, ok bool) {
 	defer n.mu.Unlock()
 	iatt = n.iatt
 	iatt.Nlink = 0
-	return iatt, iatt.Known() && (n.unlinked || time.Since(n.told) > b.opts.EntryTimeout)
+	return iatt, iatt.Known() && (n.IsUnlinked() || time.Since(n.told) > b.opts.EntryTimeout)
 }
 
 // SetAttr is chmod, chown, utimens and truncate, alone or together.
@@ -154,7 +154,6 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	}
 	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
-	defer b.unsynced.addAttrs(n.gfid)
 	var post fop.Iatt
 	if in.Valid&gofuse.FATTR_SIZE != 0 {
 		t := &fop.TruncateReq{Req: b.reqForData(&in.InHeader, n), GFID: n.gfid, Size: in.Size}
@@ -170,6 +169,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time}
 		}
 		r, err := b.top.Truncate(background, t)
+		b.client.AttrsChanged(n.gfid)
 		if err != nil {
 			return status(err)
 		}
@@ -180,9 +180,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 		b.cancelAccess(n)
 	}
 	if q.Valid != 0 {
-		q.Later = b.later(&unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
-			UID: q.UID, GID: q.GID, Atime: q.Atime, Mtime: q.Mtime}, nil)
-		r, err := b.top.Setattr(background, q)
+		r, err := b.client.Setattr(background, q)
 		if err != nil {
 			return status(err)
 		}
@@ -242,7 +240,7 @@ func attrsOf(in *gofuse.SetAttrIn, q *fop.SetattrReq) {
 // kernel leaves that to the bridge, without a flag as writes have. It comes before the change: a crash after the change
 // would leave a changed program with its rights.
 func (b *Bridge) beforeChange(n *node, h *gofuse.InHeader) error {
-	if known := n.newest(); known.Known() && known.Mode&(syscall.S_ISUID|syscall.S_ISGID) == 0 ||
+	if known := n.Newest(); known.Known() && known.Mode&(syscall.S_ISUID|syscall.S_ISGID) == 0 ||
 		keepsPrivileges(h.Pid) {
 		return nil
 	}
@@ -295,6 +293,7 @@ func (b *Bridge) reduceMode(n *node, a *fop.Iatt, mode uint32) error {
 	q := &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}, GFID: n.gfid,
 		Valid: fop.SetMode, Mode: mode}
 	r, err := b.top.Setattr(background, q)
+	b.client.AttrsChanged(n.gfid)
 	if err != nil {
 		return err
 	}

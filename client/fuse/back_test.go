@@ -31,7 +31,7 @@ func TestBricksGoBack(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)
 			n := s.file(s.a, "f")
-			before := n.newest()
+			before := n.Newest()
 			time.Sleep(time.Second)
 			s.another(n, "lost")
 			s.stat(n)

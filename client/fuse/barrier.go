@@ -14,6 +14,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -24,52 +25,27 @@ import (
 // that is never read, and that the kernel frees at the unmount. Older kernels do not send SYNCFS even then, which is
 // why a throwaway filesystem tries it first.
 
-// syncFS is syncfs(2).
-func (b *Bridge) syncFS() error {
-	if err := b.journal.await(); err != nil {
-		return err
-	}
-	if err := b.syncBricks(); err != nil {
-		return err
-	}
-	if losses := b.losses.count.Load(); b.syncedLosses.Swap(losses) != losses {
-		b.losses.tell(fop.GFID{}) // that of rolledBack, which the mount's next process would report again
-		return unix.EIO
-	}
-	return nil
-}
-
 // destroy is the last request of a mount, for which umount(2) waits. Once the bricks have everything, it does not wait
 // for an outage to end merely in order to flush their disks.
 func (b *Bridge) destroy() error {
 	if b.unmounting.Load() {
 		return nil
 	}
-	if err := b.syncFS(); fop.IsFenced(err) {
+	if err := b.client.SyncFS(); fop.IsFenced(err) {
 		return err
 	}
 	return nil
 }
 
-// Drain returns when the bricks have every change that was acknowledged, however long that takes. It is for the time
-// after an unmount that has not waited for them.
-func (b *Bridge) Drain() {
-	for logged := false; b.journal.await() != nil; time.Sleep(replayPause) {
-		if !logged {
-			logged = true
-			b.log.Warn("unmounted, but staying until the remaining changes are sent; SIGKILL discards them")
-		}
-	}
-}
+// Drain is recovery.Client.Drain.
+func (b *Bridge) Drain() { b.client.Drain() }
 
 // AnswerBarriers stands in for a bridge while a process that is to resume a mount cannot reach the volume, and is to be
 // called periodically. If no change is waiting in memory, it answers the barriers among the device's requests, because
 // otherwise neither an unmount nor a sync of the whole machine could ever end. Other requests go back to the kernel.
-func AnswerBarriers(device *os.File, memory *Memory) {
-	waiting := false
-	memory.unsent(func(*unsentChange, []byte, int) { waiting = true })
+func AnswerBarriers(device *os.File, memory *recovery.Memory) {
 	raw, err := device.SyscallConn()
-	if err != nil || waiting || !hasBarriers(memory.dev()) {
+	if err != nil || memory.HasUnsent() || !hasBarriers(memory.Dev()) {
 		return
 	}
 	in, out := make([]byte, frame+maxRequest), make([]byte, frame)

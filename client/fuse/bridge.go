@@ -1,7 +1,7 @@
 // Package fuse is the bridge from the kernel's FUSE requests to fops on a translator. It has tables of the inodes that
-// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer. It
-// also keeps the promises of write-back: acknowledged changes stay in a journal until the bricks have them
-// (journal.go), an outage pauses programs (outage.go), and sync and umount are barriers (barrier.go).
+// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer.
+// Changes go through package recovery, which keeps the promises of write-back. The bridge repeats the requests that it
+// pauses (outage.go), and makes barriers of sync and umount (barrier.go).
 //
 // # Inode numbers and node ids
 //
@@ -30,14 +30,14 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Options of a Bridge. DefaultOptions has the defaults.
 type Options struct {
-	// Root is what the mount point shows; the zero GFID: the volume's root.
-	Root fop.GFID
+	recovery.Options // with Sync, the bridge also makes each write durable
 
 	AttrTimeout     time.Duration // how long the kernel keeps attributes
 	EntryTimeout    time.Duration // ... and names
@@ -46,31 +46,14 @@ type Options struct {
 	// at all.
 	GroupsTimeout time.Duration
 
-	// Memory lets another process take the mount up if this one dies; nil: the mount dies with it.
-	Memory *Memory
-
 	// Squashes, if not nil, says whether bricks take root, or all users, for another user. It may change at any time.
 	Squashes *atomic.Bool
-
-	// CloseWaits, if not nil, says whether close, changes of attributes and namespace operations wait for the bricks.
-	// It may change at any time. See writeback.go.
-	CloseWaits *atomic.Bool
-
-	// OutageTimeout is how long a request waits for unreachable bricks before it fails with ENOTCONN. With Hard it
-	// waits forever. Connections may be nil, at the price of waiting in some cases where that is pointless. See
-	// outage.go.
-	OutageTimeout time.Duration
-	Hard          bool
-	Connections   *Connections
 
 	// ManySets is true while the volume has more than one set. It may be nil.
 	ManySets *atomic.Bool
 
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
-
-	DirSync bool // changes of names are durable when they are answered
-	Sync    bool // writes are, too, and no other change is answered before the bricks have it
 
 	Atime Atime // which accesses change access times
 
@@ -79,22 +62,20 @@ type Options struct {
 	KeepCache bool // do not drop cached data when a file is opened, even if it changed
 	DirectIO  bool // no data cache
 	Ino32     bool // inode numbers of 32 bits, for programs that cannot take 64
-	Log       *slog.Logger
 }
 
 // DefaultOptions are GlusterFS's defaults.
 func DefaultOptions() Options {
 	return Options{AttrTimeout: time.Second, EntryTimeout: time.Second, GroupsTimeout: 300 * time.Second,
-		OutageTimeout: 42 * time.Second}
+		Options: recovery.Options{OutageTimeout: 42 * time.Second}}
 }
 
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are
 // called concurrently.
 //
-// Lock order: losses.mu, unsyncedList.mu and journal.mu before Memory.mu and nodeTable.mu.
-// Otherwise none of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu,
-// which is held across Readdirp: the kernel reads one open directory at a time. node.accessing, node.buffered and
-// fileHandle.borrowed exist to be held across fops, and come before all others.
+// None of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu, which is held
+// across Readdirp: the kernel reads one open directory at a time. node.accessing and fileHandle.borrowed exist to be
+// held across fops, and come before all others.
 type Bridge struct {
 	gofuse.RawFileSystem // what is not implemented: ENOSYS
 	top                  xlator.Xlator
@@ -108,16 +89,12 @@ type Bridge struct {
 	notices noticeQueue
 	renamed renames
 
-	memory   *Memory // Options.Memory, or a private one
-	unopened unopenedTable
-	locks    fop.LockTable // of programs, for memory
-	losses   losses
-	unsynced unsyncedList
-	journal  journal
-	pauses   pauses
-	// synced and syncedLosses are nodeTable.clock as of the last syncBricks, and losses.count as of the last syncFS.
-	synced, syncedLosses atomic.Uint64
-	unmounting           atomic.Bool // this process has unmounted the filesystem itself
+	client     *recovery.Client
+	memory     *recovery.Memory // the client's
+	unopened   unopenedTable
+	locks      fop.LockTable // of programs, for memory
+	pauses     pauses
+	unmounting atomic.Bool // this process has unmounted the filesystem itself
 
 	accesses accessSet
 
@@ -133,9 +110,8 @@ type Bridge struct {
 	mounted   context.Context
 	unmounted context.CancelFunc
 
-	closed chan struct{} // closed by Close
-	wg     sync.WaitGroup
-	lists  sync.WaitGroup // background work on open files and directories
+	wg    sync.WaitGroup
+	lists sync.WaitGroup // background work on open files and directories
 }
 
 var _ gofuse.RawFileSystem = (*Bridge)(nil)
@@ -148,53 +124,36 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	if opts.Log == nil {
 		opts.Log = slog.New(slog.DiscardHandler)
 	}
-	if opts.Connections == nil {
-		opts.Connections = &Connections{}
-	}
-	if opts.Sync || opts.DirSync {
-		top = &syncedDirs{xlator.Pass{Child: top}}
-	}
-	b := &Bridge{RawFileSystem: gofuse.NewDefaultRawFileSystem(), top: top, opts: opts, log: opts.Log,
-		memory: opts.Memory, closed: make(chan struct{})}
-	if b.memory == nil {
-		b.memory = privateMemory()
-	}
-	b.journal.init()
+	b := &Bridge{RawFileSystem: gofuse.NewDefaultRawFileSystem(), top: top, opts: opts, log: opts.Log}
 	b.pauses.waiting = map[uint64]*pause{}
 	b.mounted, b.unmounted = context.WithCancel(background)
 	b.nodes.init(opts.Root, opts.MostNodes)
-	b.losses.memory = b.memory
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)
 	b.notices.init()
 	b.accesses.at = map[*node]fop.Time{}
-	b.unsynced.init(b.memory)
-	b.memory.watchCrashes(func() { b.rolledBack(isInherited) })
+	b.client = recovery.New(b.mounted, top, frontEnd{b}, opts.Options)
+	b.memory = b.client.Memory()
 	top.Watch(b.event)
-	b.lists.Go(b.keepSyncing)
 	b.wg.Go(b.sendNotices)
 	b.wg.Go(b.pruneNodes)
-	b.wg.Go(b.keepReplaying)
 	return b
 }
 
 // Close closes what is still open and ends the Bridge's goroutines. The mount must be
 // gone. Changes that are still retained are abandoned, so call Drain first unless another process takes over.
 func (b *Bridge) Close() {
-	if b.opts.Memory == nil {
-		defer b.memory.Close()
-	}
 	b.unmounted()
-	close(b.closed)
 	b.lists.Wait()
+	b.client.Close()
 	b.notices.close()
 	b.wg.Wait()
 	if d := b.device.Load(); d != nil && d.left.Load() {
 		return // the next process has them open, and locks through them
 	}
 	for _, f := range b.files.clear() {
-		f.file.Close()
+		f.File.Close()
 	}
 	for _, d := range b.dirs.clear() {
 		d.close()
@@ -215,7 +174,7 @@ var background = context.Background()
 
 // req is what each request to the translator begins with.
 func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
-	return fop.Req{Caller: b.caller(h), Fence: b.journal.fenceFor(h.NodeId)}
+	return b.client.Header(b.caller(h), h.NodeId)
 }
 
 // caller returns the user on whose behalf a request is made.

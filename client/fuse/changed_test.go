@@ -53,7 +53,7 @@ func newSite(t *testing.T) *site {
 	s := &site{t: t, top: &statCounter{Xlator: brick}}
 	opts := DefaultOptions()
 	opts.OutageTimeout = 0
-	s.b = New(s.top, opts)
+	s.b = New(&testGraph{Pass: xlator.Pass{Child: s.top}}, opts)
 	t.Cleanup(func() { s.b.Close(); brick.Close() })
 	root := s.b.nodes.find(fop.RootGFID)
 	s.a, s.z = s.mkdir(root, "a"), s.mkdir(root, "z")

@@ -4,13 +4,13 @@ import (
 	"context"
 	"regexp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -34,99 +34,6 @@ func (s *site) tree(dir fop.GFID, prefix string) (files []string) {
 	return files
 }
 
-// leaveFile buffers a new file that contains "ours".
-func (s *site) leaveFile(dir fop.GFID, name string) fop.GFID {
-	g := fop.NewGFID()
-	s.leave(unsentChange{Kind: unsentCreate, Parent: dir, Mode: 0o644}, g, name)
-	s.leave(unsentChange{Kind: unsentWrite}, g, "ou")
-	s.leave(unsentChange{Kind: unsentWrite, Off: 2}, g, "rs")
-	return g
-}
-
-// TestConflicts goes through the table in conflicts.go. Each case begins with the empty file a/f.
-func TestConflicts(t *testing.T) {
-	theirs := func(s *site, name string) { s.another(s.file(s.a, name), "theirs") }
-	copyOld := func(s *site, f *node) { // as cp -p does
-		s.another(f, "theirs")
-		s.top.Setattr(background,
-			&fop.SetattrReq{Req: anyone(), GFID: f.gfid, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 1}})
-	}
-	rename := func(s *site, g fop.GFID, names string) {
-		s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, g, names)
-	}
-	for _, c := range []struct {
-		name string
-		do   func(s *site, f *node)
-		want string
-	}{
-		{"no conflict", func(s *site, f *node) { rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f") }, "a/f=ours"},
-		{"both create", func(s *site, f *node) {
-			s.leaveFile(s.a.gfid, "n")
-			theirs(s, "n")
-		}, "a/f= a/n!=ours a/n=theirs"},
-		{"both use one temporary name", func(s *site, f *node) {
-			rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f")
-			theirs(s, "tmp")
-		}, "a/f=ours a/tmp=theirs"},
-		{"rename over their write", func(s *site, f *node) {
-			rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f")
-			s.another(f, "theirs")
-		}, "a/f!=ours a/f=theirs"},
-		{"both make a directory", func(s *site, f *node) {
-			d := fop.NewGFID()
-			s.leave(unsentChange{Kind: unsentMkdir, Parent: s.a.gfid, Mode: 0o755}, d, "d")
-			s.leaveFile(d, "n")
-			s.mkdir(s.a, "d")
-		}, "a/d!/n=ours a/f="},
-		{"directory removed", func(s *site, f *node) {
-			s.leaveFile(s.z.gfid, "n")
-			s.top.Rmdir(background, &fop.RmdirReq{Req: anyone(), Parent: fop.RootGFID, Name: "z"})
-		}, "a/f= lost+found/n!=ours"},
-		{"created, and renamed by them", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentCreate, Parent: s.a.gfid}, f.gfid, "n")
-		}, "a/f="},
-		{"both write", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
-			s.another(f, "theirs")
-		}, "a/f!=ours a/f=theirs"},
-		{"write over their cp -p", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
-			copyOld(s, f)
-		}, "a/f!=ours a/f=theirs"},
-		{"unlink of their cp -p", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
-			copyOld(s, f)
-		}, "a/f=theirs"},
-		{"write to a removed file", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
-			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
-		}, "a/f!=ours"},
-		{"write to a removed file that the bricks still hold open", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
-			s.top.Open(background, &fop.OpenReq{Req: anyone(), GFID: f.gfid})
-			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
-		}, "a/f!=ours"},
-		{"appends, of which one has arrived", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentAppend}, f.gfid, "x;")
-			s.leave(unsentChange{Kind: unsentAppend, Off: 2}, f.gfid, "x;")
-			s.another(f, "x;theirs;")
-		}, "a/f=x;theirs;x;"},
-		{"unlink of their write", func(s *site, f *node) {
-			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
-			s.another(f, "theirs")
-		}, "a/f=theirs"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			s := newSite(t)
-			c.do(s, s.file(s.a, "f"))
-			s.b.sendUnsent()
-			if got := strings.Join(s.tree(fop.RootGFID, ""), " "); got != c.want {
-				t.Errorf("the volume has %s, want %s", got, c.want)
-			}
-		})
-	}
-}
-
 // refusing fails creates and opens with an errno, unless that is 0.
 type refusing struct {
 	xlator.Xlator
@@ -136,7 +43,7 @@ type refusing struct {
 func (s *site) refuse(errno syscall.Errno) *refusing {
 	r := &refusing{Xlator: s.top}
 	r.errno.Store(uint32(errno))
-	s.b.top = r
+	s.b.graph().Child = r
 	return r
 }
 
@@ -161,7 +68,7 @@ func TestRetainedOutlastsOutage(t *testing.T) {
 		bricks := s.refuse(errno)
 		s.leaveFile(s.a.gfid, "f")
 		s.b.sendUnsent()
-		if !fop.IsFenced(s.b.syncFS()) || !fop.IsFenced(s.b.destroy()) {
+		if !fop.IsFenced(s.b.client.SyncFS()) || !fop.IsFenced(s.b.destroy()) {
 			t.Errorf("%v: a barrier does not wait", errno)
 		}
 		bricks.errno.Store(0)
@@ -179,12 +86,12 @@ func TestFullDiskIsReportedToOpenFile(t *testing.T) {
 		f := s.file(s.a, "f")
 		fh := s.openAs(f, syscall.O_WRONLY, 2)
 		s.refuse(syscall.ENOSPC)
-		s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+		s.b.leaveWrite(f, 0, "ours")
 		if closed {
 			s.ok(s.b.Flush(nil, &gofuse.FlushIn{InHeader: header(f), Fh: fh}))
 		}
 		s.b.sendUnsent()
-		retained, lost := s.b.journal.await() != nil, s.b.losses.isUntold(f.gfid)
+		retained, lost := fop.IsFenced(s.b.client.SyncFS()), s.b.isUntold(f)
 		if retained != closed || lost == closed {
 			t.Errorf("closed %v: retained %v, lost %v", closed, retained, lost)
 		}
@@ -196,7 +103,7 @@ func TestNothingOvertakes(t *testing.T) {
 	s := newSite(t)
 	written, other := s.file(s.a, "written"), s.file(s.a, "other")
 	s.refuse(syscall.ENOTCONN)
-	s.leave(unsentChange{Kind: unsentWrite}, written.gfid, "ours")
+	s.b.leaveWrite(written, 0, "ours")
 	s.leaveFile(s.z.gfid, "new")
 	earlier := s.b.req(new(header(other)))
 	s.b.sendUnsent()
@@ -241,10 +148,11 @@ func TestRenameClaimedByAnother(t *testing.T) {
 		s := newSite(t)
 		job := s.file(s.a, "job")
 		s.file(s.a, "ours")
-		s.b.top = unreachable{s.top}
+		s.b.graph().Child = unreachable{s.top}
 		in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}
 		if buffered {
-			s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, job.gfid, "job/ours")
+			s.b.client.Rename(buffering(job.gfid), recovery.Attempt{}, &fop.RenameReq{Req: anyone(),
+				OldParent: s.a.gfid, OldName: "job", NewParent: s.a.gfid, NewName: "ours"})
 		} else {
 			s.b.Rename(nil, in, "job", "ours")
 		}
@@ -252,8 +160,58 @@ func TestRenameClaimedByAnother(t *testing.T) {
 			&fop.RenameReq{Req: anyone(), OldParent: s.a.gfid, OldName: "job", NewParent: s.a.gfid, NewName: "theirs"})
 		s.b.sendUnsent()
 		in.Unique |= resentBit
-		if buffered && !s.b.losses.isUntold(s.a.gfid) || !buffered && s.b.Rename(nil, in, "job", "ours").Ok() {
+		if buffered && !s.b.isUntold(s.a) || !buffered && s.b.Rename(nil, in, "job", "ours").Ok() {
 			t.Errorf("buffered %v: both clients have claimed the file", buffered)
 		}
+	}
+}
+
+// contentOf returns what the brick has under a name; "none": there is no such name.
+func (s *site) contentOf(in *node, name string) string {
+	q := fop.Req{Caller: &fop.Caller{}}
+	l, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: in.gfid, Name: name})
+	if err != nil {
+		return "none"
+	}
+	o, err := s.top.Open(background, &fop.OpenReq{Req: q, GFID: l.Iatt.GFID})
+	s.ok(status(err))
+	defer o.File.Close()
+	buf := make([]byte, 100)
+	r, err := o.File.Readv(background, &fop.ReadvReq{Req: q, Buf: buf})
+	s.ok(status(err))
+	return string(buf[:r.N])
+}
+
+// TestReplayedTempFile: a file was made and unlinked, both unsent. The program that has it open goes on.
+func TestReplayedTempFile(t *testing.T) {
+	s := newSite(t)
+	g := s.leaveCreate(s.a.gfid, "tmp")
+	s.b.memory.NoteOpened(recovery.Opened{Flags: syscall.O_RDWR, Number: 2, GFID: g})
+	s.b.client.Unlink(buffering(g), recovery.Attempt{}, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "tmp"})
+	s.b.takeOver()
+	s.b.sendUnsent()
+	_, st := s.b.Write(nil, &gofuse.WriteIn{Fh: 2}, []byte("data"))
+	s.ok(st)
+}
+
+// The kernel does not ask for a file's size before it appends, and misses what another client has appended. A record
+// that the program has written before is not taken for those that are on their way.
+func TestReplayOfEqualRecords(t *testing.T) {
+	s := newSite(t)
+	n := s.file(s.a, "log")
+	const flags = syscall.O_WRONLY | syscall.O_APPEND
+	fh := s.openAs(n, flags, 2)
+	s.another(n, "of another client;")
+	for i := range uint64(3) {
+		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, Flags: flags, Offset: 3 * i},
+			[]byte("ok;"))
+		s.ok(st)
+		if h := s.b.file(fh); i == 0 {
+			h.File = neverSends{h.File, n, s.b.graph()}
+		}
+	}
+	s.b.sendUnsent()
+	if got, want := s.contentOf(s.a, "log"), "of another client;ok;ok;ok;"; got != want {
+		t.Errorf("it has %q, want %q", got, want)
 	}
 }

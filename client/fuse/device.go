@@ -123,7 +123,7 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 	w := d.newWorker()
 	err = w.await()
 	if err == nil {
-		b.memory.setFirstRequest(w.request)
+		b.memory.SetHandshake(w.request)
 	}
 	if err == nil {
 		err = w.answer()
@@ -150,7 +150,7 @@ func resendMessage() []byte {
 // resume goes on where the process ended that file had been served by. Requests that were not answered come again. A
 // kernel that cannot do that leaves the programs waiting that made them.
 func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
-	first := b.memory.firstRequest()
+	first := b.memory.Handshake()
 	if first == nil {
 		return nil, errors.New("the previous mount process did not save the kernel's INIT request")
 	}

@@ -6,6 +6,7 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -78,7 +79,7 @@ func (b *Bridge) OpenDir(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenO
 		return status(err)
 	}
 	b.dirs.put(out.Fh, &dirHandle{node: n, dir: r.Dir})
-	b.memory.remember(record{kind: recordDir, number: out.Fh, gfid: n.gfid})
+	b.memory.NoteOpened(recovery.Opened{IsDir: true, Number: out.Fh, GFID: n.gfid})
 	b.accessed(n, in.Flags)
 	return gofuse.OK
 }
@@ -187,7 +188,10 @@ type knownParent struct {
 // listings a round trip.
 func (b *Bridge) noteEntry(out *gofuse.EntryOut, dir *node, name string) {
 	n := b.nodes.get(out.NodeId)
-	if n.noteName(entry{dir, name}); n != nil && out.IsDir() {
+	if n == nil {
+		return
+	}
+	if n.NoteName(&dir.Inode, name); out.IsDir() {
 		n.parent.Store(&knownParent{dir.gfid, b.renamed.moves.Load()})
 	}
 }
@@ -214,7 +218,7 @@ func (b *Bridge) dotDot(h *gofuse.InHeader, n *node) fop.GFID {
 // changes for undone.
 func (h *dirHandle) current(b *Bridge, e *fop.Dirent) bool {
 	return h.node.changes.Load() <= h.clock && b.nodes.unchanged(e.Iatt.GFID, h.clock, h.asked) &&
-		b.journal.admit(e.Iatt.GFID.Head()) == nil
+		b.client.Admit(e.Iatt.GFID.Head()) == nil
 }
 
 // fetch gets the entries from off on, and asks for those that follow them.
@@ -243,7 +247,7 @@ func (h *dirHandle) fetch(b *Bridge, in *gofuse.ReadIn, off uint64, plus bool) e
 // ReleaseDir closes a directory.
 func (b *Bridge) ReleaseDir(in *gofuse.ReleaseIn) {
 	b.unopened.drop(in.Fh)
-	b.memory.forget(in.Fh)
+	b.memory.NoteClosed(in.Fh)
 	switch h, ok := b.dirs.remove(in.Fh); {
 	case !ok:
 	case h.ahead == nil:
@@ -259,13 +263,6 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	_, last := b.unsynced.get(h.node.gfid)
-	_, err := h.dir.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0})
-	if err == nil {
-		b.unsynced.remove(last, h.node.gfid)
-	}
-	if e := b.losses.tell(h.node.gfid); e != 0 {
-		return gofuse.Status(e)
-	}
-	return status(err)
+	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}
+	return status(b.client.FsyncDir(background, h.node.gfid, h.dir, q))
 }

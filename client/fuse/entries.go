@@ -7,6 +7,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -26,19 +27,12 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 		}
 		defer func() { out.SetEntryTimeout(0) }() // the next walk may be another user's
 	}
-	held := b.journal.holds.Load()
-	if err := held.onName(entry{dir, name}.link()); err != nil {
-		return status(err)
-	}
 	defer b.noteEntry(out, dir, name)
 	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
-	r, err := b.top.Lookup(background, q)
+	r, err := b.client.Lookup(background, q)
 	if fop.Errno(err) == syscall.ENOENT && b.opts.NegativeTimeout > 0 {
 		out.SetEntryTimeout(b.opts.NegativeTimeout) // node id 0: does not exist
 		return gofuse.OK
-	}
-	if err == nil {
-		err = held.onInode(r.Iatt.GFID.Head())
 	}
 	if err != nil {
 		return status(err)
@@ -81,16 +75,10 @@ func (b *Bridge) parent(h *gofuse.InHeader, g fop.GFID) (*fop.LookupReply, error
 }
 
 // changing returns a directory in which a process wants to change a name.
-func (b *Bridge) changing(h *gofuse.InHeader, id uint64, name string) (*node, gofuse.Status) {
+func (b *Bridge) changing(h *gofuse.InHeader, id uint64) (*node, gofuse.Status) {
 	dir, st := b.nodeOf(h, id)
 	if st.Ok() {
 		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
-	}
-	if st.Ok() {
-		st = status(b.admitName(h, entry{dir, name}))
-	}
-	if st.Ok() && resent(h) {
-		b.decideNames(dir.gfid, name)
 	}
 	return dir, st
 }
@@ -100,8 +88,6 @@ type entry struct {
 	dir  *node
 	name string
 }
-
-func (e entry) link() fop.Link { return fop.Link{Parent: e.dir.gfid, Name: e.name} }
 
 // namesChanged is what a change of names did.
 type namesChanged struct {
@@ -121,9 +107,6 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 		changes[1] = b.begin(names[1].dir)
 	}
 	done := do()
-	for _, at := range names {
-		b.unsynced.add(at.dir.gfid)
-	}
 	if done.fileLinks {
 		b.renamed.files.Add(1)
 	}
@@ -141,16 +124,12 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 	}
 }
 
-// makeName performs a fop, do, that gives the inode g a name, and answers the kernel.
-func (b *Bridge) makeName(h *gofuse.InHeader, at entry, g fop.GFID, out *gofuse.EntryOut,
-	do func() (*fop.EntryReply, error)) gofuse.Status {
+// makeName performs a fop, do, that gives an inode a name, and answers the kernel.
+func (b *Bridge) makeName(at entry, out *gofuse.EntryOut, do func() (*fop.EntryReply, error)) gofuse.Status {
 	var r *fop.EntryReply
 	var err error
 	b.changeNames([]entry{at}, func() (c namesChanged) {
-		if r, err = do(); err != nil {
-			r, err = b.madeBefore(h, at, g, err)
-		}
-		if err == nil {
+		if r, err = do(); err == nil {
 			c.dirs[0] = &r.PostDir
 		}
 		return c
@@ -165,7 +144,7 @@ func (b *Bridge) makeName(h *gofuse.InHeader, at entry, g fop.GFID, out *gofuse.
 
 // Mknod makes a file without opening it, a fifo, a socket or a device.
 func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId, name)
+	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
 		return st
 	}
@@ -174,240 +153,164 @@ func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *
 		typ = fop.TypeReg
 	}
 	g := b.newGFID(&in.InHeader)
-	return b.makeName(&in.InHeader, entry{dir, name}, g, out, func() (*fop.EntryReply, error) {
-		return b.top.Mknod(background, &fop.MknodReq{Req: b.req(&in.InHeader), Parent: dir.gfid, Name: name, GFID: g,
-			Type: typ, Mode: in.Mode & 07777, Umask: in.Umask, Rdev: decodeDev(in.Rdev)})
+	return b.makeName(entry{dir, name}, out, func() (*fop.EntryReply, error) {
+		return b.client.Mknod(background, attemptOf(&in.InHeader), &fop.MknodReq{Req: b.req(&in.InHeader),
+			Parent: dir.gfid, Name: name, GFID: g, Type: typ, Mode: in.Mode & 07777, Umask: in.Umask,
+			Rdev: decodeDev(in.Rdev)})
 	})
 }
 
 // Mkdir makes a directory.
 func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId, name)
+	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
 		return st
 	}
 	g := b.newGFID(&in.InHeader)
-	return b.makeName(&in.InHeader, entry{dir, name}, g, out, func() (*fop.EntryReply, error) {
+	return b.makeName(entry{dir, name}, out, func() (*fop.EntryReply, error) {
 		q := &fop.MkdirReq{Req: b.req(&in.InHeader), Parent: dir.gfid, Name: name, GFID: g, Mode: in.Mode & 07777,
 			Umask: in.Umask}
-		q.Later = b.later(&unsentChange{Kind: unsentMkdir, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
-			UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(name))
-		return b.top.Mkdir(background, q)
+		return b.client.Mkdir(background, attemptOf(&in.InHeader), q)
 	})
 }
 
 // Symlink makes a symbolic link.
 func (b *Bridge) Symlink(_ <-chan struct{}, h *gofuse.InHeader, target, name string,
 	out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId, name)
+	dir, st := b.changing(h, h.NodeId)
 	if !st.Ok() {
 		return st
 	}
 	g := b.newGFID(h)
-	return b.makeName(h, entry{dir, name}, g, out, func() (*fop.EntryReply, error) {
-		return b.top.Symlink(background,
+	return b.makeName(entry{dir, name}, out, func() (*fop.EntryReply, error) {
+		return b.client.Symlink(background, attemptOf(h),
 			&fop.SymlinkReq{Req: b.req(h), Parent: dir.gfid, Name: name, GFID: g, Target: target})
 	})
 }
 
 // Link gives an inode another name.
 func (b *Bridge) Link(_ <-chan struct{}, in *gofuse.LinkIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId, name)
+	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
 		return st
 	}
 	old, st := b.nodeOf(&in.InHeader, in.Oldnodeid)
-	if st.Ok() {
-		st = status(b.journal.admit(old.gfid.Head()))
-	}
 	if !st.Ok() {
 		return st
 	}
 	defer b.renamed.files.Add(1)
 	old.stale()
 	defer old.stale()
-	return b.makeName(&in.InHeader, entry{dir, name}, old.gfid, out, func() (*fop.EntryReply, error) {
-		return b.top.Link(background,
+	return b.makeName(entry{dir, name}, out, func() (*fop.EntryReply, error) {
+		return b.client.Link(background, attemptOf(&in.InHeader),
 			&fop.LinkReq{Req: b.req(&in.InHeader), GFID: old.gfid, Parent: dir.gfid, Name: name})
 	})
 }
 
 // Unlink removes a name.
 func (b *Bridge) Unlink(_ <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId, name)
+	dir, st := b.changing(h, h.NodeId)
 	if !st.Ok() {
 		return st
 	}
-	return b.removeName(h, entry{dir, name}, namesChanged{fileLinks: true}, func() (*fop.RemoveReply, error) {
+	return b.removeName(entry{dir, name}, namesChanged{fileLinks: true}, func() (*fop.RemoveReply, error) {
 		q := &fop.UnlinkReq{Req: b.req(h), Parent: dir.gfid, Name: name}
-		q.Later = b.later(&unsentChange{Kind: unsentUnlink, Time: q.Caller.Time, Parent: dir.gfid}, []byte(name))
-		return b.top.Unlink(background, q)
+		return b.client.Unlink(background, attemptOf(h), q)
 	})
 }
 
 // Rmdir removes an empty directory.
 func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId, name)
+	dir, st := b.changing(h, h.NodeId)
 	if !st.Ok() {
 		return st
 	}
-	return b.removeName(h, entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
+	return b.removeName(entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
 		q := &fop.RmdirReq{Req: b.req(h), Parent: dir.gfid, Name: name}
-		q.Later = b.later(&unsentChange{Kind: unsentRmdir, Time: q.Caller.Time, Parent: dir.gfid}, []byte(name))
-		return b.top.Rmdir(background, q)
+		return b.client.Rmdir(background, attemptOf(h), q)
 	})
 }
 
 // removeName performs a fop, do, that takes a name away and changes links as c says.
-func (b *Bridge) removeName(h *gofuse.InHeader, at entry, c namesChanged,
-	do func() (*fop.RemoveReply, error)) gofuse.Status {
-	done, err := b.takenAgain(h, at)
-	if done || err != nil {
-		return status(err)
-	}
+func (b *Bridge) removeName(at entry, c namesChanged, do func() (*fop.RemoveReply, error)) gofuse.Status {
+	var err error
 	b.changeNames([]entry{at}, func() namesChanged {
 		var r *fop.RemoveReply
 		if r, err = do(); err == nil {
 			c.dirs[0] = &r.PostDir
-			b.lostName(&r.Iatt)
 		}
 		return c
 	})
-	if removedBefore(h, err) {
-		return gofuse.OK
-	}
 	return status(err)
-}
-
-// lostName is told what an inode is after it lost a name.
-func (b *Bridge) lostName(iatt *fop.Iatt) {
-	if n := b.nodes.find(iatt.GFID); n != nil && iatt.Known() && iatt.Nlink == 0 {
-		n.mu.Lock()
-		n.unlinked = true
-		n.mu.Unlock()
-	}
 }
 
 // Rename is renameat2(2).
 func (b *Bridge) Rename(_ <-chan struct{}, in *gofuse.RenameIn, oldName, newName string) gofuse.Status {
 	st := b.rename(in, oldName, newName)
-	if isTransient(syscall.Errno(st)) && !resent(&in.InHeader) && in.Flags&fop.RenameExchange == 0 {
-		b.rememberSource(&in.InHeader, oldName)
+	if recovery.IsTransient(syscall.Errno(st)) && !resent(&in.InHeader) && in.Flags&fop.RenameExchange == 0 {
+		b.client.NoteSource(attemptOf(&in.InHeader), func() fop.GFID { return b.nodes.named(in.NodeId, oldName) })
 	}
 	return st
 }
 
 func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Status {
-	from, st := b.changing(&in.InHeader, in.NodeId, oldName)
+	from, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
 		return st
 	}
-	to, st := b.changing(&in.InHeader, in.Newdir, newName)
+	to, st := b.changing(&in.InHeader, in.Newdir)
 	if !st.Ok() {
 		return st
 	}
-	if in.Flags&unix.RENAME_WHITEOUT != 0 {
-		return b.renameWhiteout(in, from, oldName, newName)
-	}
-	if in.Flags&^(fop.RenameNoReplace|fop.RenameExchange) != 0 {
+	if !b.supportsRename(in.Flags) {
 		return gofuse.EINVAL
 	}
-	names := []entry{{from, oldName}, {to, newName}}
-	if in.Flags&fop.RenameExchange != 0 {
-		if done, err := b.exchangedBefore(&in.InHeader, names[0], names[1]); done || err != nil {
-			return status(err)
-		}
-	} else if st, done := b.renamedBefore(&in.InHeader, names[0], names[1]); done {
-		return st
-	}
-	err := b.lostSource(&in.InHeader, names[0])
-	if err != nil {
-		return status(err)
-	}
-	b.changeNames(names, func() namesChanged {
+	var err error
+	b.changeNames([]entry{{from, oldName}, {to, newName}}, func() namesChanged {
 		var r *fop.RenameReply
 		q := &fop.RenameReq{Req: b.req(&in.InHeader), OldParent: from.gfid, OldName: oldName, NewParent: to.gfid,
 			NewName: newName, Flags: in.Flags}
-		q.Later = b.later(&unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.gfid, NewParent: to.gfid},
-			[]byte(oldName+"/"+newName))
-		r, err = b.top.Rename(background, q)
+		r, err = b.client.Rename(background, attemptOf(&in.InHeader), q)
 		if err != nil {
 			return namesChanged{fileLinks: true, dirLinks: true}
 		}
-		b.lostName(&r.Replaced)
-		b.nodes.find(r.Iatt.GFID).noteName(names[1])
 		return namesChanged{dirs: [2]*fop.Iatt{&r.PostOldDir, &r.PostNewDir}, fileLinks: true,
 			dirLinks: r.Iatt.Type == fop.TypeUnknown || r.Iatt.IsDir() || in.Flags&fop.RenameExchange != 0}
 	})
 	return status(err)
 }
 
-// renameWhiteout leaves a whiteout, a character device 0:0, under the old name: overlays so remember that a name of a
-// lower layer is gone. It is made first, under a name of its own, and gets its place right after the file has left. A
-// crash between the two leaves the file renamed, and the old name free.
+// supportsRename reports whether the mount can rename with these flags of renameat2(2).
 //
-// An overlay also has to exchange directories, which several sets cannot do atomically. It does not test for that when
-// it is mounted, but it does for whiteouts, so we refuse those there.
-func (b *Bridge) renameWhiteout(in *gofuse.RenameIn, from *node, oldName, newName string) gofuse.Status {
-	plain := *in
-	plain.Flags &^= unix.RENAME_WHITEOUT
-	if plain.Flags&fop.RenameExchange != 0 || b.opts.ManySets != nil && b.opts.ManySets.Load() {
-		return gofuse.EINVAL
+// An overlay has to exchange directories, which several sets cannot do atomically. It does not test for that when it is
+// mounted, but it does for whiteouts, so we refuse those there.
+func (b *Bridge) supportsRename(flags uint32) bool {
+	if flags&fop.RenameExchange == 0 && (b.opts.ManySets == nil || !b.opts.ManySets.Load()) {
+		flags &^= unix.RENAME_WHITEOUT
 	}
-	q := fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
-	g := b.newGFID(&in.InHeader)
-	made := entry{from, ".gofs-whiteout-" + g.String()}
-	if b.refersTo(&in.InHeader, entry{from, oldName}, g) {
-		return gofuse.OK // an earlier process did it all
-	}
-	_, err := b.top.Mknod(background,
-		&fop.MknodReq{Req: q, Parent: from.gfid, Name: made.name, GFID: g, Type: fop.TypeChr})
-	if err != nil {
-		_, err = b.madeBefore(&in.InHeader, made, g, err)
-	}
-	if err != nil {
-		return status(err)
-	}
-	if st := b.Rename(nil, &plain, oldName, newName); isTransient(syscall.Errno(st)) {
-		return gofuse.Status(syscall.ENOTCONN) // the next attempt has to find out how far this one came
-	} else if !st.Ok() {
-		b.top.Unlink(background, &fop.UnlinkReq{Req: q, Parent: from.gfid, Name: made.name, GFID: g})
-		return st
-	}
-	there := gofuse.RenameIn{InHeader: in.InHeader, Newdir: in.NodeId}
-	there.Unique &^= resentBit // it is known that no earlier process did this part
-	st := b.Rename(nil, &there, made.name, oldName)
-	if isTransient(syscall.Errno(st)) {
-		return gofuse.Status(syscall.ENOTCONN)
-	}
-	return st
+	return flags&^(fop.RenameNoReplace|fop.RenameExchange) == 0
 }
 
 // Create makes and opens a file. The kernel asks for it when it does not know the name.
 // Another client may have made the file since, which is then opened instead.
 func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out *gofuse.CreateOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId, name)
+	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
 		return st
 	}
 	q := &fop.CreateReq{Req: b.req(&in.InHeader), Parent: dir.gfid, Name: name, GFID: b.newGFID(&in.InHeader),
 		Mode: in.Mode & 07777, Umask: in.Umask, Flags: b.openFlags(in.Flags)}
-	q.Later = b.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
-		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(name))
-	// Even if the create itself must wait, the first writes to the new file need not.
-	q.Delegate = b.mayBuffer(&unsentChange{Kind: unsentWrite})
 	b.closeUnanswered(&in.InHeader)
 	var r *xlator.CreateReply
 	var err error
 	b.changeNames([]entry{{dir, name}}, func() (c namesChanged) {
-		if r, err = b.top.Create(background, q); err == nil {
+		if r, err = b.client.Create(background, attemptOf(&in.InHeader), q); err == nil {
 			c.dirs[0] = &r.PostDir
 		}
 		return c
 	})
 	defer b.noteEntry(&out.EntryOut, dir, name)
-	before, err := b.madeBefore(&in.InHeader, entry{dir, name}, q.GFID, err)
-	if before != nil {
+	if err == recovery.ErrAlreadyDone {
 		return b.openExisting(&in.InHeader, q, in.Flags&^syscall.O_TRUNC, out) // another client may have written since
 	}
 	if fop.Errno(err) == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
@@ -417,7 +320,7 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		return status(err)
 	}
 	n := b.entryOut(&r.Iatt, 0, &out.EntryOut)
-	b.opened(&in.InHeader, &fileHandle{node: n, file: r.File, flags: in.Flags | flagMade}, nil, &out.OpenOut)
+	b.opened(&in.InHeader, newHandle(n, r.File, in.Flags|flagMade), nil, &out.OpenOut)
 	return gofuse.OK
 }
 
@@ -456,7 +359,7 @@ func (b *Bridge) openExisting(h *gofuse.InHeader, q *fop.CreateReq, flags uint32
 	}
 	n := b.entryOut(&iatt, 0, &out.EntryOut)
 	n.stale()
-	b.opened(h, &fileHandle{node: n, file: r.File, flags: flags}, nil, &out.OpenOut)
+	b.opened(h, newHandle(n, r.File, flags), nil, &out.OpenOut)
 	return gofuse.OK
 }
 

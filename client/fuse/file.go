@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -23,19 +25,14 @@ const (
 
 // fileHandle is an open file. Only its atomic fields change once the kernel knows it.
 type fileHandle struct {
-	node  *node
-	file  xlator.File
-	flags uint32 // open(2)'s
+	recovery.Handle
+	node *node
 	// borrowed keeps file open for requests that do not name this handle, and so may overlap its Release.
 	borrowed sync.RWMutex
 	// uncached: writes go past the kernel's cache although the program did not ask for that.
 	uncached bool
-	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
-	knownLoss, closedWithLoss atomic.Uint64
 	// lostLock is set while a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
 	lostLock atomic.Bool
-	// appendsAt is the size that the file had before the first attempt at the latest append.
-	appendsAt atomic.Int64
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
 	// node.changes is still changes, and while the kernel was last told the same version. The kernel keeps what it
@@ -44,6 +41,11 @@ type fileHandle struct {
 	version      dataVersion // of content
 	changes      uint64
 	contentUntil time.Time
+}
+
+// newHandle returns the handle for a file that a program has opened with these flags of open(2).
+func newHandle(n *node, f xlator.File, flags uint32) *fileHandle {
+	return &fileHandle{Handle: recovery.Handle{Inode: &n.Inode, File: f, Flags: flags}, node: n}
 }
 
 // openFlags returns the flags that matter to the brick. O_DIRECT does not: it is about this
@@ -70,7 +72,8 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 		return st
 	}
 	b.closeUnanswered(&in.InHeader)
-	h := &fileHandle{node: n, flags: in.Flags, changes: n.changes.Load()}
+	h := newHandle(n, nil, in.Flags)
+	h.changes = n.changes.Load()
 	q := &fop.OpenReq{Req: b.req(&in.InHeader), GFID: n.gfid, Flags: b.openFlags(in.Flags)}
 	if in.Flags&(syscall.O_ACCMODE|syscall.O_DIRECT) == syscall.O_RDONLY && n.version().size <= contentWanted &&
 		!b.opts.DirectIO {
@@ -84,7 +87,7 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 		r.File.Close()
 		return gofuse.Status(syscall.ESTALE)
 	}
-	h.file = r.File
+	h.File = r.File
 	if r.Content != nil && r.Iatt.Known() && uint64(len(r.Content)) == r.Iatt.Size {
 		h.content, h.version, h.contentUntil = r.Content, versionOf(&r.Iatt), time.Now().Add(b.opts.AttrTimeout)
 	}
@@ -105,7 +108,7 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 func (n *node) needsNewLookup(pid uint32) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.unlinked {
+	if n.IsUnlinked() {
 		return false
 	}
 	if i := slices.Index(n.sentBack, pid); i >= 0 {
@@ -137,9 +140,9 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	if b.resumed && !h.node.opened.Swap(true) {
 		mixed = true // the pages of an earlier process are of any version
 	}
-	h.uncached = b.goesPast(h.flags)
-	h.node.mapsWith(h.flags)
-	b.losses.opened(h)
+	h.uncached = b.goesPast(h.Flags)
+	h.node.mapsWith(h.Flags)
+	b.client.Opened(&h.Handle)
 	switch {
 	case h.uncached:
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO
@@ -151,7 +154,7 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	}
 	out.Fh = handleOf(q)
 	b.files.put(out.Fh, h)
-	b.memory.remember(record{kind: recordFile, flags: h.flags, number: out.Fh, gfid: h.node.gfid})
+	b.memory.NoteOpened(recovery.Opened{Flags: h.Flags, Number: out.Fh, GFID: h.node.gfid})
 }
 
 // Read reads. What the file was opened with serves the first reads.
@@ -169,7 +172,7 @@ func (b *Bridge) Read(_ <-chan struct{}, in *gofuse.ReadIn, buf []byte) (gofuse.
 		from := min(in.Offset, uint64(len(h.content)))
 		return gofuse.ReadResultData(h.content[from:min(uint64(len(h.content)), from+uint64(len(buf)))]), gofuse.OK
 	}
-	r, err := h.file.Readv(background, &fop.ReadvReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Buf: buf})
+	r, err := h.File.Readv(background, &fop.ReadvReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Buf: buf})
 	if err != nil {
 		return nil, status(err)
 	}
@@ -185,8 +188,8 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if h == nil {
 		return 0, gofuse.EBADF
 	}
-	if e := b.losses.tellThrough(h); e != 0 {
-		return 0, gofuse.Status(e)
+	if err := b.client.TakeLoss(&h.Handle); err != nil {
+		return 0, status(err)
 	}
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		if err := b.checkOtherWriteLocks(h.node.gfid, in.Fh); err != nil {
@@ -194,7 +197,7 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			return 0, status(err)
 		}
 	}
-	known := h.node.newest()
+	known := h.node.Newest()
 	if b.killsPrivileges(in, &known) {
 		if err := b.killCurrentPrivileges(h.node, &in.InHeader); err != nil {
 			return 0, status(err)
@@ -207,49 +210,34 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	}
 	c := b.begin(h.node)
 	q := &fop.WritevReq{Req: b.reqForData(&in.InHeader, h.node), Off: int64(in.Offset), Data: data}
-	appends := h.flags&in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
-	if !appends && h.flags&syscall.O_APPEND != 0 {
+	appends := h.Flags&in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
+	if !appends && h.Flags&syscall.O_APPEND != 0 {
 		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
-	}
-	kind, off := unsentWrite, q.Off
-	if appends { // the kernel's idea of the end may be old, and an earlier, equal record would be mistaken for this one
-		if !resent(&in.InHeader) {
-			h.appendsAt.Store(int64(known.Size))
-		}
-		kind, off = unsentAppend, max(off, h.appendsAt.Load())
-	}
-	if in.Flags&syscall.O_DIRECT == 0 && !h.lostLock.Load() {
-		q.Later = b.laterWrite(h.node, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
-			data)
 	}
 	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
 	if !past {
 		h.node.cached.Store(true)
 	}
 	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
-	if past && b.opts.Sync || h.uncached && in.Flags&^h.flags&syscall.O_SYNC != 0 {
+	if past && b.opts.Sync || h.uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
 		q.Flags |= syscall.O_SYNC
 	}
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		q.Flags |= fop.WriteInPlace
 		h.node.mapped.Store(true)
-	} else if resent(&in.InHeader) && appends {
-		if done, err := b.appendedBefore(h.node.gfid, off, data); done > 0 || err != nil {
-			b.end(h.node, c, nil)
-			return uint32(len(data)), status(err)
-		}
 	}
-	r, err := h.file.Writev(background, q)
+	r, err := b.client.Write(background, attemptOf(&in.InHeader), &h.Handle, q,
+		recovery.WriteMode{Append: appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
 	if err != nil {
 		b.end(h.node, c, nil)
+		if err == recovery.ErrAlreadyDone {
+			return uint32(len(data)), gofuse.OK
+		}
 		return 0, status(err)
 	}
 	if err := b.afterWrite(h.node, in, &r.Post); err != nil {
 		b.log.Warn("the setuid bit may not have been cleared after a write",
 			"gfid", h.node.gfid.String(), "reason", err)
-	}
-	if (h.flags|q.Flags)&syscall.O_DSYNC == 0 {
-		b.unsynced.add(h.node.gfid)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
 	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
@@ -303,15 +291,12 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	if h.flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-		if b.closeWaits() || len(b.locks.On(h.node.gfid)) > 0 { // the next holder must see the writes
-			b.awaitWrites(h, &in.InHeader)
-		}
-		if err := b.journal.closing(h.node); err != nil {
+	if h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
+		if err := b.client.BeforeClose(&h.Handle, len(b.locks.On(h.node.gfid)) > 0); err != nil {
 			return status(err)
 		}
 	} else if b.mayEndLock(h, in) {
-		if err := b.deliverWrites(h, &in.InHeader); err != nil {
+		if err := b.client.BeforeUnlock(&h.Handle); err != nil {
 			return status(err)
 		}
 	}
@@ -321,12 +306,9 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		delete(h.node.holders, lockHolder{in.LockOwner, false}) // the kernel has written all before
 		h.node.mu.Unlock()
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
-		_, err = h.file.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
+		_, err = h.File.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
 	}
-	if e := b.losses.tellAtClose(h); e != 0 {
-		return gofuse.Status(e)
-	}
-	return status(err)
+	return status(cmp.Or(b.client.PeekLoss(&h.Handle), err))
 }
 
 // releaseFlockUnlock says in ReleaseIn.ReleaseFlags that a flock lock goes too.
@@ -337,15 +319,11 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	b.file(in.Fh) // open again, if an earlier process had it open
 	b.unopened.drop(in.Fh)
 	h, ok := b.files.remove(in.Fh)
-	b.memory.forget(in.Fh)
+	b.memory.NoteClosed(in.Fh)
 	if !ok {
 		return
 	}
-	b.losses.released(h)
-	if len(b.locks.Of(h.node.gfid, in.Fh)) > 0 {
-		b.awaitWrites(h, &in.InHeader)
-		b.journal.unlocked(h.node.gfid)
-	}
+	b.client.Released(&h.Handle, len(b.locks.Of(h.node.gfid, in.Fh)) > 0)
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		b.releaseFlock(h, in)
@@ -353,14 +331,14 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	h.node.released(in.Fh)
 	h.borrowed.Lock()
 	defer h.borrowed.Unlock()
-	h.file.Close()
+	h.File.Close()
 }
 
 // reqForData is req for a change of n's data. Bricks move no time back. So a machine whose clock is behind would leave
 // the file's times as they are, and other mounts would keep their old pages (dataVersion). Such a change gets the first
 // time that shows.
 func (b *Bridge) reqForData(h *gofuse.InHeader, n *node) fop.Req {
-	q, known := b.req(h), n.newest()
+	q, known := b.req(h), n.Newest()
 	last := known.Mtime
 	if known.Ctime.Before(last) { // a program has set mtime into the future
 		last = known.Ctime
@@ -375,16 +353,8 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	unsynced, last := b.unsynced.get(h.node.gfid)
-	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
-	datasync := in.FsyncFlags&1 != 0 && unsynced.attrs == 0
-	_, err := h.file.Fsync(background, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: datasync})
-	if err == nil {
-		b.unsynced.remove(last, h.node.gfid)
-	}
-	if e := b.losses.tellThrough(h); e != 0 {
-		return gofuse.Status(e)
-	}
+	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}
+	_, err := b.client.Fsync(background, &h.Handle, q)
 	return status(err)
 }
 
@@ -398,8 +368,8 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
-	defer b.unsynced.add(h.node.gfid)
-	_, err := h.file.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
+	defer b.client.DataChanged(h.node.gfid)
+	_, err := h.File.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
 		h.node.grew(in.Offset + in.Length)
@@ -413,7 +383,7 @@ func (b *Bridge) Lseek(_ <-chan struct{}, in *gofuse.LseekIn, out *gofuse.LseekO
 	if h == nil {
 		return gofuse.EBADF
 	}
-	r, err := h.file.Seek(background,
+	r, err := h.File.Seek(background,
 		&fop.SeekReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Whence: int(in.Whence)})
 	if err != nil {
 		return status(err)
@@ -429,23 +399,23 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	if src == nil || dst == nil {
 		return 0, gofuse.EBADF
 	}
-	if err := b.journal.admit(dst.node.gfid.Head()); err != nil {
+	if err := b.client.Admit(dst.node.gfid.Head()); err != nil {
 		return 0, status(err)
 	}
-	if from := src.node.newest(); from.Known() && from.Size <= contentWanted {
+	if from := src.node.Newest(); from.Known() && from.Size <= contentWanted {
 		return 0, gofuse.Status(syscall.EXDEV)
 	}
 	if err := b.beforeChange(dst.node, &in.InHeader); err != nil {
 		return 0, status(err)
 	}
 	defer b.end(dst.node, b.begin(dst.node), nil)
-	r, err := usable(src.file).CopyFileRange(background,
+	r, err := usable(src.File).CopyFileRange(background,
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
-			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.file))
+			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.File))
 	if err != nil {
 		return 0, status(err)
 	}
-	b.unsynced.add(dst.node.gfid)
+	b.client.DataChanged(dst.node.gfid)
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

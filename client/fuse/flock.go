@@ -69,12 +69,12 @@ func (f *flocks) release(owner, fh uint64, unlock func()) {
 // lk sends a request that changes locks through the file h, whose number is fh.
 func (h *fileHandle) lk(ctx context.Context, fh uint64, q *fop.LkReq) (*fop.LkReply, error) {
 	if !q.Flock {
-		return h.file.Lk(ctx, q)
+		return h.File.Lk(ctx, q)
 	}
 	begun := h.node.flocks.claim(uint64(q.Owner), fh)
-	r, err := h.file.Lk(ctx, q)
+	r, err := h.File.Lk(ctx, q)
 	if fop.Errno(err) == syscall.EAGAIN && h.node.flocks.claim(uint64(q.Owner), fh) != begun {
-		return h.file.Lk(ctx, q) // it may have overtaken a release that the kernel sent before it
+		return h.File.Lk(ctx, q) // it may have overtaken a release that the kernel sent before it
 	}
 	return r, err
 }
@@ -85,6 +85,6 @@ func (b *Bridge) releaseFlock(h *fileHandle, in *gofuse.ReleaseIn) {
 		q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: fop.LkOwner(in.LockOwner),
 			End: math.MaxInt64, Flock: true}
 		b.writeBack(h.node, lockHolder{in.LockOwner, true}, q)
-		h.file.Lk(background, q)
+		h.File.Lk(background, q)
 	})
 }

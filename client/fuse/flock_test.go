@@ -52,7 +52,7 @@ func newLockSite(t *testing.T) *lockSite {
 		t.Fatal(err)
 	}
 	s.lateLocks = lateLocks{brick, func(*fop.LkReq) {}, func(*fop.LkReq) {}}
-	s.b.top, s.n = &s.lateLocks, s.file(s.a, "f")
+	s.b.graph().Child, s.n = &s.lateLocks, s.file(s.a, "f")
 	for fh := range uint64(3) {
 		in := &gofuse.OpenIn{InHeader: gofuse.InHeader{NodeId: s.n.id, Unique: fh + 1}, Flags: syscall.O_RDWR}
 		s.ok(s.b.Open(nil, in, &gofuse.OpenOut{}))

@@ -40,8 +40,8 @@ func (f *laggingFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvRep
 func TestReadFromAnotherCopy(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "f")
-	l := &lagging{Xlator: s.b.top}
-	s.b.top = l
+	l := &lagging{Xlator: s.b.graph().Child}
+	s.b.graph().Child = l
 	h := header(s.a)
 	open := func() (kept bool) {
 		t.Helper()

@@ -43,13 +43,13 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: cmd, Type: lkTypes[in.Lk.Typ], Owner: fop.LkOwner(in.Owner),
 		PID: in.Lk.Pid, Start: in.Lk.Start, End: in.Lk.End, Flock: in.LkFlags&gofuse.LK_FLOCK != 0}
 	if cmd == fop.LkGet {
-		r, err := h.file.Lk(ctx, q)
+		r, err := h.File.Lk(ctx, q)
 		return r, status(err)
 	}
 	holder := lockHolder{in.Owner, q.Flock}
 	if q.Type != fop.LkWrite {
 		b.writeBack(h.node, holder, q)
-		if err := b.deliverWrites(h, &in.InHeader); err != nil {
+		if err := b.client.BeforeUnlock(&h.Handle); err != nil {
 			return nil, status(err)
 		}
 	}
@@ -67,21 +67,14 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		h.node.holds(holder, in.Fh, q)
 		b.lockGranted(h.node)
 		b.rememberLock(h.node, in.Fh, q)
-	case err != nil && q.Flock && cmd == fop.LkWait && !refusesIO(h.file): // it gave up what it had while it waited
+	case err != nil && q.Flock && cmd == fop.LkWait && !refusesIO(h.File): // it gave up what it had while it waited
 		none := *q
 		none.Type = fop.LkUnlock
 		b.rememberLock(h.node, in.Fh, &none)
 	case err == nil:
-		return r, gofuse.Status(b.losses.tellAtClose(h)) // the next holder will not see a write that was lost
+		return r, status(b.client.PeekLoss(&h.Handle)) // the next holder will not see a write that was lost
 	}
 	return r, status(err)
-}
-
-// deliverWrites is called before a lock is given up, since the next holder must see the file's writes. It fails if they
-// have not arrived, and the lock has to stay then.
-func (b *Bridge) deliverWrites(h *fileHandle, in *gofuse.InHeader) error {
-	b.awaitWrites(h, in)
-	return b.journal.admit(h.node.gfid.Head())
 }
 
 // mayEndLock reports whether a close may give up a lock: one of its process, or one that ends with the open file.
@@ -102,7 +95,7 @@ func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
 	if len(b.locks.Of(g, fh)) == 0 {
 		return nil
 	}
-	err := xlator.CheckLocks(background, h.file)
+	err := xlator.CheckLocks(background, h.File)
 	if fop.Errno(err) == syscall.EBADFD {
 		h.lostLock.Store(true)
 	}
@@ -125,7 +118,7 @@ func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
 // rememberLock keeps what a program did to its locks for the next process.
 func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
 	b.locks.Record(n.gfid, fh, q)
-	b.memory.setLocks(n.gfid, &b.locks)
+	b.memory.SetLocks(n.gfid, &b.locks)
 }
 
 // forgetLocks is for locks on n that went with a file or a process. drop takes them out of b.locks.
@@ -134,7 +127,7 @@ func (b *Bridge) forgetLocks(n *node, drop func()) {
 		return
 	}
 	drop()
-	b.memory.setLocks(n.gfid, &b.locks)
+	b.memory.SetLocks(n.gfid, &b.locks)
 }
 
 // holds is called when a program got the lock q through the file fh.

@@ -22,13 +22,12 @@ type holder struct {
 	*lockSite
 	fh            uint64
 	offline, lost atomic.Bool
-	buffered      []func(error)
 }
 
 func newHolder(t *testing.T, flags uint32, flock bool) *holder {
 	h := &holder{lockSite: newLockSite(t)}
 	h.fh = h.openAs(h.n, flags, 8)
-	h.File, h.b.file(h.fh).file = h.b.file(h.fh).file, h
+	h.File, h.b.file(h.fh).File = h.b.file(h.fh).File, h
 	if flock {
 		h.ok(h.flock(h.fh, 1))
 	} else {
@@ -48,29 +47,17 @@ func (h *holder) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 }
 
 func (h *holder) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
-	h.failWrites()
+	h.b.graph().failBuffered()
 	return h.File.Flush(ctx, q)
 }
 
 func (h *holder) Close() error { return h.File.Close() }
 
-// buffer acknowledges a write to the file, through any descriptor.
-func (h *holder) buffer(data string) {
-	h.buffered = append(h.buffered, h.b.laterWrite(h.n, &unsentChange{Kind: unsentWrite}, []byte(data))(h.n.gfid))
-}
-
-func (h *holder) failWrites() {
-	for _, done := range h.buffered {
-		done(syscall.ENOTCONN)
-	}
-	h.buffered = nil
-}
-
 // replayed reconnects, and returns the files once the replay is done.
 func (h *holder) replayed() string {
-	h.failWrites()
+	h.b.graph().failBuffered()
 	h.offline.Store(false)
-	for h.b.journal.await() != nil {
+	for fop.IsFenced(h.b.client.SyncFS()) {
 		time.Sleep(time.Millisecond)
 	}
 	return strings.Join(h.tree(h.a.gfid, ""), " ")
@@ -95,9 +82,9 @@ func (h *holder) ftruncate() gofuse.Status {
 func TestReplayUnderLock(t *testing.T) {
 	for lost, want := range map[bool]string{false: "f=ours", true: "f!=ours f="} {
 		h := newHolder(t, syscall.O_RDWR, false)
-		h.buffer("ours")
+		h.b.leaveWrite(h.n, 0, "ours")
 		h.lost.Store(lost)
-		if got := h.replayed(); got != want || h.b.losses.isUntold(h.n.gfid) != lost {
+		if got := h.replayed(); got != want || h.b.isUntold(h.n) != lost {
 			t.Errorf("lock lost: %v: the files are %q, want %q, and an error only if it was", lost, got, want)
 		}
 	}
@@ -118,7 +105,7 @@ func TestLockStaysWithUnsentWrites(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHolder(t, c.flags, c.flock)
-			h.buffer("ours")
+			h.b.leaveWrite(h.n, 0, "ours")
 			h.offline.Store(true)
 			if st := c.giveUp(h); !fop.IsFenced(syscall.Errno(st)) || len(h.b.locks.On(h.n.gfid)) == 0 {
 				t.Errorf("during the outage: %v, and the locks are %v", st, h.b.locks.On(h.n.gfid))
@@ -134,7 +121,7 @@ func TestLockStaysWithUnsentWrites(t *testing.T) {
 // A release cannot wait for an outage to end. Another program may have the lock by the time that the writes are sent.
 func TestReleaseWithUnsentWrites(t *testing.T) {
 	h := newHolder(t, syscall.O_RDWR, true)
-	h.buffer("ours")
+	h.b.leaveWrite(h.n, 0, "ours")
 	h.offline.Store(true)
 	h.release(h.fh, 1)
 	if got := h.replayed(); got != "f!=ours f=" {
@@ -144,7 +131,7 @@ func TestReleaseWithUnsentWrites(t *testing.T) {
 
 func TestUnlockReportsLostWrite(t *testing.T) {
 	h := newHolder(t, syscall.O_RDWR, false)
-	h.b.lose(&unsentChange{GFID: h.n.gfid}, syscall.EIO)
+	h.b.lose(h.n, syscall.EIO)
 	if st := h.setLock(syscall.F_UNLCK); st != gofuse.EIO {
 		t.Errorf("unlock: %v, want EIO", st)
 	}

@@ -30,7 +30,7 @@ func TestLossReachesWriters(t *testing.T) {
 	one, two, reader := s.openAs(n, syscall.O_WRONLY, 2), s.openAs(n, syscall.O_RDWR, 4), s.openAs(n, 0, 6)
 	flush := func(fh uint64) gofuse.Status { return s.b.Flush(nil, &gofuse.FlushIn{InHeader: header(n), Fh: fh}) }
 	fsync := func(fh uint64) gofuse.Status { return s.b.Fsync(nil, &gofuse.FsyncIn{InHeader: header(n), Fh: fh}) }
-	s.b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+	s.b.lose(n, syscall.EIO)
 	got := [...]gofuse.Status{flush(reader), flush(one), fsync(one), fsync(one), flush(one), fsync(two),
 		fsync(s.openAs(n, syscall.O_WRONLY, 8))}
 	if want := [...]gofuse.Status{0, gofuse.EIO, gofuse.EIO, 0, 0, gofuse.EIO, 0}; got != want {
@@ -43,7 +43,7 @@ func TestLossToldByClose(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "f")
 	fh := s.openAs(n, syscall.O_WRONLY, 2)
-	s.b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+	s.b.lose(n, syscall.EIO)
 	if st := s.b.Flush(nil, &gofuse.FlushIn{InHeader: header(n), Fh: fh}); st != gofuse.EIO {
 		t.Errorf("close: %v", st)
 	}
@@ -56,7 +56,7 @@ func TestLossOutlivesNode(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "new")
 	s.mknod(s.a, "old")
-	s.b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+	s.b.lose(n, syscall.EIO)
 	s.b.Forget(n.id, 2)
 	h := header(s.a)
 	s.ok(s.b.Lookup(nil, &h, "new", &gofuse.EntryOut{}))
@@ -72,7 +72,7 @@ func TestFailedCloseUnlocks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.b.top = l
+	s.b.graph().Child = l
 	n := s.file(s.a, "f")
 	one, two := s.openAs(n, syscall.O_RDWR, 2), s.openAs(n, syscall.O_RDWR, 4)
 	lock := func(fh, owner uint64) gofuse.Status {
@@ -80,7 +80,7 @@ func TestFailedCloseUnlocks(t *testing.T) {
 			Lk: gofuse.FileLock{Typ: syscall.F_WRLCK, End: math.MaxInt64}})
 	}
 	s.ok(lock(one, 1))
-	s.b.lose(&unsentChange{GFID: n.gfid}, syscall.EIO)
+	s.b.lose(n, syscall.EIO)
 	s.b.Flush(nil, &gofuse.FlushIn{InHeader: header(n), Fh: one, LockOwner: 1}) // a child has it open, too
 	if st := lock(two, 2); !st.Ok() {
 		t.Errorf("after its holder closed the file, the lock is still there: %v", st)
@@ -109,7 +109,7 @@ func TestLostChangeIsNotShown(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "f")
 	l := &loses{Xlator: s.top}
-	s.b.top = l
+	s.b.graph().Child = l
 	in := &gofuse.SetAttrIn{}
 	in.InHeader, in.Valid, in.Mode = header(n), gofuse.FATTR_MODE, 0o600
 	s.ok(s.b.SetAttr(nil, in, &gofuse.AttrOut{}))
@@ -126,7 +126,7 @@ func TestLostChangeIsNotShown(t *testing.T) {
 func TestLossOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
 	node, fh := s.create("f", syscall.O_RDWR)
-	s.lose(&unsentChange{GFID: s.nodes.get(node).gfid}, syscall.ENOSPC)
+	s.lose(s.nodes.get(node), syscall.ENOSPC)
 	s.next()
 	for _, want := range []syscall.Errno{syscall.ENOSPC, 0} {
 		s.next()
@@ -134,4 +134,19 @@ func TestLossOutlivesProcess(t *testing.T) {
 			t.Errorf("fsync: %v, want %v", st, gofuse.Status(want))
 		}
 	}
+}
+
+// A file that lost a write takes no other one's place before a program has heard of that.
+func TestLostSource(t *testing.T) {
+	s := newSite(t)
+	file := s.file(s.a, "new")
+	s.mknod(s.a, "old")
+	s.b.lose(file, syscall.EIO)
+	rename := func() gofuse.Status {
+		return s.b.Rename(nil, &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}, "new", "old")
+	}
+	if st := rename(); st != gofuse.EIO {
+		t.Errorf("a rename of the file: %v, want EIO", st)
+	}
+	s.ok(rename())
 }

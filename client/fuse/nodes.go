@@ -8,6 +8,7 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -32,6 +33,7 @@ import (
 //	one    data: its version   learn, wrote                             when learn, or a read, sees another version
 //	mixed  mixed is set        when another version is seen             when an open, or a lock, drops it (renew)
 type node struct {
+	recovery.Inode
 	id   uint64
 	gfid fop.GFID
 
@@ -51,10 +53,8 @@ type node struct {
 	changes atomic.Uint64
 	clock   *atomic.Uint64 // nodeTable.clock
 
-	parent  atomic.Pointer[knownParent] // of a directory; nil: not known
-	name    atomic.Pointer[entry]       // see lastName
-	flushed uint64                      // journal.last when it was last closed; guarded by journal.mu
-	flocks  flocks
+	parent atomic.Pointer[knownParent] // of a directory; nil: not known
+	flocks flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool
@@ -71,9 +71,6 @@ type node struct {
 	renewing sync.Mutex
 	// accessing is held while the time of a read is written to the bricks. It is taken before accessSet.mu.
 	accessing sync.Mutex
-	// buffered is held shared by each write from its acknowledgement until its outcome is known. It guards no data: a
-	// close takes it exclusively in order to wait for them. Writes never wait for it.
-	buffered sync.RWMutex
 
 	mu      sync.Mutex
 	data    dataVersion              // what the kernel's cached data is of
@@ -91,9 +88,7 @@ type node struct {
 	iattAt  time.Time // when iatt was set
 	// expires is when the attribute timeout of a directory's last complete attributes ends. It is zero if iatt is known
 	// to lack a change.
-	expires time.Time
-	// unlinked: this mount took its last name. What still has it open gets iatt once no brick has it any more.
-	unlinked bool
+	expires  time.Time
 	sentBack []uint32 // the threads that needsNewLookup has refused
 }
 
@@ -306,8 +301,8 @@ func (n *node) version() dataVersion {
 	return n.data
 }
 
-// newest returns the newest attributes that are known; another client may have changed them.
-func (n *node) newest() fop.Iatt {
+// Newest returns the newest attributes that are known; another client may have changed them.
+func (n *node) Newest() fop.Iatt {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.iatt
@@ -357,6 +352,7 @@ type nodeTable struct {
 func (t *nodeTable) init(root fop.GFID, most int) {
 	t.most, t.crowded = most, make(chan struct{}, 1)
 	n := &node{id: gofuse.FUSE_ROOT_ID, gfid: root, lookups: 1, clock: &t.clock}
+	n.Init(n.gfid, n)
 	t.byID = map[uint64]*node{n.id: n}
 	t.renumbered = map[fop.GFID]*node{root: n}
 }
@@ -430,6 +426,7 @@ func (t *nodeTable) add(gfid fop.GFID) *node {
 		id++
 	}
 	n := &node{id: id, gfid: gfid, clock: &t.clock}
+	n.Init(n.gfid, n)
 	t.byID[id] = n
 	t.countAdded()
 	if id != gfid.Head() {
@@ -459,7 +456,7 @@ func (t *nodeTable) forget(id, count uint64) *node {
 // Forget is the kernel dropping an inode from its cache.
 func (b *Bridge) Forget(id, count uint64) {
 	if n := b.nodes.forget(id, count); n != nil {
-		b.unsynced.forgotten(n)
+		b.client.Forget(&n.Inode)
 		b.notices.addForgotten(n.gfid)
 	}
 }

@@ -141,15 +141,13 @@ func (q *noticeQueue) take() (forgets []fop.GFID, invalid map[fop.GFID]struct{})
 
 // event is told by the translators below, and must not block.
 func (b *Bridge) event(e xlator.Event) {
-	switch e.Kind {
-	case xlator.Rollback:
-		b.rolledBack(anyInode)
-	case xlator.Invalidate:
-		if n := b.nodes.find(e.GFID); n != nil {
-			n.stale()
-			n.mixed.Store(true) // an open, or a lock, does not wait for the notice
-			b.notices.addInvalid(e.GFID)
-		}
+	if e.Kind != xlator.Invalidate {
+		return
+	}
+	if n := b.nodes.find(e.GFID); n != nil {
+		n.stale()
+		n.mixed.Store(true) // an open, or a lock, does not wait for the notice
+		b.notices.addInvalid(e.GFID)
 	}
 }
 

@@ -1,18 +1,17 @@
 package fuse
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -25,18 +24,8 @@ import (
 //   - Node ids are found again on the bricks (Bridge.nodeOf).
 //   - The kernel sends the requests again that were not answered. The bricks may have done them already.
 //
-// Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
-//
-//	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it
-//	link                            the same, with the GFID of the file that gets the name
-//	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (takenAgain)
-//	rename                          what the two names refer to shows how far it came (renamedBefore)
-//	rename with RENAME_EXCHANGE     what the names were before is kept in Memory (exchangedBefore)
-//	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier process came (renameWhiteout)
-//	setxattr with XATTR_CREATE      EEXIST is a success if the value is the same
-//	removexattr                     ENODATA is a success
-//	write to the end of a file      the data is looked for first (appendedBefore)
-//	open, opendir                   what the earlier process opened is closed first (closeUnanswered)
+// Package recovery sees to it that such a request takes effect once (client/recovery/repeat.go). For an open or
+// opendir, what the earlier process opened is closed first (closeUnanswered).
 //
 // The kernel does not send the kinds of fallocate(2) that move data.
 
@@ -46,7 +35,7 @@ const resentBit = 1 << 63
 
 // unopened is a file or directory that an earlier process had open, and that is not open again yet.
 type unopened struct {
-	record
+	recovery.Opened
 	opening sync.Mutex
 }
 
@@ -73,17 +62,16 @@ func (l *unopenedTable) drop(number uint64) {
 func (b *Bridge) takeOver() {
 	b.resumed = true
 	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
-	open, locks := b.memory.left()
+	open, locks := b.memory.Left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
-		b.unopened.numbers[r.gfid] = append(b.unopened.numbers[r.gfid], r.number)
-		b.unopened.left[r.number] = &unopened{record: r}
+		b.unopened.numbers[r.GFID] = append(b.unopened.numbers[r.GFID], r.Number)
+		b.unopened.left[r.Number] = &unopened{Opened: r}
 	}
-	for _, r := range locks {
-		b.locks.Record(r.gfid, r.number, &r.lock)
-	}
-	for g, errno := range b.memory.untold() {
-		b.losses.add(g, errno)
+	for g, held := range locks {
+		for _, l := range held {
+			b.locks.Record(g, l.Handle, &l.LkReq)
+		}
 	}
 }
 
@@ -101,7 +89,7 @@ func (b *Bridge) reopenAll() {
 		b.unopened.mu.Lock()
 		var first, then []uint64
 		for number, l := range b.unopened.left {
-			if len(b.locks.Of(l.gfid, number)) > 0 {
+			if len(b.locks.Of(l.GFID, number)) > 0 {
 				first = append(first, number)
 			} else {
 				then = append(then, number)
@@ -150,10 +138,10 @@ func (b *Bridge) reopenOf(g fop.GFID) {
 		b.reopen(number)
 	}
 	if h := b.files.find(func(h *fileHandle) bool {
-		return h.node.gfid == g && h.flags&flagMade != 0 && h.borrowed.TryRLock()
+		return h.node.gfid == g && h.Flags&flagMade != 0 && h.borrowed.TryRLock()
 	}); h != nil {
 		defer h.borrowed.RUnlock()
-		h.file.Flush(background, &fop.FlushReq{Req: fop.Req{Caller: &fop.Caller{}}}) // any use opens it
+		h.File.Flush(background, &fop.FlushReq{Req: fop.Req{Caller: &fop.Caller{}}}) // any use opens it
 	}
 }
 
@@ -169,12 +157,12 @@ func (b *Bridge) reopen(number uint64) error {
 	if b.unopened.get(number) != l {
 		return nil
 	}
-	n, held := b.nodes.ensure(l.gfid), b.journal.admit(l.gfid.Head())
+	n, held := b.nodes.ensure(l.GFID), b.client.Admit(l.GFID.Head())
 	// An inode that does not exist may still be waiting for the replay to create it.
 	isTooEarly := func(err error) bool { return fop.IsDown(err) || fop.IsGone(err) && held != nil }
 	q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}} // the program that opened it was let in
-	if l.kind == recordDir {
-		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.gfid})
+	if l.IsDir {
+		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.GFID})
 		if isTooEarly(err) {
 			return cmp.Or(held, err)
 		}
@@ -187,13 +175,15 @@ func (b *Bridge) reopen(number uint64) error {
 			return cmp.Or(held, err)
 		}
 		if err != nil {
-			b.log.Warn("cannot recover an open file", "gfid", l.gfid.String(), "reason", err)
+			b.log.Warn("cannot recover an open file", "gfid", l.GFID.String(), "reason", err)
 			f = lostFile{err} // the program gets the error at the next use
 		}
-		n.mapsWith(l.flags)
+		n.mapsWith(l.Flags)
 		n.cached.Store(true) // the kernel may have pages from the last process
 		n.mixed.Store(true)  // of any version
-		b.files.put(number, &fileHandle{node: n, file: f, flags: l.flags, uncached: b.goesPast(l.flags)})
+		h := newHandle(n, f, l.Flags)
+		h.uncached = b.goesPast(l.Flags)
+		b.files.put(number, h)
 	}
 	b.unopened.drop(number)
 	return nil
@@ -201,25 +191,25 @@ func (b *Bridge) reopen(number uint64) error {
 
 // reopenFile opens a file and reclaims its locks.
 func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error) {
-	open := &fop.OpenReq{Req: q, GFID: l.gfid, Flags: b.openFlags(l.flags)}
+	open := &fop.OpenReq{Req: q, GFID: l.GFID, Flags: b.openFlags(l.Flags)}
 	r, err := b.top.Open(background, open)
 	if err != nil {
 		return nil, err
 	}
-	held := b.locks.Of(l.gfid, l.number)
+	held := b.locks.Of(l.GFID, l.Number)
 	if err := xlator.ReclaimLocks(background, r.File, held); err != nil {
 		r.File.Close()
 		if fop.IsDown(err) {
 			return nil, err
 		}
-		b.log.Warn("a lock on an open file was lost", "gfid", l.gfid.String(), "reason", err)
+		b.log.Warn("a lock on an open file was lost", "gfid", l.GFID.String(), "reason", err)
 		if r, err = b.top.Open(background, open); err != nil {
 			return nil, err
 		}
-		r.File = &lostLocksFile{File: r.File, isHeld: func() bool { return len(b.locks.Of(l.gfid, l.number)) > 0 }}
+		r.File = &lostLocksFile{File: r.File, isHeld: func() bool { return len(b.locks.Of(l.GFID, l.Number)) > 0 }}
 	}
 	for _, k := range held {
-		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.number, &k)
+		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.Number, &k)
 		if !k.Flock {
 			n.locked.Store(true)
 		}
@@ -234,7 +224,7 @@ func (b *Bridge) file(number uint64) *fileHandle {
 	}
 	if l := b.unopened.get(number); l != nil {
 		if err := b.reopen(number); err != nil {
-			return &fileHandle{node: b.nodes.ensure(l.gfid), file: lostFile{err}, flags: l.flags}
+			return newHandle(b.nodes.ensure(l.GFID), lostFile{err}, l.Flags)
 		}
 	}
 	return b.files.get(number)
@@ -247,7 +237,7 @@ func (b *Bridge) dir(number uint64) *dirHandle {
 	}
 	if l := b.unopened.get(number); l != nil {
 		if err := b.reopen(number); err != nil {
-			return &dirHandle{node: b.nodes.ensure(l.gfid), dir: lostDir{err}}
+			return &dirHandle{node: b.nodes.ensure(l.GFID), dir: lostDir{err}}
 		}
 	}
 	return b.dirs.get(number)
@@ -268,177 +258,32 @@ func (b *Bridge) closeUnanswered(h *gofuse.InHeader) {
 // newGFID returns the GFID for what a request makes. If an earlier process may have made it already, the GFID is the
 // same.
 func (b *Bridge) newGFID(h *gofuse.InHeader) fop.GFID {
-	return b.memory.gfid(h.Unique &^ resentBit)
+	return b.client.NewGFID(attemptOf(h))
 }
 
 // resent reports whether an earlier attempt, perhaps by an earlier process, may have carried out the request.
 func resent(h *gofuse.InHeader) bool { return h.Unique&resentBit != 0 }
 
-// lookup asks for what a name refers to, on behalf of a request.
-func (b *Bridge) lookup(h *gofuse.InHeader, at entry) (fop.Iatt, error) {
-	r, err := b.top.Lookup(background, &fop.LookupReq{Req: b.req(h), Parent: at.dir.gfid, Name: at.name})
-	if err != nil {
-		return fop.Iatt{}, err
-	}
-	return r.Iatt, nil
+// attemptOf identifies this attempt at a request.
+func attemptOf(h *gofuse.InHeader) recovery.Attempt {
+	return recovery.Attempt{Request: h.Unique &^ resentBit, Repeated: resent(h)}
 }
 
-// refersTo reports whether a request was sent again, and the name refers to the inode g.
-func (b *Bridge) refersTo(h *gofuse.InHeader, at entry, g fop.GFID) bool {
-	if !resent(h) {
-		return false
+// named returns the inode that the kernel last reached by a name in the directory with the node id dir, or zero. A
+// rename's request has only the name, but the kernel has just looked that up.
+func (t *nodeTable) named(dir uint64, name string) (g fop.GFID) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if t.byID[dir] == nil {
+		return g
 	}
-	iatt, err := b.lookup(h, at)
-	return err == nil && iatt.GFID == g
-}
-
-// decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
-// made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
-// again is fop.DecideReq.Again. It returns false if they could not agree.
-func (b *Bridge) decideNames(dir fop.GFID, again string) bool {
-	_, err := b.top.Decide(background, &fop.DecideReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
-		Again: again, What: fop.DecideNames})
-	return !fop.IsDown(err)
-}
-
-// mayBeMade reports whether err may mean that an earlier process has made the name. Distribution answers ENOTCONN when
-// it finds the very inode that it is to make.
-func mayBeMade(err error) bool { return fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) }
-
-// madeBefore answers a request that was sent again and failed since the name exists: if that is what it was to make, it
-// succeeded.
-func (b *Bridge) madeBefore(h *gofuse.InHeader, at entry, g fop.GFID, err error) (*fop.EntryReply, error) {
-	if !resent(h) || !mayBeMade(err) {
-		return nil, err
-	}
-	iatt, lerr := b.lookup(h, at)
-	if isTransient(lerr) {
-		return nil, lerr
-	}
-	if lerr != nil || iatt.GFID != g {
-		return nil, err
-	}
-	return &fop.EntryReply{Iatt: iatt}, nil
-}
-
-// removedBefore answers a request that was sent again and found nothing to remove: the kernel knew the name.
-func removedBefore(h *gofuse.InHeader, err error) bool {
-	return resent(h) && fop.Errno(err) == syscall.ENOENT
-}
-
-// takenAgain reports whether an earlier attempt has removed a name, and another client has used it since. Repeating the
-// request would remove the other client's file.
-func (b *Bridge) takenAgain(h *gofuse.InHeader, at entry) (bool, error) {
-	if !resent(h) {
-		return false, nil
-	}
-	iatt, err := b.lookup(h, at)
-	return err == nil && !b.kernelKnows(iatt.GFID), unlessGone(err)
-}
-
-// kernelKnows reports whether the kernel has an inode in its cache, as it does any that is being removed or renamed.
-func (b *Bridge) kernelKnows(g fop.GFID) bool { return b.invalidateAttrs(g.Head()) }
-
-// rememberSource records which inode a paused rename is about. The request has only its name, but the kernel has just
-// looked that up.
-func (b *Bridge) rememberSource(h *gofuse.InHeader, name string) {
-	if _, known := b.memory.exchange(h.Unique); known {
-		return
-	}
-	var source *node
-	b.nodes.mu.RLock()
-	for _, n := range b.nodes.byID {
-		at := n.lastName()
-		if at != nil && at.dir.id == h.NodeId && at.name == name && !n.isUnlinked() &&
-			(source == nil || n.used > source.used) {
-			source = n
+	at, used := fop.Link{Parent: t.byID[dir].gfid, Name: name}, uint64(0)
+	for _, n := range t.byID {
+		if n.Name() == at && !n.IsUnlinked() && n.used >= used {
+			g, used = n.gfid, n.used
 		}
 	}
-	b.nodes.mu.RUnlock()
-	if source != nil {
-		b.memory.setExchange(h.Unique, [2]fop.GFID{source.gfid})
-	}
-}
-
-// renamedBefore finds out what an earlier attempt at a rename has achieved. If done is false, it has to be repeated.
-func (b *Bridge) renamedBefore(h *gofuse.InHeader, from, to entry) (st gofuse.Status, done bool) {
-	if !resent(h) {
-		return gofuse.OK, false
-	}
-	source, sourceErr := b.lookup(h, from)
-	target, targetErr := b.lookup(h, to)
-	switch err := cmp.Or(unlessGone(sourceErr), unlessGone(targetErr)); {
-	case err != nil:
-		return status(err), true
-	case sourceErr != nil || !b.kernelKnows(source.GFID):
-		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
-		// programs that share a queue in this way rely on only one of them succeeding.
-		if was, known := b.memory.exchange(h.Unique &^ resentBit); known && was[0] != target.GFID {
-			return gofuse.ENOENT, true
-		}
-		return status(targetErr), true
-	case source.GFID == target.GFID && !source.IsDir():
-		// A rename across subvolumes was interrupted, and another one would leave both names. This cannot be what the
-		// program asked for, since the kernel sends no rename between two names of one file.
-		return b.Unlink(nil, h, from.name), true
-	}
-	return gofuse.OK, false
-}
-
-// exchangedBefore reports whether an earlier process exchanged two names. Both exist before and after it, so doing it
-// again would undo it. What they refer to before the exchange is therefore kept for the next process.
-func (b *Bridge) exchangedBefore(h *gofuse.InHeader, one, other entry) (bool, error) {
-	first, err := b.lookup(h, one)
-	if err != nil {
-		return false, err
-	}
-	second, err := b.lookup(h, other)
-	if err != nil {
-		return false, err
-	}
-	now, request := [2]fop.GFID{first.GFID, second.GFID}, h.Unique&^resentBit
-	if was, ok := b.memory.exchange(request); ok {
-		// Another client may have replaced one of the files since.
-		return now[0] == was[1] || now[1] == was[0], nil
-	}
-	b.memory.setExchange(request, now)
-	return false, nil
-}
-
-// appendedBefore returns how many of some consecutive records an earlier attempt has appended to the file g. They are
-// then at end, where the file ended as far as we knew, or beyond it if other machines append too. If another machine
-// has appended the very same bytes in the meantime, they are mistaken for ours.
-func (b *Bridge) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done int, err error) {
-	q := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
-	// The attempt may have reached some replicas only, and what we read has to be what healing will keep.
-	_, err = b.top.Decide(background, &fop.DecideReq{Req: q, GFID: g, What: fop.DecideAttributes})
-	if fop.IsDown(err) {
-		return 0, err
-	}
-	r, err := b.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
-	if err != nil {
-		return 0, unlessGone(err)
-	}
-	defer r.File.Close()
-	buf, kept := make([]byte, 2*maxRequest), 0 // the kept bytes may be the beginning of a record
-	for {
-		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:maxRequest]})
-		if err != nil || got.N == 0 {
-			return done, err
-		}
-		rest := buf[:kept+got.N]
-		for {
-			_, after, found := bytes.Cut(rest, records[done])
-			if !found {
-				break
-			}
-			if rest, done = after, done+1; done == len(records) {
-				return done, nil
-			}
-		}
-		end += int64(got.N)
-		kept = copy(buf, rest[max(0, len(rest)-len(records[done])+1):])
-	}
+	return g
 }
 
 // lostFile is a file that could not be opened again.
@@ -480,13 +325,12 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	b.lastPageAtRisk = mayLoseLastPage(o)
 	opts, _ := b.protocol(o)
 	b.takeOver()
-	b.inheritJournal()
-	m := &Mount{dir: dir, dev: b.memory.dev()}
+	b.client.Resume()
+	m := &Mount{dir: dir, dev: b.memory.Dev()}
 	var err error
 	if m.device, err = resume(file, b, opts); err != nil {
 		return nil, fmt.Errorf("resuming the mount on %s: %w", dir, err)
 	}
 	b.lists.Go(b.reopenAll)
-	b.lists.Go(b.retrySyncInherited)
 	return m, nil
 }

@@ -3,18 +3,21 @@ package fuse
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 )
 
 // survivor is a mount without a kernel: the test makes its requests, and its processes die when next is called.
@@ -23,7 +26,8 @@ type survivor struct {
 	t       *testing.T
 	top     *brick
 	memfd   *os.File
-	asked   uint64 // the number of the last request
+	logger  *slog.Logger // for the next process
+	asked   uint64       // the number of the last request
 }
 
 // brick is one in memory that can be away.
@@ -74,7 +78,7 @@ func newSurvivor(t *testing.T) *survivor {
 		t.Fatal(err)
 	}
 	s := &survivor{t: t, top: &brick{Pass: xlator.Pass{Child: top}}}
-	if s.memfd, err = NewMemory(); err != nil {
+	if s.memfd, err = recovery.NewMemory(); err != nil {
 		t.Fatal(err)
 	}
 	s.start()
@@ -88,23 +92,27 @@ func newSurvivor(t *testing.T) *survivor {
 }
 
 func (s *survivor) start() {
-	m, err := OpenMemory(s.memfd)
+	m, err := recovery.OpenMemory(s.memfd)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	opts := DefaultOptions()
-	opts.Memory = m
-	s.Bridge = New(s.top, opts)
+	opts.Memory, opts.Log = m, s.logger
+	s.Bridge = New(&testGraph{Pass: xlator.Pass{Child: s.top}}, opts)
 	s.takeOver()
 }
 
 // next has another process go on after the last one died. What that had open is open on the brick.
 func (s *survivor) next() {
+	s.die()
+	s.start()
+}
+
+func (s *survivor) die() {
 	s.files.clear()
 	s.dirs.clear()
 	s.Bridge.Close()
 	s.memory.Close()
-	s.start()
 }
 
 // ask returns the head of a new request about a node.
@@ -311,7 +319,8 @@ func TestLocksRecorded(t *testing.T) {
 			wg.Go(func() { s.SetLk(nil, q) })
 		}
 		wg.Wait()
-		_, recorded := s.memory.left()
+		_, all := s.memory.Left()
+		recorded := all[s.nodes.get(node).gfid]
 		if want := programs * int(1-round%2); len(recorded) != want {
 			t.Fatalf("%d locks are recorded, want %d", len(recorded), want)
 		}
@@ -390,4 +399,21 @@ func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, erro
 		return nil, syscall.ENOLCK
 	}
 	return f.File.Lk(ctx, q)
+}
+
+// In a distributed volume the last process may have died in a rename, when the file had both names.
+func TestResentRenameCutShort(t *testing.T) {
+	s := newSite(t)
+	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
+	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.z.id}
+	in.Unique |= resentBit
+	s.ok(s.b.Rename(nil, in, "old", "new"))
+	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
+	if err != nil || r.Iatt.Nlink != 1 {
+		t.Errorf("the new name is not the only one: %+v, %v", r, err)
+	}
 }

@@ -124,7 +124,7 @@ func TestACLThatCannotBeRead(t *testing.T) {
 		s := newSite(t)
 		h := stranger(t, s.file(s.a, "f"))
 		s.shutOut(h, anyone())
-		s.b.top = &failsOnce{s.b.top, failure}
+		s.b.graph().Child = &failsOnce{s.b.graph().Child, failure}
 		for _, want := range []syscall.Errno{failure, syscall.EACCES} {
 			if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.Status(want) {
 				t.Errorf("open: %v, want %v", st, want)
@@ -162,7 +162,7 @@ func TestWriteKeepsAnothersMode(t *testing.T) {
 		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, WriteFlags: gofuse.WRITE_KILL_SUIDGID},
 			[]byte("data"))
 		s.ok(st)
-		if got := n.newest().Mode; got != want {
+		if got := n.Newest().Mode; got != want {
 			t.Errorf("after chmod %o and a write the mode is %o, want %o", theirs, got, want)
 		}
 	}

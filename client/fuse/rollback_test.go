@@ -12,6 +12,7 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -28,9 +29,9 @@ func TestRollbackOfDirectories(t *testing.T) {
 	s.mknod(s.a, "unsynced")
 	s.mknod(s.z, "synced")
 	s.ok(s.fsyncDir(s.z))
-	s.b.rolledBack(anyInode)
-	got := [...]gofuse.Status{s.fsyncDir(s.a), s.fsyncDir(s.a), s.fsyncDir(s.z), status(s.b.syncFS()),
-		status(s.b.syncFS())}
+	s.b.graph().rollBack()
+	got := [...]gofuse.Status{s.fsyncDir(s.a), s.fsyncDir(s.a), s.fsyncDir(s.z), status(s.b.client.SyncFS()),
+		status(s.b.client.SyncFS())}
 	if want := [...]gofuse.Status{gofuse.EIO, 0, 0, gofuse.EIO, 0}; got != want {
 		t.Errorf("programs are told %v, want %v", got, want)
 	}
@@ -39,10 +40,10 @@ func TestRollbackOfDirectories(t *testing.T) {
 func TestRollbackSparesWhatIsSynced(t *testing.T) {
 	s := newSite(t)
 	s.mknod(s.a, "f")
-	s.ok(status(s.b.syncFS()))
-	s.b.rolledBack(anyInode)
+	s.ok(status(s.b.client.SyncFS()))
+	s.b.graph().rollBack()
 	s.ok(s.fsyncDir(s.a))
-	s.ok(status(s.b.syncFS()))
+	s.ok(status(s.b.client.SyncFS()))
 }
 
 // datasyncs notes for each sync of a file whether it is for the data only.
@@ -62,8 +63,8 @@ func TestFdatasyncAfterChmod(t *testing.T) {
 	n := s.file(s.a, "f")
 	fdatasync := &gofuse.FsyncIn{InHeader: header(n), Fh: s.openAs(n, syscall.O_RDWR, 2), FsyncFlags: 1}
 	h := s.b.file(fdatasync.Fh)
-	file := &datasyncs{File: h.file}
-	h.file = file
+	file := &datasyncs{File: h.File}
+	h.File = file
 	s.ok(s.b.Fsync(nil, fdatasync))
 	chmod := &gofuse.SetAttrIn{}
 	chmod.InHeader, chmod.Valid, chmod.Mode = header(n), gofuse.FATTR_MODE, 0o600
@@ -79,15 +80,15 @@ func TestFdatasyncAfterChmod(t *testing.T) {
 func TestRollbackOfReplayedChange(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "f")
-	s.ok(status(s.b.syncFS()))
-	s.leave(unsentChange{Kind: unsentWrite}, n.gfid, "ours")
+	s.ok(status(s.b.client.SyncFS()))
+	s.b.leaveWrite(n, 0, "ours")
 	s.b.Forget(n.id, 2)
 	if s.b.nodes.find(n.gfid) != nil {
 		t.Fatal("the file is not forgotten")
 	}
 	s.b.sendUnsent()
-	s.b.rolledBack(anyInode)
-	if err := s.b.syncFS(); fop.Errno(err) != syscall.EIO {
+	s.b.graph().rollBack()
+	if err := s.b.client.SyncFS(); fop.Errno(err) != syscall.EIO {
 		t.Errorf("syncfs: %v, want EIO", err)
 	}
 }
@@ -95,11 +96,11 @@ func TestRollbackOfReplayedChange(t *testing.T) {
 // syncfs reports a power loss once, in whichever process of the mount.
 func TestRollbackOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
-	s.unsynced.add(fop.GFID{})
-	s.rolledBack(anyInode)
+	s.client.DataChanged(fop.GFID{})
+	s.graph().rollBack()
 	for _, want := range []syscall.Errno{syscall.EIO, 0} {
 		s.next()
-		if err := s.syncFS(); fop.Errno(err) != want {
+		if err := s.client.SyncFS(); fop.Errno(err) != want {
 			t.Errorf("syncfs: %v, want %v", err, want)
 		}
 	}
@@ -127,9 +128,10 @@ func (s *survivor) save(name string) (node uint64) {
 func TestRollbackOfForgottenFile(t *testing.T) {
 	s := newSurvivor(t)
 	var log strings.Builder
-	s.log = slog.New(slog.NewTextHandler(&log, nil))
+	s.logger = slog.New(slog.NewTextHandler(&log, nil))
+	s.next()
 	s.Forget(s.save("f"), 1)
-	s.rolledBack(anyInode)
+	s.graph().rollBack()
 	if st := s.fsync("f"); st != gofuse.EIO || !strings.Contains(log.String(), "path=/f ") {
 		t.Errorf("fsync: %v, want EIO, and the path in the log:\n%s", st, &log)
 	}
@@ -142,8 +144,8 @@ func TestRollbackOfOldChange(t *testing.T) {
 			s := newSurvivor(t)
 			s.save("f")
 			s.top.away.Store(offline)
-			time.Sleep(5*syncPeriod + time.Second)
-			s.rolledBack(anyInode)
+			time.Sleep(5*time.Minute + time.Second)
+			s.graph().rollBack()
 			s.top.away.Store(false)
 			if st := s.fsync("f"); st != want {
 				t.Errorf("offline %v: fsync: %v, want %v", offline, st, want)
@@ -163,7 +165,7 @@ func TestRollbackOfInheritedChange(t *testing.T) {
 		s.next()
 		s.top.degraded.Store(c.degraded)
 		s.top.exhausted.Store(c.exhausted)
-		err := s.syncFS()
+		err := s.client.SyncFS()
 		s.top.exhausted.Store(false)
 		s.save("new")
 		s.memory.SetCrashNumber("b", 1, true)
@@ -181,9 +183,9 @@ func TestInheritedFileKeepsNoOtherUnsynced(t *testing.T) {
 	s.save("new")
 	s.top.degraded.Store(true)
 	s.top.exhausted.Store(true)
-	err := s.syncFS()
+	err := s.client.SyncFS()
 	s.top.exhausted.Store(false)
-	s.rolledBack(anyInode)
+	s.graph().rollBack()
 	if f, other := s.fsync("f"), s.fsync("new"); err == nil || f != gofuse.EIO || !other.Ok() {
 		t.Errorf("syncfs: %v; fsync of the file that it failed for: %v, and of another: %v", err, f, other)
 	}
@@ -193,32 +195,15 @@ func TestInheritedFileKeepsNoOtherUnsynced(t *testing.T) {
 func TestCrashWaitsForABridge(t *testing.T) {
 	s := newSurvivor(t)
 	s.save("f")
-	s.memory.watchCrashes(nil)
-	s.memory.SetCrashNumber("b", 1, true)
-	s.next()
+	s.die()
+	m, err := recovery.OpenMemory(s.memfd)
+	s.ok("open the memory", status(err))
+	m.SetCrashNumber("b", 1, true)
+	m.Close()
+	s.start()
 	s.save("later")
 	s.next()
 	if f, later := s.fsync("f"), s.fsync("later"); f != gofuse.EIO || !later.Ok() {
 		t.Errorf("fsync: %v, want EIO; of a file from after the crash: %v", f, later)
-	}
-}
-
-// A list that no sync shortens keeps the open files, and remembers that it is incomplete.
-func TestUnsyncedListIsBounded(t *testing.T) {
-	m, open := privateMemory(), fop.NewGFID()
-	defer m.Close()
-	m.remember(record{kind: recordFile, gfid: open})
-	var l unsyncedList
-	l.init(m)
-	l.add(open)
-	for range mostUnsynced {
-		l.add(fop.NewGFID())
-	}
-	all, _ := l.find(anyInode)
-	if len(all) >= mostUnsynced || len(m.unsynced()) != len(all) || len(l.crowded) == 0 {
-		t.Errorf("%d inodes, %d records, %d requests for a sync", len(all), len(m.unsynced()), len(l.crowded))
-	}
-	if !slices.Contains(all, open) || !slices.Contains(all, fop.GFID{}) {
-		t.Error("the open file or the zero GFID is missing")
 	}
 }

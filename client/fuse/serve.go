@@ -2,18 +2,20 @@ package fuse
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"log"
 	"os"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/client/recovery"
 )
 
 // maxRequest is the largest read and write, in bytes.
-const maxRequest = 1 << 20
+const maxRequest = recovery.MaxWrite
 
 // MountOptions say how a Bridge is attached to a directory.
 type MountOptions struct {
@@ -102,7 +104,7 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
 	m.dev = devOf(dir)
-	b.memory.setDev(m.dev)
+	b.memory.SetDev(m.dev)
 	raiseReadAhead(dir)
 	refusePoll(dir)
 	return m, nil
@@ -147,9 +149,7 @@ func (m *Mount) Unmount() error {
 
 // Unmount is Mount.Unmount for a mount whose device no process has open any more. memory is the file of its Memory.
 func Unmount(dir string, memory *os.File) error {
-	var dev [8]byte
-	memory.ReadAt(dev[:], memoryDev) // else it is not known
-	return detach(dir, binary.NativeEndian.Uint64(dev[:]))
+	return detach(dir, recovery.DevOf(memory))
 }
 
 // devOf returns the device number of the filesystem at dir, without a request to it; 0: not known.
@@ -193,4 +193,15 @@ type logWriter struct{ b *Bridge }
 func (w logWriter) Write(p []byte) (int, error) {
 	w.b.log.Warn("fuse", "message", string(p))
 	return len(p), nil
+}
+
+// SyncFlags are the flags of mount(2) for Sync and DirSync.
+func (o *Options) SyncFlags() (flags uintptr) {
+	if o.Sync {
+		flags |= syscall.MS_SYNCHRONOUS
+	}
+	if o.DirSync {
+		flags |= syscall.MS_DIRSYNC
+	}
+	return flags
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
@@ -92,14 +93,14 @@ func TestNamesChangedOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer volume.Close()
-			memfd, err := NewMemory()
+			memfd, err := recovery.NewMemory()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer memfd.Close()
 			process := func(top xlator.Xlator) *Bridge {
 				opts := DefaultOptions()
-				if opts.Memory, err = OpenMemory(memfd); err != nil {
+				if opts.Memory, err = recovery.OpenMemory(memfd); err != nil {
 					t.Fatal(err)
 				}
 				return New(top, opts)

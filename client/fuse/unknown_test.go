@@ -29,7 +29,7 @@ func TestUnknownAttributes(t *testing.T) {
 	s := newSite(t)
 	var found gofuse.EntryOut
 	s.ok(s.b.Mknod(nil, &gofuse.MknodIn{InHeader: header(s.a), Mode: 0o104755}, "f", &found))
-	s.b.top = &silent{s.b.top}
+	s.b.graph().Child = &silent{s.b.graph().Child}
 	in := gofuse.SetAttrIn{SetAttrInCommon: gofuse.SetAttrInCommon{InHeader: gofuse.InHeader{NodeId: found.NodeId},
 		Valid: gofuse.FATTR_UID, Owner: gofuse.Owner{Uid: 7}}}
 	var out gofuse.AttrOut

@@ -116,7 +116,6 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
-	defer b.unsynced.addAttrs(n.gfid)
 	if name == fop.ACLAccess { // it sets the mode like chmod, but the brick does it with root's rights
 		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
 		if err == nil && losesSetgid(&r.Iatt, in.Pid) {
@@ -128,18 +127,9 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	}
 	n.gotXattr.Store(true)
 	n.forgetXattrs()
-	_, err := b.top.Setxattr(background, &fop.SetxattrReq{Req: b.req(&in.InHeader), GFID: n.gfid, Flags: in.Flags,
-		Xattrs: []fop.Xattr{{Name: name, Value: bytes.Clone(data)}}})
+	_, err := b.client.Setxattr(background, attemptOf(&in.InHeader), &fop.SetxattrReq{Req: b.req(&in.InHeader),
+		GFID: n.gfid, Flags: in.Flags, Xattrs: []fop.Xattr{{Name: name, Value: bytes.Clone(data)}}})
 	n.forgetXattrs() // an answer from before may have been learnt meanwhile
-	if resent(&in.InHeader) && fop.Errno(err) == syscall.EEXIST {
-		r, gerr := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(&in.InHeader), GFID: n.gfid, Name: name})
-		if isTransient(gerr) {
-			return status(gerr)
-		}
-		if gerr == nil && len(r.Xattrs) == 1 && bytes.Equal(r.Xattrs[0].Value, data) {
-			return gofuse.OK // an earlier process set it
-		}
-	}
 	return status(err)
 }
 
@@ -156,10 +146,7 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
-	defer b.unsynced.addAttrs(n.gfid)
-	_, err := b.top.Removexattr(background, &fop.RemovexattrReq{Req: b.req(h), GFID: n.gfid, Names: []string{name}})
-	if resent(h) && fop.Errno(err) == syscall.ENODATA {
-		return gofuse.OK // an earlier process removed it
-	}
+	_, err := b.client.Removexattr(background, attemptOf(h),
+		&fop.RemovexattrReq{Req: b.req(h), GFID: n.gfid, Names: []string{name}})
 	return status(err)
 }

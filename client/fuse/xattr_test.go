@@ -28,8 +28,8 @@ func (l *lateStat) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, er
 func TestXattrSetMeanwhile(t *testing.T) {
 	s := newSite(t)
 	n := s.file(s.a, "f")
-	late := &lateStat{Xlator: s.b.top}
-	s.b.top = late
+	late := &lateStat{Xlator: s.b.graph().Child}
+	s.b.graph().Child = late
 	late.meanwhile = func() {
 		s.ok(s.b.SetXAttr(nil, &gofuse.SetXAttrIn{InHeader: header(n)}, "user.a", []byte("b")))
 	}

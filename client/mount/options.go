@@ -16,6 +16,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/xlators/freeze"
@@ -84,9 +85,9 @@ type Options struct {
 	squashes   atomic.Bool // see fuse.Options.Squashes
 	closeWaits atomic.Bool // see fuse.Options.CloseWaits
 	mode       writeBackMode
-	everyConn  fuse.Connections // of all graphs
-	crashes    xlator.Crashes   // likewise
-	unsynced   afr.Unsynced     // likewise
+	everyConn  recovery.Connections // of all graphs
+	crashes    xlator.Crashes       // likewise
+	unsynced   afr.Unsynced         // likewise
 	bricks     brickReports
 	conns      *connections  // of the graph in use
 	name       string        // by which bricks know all connections of the mount

@@ -18,12 +18,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A mount in the background has two processes. The one that serves it may be killed, run out of memory or crash, and
-// programs would then get ENOTCONN for good. So the other one, the supervisor, holds /dev/fuse and fuse.Memory open,
+// programs would then get ENOTCONN for good. So the other one, the supervisor, holds /dev/fuse and the Memory open,
 // and starts another serving process, which takes the mount up: programs notice a pause. Both end when the filesystem
 // is unmounted.
 
@@ -45,7 +46,7 @@ const handOver = 75
 
 // supervise starts processes that serve the mount until it ends. up is where the first one reports.
 func (o *Options) supervise(ctx context.Context, up *os.File) error {
-	memory, err := fuse.NewMemory()
+	memory, err := recovery.NewMemory()
 	if err != nil {
 		return o.failed(err)
 	}
@@ -243,7 +244,7 @@ func receiveFile(from *os.File) *os.File {
 // supervised is what a serving process has from its supervisor.
 type supervised struct {
 	ready      *os.File // nil: the mount is up already
-	memory     *fuse.Memory
+	memory     *recovery.Memory
 	supervisor *os.File // for sendFile
 	device     *os.File // nil: this process makes the mount
 }
@@ -267,7 +268,7 @@ func fromSupervisor() (*supervised, error) {
 		}
 	}
 	defer files[1].Close()
-	memory, err := fuse.OpenMemory(files[1])
+	memory, err := recovery.OpenMemory(files[1])
 	if err != nil {
 		return nil, err
 	}

@@ -110,6 +110,8 @@ var laws = []law{
 		not:    "server/brick xlators/... afr/... dht/... client/... protocol/wire protocol/server protocol/client",
 		unless: "xlators/fop", why: "the daemon starts bricks; it is not one"},
 	{of: "server/...", not: "client/... cmd/...", why: "a server does not mount"},
+	{of: "client/recovery", not: "...", unless: "xlators/fop xlators/xlator",
+		why: "it works between any front end and any graph"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
 	{of: "afr/... dht/... xlators/... protocol/... server/... client/... volfile/...", not: "tests/...",
 		why: "tests are above everything"},

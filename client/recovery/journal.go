@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"cmp"
@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -17,7 +15,7 @@ import (
 // in which programs made them. Its data is in Memory (unsent.go), so it also outlives this process.
 //
 //	state     begins                                               ends
-//	buffered  write-behind acknowledges the change (Bridge.later)  write-behind has sent it, or failed to
+//	buffered  write-behind acknowledges the change (Client.later)  write-behind has sent it, or failed to
 //	retained  write-behind has failed, or its process has died     the replay has sent it, kept it as a conflict file,
 //	                                                               or reported it as lost (replay.go)
 //
@@ -34,7 +32,7 @@ type journal struct {
 	raised fop.Fence                 // always raised
 	wake   chan struct{}             // has a token when a change has been retained
 
-	mu       sync.Mutex // guards the fields below, and node.flushed
+	mu       sync.Mutex // guards the fields below, and some of each Inode
 	settled  sync.Cond  // signalled when a change stops being buffered or retained
 	changes  list.List  // of *pending, oldest first
 	last     uint64     // the newest change's sequence number
@@ -49,9 +47,9 @@ type pending struct {
 	element *list.Element
 	// name is the name in Parent, and newName that in NewParent.
 	name, newName string
-	// node and dir are those of GFID and Parent, if they were known. They give a path even after the kernel has
+	// inode and dir are those of GFID and Parent, if they were known. They give a path even after the front end has
 	// forgotten them.
-	node, dir *node
+	inode, dir *Inode
 
 	retained bool
 	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
@@ -77,52 +75,87 @@ func (j *journal) init() {
 	j.raised.Raise()
 }
 
-func (b *Bridge) newPending(c *unsentChange, data []byte) *pending {
-	p := &pending{unsentChange: *c, node: b.nodes.find(c.GFID)}
+func (c *Client) newPending(u *unsentChange, data []byte) *pending {
+	p := &pending{unsentChange: *u, inode: c.front.Inode(u.GFID)}
 	p.Length = uint32(len(data))
-	if !c.Parent.IsZero() {
-		p.dir = b.nodes.find(c.Parent)
+	if !u.Parent.IsZero() {
+		p.dir = c.front.Inode(u.Parent)
 		p.name, p.newName, _ = strings.Cut(string(data), "/")
 	}
 	return p
 }
 
 // later allows write-behind to buffer a change, and enters it into the journal if it does.
-func (b *Bridge) later(c *unsentChange, data []byte) fop.Later {
-	if !b.mayBuffer(c) {
+func (c *Client) later(u *unsentChange, data []byte) fop.Later { return c.laterWrite(nil, u, data) }
+
+// laterWrite is later for a write to n, which awaitWrites can then wait for. n is nil for other changes.
+func (c *Client) laterWrite(n *Inode, u *unsentChange, data []byte) fop.Later {
+	if !c.mayBuffer(u) {
 		return nil
 	}
 	return func(g fop.GFID) func(error) {
-		c.GFID = g
-		if c.Kind == unsentRename && b.losses.isUntold(g) { // the rename has to report the loss
+		u.GFID = g
+		if u.Kind == unsentRename && c.losses.isUntold(g) { // the rename has to report the loss
 			return nil
 		}
-		if c.Kind != unsentSetattr { // a change that began after this one may be ahead of it
-			c.Mtime = c.Mtime.Later(fop.TimeOf(time.Now()))
-			if n := b.nodes.find(g); n != nil { // and so may another client's clock
-				c.Mtime = c.Mtime.Later(n.newest().Ctime)
+		j, p := &c.journal, c.newPending(u, data)
+		if p.Kind != unsentSetattr { // a change that began after this one may be ahead of it
+			p.Mtime = p.Mtime.Later(fop.TimeOf(time.Now()))
+			if p.inode != nil { // and so may another client's clock
+				p.Mtime = p.Mtime.Later(p.inode.attrs.Newest().Ctime)
 			}
 		}
-		j, p := &b.journal, b.newPending(c, data)
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if j.retained > 0 {
+		if j.retained > 0 || n != nil && n.drained != nil { // more buffered writes could starve a close that waits
 			return nil
 		}
 		var fits bool
-		if p.at, fits = b.memory.noteUnsent(c, data); !fits {
+		if p.at, fits = c.memory.noteUnsent(&p.unsentChange, data); !fits {
 			return nil
 		}
-		j.add(p)
-		return func(err error) {
-			if err == nil {
-				b.finished(p)
-				return
-			}
-			j.mu.Lock()
-			defer j.mu.Unlock()
-			j.retain(p)
+		if j.add(p); n != nil {
+			n.buffered++
 		}
+		return func(err error) { c.sent(p, n, err) }
+	}
+}
+
+// sent is called when write-behind has sent a change, or has failed to with err. n is that of laterWrite.
+func (c *Client) sent(p *pending, n *Inode, err error) {
+	c.journal.mu.Lock()
+	defer c.journal.mu.Unlock()
+	if err == nil {
+		c.remove(p)
+	} else {
+		c.journal.retain(p)
+	}
+	if n == nil {
+		return
+	}
+	if n.buffered--; n.buffered == 0 && n.drained != nil {
+		close(n.drained)
+		n.drained = nil
+	}
+}
+
+// hasBuffered reports whether write-behind has writes to n.
+func (j *journal) hasBuffered(n *Inode) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return n.buffered > 0
+}
+
+// awaitBuffered returns when write-behind has no writes to n. It gets no new ones meanwhile.
+func (j *journal) awaitBuffered(n *Inode) {
+	j.mu.Lock()
+	if n.buffered > 0 && n.drained == nil {
+		n.drained = make(chan struct{})
+	}
+	drained := n.drained
+	j.mu.Unlock()
+	if drained != nil {
+		<-drained
 	}
 }
 
@@ -135,7 +168,7 @@ func (j *journal) add(p *pending) {
 // retain hands a change over to the replay. mu is held.
 func (j *journal) retain(p *pending) {
 	p.retained = true
-	p.reportable = p.Kind.writes() && p.node != nil && p.node.flushed < p.seq
+	p.reportable = p.Kind.writes() && p.inode != nil && p.inode.flushed < p.seq
 	j.retained++
 	j.fence.Load().Raise()
 	j.settled.Broadcast()
@@ -146,27 +179,31 @@ func (j *journal) retain(p *pending) {
 }
 
 // finished removes a change from the journal.
-func (b *Bridge) finished(p *pending) {
-	j := &b.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	b.memory.noteSent(p.at)
-	j.changes.Remove(p.element)
-	j.settled.Broadcast()
+func (c *Client) finished(p *pending) {
+	c.journal.mu.Lock()
+	defer c.journal.mu.Unlock()
+	c.remove(p)
+}
+
+// remove is finished with journal.mu held.
+func (c *Client) remove(p *pending) {
+	c.memory.noteSent(p.at)
+	c.journal.changes.Remove(p.element)
+	c.journal.settled.Broadcast()
 }
 
 // inheritJournal retains what the previous process has left in Memory.
-func (b *Bridge) inheritJournal() {
-	j := &b.journal
+func (c *Client) inheritJournal() {
+	j := &c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !b.memory.unsent(func(c *unsentChange, data []byte, at int) {
-		p := b.newPending(c, data)
-		p.at, p.node = at, nil // we do not know whether the file has been closed
+	if !c.memory.unsent(func(u *unsentChange, data []byte, at int) {
+		p := c.newPending(u, data)
+		p.at, p.inode = at, nil // we do not know whether the file has been closed
 		j.add(p)
 		j.retain(p)
 	}) {
-		b.log.Error(
+		c.log.Error(
 			"cannot read the saved state of the previous mount process; changes in its write-back cache may be lost")
 	}
 }
@@ -222,7 +259,7 @@ func (j *journal) admit(head uint64) error {
 }
 
 // closing is admit for a close, after which n's buffered writes are no longer reportable.
-func (j *journal) closing(n *node) error {
+func (j *journal) closing(n *Inode) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	err := j.admit(n.gfid.Head())
@@ -261,7 +298,7 @@ func (j *journal) await() error {
 
 // holds are the inodes and names that have retained changes, each with the error that a request for it gets: ENOSPC or
 // EDQUOT if that is what the change is waiting for, and otherwise ErrFenced, which pauses the request. Inodes are
-// identified by the first half of their GFID, because that is all we know of a node id from the previous process. The
+// identified by the first half of their GFID, because that is all that a front end may know after a restart. The
 // journal's holds are immutable, and a nil *holds is empty.
 type holds struct {
 	inodes   map[uint64]error
@@ -323,15 +360,15 @@ func (h *holds) onChange(p *pending) error {
 }
 
 // admitName is journal.admit for a request that creates, removes or renames a name.
-func (b *Bridge) admitName(h *gofuse.InHeader, at entry) error {
-	held := b.journal.holds.Load()
+func (o *operation) admitName(at fop.Link) error {
+	held := o.c.journal.holds.Load()
 	if held == nil {
 		return nil
 	}
-	if err := held.onName(at.link()); err != nil {
+	if err := held.onName(at); err != nil {
 		return err
 	}
-	a, err := b.lookup(h, at)
+	a, err := o.lookup(at)
 	if fop.IsGone(err) {
 		return nil
 	} else if err != nil {

@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"sync"
@@ -9,7 +9,7 @@ import (
 // mostUnsynced bounds an unsyncedList, so that losses can keep all of it. At half that length the mount syncs.
 const mostUnsynced = mostLosses / 2
 
-// An unsyncedList has the inodes that this mount has changed and not synced, whether or not the kernel still knows
+// An unsyncedList has the inodes that this mount has changed and not synced, whether or not the front end still knows
 // them. Their GFIDs are also in Memory, for the mount's next process. It is safe for concurrent use.
 //
 // Changes are numbered. A sync takes the latest number when it begins, and covers the changes up to that.
@@ -26,7 +26,7 @@ type unsyncedInode struct {
 	change    uint64 // the number of its latest change
 	attrs     uint64 // the same for changes that fdatasync need not cover; 0: none
 	inherited bool   // an earlier process of the mount made one of the changes
-	name      *entry // its lastName when the kernel forgot it
+	name      *entry // its lastName when the front end forgot it
 	record    int    // in Memory
 }
 
@@ -81,9 +81,9 @@ func (l *unsyncedList) note(g fop.GFID, attrs bool) {
 func (l *unsyncedList) shorten() {
 	l.note(fop.GFID{}, false)
 	isOpen := map[fop.GFID]bool{}
-	open, _ := l.memory.left()
+	open, _ := l.memory.Left()
 	for _, r := range open {
-		isOpen[r.gfid] = true
+		isOpen[r.GFID] = true
 	}
 	for g, u := range l.inodes {
 		if u.change+mostUnsynced/2 < l.last && !isOpen[g] {
@@ -138,9 +138,9 @@ func (l *unsyncedList) remove(last uint64, inodes ...fop.GFID) {
 	}
 }
 
-// forgotten is called when the kernel has forgotten n. It keeps the name for the log, unless the file is deleted.
-func (l *unsyncedList) forgotten(n *node) {
-	deleted := n.isUnlinked()
+// forgotten is called when the front end has forgotten n. It keeps the name for the log, unless the file is deleted.
+func (l *unsyncedList) forgotten(n *Inode) {
+	deleted := n.IsUnlinked()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if u, listed := l.inodes[n.gfid]; listed && deleted {

@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"cmp"
@@ -26,24 +26,27 @@ import (
 // the bricks have little left to do for them.
 const syncPeriod = time.Minute
 
+// syncsAtOnce is how many inodes are synced in parallel.
+const syncsAtOnce = 32
+
 // rolledBack reports the unsynced inodes that match as having lost a change. It does not block.
-func (b *Bridge) rolledBack(matches func(unsyncedInode) bool) {
-	affected, last := b.unsynced.find(matches)
+func (c *Client) rolledBack(matches func(unsyncedInode) bool) {
+	affected, last := c.unsynced.find(matches)
 	if len(affected) == 0 {
 		return
 	}
-	b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
+	c.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
 	for _, g := range affected {
 		if g.IsZero() {
-			b.log.Error("the servers lost power, and may have lost unsynced changes of more files than can be named")
+			c.log.Error("the servers lost power, and may have lost unsynced changes of more files than can be named")
 			continue
 		}
-		u, _ := b.unsynced.get(g)
-		b.log.Error("the servers lost power, and may have lost unsynced changes",
-			"path", lastPath(cmp.Or(b.nodes.find(g).lastName(), u.name)), "gfid", g.String())
-		b.lose(&unsentChange{GFID: g}, syscall.EIO)
+		u, _ := c.unsynced.get(g)
+		c.log.Error("the servers lost power, and may have lost unsynced changes",
+			"path", lastPath(cmp.Or(c.front.Inode(g).lastName(), u.name)), "gfid", g.String())
+		c.lose(&unsentChange{GFID: g}, syscall.EIO)
 	}
-	b.unsynced.remove(last, affected...)
+	c.unsynced.remove(last, affected...)
 }
 
 // lastPath returns the path that a name and the lastName of its ancestors make up.
@@ -55,23 +58,23 @@ func lastPath(at *entry) (p string) {
 }
 
 // keepSyncing syncs the bricks whenever an inode has been left unsynced for a whole syncPeriod, or many are unsynced.
-// It returns at the unmount.
-func (b *Bridge) keepSyncing() {
+// It returns when the Client is no longer in use.
+func (c *Client) keepSyncing() {
 	var before uint64 // the number of the latest change one period ago
 	for {
 		select {
-		case <-b.mounted.Done():
+		case <-c.inUse.Done():
 			return
-		case <-b.unsynced.crowded:
+		case <-c.unsynced.crowded:
 		case <-time.After(syncPeriod):
-			old, last := b.unsynced.find(func(u unsyncedInode) bool { return u.change <= before })
+			old, last := c.unsynced.find(func(u unsyncedInode) bool { return u.change <= before })
 			if before = last; len(old) == 0 {
 				continue
 			}
 		}
-		if err := b.syncBricks(); isDiskFailure(err) {
-			b.log.Error("some changes could not be synced, and may be lost", "reason", err)
-			b.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
+		if err := c.syncBricks(); isDiskFailure(err) {
+			c.log.Error("some changes could not be synced, and may be lost", "reason", err)
+			c.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
 		}
 	}
 }
@@ -89,36 +92,36 @@ func worseFailure(a, b error) error {
 
 // syncBricks has the bricks flush their disks, unless this mount has changed nothing since the last time. It does not
 // wait for retained changes, whose inodes the replay lists again.
-func (b *Bridge) syncBricks() error {
-	inherited := b.syncInherited() // one file that fails must not keep all others unsynced
-	return worseFailure(b.syncOwn(), inherited)
+func (c *Client) syncBricks() error {
+	inherited := c.syncInherited() // one file that fails must not keep all others unsynced
+	return worseFailure(c.syncOwn(), inherited)
 }
 
 // syncOwn is syncBricks for the changes of this process.
-func (b *Bridge) syncOwn() error {
-	changes := b.nodes.clock.Load()
-	inodes, last := b.unsynced.find(func(u unsyncedInode) bool { return !u.inherited })
-	if len(inodes) == 0 && changes == b.synced.Load() {
+func (c *Client) syncOwn() error {
+	changes := c.front.Changes()
+	inodes, last := c.unsynced.find(func(u unsyncedInode) bool { return !u.inherited })
+	if len(inodes) == 0 && changes == c.synced.Load() {
 		return nil
 	}
-	if err := xlator.SyncFS(b.mounted, b.top, fop.Req{Caller: &fop.Caller{}}); err != nil {
+	if err := xlator.SyncFS(c.inUse, c.top, fop.Req{Caller: &fop.Caller{}}); err != nil {
 		return err
 	}
-	b.synced.Store(changes)
-	b.unsynced.remove(last, inodes...)
+	c.synced.Store(changes)
+	c.unsynced.remove(last, inodes...)
 	return nil
 }
 
 // retrySyncInherited calls syncInherited ever more rarely, until that succeeds or keepSyncing is just as quick. The
 // first pause lets the remaining bricks connect.
-func (b *Bridge) retrySyncInherited() {
+func (c *Client) retrySyncInherited() {
 	for pause := reconnectTime; pause < syncPeriod; pause *= 2 {
 		select {
-		case <-b.mounted.Done():
+		case <-c.inUse.Done():
 			return
 		case <-time.After(pause):
 		}
-		if b.syncInherited() == nil {
+		if c.syncInherited() == nil {
 			return
 		}
 	}
@@ -126,15 +129,15 @@ func (b *Bridge) retrySyncInherited() {
 
 // syncInherited makes the inherited changes durable. One sync does that if it reaches every brick. While it does not,
 // we sync the inodes themselves, since that fails for those whose good copies are offline.
-func (b *Bridge) syncInherited() error {
-	inodes, last := b.unsynced.find(isInherited)
-	for some := range slices.Chunk(inodes, reopening) {
-		_, err := b.top.Release(b.mounted, &fop.ReleaseReq{Req: ownRequest(), Sync: true, EveryBrick: true})
+func (c *Client) syncInherited() error {
+	inodes, last := c.unsynced.find(isInherited)
+	for some := range slices.Chunk(inodes, syncsAtOnce) {
+		_, err := c.top.Release(c.inUse, &fop.ReleaseReq{Req: ownRequest(), Sync: true, EveryBrick: true})
 		if err == nil {
-			b.unsynced.remove(last, inodes...)
+			c.unsynced.remove(last, inodes...)
 			return nil
 		}
-		if err := cmp.Or(b.mounted.Err(), b.syncEach(some, last)); err != nil {
+		if err := cmp.Or(c.inUse.Err(), c.syncEach(some, last)); err != nil {
 			return err
 		}
 	}
@@ -142,43 +145,43 @@ func (b *Bridge) syncInherited() error {
 }
 
 // syncEach syncs inodes in parallel, whose changes are numbered up to last. It fails if one of them stays unsynced.
-func (b *Bridge) syncEach(inodes []fop.GFID, last uint64) (err error) {
+func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 	for i, r := range xlator.Each(len(inodes), func(i int) (struct{}, error) {
-		return struct{}{}, unlessGone(b.syncInode(inodes[i]))
+		return struct{}{}, unlessGone(c.syncInode(inodes[i]))
 	}) {
 		if err = worseFailure(err, r.Err); r.Err == nil {
-			b.unsynced.remove(last, inodes[i])
+			c.unsynced.remove(last, inodes[i])
 		}
 	}
 	return err
 }
 
 // syncInode makes an inode of any type durable.
-func (b *Bridge) syncInode(g fop.GFID) error {
+func (c *Client) syncInode(g fop.GFID) error {
 	if g.IsZero() { // see unsyncedList.shorten
-		return xlator.SyncFS(b.mounted, b.top, ownRequest())
+		return xlator.SyncFS(c.inUse, c.top, ownRequest())
 	}
-	r, err := b.top.Stat(background, &fop.StatReq{Req: ownRequest(), GFID: g}) // it needs a good copy
+	r, err := c.top.Stat(background, &fop.StatReq{Req: ownRequest(), GFID: g}) // it needs a good copy
 	switch {
 	case err != nil:
 		return err
 	case r.Iatt.Type == fop.TypeReg:
-		return b.syncFile(g)
+		return c.syncFile(g)
 	case r.Iatt.IsDir():
-		return syncDir(background, b.top, ownRequest(), g)
+		return syncDir(background, c.top, ownRequest(), g)
 	}
-	return xlator.SyncFS(b.mounted, b.top, ownRequest()) // it cannot be opened
+	return xlator.SyncFS(c.inUse, c.top, ownRequest()) // it cannot be opened
 }
 
 // syncFile returns nil if it has made a regular file durable, or has noted for programs that the disks failed to.
-func (b *Bridge) syncFile(g fop.GFID) error {
-	r, err := b.top.Open(background, &fop.OpenReq{Req: ownRequest(), GFID: g})
+func (c *Client) syncFile(g fop.GFID) error {
+	r, err := c.top.Open(background, &fop.OpenReq{Req: ownRequest(), GFID: g})
 	if err != nil {
 		return err
 	}
 	defer r.File.Close()
 	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: ownRequest()}); isDiskFailure(err) {
-		b.lose(&unsentChange{GFID: g}, err)
+		c.lose(&unsentChange{GFID: g}, err)
 		return nil
 	}
 	return err

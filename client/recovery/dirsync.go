@@ -1,24 +1,12 @@
-package fuse
+package recovery
 
 import (
 	"context"
 	"slices"
-	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
-
-// SyncFlags are the flags of mount(2) for Sync and DirSync.
-func (o *Options) SyncFlags() (flags uintptr) {
-	if o.Sync {
-		flags |= syscall.MS_SYNCHRONOUS
-	}
-	if o.DirSync {
-		flags |= syscall.MS_DIRSYNC
-	}
-	return flags
-}
 
 // syncedDirs makes each change of names durable before it is answered. The kernel leaves the mount options sync and
 // dirsync to the filesystem.

@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"crypto/aes"
@@ -18,14 +18,14 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Memory is what a mount's process leaves to the next one if it dies. Programs have files open and locked through the
-// kernel's connection, which another process keeps open; the next serving process has to know of them. Memory is a file
+// Memory is what a mount's process leaves to the next one if it dies. Programs have files open and locked through a
+// connection, which another process keeps open; the next serving process has to know of them. Memory is a file
 // in memory, mapped: a record costs a few stores, and is there even if the process is killed right after.
 //
 // Only this machine reads it, so numbers are in its byte order. It begins with a head of memoryHead bytes:
 //
 //	0  magic                                     40   how many records were ever used
-//	8  length of the kernel's first request      48   the kernel's first request
+//	8  length of the handshake                   48   the handshake
 //	16 key of GFIDs                              1024 exchanges of names
 //	32 number of the newest graph                4080 1 if a brick's crash is still to be handled
 //	                                             4088 the filesystem's device number
@@ -61,9 +61,9 @@ const (
 	memoryHead  = 4096
 	memoryGraph = 32 // where the number of the newest graph is
 	memoryTop   = 40 // where the number of records is that were ever used: to look at others would make them take room
-	memoryFirst = 48 // where the kernel's first request is
+	memoryFirst = 48 // where the handshake is
 	// memoryExchanges is where exchanges of names are: the request's number, and the GFIDs that the names had before
-	// it. 64 is more than the kernel has under way: it locks their directories.
+	// it. 64 is more than a mount has under way.
 	memoryExchanges = 1024
 	exchangeSize    = 8 + 2*16
 	exchanges       = 64
@@ -72,7 +72,7 @@ const (
 	memoryRecords = 1 << 20
 	// memoryCrashed is where a crash is noted until the function of watchCrashes has returned.
 	memoryCrashed = memoryHead - 16
-	// memoryDev is where the device number is; 0: an earlier version made the mount.
+	// memoryDev is where the device number is.
 	memoryDev = memoryHead - 8
 )
 
@@ -115,7 +115,7 @@ func OpenMemory(f *os.File) (*Memory, error) {
 	if err != nil {
 		return nil, err
 	}
-	if st.Size() < memoryHead+recordSize {
+	if st.Size() < unsentRing+ringSize {
 		return nil, errors.New("the saved state of the previous mount process is truncated")
 	}
 	data, err := unix.Mmap(int(f.Fd()), 0, int(st.Size()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
@@ -252,8 +252,8 @@ func (m *Memory) NextGraph() uint64 {
 	return binary.NativeEndian.Uint64(b)
 }
 
-// firstRequest returns the kernel's first request, nil if there was none.
-func (m *Memory) firstRequest() []byte {
+// Handshake returns what SetHandshake has kept, or nil. The caller must not change it.
+func (m *Memory) Handshake() []byte {
 	n := binary.NativeEndian.Uint64(m.data[8:])
 	if n == 0 || n > memoryExchanges-memoryFirst {
 		return nil
@@ -261,22 +261,30 @@ func (m *Memory) firstRequest() []byte {
 	return m.data[memoryFirst : memoryFirst+n]
 }
 
-func (m *Memory) setFirstRequest(q []byte) {
+// SetHandshake keeps the message with which the front end's connection began, unless it has over 976 bytes.
+func (m *Memory) SetHandshake(q []byte) {
 	if len(q) <= memoryExchanges-memoryFirst {
 		copy(m.data[memoryFirst:], q)
 		binary.NativeEndian.PutUint64(m.data[8:], uint64(len(q)))
 	}
 }
 
-// dev returns what setDev has kept.
-func (m *Memory) dev() uint64 { return binary.NativeEndian.Uint64(m.data[memoryDev:]) }
+// Dev returns what SetDev has kept, or 0.
+func (m *Memory) Dev() uint64 { return binary.NativeEndian.Uint64(m.data[memoryDev:]) }
 
-// setDev keeps the filesystem's device number.
-func (m *Memory) setDev(dev uint64) {
+// DevOf is Memory.Dev for a file of NewMemory that is not mapped.
+func DevOf(memory *os.File) uint64 {
+	var dev [8]byte
+	memory.ReadAt(dev[:], memoryDev) // else it is not known
+	return binary.NativeEndian.Uint64(dev[:])
+}
+
+// SetDev keeps the filesystem's device number.
+func (m *Memory) SetDev(dev uint64) {
 	binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
 }
 
-// gfid returns the GFID of what a request of the kernel makes. It is the same when another process gets the request
+// gfid returns the GFID of what a request makes. It is the same when another process gets the request
 // again. GFIDs made one after the other share their first two bytes, which name the directory of their handles
 // (.glusterfs/xx/yy). With random ones, each handle would be in a directory that the brick has to read or create first.
 func (m *Memory) gfid(request uint64) fop.GFID {
@@ -324,8 +332,20 @@ func (m *Memory) setExchange(request uint64, was [2]fop.GFID) {
 	binary.NativeEndian.PutUint64(oldest, request)
 }
 
-// remember records that a file or directory is open.
-func (m *Memory) remember(r record) {
+// Opened describes an open file or directory.
+type Opened struct {
+	Number uint64 // the front end's, and unique among all that are open
+	GFID   fop.GFID
+	Flags  uint32 // of open(2)
+	IsDir  bool
+}
+
+// NoteOpened records that a file or directory is open.
+func (m *Memory) NoteOpened(o Opened) {
+	r := record{kind: recordFile, flags: o.Flags, number: o.Number, gfid: o.GFID}
+	if o.IsDir {
+		r.kind = recordDir
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i := m.add(&r); i >= 0 {
@@ -333,8 +353,8 @@ func (m *Memory) remember(r record) {
 	}
 }
 
-// forget drops the record of a file or directory that is closed.
-func (m *Memory) forget(number uint64) {
+// NoteClosed drops the record of a file or directory that is closed.
+func (m *Memory) NoteClosed(number uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i, ok := m.opened[number]; ok {
@@ -343,9 +363,9 @@ func (m *Memory) forget(number uint64) {
 	}
 }
 
-// setLocks records all locks that programs have on an inode: the new ones first, so that none is missing at any moment.
+// SetLocks records all locks that programs have on an inode: the new ones first, so that none is missing at any moment.
 // The table is read with mu held: of two calls, the later one knows more.
-func (m *Memory) setLocks(g fop.GFID, t *fop.LockTable) {
+func (m *Memory) SetLocks(g fop.GFID, t *fop.LockTable) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	held := t.On(g)
@@ -415,7 +435,7 @@ func (m *Memory) SetCrashNumber(brick string, number uint64, crashed bool) {
 }
 
 // watchCrashes has f called when a brick turns out to have crashed. If that has happened already, it calls f now: a
-// process connects before it has a Bridge, and may die in between.
+// process connects before it has a Client, and may die in between.
 func (m *Memory) watchCrashes(f func()) {
 	m.mu.Lock()
 	m.onCrash = f
@@ -486,16 +506,19 @@ func (m *Memory) untold() map[fop.GFID]syscall.Errno {
 	return all
 }
 
-// left returns what is open, and the locks of programs. At first, that is what the last process has left.
-func (m *Memory) left() (open, locks []record) {
+// Left returns what is open, and the locks of programs. At first, that is what the last process has left.
+func (m *Memory) Left() (open []Opened, locks map[fop.GFID][]fop.HeldLock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, i := range m.opened {
-		open = append(open, m.read(i))
+		r := m.read(i)
+		open = append(open, Opened{Number: r.number, GFID: r.gfid, Flags: r.flags, IsDir: r.kind == recordDir})
 	}
-	for _, is := range m.locks {
+	locks = map[fop.GFID][]fop.HeldLock{}
+	for g, is := range m.locks {
 		for _, i := range is {
-			locks = append(locks, m.read(i))
+			r := m.read(i)
+			locks[g] = append(locks[g], fop.HeldLock{Handle: r.number, LkReq: r.lock})
 		}
 	}
 	return open, locks

@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ import (
 //
 // A replay lasts until the journal is empty, and is used by one goroutine.
 type replay struct {
-	b           *Bridge
+	c           *Client
 	failed      map[fop.GFID]error    // inodes that have lost a change
 	lostContent map[fop.GFID]bool     // files that lack some of our data
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
@@ -47,34 +47,34 @@ var errContentLost = fmt.Errorf("an earlier write did not reach its file: %w", s
 // replayPause is the longest time between two passes.
 const replayPause = time.Second
 
-// keepReplaying replays whatever is retained, until the bridge is closed.
-func (b *Bridge) keepReplaying() {
+// keepReplaying replays whatever is retained, until the Client is closed.
+func (c *Client) keepReplaying() {
 	for {
 		select {
-		case <-b.closed:
+		case <-c.closed:
 			return
-		case <-b.journal.wake:
+		case <-c.journal.wake:
 		}
-		for r, pause := newReplay(b), shortestPause; !r.pass(); pause = min(2*pause, replayPause) {
+		for r, pause := newReplay(c), shortestPause; !r.pass(); pause = min(2*pause, replayPause) {
 			select {
-			case <-b.closed:
+			case <-c.closed:
 				return
 			case <-time.After(pause):
-				b.opts.Connections.awaitStragglers()
+				c.opts.Connections.awaitStragglers()
 			}
 		}
 	}
 }
 
-func newReplay(b *Bridge) *replay {
-	return &replay{b: b, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
+func newReplay(c *Client) *replay {
+	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, unlinked: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
 		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
 func (r *replay) pass() bool {
-	changes, left := r.b.journal.beginPass(), newHolds()
+	changes, left := r.c.journal.beginPass(), newHolds()
 	if len(changes) == 0 {
 		return true
 	}
@@ -101,13 +101,13 @@ func (r *replay) pass() bool {
 			if fop.IsFenced(err) {
 				err = errors.New("it follows another change that is waiting")
 			}
-			r.b.log.Warn("a change cannot be sent yet; it is kept in memory until it can", "path", r.path(p),
+			r.c.log.Warn("a change cannot be sent yet; it is kept in memory until it can", "path", r.path(p),
 				"reason", err)
 		}
 	}
-	done := r.b.journal.endPass(left)
+	done := r.c.journal.endPass(left)
 	if done && len(r.logged) > 0 {
-		r.b.log.Info("no change is waiting for the bricks any more")
+		r.c.log.Info("no change is waiting for the bricks any more")
 	}
 	return done
 }
@@ -125,7 +125,7 @@ func batches(changes []*pending) (all [][]*pending) {
 		if i, ok := open[p.GFID]; ok {
 			first, last := all[i][0], all[i][len(all[i])-1]
 			if p.Kind == last.Kind && p.Off == last.Off+int64(last.Length) &&
-				p.Off+int64(p.Length)-first.Off <= maxRequest {
+				p.Off+int64(p.Length)-first.Off <= MaxWrite {
 				all[i] = append(all[i], p)
 				continue
 			}
@@ -148,25 +148,23 @@ func (r *replay) try(batch []*pending) error {
 	}
 	if err != nil {
 		if r.failed[p.GFID] == nil || p.Kind.removesName() {
-			r.b.log.Error("write-back failed: an acknowledged change did not reach the bricks", "path", r.path(p),
+			r.c.log.Error("write-back failed: an acknowledged change did not reach the bricks", "path", r.path(p),
 				"gfid", p.GFID.String(), "reason", err)
 		}
 		r.failed[p.GFID] = err
 		if p.Kind.hasContent() {
 			r.lostContent[p.GFID] = true
 		}
-		r.b.lose(&p.unsentChange, err) // first, so that a crash leaves either the change or its loss
+		r.c.lose(&p.unsentChange, err) // first, so that a crash leaves either the change or its loss
 	}
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
-		if n := r.b.nodes.find(g); n != nil {
-			n.stale() // a listing from before the change may still be around
-		}
 		if !g.IsZero() {
-			r.b.unsynced.addAttrs(g)
+			r.c.front.Stale(g) // a listing from before the change may still be around
+			r.c.unsynced.addAttrs(g)
 		}
 	}
 	for _, p := range batch {
-		r.b.finished(p)
+		r.c.finished(p)
 	}
 	return nil
 }
@@ -186,10 +184,10 @@ func (r *replay) isWorthWaiting(p *pending, err error) bool {
 	case p.refusedSince.IsZero():
 		p.refusedSince = time.Now()
 	}
-	return time.Since(p.refusedSince) < r.b.opts.OutageTimeout
+	return time.Since(p.refusedSince) < r.c.opts.OutageTimeout
 }
 
-// req returns the header for a change's requests. They are made as root, since the kernel has already checked the
+// req returns the header for a change's requests. They are made as root, since the front end has checked the
 // program's permissions, but not as an internal caller, whom the bricks would not tell that a file has migrated.
 func (p *pending) req() fop.Req {
 	return fop.Req{Caller: &fop.Caller{Time: p.Time}, Acknowledged: true}
@@ -199,7 +197,7 @@ func (r *replay) send(batch []*pending) error {
 	p := batch[0]
 	for _, l := range p.links() {
 		if !r.decided[l.Parent] {
-			r.decided[l.Parent] = r.b.decideNames(l.Parent, l.Name)
+			r.decided[l.Parent] = r.c.decideNames(l.Parent, l.Name)
 		}
 	}
 	switch p.Kind {
@@ -217,7 +215,7 @@ func (r *replay) send(batch []*pending) error {
 
 // lookup returns what a name refers to; the GFID is zero if it does not exist.
 func (r *replay) lookup(p *pending, l fop.Link) (fop.Iatt, error) {
-	reply, err := r.b.top.Lookup(background, &fop.LookupReq{Req: p.req(), Parent: l.Parent, Name: l.Name})
+	reply, err := r.c.top.Lookup(background, &fop.LookupReq{Req: p.req(), Parent: l.Parent, Name: l.Name})
 	if err != nil {
 		return fop.Iatt{}, unlessGone(err)
 	}
@@ -236,7 +234,7 @@ func (r *replay) before(p *pending) (*fop.Iatt, error) {
 	if a, ok := r.found[p.GFID]; ok {
 		return a, nil
 	}
-	reply, err := r.b.top.Stat(background, &fop.StatReq{Req: p.req(), GFID: p.GFID})
+	reply, err := r.c.top.Stat(background, &fop.StatReq{Req: p.req(), GFID: p.GFID})
 	if err != nil {
 		return nil, unlessGone(err)
 	}
@@ -259,7 +257,7 @@ func (r *replay) setattr(p *pending) error {
 			return nil
 		}
 	}
-	_, err := r.b.top.Setattr(background, q)
+	_, err := r.c.top.Setattr(background, q)
 	return unlessGone(err)
 }
 
@@ -270,7 +268,7 @@ func (r *replay) create(p *pending) error {
 	if err != nil || there.GFID == p.GFID {
 		return err
 	}
-	for _, l := range xlator.LinksOn(background, r.b.top, p.req().Caller, p.GFID) {
+	for _, l := range xlator.LinksOn(background, r.c.top, p.req().Caller, p.GFID) {
 		if a, err := r.lookup(p, l); err != nil {
 			return err
 		} else if a.GFID == p.GFID { // it was created, and has been renamed since
@@ -294,11 +292,11 @@ func (r *replay) createAt(p *pending, at fop.Link) error {
 	q := p.req()
 	q.Caller.UID, q.Caller.GID = p.UID, p.GID
 	if p.Kind == unsentMkdir {
-		_, err := r.b.top.Mkdir(background,
+		_, err := r.c.top.Mkdir(background,
 			&fop.MkdirReq{Req: q, Parent: at.Parent, Name: at.Name, GFID: p.GFID, Mode: p.Mode})
 		return err
 	}
-	made, err := r.b.top.Create(background,
+	made, err := r.c.top.Create(background,
 		&fop.CreateReq{Req: q, Parent: at.Parent, Name: at.Name, GFID: p.GFID, Mode: p.Mode, Flags: syscall.O_RDWR})
 	if err != nil {
 		return err
@@ -321,7 +319,7 @@ func (r *replay) remove(p *pending) error {
 	case a.GFID != p.GFID:
 		return err
 	case p.Kind == unsentRmdir:
-		_, err = r.b.top.Rmdir(background, &fop.RmdirReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+		_, err = r.c.top.Rmdir(background, &fop.RmdirReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
 		if fop.Errno(err) == syscall.ENOTEMPTY {
 			r.superseded(p)
 			return nil
@@ -333,12 +331,12 @@ func (r *replay) remove(p *pending) error {
 	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
 		return errContentLost
 	}
-	r.b.reopenOf(p.GFID)
+	r.c.front.KeepOpen(p.GFID)
 	return r.unlink(p, l)
 }
 
 func (r *replay) unlink(p *pending, l fop.Link) error {
-	_, err := r.b.top.Unlink(background, &fop.UnlinkReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+	_, err := r.c.top.Unlink(background, &fop.UnlinkReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
 	return unlessGone(err)
 }
 
@@ -361,20 +359,20 @@ func (r *replay) rename(p *pending) error {
 	case over.GFID.IsZero():
 	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
 		return r.unlink(p, from)
-	case r.lostContent[p.GFID] || r.b.losses.isUntold(p.GFID):
+	case r.lostContent[p.GFID] || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
 		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change
 		// has failed, it may have been the one that saved the file which this one replaces.
 		taken = r.newest[p.GFID].Later(r.newest[over.GFID]).Before(over.Ctime) || over.IsDir() ||
 			r.failed[over.GFID] != nil || len(r.lostContent) > 0
-		r.b.reopenOf(over.GFID)
+		r.c.front.KeepOpen(over.GFID)
 	}
 	to, err := r.placeFor(p, want, taken)
 	if err != nil {
 		return err
 	}
-	_, err = r.b.top.Rename(background, &fop.RenameReq{Req: p.req(), OldParent: from.Parent, OldName: from.Name,
+	_, err = r.c.top.Rename(background, &fop.RenameReq{Req: p.req(), OldParent: from.Parent, OldName: from.Name,
 		NewParent: to.Parent, NewName: to.Name})
 	if err == nil && to != want {
 		r.noteDisplaced(p, want, to)
@@ -386,7 +384,7 @@ func (r *replay) rename(p *pending) error {
 func (r *replay) write(batch []*pending) error {
 	p := batch[0]
 	a, err := r.before(p)
-	if a != nil && a.Nlink == 0 && !r.b.isOpen(p.GFID) { // it only lingers on the bricks, and would take our data along
+	if a != nil && a.Nlink == 0 && !r.c.front.IsOpen(p.GFID) { // it only lingers, and would take our data along
 		a = nil
 	}
 	lostLock := false
@@ -396,14 +394,14 @@ func (r *replay) write(batch []*pending) error {
 	switch {
 	case err != nil:
 		return err
-	case a == nil && (r.unlinked[p.GFID] || p.node != nil && p.node.isUnlinked()):
+	case a == nil && (r.unlinked[p.GFID] || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
 	case a == nil || lostLock || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch, 0)
 	}
-	done, err := r.b.appendedBefore(p.GFID, p.Off, r.records(batch)...)
+	done, err := r.c.appendedBefore(p.GFID, p.Off, r.records(batch)...)
 	if err != nil || done == len(batch) {
 		return err
 	}
@@ -411,24 +409,22 @@ func (r *replay) write(batch []*pending) error {
 }
 
 // hasLostLock reports whether p may have been made under a lock that another program has had since, or has now. It must
-// not be written then, even if the file is unchanged. An unlock waits for p, so the lock is still in b.locks.
+// not be written then, even if the file is unchanged. An unlock waits for p, so the lock is still on record.
 func (r *replay) hasLostLock(p *pending) (bool, error) {
-	for _, l := range r.b.locks.On(p.GFID) {
-		if err := r.b.checkLocks(p.GFID, l.Handle); fop.Errno(err) == syscall.EBADFD {
-			return true, nil
-		} else if err != nil {
-			return false, err
-		}
+	if err := r.c.front.CheckLocks(p.GFID); fop.Errno(err) == syscall.EBADFD {
+		return true, nil
+	} else if err != nil {
+		return false, err
 	}
-	r.b.journal.mu.Lock()
-	defer r.b.journal.mu.Unlock()
+	r.c.journal.mu.Lock()
+	defer r.c.journal.mu.Unlock()
 	return p.unlocked, nil
 }
 
 // records returns the data of each write, which stays valid until that is finished.
 func (r *replay) records(batch []*pending) (all [][]byte) {
 	for _, p := range batch {
-		all = append(all, r.b.memory.unsentData(p.at, p.Length))
+		all = append(all, r.c.memory.unsentData(p.at, p.Length))
 	}
 	return all
 }
@@ -436,7 +432,7 @@ func (r *replay) records(batch []*pending) (all [][]byte) {
 // writeTo writes a batch to the file g, which it opens with the given flags.
 func (r *replay) writeTo(g fop.GFID, batch []*pending, flags uint32) error {
 	q := batch[len(batch)-1].req()
-	o, err := r.b.top.Open(background, &fop.OpenReq{Req: q, GFID: g, Flags: syscall.O_WRONLY | flags})
+	o, err := r.c.top.Open(background, &fop.OpenReq{Req: q, GFID: g, Flags: syscall.O_WRONLY | flags})
 	if err != nil {
 		return err
 	}

@@ -1,20 +1,16 @@
-package fuse
+package recovery
 
 import (
-	"context"
 	"syscall"
 	"testing"
 	"time"
 
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // failBuffered has write-behind fail to send everything that it has buffered.
-func (b *Bridge) failBuffered() {
-	j := &b.journal
+func (c *Client) failBuffered() {
+	j := &c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for e := j.changes.Front(); e != nil; e = e.Next() {
@@ -23,37 +19,37 @@ func (b *Bridge) failBuffered() {
 }
 
 // awaitPass returns when the replay has tried each retained change.
-func (b *Bridge) awaitPass() {
-	for b.journal.isFenced() {
+func (c *Client) awaitPass() {
+	for c.journal.isFenced() {
 		time.Sleep(time.Millisecond)
 	}
 }
 
 // sendUnsent replays what is buffered.
-func (b *Bridge) sendUnsent() {
-	b.failBuffered()
-	b.awaitPass()
+func (c *Client) sendUnsent() {
+	c.failBuffered()
+	c.awaitPass()
 }
 
 // leave has a change of g answered, and left unsent.
 func (s *site) leave(c unsentChange, g fop.GFID, data string) {
 	c.Time = fop.TimeOf(time.Now())
-	s.b.later(&c, []byte(data))(g)
+	s.c.later(&c, []byte(data))(g)
 }
 
 // contentOf returns what the brick has under a name; "none": there is no such name.
-func (s *site) contentOf(in *node, name string) string {
+func (s *site) contentOf(in *Inode, name string) string {
 	q := fop.Req{Caller: &fop.Caller{}}
 	l, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: in.gfid, Name: name})
 	if err != nil {
 		return "none"
 	}
 	o, err := s.top.Open(background, &fop.OpenReq{Req: q, GFID: l.Iatt.GFID})
-	s.ok(status(err))
+	s.ok(err)
 	defer o.File.Close()
 	buf := make([]byte, 100)
 	r, err := o.File.Readv(background, &fop.ReadvReq{Req: q, Buf: buf})
-	s.ok(status(err))
+	s.ok(err)
 	return string(buf[:r.N])
 }
 
@@ -77,8 +73,8 @@ func TestReplayAfterOthers(t *testing.T) {
 				want = "theirs"
 				s.another(f, want)
 			}
-			s.b.sendUnsent()
-			if got, lost := s.contentOf(s.a, "f"), s.b.losses.isUntold(changed.gfid); got != want || lost != overtaken {
+			s.c.sendUnsent()
+			if got, lost := s.contentOf(s.a, "f"), s.c.losses.isUntold(changed.gfid); got != want || lost != overtaken {
 				t.Errorf("renames %v, overtaken %v: it has %q; lost: %v", renames, overtaken, got, lost)
 			}
 		}
@@ -86,12 +82,12 @@ func TestReplayAfterOthers(t *testing.T) {
 }
 
 // replayLostCopy replays "cp a b; rm a" after another client has written b, so that the copy is lost. It returns a.
-func (s *site) replayLostCopy() *node {
+func (s *site) replayLostCopy() *Inode {
 	a, b := s.file(s.a, "a"), s.file(s.a, "b")
 	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "copy")
 	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
 	s.another(b, "theirs")
-	s.b.sendUnsent()
+	s.c.sendUnsent()
 	return a
 }
 
@@ -104,19 +100,6 @@ func TestReplayKeepsOriginal(t *testing.T) {
 	}
 }
 
-// TestReplayedTempFile: a file was made and unlinked, both unsent. The program that has it open goes on.
-func TestReplayedTempFile(t *testing.T) {
-	s := newSite(t)
-	g := fop.NewGFID()
-	s.leave(unsentChange{Kind: unsentCreate, Parent: s.a.gfid, Mode: 0o600}, g, "tmp")
-	s.b.memory.remember(record{kind: recordFile, flags: syscall.O_RDWR, number: 2, gfid: g})
-	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, g, "tmp")
-	s.b.takeOver()
-	s.b.sendUnsent()
-	_, st := s.b.Write(nil, &gofuse.WriteIn{Fh: 2}, []byte("data"))
-	s.ok(st)
-}
-
 // TestReplayedTimesHideNothing: a change of mtime comes before the write. It does not hide another client's write.
 func TestReplayedTimesHideNothing(t *testing.T) {
 	s := newSite(t)
@@ -124,7 +107,7 @@ func TestReplayedTimesHideNothing(t *testing.T) {
 	s.leave(unsentChange{Kind: unsentSetattr, Valid: fop.SetMtime, Mtime: fop.TimeOf(time.Now())}, f.gfid, "")
 	s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "mine")
 	s.another(f, "theirs")
-	s.b.sendUnsent()
+	s.c.sendUnsent()
 	if got := s.contentOf(s.a, "f"); got != "theirs" {
 		t.Errorf("it has %q", got)
 	}
@@ -138,12 +121,12 @@ func TestReplayAfterFailedRmdir(t *testing.T) {
 	s.another(tmp, "new")
 	g, q := fop.NewGFID(), fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}
 	_, err := s.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: s.a.gfid, Name: "d", GFID: g, Mode: 0o755})
-	s.ok(status(err))
+	s.ok(err)
 	s.leave(unsentChange{Kind: unsentRmdir, Parent: s.a.gfid}, g, "d")
 	s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, tmp.gfid, "tmp/f")
 	_, err = s.top.Mkdir(background, &fop.MkdirReq{Req: q, Parent: g, Name: "theirs", GFID: fop.NewGFID(), Mode: 0o755})
-	s.ok(status(err))
-	s.b.sendUnsent()
+	s.ok(err)
+	s.c.sendUnsent()
 	if got := s.contentOf(s.a, "f"); got != "new" {
 		t.Errorf("f has %q", got)
 	}
@@ -153,46 +136,10 @@ func TestReplayAfterFailedRmdir(t *testing.T) {
 func TestLostUnlinkSparesWriters(t *testing.T) {
 	s := newSite(t)
 	a := s.replayLostCopy()
-	h := &fileHandle{node: a, flags: syscall.O_WRONLY}
-	s.b.losses.opened(h)
-	if e := s.b.losses.tellThrough(h); e != 0 {
+	h := &Handle{Inode: a, Flags: syscall.O_WRONLY}
+	s.c.losses.opened(h)
+	if e := s.c.losses.tellThrough(h); e != nil {
 		t.Errorf("a file that lacks nothing, opened afterwards: write fails with %v", e)
-	}
-}
-
-// neverSends answers writes early, and leaves them to the next process.
-type neverSends struct {
-	xlator.File
-	n *node
-}
-
-func (f neverSends) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
-	q.Later(f.n.gfid)
-	r := &fop.WritevReply{N: len(q.Data)}
-	r.Pre, r.Post = f.n.newest(), f.n.newest()
-	r.Post.Size += uint64(r.N)
-	return r, nil
-}
-
-// The kernel does not ask for a file's size before it appends, and misses what another client has appended. A record
-// that the program has written before is not taken for those that are on their way.
-func TestReplayOfEqualRecords(t *testing.T) {
-	s := newSite(t)
-	n := s.file(s.a, "log")
-	const flags = syscall.O_WRONLY | syscall.O_APPEND
-	fh := s.openAs(n, flags, 2)
-	s.another(n, "of another client;")
-	for i := range uint64(3) {
-		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, Flags: flags, Offset: 3 * i},
-			[]byte("ok;"))
-		s.ok(st)
-		if h := s.b.file(fh); i == 0 {
-			h.file = neverSends{h.file, n}
-		}
-	}
-	s.b.sendUnsent()
-	if got, want := s.contentOf(s.a, "log"), "of another client;ok;ok;ok;"; got != want {
-		t.Errorf("it has %q, want %q", got, want)
 	}
 }
 
@@ -205,9 +152,9 @@ func TestReplayedRenameSparesOldTimes(t *testing.T) {
 	s.another(theirs, "theirs")
 	_, err := s.top.Setattr(background,
 		&fop.SetattrReq{Req: anyone(), GFID: theirs.gfid, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 1}})
-	s.ok(status(err))
-	s.b.sendUnsent()
-	if got, lost := s.contentOf(s.a, "f"), s.b.losses.isUntold(s.a.gfid); got != "theirs" || !lost {
+	s.ok(err)
+	s.c.sendUnsent()
+	if got, lost := s.contentOf(s.a, "f"), s.c.losses.isUntold(s.a.gfid); got != "theirs" || !lost {
 		t.Errorf("f has %q; the rename is lost: %v", got, lost)
 	}
 }

@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"slices"
@@ -22,22 +22,22 @@ func TestMemory(t *testing.T) {
 		return m
 	}
 	m := open()
-	m.setFirstRequest([]byte("hello"))
+	m.SetHandshake([]byte("hello"))
 	gfids := []fop.GFID{fop.NewGFID(), fop.NewGFID()}
 	for i := range uint64(200) {
-		m.remember(record{kind: recordFile, flags: uint32(i), number: i, gfid: gfids[i%2]})
+		m.NoteOpened(Opened{Flags: uint32(i), Number: i, GFID: gfids[i%2]})
 	}
 	for i := range uint64(200) {
 		if i%3 != 0 {
-			m.forget(i)
+			m.NoteClosed(i)
 		}
 	}
-	m.remember(record{kind: recordDir, number: 1000, gfid: gfids[0]})
+	m.NoteOpened(Opened{IsDir: true, Number: 1000, GFID: gfids[0]})
 	lock := fop.LkReq{Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 7, PID: 8, Start: 9, End: 10, Flock: true}
 	var held fop.LockTable
 	for _, handle := range []uint64{3, 6} { // the second takes the first one's place
 		held.Record(gfids[0], handle, &lock)
-		m.setLocks(gfids[0], &held)
+		m.SetLocks(gfids[0], &held)
 	}
 	first, name, made := m.NextGraph(), m.Name(), m.gfid(4711)
 	second := m.NextGraph()
@@ -45,7 +45,7 @@ func TestMemory(t *testing.T) {
 
 	m = open()
 	defer m.Close()
-	if got := m.firstRequest(); string(got) != "hello" {
+	if got := m.Handshake(); string(got) != "hello" {
 		t.Errorf("the kernel's first request is %q", got)
 	}
 	if m.Name() != name || m.gfid(4711) != made || m.gfid(4713) == made {
@@ -54,19 +54,19 @@ func TestMemory(t *testing.T) {
 	if got := m.NextGraph(); got != second || first == second {
 		t.Errorf("the next process begins with graph %d after %d and %d", got, first, second)
 	}
-	left, locks := m.left()
+	left, locks := m.Left()
 	var numbers []uint64
 	for _, r := range left {
-		numbers = append(numbers, r.number)
-		if r.kind == recordFile && (r.number%3 != 0 || r.flags != uint32(r.number) || r.gfid != gfids[r.number%2]) {
+		numbers = append(numbers, r.Number)
+		if !r.IsDir && (r.Number%3 != 0 || r.Flags != uint32(r.Number) || r.GFID != gfids[r.Number%2]) {
 			t.Errorf("left open: %+v", r)
 		}
 	}
 	if len(left) != 68 || !slices.Contains(numbers, 1000) {
 		t.Errorf("%d files and directories are left open, want 68", len(left))
 	}
-	if len(locks) != 1 || locks[0].number != 6 || locks[0].lock.Owner != 7 || locks[0].lock.End != 10 ||
-		!locks[0].lock.Flock {
+	if l := locks[gfids[0]]; len(locks) != 1 || len(l) != 1 || l[0].Handle != 6 || l[0].Owner != 7 || l[0].End != 10 ||
+		!l[0].Flock {
 		t.Errorf("locks %+v", locks)
 	}
 }

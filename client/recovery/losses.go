@@ -1,19 +1,16 @@
-package fuse
+package recovery
 
 import (
 	"maps"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // If the bricks refuse an acknowledged change for good, or it has to go into a conflict file (replay.go), programs hear
-// of it in the way that the kernel reports a failing disk:
+// of it in the way that Linux reports a failing disk:
 //
 //	call          fails                                                the loss is told
 //	write, fsync  once for each file that was open when it was lost    yes
@@ -28,7 +25,7 @@ import (
 // mostLosses bounds losses.byGFID. Beyond it the older half is forgotten; the log has each.
 const mostLosses = 1 << 16
 
-// losses are the changes that were lost. They outlive the nodes: the kernel may forget a file before a program is told.
+// losses are the changes that were lost. The front end may forget a file before a program is told.
 type losses struct {
 	count atomic.Uint64 // of all that there were; written with mu held
 	// memory has those that are not told. Else fsync would succeed in the mount's next process.
@@ -92,97 +89,76 @@ func (t *losses) markTold(g fop.GFID, number uint64) {
 	}
 }
 
-// tell returns the error of an inode's loss if no program was told of it yet, else 0.
-func (t *losses) tell(g fop.GFID) syscall.Errno {
+// tell returns the error of an inode's loss if no program was told of it yet, else nil.
+func (t *losses) tell(g fop.GFID) error {
 	l := t.last(g)
 	if l.number == 0 || l.told {
-		return 0
+		return nil
 	}
 	t.markTold(g, l.number)
 	return l.errno
 }
 
-// tellThrough returns the error of a loss that the open file has not told of yet, else 0.
-func (t *losses) tellThrough(h *fileHandle) syscall.Errno {
-	l := t.last(h.node.gfid)
+// tellThrough returns the error of a loss that the open file has not told of yet, else nil.
+func (t *losses) tellThrough(h *Handle) error {
+	l := t.last(h.Inode.gfid)
 	if l.number <= h.knownLoss.Load() {
-		return 0
+		return nil
 	}
 	h.knownLoss.Store(l.number)
-	t.markTold(h.node.gfid, l.number)
+	t.markTold(h.Inode.gfid, l.number)
 	return l.errno
 }
 
 // tellAtClose is tellThrough for a close. The loss counts as told only when released is called.
-func (t *losses) tellAtClose(h *fileHandle) syscall.Errno {
-	l := t.last(h.node.gfid)
-	if l.number <= h.knownLoss.Load() || h.flags&syscall.O_ACCMODE == syscall.O_RDONLY {
-		return 0
+func (t *losses) tellAtClose(h *Handle) error {
+	l := t.last(h.Inode.gfid)
+	if l.number <= h.knownLoss.Load() || h.Flags&syscall.O_ACCMODE == syscall.O_RDONLY {
+		return nil
 	}
 	h.closedWithLoss.Store(l.number)
 	return l.errno
 }
 
 // opened keeps a new open file from telling of what a program knows already.
-func (t *losses) opened(h *fileHandle) {
-	if l := t.last(h.node.gfid); l.told {
+func (t *losses) opened(h *Handle) {
+	if l := t.last(h.Inode.gfid); l.told {
 		h.knownLoss.Store(l.number)
 	}
 }
 
 // released is called after the last close of an open file.
-func (t *losses) released(h *fileHandle) {
+func (t *losses) released(h *Handle) {
 	if number := h.closedWithLoss.Load(); number != 0 {
-		t.markTold(h.node.gfid, number)
+		t.markTold(h.Inode.gfid, number)
 	}
 }
 
 // lose notes that a change, which a program believes to be done, will never come to the bricks.
-func (b *Bridge) lose(c *unsentChange, err error) {
-	for _, g := range []fop.GFID{c.GFID, c.Parent, c.NewParent} {
+func (c *Client) lose(u *unsentChange, err error) {
+	for _, g := range []fop.GFID{u.GFID, u.Parent, u.NewParent} {
 		if g.IsZero() {
 			continue
 		}
-		if g != c.GFID || c.Kind != unsentUnlink && c.Kind != unsentRmdir { // what was not removed lacks nothing
-			b.losses.add(g, fop.Errno(err))
+		if g != u.GFID || u.Kind != unsentUnlink && u.Kind != unsentRmdir { // what was not removed lacks nothing
+			c.losses.add(g, fop.Errno(err))
 		}
-		b.discardCached(g)
+		c.front.Discard(g)
 	}
-}
-
-// discardCached has the bridge and the kernel forget a version of an inode that the bricks never got.
-func (b *Bridge) discardCached(g fop.GFID) {
-	if n := b.nodes.find(g); n != nil {
-		n.forgetAttributes()
-		n.mixed.Store(true)
-		b.notices.addInvalid(g)
-	}
-}
-
-// forgetAttributes is for attributes that programs were told, and that the bricks never got. They are newer than the
-// bricks' own, and would be preferred for ever (notOlder).
-func (n *node) forgetAttributes() {
-	n.mu.Lock()
-	n.iatt, n.until = fop.Iatt{}, time.Time{}
-	n.mu.Unlock()
-	n.stale()
 }
 
 // lostSource is the error of a change that was lost, of the file with this name; nil: programs know of all. With it,
 // the file must not take another one's place.
-func (b *Bridge) lostSource(h *gofuse.InHeader, at entry) error {
-	if b.losses.count.Load() == 0 {
+func (o *operation) lostSource(at fop.Link) error {
+	if o.c.losses.count.Load() == 0 {
 		return nil
 	}
-	a, err := b.lookup(h, at)
-	if isTransient(err) {
+	a, err := o.lookup(at)
+	if IsTransient(err) {
 		return err
 	}
 	if err != nil || a.IsDir() { // the rename says why; of a directory, a name was lost
 		return nil
 	}
-	if errno := b.losses.tell(a.GFID); errno != 0 {
-		return errno
-	}
-	return nil
+	return o.c.losses.tell(a.GFID)
 }

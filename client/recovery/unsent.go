@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"encoding/binary"
@@ -90,8 +90,8 @@ func (c *unsentChange) appendTo(b []byte) []byte {
 func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.data) < unsentRing+ringSize {
-		return 0, false // an earlier version made it
+	if m.data == nil {
+		return 0, false
 	}
 	ring, order := m.data[unsentRing:unsentRing+ringSize], binary.NativeEndian
 	taken, put := order.Uint64(m.data[unsentAt:]), order.Uint64(m.data[unsentAt+8:])
@@ -144,7 +144,7 @@ func (m *Memory) unsentData(at int, length uint32) []byte {
 // unsent calls f for each change that the previous process has left, in order, with its place. If it finds something
 // that cannot be an entry, it cuts the ring off there and returns false.
 func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) {
-	if len(m.data) < unsentRing+ringSize {
+	if m.data == nil {
 		return true
 	}
 	ring, order := m.data[unsentRing:unsentRing+ringSize], binary.NativeEndian
@@ -171,4 +171,10 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) 
 		f(&c, entry[unsentSize:unsentSize+int(c.Length)], int(at))
 	}
 	return true
+}
+
+// HasUnsent reports whether the previous process has left changes to send. No Client may be using m yet.
+func (m *Memory) HasUnsent() (found bool) {
+	m.unsent(func(*unsentChange, []byte, int) { found = true })
+	return found
 }

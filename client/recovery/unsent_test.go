@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"bytes"
@@ -7,10 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"syscall"
 	"testing"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -110,21 +107,6 @@ func FuzzUnsent(f *testing.F) {
 	})
 }
 
-// A file that lost a write takes no other one's place before a program has heard of that.
-func TestLostSource(t *testing.T) {
-	s := newSite(t)
-	file := s.file(s.a, "new")
-	s.mknod(s.a, "old")
-	s.b.lose(&unsentChange{GFID: file.gfid}, syscall.EIO)
-	rename := func() gofuse.Status {
-		return s.b.Rename(nil, &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}, "new", "old")
-	}
-	if st := rename(); st != gofuse.EIO {
-		t.Errorf("a rename of the file: %v, want EIO", st)
-	}
-	s.ok(rename())
-}
-
 // In a distributed volume the last process may have left a file that it renamed with both names.
 func TestUnsentRenameCutShort(t *testing.T) {
 	s := newSite(t)
@@ -135,7 +117,7 @@ func TestUnsentRenameCutShort(t *testing.T) {
 	}
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
 	s.leave(*c, file.gfid, "old/new")
-	s.b.sendUnsent()
+	s.c.sendUnsent()
 	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
 	if err != nil || r.Iatt.Nlink != 1 {
 		t.Errorf("the new name is not the only one: %+v, %v", r, err)
@@ -158,32 +140,15 @@ func (d *decisions) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, 
 // A rename that looks done may have come to most replicas only. They are asked to agree on both directories, once.
 func TestUnsentRenameIsDecided(t *testing.T) {
 	s := newSite(t)
-	file, top := s.file(s.z, "new"), &decisions{Xlator: s.b.top}
-	s.b.top = top
+	file, top := s.file(s.z, "new"), &decisions{Xlator: s.c.top}
+	s.c.top = top
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
-	s.b.memory.noteUnsent(c, []byte("oldest/old"))
-	s.b.memory.noteUnsent(c, []byte("old/new"))
-	s.b.inheritJournal()
-	s.b.awaitPass()
+	s.c.memory.noteUnsent(c, []byte("oldest/old"))
+	s.c.memory.noteUnsent(c, []byte("old/new"))
+	s.c.inheritJournal()
+	s.c.awaitPass()
 	if want := []fop.GFID{s.a.gfid, s.z.gfid}; !slices.Equal(top.dirs, want) {
 		t.Errorf("names were decided in %v, want %v", top.dirs, want)
-	}
-}
-
-// In a distributed volume the last process may have died in a rename, when the file had both names.
-func TestResentRenameCutShort(t *testing.T) {
-	s := newSite(t)
-	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
-	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.z.id}
-	in.Unique |= resentBit
-	s.ok(s.b.Rename(nil, in, "old", "new"))
-	r, err := s.top.Lookup(background, &fop.LookupReq{Req: q, Parent: s.z.gfid, Name: "new"})
-	if err != nil || r.Iatt.Nlink != 1 {
-		t.Errorf("the new name is not the only one: %+v, %v", r, err)
 	}
 }
 
@@ -204,8 +169,8 @@ func TestUnsentLayout(t *testing.T) {
 
 // The journal is bounded.
 func TestJournalIsBounded(t *testing.T) {
-	b, data := newSite(t).b, make([]byte, 1<<20)
-	write := func() func(error) { return b.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
+	c, data := newSite(t).c, make([]byte, 1<<20)
+	write := func() func(error) { return c.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
 	var dones []func(error)
 	for done := write(); done != nil; done = write() {
 		if dones = append(dones, done); len(dones)*len(data) > ringSize {

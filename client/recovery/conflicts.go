@@ -1,4 +1,4 @@
-package fuse
+package recovery
 
 import (
 	"cmp"
@@ -37,7 +37,7 @@ func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, erro
 	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, p.GFID)}
 	err := error(syscall.ENOENT)
 	if !want.Parent.IsZero() {
-		_, err = r.b.top.Lookup(background, &fop.LookupReq{Req: p.req(), GFID: want.Parent})
+		_, err = r.c.top.Lookup(background, &fop.LookupReq{Req: p.req(), GFID: want.Parent})
 	}
 	if fop.IsGone(err) {
 		aside.Parent, err = r.lostAndFound(p)
@@ -49,15 +49,15 @@ func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, erro
 
 // lostAndFound returns that directory, and creates it if necessary.
 func (r *replay) lostAndFound(p *pending) (fop.GFID, error) {
-	a, err := r.lookup(p, fop.Link{Parent: r.b.opts.Root, Name: lostAndFound})
+	a, err := r.lookup(p, fop.Link{Parent: r.c.opts.Root, Name: lostAndFound})
 	if err != nil || a.IsDir() && a.UID == 0 && a.Mode&0o077 == 0 {
 		return a.GFID, err
 	}
-	q := &fop.MkdirReq{Req: p.req(), Parent: r.b.opts.Root, Name: lostAndFound, GFID: fop.NewGFID(), Mode: 0o700}
+	q := &fop.MkdirReq{Req: p.req(), Parent: r.c.opts.Root, Name: lostAndFound, GFID: fop.NewGFID(), Mode: 0o700}
 	if !a.GFID.IsZero() { // a user has created it, and must not get other users' files
 		q.Name = fop.ConflictName(q.Name, q.GFID)
 	}
-	_, err = r.b.top.Mkdir(background, q)
+	_, err = r.c.top.Mkdir(background, q)
 	return q.GFID, err
 }
 
@@ -65,22 +65,22 @@ func (r *replay) lostAndFound(p *pending) (fop.GFID, error) {
 func (r *replay) noteDisplaced(p *pending, want, at fop.Link) {
 	r.displaced[named{want, p.GFID}] = at
 	r.logConflict(r.pathOfLink(want), at)
-	r.b.losses.add(want.Parent, syscall.EIO) // an fsync of the directory must not vouch for the name
-	r.b.discardCached(want.Parent)
+	r.c.losses.add(want.Parent, syscall.EIO) // an fsync of the directory must not vouch for the name
+	r.c.front.Discard(want.Parent)
 }
 
 func (r *replay) logConflict(path string, at fop.Link) {
-	r.b.log.Error("conflict: another client changed the same file while this one was disconnected; "+
+	r.c.log.Error("conflict: another client changed the same file while this one was disconnected; "+
 		"compare the two versions and delete the conflict file", "path", path, "conflict-file", r.pathOfLink(at))
 }
 
 // superseded skips a change that carries no data.
 func (r *replay) superseded(p *pending) {
-	r.b.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
+	r.c.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
 		"our removal, rename or change of attributes was skipped", "path", r.path(p))
-	r.b.discardCached(p.GFID)
+	r.c.front.Discard(p.GFID)
 	for _, l := range p.links() {
-		r.b.losses.add(l.Parent, syscall.EIO)
+		r.c.losses.add(l.Parent, syscall.EIO)
 	}
 }
 
@@ -89,13 +89,13 @@ func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 	p := batch[0]
 	if r.diverted[p.GFID].IsZero() {
 		file := &pending{unsentChange: unsentChange{Kind: unsentCreate, GFID: fop.NewGFID(), Time: p.Time, Mode: 0o600}}
-		if a == nil && p.node != nil {
-			a = new(p.node.newest())
+		if a == nil && p.inode != nil {
+			a = new(p.inode.attrs.Newest())
 		}
 		if a != nil && a.Known() {
 			file.UID, file.GID = a.UID, a.GID
 		}
-		at, err := r.placeFor(file, r.linkOf(p.GFID, p.node), true)
+		at, err := r.placeFor(file, r.linkOf(p.GFID, p.inode), true)
 		if err == nil {
 			err = r.createAt(file, at)
 		}
@@ -104,18 +104,18 @@ func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 		}
 		r.diverted[p.GFID], r.lostContent[p.GFID] = file.GFID, true
 		r.logConflict(r.path(p), at)
-		r.b.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
+		r.c.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
 	}
 	return r.writeTo(r.diverted[p.GFID], batch, 0)
 }
 
-// linkOf returns a name of the inode g, whose node n may be nil. It prefers the name that programs have used, which is
+// linkOf returns a name of the inode g, whose Inode n may be nil. It prefers the name that programs have used, which is
 // known without the bricks. If there is none, the Parent is zero and the Name is the GFID.
-func (r *replay) linkOf(g fop.GFID, n *node) fop.Link {
-	if at := cmp.Or(n, r.b.nodes.find(g)).lastName(); at != nil {
+func (r *replay) linkOf(g fop.GFID, n *Inode) fop.Link {
+	if at := cmp.Or(n, r.c.front.Inode(g)).lastName(); at != nil {
 		return at.link()
 	}
-	if links := xlator.LinksOn(background, r.b.top, &fop.Caller{}, g); len(links) > 0 {
+	if links := xlator.LinksOn(background, r.c.top, &fop.Caller{}, g); len(links) > 0 {
 		return links[0]
 	}
 	return fop.Link{Name: "gfid:" + g.String()}
@@ -124,22 +124,22 @@ func (r *replay) linkOf(g fop.GFID, n *node) fop.Link {
 // path returns the path that a change is about, from the top of the mount.
 func (r *replay) path(p *pending) string {
 	if p.Parent.IsZero() {
-		return r.pathOf(p.GFID, p.node)
+		return r.pathOf(p.GFID, p.inode)
 	}
 	return path.Join(r.pathOf(p.Parent, p.dir), p.name)
 }
 
 func (r *replay) pathOfLink(l fop.Link) string { return path.Join(r.pathOf(l.Parent, nil), l.Name) }
 
-// pathOf returns the path of the inode g, whose node n may be nil.
-func (r *replay) pathOf(g fop.GFID, n *node) (below string) {
+// pathOf returns the path of the inode g, whose Inode n may be nil.
+func (r *replay) pathOf(g fop.GFID, n *Inode) (below string) {
 	// Names that other clients have changed can form a cycle, hence the limit.
 	for !g.IsZero() && len(below) < syscall.PathMax {
-		if g == r.b.opts.Root {
+		if g == r.c.opts.Root {
 			return "/" + below
 		}
 		l := r.linkOf(g, n)
-		if at := cmp.Or(n, r.b.nodes.find(g)).lastName(); at != nil {
+		if at := cmp.Or(n, r.c.front.Inode(g)).lastName(); at != nil {
 			n = at.dir
 		} else {
 			n = nil
@@ -147,27 +147,4 @@ func (r *replay) pathOf(g fop.GFID, n *node) (below string) {
 		g, below = l.Parent, path.Join(l.Name, below)
 	}
 	return below
-}
-
-// lastName returns the name by which the kernel last reached n, or nil if n or its name is not known.
-func (n *node) lastName() *entry {
-	if n == nil {
-		return nil
-	}
-	return n.name.Load()
-}
-
-// noteName sets what lastName returns. n may be nil.
-func (n *node) noteName(at entry) {
-	if last := n.lastName(); n != nil && (last == nil || *last != at) {
-		n.name.Store(new(at))
-	}
-}
-
-// isUnlinked reports whether this mount has removed the last name of n. Otherwise the replay would take our own
-// deletion for that of another client, and create a conflict file.
-func (n *node) isUnlinked() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.unlinked
 }

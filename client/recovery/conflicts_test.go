@@ -1,0 +1,122 @@
+package recovery
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// tree lists the files below a directory as path=content, with ! for the suffix of a conflict name.
+func (s *site) tree(dir fop.GFID, prefix string) (files []string) {
+	d, err := s.top.Opendir(background, &fop.OpendirReq{Req: anyone(), GFID: dir})
+	s.ok(err)
+	defer d.Dir.Close()
+	r, err := d.Dir.Readdirp(background, &fop.ReaddirpReq{Req: anyone(), Size: 1 << 16, Plus: true})
+	s.ok(err)
+	for _, e := range r.Entries {
+		path := prefix + regexp.MustCompile(`\.gofs-conflict-\w{8}$`).ReplaceAllString(e.Name, "!")
+		if e.Iatt.IsDir() {
+			files = append(files, s.tree(e.Iatt.GFID, path+"/")...)
+		} else {
+			files = append(files, path+"="+s.contentOf(&Inode{gfid: dir}, e.Name))
+		}
+	}
+	slices.Sort(files)
+	return files
+}
+
+// leaveFile buffers a new file that contains "ours".
+func (s *site) leaveFile(dir fop.GFID, name string) fop.GFID {
+	g := fop.NewGFID()
+	s.leave(unsentChange{Kind: unsentCreate, Parent: dir, Mode: 0o644}, g, name)
+	s.leave(unsentChange{Kind: unsentWrite}, g, "ou")
+	s.leave(unsentChange{Kind: unsentWrite, Off: 2}, g, "rs")
+	return g
+}
+
+// TestConflicts goes through the table in conflicts.go. Each case begins with the empty file a/f.
+func TestConflicts(t *testing.T) {
+	theirs := func(s *site, name string) { s.another(s.file(s.a, name), "theirs") }
+	copyOld := func(s *site, f *Inode) { // as cp -p does
+		s.another(f, "theirs")
+		s.top.Setattr(background,
+			&fop.SetattrReq{Req: anyone(), GFID: f.gfid, Valid: fop.SetMtime, Mtime: fop.Time{Sec: 1}})
+	}
+	rename := func(s *site, g fop.GFID, names string) {
+		s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, g, names)
+	}
+	for _, c := range []struct {
+		name string
+		do   func(s *site, f *Inode)
+		want string
+	}{
+		{"no conflict", func(s *site, f *Inode) { rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f") }, "a/f=ours"},
+		{"both create", func(s *site, f *Inode) {
+			s.leaveFile(s.a.gfid, "n")
+			theirs(s, "n")
+		}, "a/f= a/n!=ours a/n=theirs"},
+		{"both use one temporary name", func(s *site, f *Inode) {
+			rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f")
+			theirs(s, "tmp")
+		}, "a/f=ours a/tmp=theirs"},
+		{"rename over their write", func(s *site, f *Inode) {
+			rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f")
+			s.another(f, "theirs")
+		}, "a/f!=ours a/f=theirs"},
+		{"both make a directory", func(s *site, f *Inode) {
+			d := fop.NewGFID()
+			s.leave(unsentChange{Kind: unsentMkdir, Parent: s.a.gfid, Mode: 0o755}, d, "d")
+			s.leaveFile(d, "n")
+			s.mkdir(s.a, "d")
+		}, "a/d!/n=ours a/f="},
+		{"directory removed", func(s *site, f *Inode) {
+			s.leaveFile(s.z.gfid, "n")
+			s.top.Rmdir(background, &fop.RmdirReq{Req: anyone(), Parent: fop.RootGFID, Name: "z"})
+		}, "a/f= lost+found/n!=ours"},
+		{"created, and renamed by them", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentCreate, Parent: s.a.gfid}, f.gfid, "n")
+		}, "a/f="},
+		{"both write", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			s.another(f, "theirs")
+		}, "a/f!=ours a/f=theirs"},
+		{"write over their cp -p", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			copyOld(s, f)
+		}, "a/f!=ours a/f=theirs"},
+		{"unlink of their cp -p", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
+			copyOld(s, f)
+		}, "a/f=theirs"},
+		{"write to a removed file", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
+		}, "a/f!=ours"},
+		{"write to a removed file that the bricks still hold open", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			s.top.Open(background, &fop.OpenReq{Req: anyone(), GFID: f.gfid})
+			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
+		}, "a/f!=ours"},
+		{"appends, of which one has arrived", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentAppend}, f.gfid, "x;")
+			s.leave(unsentChange{Kind: unsentAppend, Off: 2}, f.gfid, "x;")
+			s.another(f, "x;theirs;")
+		}, "a/f=x;theirs;x;"},
+		{"unlink of their write", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
+			s.another(f, "theirs")
+		}, "a/f=theirs"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSite(t)
+			c.do(s, s.file(s.a, "f"))
+			s.c.sendUnsent()
+			if got := strings.Join(s.tree(fop.RootGFID, ""), " "); got != c.want {
+				t.Errorf("the volume has %s, want %s", got, c.want)
+			}
+		})
+	}
+}

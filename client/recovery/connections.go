@@ -1,0 +1,69 @@
+package recovery
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Connections follows a mount's connections to bricks, over all the graphs that it has in its life. The zero value is
+// ready, and it is safe for concurrent use.
+type Connections struct {
+	mu    sync.Mutex                   // serializes changes of state
+	state atomic.Pointer[connectivity] // nil: no connection is followed
+}
+
+type connectivity struct {
+	changes   uint64 // counts connects and disconnects
+	connected int
+	most      int       // the highest that connected has been
+	since     time.Time // when connected last rose from 0
+	refused   bool      // a brick has refused this client, and none has admitted it since
+}
+
+// Follow adds the client of one brick.
+func (c *Connections) Follow(brick xlator.Xlator) {
+	up := false // guarded by c.mu
+	brick.Watch(func(e xlator.Event) {
+		if e.Kind != xlator.ChildUp && e.Kind != xlator.ChildDown {
+			return
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		var s connectivity
+		if old := c.state.Load(); old != nil {
+			s = *old
+		}
+		if e.Kind == xlator.ChildUp && !up {
+			if s.connected++; s.connected == 1 {
+				s.since = time.Now()
+			}
+			s.changes, s.most, s.refused = s.changes+1, max(s.most, s.connected), false
+		} else if e.Kind == xlator.ChildDown && up {
+			s.changes, s.connected = s.changes+1, s.connected-1
+		}
+		up, s.refused = e.Kind == xlator.ChildUp, s.refused || e.Refused
+		c.state.Store(&s)
+	})
+}
+
+// now returns the current state. If nothing is known, it assumes that requests can reach a brick.
+func (c *Connections) now() connectivity {
+	if s := c.state.Load(); s != nil {
+		return *s
+	}
+	return connectivity{connected: 1}
+}
+
+// reconnectTime is how far apart the bricks may be reconnected when the network has come back.
+const reconnectTime = 1100 * time.Millisecond
+
+// awaitStragglers waits for the remaining bricks right after an outage. Work that resumed without them would have to be
+// healed, and listings would lack their files.
+func (c *Connections) awaitStragglers() {
+	for s := c.now(); c.now().connected < s.most && time.Since(s.since) < reconnectTime; {
+		time.Sleep(shortestPause)
+	}
+}

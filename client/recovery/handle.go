@@ -1,0 +1,116 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A Handle is a Client's state for an open file. The front end sets the exported fields, after which it is safe for
+// concurrent use.
+type Handle struct {
+	Inode *Inode
+	File  xlator.File // the graph's, and the front end's to close
+	Flags uint32      // of open(2)
+
+	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
+	knownLoss, closedWithLoss atomic.Uint64
+	// appendsAt is the size that the file had before the first attempt at the latest append.
+	appendsAt atomic.Int64
+}
+
+// Opened is called when a program has opened a file. It will not hear of losses that were reported before.
+func (c *Client) Opened(h *Handle) { c.losses.opened(h) }
+
+// TakeLoss returns the error of a lost change that has not been reported through h yet, or nil. The front end calls it
+// before each write.
+func (c *Client) TakeLoss(h *Handle) error { return c.losses.tellThrough(h) }
+
+// PeekLoss is TakeLoss for the end of a close or unlock. It spares readers, and does not use the error up.
+func (c *Client) PeekLoss(h *Handle) error { return c.losses.tellAtClose(h) }
+
+// A WriteMode says what the request of a write does not.
+type WriteMode struct {
+	Append     bool // the brick chooses the offset; the request's is not beyond the end of the file
+	Unbuffered bool // it has to wait for the bricks
+}
+
+// Write writes q.Data, which has at most MaxWrite bytes. It returns ErrAlreadyDone for an append that has arrived
+// before. Only one append at a time may be under way through h, including its pauses.
+func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
+	mode WriteMode) (*fop.WritevReply, error) {
+	kind, off, known := unsentWrite, q.Off, h.Inode.attrs.Newest()
+	if mode.Append { // the caller's offset may be old, and an earlier, equal record would be mistaken for this one
+		if !a.Repeated {
+			h.appendsAt.Store(int64(known.Size))
+		}
+		kind, off = unsentAppend, max(off, h.appendsAt.Load())
+	}
+	if mode.Append && a.Repeated {
+		if done, err := c.appendedBefore(h.Inode.gfid, off, q.Data); done > 0 || err != nil {
+			return nil, cmp.Or(err, ErrAlreadyDone)
+		}
+	}
+	if !mode.Unbuffered {
+		q.Later = c.laterWrite(h.Inode, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
+			q.Data)
+	}
+	r, err := h.File.Writev(ctx, q)
+	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
+		c.unsynced.add(h.Inode.gfid)
+	}
+	return r, err
+}
+
+// Fsync makes a file durable, or fails with the error of TakeLoss.
+func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.InodeReply, error) {
+	unsynced, last := c.unsynced.get(h.Inode.gfid)
+	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
+	q.Datasync = q.Datasync && unsynced.attrs == 0
+	r, err := h.File.Fsync(ctx, q)
+	if err == nil {
+		c.unsynced.remove(last, h.Inode.gfid)
+	}
+	return r, cmp.Or(c.TakeLoss(h), err)
+}
+
+// awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.
+func (c *Client) awaitWrites(h *Handle) {
+	if c.journal.hasBuffered(h.Inode) {
+		// The request has the writes sent now. Its answer proves nothing, because after a change of the volume they may
+		// be queued in the previous graph.
+		q := c.Header(&fop.Caller{Time: fop.TimeOf(time.Now())}, h.Inode.gfid.Head())
+		h.File.Flush(background, &fop.FlushReq{Req: q, NoLocks: true}) // owner 0 has none
+		c.journal.awaitBuffered(h.Inode)
+	}
+}
+
+// BeforeUnlock waits for the file's writes, since the next holder of the lock must see them. It fails like Admit if
+// they have not arrived, and the lock has to stay then.
+func (c *Client) BeforeUnlock(h *Handle) error {
+	c.awaitWrites(h)
+	return c.Admit(h.Inode.gfid.Head())
+}
+
+// BeforeClose begins each close of a file that is open for writing. It waits for the file's writes if
+// Options.CloseWaits says so, or if any of this client's programs has locked the file. It fails like Admit.
+func (c *Client) BeforeClose(h *Handle, locked bool) error {
+	if c.closeWaits() || locked {
+		c.awaitWrites(h)
+	}
+	return c.journal.closing(h.Inode)
+}
+
+// Released is called after the last close of an open file, before its locks are given up and h.File is closed. If it
+// has locks, the writes that cannot be sent now will go to a conflict file.
+func (c *Client) Released(h *Handle, hasLocks bool) {
+	if c.losses.released(h); hasLocks {
+		c.awaitWrites(h)
+		c.journal.unlocked(h.Inode.gfid)
+	}
+}

@@ -1,0 +1,208 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// An operation is an Attempt that is under way, with what it takes to make further fops on its behalf.
+type operation struct {
+	Attempt
+	c      *Client
+	ctx    context.Context
+	caller *fop.Caller
+	fence  *fop.Fence
+}
+
+func (c *Client) begin(ctx context.Context, a Attempt, q *fop.Req) *operation {
+	return &operation{a, c, ctx, q.Caller, q.Fence}
+}
+
+func (o *operation) header() fop.Req { return fop.Req{Caller: o.caller, Fence: o.fence} }
+
+// lookup returns what a name refers to.
+func (o *operation) lookup(at fop.Link) (fop.Iatt, error) {
+	r, err := o.c.top.Lookup(o.ctx, &fop.LookupReq{Req: o.header(), Parent: at.Parent, Name: at.Name})
+	if err != nil {
+		return fop.Iatt{}, err
+	}
+	return r.Iatt, nil
+}
+
+// prepare returns nil if the operation may change these names now.
+func (o *operation) prepare(names ...fop.Link) error {
+	for _, at := range names {
+		if err := o.admitName(at); err != nil {
+			return err
+		}
+		if o.Repeated {
+			o.c.decideNames(at.Parent, at.Name)
+		}
+	}
+	return nil
+}
+
+// Lookup resolves a name. It fails like Admit if the name or its inode has a retained change.
+func (c *Client) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	held := c.journal.holds.Load()
+	if err := held.onName(fop.Link{Parent: q.Parent, Name: q.Name}); err != nil {
+		return nil, err
+	}
+	r, err := c.top.Lookup(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return r, held.onInode(r.Iatt.GFID.Head())
+}
+
+// Create creates and opens a file, and may be buffered. q.GFID must be the same in all attempts. After ErrAlreadyDone
+// the caller opens the file, but does not truncate it, since another client may have written to it.
+func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
+	if err := o.prepare(at); err != nil {
+		return nil, err
+	}
+	defer c.unsynced.add(q.Parent)
+	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
+		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
+	// Even if the create itself must wait, the first writes to the new file need not.
+	q.Delegate = c.mayBuffer(&unsentChange{Kind: unsentWrite})
+	r, err := c.top.Create(ctx, q)
+	if err != nil {
+		_, err = o.madeBefore(at, q.GFID, err)
+		return nil, cmp.Or(err, ErrAlreadyDone)
+	}
+	return r, nil
+}
+
+// Mkdir creates a directory, and may be buffered. q.GFID must be the same in all attempts.
+func (c *Client) Mkdir(ctx context.Context, a Attempt, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	q.Later = c.later(&unsentChange{Kind: unsentMkdir, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
+		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
+	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
+		func() (*fop.EntryReply, error) { return c.top.Mkdir(ctx, q) })
+}
+
+// Mknod creates a file, fifo, socket or device. q.GFID must be the same in all attempts.
+func (c *Client) Mknod(ctx context.Context, a Attempt, q *fop.MknodReq) (*fop.EntryReply, error) {
+	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
+		func() (*fop.EntryReply, error) { return c.top.Mknod(ctx, q) })
+}
+
+// Symlink creates a symbolic link. q.GFID must be the same in all attempts.
+func (c *Client) Symlink(ctx context.Context, a Attempt, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
+		func() (*fop.EntryReply, error) { return c.top.Symlink(ctx, q) })
+}
+
+// Link gives an inode another name.
+func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (*fop.EntryReply, error) {
+	if err := c.Admit(q.GFID.Head()); err != nil {
+		return nil, err
+	}
+	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
+		func() (*fop.EntryReply, error) { return c.top.Link(ctx, q) })
+}
+
+// makeName performs a fop, do, that gives the inode g a name.
+func (o *operation) makeName(at fop.Link, g fop.GFID, do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
+	if err := o.prepare(at); err != nil {
+		return nil, err
+	}
+	defer o.c.unsynced.add(at.Parent)
+	r, err := do()
+	if err != nil {
+		return o.madeBefore(at, g, err)
+	}
+	return r, nil
+}
+
+// Unlink removes a name that is known to have existed, and may be buffered.
+func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	q.Later = c.later(&unsentChange{Kind: unsentUnlink, Time: q.Caller.Time, Parent: q.Parent}, []byte(q.Name))
+	return c.begin(ctx, a, &q.Req).removeName(fop.Link{Parent: q.Parent, Name: q.Name},
+		func() (*fop.RemoveReply, error) { return c.top.Unlink(ctx, q) })
+}
+
+// Rmdir removes a directory that is known to have existed, and may be buffered.
+func (c *Client) Rmdir(ctx context.Context, a Attempt, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	q.Later = c.later(&unsentChange{Kind: unsentRmdir, Time: q.Caller.Time, Parent: q.Parent}, []byte(q.Name))
+	return c.begin(ctx, a, &q.Req).removeName(fop.Link{Parent: q.Parent, Name: q.Name},
+		func() (*fop.RemoveReply, error) { return c.top.Rmdir(ctx, q) })
+}
+
+// removeName performs a fop, do, that removes a name.
+func (o *operation) removeName(at fop.Link, do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
+	if err := o.prepare(at); err != nil {
+		return nil, err
+	}
+	if done, err := o.takenAgain(at); done || err != nil {
+		return &fop.RemoveReply{}, err
+	}
+	defer o.c.unsynced.add(at.Parent)
+	r, err := do()
+	if err != nil {
+		return &fop.RemoveReply{}, o.unlessRemovedBefore(err, syscall.ENOENT)
+	}
+	o.c.lostName(&r.Iatt)
+	return r, nil
+}
+
+// lostName is called with the attributes of an inode that has just lost a name.
+func (c *Client) lostName(a *fop.Iatt) {
+	if n := c.front.Inode(a.GFID); n != nil && a.Known() && a.Nlink == 0 {
+		n.unlinked.Store(true)
+	}
+}
+
+// Rename is renameat2(2), including RENAME_WHITEOUT, and may be buffered. It fails with the error of a lost change of
+// the file that no program has heard of. An attempt must not be Repeated if both names were of one file to begin with.
+func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.RenameReply, error) {
+	o := c.begin(ctx, a, &q.Req)
+	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
+	done, err := false, o.prepare(from, to)
+	switch {
+	case err != nil:
+	case q.Flags&unix.RENAME_WHITEOUT != 0:
+		return o.renameWhiteout(*q)
+	case q.Flags&fop.RenameExchange != 0:
+		done, err = o.exchangedBefore(from, to)
+	default:
+		done, err = o.renamedBefore(from, to)
+	}
+	if done || err != nil {
+		return &fop.RenameReply{}, err
+	}
+	if err := o.lostSource(from); err != nil {
+		return nil, err
+	}
+	q.Later = c.later(&unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent},
+		[]byte(from.Name+"/"+to.Name))
+	r, err := c.top.Rename(ctx, q)
+	c.unsynced.add(from.Parent)
+	c.unsynced.add(to.Parent)
+	if err != nil {
+		return nil, err
+	}
+	c.lostName(&r.Replaced)
+	if n, dir := c.front.Inode(r.Iatt.GFID), c.front.Inode(to.Parent); n != nil && dir != nil {
+		n.NoteName(dir, to.Name)
+	}
+	return r, nil
+}
+
+// FsyncDir makes the directory g durable, which is open as d. It reports a lost namespace operation once.
+func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, q *fop.FsyncReq) error {
+	_, last := c.unsynced.get(g)
+	_, err := d.Fsync(ctx, q)
+	if err == nil {
+		c.unsynced.remove(last, g)
+	}
+	return cmp.Or(c.losses.tell(g), err)
+}

@@ -1,0 +1,91 @@
+package recovery
+
+import (
+	"context"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// An outage pauses programs instead of failing them. A request that finds no quorum, or that must not overtake a
+// retained change (journal.go), is attempted again until it has a real answer. The bricks may have carried out an
+// attempt whose reply was lost, so the next one looks for its effect first (repeat.go).
+//
+// A paused request ends with:
+//
+//   - ENOTCONN after Options.OutageTimeout, unless the client is hard. From then on, new requests fail without waiting,
+//     until a brick connects or disconnects. Otherwise one dead replica set would cost "ls -l" that time for each file.
+//   - ENOTCONN at once if the bricks refuse this client.
+//   - EINTR if its context ends.
+//
+// There is no timeout where it would lose acknowledged data: see RequestKind.
+
+// The time between two attempts doubles from the first of these to the second.
+const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
+
+// IsTransient reports whether a request that has failed with err is to be paused.
+func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsFenced(err) }
+
+// A RequestKind says how long a request may be paused.
+type RequestKind uint8
+
+const (
+	// Ordinary requests time out.
+	Ordinary RequestKind = iota
+	// Barrier is a call of SyncFS. It does not time out while it is waiting for the journal.
+	Barrier
+	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
+	// Options.OutageTimeout is 0.
+	CacheFlush
+)
+
+// A Pacer decides whether and when one request is attempted again. It is used by one goroutine.
+type Pacer struct {
+	c         *Client
+	before    connectivity  // when the latest attempt began
+	wait      time.Duration // the length of the next pause; 0: there has been none
+	deadline  time.Time
+	hopeless  bool // another request had timed out in this outage already
+	mayBeDone bool
+}
+
+// NewPacer is called before a request's first attempt. It neither allocates nor locks.
+func (c *Client) NewPacer() Pacer { return Pacer{c: c, before: c.opts.Connections.now()} }
+
+// Pause is called after an attempt has failed with an error that IsTransient. It returns nil when it is time for the
+// next attempt, and otherwise the error with which the request ends: ENOTCONN, or EINTR if ctx has ended.
+func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) error {
+	c := p.c
+	fenced, now := fop.IsFenced(failure), c.opts.Connections.now()
+	if p.wait == 0 {
+		p.wait, p.deadline = shortestPause, time.Now().Add(c.opts.OutageTimeout)
+		p.hopeless = c.expired.Load() == now.changes+1
+	}
+	p.mayBeDone = p.mayBeDone || !fenced && (p.before.connected > 0 || p.before.changes != now.changes)
+	switch {
+	case fenced && (c.journal.isFenced() || c.journal.holds.Load() == nil): // this may not be an outage at all
+	case fenced && kind == Barrier:
+	case now.refused && now.connected == 0:
+		return syscall.ENOTCONN
+	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:
+	case fenced && p.wait < longestPause: // the fence may have stopped it for another file's sake
+	case p.hopeless || time.Now().After(p.deadline):
+		if c.expired.Swap(now.changes+1) != now.changes+1 {
+			c.log.Error("the bricks are still unreachable; calls that need them now fail with ENOTCONN",
+				"outage-timeout", c.opts.OutageTimeout)
+		}
+		return syscall.ENOTCONN
+	}
+	select {
+	case <-ctx.Done():
+		return syscall.EINTR
+	case <-time.After(p.wait):
+	}
+	c.opts.Connections.awaitStragglers()
+	p.before, p.wait = c.opts.Connections.now(), min(2*p.wait, longestPause)
+	return nil
+}
+
+// MayBeDone reports whether one of the failed attempts may have reached a brick. The next one is then Repeated.
+func (p *Pacer) MayBeDone() bool { return p.mayBeDone }

@@ -1,0 +1,175 @@
+// Package recovery decides the fate of the changes that a client has acknowledged. It lies between a front end, such as
+// the FUSE bridge, and a volume's graph, whose translators report an outage at once and keep nothing beyond it.
+// docs/durability.md describes what programs see.
+//
+//   - A change that write-behind buffers stays in a journal until a quorum has it (journal.go). If write-behind fails,
+//     the change is replayed (replay.go), kept in a conflict file (conflicts.go), or reported as lost (losses.go).
+//   - From then on its inode is listed until it is synced, so that a power failure can be reported (rollback.go).
+//   - A request that meets an outage is paused (pause.go) and attempted again, but takes effect once (repeat.go).
+//   - All of this is kept in a Memory, from which another process can carry on (memory.go).
+//
+// A [Client] has that state, and its methods each make one attempt at a request. For each attempt, the front end calls
+// Admit, gets a Header, and calls the Client's method for the fop, or the graph's if there is none. After an error that
+// IsTransient, it asks its [Pacer] whether to try again.
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// MaxWrite is the length of the largest write, in bytes.
+const MaxWrite = 1 << 20
+
+// Options configure a Client. All of them may be zero.
+type Options struct {
+	// Root is the directory that programs see as the top; the zero GFID: the volume's root.
+	Root fop.GFID
+
+	// Memory lets another process carry on if this one dies. It stays the caller's to close.
+	Memory *Memory
+
+	// CloseWaits, if not nil, says whether close, changes of attributes and namespace operations wait for the bricks.
+	// It may change at any time. See writeback.go.
+	CloseWaits *atomic.Bool
+
+	// OutageTimeout is how long a request waits for unreachable bricks before it fails with ENOTCONN. With Hard it
+	// waits forever. Connections may be nil, at the price of waiting in some cases where that is pointless. See
+	// pause.go.
+	OutageTimeout time.Duration
+	Hard          bool
+	Connections   *Connections
+
+	DirSync bool // namespace operations are durable when they are answered
+	Sync    bool // as DirSync, and no change is answered before the bricks have it
+
+	Log *slog.Logger
+}
+
+// A FrontEnd has the caches and the open files of a Client's programs. Its methods are called concurrently, from New
+// on. Only KeepOpen and CheckLocks may call fops.
+type FrontEnd interface {
+	// Inode returns the state of an inode that is open or cached, and otherwise nil.
+	Inode(fop.GFID) *Inode
+	// Changes returns a number that grows with each change of the volume. SyncFS may do nothing while it stands still.
+	Changes() uint64
+	// Stale is called when the replay has changed an inode, so that earlier replies about it may be out of date.
+	Stale(fop.GFID)
+	// Discard drops all that is cached of an inode, because it may be of a version that the bricks never got.
+	Discard(fop.GFID)
+
+	// IsOpen reports whether a program has a file open.
+	IsOpen(fop.GFID) bool
+	// KeepOpen has the bricks open a file for the programs that have it open, before the replay removes its name.
+	KeepOpen(fop.GFID)
+	// CheckLocks is xlator.CheckLocks for all open files through which programs have locked an inode.
+	CheckLocks(fop.GFID) error
+
+	// MayBeSubject reports whether g can be the inode that an unlink, rmdir or rename was made for.
+	MayBeSubject(request uint64, g fop.GFID) bool
+}
+
+// A Client keeps track of one client's changes until they are durable. It is safe for concurrent use.
+//
+// Its fops differ from a translator's in that they may modify their requests. If an earlier attempt turns out to have
+// taken effect, the attributes in the reply may be unknown.
+//
+// Lock order: losses.mu, unsyncedList.mu and journal.mu before Memory.mu and the locks of FrontEnd.Inode. None is held
+// during a fop, so a Client can run under a virtual clock.
+type Client struct {
+	top   xlator.Xlator
+	front FrontEnd
+	opts  Options
+	log   *slog.Logger
+
+	memory   *Memory // Options.Memory, or a private one
+	journal  journal
+	losses   losses
+	unsynced unsyncedList
+	// synced and syncedLosses are FrontEnd.Changes as of the last syncBricks, and losses.count as of the last SyncFS.
+	synced, syncedLosses atomic.Uint64
+	// expired is connectivity.changes plus one when a request last timed out.
+	expired atomic.Uint64
+
+	inUse  context.Context // see New
+	endUse context.CancelFunc
+	closed chan struct{} // closed by Close
+	wg     sync.WaitGroup
+}
+
+// background is the context of everything that is not interrupted.
+var background = context.Background()
+
+// New returns a Client for the graph top, which stays the caller's to close after Client.Close. inUse ends when no
+// program is left, which interrupts all syncs. The replay goes on until Close.
+func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options) *Client {
+	opts.Root, opts.Connections = cmp.Or(opts.Root, fop.RootGFID), cmp.Or(opts.Connections, &Connections{})
+	if opts.Sync || opts.DirSync {
+		top = &syncedDirs{xlator.Pass{Child: top}}
+	}
+	c := &Client{top: top, front: front, opts: opts, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)),
+		memory: opts.Memory, closed: make(chan struct{})}
+	if c.memory == nil {
+		c.memory = privateMemory()
+	}
+	c.inUse, c.endUse = context.WithCancel(inUse)
+	c.journal.init()
+	c.unsynced.init(c.memory)
+	c.losses.memory = c.memory
+	for g, errno := range c.memory.untold() {
+		c.losses.add(g, errno)
+	}
+	c.memory.watchCrashes(func() { c.rolledBack(isInherited) })
+	top.Watch(func(e xlator.Event) {
+		if e.Kind == xlator.Rollback {
+			c.rolledBack(anyInode)
+		}
+	})
+	c.wg.Go(c.keepSyncing)
+	c.wg.Go(c.keepReplaying)
+	return c
+}
+
+// Resume begins to replay and sync the changes that the previous process has left in Options.Memory. The front end
+// calls it before the first request, once it knows that process's open files and locks (Memory.Left).
+func (c *Client) Resume() {
+	c.inheritJournal()
+	c.wg.Go(c.retrySyncInherited)
+}
+
+// Close ends the Client's goroutines. Changes that are still retained are abandoned, so call Drain first unless another
+// process takes over.
+func (c *Client) Close() {
+	c.endUse()
+	close(c.closed)
+	c.wg.Wait()
+	if c.opts.Memory == nil {
+		c.memory.Close()
+	}
+}
+
+// Memory returns the Memory in which the front end records its open files and locks. It is never nil.
+func (c *Client) Memory() *Memory { return c.memory }
+
+// Admit returns nil unless a request about an inode could overtake a retained change. The error is ENOSPC or EDQUOT if
+// that change is waiting for space, and otherwise fop.ErrFenced. head is the inode's GFID.Head.
+func (c *Client) Admit(head uint64) error { return c.journal.admit(head) }
+
+// AdmitListing is Admit for a request that depends on all names in a directory: a listing, an fsync, or a change of
+// attributes, whose mtime a replayed name would undo.
+func (c *Client) AdmitListing(head uint64) error {
+	return cmp.Or(c.journal.admit(head), c.journal.holds.Load().onListing(head))
+}
+
+// Header returns the header for one attempt at a request about the inode with this GFID.Head. Its fence stops the
+// request if a buffered change fails after Admit.
+func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
+	return fop.Req{Caller: caller, Fence: c.journal.fenceFor(head)}
+}

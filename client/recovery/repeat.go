@@ -1,0 +1,234 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// The bricks keep no record of the requests that they have carried out. So after a lost reply, the next attempt has to
+// look for traces of the earlier one. This file has all the recipes for that, other than those of the replay.
+//
+// Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
+//
+//	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it
+//	link                            the same, with the GFID of the file that gets the name
+//	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (takenAgain)
+//	rename                          what the two names refer to shows how far it came (renamedBefore)
+//	rename with RENAME_EXCHANGE     what the names were before is kept in Memory (exchangedBefore)
+//	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier attempt came (renameWhiteout)
+//	setxattr with XATTR_CREATE      EEXIST is a success if the value is the same (setBefore)
+//	removexattr                     ENODATA is a success (unlessRemovedBefore)
+//	write to the end of a file      the data is looked for first (appendedBefore)
+
+// An Attempt is one try at a request that cannot simply be carried out twice.
+type Attempt struct {
+	// Request is the same for all attempts at a request, in all processes that share a Memory. Later requests have
+	// higher numbers, and none has 0.
+	Request uint64
+	// Repeated says that an earlier attempt, perhaps by an earlier process, may have taken effect.
+	Repeated bool
+}
+
+// ErrAlreadyDone is the result of a Create or Write that an earlier attempt has carried out. It is never wrapped.
+var ErrAlreadyDone = fmt.Errorf("an earlier attempt has taken effect: %w", syscall.EALREADY)
+
+// NewGFID returns the GFID for what a request creates, which is the same in all its attempts.
+func (c *Client) NewGFID(a Attempt) fop.GFID { return c.memory.gfid(a.Request) }
+
+// decideNames has the replicas of a directory agree on its names, before a change is made again. Most of them may have
+// made it, and a lookup say so; a listing of another one would not. If they cannot agree now, the lookup counts.
+// again is fop.DecideReq.Again. It returns false if they could not agree.
+func (c *Client) decideNames(dir fop.GFID, again string) bool {
+	_, err := c.top.Decide(background, &fop.DecideReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}, GFID: dir,
+		Again: again, What: fop.DecideNames})
+	return !fop.IsDown(err)
+}
+
+// mayBeMade reports whether err may mean that an earlier attempt has made the name. Distribution answers ENOTCONN when
+// it finds the very inode that it is to make.
+func mayBeMade(err error) bool { return fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) }
+
+// madeBefore is called when an attempt to give the inode g a name has failed with err. It succeeds if an earlier
+// attempt has.
+func (o *operation) madeBefore(at fop.Link, g fop.GFID, err error) (*fop.EntryReply, error) {
+	if !o.Repeated || !mayBeMade(err) {
+		return nil, err
+	}
+	iatt, lerr := o.lookup(at)
+	if IsTransient(lerr) {
+		return nil, lerr
+	}
+	if lerr != nil || iatt.GFID != g {
+		return nil, err
+	}
+	return &fop.EntryReply{Iatt: iatt}, nil
+}
+
+// unlessRemovedBefore returns err, unless that is the errno for something missing, which an earlier attempt may have
+// removed.
+func (a Attempt) unlessRemovedBefore(err error, missing syscall.Errno) error {
+	if a.Repeated && fop.Errno(err) == missing {
+		return nil
+	}
+	return err
+}
+
+// takenAgain reports whether an earlier attempt has removed a name, and another client has used it since. Repeating the
+// request would remove the other client's file.
+func (o *operation) takenAgain(at fop.Link) (bool, error) {
+	if !o.Repeated {
+		return false, nil
+	}
+	iatt, err := o.lookup(at)
+	return err == nil && !o.c.front.MayBeSubject(o.Request, iatt.GFID), unlessGone(err)
+}
+
+// NoteSource records which inode a paused rename is about, unless that is known already. source returns zero if it
+// cannot tell. It must not be used for an exchange.
+func (c *Client) NoteSource(a Attempt, source func() fop.GFID) {
+	if _, known := c.memory.exchange(a.Request); known {
+		return
+	}
+	if g := source(); !g.IsZero() {
+		c.memory.setExchange(a.Request, [2]fop.GFID{g})
+	}
+}
+
+// renamedBefore finds out what an earlier attempt at a rename has achieved. It has to be repeated if it is not done
+// and there is no error.
+func (o *operation) renamedBefore(from, to fop.Link) (done bool, err error) {
+	if !o.Repeated {
+		return false, nil
+	}
+	source, sourceErr := o.lookup(from)
+	target, targetErr := o.lookup(to)
+	switch err := cmp.Or(unlessGone(sourceErr), unlessGone(targetErr)); {
+	case err != nil:
+		return false, err
+	case sourceErr != nil || !o.c.front.MayBeSubject(o.Request, source.GFID):
+		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
+		// programs that share a queue in this way rely on only one of them succeeding.
+		if was, known := o.c.memory.exchange(o.Request); known && was[0] != target.GFID {
+			return false, syscall.ENOENT
+		}
+		return true, targetErr
+	case source.GFID == target.GFID && !source.IsDir():
+		// A rename across subvolumes was interrupted, and another one would leave both names. This cannot be what the
+		// program asked for, since Rename is not called for two names of one file.
+		_, err := o.c.Unlink(o.ctx, o.Attempt, &fop.UnlinkReq{Req: o.header(), Parent: from.Parent, Name: from.Name})
+		return true, err
+	}
+	return false, nil
+}
+
+// exchangedBefore reports whether an earlier attempt has exchanged two names. Both exist before and after it, so doing
+// it again would undo it. What they refer to before the exchange is therefore kept for the next attempt.
+func (o *operation) exchangedBefore(one, other fop.Link) (bool, error) {
+	first, err := o.lookup(one)
+	if err != nil {
+		return false, err
+	}
+	second, err := o.lookup(other)
+	if err != nil {
+		return false, err
+	}
+	now := [2]fop.GFID{first.GFID, second.GFID}
+	if was, ok := o.c.memory.exchange(o.Request); ok {
+		// Another client may have replaced one of the files since.
+		return now[0] == was[1] || now[1] == was[0], nil
+	}
+	o.c.memory.setExchange(o.Request, now)
+	return false, nil
+}
+
+// renameWhiteout leaves a whiteout, a character device 0:0, under the old name: overlays so remember that a name of a
+// lower layer is gone. It is made first, under a name of its own, and gets its place right after the file has left. A
+// crash between the two leaves the file renamed, and the old name free.
+func (o *operation) renameWhiteout(plain fop.RenameReq) (*fop.RenameReply, error) {
+	plain.Flags &^= unix.RENAME_WHITEOUT
+	c, dir, g := o.c, plain.OldParent, o.c.NewGFID(o.Attempt)
+	if o.Repeated {
+		if a, err := o.lookup(fop.Link{Parent: dir, Name: plain.OldName}); err == nil && a.GFID == g {
+			return &fop.RenameReply{}, nil // an earlier attempt did it all
+		}
+	}
+	q, name := fop.Req{Caller: &fop.Caller{Time: o.caller.Time}}, ".gofs-whiteout-"+g.String()
+	_, err := c.top.Mknod(o.ctx, &fop.MknodReq{Req: q, Parent: dir, Name: name, GFID: g, Type: fop.TypeChr})
+	if err != nil {
+		_, err = o.madeBefore(fop.Link{Parent: dir, Name: name}, g, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.Rename(o.ctx, o.Attempt, &plain)
+	if err == nil {
+		r = &fop.RenameReply{Iatt: r.Iatt}                    // the directory changes once more
+		_, err = c.Rename(o.ctx, Attempt{Request: o.Request}, // it is known that no earlier attempt did this part
+			&fop.RenameReq{Req: o.header(), OldParent: dir, OldName: name, NewParent: dir, NewName: plain.OldName})
+	} else if !IsTransient(err) {
+		c.top.Unlink(o.ctx, &fop.UnlinkReq{Req: q, Parent: dir, Name: name, GFID: g})
+	}
+	if IsTransient(err) {
+		return nil, syscall.ENOTCONN // the next attempt has to find out how far this one came
+	}
+	return r, err
+}
+
+// setBefore is called when q has failed with err. It returns nil if an earlier attempt has created the xattrs.
+func (o *operation) setBefore(q *fop.SetxattrReq, err error) error {
+	if !o.Repeated || fop.Errno(err) != syscall.EEXIST {
+		return err
+	}
+	for _, x := range q.Xattrs {
+		r, gerr := o.c.top.Getxattr(o.ctx, &fop.GetxattrReq{Req: o.header(), GFID: q.GFID, Name: x.Name})
+		if IsTransient(gerr) {
+			return gerr
+		}
+		if gerr != nil || len(r.Xattrs) != 1 || !bytes.Equal(r.Xattrs[0].Value, x.Value) {
+			return err
+		}
+	}
+	return nil
+}
+
+// appendedBefore returns how many of some consecutive records an earlier attempt has appended to the file g. They are
+// then at end, where the file ended as far as we knew, or beyond it if other machines append too. If another machine
+// has appended the very same bytes in the meantime, they are mistaken for ours.
+func (c *Client) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done int, err error) {
+	q := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
+	// The attempt may have reached some replicas only, and what we read has to be what healing will keep.
+	_, err = c.top.Decide(background, &fop.DecideReq{Req: q, GFID: g, What: fop.DecideAttributes})
+	if fop.IsDown(err) {
+		return 0, err
+	}
+	r, err := c.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
+	if err != nil {
+		return 0, unlessGone(err)
+	}
+	defer r.File.Close()
+	buf, kept := make([]byte, 2*MaxWrite), 0 // the kept bytes may be the beginning of a record
+	for {
+		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:MaxWrite]})
+		if err != nil || got.N == 0 {
+			return done, err
+		}
+		rest := buf[:kept+got.N]
+		for {
+			_, after, found := bytes.Cut(rest, records[done])
+			if !found {
+				break
+			}
+			if rest, done = after, done+1; done == len(records) {
+				return done, nil
+			}
+		}
+		end += int64(got.N)
+		kept = copy(buf, rest[max(0, len(rest)-len(records[done])+1):])
+	}
+}

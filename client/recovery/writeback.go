@@ -1,0 +1,55 @@
+package recovery
+
+import (
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A mount works in one of two modes (Options.CloseWaits, docs/durability.md).
+//
+// When close waits, the only changes that are acknowledged from memory are writes to a file that is still open. Close
+// returns once a quorum has them, and reports the error if it never will. So when a program has closed its files and
+// exited successfully, nothing that happens to this machine or its network can lose its work, as on NFS.
+//
+// With write-back, close, changes of attributes and namespace operations are acknowledged from memory too. The journal
+// and the barriers make that as safe as a local disk.
+
+// closeWaits reports which of the two modes is in force.
+func (c *Client) closeWaits() bool { return c.opts.CloseWaits != nil && c.opts.CloseWaits.Load() }
+
+// mayBuffer reports whether the mount's options allow a change to be acknowledged before the bricks have it.
+func (c *Client) mayBuffer(u *unsentChange) bool {
+	if c.opts.Sync || c.opts.DirSync && !u.Parent.IsZero() {
+		return false
+	}
+	return u.Kind == unsentWrite || u.Kind == unsentAppend || !c.closeWaits()
+}
+
+// SyncFS makes everything durable that was acknowledged before, as syncfs(2) does. It fails with fop.ErrFenced while
+// such a change is retained, and with EIO if any change has been lost since the last call.
+func (c *Client) SyncFS() error {
+	if err := c.journal.await(); err != nil {
+		return err
+	}
+	if err := c.syncBricks(); err != nil {
+		return err
+	}
+	if losses := c.losses.count.Load(); c.syncedLosses.Swap(losses) != losses {
+		c.losses.tell(fop.GFID{}) // that of rolledBack, which the mount's next process would report again
+		return syscall.EIO
+	}
+	return nil
+}
+
+// Drain returns when the bricks have every change that was acknowledged, however long that takes. It is for the time
+// after an unmount that has not waited for them.
+func (c *Client) Drain() {
+	for logged := false; c.journal.await() != nil; time.Sleep(replayPause) {
+		if !logged {
+			logged = true
+			c.log.Warn("unmounted, but staying until the remaining changes are sent; SIGKILL discards them")
+		}
+	}
+}
