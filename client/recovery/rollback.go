@@ -72,29 +72,35 @@ func (c *Client) keepSyncing() {
 				continue
 			}
 		}
-		if err := c.syncBricks(); isDiskFailure(err) {
-			c.log.Error("some changes could not be synced, and may be lost", "reason", err)
-			c.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
-		}
+		c.syncBricks() // what it fails to sync stays listed
 	}
 }
 
 // isDiskFailure reports whether a sync may have failed for lost data. A later one would not say so again.
 func isDiskFailure(err error) bool { return fop.Errno(err) == syscall.EIO || fop.IsFull(err) }
 
-// worseFailure returns the first error of two syncs, unless the second is a disk failure, which must not get lost.
-func worseFailure(a, b error) error {
-	if a == nil || isDiskFailure(b) {
-		return b
+// checkSync takes the result of each sync that the Client makes by itself, and returns it. It records a disk failure as
+// a loss of the file g, or for SyncFS alone if g is zero. Its callers are therefore free to drop the error.
+func (c *Client) checkSync(g fop.GFID, err error) error {
+	if isDiskFailure(err) {
+		c.log.Error("some changes could not be synced, and may be lost", "reason", err)
+		c.losses.add(g, fop.Errno(err))
+		c.front.Discard(g)
 	}
-	return a
+	return err
+}
+
+// syncDisks has the bricks flush their whole disks. everyBrick is that of fop.ReleaseReq.
+func (c *Client) syncDisks(q fop.Req, everyBrick bool) error {
+	_, err := c.top.Release(c.inUse, &fop.ReleaseReq{Req: q, Sync: true, EveryBrick: everyBrick})
+	return c.checkSync(fop.GFID{}, err)
 }
 
 // syncBricks has the bricks flush their disks, unless this mount has changed nothing since the last time. It does not
 // wait for retained changes, whose inodes the replay lists again.
 func (c *Client) syncBricks() error {
 	inherited := c.syncInherited() // one file that fails must not keep all others unsynced
-	return worseFailure(c.syncOwn(), inherited)
+	return cmp.Or(c.syncOwn(), inherited)
 }
 
 // syncOwn is syncBricks for the changes of this process.
@@ -104,7 +110,7 @@ func (c *Client) syncOwn() error {
 	if len(inodes) == 0 && changes == c.synced.Load() {
 		return nil
 	}
-	if err := xlator.SyncFS(c.inUse, c.top, fop.Req{Caller: &fop.Caller{}}); err != nil {
+	if err := c.syncDisks(fop.Req{Caller: &fop.Caller{}}, false); err != nil {
 		return err
 	}
 	c.synced.Store(changes)
@@ -132,8 +138,7 @@ func (c *Client) retrySyncInherited() {
 func (c *Client) syncInherited() error {
 	inodes, last := c.unsynced.find(isInherited)
 	for some := range slices.Chunk(inodes, syncsAtOnce) {
-		_, err := c.top.Release(c.inUse, &fop.ReleaseReq{Req: ownRequest(), Sync: true, EveryBrick: true})
-		if err == nil {
+		if c.syncDisks(ownRequest(), true) == nil {
 			c.unsynced.remove(last, inodes...)
 			return nil
 		}
@@ -149,7 +154,7 @@ func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 	for i, r := range xlator.Each(len(inodes), func(i int) (struct{}, error) {
 		return struct{}{}, unlessGone(c.syncInode(inodes[i]))
 	}) {
-		if err = worseFailure(err, r.Err); r.Err == nil {
+		if err = cmp.Or(err, r.Err); r.Err == nil {
 			c.unsynced.remove(last, inodes[i])
 		}
 	}
@@ -159,7 +164,7 @@ func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 // syncInode makes an inode of any type durable.
 func (c *Client) syncInode(g fop.GFID) error {
 	if g.IsZero() { // see unsyncedList.shorten
-		return xlator.SyncFS(c.inUse, c.top, ownRequest())
+		return c.syncDisks(ownRequest(), false)
 	}
 	r, err := c.top.Stat(background, &fop.StatReq{Req: ownRequest(), GFID: g}) // it needs a good copy
 	switch {
@@ -168,9 +173,9 @@ func (c *Client) syncInode(g fop.GFID) error {
 	case r.Iatt.Type == fop.TypeReg:
 		return c.syncFile(g)
 	case r.Iatt.IsDir():
-		return syncDir(background, c.top, ownRequest(), g)
+		return c.checkSync(fop.GFID{}, syncDir(background, c.top, ownRequest(), g))
 	}
-	return xlator.SyncFS(c.inUse, c.top, ownRequest()) // it cannot be opened
+	return c.syncDisks(ownRequest(), false) // it cannot be opened
 }
 
 // syncFile returns nil if it has made a regular file durable, or has noted for programs that the disks failed to.
@@ -180,8 +185,7 @@ func (c *Client) syncFile(g fop.GFID) error {
 		return err
 	}
 	defer r.File.Close()
-	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: ownRequest()}); isDiskFailure(err) {
-		c.lose(&unsentChange{GFID: g}, err)
+	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: ownRequest()}); isDiskFailure(c.checkSync(g, err)) {
 		return nil
 	}
 	return err

@@ -1,10 +1,15 @@
 package recovery
 
 import (
+	"context"
 	"slices"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A list that no sync shortens keeps the open files, and remembers that it is incomplete.
@@ -24,5 +29,55 @@ func TestUnsyncedListIsBounded(t *testing.T) {
 	}
 	if !slices.Contains(all, open) || !slices.Contains(all, fop.GFID{}) {
 		t.Error("the open file or the zero GFID is missing")
+	}
+}
+
+// failingDisk answers syncs with one error after the other, and then with success.
+type failingDisk struct {
+	xlator.Xlator
+	errs chan error
+}
+
+func (d failingDisk) Release(context.Context, *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	return &fop.ReleaseReply{}, <-d.errs
+}
+
+// A disk reports a failure once. Whichever sync gets it, exactly one syncfs fails with it.
+func TestDiskFailureReachesSyncFS(t *testing.T) {
+	const eio, down = syscall.EIO, syscall.ENOTCONN
+	for name, tc := range map[string]struct {
+		idle       time.Duration // before the first syncfs
+		disk, want []error
+	}{
+		"sync of every brick":         {0, []error{eio}, []error{eio, nil}},
+		"sync of an inode":            {0, []error{down, eio}, []error{eio, nil}},
+		"sync of our own changes":     {0, []error{nil, eio}, []error{eio, nil}},
+		"before an outage":            {0, []error{eio, down, down}, []error{down, eio, nil}},
+		"background, every brick":     {syncPeriod / 2, []error{eio}, []error{eio, nil}},
+		"background, an inode":        {syncPeriod / 2, []error{down, eio}, []error{eio, nil}},
+		"background, our own changes": {syncPeriod * 5 / 2, []error{nil, eio}, []error{eio, nil}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, m := newSite(t), privateMemory()
+				defer m.Close()
+				m.addUnsynced(fop.GFID{})
+				disk := failingDisk{s.top, make(chan error, len(tc.disk))}
+				for _, err := range tc.disk {
+					disk.errs <- err
+				}
+				close(disk.errs)
+				c := New(background, disk, s, Options{Memory: m})
+				defer c.Close()
+				c.Resume()
+				c.DataChanged(s.a.gfid)
+				time.Sleep(tc.idle)
+				for i, want := range tc.want {
+					if err := c.SyncFS(); err != want {
+						t.Errorf("syncfs %d: %v, want %v", i+1, err, want)
+					}
+				}
+			})
+		})
 	}
 }

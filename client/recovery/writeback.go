@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"syscall"
 	"time"
 
@@ -33,14 +34,15 @@ func (c *Client) SyncFS() error {
 	if err := c.journal.await(); err != nil {
 		return err
 	}
-	if err := c.syncBricks(); err != nil {
+	err := c.syncBricks()
+	if err != nil && !isDiskFailure(err) { // any loss is left for the next call
 		return err
 	}
 	if losses := c.losses.count.Load(); c.syncedLosses.Swap(losses) != losses {
-		c.losses.tell(fop.GFID{}) // that of rolledBack, which the mount's next process would report again
-		return syscall.EIO
+		c.losses.tell(fop.GFID{}) // which the mount's next process would report again
+		return cmp.Or(err, error(syscall.EIO))
 	}
-	return nil
+	return err
 }
 
 // Drain returns when the bricks have every change that was acknowledged, however long that takes. It is for the time
