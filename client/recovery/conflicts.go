@@ -84,10 +84,14 @@ func (r *replay) superseded(p *pending) {
 	}
 }
 
+// isDiverted reports whether our writes to a file go to a conflict file. They are safe there, so other files' unlinks
+// and renames go ahead.
+func (r *replay) isDiverted(g fop.GFID) bool { return !r.diverted[g].IsZero() }
+
 // divert sends writes to a conflict file instead of their own, whose attributes are a; nil: it is gone.
 func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 	p := batch[0]
-	if r.diverted[p.GFID].IsZero() {
+	if !r.isDiverted(p.GFID) {
 		file := &pending{unsentChange: unsentChange{Kind: unsentCreate, GFID: fop.NewGFID(), Time: p.Time, Mode: 0o600}}
 		if a == nil && p.inode != nil {
 			a = new(p.inode.attrs.Newest())
@@ -102,7 +106,7 @@ func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 		if err != nil {
 			return err
 		}
-		r.diverted[p.GFID], r.lostContent[p.GFID] = file.GFID, true
+		r.diverted[p.GFID] = file.GFID
 		r.logConflict(r.path(p), at)
 		r.c.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
 	}

@@ -105,6 +105,23 @@ func TestConflicts(t *testing.T) {
 			s.leave(unsentChange{Kind: unsentAppend, Off: 2}, f.gfid, "x;")
 			s.another(f, "x;theirs;")
 		}, "a/f=x;theirs;x;"},
+		{"a conflict spares other files", func(s *site, f *Inode) {
+			lock := s.file(s.a, "lock")
+			s.file(s.a, "state")
+			for off := range int64(3) {
+				s.leave(unsentChange{Kind: unsentWrite, Off: off}, f.gfid, "x")
+				rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/state")
+			}
+			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, lock.gfid, "lock")
+			s.top.Rename(background,
+				&fop.RenameReq{Req: anyone(), OldParent: s.a.gfid, OldName: "f", NewParent: s.a.gfid, NewName: "g"})
+		}, "a/f!=xxx a/g= a/state=ours"},
+		{"a file with a conflict replaces no other", func(s *site, f *Inode) {
+			s.another(s.file(s.a, "state"), "old")
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			rename(s, f.gfid, "f/state")
+			s.another(f, "theirs")
+		}, "a/f!=ours a/f=theirs a/state=old"},
 		{"unlink of their write", func(s *site, f *Inode) {
 			s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
 			s.another(f, "theirs")

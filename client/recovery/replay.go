@@ -23,7 +23,7 @@ import (
 type replay struct {
 	c           *Client
 	failed      map[fop.GFID]error    // inodes that have lost a change
-	lostContent map[fop.GFID]bool     // files that lack some of our data
+	lostContent map[fop.GFID]bool     // files with data that has not even reached a conflict file
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	unlinked    map[fop.GFID]bool     // files that a retained change unlinks
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
@@ -359,13 +359,13 @@ func (r *replay) rename(p *pending) error {
 	case over.GFID.IsZero():
 	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
 		return r.unlink(p, from)
-	case r.lostContent[p.GFID] || r.c.losses.isUntold(p.GFID):
+	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
 		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change
 		// has failed, it may have been the one that saved the file which this one replaces.
 		taken = r.newest[p.GFID].Later(r.newest[over.GFID]).Before(over.Ctime) || over.IsDir() ||
-			r.failed[over.GFID] != nil || len(r.lostContent) > 0
+			r.failed[over.GFID] != nil || r.isDiverted(over.GFID) || len(r.lostContent) > 0
 		r.c.front.KeepOpen(over.GFID)
 	}
 	to, err := r.placeFor(p, want, taken)
@@ -396,7 +396,7 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	case a == nil && (r.unlinked[p.GFID] || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
-	case a == nil || lostLock || !r.diverted[p.GFID].IsZero() || p.Kind == unsentWrite && r.isChanged(a):
+	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch, 0)

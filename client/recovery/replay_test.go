@@ -1,11 +1,13 @@
 package recovery
 
 import (
+	"context"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // failBuffered has write-behind fail to send everything that it has buffered.
@@ -81,12 +83,21 @@ func TestReplayAfterOthers(t *testing.T) {
 	}
 }
 
-// replayLostCopy replays "cp a b; rm a" after another client has written b, so that the copy is lost. It returns a.
+// unwritable refuses to open files.
+type unwritable struct{ xlator.Xlator }
+
+func (unwritable) Open(context.Context, *fop.OpenReq) (*xlator.OpenReply, error) {
+	return nil, syscall.EIO
+}
+
+// replayLostCopy replays "cp a b; rm a" after another client has written b. The conflict file cannot be written, so the
+// copy is lost. It returns a.
 func (s *site) replayLostCopy() *Inode {
 	a, b := s.file(s.a, "a"), s.file(s.a, "b")
 	s.leave(unsentChange{Kind: unsentWrite}, b.gfid, "copy")
 	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, a.gfid, "a")
 	s.another(b, "theirs")
+	s.c.top = unwritable{s.top}
 	s.c.sendUnsent()
 	return a
 }
