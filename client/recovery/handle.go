@@ -53,6 +53,7 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	}
 	if mode.Append && a.Repeated {
 		if done, err := c.appendedBefore(h.Inode.gfid, off, q.Data); done > 0 || err != nil {
+			c.unsynced.add(h.Inode.gfid)
 			return nil, cmp.Or(err, ErrAlreadyDone)
 		}
 	}
