@@ -15,7 +15,7 @@ import (
 )
 
 // maxRequest is the largest read and write, in bytes.
-const maxRequest = recovery.MaxWrite
+const maxRequest = 1 << 20
 
 // MountOptions say how a Bridge is attached to a directory.
 type MountOptions struct {

@@ -40,8 +40,8 @@ type WriteMode struct {
 	Unbuffered bool // it has to wait for the bricks
 }
 
-// Write writes q.Data, which has at most MaxWrite bytes. It returns ErrAlreadyDone for an append that has arrived
-// before. Only one append at a time may be under way through h, including its pauses.
+// Write writes q.Data; q.More must be empty. It returns ErrAlreadyDone for an append that has arrived before. Only one
+// append at a time may be under way through h, including its pauses.
 func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
 	mode WriteMode) (*fop.WritevReply, error) {
 	kind, off, known := unsentWrite, q.Off, h.Inode.attrs.Newest()

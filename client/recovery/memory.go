@@ -357,7 +357,7 @@ func (m *Memory) NoteOpened(o Opened) {
 func (m *Memory) NoteClosed(number uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if i, ok := m.opened[number]; ok {
+	if i, ok := m.opened[number]; ok && m.data != nil {
 		delete(m.opened, number)
 		m.drop(i)
 	}

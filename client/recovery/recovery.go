@@ -11,6 +11,9 @@
 // A [Client] has that state, and its methods each make one attempt at a request. For each attempt, the front end calls
 // Admit, gets a Header, and calls the Client's method for the fop, or the graph's if there is none. After an error that
 // IsTransient, it asks its [Pacer] whether to try again.
+//
+// Most programs need none of that, and put [NewTranslator] on top of their graph. The FUSE bridge uses a Client
+// directly, because it has to repeat whole requests of the kernel, also in another process.
 package recovery
 
 import (
@@ -25,8 +28,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// MaxWrite is the length of the largest write, in bytes.
-const MaxWrite = 1 << 20
+// maxIO is how many bytes the Client reads, or merges into one write, at a time.
+const maxIO = 1 << 20
 
 // Options configure a Client. All of them may be zero.
 type Options struct {

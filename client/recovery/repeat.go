@@ -212,9 +212,10 @@ func (c *Client) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done 
 		return 0, unlessGone(err)
 	}
 	defer r.File.Close()
-	buf, kept := make([]byte, 2*MaxWrite), 0 // the kept bytes may be the beginning of a record
+	size := maxIO + max(maxIO, len(records[0])) // a longer record is never batched
+	buf, kept := make([]byte, size), 0          // the kept bytes may be the beginning of a record
 	for {
-		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:MaxWrite]})
+		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:maxIO]})
 		if err != nil || got.N == 0 {
 			return done, err
 		}

@@ -125,7 +125,7 @@ func batches(changes []*pending) (all [][]*pending) {
 		if i, ok := open[p.GFID]; ok {
 			first, last := all[i][0], all[i][len(all[i])-1]
 			if p.Kind == last.Kind && p.Off == last.Off+int64(last.Length) &&
-				p.Off+int64(p.Length)-first.Off <= MaxWrite {
+				p.Off+int64(p.Length)-first.Off <= maxIO {
 				all[i] = append(all[i], p)
 				continue
 			}

@@ -56,6 +56,9 @@ var (
 		{"xlators/writebehind/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
 			"Forget Disconnect", // none is about an inode of which bricks may lack changes
 			"it overtakes changes that programs were told are done"},
+		{"client/recovery/", `\*(translator|openFile|openDir)\) FOP\(`,
+			"Xattrop Inodelk Entrylk Decide Forget Disconnect", // programs do not make these
+			"it fails in an outage, or overtakes changes that are waiting to be replayed"},
 		{"xlators/xlatortest/", `\.FOP\(`, "Links Decide", "translators may do it differently"},
 	}
 	filePlaces = []fopPlace{

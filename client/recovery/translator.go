@@ -1,0 +1,289 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// NewTranslator returns a translator above which a fop pauses through an outage and takes effect once. It is a Client
+// with a front end of its own, for programs that have no caches to coordinate. opts.Memory is ignored, so nothing
+// outlives the process.
+//
+//   - A paused fop fails with EINTR when its context ends, and with ENOTCONN at the timeout. Its outcome is then
+//     unknown.
+//   - Callers set Caller.Time, and call Flush before they close a file. Their Later, Delegate and Fence are ignored.
+//   - After a lost reply, attributes in the reply may be unknown. A Link, Setxattr or Removexattr then succeeds if its
+//     result is there, even if it was there before.
+//   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
+//   - xlator.SyncFS is Client.SyncFS. The other fops of xlator.Cluster are passed on as they are.
+//   - Close also closes child, and abandons retained changes, so sync first.
+func NewTranslator(child xlator.Xlator, opts Options) xlator.Xlator {
+	t := &translator{Pass: xlator.Pass{Child: child}}
+	t.table.inodes, opts.Memory = map[fop.GFID]*heldInode{}, nil
+	t.c = New(background, child, &t.table, opts)
+	return t
+}
+
+type translator struct {
+	xlator.Pass
+	c     *Client
+	table inodeTable
+}
+
+// request is a pointer to the request of a fop.
+type request[Q any] interface {
+	*Q
+	Header() *fop.Req
+}
+
+// persist makes attempts at a request until one has a real answer, or the Pacer gives up.
+func (t *translator) persist(ctx context.Context, kind RequestKind, attempt func(Attempt) error) error {
+	pacer, number := t.c.NewPacer(), t.table.requests.Add(1)
+	for {
+		err := attempt(Attempt{Request: number, Repeated: pacer.MayBeDone()})
+		switch {
+		case fop.IsRotten(err):
+			return fop.ForProgram(err)
+		case !IsTransient(err):
+			return err
+		case t.c.inUse.Err() != nil:
+			return syscall.ENOTCONN
+		}
+		if err := pacer.Pause(ctx, kind, err); err != nil {
+			return err
+		}
+	}
+}
+
+// once is persist for a fop about the inode g. Each attempt is admitted first, and gets its own copy of q.
+func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
+	do func(context.Context, Attempt, P) (*R, error)) (r *R, err error) {
+	err = t.persist(ctx, Ordinary, func(a Attempt) (err error) {
+		h := *q.Header()
+		h.Later, h.Delegate, h.Fence = nil, false, t.c.journal.fenceFor(g.Head())
+		if err = t.admit(g, q); err == nil {
+			r, err = do(ctx, a, fop.With(q, h))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// retry is once for a fop that can safely be carried out twice.
+func retry[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
+	do func(context.Context, P) (*R, error)) (*R, error) {
+	return once(ctx, t, g, q, func(ctx context.Context, _ Attempt, q P) (*R, error) { return do(ctx, q) })
+}
+
+// admit is Client.Admit for the request q about g.
+func (t *translator) admit(g fop.GFID, q any) error {
+	switch q.(type) {
+	case *fop.ReaddirpReq, *fop.FsyncReq, *fop.SetattrReq:
+		return t.c.AdmitListing(g.Head())
+	}
+	return t.c.Admit(g.Head())
+}
+
+func (t *translator) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	return retry(ctx, t, cmp.Or(q.Parent, q.GFID), q, t.c.Lookup)
+}
+
+func (t *translator) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	r, err := once(ctx, t, q.Parent, q, t.c.Create)
+	if err == ErrAlreadyDone {
+		r, err = retry(ctx, t, q.GFID, q, t.openCreated)
+	}
+	if err == nil {
+		r.File = t.newFile(r.File, q.GFID, &r.Iatt, q.Flags)
+	}
+	return r, err
+}
+
+// openCreated opens the file that an earlier attempt has created, whatever its mode allows.
+func (t *translator) openCreated(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	stat, err := t.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
+	if err != nil {
+		return nil, err
+	}
+	flags := q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)
+	r, err := t.Child.Open(ctx, &fop.OpenReq{Req: ownRequest(), GFID: q.GFID, Flags: flags})
+	if err != nil {
+		return nil, err
+	}
+	return &xlator.CreateReply{EntryReply: fop.EntryReply{Iatt: stat.Iatt}, File: r.File}, nil
+}
+
+func (t *translator) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	return once(ctx, t, q.Parent, q, t.c.Mkdir)
+}
+
+func (t *translator) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	return once(ctx, t, q.Parent, q, t.c.Mknod)
+}
+
+func (t *translator) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	return once(ctx, t, q.Parent, q, t.c.Symlink)
+}
+
+func (t *translator) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	return once(ctx, t, q.Parent, q, t.c.Link)
+}
+
+// resolve returns what a name refers to before a request changes it.
+func (t *translator) resolve(ctx context.Context, q *fop.Req, dir fop.GFID, name string) (fop.Iatt, error) {
+	r, err := t.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: dir, Name: name})
+	if err != nil {
+		return fop.Iatt{}, err
+	}
+	return r.Iatt, nil
+}
+
+// onSubject is once for a fop that takes a name in dir away from the inode subject.
+func onSubject[Q, R any, P request[Q]](ctx context.Context, t *translator, dir fop.GFID, subject *fop.Iatt, q P,
+	do func(context.Context, Attempt, P) (*R, error)) (*R, error) {
+	defer t.drop(t.table.hold(subject.GFID, subject))
+	return once(ctx, t, dir, q, func(ctx context.Context, a Attempt, q P) (*R, error) {
+		if a.Repeated {
+			t.table.subjects.Store(a.Request, subject.GFID)
+			defer t.table.subjects.Delete(a.Request)
+		}
+		return do(ctx, a, q)
+	})
+}
+
+// drop undoes inodeTable.hold.
+func (t *translator) drop(n *heldInode) {
+	if t.table.drop(n) {
+		t.c.Forget(&n.Inode)
+	}
+}
+
+func (t *translator) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	subject, err := t.resolve(ctx, &q.Req, q.Parent, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	return onSubject(ctx, t, q.Parent, &subject, q, t.c.Unlink)
+}
+
+func (t *translator) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	subject, err := t.resolve(ctx, &q.Req, q.Parent, q.Name)
+	if err != nil {
+		return nil, err
+	}
+	return onSubject(ctx, t, q.Parent, &subject, q, t.c.Rmdir)
+}
+
+func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	source, err := t.resolve(ctx, &q.Req, q.OldParent, q.OldName)
+	if err != nil {
+		return nil, err
+	}
+	isSame := q.OldParent == q.NewParent && q.OldName == q.NewName
+	if !source.IsDir() && source.Nlink > 1 {
+		target, err := t.resolve(ctx, &q.Req, q.NewParent, q.NewName)
+		if unlessGone(err) != nil {
+			return nil, err
+		}
+		isSame = target.GFID == source.GFID
+	}
+	if isSame { // it changes nothing, but a repetition or the replay would take it for half done, and remove a name
+		return retry(ctx, t, q.OldParent, q, t.Child.Rename)
+	}
+	return onSubject(ctx, t, q.OldParent, &source, q,
+		func(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.RenameReply, error) {
+			if a.Repeated && q.Flags&fop.RenameExchange == 0 {
+				t.c.NoteSource(a, func() fop.GFID { return source.GFID })
+			}
+			return t.c.Rename(ctx, a, q)
+		})
+}
+
+func (t *translator) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
+	r, err := retry(ctx, t, q.GFID, q, t.Child.Stat)
+	if err == nil {
+		t.table.find(q.GFID).learn(&r.Iatt)
+	}
+	return r, err
+}
+
+func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	return retry(ctx, t, q.GFID, q, t.c.Setattr)
+}
+
+func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	defer t.c.AttrsChanged(q.GFID)
+	defer t.table.Stale(q.GFID)
+	return retry(ctx, t, q.GFID, q, t.Child.Truncate)
+}
+
+func (t *translator) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
+	return retry(ctx, t, q.GFID, q, t.Child.Readlink)
+}
+
+func (t *translator) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
+	return retry(ctx, t, q.GFID, q, t.Child.Statfs)
+}
+
+func (t *translator) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
+	return retry(ctx, t, fop.GFID{}, q, t.Child.Find)
+}
+
+func (t *translator) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
+	return retry(ctx, t, q.GFID, q, t.Child.Links)
+}
+
+func (t *translator) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	return retry(ctx, t, q.GFID, q, t.Child.Getxattr)
+}
+
+func (t *translator) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	return once(ctx, t, q.GFID, q, t.c.Setxattr)
+}
+
+func (t *translator) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	return once(ctx, t, q.GFID, q, t.c.Removexattr)
+}
+
+func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	r, err := retry(ctx, t, q.GFID, q, t.Child.Open)
+	if err == nil {
+		r.File = t.newFile(r.File, q.GFID, &r.Iatt, q.Flags)
+	}
+	return r, err
+}
+
+func (t *translator) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	r, err := retry(ctx, t, q.GFID, q, t.Child.Opendir)
+	if err == nil {
+		r.Dir = &openDir{r.Dir, t, q.GFID}
+	}
+	return r, err
+}
+
+func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if !q.SyncsAll() || q.EveryBrick {
+		return t.Child.Release(ctx, q)
+	}
+	return &fop.ReleaseReply{}, t.persist(ctx, Barrier, func(Attempt) error { return t.c.SyncFS() })
+}
+
+// Watch also tells f, by an Invalidate, of each inode that has lost a change.
+func (t *translator) Watch(f func(xlator.Event)) {
+	t.table.mu.Lock()
+	t.table.watchers = append(t.table.watchers, f)
+	t.table.mu.Unlock()
+	t.Child.Watch(f)
+}
+
+func (t *translator) Close() error {
+	t.c.Close()
+	return t.Child.Close()
+}

@@ -1,0 +1,234 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// An openFile is a file that is open through the translator.
+type openFile struct {
+	Handle
+	t      *translator
+	n      *heldInode
+	number uint64
+	users  atomic.Int32 // its program, and calls of inodeTable.eachFile; the last one closes the graph's file
+	// lostLock is set while a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
+	lostLock atomic.Bool
+}
+
+// newFile wraps a file of the graph.
+func (t *translator) newFile(child xlator.File, g fop.GFID, a *fop.Iatt, flags uint32) *openFile {
+	f := &openFile{t: t, n: t.table.hold(g, a), number: t.table.requests.Add(1)}
+	f.Inode, f.File, f.Flags = &f.n.Inode, child, flags
+	f.users.Store(1)
+	t.c.Opened(&f.Handle)
+	t.c.memory.NoteOpened(Opened{Number: f.number, GFID: g, Flags: flags})
+	t.table.mu.Lock()
+	defer t.table.mu.Unlock()
+	f.n.files = append(f.n.files, f)
+	return f
+}
+
+func (f *openFile) hasLocks() bool { return len(f.t.table.locks.Of(f.n.gfid, f.number)) > 0 }
+
+func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	return retry(ctx, f.t, f.n.gfid, q, f.File.Readv)
+}
+
+func (f *openFile) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
+	return retry(ctx, f.t, f.n.gfid, q, f.File.Seek)
+}
+
+func (f *openFile) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.RchecksumReply, error) {
+	return retry(ctx, f.t, f.n.gfid, q, f.File.Rchecksum)
+}
+
+func (f *openFile) isAppend(q *fop.WritevReq) bool {
+	return f.Flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
+}
+
+// Writev makes one append to a file at a time. After a lost reply, the record is looked for beyond the size that the
+// file had before, so that has to be known.
+func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	if f.isAppend(q) {
+		select {
+		case f.n.appending <- struct{}{}:
+			defer func() { <-f.n.appending }()
+		case <-ctx.Done():
+			return nil, syscall.EINTR
+		}
+		if err := f.findEnd(ctx, q.Caller); err != nil {
+			return nil, err
+		}
+	}
+	r, err := once(ctx, f.t, f.n.gfid, q, f.write)
+	if err == ErrAlreadyDone {
+		r, err = &fop.WritevReply{N: len(q.Data)}, nil
+	}
+	if err != nil {
+		f.n.learn(&fop.Iatt{})
+		return nil, err
+	}
+	f.n.learn(&r.Post)
+	return r, nil
+}
+
+// write is one attempt at Writev.
+func (f *openFile) write(ctx context.Context, a Attempt, q *fop.WritevReq) (*fop.WritevReply, error) {
+	if err := f.t.c.TakeLoss(&f.Handle); err != nil {
+		return nil, err
+	}
+	mode := WriteMode{Append: f.isAppend(q), Unbuffered: f.Flags&syscall.O_DIRECT != 0 || f.lostLock.Load()}
+	if q.More = nil; mode.Append { // the journal takes one piece at a time
+		q.Off = f.n.appendsAt
+	}
+	return f.t.c.Write(ctx, a, &f.Handle, q, mode)
+}
+
+// findEnd sets heldInode.appendsAt before an append.
+func (f *openFile) findEnd(ctx context.Context, caller *fop.Caller) error {
+	known := f.n.Newest()
+	if !known.Known() {
+		r, err := f.t.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: caller}, GFID: f.n.gfid})
+		if err != nil {
+			return err
+		}
+		known = r.Iatt
+	}
+	f.n.appendsAt = int64(known.Size)
+	return nil
+}
+
+func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
+	return retry(ctx, f.t, f.n.gfid, q, func(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
+		return f.t.c.Fsync(ctx, &f.Handle, q)
+	})
+}
+
+func (f *openFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
+	defer f.resized()
+	return retry(ctx, f.t, f.n.gfid, q, f.File.Fallocate)
+}
+
+// resized is called after a change of the data other than a write.
+func (f *openFile) resized() {
+	f.n.learn(&fop.Iatt{})
+	f.t.c.DataChanged(f.n.gfid)
+}
+
+func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
+	dst xlator.File) (*fop.CopyRangeReply, error) {
+	to, ok := dst.(*openFile)
+	if !ok {
+		return nil, syscall.EXDEV
+	}
+	defer to.resized()
+	return retry(ctx, f.t, to.n.gfid, q, func(ctx context.Context, q *fop.CopyRangeReq) (*fop.CopyRangeReply, error) {
+		if err := f.t.c.Admit(f.n.gfid.Head()); err != nil {
+			return nil, err
+		}
+		return f.File.CopyFileRange(ctx, q, to.File)
+	})
+}
+
+func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if q.Cmd == fop.LkGet {
+		return retry(ctx, f.t, f.n.gfid, q, f.File.Lk)
+	}
+	f.n.locked.Store(true)
+	return retry(ctx, f.t, f.n.gfid, q, f.setLock)
+}
+
+// setLock is one attempt to take, change or give up a lock.
+func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if q.Type != fop.LkWrite {
+		if err := f.t.c.BeforeUnlock(&f.Handle); err != nil {
+			return nil, err
+		}
+	}
+	r, err := f.File.Lk(ctx, q)
+	if err == nil || q.Type == fop.LkUnlock {
+		f.t.table.locks.Record(f.n.gfid, f.number, q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if q.Type == fop.LkUnlock {
+		return r, f.t.c.PeekLoss(&f.Handle) // the next holder will not see a write that was lost
+	}
+	f.lostLock.Store(false) // no lock is granted while one is lost
+	return r, nil
+}
+
+func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	if f.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && !f.n.locked.Load() {
+		return &fop.Empty{}, nil
+	}
+	return retry(ctx, f.t, f.n.gfid, q, f.flush)
+}
+
+// flush is one attempt at Flush. The graph sees it only if there may be locks, since it would wait for the bricks.
+func (f *openFile) flush(ctx context.Context, q *fop.FlushReq) (_ *fop.Empty, err error) {
+	locked := f.n.locked.Load()
+	if err := f.t.c.BeforeClose(&f.Handle, locked); err != nil {
+		return nil, err
+	}
+	if locked {
+		f.t.table.locks.Flush(f.n.gfid, q.Owner)
+		_, err = f.File.Flush(ctx, q)
+	}
+	return &fop.Empty{}, cmp.Or(f.t.c.PeekLoss(&f.Handle), err)
+}
+
+// Close waits for buffered writes only if the file has locks and was not flushed.
+func (f *openFile) Close() error {
+	t := f.t
+	t.c.Released(&f.Handle, f.hasLocks())
+	t.c.memory.NoteClosed(f.number)
+	t.table.locks.Close(f.n.gfid, f.number)
+	t.table.mu.Lock()
+	f.n.files = slices.DeleteFunc(f.n.files, func(other *openFile) bool { return other == f })
+	t.table.mu.Unlock()
+	t.drop(f.n)
+	return f.endUse()
+}
+
+func (f *openFile) endUse() error {
+	if f.users.Add(-1) > 0 {
+		return nil
+	}
+	return f.File.Close()
+}
+
+// An openDir is a directory that is open through the translator.
+type openDir struct {
+	xlator.Dir
+	t    *translator
+	gfid fop.GFID
+}
+
+// Readdirp leaves out the attributes of inodes that have retained changes.
+func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	r, err := retry(ctx, d.t, d.gfid, q, d.Dir.Readdirp)
+	if err != nil {
+		return nil, err
+	}
+	for i := range r.Entries {
+		if a := &r.Entries[i].Iatt; d.t.c.Admit(a.GFID.Head()) != nil {
+			*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
+		}
+	}
+	return r, nil
+}
+
+func (d *openDir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
+	return retry(ctx, d.t, d.gfid, q, func(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
+		return &fop.Empty{}, d.t.c.FsyncDir(ctx, d.gfid, d.Dir, q)
+	})
+}
