@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -68,7 +69,7 @@ type process struct {
 
 	// The bridge reads these; see fuse.Options.
 	squashes, closeWaits, manySets atomic.Bool
-	everyConn                      fuse.Connections
+	everyConn                      recovery.Connections
 }
 
 // serveSupervised serves a mount that outlives this process.

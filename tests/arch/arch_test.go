@@ -112,6 +112,8 @@ var laws = []law{
 	{of: "server/...", not: "client/... cmd/...", unless: "client/volume client/recovery",
 		why: "a server may be a client of a volume, but does not mount"},
 	{of: "client/volume", not: "client/...", why: "every front end builds on it, also those without FUSE"},
+	{of: "client/recovery", not: "...", unless: "xlators/fop xlators/xlator",
+		why: "it works between any front end and any graph"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
 	{of: "afr/... dht/... xlators/... protocol/... server/... client/... volfile/...", not: "tests/...",
 		why: "tests are above everything"},
