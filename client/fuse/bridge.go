@@ -67,7 +67,7 @@ type Options struct {
 // DefaultOptions are GlusterFS's defaults.
 func DefaultOptions() Options {
 	return Options{AttrTimeout: time.Second, EntryTimeout: time.Second, GroupsTimeout: 300 * time.Second,
-		Options: recovery.Options{OutageTimeout: 42 * time.Second}}
+		Options: recovery.Options{OutageTimeout: recovery.DefaultOutageTimeout}}
 }
 
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are

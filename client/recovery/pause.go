@@ -21,6 +21,9 @@ import (
 //
 // There is no timeout where it would lose acknowledged data: see RequestKind.
 
+// DefaultOutageTimeout is the usual Options.OutageTimeout. It is GlusterFS's default for network.ping-timeout.
+const DefaultOutageTimeout = 42 * time.Second
+
 // The time between two attempts doubles from the first of these to the second.
 const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
 

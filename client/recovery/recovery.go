@@ -44,14 +44,15 @@ type Options struct {
 	CloseWaits *atomic.Bool
 
 	// OutageTimeout is how long a request waits for unreachable bricks before it fails with ENOTCONN. With Hard it
-	// waits forever. Connections may be nil, at the price of waiting in some cases where that is pointless. See
-	// pause.go.
+	// waits forever. Without Connections, the Client cannot tell one outage from the next, and stops waiting for good
+	// after the first timeout. See pause.go.
 	OutageTimeout time.Duration
 	Hard          bool
 	Connections   *Connections
 
-	DirSync bool // namespace operations are durable when they are answered
-	Sync    bool // as DirSync, and no change is answered before the bricks have it
+	WriteThrough bool // no change is answered before the bricks have it
+	DirSync      bool // namespace operations are durable when they are answered
+	Sync         bool // both of these
 
 	Log *slog.Logger
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -14,8 +15,10 @@ import (
 // outlives the process.
 //
 //   - A paused fop fails with EINTR when its context ends, and with ENOTCONN at the timeout. Its outcome is then
-//     unknown.
-//   - Callers set Caller.Time, and call Flush before they close a file. Their Later, Delegate and Fence are ignored.
+//     unknown. The same goes for an unbuffered append that may have arrived before the outage.
+//   - An unlock reports a lost write with that write's error, and takes effect all the same.
+//   - Callers set Caller.Time, which a pause advances, and call Flush before they close a file. Their Later, Delegate
+//     and Fence are ignored.
 //   - After a lost reply, attributes in the reply may be unknown. A Link, Setxattr or Removexattr then succeeds if its
 //     result is there, even if it was there before.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
@@ -30,8 +33,9 @@ func NewTranslator(child xlator.Xlator, opts Options) xlator.Xlator {
 
 type translator struct {
 	xlator.Pass
-	c     *Client
-	table inodeTable
+	c       *Client
+	table   inodeTable
+	resumed xlator.Instant // when a request last came out of a pause
 }
 
 // request is a pointer to the request of a fop.
@@ -56,7 +60,19 @@ func (t *translator) persist(ctx context.Context, kind RequestKind, attempt func
 		if err := pacer.Pause(ctx, kind, err); err != nil {
 			return err
 		}
+		t.resumed.Set(time.Now())
 	}
+}
+
+// current returns c, or a copy with the present time if there has been a pause since c.Time. Other clients may have
+// changed the same file meanwhile. A change with an older time would leave the mtime as it is, and they would miss it.
+func (t *translator) current(c *fop.Caller) *fop.Caller {
+	if c == nil || c.Time == fop.Unnoticed || !c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+		return c
+	}
+	now := *c
+	now.Time = fop.TimeOf(time.Now())
+	return &now
 }
 
 // once is persist for a fop about the inode g. Each attempt is admitted first, and gets its own copy of q.
@@ -64,7 +80,7 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 	do func(context.Context, Attempt, P) (*R, error)) (r *R, err error) {
 	err = t.persist(ctx, Ordinary, func(a Attempt) (err error) {
 		h := *q.Header()
-		h.Later, h.Delegate, h.Fence = nil, false, t.c.journal.fenceFor(g.Head())
+		h.Caller, h.Later, h.Delegate, h.Fence = t.current(h.Caller), nil, false, t.c.journal.fenceFor(g.Head())
 		if err = t.admit(g, q); err == nil {
 			r, err = do(ctx, a, fop.With(q, h))
 		}

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -53,8 +54,12 @@ func (f *openFile) isAppend(q *fop.WritevReq) bool {
 	return f.Flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
 }
 
+var errAppendInDoubt = fmt.Errorf("an interrupted append may or may not have taken effect: %w",
+	syscall.ENOTCONN)
+
 // Writev makes one append to a file at a time. After a lost reply, the record is looked for beyond the size that the
-// file had before, so that has to be known.
+// file had before, so that has to be known. If it is not there, it is sent again. If it is, it may be another client's
+// identical record, so we say that the outcome is unknown.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if f.isAppend(q) {
 		select {
@@ -69,7 +74,7 @@ func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 	}
 	r, err := once(ctx, f.t, f.n.gfid, q, f.write)
 	if err == ErrAlreadyDone {
-		r, err = &fop.WritevReply{N: len(q.Data)}, nil
+		err = errAppendInDoubt
 	}
 	if err != nil {
 		f.n.learn(&fop.Iatt{})
@@ -167,15 +172,18 @@ func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, err
 }
 
 func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
-	if f.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && !f.n.locked.Load() {
+	if f.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && !f.mayUnlock(q) {
 		return &fop.Empty{}, nil
 	}
 	return retry(ctx, f.t, f.n.gfid, q, f.flush)
 }
 
+// mayUnlock reports whether a Flush can give up a lock.
+func (f *openFile) mayUnlock(q *fop.FlushReq) bool { return !q.NoLocks && f.n.locked.Load() }
+
 // flush is one attempt at Flush. The graph sees it only if there may be locks, since it would wait for the bricks.
 func (f *openFile) flush(ctx context.Context, q *fop.FlushReq) (_ *fop.Empty, err error) {
-	locked := f.n.locked.Load()
+	locked := f.mayUnlock(q)
 	if err := f.t.c.BeforeClose(&f.Handle, locked); err != nil {
 		return nil, err
 	}
@@ -219,9 +227,14 @@ func (d *openDir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.Readdi
 	if err != nil {
 		return nil, err
 	}
-	for i := range r.Entries {
-		if a := &r.Entries[i].Iatt; d.t.c.Admit(a.GFID.Head()) != nil {
-			*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
+	isHeld := func(e fop.Dirent) bool { return d.t.c.Admit(e.Iatt.GFID.Head()) != nil }
+	if !slices.ContainsFunc(r.Entries, isHeld) {
+		return r, nil
+	}
+	r.Entries = slices.Clone(r.Entries) // a cache below may share them
+	for i, e := range r.Entries {
+		if isHeld(e) {
+			r.Entries[i].Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}
 		}
 	}
 	return r, nil

@@ -146,8 +146,9 @@ func (s *linkedSite) appendOnes(count int) error {
 	defer r.File.Close()
 	for range count {
 		s.link.cut = true
-		_, err = r.File.Writev(background, &fop.WritevReq{Req: anyone(), Data: []byte("1")})
-		s.ok(err)
+		if _, err = r.File.Writev(background, &fop.WritevReq{Req: anyone(), Data: []byte("1")}); err != nil {
+			return err
+		}
 	}
 	_, err = r.File.Flush(background, &fop.FlushReq{Req: anyone()})
 	return err
@@ -183,7 +184,6 @@ func TestTakesEffectOnce(t *testing.T) {
 			return s.rename("h", 0)
 		}, "f=1 g=2 h=1"},
 		"exchange": {func(s *linkedSite) error { return s.rename("g", fop.RenameExchange) }, "f=2 g=1"},
-		"appends":  {func(s *linkedSite) error { return s.appendOnes(2) }, "f=111 g=2"},
 		"buffered append": {func(s *linkedSite) error {
 			s.link.buffers = true
 			return s.appendOnes(1)
@@ -200,6 +200,40 @@ func TestTakesEffectOnce(t *testing.T) {
 			})
 		}
 	}
+}
+
+// An append is repeated if it is known not to have arrived. Equal bytes in the file do not prove that it has.
+func TestInterruptedAppend(t *testing.T) {
+	for name, c := range map[string]struct {
+		arrives, anotherAppends bool
+		err                     error
+		content                 string
+	}{
+		"request lost":               {false, false, nil, "111"},
+		"reply lost":                 {true, false, errAppendInDoubt, "11"},
+		"another's identical record": {false, true, errAppendInDoubt, "11"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newLinkedSite(t, 2*outage)
+			if s.link.arrives = c.arrives; c.anotherAppends {
+				s.link.meanwhile = func() { s.another(s.f, "11") }
+			}
+			if err := s.appendOnes(2); err != c.err || s.contentOf(s.a, "f") != c.content {
+				t.Errorf("%s: %v and %q, want %v and %q", name, err, s.contentOf(s.a, "f"), c.err, c.content)
+			}
+		})
+	}
+}
+
+func TestPausedChangeHasLaterTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ended := newLinkedSite(t, 2*outage), fop.TimeOf(time.Now().Add(outage))
+		s.ok(s.appendOnes(1))
+		r, err := s.top.Stat(background, &fop.StatReq{Req: anyone(), GFID: s.f.gfid})
+		if s.ok(err); r.Iatt.Mtime.Before(ended) {
+			t.Errorf("the mtime is %v, but the outage lasted until %v", r.Iatt.Mtime, ended)
+		}
+	})
 }
 
 // A pause ends with its context or at the timeout, but an acknowledged write outlasts both.

@@ -22,7 +22,7 @@ func (c *Client) closeWaits() bool { return c.opts.CloseWaits != nil && c.opts.C
 
 // mayBuffer reports whether the mount's options allow a change to be acknowledged before the bricks have it.
 func (c *Client) mayBuffer(u *unsentChange) bool {
-	if c.opts.Sync || c.opts.DirSync && !u.Parent.IsZero() {
+	if c.opts.WriteThrough || c.opts.Sync || c.opts.DirSync && !u.Parent.IsZero() {
 		return false
 	}
 	return u.Kind == unsentWrite || u.Kind == unsentAppend || !c.closeWaits()
