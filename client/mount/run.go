@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/fuse"
-	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -69,7 +68,6 @@ type process struct {
 
 	// The bridge reads these; see fuse.Options.
 	squashes, closeWaits, manySets atomic.Bool
-	everyConn                      recovery.Connections
 }
 
 // serveSupervised serves a mount that outlives this process.
@@ -131,7 +129,7 @@ func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume
 	}
 	p.closeWaits.Store(true) // until we know whether the mount has barriers
 	cfg.Log = log
-	cfg.FrontEnd = volume.FrontEnd{OnBrick: p.everyConn.Follow, Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
+	cfg.FrontEnd = volume.FrontEnd{Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
 		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}
 	if p.supervised != nil {
 		cfg.FrontEnd.Memory = p.supervised.memory
@@ -149,10 +147,9 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	if v.Settings().Snapshot {
 		p.Flags |= syscall.MS_RDONLY | syscall.MS_NOSUID | syscall.MS_NODEV // they may have been removed for a reason
 	}
-	top, root := v.Xlator, v.Root()
-	opts, at := p.Fuse, p.Attach
-	opts.Root, opts.Log, opts.Squashes, opts.CloseWaits = root, log, &p.squashes, &p.closeWaits
-	opts.MostNodes, opts.Connections, opts.ManySets = p.mostNodes(), &p.everyConn, &p.manySets
+	top, opts, at := v.Xlator, p.Fuse, p.Attach
+	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
+	opts.Squashes, opts.CloseWaits, opts.ManySets = &p.squashes, &p.closeWaits, &p.manySets
 	at.Source, at.Flags = p.Source, p.Flags
 	at.Barriers = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)

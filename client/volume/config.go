@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -42,6 +43,10 @@ type Config struct {
 	SSLDir     string // the directory of an identity.OwnAuthority; "" means the default one
 	RunDir     string // of this machine's daemon, if it has one; "" means DefaultRunDir
 
+	// Recovery, if not nil, puts recovery.NewTranslator on top of the graph, so that fops pause during an outage.
+	// Connect supplies its Root, Connections and Log.
+	Recovery *recovery.Options
+
 	CacheBytes int64        // the size of md-cache; 0 means 64 MiB
 	Log        *slog.Logger // nil discards the log
 	FrontEnd   FrontEnd
@@ -56,8 +61,6 @@ type XlatorOption struct{ Pattern, Key, Value string }
 type FrontEnd struct {
 	// Memory lets another process reclaim this one's open files and locks.
 	Memory Memory
-	// OnBrick is given the protocol/client of each brick of each new graph, except for those under .snaps.
-	OnBrick func(xlator.Xlator)
 	// OnSettings is called for the first volfile and after each graph switch, one call at a time.
 	OnSettings func(Settings)
 	// Holds reports whether the front end still refers to an inode under .snaps. If it is nil, none is held.

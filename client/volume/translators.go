@@ -56,8 +56,8 @@ func (v *Volume) named(make xlator.New) xlator.New {
 			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
 		}
 		x, err := make(env, opts, subvols)
-		if err == nil && v.cfg.FrontEnd.OnBrick != nil {
-			v.cfg.FrontEnd.OnBrick(x)
+		if err == nil {
+			v.allConns.Follow(x)
 		}
 		return x, err
 	}

@@ -1,10 +1,10 @@
 // Package volume connects a client to a volume. Connect authenticates, fetches the volfile and builds the graph. The
 // resulting Volume is a translator that replaces its graph when the volfile changes, while files stay open:
 //
-//	front end → snapdir (.snaps) → freeze → graphSwitch → the volfile's graph → bricks
+//	front end → (recovery) → snapdir (.snaps) → freeze → graphSwitch → the volfile's graph → bricks
 //
 // The front end may be a FUSE mount, the gateway or any other program. To bricks, and in the comments here, each Volume
-// is one "mount". It reports an outage at once, and leaves pausing and retrying to the front end.
+// is one "mount". Without Config.Recovery it reports an outage at once.
 //
 // The package needs no privileges, never exits or handles signals, and logs only to Config.Log.
 package volume
@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr"
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -48,6 +49,7 @@ type Volume struct {
 	// All graphs share these, and each does its own locking.
 	pool     poolContact
 	bricks   brickReports
+	allConns recovery.Connections
 	crashes  xlator.Crashes
 	unsynced afr.Unsynced
 	stats    iostats.Stats
@@ -119,6 +121,9 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	if parsed, err := volfile.Parse(text); err == nil {
 		v.volumeID, _ = parsed.Nodes[0].Get("volume-id")
 	}
+	if cfg.Recovery != nil {
+		v.Xlator = recovery.NewTranslator(v.Xlator, v.RecoveryOptions(*cfg.Recovery))
+	}
 	if ctx, v.stop = context.WithCancel(context.WithoutCancel(ctx)); cfg.Volfile == "" {
 		v.following.Go(func() { v.follow(ctx, graphs, text) })
 	}
@@ -142,6 +147,13 @@ func (v *Volume) VolumeID() string { return v.volumeID }
 
 // Root returns the GFID of Config.Subdir. It is up to the front end to start its paths there.
 func (v *Volume) Root() fop.GFID { return v.root }
+
+// RecoveryOptions returns opts with the Root, Connections and Log of this Volume. It is for a front end that has a
+// recovery.Client of its own.
+func (v *Volume) RecoveryOptions(opts recovery.Options) recovery.Options {
+	opts.Root, opts.Connections, opts.Log = v.root, &v.allConns, v.log
+	return opts
+}
 
 // Stats returns the live counters of all graphs that the Volume has had.
 func (v *Volume) Stats() *iostats.Stats { return &v.stats }

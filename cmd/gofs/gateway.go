@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/client/mount"
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
@@ -56,12 +57,12 @@ func runGateway(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	defer tuning.Mount()()
-	connect := func(ctx context.Context, name string) (gateway.Graph, error) {
+	connect := func(ctx context.Context, name string, opts recovery.Options) (gateway.Graph, error) {
 		cfg, err := c.volumeConfig(name)
 		if err != nil {
 			return nil, err
 		}
-		cfg.Log = log
+		cfg.Log, cfg.Recovery = log, &opts
 		return volume.Connect(ctx, cfg)
 	}
 	if g := gateway.New(connect, log); c.Daemon != "" {

@@ -7,10 +7,10 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
@@ -34,7 +34,8 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) error {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal,
 			Message: fmt.Sprintf("%s is not a brick of volume %s", brick, vol)})
 	}
-	v, err := volume.Connect(ctx, volume.Config{Volume: vol, Volfile: text})
+	v, err := volume.Connect(ctx, volume.Config{Volume: vol, Volfile: text,
+		Recovery: &recovery.Options{WriteThrough: true, OutageTimeout: recovery.DefaultOutageTimeout}})
 	if err != nil {
 		return fmt.Errorf("cannot connect to the volume to inspect the file: %w", err)
 	}
@@ -195,18 +196,13 @@ func (s *splitFile) keepOthers(ctx context.Context, source string) (kept []strin
 
 // copyBeside copies the chosen version to a name that does not exist yet. An incomplete copy is removed.
 func (s *splitFile) copyBeside(ctx context.Context, name string) error {
-	var rolledBack atomic.Bool // fsync succeeds even if bricks have lost the writes before it
-	s.vol.Watch(func(e xlator.Event) { rolledBack.CompareAndSwap(false, e.Kind == xlator.Rollback) })
 	g := fop.NewGFID()
 	out, err := s.vol.Create(ctx, &fop.CreateReq{Req: s.req(), Parent: s.dir, Name: name, GFID: g, Mode: 0o600,
 		Flags: syscall.O_WRONLY | syscall.O_EXCL})
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(s.copyTo(ctx, out.File, g), out.File.Close()); err == nil && rolledBack.Load() {
-		err = errors.New("bricks lost power during the copy; run the command again")
-	}
-	if err == nil {
+	if err = errors.Join(s.copyTo(ctx, out.File, g), out.File.Close()); err == nil {
 		return nil
 	}
 	remove := &fop.UnlinkReq{Req: s.req(), Parent: s.dir, Name: name, GFID: g}

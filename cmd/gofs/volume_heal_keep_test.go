@@ -2,18 +2,29 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// powerLoss reports a rollback to whoever watches it.
-type powerLoss struct{ xlator.Xlator }
+// powerLoss has a rollback at each change of attributes.
+type powerLoss struct {
+	xlator.Xlator
+	tell func(xlator.Event)
+}
 
-func (powerLoss) Watch(f func(xlator.Event)) { f(xlator.Event{Kind: xlator.Rollback}) }
+func (p *powerLoss) Watch(f func(xlator.Event)) { p.tell = f }
+func (p *powerLoss) Close() error               { return nil }
+
+func (p *powerLoss) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	p.tell(xlator.Event{Kind: xlator.Rollback})
+	return p.Xlator.Setattr(ctx, q)
+}
 
 func TestKeepBothCopies(t *testing.T) {
 	ok := func(_ any, err error) {
@@ -45,7 +56,8 @@ func TestKeepBothCopies(t *testing.T) {
 		}
 	}
 
-	s.name, s.vol = "/d/here/f", powerLoss{vol}
+	s.name, s.vol = "/d/here/f", recovery.NewTranslator(&powerLoss{Xlator: vol}, recovery.Options{})
+	defer s.vol.Close()
 	ok(s.find(ctx))
 	if s.copyBeside(ctx, "copy") == nil {
 		t.Fatal("a copy counts although bricks have lost power")

@@ -45,10 +45,9 @@ func (q *request) write(ctx context.Context, h *handle) error {
 	}
 	flags := openFlags(q.Flags) & syscall.O_SYNC
 	// A mount repeats the file's flags, except when the kernel writes back a mapping through that descriptor.
-	if q.once = h.flags&gluster.Appending != 0; q.once && q.fuse && q.Flags&gluster.Appending == 0 {
-		flags, q.once = flags|fop.WriteInPlace, false
+	if h.flags&gluster.Appending != 0 && q.fuse && q.Flags&gluster.Appending == 0 {
+		flags |= fop.WriteInPlace
 	}
-	defer h.noteWrite(q.volume.rollbacks.Load())
 	for data := range slices.Chunk(q.Data, piece) {
 		r, err := xlator.WriteAll(ctx, h.file,
 			&fop.WritevReq{Req: q.header, Off: q.Off + int64(q.out.Written), Data: data, Flags: flags})
@@ -63,45 +62,22 @@ func (q *request) write(ctx context.Context, h *handle) error {
 	return nil
 }
 
-// Bricks that lose power forget unsynced writes, which no other brick may have. The client notices no more than a
-// pause, so we fail the next fsync and close of each file that may be affected.
-
-// noteWrite is called after a change, with the count of rollbacks from before it.
-func (h *handle) noteWrite(rollbacks uint64) {
-	if h.flags&gluster.Syncing == 0 {
-		h.unsynced.CompareAndSwap(0, rollbacks+1)
-	}
-}
-
-// checkNotRolledBack takes a value of handle.unsynced.
-func (v *volume) checkNotRolledBack(unsynced uint64) error {
-	if unsynced != 0 && unsynced != v.rollbacks.Load()+1 {
-		return syscall.EIO
-	}
-	return nil
-}
-
 func (q *request) fsync(ctx context.Context, h *handle) error {
 	sync := &fop.FsyncReq{Req: q.header, Datasync: q.Flags != 0}
 	if h.dir != nil {
 		_, err := h.dir.Fsync(ctx, sync)
 		return err
 	}
-	unsynced := h.unsynced.Swap(0)
-	if err := change(ctx, q, h.file.Fsync, sync); err != nil {
-		if unsynced != 0 {
-			h.unsynced.Store(unsynced)
-		}
-		return err
-	}
-	return q.volume.checkNotRolledBack(unsynced)
+	return change(ctx, q, h.file.Fsync, sync)
 }
 
+// flush is close(2). It fails if the bricks have lost an unsynced write to the file.
 func (q *request) flush(ctx context.Context, h *handle) error {
-	if err := q.unlockAll(ctx, h); err != nil {
+	if err := q.unlockAll(ctx, h); err != nil || h.dir != nil {
 		return err
 	}
-	return q.volume.checkNotRolledBack(h.unsynced.Load())
+	_, err := h.file.Flush(ctx, &fop.FlushReq{Req: q.header, NoLocks: true})
+	return err
 }
 
 // ftruncate names no user, because the open descriptor is the permission, whatever the file's mode is by now.
@@ -109,7 +85,6 @@ func (q *request) ftruncate(ctx context.Context, h *handle) error {
 	if err := q.checkLocks(ctx, h); err != nil {
 		return err
 	}
-	defer h.noteWrite(q.volume.rollbacks.Load())
 	q.header.Caller.PID = 0
 	return q.truncate(ctx)
 }
@@ -127,7 +102,6 @@ func (q *request) fallocate(ctx context.Context, h *handle) error {
 	case q.Flags != 0:
 		mode = unix.FALLOC_FL_KEEP_SIZE
 	}
-	defer h.noteWrite(q.volume.rollbacks.Load())
 	return change(ctx, q, h.file.Fallocate, &fop.FallocateReq{Req: q.header, Mode: mode, Off: q.Off, Len: q.Len})
 }
 

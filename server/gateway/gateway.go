@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
@@ -37,8 +38,8 @@ type Graph interface {
 	Squashes() bool
 }
 
-// Connect connects to a volume. ctx bounds only the attempt.
-type Connect func(ctx context.Context, volume string) (Graph, error)
+// Connect connects to a volume, with recovery.NewTranslator on top of its graph. ctx bounds only the attempt.
+type Connect func(ctx context.Context, volume string, opts recovery.Options) (Graph, error)
 
 // Exports are the volumes that a gateway serves, by name, each with the rules for its clients.
 type Exports map[string]admission.Rules

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/protocol/gluster"
@@ -19,8 +18,6 @@ type handle struct {
 	dir   xlator.Dir
 	users sync.WaitGroup // is added to under session.mu
 	locks bool           // it counts in session.locking; guarded by session.mu
-	// unsynced is one more than volume.rollbacks at the first write since the last sync, or 0 if there was none.
-	unsynced atomic.Uint64
 }
 
 // A use is a set of things that can be done with a handle.

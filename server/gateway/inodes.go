@@ -115,7 +115,7 @@ func (q *request) getACLText(ctx context.Context) error {
 }
 
 func (q *request) setxattr(ctx context.Context) error {
-	if q.once = q.Flags != 0; len(q.Xattrs) != 1 {
+	if len(q.Xattrs) != 1 {
 		return syscall.EINVAL
 	}
 	x := q.Xattrs[0]
@@ -137,7 +137,7 @@ func (q *request) setxattr(ctx context.Context) error {
 }
 
 func (q *request) removexattr(ctx context.Context) error {
-	if q.once = true; len(q.Name) > maxXattrName {
+	if len(q.Name) > maxXattrName {
 		return syscall.ERANGE
 	}
 	_, err := q.view.Removexattr(ctx, &fop.RemovexattrReq{Req: q.header, GFID: q.GFID, Names: []string{q.Name}})

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/volfile"
@@ -28,7 +29,6 @@ type memGraph struct{ xlator.Xlator }
 
 func (memGraph) VolumeID() string { return "id" }
 func (memGraph) Squashes() bool   { return false }
-func (memGraph) Close() error     { return nil }
 
 func (g memGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	r, err := g.Xlator.Open(ctx, q)
@@ -64,8 +64,9 @@ func withGateway(t *testing.T, test func(*rig)) {
 			t.Fatal(err)
 		}
 		r.volume.Xlator = top
-		r.Gateway = New(func(context.Context, string) (Graph, error) { return memGraph{&r.volume}, nil },
-			slog.New(slog.DiscardHandler))
+		r.Gateway = New(func(_ context.Context, _ string, opts recovery.Options) (Graph, error) {
+			return memGraph{recovery.NewTranslator(&r.volume, opts)}, nil
+		}, slog.New(slog.DiscardHandler))
 		rules, _ := admission.Parse(&volfile.Node{})
 		r.Export(Exports{"v": rules})
 		test(r)

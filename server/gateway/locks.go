@@ -20,7 +20,7 @@ func (q *request) owner() fop.LkOwner { return fop.LkOwner(maphash.String(q.seed
 
 func (q *request) lock(ctx context.Context, h *handle) (err error) {
 	lk, err := q.Lock.Request()
-	if q.once = true; err != nil {
+	if err != nil {
 		return err
 	}
 	lk.Req, lk.Owner = q.header, q.owner()
@@ -56,7 +56,8 @@ func (s *session) countLocks(g fop.GFID, change func()) {
 
 func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	r, err := h.file.Lk(ctx, lk)
-	if !lk.IsInEffect(err) {
+	reportsLoss := lk.Type == fop.LkUnlock && fop.Errno(err) == syscall.EIO // the lock has gone all the same
+	if err != nil && lk.Cmd == fop.LkGet || !lk.IsInEffect(err) && !reportsLoss {
 		return err
 	} else if lk.Cmd == fop.LkGet {
 		q.out.Lock = *r
@@ -97,7 +98,7 @@ func (q *request) unlockAll(ctx context.Context, h *handle) error {
 	q.mu.Lock()
 	locking := q.locking[h.gfid] > 0
 	q.mu.Unlock()
-	if q.once = true; !locking {
+	if !locking {
 		return nil
 	}
 	return q.lockBoth(ctx, h,

@@ -15,7 +15,11 @@ import (
 type lockLoser struct {
 	xlator.Xlator
 	lost atomic.Bool
+	tell func(xlator.Event)
 }
+
+func (l *lockLoser) Watch(f func(xlator.Event)) { l.tell = f }
+func (l *lockLoser) Close() error               { return nil } // it outlives the gateway's connections
 
 func (l *lockLoser) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	r, err := l.Xlator.Open(ctx, q)
@@ -52,6 +56,24 @@ func TestUnlockOfLostLock(t *testing.T) {
 		if err != nil || len(held.Locks) > 0 {
 			r.t.Errorf("after the unlock the volume has %+v, %v", held, err)
 		}
+	})
+}
+
+// After a power failure, unlock, close and fsync report the lost change. The unlock still gives up both locks.
+func TestRollbackIsReported(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		c := r.mount(1)
+		fd := c.open(0)
+		c.call(0, gluster.Fops, gluster.Ftruncate, r.file, fd, int64(1), noDict())
+		r.volume.tell(xlator.Event{Kind: xlator.Rollback})
+		c.call(syscall.EIO, gluster.Fops, gluster.Flush, r.file, fd, noDict())
+		c.lock(0, fd, fop.LkWrite, 0, 0)
+		c.lock(syscall.EIO, fd, fop.LkUnlock, 0, 0)
+		c.call(syscall.EIO, gluster.Fops, gluster.Fsync, r.file, fd, 0, noDict())
+		c.call(0, gluster.Fops, gluster.Fsync, r.file, fd, 0, noDict())
+
+		other := r.mount(2)
+		other.lock(0, other.open(0), fop.LkWrite, 0, 0)
 	})
 }
 

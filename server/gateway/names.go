@@ -72,7 +72,7 @@ func (s *session) parentOf(ctx context.Context, dir fop.GFID) (fop.GFID, error) 
 // ignored; it takes the one in the reply.
 func (q *request) changeName(ctx context.Context) error {
 	err := checkName(q.Name)
-	if q.once = true; err != nil {
+	if err != nil {
 		return err
 	}
 	h, g, mode := q.header, fop.NewGFID(), q.Mode&0o7777

@@ -57,17 +57,8 @@ type request struct {
 	header    fop.Req
 	buf       []byte // for the data of a read
 	stepAside func() // stops the request from counting against maxRequests
-	// once is set by a handler whose operation must not be repeated, because a failed attempt may have taken effect.
-	once bool
-	out  gluster.Result
+	out       gluster.Result
 }
-
-const (
-	// outageTimeout is how long a request that can be repeated waits for a quorum. A client that has maxRequests
-	// waiting gets no answer to its pings, so this has to be shorter than deadAfter.
-	outageTimeout = 30 * time.Second
-	longestPause  = 200 * time.Millisecond
-)
 
 // execute performs the request, and leaves its result in out.
 func (q *request) execute(ctx context.Context) syscall.Errno {
@@ -76,18 +67,12 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 			*g = q.root
 		}
 	}
-	var err error
-	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, longestPause) {
-		// Without a PID, permit would take the request for one in no user's name.
-		q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups, PID: max(q.user.PID, 1),
-			Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes()}
-		if err = q.handler()(ctx); err != nil {
-			q.out = gluster.Result{}
-		}
-		if !fop.IsDown(err) || q.once || ctx.Err() != nil || time.Since(began) > outageTimeout {
-			break
-		}
-		time.Sleep(pause)
+	// Without a PID, permit would take the request for one in no user's name.
+	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups, PID: max(q.user.PID, 1),
+		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes()}
+	err := q.handler()(ctx)
+	if err != nil {
+		q.out = gluster.Result{}
 	}
 	q.show(&q.out.Pre)
 	q.show(&q.out.Attr)

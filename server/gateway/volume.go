@@ -5,18 +5,18 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
+	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A volume is the graph that a volume's clients share. It is closed when the last of them has gone.
 type volume struct {
-	name      string
-	users     int // guarded by Gateway.mu
-	rollbacks atomic.Uint64
+	name  string
+	users int // guarded by Gateway.mu
 
 	connecting sync.Mutex // guards graph until it is set
 	graph      Graph
@@ -24,6 +24,10 @@ type volume struct {
 	mu            sync.Mutex // guards the fields below
 	recent, older map[fop.GFID]struct{}
 }
+
+// outageTimeout is how long a request waits for a quorum. A client that has maxRequests waiting gets no answer to its
+// pings, so this has to be shorter than deadAfter.
+const outageTimeout = 30 * time.Second
 
 // use returns a connected volume, which the caller must release.
 func (g *Gateway) use(ctx context.Context, name string) (*volume, error) {
@@ -41,17 +45,12 @@ func (g *Gateway) use(ctx context.Context, name string) (*volume, error) {
 	if v.graph != nil {
 		return v, nil
 	}
-	graph, err := g.connect(ctx, name)
+	graph, err := g.connect(ctx, name, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
 	if err != nil {
 		g.release(v)
 		return nil, err
 	}
 	v.graph = graph
-	graph.Watch(func(e xlator.Event) {
-		if e.Kind == xlator.Rollback {
-			v.rollbacks.Add(1)
-		}
-	})
 	return v, nil
 }
 

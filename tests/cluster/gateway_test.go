@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -109,6 +111,34 @@ func TestGlusterClientAccess(t *testing.T) {
 	c.soon("! cat %s/f", home)
 	if _, err := c.mountGluster("/home"); err == nil {
 		t.Error("a closed volume was mounted")
+	}
+}
+
+// Changes that GlusterFS's client makes during an outage of 8 s wait for its end, and take effect once.
+func TestGatewayOutlastsOutage(t *testing.T) {
+	c, ours, theirs := exported(t, arbiter)
+	c.sh("cd %s && mkdir a b c d && echo 1 | tee log b/old c/gone && sync log b/old c/gone a b c d .", theirs)
+	log, err := os.OpenFile(theirs+"/log", os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+
+	release := c.hold(0, 1, 2)
+	var changes errgroup.Group
+	changes.Go(func() error { return os.WriteFile(theirs+"/a/new", []byte("2\n"), 0o644) })
+	changes.Go(func() error { return os.Rename(theirs+"/b/old", theirs+"/b/new") })
+	changes.Go(func() error { return os.Remove(theirs + "/c/gone") })
+	changes.Go(func() error { return os.Mkdir(theirs+"/d/new", 0o755) })
+	changes.Go(func() error { _, err := log.WriteString("3\n"); return err })
+	time.Sleep(8 * time.Second)
+	release()
+	if err := changes.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	const want = "a/new b/new d/new 2 1 1 3"
+	if got := strings.TrimSpace(c.sh("cd %s && echo */* $(cat a/new b/new log)", ours)); got != want {
+		t.Errorf("the volume has %q, want %q", got, want)
 	}
 }
 
